@@ -7,14 +7,14 @@ import { PAGE, withSettings } from "./settings-page.ts";
 
 const page = readFileSync(PAGE, "utf8");
 
-test("settings page: it says what the table says, else run npm run docs", () => {
+test("settings page: the tables match the schema (run npm run docs to update them)", () => {
   assert.equal(page, withSettings(page));
   for (const { name } of SETTINGS) {
-    assert.ok(page.includes(`| \`${name}\` |`), `${name}: its room has no place on the page`);
+    assert.ok(page.includes(`| \`${name}\` |`), `${name}: the page has no table for its section`);
   }
 });
 
-test("settings page: its examples are files that a node takes", async () => {
+test("settings page: the YAML examples are valid configuration files", async () => {
   const examples = [...page.matchAll(/```yaml\n(.*?)```/gs)].map(([, example]) => example!);
   assert.ok(examples.length > 0);
   for (const example of examples) assert.ok((await parseSettings(example)).size > 0);

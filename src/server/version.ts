@@ -1,6 +1,6 @@
 /**
- * The version of this package, as its manifest says: one place to change it. The manifest lies two
- * folders above the compiled file, in the repository and in an installed package alike.
+ * The package version, read from package.json so that it is defined in one place. That file is two
+ * folders above the compiled module, both in the repository and in an installed package.
  */
 import { readFileSync } from "node:fs";
 

@@ -1,9 +1,9 @@
 /**
- * `gramme dev`: a whole cluster on this machine, for trying things.
+ * `gramme dev`: runs a local cluster for development and experiments.
  *
- * The nodes are told everything on their command lines, so that each can be killed and started
- * again by hand. A node that dies is reported and left dead: to see what a cluster does without one
- * is what this is for. The nodes stop with this process, however it ends.
+ * Each node gets all of its settings on its command line, so you can kill it and restart it by
+ * hand. A node that exits is reported but not restarted, so that you can observe the cluster
+ * without it. The nodes stop when this process ends, even if it is killed.
  */
 import { join } from "node:path";
 import { Option, type Command } from "commander";
@@ -92,12 +92,12 @@ export function defineDev(command: Command): void {
   });
 }
 
-/** Where the rows stay when all has stopped; nothing when they do not. */
+/** Returns the parent of the data directories, or undefined for an in-memory cluster. */
 function dataDirOf({ memory, dataDir: dir }: DevFlags): string | undefined {
   return memory === true ? undefined : dir;
 }
 
-/** Where its nodes speak other protocols. */
+/** The gateway ports, one per node. A list is empty if its gateway is disabled. */
 interface GatewayPorts {
   readonly httpPorts: readonly number[];
   readonly redisPorts: readonly number[];
@@ -112,7 +112,7 @@ async function dev(
   const onExit = ({ id, commandLine }: DevNode, status: string): void => {
     if (!isReady) return;
     printStderr(
-      `${colorize("red", id, process.stderr)} has ended (${status}). Start it again with`,
+      `${colorize("red", id, process.stderr)} exited (${status}). Restart it with:`,
     );
     printStderr(`  ${commandLine}`);
   };
@@ -123,7 +123,7 @@ async function dev(
     isReady = true;
     printReady(cluster.addresses, dir, ports);
     if ((await Promise.race([cluster.ended(), stopped])) === "stopped") return;
-    throw new CommandError(EXIT.unavailable, "no node is left");
+    throw new CommandError(EXIT.unavailable, "all nodes have exited");
   } finally {
     await cluster.stop();
   }
@@ -132,8 +132,8 @@ async function dev(
 function membersOf(flags: DevFlags): readonly LocalClusterMember[] {
   const { nodes, basePort } = flags;
   if (basePort + nodes - 1 > PORT_MAX) {
-    const message = `--base-port ${basePort} leaves no ports for ${nodes} nodes`;
-    throw new CommandError(EXIT.usage, message, `it is at most ${PORT_MAX - nodes + 1}`);
+    const message = `--base-port ${basePort} is too high for ${nodes} nodes`;
+    throw new CommandError(EXIT.usage, message, `use a port of at most ${PORT_MAX - nodes + 1}`);
   }
   return localMembers(Array.from({ length: nodes }, (_, index) => basePort + index));
 }
@@ -149,17 +149,17 @@ function printReady(
   const hints = [
     [`gramme put greeting hello${node}`, "store a value"],
     [`gramme get greeting${node}`, "read it"],
-    [`gramme ring --key greeting${node}`, "who owns it"],
-    [`gramme status${node}`, "the nodes and their pids: kill one, and go on"],
-    [`export GRAMME_NODE=${addresses.join(",")}`, "to be served whoever is down"],
+    [`gramme ring --key greeting${node}`, "show its replicas"],
+    [`gramme status${node}`, "list the nodes and their pids; try killing one"],
+    [`export GRAMME_NODE=${addresses.join(",")}`, "fail over to another node if one is down"],
     ...httpPorts.slice(0, 1).map((port) => {
       const url = `http://127.0.0.1:${port}/v1/kv/default/greeting`;
-      return [`curl ${url}`, `the same over HTTP, at ${httpPorts.join(" ")}`] as const;
+      return [`curl ${url}`, `read it over HTTP (ports ${httpPorts.join(" ")})`] as const;
     }),
     ...redisPorts.slice(0, 1).map((port) => {
-      return [`redis-cli -p ${port}`, `or any Redis client: ${redisPorts.join(" ")}`] as const;
+      return [`redis-cli -p ${port}`, `connect a Redis client (ports ${redisPorts.join(" ")})`] as const;
     }),
-    ["Ctrl-C", dir === undefined ? "stops all; nothing is kept" : `stops all; ${dir} stays`],
+    ["Ctrl-C", dir === undefined ? "stop the cluster and discard its data" : `stop the cluster; the data stays in ${dir}`],
   ] as const;
   const columnWidth = Math.max(...hints.map(([line]) => line.length));
   print("");

@@ -1,6 +1,10 @@
 /**
- * The doors of a node for those who speak other protocols. They are opened before it runs, so that
- * probes can tell one that waits from one that is dead, and closed before it stops.
+ * Opens and closes the HTTP, gRPC and Redis gateways for `gramme start`, and assigns their ports
+ * for `gramme dev`.
+ *
+ * The HTTP and gRPC gateways open before the node starts, so that health probes can distinguish a
+ * waiting node from a dead one. All gateways close before the node stops. The code of a gateway is
+ * loaded only if it is enabled, which keeps startup fast.
  */
 import { Option, type Command } from "commander";
 import { type GatewaySettings, gatewayTls } from "../../gateway/backend/gateway-settings.ts";
@@ -19,11 +23,6 @@ import { BASE_PORT_DEFAULT, integerIn } from "../shared/flags.ts";
 import { printStderr, print, printError } from "../shared/output.ts";
 import { areFree } from "./local-cluster.ts";
 
-/**
- * The HTTP door on the command line: the flags of `start`, and the ports that `dev` gives out.
- *
- * Its code is loaded only for a node that has one: to start the others takes no longer for it.
- */
 
 /** The access settings that all gateways of a process share. */
 interface GatewayAccess {
@@ -60,8 +59,8 @@ async function openHttp(id: string, all: AllGateways): Promise<HttpGateway | und
 }
 
 /**
- * Where each node of `dev` answers HTTP. Unless it is said, that is at the usual ports when the
- * nodes are at theirs, and nowhere for a second cluster beside the first.
+ * Returns the HTTP port of each `dev` node. Without `--http-port`, HTTP is enabled only if the
+ * nodes use the default base port, so that a second cluster does not conflict with the first.
  */
 export function httpPortsOf({ nodes, basePort, httpPort }: HttpPortFlags): readonly number[] {
   const first = httpPort ?? (basePort === BASE_PORT_DEFAULT ? HTTP_PORT_DEFAULT : undefined);
@@ -77,16 +76,10 @@ export function httpPortFlag(command: Command): void {
 }
 
 function onHttpBug(error: unknown): void {
-  printError("a request over HTTP met a bug in gramme");
+  printError("internal error while handling an HTTP request; this is a bug in gramme");
   printStderr(error instanceof Error ? (error.stack ?? error.message) : String(error));
 }
 
-/**
- * The door for Redis clients on the command line: the flags of `start`, and the ports that `dev`
- * gives out.
- *
- * Its code is loaded only for a node that has one: to start the others takes no longer for it.
- */
 
 export interface RedisPortFlags {
   readonly nodes: number;
@@ -94,10 +87,10 @@ export interface RedisPortFlags {
   readonly redisPort?: number;
 }
 
-/** Where every Redis client looks first. */
+/** The default port of Redis clients. */
 const REDIS_PORT_DEFAULT = 6379;
 
-/** Refuses what cannot be, before anything is open. */
+/** Validates the Redis settings early, before any port is opened. */
 function redisSettingsOf(all: AllGateways): readonly RespSettings[] {
   const { listen: redis, cluster: redisCluster, allowAnonymous } = all.redis;
   const at = (listen: string): RespSettings => gatewaySettings(listen, allowAnonymous, all);
@@ -109,7 +102,7 @@ function redisSettingsOf(all: AllGateways): readonly RespSettings[] {
   return gateways;
 }
 
-/** Of a node that runs: its rows are what is served. */
+/** Starts a Redis gateway for a running node. */
 async function openRedis(node: RunningNode, redis: RespSettings): Promise<RespServer> {
   const { RespServer: Server } = await import("../../gateway/redis/resp-server.ts");
   try {
@@ -133,8 +126,9 @@ export function redisPortFlag(command: Command): void {
 }
 
 /**
- * Where each node of `dev` serves Redis clients. Unless it is said, that is at the usual ports when
- * the nodes are at theirs, and nowhere when somebody is there: who has a Redis running keeps it.
+ * Returns the Redis port of each `dev` node. Without `--redis-port`, Redis is enabled only if the
+ * nodes use the default base port and the Redis ports are free, so that a local Redis server does
+ * not cause a conflict.
  */
 export async function redisPortsOf(flags: RedisPortFlags): Promise<readonly number[]> {
   const { nodes, basePort, redisPort } = flags;
@@ -150,7 +144,7 @@ export class Gateways {
   readonly #redis: RespServer[] = [];
   #redisSettings: readonly RespSettings[] = [];
 
-  /** When one cannot be opened, close the others. */
+  /** Opens the HTTP and gRPC gateways. If this rejects, the caller must still call `close`. */
   async open(id: string, all: AllGateways): Promise<void> {
     const { http, grpc, redis, tokens } = all;
     const address = http.listen ?? grpc.listen ?? redis.listen ?? redis.cluster;
@@ -166,32 +160,29 @@ export class Gateways {
     this.#http?.onEvent(event);
   }
 
-  /** The node runs: requests go there from now on. */
+  /** Routes requests to the node, which is now running. */
   async serve(node: RunningNode): Promise<void> {
     this.#http?.serve(node);
     this.#grpc?.serve(node);
-    // Redis clients have no word for a node that is not there yet: their door opens now.
+    // The Redis protocol has no readiness probe, so this gateway opens only once the node runs.
     for (const settings of this.#redisSettings) this.#redis.push(await openRedis(node, settings));
   }
 
-  /** Again is no error. */
+  /** Closes all gateways. It is safe to call more than once. */
   async close(): Promise<void> {
     const redis = this.#redis.map((server) => server.close());
     await Promise.all([this.#http?.close(), this.#grpc?.close(), ...redis]);
   }
 }
 
-/**
- * The gRPC door on the command line: the flags of `start`, and the ports that `dev` gives out.
- *
- * Its code is loaded only for a node that has one: to start the others takes no longer for it.
- */
 
 export interface GrpcPortFlags {
   readonly grpcPort?: number;
 }
 
-/** Before the node runs, so that probes can tell one that waits from one that is dead. */
+/**
+ * Opens the gateway before the node starts, so that health probes get a response while it waits.
+ */
 export async function openGrpc(
   id: string,
   { listen, allowAnonymous }: ListenerSettings,
@@ -219,13 +210,13 @@ export function grpcPortFlag(command: Command): void {
   );
 }
 
-/** What the node of this number is told. */
+/** Returns the gRPC arguments for the `dev` node with this index. */
 export function grpcArgs({ grpcPort }: GrpcPortFlags, index: number): readonly string[] {
   return grpcPort === undefined ? [] : ["--grpc", `127.0.0.1:${grpcPort + index}`];
 }
 
 function onGrpcBug(error: unknown): void {
-  printError("a call over gRPC met a bug in gramme");
+  printError("internal error while handling a gRPC call; this is a bug in gramme");
   printStderr(error instanceof Error ? (error.stack ?? error.message) : String(error));
 }
 
@@ -239,26 +230,25 @@ function gatewaySettings(
   return { listen, allowAnonymous, ...(tokens && { tokens }), ...(tls && { tls }) };
 }
 
-/** Of a door without TLS. */
+/** Warns if a gateway without TLS accepts tokens from other machines. */
 function warnPlaintextTokens(listen: string): void {
   const address = parseAddress(listen);
   if ("problem" in address || isLoopback(address.host)) return;
-  printStderr(`warning: ${listen} is plain TCP: whoever is on the way reads the tokens`);
+  printStderr(`warning: ${listen} does not use TLS, so tokens are sent in plain text`);
 }
 
 function onTokenFileError(problem: string): void {
-  printStderr(`warning: ${problem}. The tokens are those from before`);
+  printStderr(`warning: ${problem}. The previous tokens remain in use`);
 }
 
-/** The system does not let a node listen where it was told to. */
 
-/** The end that it means; what is another error comes back as it was. */
+/** Converts a failure to bind a port to a usage error. Returns other errors unchanged. */
 export function listenFailure(error: unknown, listen: string): unknown {
   const { code } = error as NodeJS.ErrnoException;
   if (code === "EADDRINUSE") {
     const port = listen.slice(listen.lastIndexOf(":") + 1);
-    const message = `port ${port} is in use: something else listens at ${listen}`;
-    return new CommandError(EXIT.usage, message, "stop that, or choose another port");
+    const message = `port ${port} is in use: another process is listening at ${listen}`;
+    return new CommandError(EXIT.usage, message, "stop that process, or choose another port");
   }
   if (code === "EADDRNOTAVAIL" || code === "EACCES" || code === "ENOTFOUND") {
     return new CommandError(EXIT.usage, `listen: cannot listen at ${listen}: ${code}`);

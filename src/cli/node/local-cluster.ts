@@ -1,8 +1,8 @@
 /**
- * A cluster on this machine, each node a process of its own, and when it counts as ready.
+ * Runs a cluster on this machine, with one child process per node.
  *
- * Ready means that writes succeed: one was put through every node, and held by all owners of its
- * key. That a node listens, or knows its peers, is not enough for whoever writes next.
+ * The cluster is ready once a write through each node has been stored on all replicas. Listening,
+ * or being connected to peers, does not yet guarantee that the next write succeeds.
  */
 import { spawn, type ChildProcess } from "node:child_process";
 import { type AddressInfo, createServer } from "node:net";
@@ -24,14 +24,14 @@ const HOST = "127.0.0.1";
 const READY_TIMEOUT_MS = 20_000;
 const PROBE_TIMEOUT_MS = 1_000;
 const RETRY_DELAY_MS = 50;
-/** In a bucket of its own, and deleted in the end: the deletion is all that stays of it. */
+/** The key of the readiness check. It is deleted afterward, which leaves only a tombstone. */
 const PROBE = keyOf("gramme.dev", "ready");
 
 export class LocalCluster {
   readonly nodes: readonly DevNode[];
   #isStopping = false;
 
-  /** What each node is given besides its name and address is `wordsFor` it. */
+  /** `argsFor` returns the arguments of a node in addition to its id, address and peers. */
   constructor(
     members: readonly LocalClusterMember[],
     argsFor: (member: LocalClusterMember) => readonly string[],
@@ -56,13 +56,15 @@ export class LocalCluster {
     }
   }
 
-  /** Rejects with a CommandError when a node has ended, or when it takes too long. */
+  /**
+   * Waits until the cluster is ready. Rejects with a CommandError if a node exits or on timeout.
+   */
   async ready(): Promise<void> {
     const deadlineAt = performance.now() + READY_TIMEOUT_MS;
     const bounded = sleep(READY_TIMEOUT_MS, undefined, { ref: false });
     const ready = Promise.all(this.nodes.map((node) => node.ready));
     await Promise.race([ready, ...this.nodes.map((node) => node.exited), bounded]);
-    let problem = "the nodes do not find each other";
+    let problem = "the nodes have not connected to each other";
     while (!this.#isStopping && performance.now() < deadlineAt) {
       const dead = this.nodes.find(({ isRunning }) => !isRunning);
       if (dead !== undefined) throw dead.failure();
@@ -75,7 +77,7 @@ export class LocalCluster {
     throw new CommandError(EXIT.unavailable, `${after}: ${problem}`);
   }
 
-  /** Resolves when every node has ended by itself. */
+  /** Resolves when all nodes have exited. */
   async ended(): Promise<void> {
     await Promise.all(this.nodes.map((node) => node.exited));
   }
@@ -85,7 +87,7 @@ export class LocalCluster {
     await Promise.all(this.nodes.map((node) => node.stop()));
   }
 
-  /** Why it cannot, or nothing. */
+  /** Writes the probe key through each node. Returns the error message, or "" on success. */
   async #writeThroughAll(): Promise<string> {
     try {
       for (const { address } of this.nodes) await probe(address, "put");
@@ -101,12 +103,12 @@ export function localMembers(ports: readonly number[]): readonly LocalClusterMem
   return ports.map((port, index) => ({ id: `n${index}`, address: `${HOST}:${port}` }));
 }
 
-/** Ports that nobody listens at now, held at once so that they differ. */
+/** Returns ports that are currently free. They are bound at the same time, so they are distinct. */
 export async function freePorts(count: number): Promise<readonly number[]> {
   return boundPorts(new Array<number>(count).fill(0));
 }
 
-/** Whether nobody listens at any of these ports now. */
+/** Returns whether all of these ports are currently free. */
 export async function areFree(ports: readonly number[]): Promise<boolean> {
   try {
     await boundPorts(ports);
@@ -134,8 +136,8 @@ async function boundPorts(ports: readonly number[]): Promise<readonly number[]> 
 }
 
 /**
- * A client that has just come knows one node only: its first request goes through that one. It is
- * not tried again, which would be through another.
+ * Sends one request through the node at `address`. A new client knows only that node, so its first
+ * request goes there. Retries are disabled because they would go through another node.
  */
 async function probe(address: string, operation: OperationKind): Promise<void> {
   const client = await connectToCluster([address], PROBE_TIMEOUT_MS);
@@ -150,26 +152,26 @@ async function probe(address: string, operation: OperationKind): Promise<void> {
   }
 }
 
-/**
- * One node of a `dev` cluster: a process that runs `gramme start`, what it says, and its end.
- *
- *     started ──says "ready"──▶ ready ──ends──▶ exited
- *        └────────ends, having said why───────────▲
- *
- * The process has a channel to this one and stops when the channel breaks, so a `dev` that is
- * killed outright leaves nobody behind. What the node remarks is passed on under its name.
- */
 
-/** A node waits for its open requests when it stops (limits.drainMs); one that hangs is killed. */
+/** A stopping node waits up to `limits.drainMs` for open requests. After this time it is killed. */
 const STOP_TIMEOUT_MS = 8_000;
 const ERROR_PREFIX = /^(?:error|hint): +/;
 
+/**
+ * One node of a local cluster: a child process that runs `gramme start`.
+ *
+ *     started ──prints "ready"──▶ ready ──exits──▶ exited
+ *        └────────exits with an error────────────────▲
+ *
+ * The child stops when its IPC channel closes, so killing the parent leaves no orphans. Its stderr
+ * is forwarded with the node id as a prefix.
+ */
 export class DevNode {
   readonly id: string;
   readonly address: string;
-  /** Resolves when it has said that it is ready; never when it ends before. */
+  /** Resolves when the node prints its ready line. Never settles if the node exits first. */
   readonly ready: Promise<void>;
-  /** Resolves when the process has ended, also when it never came to be. */
+  /** Resolves when the process has exited or has failed to spawn. */
   readonly exited: Promise<void>;
   readonly #args: readonly string[];
   readonly #errors: string[] = [];
@@ -201,7 +203,7 @@ export class DevNode {
     return ["gramme", ...this.#args].join(" ");
   }
 
-  /** Once. `onExit` is told how it ended. */
+  /** Spawns the process. Call it once. `onExit` receives the signal or exit code. */
   start(onExit: (status: string) => void): void {
     const args = [...process.execArgv, process.argv[1]!, ...this.#args];
     const child = spawn(process.execPath, args, { stdio: ["ignore", "pipe", "pipe", "ipc"] });
@@ -213,7 +215,7 @@ export class DevNode {
     });
     createInterface({ input: child.stderr! }).on("line", (line) => this.#onStderrLine(line));
     child.once("error", (error) => this.#errors.push(error.message));
-    // Not `exit`: what it remarked last is still to be read then.
+    // Use `close` instead of `exit`, which can fire before the last output has been read.
     child.once("close", (code, signal) => {
       this.#exitCode = code;
       this.#isRunning = false;
@@ -222,9 +224,9 @@ export class DevNode {
     });
   }
 
-  /** Why it ended before it was ready. */
+  /** Returns the error for a node that exited before it was ready. */
   failure(): CommandError {
-    const [problem = "it ended and said nothing"] = this.#errors;
+    const [problem = "it exited without an error message"] = this.#errors;
     const isUsageError = this.#exitCode === EXIT.usage;
     const hint = isUsageError ? "choose other ports with --base-port" : "";
     const exitCode = isUsageError ? EXIT.usage : EXIT.unavailable;
@@ -243,7 +245,7 @@ export class DevNode {
   #onStderrLine(line: string): void {
     const plain = stripVTControlCharacters(line);
     if (plain.trim() === "" || this.#isStopping) return;
-    // Why it could not start is said once, by whoever asks for the failure.
+    // Startup errors are collected instead of printed, so that `failure` reports them only once.
     if (!this.#wasReady && ERROR_PREFIX.test(plain)) {
       this.#errors.push(plain.replace(ERROR_PREFIX, ""));
       return;

@@ -8,8 +8,8 @@ const PEERS = ["n0", "n1", "n2"].map((id, index) => ({ id, address: `127.0.0.1:7
 const SETTINGS = { id: "n0", listen: "127.0.0.1:7400", peers: PEERS };
 
 for (const isStopping of [false, true]) {
-  const then = isStopping ? "not when it is stopped meanwhile" : "as soon as nobody else comes";
-  test(`peer watch: with one of two peers it is ready, ${then}`, (t) => {
+  const then = isStopping ? "unless it is stopping" : "after the grace period";
+  test(`node reporter: reports ready with one of two peers ${then}`, (t) => {
     t.mock.timers.enable({ apis: ["setTimeout"] });
     const output: string[] = [];
     const write = t.mock.method(process.stdout, "write", (line: string) => output.push(line) > 0);

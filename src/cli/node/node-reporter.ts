@@ -1,10 +1,10 @@
 /**
- * Follows the peers of a node that was just started by the node's facts: says when it is ready, and
- * who comes and goes.
+ * Prints the progress of `gramme start` from the node's events: readiness, peer changes and
+ * warnings. It also notifies systemd.
  *
- *     some peers linked      any key has its quorum, with this node or without it
- *     all of them, or        it could take the place of one that stops: who restarts nodes one
- *     nobody else for 3 s    after the other may go on
+ * A node is ready when it is connected to all peers, or 3 s after it has enough peers for every key
+ * to reach its quorum. The grace period lets the remaining peers connect, so that a rolling restart
+ * can safely stop the next node.
  */
 import { execFile } from "node:child_process";
 import type { BootReason } from "../../core/cluster/identity/boot.ts";
@@ -18,51 +18,52 @@ import type { NodeEvent, RestoreCheckEvent } from "../../server/runtime/events.t
 import { EXIT } from "../shared/exit-codes.ts";
 import { printStderr, printError, formatDuration, print } from "../shared/output.ts";
 
-/** Peers that do not come are done without after so long. */
+/** How long a node with a quorum waits for its remaining peers before it reports ready. */
 const READY_GRACE_MS = 3_000;
-/** Refusals remembered, so as not to repeat them. */
+/** Maximum number of rejection messages remembered for deduplication. */
 const REJECTIONS_MAX = 256;
 
 const BOOT_MESSAGES: Readonly<Record<BootReason, string>> = {
   first: "",
   clean: "",
-  unclean: "the last run did not stop in order: its epochs are not used again",
-  copied: "the directory is a copy of another: this node goes on under a new identity",
-  restored: "the directory or its rows come from a backup: this node goes on under a new identity",
-  superseded: "other nodes know a younger boot: this node goes on under a new identity",
-  damaged: "the stored identity cannot be read: this node goes on under a new one",
-  exhausted: "the epochs of the identity are used up: this node goes on under a new one",
+  unclean: "the previous run did not shut down cleanly; its key epochs will not be reused",
+  copied: "the data directory is a copy; this node continues with a new identity",
+  restored: "the data was restored from a backup; this node continues with a new identity",
+  superseded: "other nodes have seen a newer boot of this node; it continues with a new identity",
+  damaged: "the stored identity is unreadable; this node continues with a new identity",
+  exhausted: "the identity has run out of key epochs; this node continues with a new identity",
 };
 
-/** What a clean stop would not have left. */
+/**
+ * Prints a message if the boot was neither the first nor after a clean shutdown, and any findings.
+ */
 function reportBoot({ reason, findings }: Extract<NodeEvent, { kind: "storage-opened" }>): void {
   if (BOOT_MESSAGES[reason] !== "") printStderr(BOOT_MESSAGES[reason]);
   if (findings !== "") printStderr(`found in the data directory: ${findings}`);
 }
 
-/** What becomes of rows that were put back. */
+/** Prints the progress and result of the restore check. */
 function reportRestoreCheck(event: RestoreCheckEvent): void {
   if (event.kind === "restore-check-waiting") return printStderr(`waiting: ${event.reason}`);
   if (event.kind === "restored-data-accepted") {
-    return printStderr(`its rows, which were put back, count`);
+    return printStderr("the restored data was accepted");
   }
   printStderr(
-    `its rows, which were put back, are too old: the others have forgotten deletions since. They ` +
-      `were moved to ${event.path}, and what the others hold fills this node again`,
+    "the restored data is too old: other nodes have collected tombstones since. It was " + `moved to ${event.path}, and this node will be refilled from the other replicas`,
   );
 }
 
 export class NodeReporter {
   isStopping = false;
-  /** Resolves when the node is no member any more. */
+  /** Resolves when the node has been removed from the cluster. */
   readonly removed: Promise<void>;
   readonly #id: string;
   readonly #config: NodeConfig;
   readonly #connected: Set<string> = new Set();
   readonly #lost: Set<string> = new Set();
-  /** Those that were told: whoever is refused comes again for ever, and is told the same. */
+  /** Rejections already printed. A rejected node retries forever and would repeat the message. */
   readonly #rejections: Set<string> = new Set();
-  /** Undefined before it knows them. */
+  /** The other members. Undefined until the first `members-updated` event. */
   #peers: ReadonlySet<string> | undefined = undefined;
   #missingMax = 0;
   #address = "";
@@ -89,17 +90,17 @@ export class NodeReporter {
     if (event.kind === "restored-data-quarantined") return reportRestoreCheck(event);
     if (event.kind === "join-waiting") return printStderr(`waiting: ${event.reason}`);
     if (event.kind === "certificate-reloaded") {
-      return printStderr(`${event.path} was renewed: valid until ${event.expiresAt}`);
+      return printStderr(`reloaded certificate ${event.path}: valid until ${event.expiresAt}`);
     }
     if (event.kind === "certificate-rejected") {
-      return printStderr(`a certificate cannot be used, and the old one is: ${event.problem}`);
+      return printStderr(`cannot use the new certificate, so the previous one remains in use: ${event.problem}`);
     }
     if (this.isStopping) return;
     if (event.kind === "members-updated") return this.#onMembers(event.layout);
     if (event.kind === "removed") return this.#onNodeRemoved(event);
     if (event.kind === "peer-connected") return this.#onConnected(event.peer);
     if (event.kind === "peer-lost") return this.#onLost(event.peer);
-    if (event.kind === "row-damaged") printStderr(`a damaged row in bucket ${bucketOf(event.key)}`);
+    if (event.kind === "row-damaged") printStderr(`found a damaged row in bucket ${bucketOf(event.key)}`);
     if (event.kind === "sends-dropped") {
       printStderr(`${event.peer} is too slow: dropping messages to it`);
     }
@@ -107,7 +108,7 @@ export class NodeReporter {
     if (event.kind === "connection-rejected") this.#onRejected(event);
   }
 
-  /** All its doors are open. */
+  /** Call this once all gateways are serving. */
   onServing(): void {
     this.#isServing = true;
     this.#checkReady();
@@ -142,12 +143,12 @@ export class NodeReporter {
 
   #onNodeRemoved({ clusterId, epoch }: Extract<NodeEvent, { kind: "removed" }>): void {
     print(`removed ${this.#id} from cluster ${clusterId} at epoch ${epoch}`);
-    printStderr("the others hold all that it had, and its id is not used again");
+    printStderr("its data is now on the other nodes, and its id cannot be reused");
     this.#onRemoved();
   }
 
   #onSeedQueried({ seed, found: met, problem }: Extract<NodeEvent, { kind: "seed-probed" }>): void {
-    const found = met.length === 0 ? "nobody new is there" : `met ${met.join(", ")}`;
+    const found = met.length === 0 ? "no new nodes found" : `found ${met.join(", ")}`;
     printStderr(`seed ${seed}: ${problem === "" ? found : problem}`);
   }
 
@@ -157,11 +158,12 @@ export class NodeReporter {
     message,
     remote,
   }: Extract<NodeEvent, { kind: "connection-rejected" }>): void {
-    // What a seed answers is told where it was asked, and who waits for its cluster comes soon.
+    // `seed-probed` reports rejections by seeds. A node that is still bootstrapping will start
+    // soon.
     if (remote.startsWith("seed ") || code === "UNFOUNDED") return;
-    // Each connection comes from another port.
+    // Omit the port, which differs for each incoming connection.
     const host = by === "us" ? remote.slice(0, remote.lastIndexOf(":")) : remote;
-    const rejection = `${host}: ${code}, refused by ${by}: ${message}`;
+    const rejection = `${host}: ${code}, rejected by ${by}: ${message}`;
     if (this.#rejections.has(rejection)) return;
     if (this.#rejections.size >= REJECTIONS_MAX) this.#rejections.clear();
     this.#rejections.add(rejection);
@@ -175,7 +177,7 @@ export class NodeReporter {
   }
 
   #onConnected(peer: string): void {
-    if (this.#lost.delete(peer)) printStderr(`linked with ${peer} again`);
+    if (this.#lost.delete(peer)) printStderr(`reconnected to ${peer}`);
     this.#connected.add(peer);
     this.#checkReady();
   }
@@ -207,7 +209,7 @@ export class NodeReporter {
     this.#isReady = true;
     clearTimeout(this.#graceTimer);
     const [connected, all] = [peers.size - this.#missing().length, peers.size];
-    print(`ready ${this.#id} at ${this.#address}, linked with ${connected} of ${all} peers`);
+    print(`ready ${this.#id} at ${this.#address}, connected to ${connected} of ${all} peers`);
     notifySupervisor("READY=1");
   }
 
@@ -216,26 +218,29 @@ export class NodeReporter {
   }
 }
 
-/** What a node owes whoever runs it: to say when it is ready, and to be gone in time. */
 
 const NOTIFY_TIMEOUT_MS = 5_000;
 
 /**
- * For systemd's `Type=notify`. Node.js has no local datagram sockets, so its own program says it.
+ * Supports systemd's `Type=notify`. Runs `systemd-notify` because Node.js has no Unix datagram
+ * sockets.
  */
 function notifySupervisor(state: "READY=1" | "STOPPING=1"): void {
   if (process.env["NOTIFY_SOCKET"] === undefined) return;
   execFile("systemd-notify", [state], { timeout: NOTIFY_TIMEOUT_MS }, (error) => {
-    if (error !== null) printStderr(`warning: systemd was not told ${state}: ${error.message}`);
+    if (error !== null) printStderr(`warning: cannot send ${state} to systemd: ${error.message}`);
   });
 }
 
-/** To end before all is in order is as safe as a kill, and says why. */
+/**
+ * Notifies systemd of the shutdown and forces an exit after `timeoutMs`. A forced exit is as safe
+ * as being killed, and it lets the process print the reason.
+ */
 export function beginStopping(id: string, timeoutMs: number): void {
   notifySupervisor("STOPPING=1");
   const forceExit = (): void => {
-    const hint = "its next start is as after a kill; --shutdown-timeout gives it more time";
-    printError(`${id} has not stopped in order within ${formatDuration(timeoutMs)}`, hint);
+    const hint = "the next start recovers as after a crash; raise --shutdown-timeout to allow more time";
+    printError(`${id} did not shut down within ${formatDuration(timeoutMs)}`, hint);
     process.exit(EXIT.unavailable);
   };
   setTimeout(forceExit, timeoutMs).unref();

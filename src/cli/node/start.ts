@@ -1,15 +1,15 @@
 /**
- * `gramme start`: one node in the foreground.
+ * `gramme start`: runs one node in the foreground. It prints two lines during startup:
  *
- *     listening n0 at 127.0.0.1:7400      it can be reached
- *     ready n0 at 127.0.0.1:7400 …        it has its peers: another one may be stopped now
+ *     listening n0 at 127.0.0.1:7400      the port accepts connections
+ *     ready n0 at 127.0.0.1:7400 …        peers are connected; another node may now be stopped
  *
- * Or, when the cluster is there already, with `--join`: it waits until that takes it for a member.
+ * With `--join`, the node first waits until the cluster has added it as a member.
  *
- * It stops, and says so, when it is told to by a signal, when it was removed from its cluster, when
- * whoever started it with a channel is gone (so that `dev` never leaves orphans), and when
- * something happened after which its state is unknown (law 9). The first three let open requests
- * finish and end with 0.
+ * The node shuts down on a signal, when it is removed from the cluster, or when its parent's IPC
+ * channel closes (so that `gramme dev` leaves no orphans). In these cases open requests can finish
+ * and the exit code is 0. After an error that leaves its state unknown, it exits immediately (fail
+ * stop).
  */
 import type { Command } from "commander";
 import { AnnouncedMember } from "../../overlay/announced-member.ts";
@@ -117,13 +117,13 @@ async function run(
   reporter.isStopping = true;
   const undelivered = await drainHints(node.host, node.settings.limits.drainMs);
   if (undelivered > 0) {
-    printStderr(`${undelivered} writes that it keeps for others are not with them yet`);
+    printStderr(`stopping with ${undelivered} undelivered hints`);
   }
   await (announced?.close() ?? node.stop());
   print(`stopped ${settings.id}`);
 }
 
-/** Nothing when it was told to stop while it waited. */
+/** Returns undefined if the node was stopped while it waited for other nodes. */
 async function startOrAbort(
   settings: NodeSettings,
   onEvent: (event: NodeEvent) => void,

@@ -1,6 +1,6 @@
 /**
- * How a node is, for people and scripts: what `status-ask` is answered with. A JSON document that
- * gains fields with releases and loses none.
+ * The status document of a node. It is sent as JSON in response to a status request, and `gramme
+ * status` displays it. Later releases may add fields but never remove them.
  */
 import type { BootReason } from "../cluster/identity/boot.ts";
 import type { LoadReport } from "../replication/admission/load-monitor.ts";
@@ -12,39 +12,42 @@ import type { ScrubResult } from "../storage/log/scrub.ts";
 export interface RequestsStatus {
   readonly reads: number;
   readonly writes: number;
-  /** Of both. */
+  /** Number of reads and writes that failed. */
   readonly failed: number;
-  /** How many took less than 1/8 ms, less than 1/4 ms, and so on; the last are all others. */
+  /**
+   * A latency histogram: the counts below 1/8 ms, below 1/4 ms, and so on, doubling each time. The
+   * buckets are not cumulative, and the last one counts all slower requests.
+   */
   readonly durations: readonly number[];
 }
 
 export interface TransferStatus {
   readonly partitions: number;
   readonly bytes: number;
-  /** In which any of them was on its way. */
+  /** Time during which at least one of the transfers was running. */
   readonly elapsedMs: number;
 }
 
 export type PeerState = "down" | "connecting" | "connected";
 
-/** In the order of going out. */
+/** The classes of outbound messages, from highest to lowest priority. */
 export const LANES = ["membership", "requests", "read-repair", "hints", "anti-entropy"] as const;
 export type LaneName = (typeof LANES)[number];
 
 export interface PeerStatus {
   readonly id: string;
-  /** Empty while nobody has told it. */
+  /** Empty until the address is known. */
   readonly address: string;
   readonly state: PeerState;
-  /** Why it is not connected, as far as this node knows; empty when it is. */
+  /** The last known reason that the peer is not connected. Empty while it is connected. */
   readonly problem: string;
-  /** Messages that found no connection or no room, since the start. */
+  /** Messages dropped since startup because there was no connection or the send queue was full. */
   readonly droppedCount: number;
-  /** Requests that were not sent, since their time passed while they waited. */
+  /** Requests that timed out in the send queue and were never sent. */
   readonly expiredCount: number;
-  /** Bytes that wait for it now. */
+  /** Bytes waiting to be sent to the peer. */
   readonly outboundBytes: number;
-  /** Of those, by class, what waits for its turn since the peer takes less than it is sent. */
+  /** The part of `outboundBytes` that is queued because the peer reads too slowly, by lane. */
   readonly queuedBytes: Readonly<Partial<Record<LaneName, number>>>;
 }
 
@@ -52,22 +55,22 @@ export interface StorageStatus {
   readonly dir: string;
   readonly engine: EngineKind;
   readonly sync: SyncKind;
-  /** What this boot made of what it found: see `core/identity/boot.ts`. */
+  /** The state in which this boot found the directory. See `core/cluster/identity/boot.ts`. */
   readonly boot: BootReason;
-  /** What a clean stop does not leave, in words; empty when nothing. */
+  /** Describes anything found on disk that a clean shutdown does not leave. Empty if none. */
   readonly findings: string;
-  /** What the last look at everything on the disk found; nothing before its end. */
+  /** The result of the last full scrub, or null if none has finished. */
   readonly scrub: ScrubResult | null;
-  /** Where rows lie that were put back and were too old; nothing here touches them again. */
+  /** Paths of restored data that was too old and was moved aside. The node never touches them. */
   readonly quarantined: readonly string[];
 }
 
-/** Of anti-entropy: a pair is a partition that the node owns and another owner of it. */
+/** Anti-entropy progress. A pair is one of this node's partitions and one other replica of it. */
 export interface AntiEntropyStatus {
   readonly pairs: number;
-  /** Pairs that were proven in sync since the node started. */
+  /** Pairs that have been verified as in sync since the node started. */
   readonly verified: number;
-  /** How long ago the oldest of their last proofs was; null when there is none. */
+  /** Time since the least recently verified pair was verified, or null if there is none. */
   readonly oldestVerifiedMs: number | null;
 }
 
@@ -78,39 +81,39 @@ export interface NodeStatus {
   readonly version: string;
   readonly pid: number;
   readonly state: "waiting" | "running" | "stopping" | "stopped";
-  /** Why it does not take part yet, in words: its rows were put back. Nothing when it does. */
+  /** Explains why the node is waiting for the check of its restored data. Otherwise null. */
   readonly restoreCheck: string | null;
   readonly generation: number;
   readonly layoutEpoch: number;
   readonly peers: readonly PeerStatus[];
   readonly keys: number;
-  /** Of keys and rows together, without the engine's own structures. */
+  /** Total size of keys and rows, excluding the engine's overhead. */
   readonly bytes: number;
   readonly openRequests: number;
   readonly requests: RequestsStatus;
-  /** Of its process. */
+  /** CPU time used by the whole process. */
   readonly cpuMs: number;
   readonly residentBytes: number;
-  /** What is kept for owners that could not be reached: one for each key and owner. */
+  /** Number of hints stored for unavailable replicas, one per key and target. */
   readonly hints: number;
   readonly repair: AntiEntropyStatus;
-  /** How busy it is, and what gives way to that. */
+  /** The current load, and how much background work is throttled. */
   readonly load: LoadReport;
-  /** Deletions that are not forgotten yet, of the keys whose home this node is. */
+  /** Uncollected tombstones of the keys for which this node is the preferred coordinator. */
   readonly tombstones: TombstoneGcReport;
-  /** It lost its disk, and does not vote on the registers of `cas` buckets any more. */
+  /** True while the node recovers lost acceptor state and cannot vote on keys of `cas` buckets. */
   readonly casRecovering: boolean;
-  /** The last partitions that it was brought as a new owner; nothing when there were none. */
+  /** The most recent partition transfers that this node received, or null if there were none. */
   readonly lastTransfer: TransferStatus | null;
-  /** When its certificate expires, as ISO 8601; nothing for a node that speaks plain TCP. */
+  /** Expiry of the node's certificate in ISO 8601 format, or null without TLS. */
   readonly certificateExpiresAt: string | null;
-  /** Where it serves those who speak other protocols, by the names of these. */
+  /** The addresses of the gateways, by protocol name. */
   readonly listeners: Readonly<Record<string, string>>;
-  /** Connections of native clients. */
+  /** Number of native client connections. */
   readonly clients: number;
-  /** Nothing with another engine than `log`. */
+  /** Activity of the `log` engine, or null for other engines. */
   readonly log: LogActivity | null;
   readonly uptimeMs: number;
-  /** Nothing for a node that keeps its rows in memory. */
+  /** Null for a node that stores its data in memory. */
   readonly storage: StorageStatus | null;
 }

@@ -3,52 +3,58 @@
  * are declared in `server/config/replication-settings.ts`.
  */
 export interface NodeConfig {
-  /** Owners that must answer a read, and hold a write, when the request does not say. */
+  /** Default number of replicas that must respond to a read (`r`) or store a write (`w`). */
   readonly r: number | "one" | "quorum" | "all";
   readonly w: number | "one" | "quorum" | "all";
   /**
-   * Of those, owners proper: others may stand in for the rest while they cannot be reached. With
-   * the same level as `r` and `w` nobody stands in.
+   * How many of those must be primary replicas. Fallbacks may replace the rest while they are
+   * unavailable. Setting these to the same level as `r` and `w` gives a strict quorum.
    */
   readonly pr: number | "one" | "quorum" | "all";
   readonly pw: number | "one" | "quorum" | "all";
   readonly requestTimeoutMs: number;
   readonly requestTimeoutMsMax: number;
-  /** How long the asked owners may be silent before a read asks the others too. */
+  /** Time to wait for the first replicas before a read also queries the others. */
   readonly speculativeReadDelayMs: number;
   /**
-   * The share of the reads, 0 to 1, that may ask one further owner sooner than that, because the
-   * asked ones take longer than they usually do.
+   * Fraction of reads, from 0 to 1, that may query one extra replica before that delay because the
+   * first replicas are slower than normal.
    */
   readonly hedgeRatio: number;
-  /** How long owners may be silent before another node stands in for a write that needs it. */
+  /** Time to wait for unresponsive replicas before a write that needs a fallback uses one. */
   readonly fallbackDelayMs: number;
-  /** Requests that a node coordinates or forwards at one time; more are refused with OVERLOADED. */
+  /**
+   * Maximum number of requests that a node coordinates or forwards at a time. Further requests fail
+   * with OVERLOADED.
+   */
   readonly inFlightMax: number;
-  /** Bytes of keys, values and contexts of those requests. */
+  /** Maximum total size of the keys, values and contexts of those requests. */
   readonly inFlightBytesMax: number;
   readonly valueBytesMax: number;
   /**
-   * Bytes of all siblings that a client's put may leave together. A record travels in one frame,
-   * and each owner may add as much before it hears of the others.
+   * Maximum total size of a key's siblings after a client's put. A record must fit in one frame,
+   * and each replica may accept this much before it receives the writes of the others.
    */
   readonly recordBytesMax: number;
-  /** Siblings that a client's put may leave behind. Replication is never refused. */
+  /** Maximum number of siblings after a client's put. Replicated writes are exempt. */
   readonly siblingsMax: number;
-  /** Entries that a client's context may carry. */
+  /** Maximum number of entries in a client's context. */
   readonly vectorEntriesMax: number;
-  /** Bytes of writes that are kept for owners that cannot be reached: for one of them, for all. */
+  /** Maximum size of the hints stored for one target, and (`hintBytesMax`) for all targets. */
   readonly hintBytesPerTargetMax: number;
   readonly hintBytesMax: number;
-  /** For an owner that is away longer nothing more is kept: anti-entropy mends it. */
+  /** No more hints are stored for a replica that has been down longer. Anti-entropy repairs it. */
   readonly hintWindowMs: number;
-  /** How long an owner is left in peace that can be reached again … */
+  /** Delay between a replica reconnecting and the start of hint delivery. */
   readonly hintDeliveryDelayMs: number;
-  /** … and how many it is told in a second then. */
+  /** Maximum number of hints delivered to one replica per second. */
   readonly handoffRowsPerSecond: number;
-  /** How often a node looks whether deletions can be forgotten. */
+  /** Interval between checks for tombstones that can be collected. */
   readonly gcIntervalMs: number;
-  /** How long an era lasts at least: what takes two of them is given up while deletions go. */
+  /**
+   * Minimum length of a GC epoch. While tombstones are being collected, work that spans two epochs
+   * is abandoned.
+   */
   readonly gcEpochMs: number;
 }
 

@@ -115,7 +115,7 @@ async function controlChange(
   for (let retries = 0; ; retries++) {
     const layout = host.layout();
     const { change, epoch } = layout;
-    if (change === undefined) return rejection(`no change is under way, at epoch ${epoch}`);
+    if (change === undefined) return rejection(`no layout change is in progress at epoch ${epoch}`);
     if (action !== "revert" && change.isPaused === isPause) return { kind: "agreed", epoch };
     const next = action === "revert" ? revertChange(layout) : withPause(layout, isPause);
     const result = await propose(host, next);

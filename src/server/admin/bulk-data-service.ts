@@ -1,22 +1,22 @@
 /**
- * Where a node serves backups, restores and scans: it reads out what it stores, and joins what it
- * gets.
+ * Serves backups, restores, scans and the change feed on a node.
  *
- *     rows-ask, keys-ask ─▶ waits ─▶ a slice, then a rest ─▶ rows-told
- *     join-ask ─▶ node.receive(write), one for each record ─▶ durable ─▶ join-told
- *     register-keys-ask ─▶ waits ─▶ node.receive(registers-ask), then a rest ─▶ register-keys-told
- *     news-ask ─▶ news-board.ts ─▶ news-told
+ *     rows-request, keys-request ─▶ queue ─▶ read a page, pause ─▶ rows-response
+ *     register-keys-request ─▶ queue ─▶ query the node, pause ─▶ register-keys-response
+ *     merge-request ─▶ one write message per record ─▶ durable ─▶ merge-response
+ *     change-feed-request ─▶ change-feed.ts ─▶ change-feed-response
  *
- * Reading takes little of a turn, and a ninth of the time while clients are served, or less when
- * they have to wait, however much is asked for at once: so requests go on beside it.
+ * Reads are throttled so that client requests continue, however much bulk work is queued. They take
+ * a small part of each tick, at most a ninth of the time while clients are being served, and less
+ * under load.
  *
- * A record to join goes the way of a peer's write, from a sender that no node can be: so the rules
- * of the replica hold for it, above all the one about dots of its own that come from elsewhere, and
- * it is told only when it is durable (law 1). A damaged row is not replaced: what is in a backup
- * may be older than what other owners still hold, and this owner would vouch for it.
+ * A record to merge enters the node as a peer's write, from a sender id that no node can have. The
+ * replica's rules therefore apply, in particular the one for its own dots arriving from elsewhere,
+ * and the record is acknowledged only once it is durable. A damaged row is not replaced: the backup
+ * may be older than the copies on other replicas, and this replica would then report it as valid.
  *
- * Whoever asks says by which layout. A later one does not matter where it leaves a partition as it
- * was.
+ * Each request carries the client's layout epoch. A newer layout causes a rejection only if it
+ * changed the partition in question.
  */
 import { IdTable } from "../../core/base/id-table.ts";
 import { type ListRegistersResponse, casEnvelope } from "../../core/consensus/cas/messages.ts";
@@ -48,25 +48,33 @@ import type { Host } from "../runtime/host.ts";
 import { ChangeFeed } from "./change-feed.ts";
 import { ScanCursorCodec } from "./scan-cursor.ts";
 
-/** Who the node believes to have sent the records: no node has such an id. */
+/** The sender of the messages that this service injects. It is not a valid node id. */
 export const BULK_SENDER_ID: NodeId = "(copier)" as NodeId;
 
-/** Whoever asked. Told once for each question, maybe while the node runs: it only records. */
+/**
+ * Receives one response per request. It may be called while the node is running, so it must not
+ * call back into the host.
+ */
 export interface BulkRequester {
   respond(answer: BulkResponse): void;
 }
 
 const MIB = 1024 * 1024;
-/** Questions that take no longer than this together are answered in one turn. */
+/** Queued requests are served in the same tick until they have used this much time. */
 const TICK_BUDGET_MS = 0.5;
-/** A scan is asked for so many rows at a time: they may be much longer than those before. */
+/**
+ * Maximum rows per engine scan. It is small because later rows may be much larger than earlier
+ * ones.
+ */
 const SCAN_ROWS_MAX = 32;
 const QUEUE_LENGTH_MAX = 256;
-/** Of one asker, who may not read the answers: a row in each of them is as long as it is. */
+/** Bounds the memory for a client that does not read, since each response may hold a large row. */
 const QUEUED_PER_REQUESTER_MAX = 8;
-/** Records that are being joined. A question comes in one frame, which is shorter. */
+/**
+ * Maximum total size of the records being merged. It exceeds the default size of a request frame.
+ */
 const MERGE_BYTES_MAX: number = 64 * MIB;
-/** Nobody gives up on it. */
+/** Injected writes never expire. */
 const NO_DEADLINE_MS: number = Number.MAX_SAFE_INTEGER;
 
 interface QueuedRequest {
@@ -74,7 +82,7 @@ interface QueuedRequest {
   readonly requester: BulkRequester;
 }
 
-/** A join-ask whose records are not all durable yet. */
+/** A merge request whose records are not all durable yet. */
 interface PendingMerge {
   readonly requester: BulkRequester;
   readonly id: number;
@@ -95,10 +103,10 @@ export class BulkDataService {
   readonly #queue: QueuedRequest[] = [];
   readonly #records: IdTable<PendingMergeRecord> = new IdTable();
   #mergeBytes = 0;
-  /** What the node has just said of its registers. */
+  /** Receives the node's synchronous response in `#listRegisterKeys`. */
   #registersResponse: ListRegistersResponse | undefined = undefined;
   #isScheduled = false;
-  /** A slice that took long is followed by a rest that is longer. */
+  /** Each batch of reads is followed by a pause in proportion to its duration. */
   #pauseEndsAt = 0;
 
   constructor(host: Host) {
@@ -117,7 +125,7 @@ export class BulkDataService {
     this.#schedule();
   }
 
-  /** What the node says to whoever sent it a record. */
+  /** Handles a message that the node sent to `BULK_SENDER_ID`. */
   onReply(message: Message): void {
     if (message.kind === "cas" && message.payload.kind === "list-registers-response") {
       this.#registersResponse = message.payload;
@@ -164,8 +172,8 @@ export class BulkDataService {
   };
 
   /**
-   * It is many rows at once, as when a partition moves, and gives way as that does; and since it
-   * takes processor time alone, it gives way once more when that is scarce.
+   * Bulk reads are throttled like partition transfers. They are CPU-bound, so the share for storage
+   * work, which falls when CPU time is scarce, applies as well.
    */
   #backgroundShare(): number {
     const { shares } = this.#host.load();
@@ -178,7 +186,7 @@ export class BulkDataService {
   #read(request: BulkRowsRequest | BulkKeysRequest, requester: BulkRequester): void {
     const { epoch, partition, position } = request;
     const layout = this.#host.layout();
-    // For others anybody may keep something.
+    // Any node may store hints for a partition, even if it is not an owner.
     const isHinted = request.kind === "keys-request" && request.isHinted;
     const isKnown = partition < layout.partitionCount;
     const isOwner = isKnown && (isHinted || layout.isOwner(this.#host.id, partition));
@@ -191,7 +199,7 @@ export class BulkDataService {
     requester.respond(this.#readPage(request.id, plan, from) ?? this.#rejection(request, "busy"));
   }
 
-  /** The node answers at once, or not at all: then it does not know that list. */
+  /** The node responds synchronously, or not at all if it does not know the list. */
   #listRegisterKeys(request: RegisterKeysRequest, requester: BulkRequester): void {
     const { id, partition, list, page } = request;
     const layout = this.#host.layout();
@@ -219,8 +227,8 @@ export class BulkDataService {
   }
 
   /**
-   * A step that turns out much longer than asked for is taken again, row by row: a scan can only
-   * stop between two of its slices.
+   * Reads one page. A scan can stop only between slices, so a slice that is much larger than the
+   * page allows is read again, one row at a time.
    */
   #readPage(
     id: number,
@@ -252,7 +260,7 @@ export class BulkDataService {
       rows += slice.entries.length + (slice.damaged?.length ?? 0);
       bytes += sliceBytes;
       position = slice.next;
-      // As many as there is room for, if they are like those before.
+      // Estimate how many more rows fit, from the average size so far.
       const estimatedRows =
         bytes === 0 ? limitMax : Math.floor(((bytesMax - bytes) * rows) / bytes);
       limit = Math.max(1, Math.min(limitMax, estimatedRows));
@@ -281,7 +289,7 @@ export class BulkDataService {
         continue;
       }
       const epoch = layout.epochOf(layout.partitioner.of(key));
-      // Others may have to hold it too since that layout, and are not told by who asks.
+      // The newer layout may have added replicas to which the client is not sending the record.
       if (epoch > request.epoch) {
         this.#completeRecord(merge, index, "stale-epoch");
         continue;
@@ -313,35 +321,35 @@ export class BulkDataService {
   }
 }
 
-/** An era that has ended meanwhile is a reason to ask again, as an epoch is. */
+/** An outdated GC epoch is reported like an outdated layout epoch, so that the client retries. */
 function toMergeResult(reason: RejectReason): BulkMergeResult {
   return reason === "late" ? "stale-epoch" : reason;
 }
 
 /**
- * What a question about rows is told of each of them.
+ * Describes which rows a request reads and which part of each row it returns.
  *
- *     rows-ask            the record                                a backup
- *     keys-ask            its outline, where the key begins so      a scan
- *     keys-ask, kept      the same of what is kept for others
+ *     rows-request            the full record                       backups
+ *     keys-request            record metadata, filtered by prefix   scans
+ *     keys-request, hinted    the same for hints
  */
 
 interface ScanPlan {
-  /** The partition of the engine where these rows lie. */
+  /** The engine partition that holds the rows. */
   readonly enginePartition: number;
-  /** Of rows that are read for one answer. */
+  /** Limit on the bytes read for one response. */
   readonly bytesMax: number;
-  /** After so long in one turn an answer ends early. */
+  /** A page ends early after this much time. */
   readonly msMax: number;
   readonly matches: (key: Key) => boolean;
-  /** Nothing for a row that is none. */
+  /** Returns undefined if the row cannot be decoded. */
   readonly extractRecord: (row: Uint8Array) => Uint8Array | undefined;
 }
 
-/** Of one answer, whatever is asked for, but for a row that is longer by itself. */
+/** Upper bound on the page size that a client can request. A single row may exceed it. */
 const PAGE_BYTES_MAX: number = 1024 * 1024;
 const ROWS_MS_MAX = 4;
-/** A backup is a chore of the night; keys are asked for at any time. */
+/** Lower than `ROWS_MS_MAX`, because scans run at any time and backups typically run off-peak. */
 const KEYS_MS_MAX = 1;
 
 function scanPlanFor(request: BulkRowsRequest | BulkKeysRequest): ScanPlan {

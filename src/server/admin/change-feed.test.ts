@@ -13,7 +13,7 @@ function request(feed: ChangeFeed, from: number): Promise<ChangeFeedResponse> {
   );
 }
 
-test("news: an answer that was lost is told again, until it is forgotten", async () => {
+test("change feed: repeats a lost response, and reports a gap once the items are evicted", async () => {
   const feed = new ChangeFeed(HOST);
   const { next } = await request(feed, FROM_NOW);
   const waiting = request(feed, next);

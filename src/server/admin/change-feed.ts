@@ -1,13 +1,13 @@
 /**
- * What is new at this node, for whoever asks: the keys whose writes it has coordinated, and
- * messages that were published through it.
+ * The change feed of a node: the keys of the writes that it coordinated, and the messages published
+ * through it. Clients read it by long polling.
  *
- *     … 7 8 9 10 11 12 │            ask from 10: told 10 to 12, and to go on from 13
- *       first          next         ask from 13: waits a moment for more
- *                                   ask from 3: told that there is a gap
+ *     … 7 8 9 10 11 12 │            poll from 10: returns 10 to 12, and 13 as the next position
+ *       first          next         poll from 13: waits briefly for new items
+ *                                   poll from 3: reports a gap
  *
- * Nothing is kept for anybody in particular, so a slow listener costs nothing, and one that lost
- * its connection goes on where it was. While nobody asks, nothing is kept at all.
+ * All clients share one buffer, so a slow client costs no extra memory and a client that reconnects
+ * resumes where it left off. Without clients, nothing is buffered.
  */
 import { randomInt } from "node:crypto";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
@@ -25,7 +25,7 @@ import type { Host } from "../runtime/host.ts";
 interface LongPoll {
   readonly request: ChangeFeedRequest;
   readonly respond: (response: ChangeFeedResponse) => void;
-  /** All before was looked at. */
+  /** The next sequence number to examine. */
   from: number;
 }
 
@@ -33,7 +33,7 @@ const BUFFER_BYTES_MAX = 32 * 1024 * 1024;
 const RESPONSE_BYTES_MAX = 1024 * 1024;
 const ITEM_OVERHEAD_BYTES = 256;
 const POLLS_MAX = 4_096;
-/** Who waits is answered so often in any case, and knows by it that the node is there. */
+/** Waiting polls get a response at least this often, which shows that the node is alive. */
 const HEARTBEAT_MS = 1_000;
 const IDLE_HEARTBEATS_MAX = 30;
 
@@ -41,12 +41,15 @@ export class ChangeFeed {
   readonly #host: Pick<Host, "layout" | "onEvent">;
   #items: ChangeFeedItem[] = [];
   #bytes = 0;
-  /** The number of the first item. Drawn, so that those of another life mean nothing. */
+  /**
+   * The sequence number of the first item. It starts at a random value, so that positions from an
+   * earlier run are recognized as a gap.
+   */
   #firstSequence = FROM_NOW;
   #polls: LongPoll[] = [];
   #isScheduled = false;
   #idleHeartbeats = 0;
-  /** Nothing while nobody asks. */
+  /** Stops the recording. Undefined while the feed is inactive. */
   #stop: (() => void) | undefined = undefined;
 
   constructor(host: Pick<Host, "layout" | "onEvent">) {
@@ -87,7 +90,7 @@ export class ChangeFeed {
     };
   }
 
-  /** When it is answered: whoever reads then at quorum finds it. */
+  /** Publishes a write when it finishes, so that a quorum read after the notification sees it. */
   #onEvent(event: NodeEvent): void {
     if (event.kind !== "request-finished" || event.isForwarded || isReadOnly(event.operation)) {
       return;
@@ -108,7 +111,7 @@ export class ChangeFeed {
     this.#polls = this.#polls.filter((poll) => !this.#tryRespond(poll, isDue));
   }
 
-  /** False when it waits on. */
+  /** Returns false if the poll must keep waiting. */
   #tryRespond(poll: LongPoll, isDue: boolean): boolean {
     const { id, from, prefix } = poll.request;
     const end = this.#firstSequence + this.#items.length;

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ScanCursorCodec } from "./scan-cursor.ts";
 
-test("a position is read again as what it was", () => {
+test("scan cursor: round-trips a position", () => {
   const positions = new ScanCursorCodec();
   for (const position of [0, 1, 2 ** 40, "", "b/\xff\x00", "x".repeat(5_000)]) {
     assert.equal(positions.open(7, positions.seal(7, position)), position);
@@ -10,7 +10,7 @@ test("a position is read again as what it was", () => {
   assert.equal(positions.seal(7, undefined).length, 0);
 });
 
-test("a position that is changed, of another partition or of another process is unknown", () => {
+test("scan cursor: rejects a modified cursor, or one from another partition or process", () => {
   const positions = new ScanCursorCodec();
   const sealed = positions.seal(7, 300);
   assert.equal(positions.open(8, sealed), undefined);

@@ -1,11 +1,11 @@
 /**
- * Where a scan goes on, as it is handed to a client and comes back.
+ * Encodes the scan position that a client receives and sends back.
  *
- *     mac u64 │ partition u16 │ kind u8 │ a number: varint, a text: bytes
+ *     mac u64 │ partition u16 │ kind u8 │ varint for a number, or bytes for a string
  *
- * An engine believes the positions that it made, and one of somebody else's making could send it
- * anywhere. So a position is sealed with a secret of this process: it is refused for another
- * partition, by another node, and after a restart, when the engine may count otherwise.
+ * An engine trusts its positions, so a forged one could make it read anywhere. Each cursor is
+ * therefore authenticated with a secret of this process. It is rejected for another partition, by
+ * another node, and after a restart, when the engine's positions may have changed.
  */
 import { randomBytes } from "node:crypto";
 import { assert } from "../../core/base/assert.ts";
@@ -21,7 +21,7 @@ const TEXT = 2;
 export class ScanCursorCodec {
   readonly #secret: SipKey = parseSipKey(new Uint8Array(randomBytes(16)));
 
-  /** No bytes for the end. */
+  /** Returns no bytes at the end of the scan. */
   seal(partition: number, position: ScanPosition | undefined): Uint8Array {
     if (position === undefined) return EMPTY_BYTES;
     const writer = new ByteWriter(64);
@@ -34,14 +34,14 @@ export class ScanCursorCodec {
       writer.u8(TEXT);
       writer.binary(position);
     }
-    assert(writer.length <= POSITION_BYTES_MAX, `a position of ${writer.length} bytes`);
+    assert(writer.length <= POSITION_BYTES_MAX, `scan cursor is too long: ${writer.length} bytes`);
     const mac = sipHash(this.#secret, writer.bytes, MAC_BYTES, writer.length);
     writer.patchU32(0, mac.hi);
     writer.patchU32(4, mac.lo);
     return writer.finish();
   }
 
-  /** Undefined for bytes that were not sealed here for this partition. */
+  /** Returns undefined unless this codec sealed the cursor for this partition. */
   open(partition: number, sealed: Uint8Array): ScanPosition | undefined {
     if (sealed.length < MAC_BYTES) return undefined;
     const reader = new ByteReader(sealed);

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { rejectInsecureListen } from "./exposure.ts";
 
-test("exposure: plain TCP is refused where others can reach it, and nowhere else", () => {
+test("exposure: rejects plain TCP only on non-loopback addresses", () => {
   const tls = { ca: "ca.crt", cert: "n0.crt", key: "n0.key" };
   for (const listen of ["127.0.0.1:7400", "127.0.1.1:7400", "localhost:7400", "[::1]:7400"]) {
     rejectInsecureListen({ listen });

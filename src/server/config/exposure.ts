@@ -1,6 +1,6 @@
 /**
- * Who can reach a node that asks nobody for a certificate. On this machine alone that is how one
- * begins; elsewhere everybody on the way can read, write, and pass for a node.
+ * Prevents a node without TLS from being exposed by accident. Plain TCP is fine on a loopback
+ * address; elsewhere, any host on the network could read, write, and impersonate a node.
  */
 import { parseAddress } from "../../net/tcp/address.ts";
 import { isLoopback } from "../../net/tcp/loopback.ts";
@@ -13,7 +13,9 @@ interface ExposureSettings {
   readonly allowInsecure?: boolean;
 }
 
-/** Throws a SettingsError, unless somebody has said that it is meant. */
+/**
+ * Throws a SettingsError for plain TCP on a non-loopback address, unless `allowInsecure` is set.
+ */
 export function rejectInsecureListen({ listen, tls, allowInsecure }: ExposureSettings): void {
   const address = parseAddress(listen);
   const isSecure = tls !== undefined && tls.optional !== true;

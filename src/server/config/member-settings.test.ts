@@ -11,7 +11,7 @@ const MEMBERS = {
   "n5@b*2": { id: "n5", zone: "b", weight: 2 },
 };
 
-test("member: in a word, with or without its address, zone and weight, and back", () => {
+test("member: parses and formats the short form, with optional address, zone and weight", () => {
   for (const [word, member] of Object.entries(MEMBERS)) {
     assert.deepEqual(parseMember(word), member, word);
     assert.equal(formatMember(member), word);

@@ -1,6 +1,6 @@
 /**
- * The members in the settings of a node, checked: each with an id, and an address of its own that
- * others can dial, or seeds at which it can be found.
+ * Parses and validates the members listed in a node's settings. Each member needs a unique id, and
+ * either a unique address or seeds through which it can be discovered.
  */
 import * as v from "valibot";
 import { type LayoutNode, WEIGHT_MAX } from "../../core/model/ring/layout.ts";
@@ -17,11 +17,15 @@ import {
   text,
 } from "./value-schemas.ts";
 
+/** One member of a cluster, as listed in `peers`. */
 export interface MemberSettings {
+  /** Name of the member, unique in its cluster. Required. */
   readonly id: string;
-  /** Without one it is found by seeds. */
+  /** The member's address as `host:port`. Default: discovered through the seeds. */
   readonly address?: string;
+  /** Capacity relative to the other members. Default: 1. */
   readonly weight?: number;
+  /** Failure domain, such as a rack or an availability zone. Default: none. */
   readonly zone?: string;
 }
 
@@ -63,7 +67,7 @@ interface AddressSettings {
   readonly seeds: readonly string[];
 }
 
-/** Ascending by id, so that the order in which they were named does not matter. */
+/** Returns the members sorted by id, so that their order in the settings does not matter. */
 export function validateMembers(
   self: MemberSettings,
   peers: readonly MemberSettings[],
@@ -102,8 +106,8 @@ export function validateMembers(
 }
 
 /**
- * How others reach this node: what it was told to advertise, else as the list of members has it,
- * else where it listens.
+ * Returns the address that this node advertises: `advertise` if set, else its own entry in `peers`,
+ * else `listen`.
  */
 export function advertisedAddress({
   id,
@@ -120,7 +124,7 @@ export function advertisedAddress({
   const field = advertise !== undefined ? "advertise" : listed !== undefined ? "peers" : "listen";
   const input = advertise ?? listed ?? listen;
   const address = validateAddress(field, input);
-  // A node that is alone can say its port after it has found one; so can one that asks at seeds.
+  // Port 0 works only if no peer needs the port in advance: the node is alone or uses seeds.
   const isAlone = peers.every((peer) => peer.id === id);
   const isPortDeferred = field === "listen" && (isAlone || seeds.length > 0);
   if (address.port === 0 && !isPortDeferred) {

@@ -16,7 +16,7 @@ const GOOD: NodeSettings = {
   peers: PEERS,
 };
 
-test("settings: what is left open has a default", () => {
+test("settings: omitted settings get their defaults", () => {
   const settings = resolveSettings({ id: "n1", listen: "127.0.0.1:7411" });
   const { clusterId, replicas, partitions, placement } = settings;
   assert.deepEqual(
@@ -31,7 +31,7 @@ test("settings: what is left open has a default", () => {
   assert.equal(resolveSettings(GOOD).replicas, 3);
 });
 
-test("settings: every node makes the same layout of the same members, in whatever order", () => {
+test("settings: all nodes compute the same layout, regardless of the order of members", () => {
   const orders: NodeSettings[] = [
     GOOD,
     { ...GOOD, peers: [...PEERS].reverse() },
@@ -70,7 +70,7 @@ test("settings: weight, zone, placement and virtual nodes reach the layout", () 
   assert.notEqual(few.fingerprint(), many.fingerprint());
 });
 
-test("settings: what cannot be is refused with its field, its value and a hint", () => {
+test("settings: an invalid setting is rejected with its key and a hint", () => {
   const cases: readonly (readonly [field: string, changes: Record<string, unknown>])[] = [
     ["id", { id: "a b" }],
     ["id", { id: 7 }],
@@ -128,14 +128,14 @@ test("settings: what cannot be is refused with its field, its value and a hint",
   }
 });
 
-test("settings: a refused secret is not shown", () => {
+test("settings: an error does not reveal a rejected secret", () => {
   assert.throws(
     () => resolveSettings({ ...GOOD, secret: "hunter2" }),
     (error) => error instanceof SettingsError && !JSON.stringify(error).includes("hunter2"),
   );
 });
 
-test("settings: with seeds, members need no address, and a node may find its port", () => {
+test("settings: with seeds, members need no address and a node may listen on port 0", () => {
   const named = [{ id: "n1" }, { id: "n2" }, { id: "n3", zone: "b" }];
   const seeds = ["db1", "db2:7400", "db1:7400", "srv:_gramme._tcp.example.com"];
   const settings = resolveSettings({ id: "n1", listen: "127.0.0.1:0", peers: named, seeds });
@@ -156,7 +156,7 @@ test("settings: with seeds, members need no address, and a node may find its por
   );
 });
 
-test("settings: whoever joins says where, and leaves to the cluster what is the cluster's", () => {
+test("settings: a joining node needs valid seeds and cannot set cluster-defined settings", () => {
   const joiner = { id: "n4", listen: "0.0.0.0:7400", advertise: "db4:7400" };
   const { join, autoJoin, seeds } = resolveSettings({
     ...joiner,

@@ -67,55 +67,128 @@ import {
 
 /** The settings that differ from node to node, or that describe how a node finds its cluster. */
 export interface LocalSettings {
+  /** Name of this node, unique in its cluster. Required. */
   readonly id: string;
+  /** Address to listen on for other nodes and native clients, as `host:port`. Required. */
   readonly listen: string;
+  /**
+   * Address that other nodes and clients use to reach this node. Default: its address in `peers`,
+   * or `listen`.
+   */
   readonly advertise?: string;
+  /**
+   * Initial members of a new cluster. A member without an address is discovered through `seeds`.
+   * Use the same members on all nodes. Default: a single-node cluster.
+   */
   readonly peers?: readonly MemberSettings[];
+  /**
+   * Hosts or DNS SRV records (srv:NAME) used to discover the addresses of members. Default: none.
+   */
   readonly seeds?: readonly string[];
+  /** Members of an existing cluster to join. Default: none. */
   readonly join?: readonly string[];
+  /**
+   * When joining, add this node to the layout without waiting for an operator. Default: `false`.
+   */
   readonly autoJoin?: boolean;
+  /**
+   * Number of nodes that form a new cluster through the seeds; their ids are numbered from 0. Use
+   * the same value on all nodes. Default: none.
+   */
   readonly bootstrapExpect?: number;
+  /** Directory in which the node stores its data. Default: in memory only. */
   readonly dataDir?: string;
+  /** Failure domain of this node, such as a rack or an availability zone. Default: none. */
   readonly zone?: string;
+  /**
+   * Capacity of this node relative to the others; twice the weight gets twice the partitions.
+   * Default: 1.
+   */
   readonly weight?: number;
+  /**
+   * Listen on a non-loopback address without TLS; any host that can connect gets full access.
+   * Default: `false`.
+   */
   readonly allowInsecure?: boolean;
+  /** Enables TLS for peers and native clients. Default: plain TCP. */
   readonly tls?: TlsSettings;
 }
 
 /** The settings that all nodes of a cluster can share, with their defaults filled in. */
 export interface SharedSettings extends ReplicationSettings {
+  /** Name of the cluster. Use the same value on all nodes. Default: `"gramme"`. */
   readonly clusterId: string;
+  /**
+   * Number of replicas of each key. Use the same value on all nodes. Default: 3, or the number of
+   * nodes if there are fewer.
+   */
   readonly replicas?: number;
+  /** Number of partitions in the ring. Use the same value on all nodes. Default: 256. */
   readonly partitions: number;
+  /**
+   * Strategy that assigns partitions to nodes. Use the same value on all nodes. Default:
+   * `"balanced"`.
+   */
   readonly placement: StrategyName;
+  /**
+   * Number of tokens per node for the placements `ring` and `xor`. Use the same value on all nodes.
+   * Default: 256.
+   */
   readonly virtualNodes: number;
+  /** Limits on connections to peers and clients. Default: see `ServerLimits`. */
   readonly limits: ServerLimits;
+  /**
+   * Storage engine and sync policy. Requires `dataDir`. Default: the `log` engine, which syncs
+   * every write before acknowledging it.
+   */
   readonly storage: StorageSection;
 }
 
-/** Every setting is described in docs/reference/configuration.md and by `gramme config explain`. */
+/**
+ * The settings of a cluster node. docs/reference/configuration.md and `gramme config explain` list
+ * the allowed values.
+ *
+ * @example
+ * ```ts
+ * const node: NodeSettings = {
+ *   id: "n0",
+ *   listen: "127.0.0.1:7400",
+ *   peers: [{ id: "n1", address: "127.0.0.1:7401" }],
+ *   dataDir: "data/n0",
+ *   request: { timeoutMs: 500 },
+ * };
+ * ```
+ */
 export interface NodeSettings
   extends
     LocalSettings,
     ReplicationOptions,
     Partial<Omit<SharedSettings, keyof ReplicationSettings | "limits" | "storage">> {
-  /** Protects contexts from forgery. Without it, the cluster id is enough to forge one. */
+  /**
+   * Protects contexts from forgery. It must have at least 8 characters and be the same on all
+   * nodes. Default: none, in which case the cluster id is enough to forge a context.
+   */
   readonly secret?: string;
+  /** Limits on connections to peers and clients. Default: see `ServerLimits`. */
   readonly limits?: Partial<ServerLimits>;
+  /**
+   * Storage engine and sync policy. Requires `dataDir`. Default: the `log` engine, which syncs
+   * every write before acknowledging it.
+   */
   readonly storage?: StorageOptions;
 }
 
-/** The same with nothing left open but a port that listening will find. */
+/** The validated settings with all defaults filled in. Only a port of 0 remains to be resolved. */
 export interface ResolvedSettings {
   readonly id: NodeId;
   readonly listen: Address;
   readonly advertise: Address;
   readonly members: readonly LayoutNode[];
   readonly seeds: readonly string[];
-  /** Empty for a member from the beginning. */
+  /** The seeds to poll for a layout. Empty if `members` defines the initial layout. */
   readonly join: readonly string[];
   readonly autoJoin: boolean;
-  /** Who founds the cluster when there is none. Empty where that is not for this node to say. */
+  /** The nodes that bootstrap the cluster. Empty unless `bootstrapExpect` is set. */
   readonly initialMembers: readonly NodeId[];
   readonly clusterId: string;
   readonly secret: string | undefined;
@@ -324,7 +397,7 @@ export function resolveSettings(input: NodeSettings): ResolvedSettings {
   };
 }
 
-/** The layout of epoch 1. The same members in any order give the same one on every node. */
+/** Computes the layout of epoch 1. Every node gets the same result from the same set of members. */
 export function initialLayout(settings: ResolvedSettings): Layout {
   const { members, clusterId, replicas, partitions, placement, virtualNodes } = settings;
   const layout = planLayout(createStrategy(placement, virtualNodes), {
@@ -395,7 +468,7 @@ function checkConsistencyLevels(config: NodeConfig, replicas: number): void {
   }
 }
 
-/** Those with the numbers 0 to `count` - 1 in place of its own; none when it has no number. */
+/** Replaces the number at the end of `id` with 0 to `count` - 1. Returns [] if there is none. */
 export function deriveInitialMembers(id: NodeId, count: number): readonly NodeId[] {
   const [, name] = /^(.*?)(?:0|[1-9][0-9]*)$/.exec(id) ?? [];
   if (name === undefined) return [];

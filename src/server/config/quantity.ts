@@ -1,12 +1,12 @@
 /**
- * Durations and sizes as people write them in a file: "500 ms", "7 d", "64 MiB". Everywhere else
- * they are exact numbers, of milliseconds and of bytes.
+ * Parses and formats durations and sizes with units, such as "500 ms", "7 d" and "64 MiB".
+ * Internally they are whole numbers of milliseconds and bytes.
  *
- * There is no MB: half of those who write it mean 1,000,000 bytes, and the others 1,048,576.
+ * "MB" is not accepted because it is ambiguous: it may mean 1,000,000 or 1,048,576 bytes.
  */
 export type Units = readonly (readonly [name: string, worth: number])[];
 
-/** The smallest first: that is what a number alone is counted in. */
+/** Units are in ascending order. The first is the unit of a plain number. */
 export const DURATION: Units = [
   ["ms", 1],
   ["s", 1_000],
@@ -22,7 +22,7 @@ export const SIZE: Units = [
   ["TiB", 1024 ** 4],
 ];
 
-/** What it comes to; nothing when that is no whole number, or the unit is not known. */
+/** Returns the amount in the base unit, or undefined for an unknown unit or a fractional result. */
 export function parseQuantity(text: string, units: Units): number | undefined {
   const [, count, name] = /^(\d{1,15}(?:\.\d{1,6})?) ?([A-Za-z]+)$/.exec(text) ?? [];
   const worth = units.find(([unit]) => unit === name)?.[1];
@@ -30,7 +30,7 @@ export function parseQuantity(text: string, units: Units): number | undefined {
   return Number.isSafeInteger(amount) ? amount : undefined;
 }
 
-/** In the largest unit that leaves a whole number, so that nothing is rounded. */
+/** Uses the largest unit that divides the amount exactly, so nothing is rounded. */
 export function formatQuantity(amount: number, units: Units): string {
   const fits = units.filter(([, worth]) => amount % worth === 0 && amount >= worth);
   const [name, worth] = fits.at(-1) ?? units[0]!;

@@ -24,33 +24,99 @@ import {
   size,
 } from "./value-schemas.ts";
 
-export interface RequestSettings extends Pick<NodeConfig, "r" | "w" | "pr" | "pw"> {
+/** Default consistency levels, timeouts and limits for requests. Sizes are in bytes. */
+export interface RequestSettings {
+  /**
+   * Number of replicas that must respond to a read. Use the same value on all nodes. Default:
+   * `"quorum"`.
+   */
+  readonly r: NodeConfig["r"];
+  /**
+   * Number of replicas that must store a write. Use the same value on all nodes. Default:
+   * `"quorum"`.
+   */
+  readonly w: NodeConfig["w"];
+  /**
+   * Number of responses to a read that must come from primary replicas, not fallbacks. Use the same
+   * value on all nodes. Default: `"one"`.
+   */
+  readonly pr: NodeConfig["pr"];
+  /**
+   * Number of copies of a write that must be on primary replicas, not fallbacks. Use the same value
+   * on all nodes. Default: `"one"`.
+   */
+  readonly pw: NodeConfig["pw"];
+  /** Timeout for requests that do not set their own. Default: 1000 (1 s). */
   readonly timeoutMs: number;
+  /** Longest timeout that a request may set. Default: 60000 (1 min). */
   readonly timeoutMsMax: number;
+  /** Time to wait for the first replicas before a read also queries the others. Default: 20. */
   readonly speculativeReadDelayMs: number;
+  /**
+   * Fraction of reads that may query one extra replica early when a replica is slower than normal.
+   * Default: 0.05.
+   */
   readonly hedgeRatio: number;
+  /**
+   * Time to wait for an unresponsive replica before a write goes to a fallback node. Default: 200.
+   */
   readonly fallbackDelayMs: number;
+  /**
+   * Maximum number of concurrent requests on a node; further requests fail with OVERLOADED.
+   * Default: 4096.
+   */
   readonly inFlightMax: number;
+  /** Maximum total size of the concurrent requests on a node. Default: 64 MiB. */
   readonly inFlightBytesMax: number;
+  /** Maximum size of one value. Use the same value on all nodes. Default: 16 MiB. */
   readonly valueBytesMax: number;
+  /**
+   * Maximum total size of a key's siblings after a put. Use the same value on all nodes. Default:
+   * 64 MiB.
+   */
   readonly recordBytesMax: number;
+  /**
+   * Maximum number of siblings of a key after a put. Use the same value on all nodes. Default: 100.
+   */
   readonly siblingsMax: number;
+  /**
+   * Maximum number of entries in the context that a client sends. Use the same value on all nodes.
+   * Default: 4096.
+   */
   readonly vectorEntriesMax: number;
 }
 
+/** Settings of hinted handoff. Sizes are in bytes. */
 export interface HintSettings {
+  /** Maximum size of the hints stored for one unavailable replica. Default: 256 MiB. */
   readonly bytesPerTargetMax: number;
+  /** Maximum total size of the hints stored on a node. Default: 1 GiB. */
   readonly bytesMax: number;
+  /**
+   * Stop storing hints for a replica that has been down this long; anti-entropy repairs it.
+   * Default: 10800000 (3 h).
+   */
   readonly windowMs: number;
+  /** Delay between a replica reconnecting and the start of hint delivery. Default: 1000 (1 s). */
   readonly deliveryDelayMs: number;
+  /** Maximum number of hints delivered to one replica per second. Default: 2000. */
   readonly rowsPerSecond: number;
 }
 
-export type TombstoneSettings = Pick<NodeConfig, "gcIntervalMs" | "gcEpochMs">;
+/** Settings of tombstone GC. */
+export interface TombstoneSettings {
+  /** Interval between checks for tombstones that can be collected. Default: 30000 (30 s). */
+  readonly gcIntervalMs: number;
+  /** Minimum length of a GC epoch; collecting a tombstone takes two epochs. Default: 5000 (5 s). */
+  readonly gcEpochMs: number;
+}
 
 export interface ReplicationSettings {
+  /** Consistency levels, timeouts and size limits. Default: see `RequestSettings`. */
   readonly request: RequestSettings;
+  /** Hinted handoff. Default: see `HintSettings`. */
   readonly hints: HintSettings;
+  /** Tombstone GC. Default: see `TombstoneSettings`. */
   readonly tombstones: TombstoneSettings;
 }
 

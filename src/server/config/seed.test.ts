@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { formatSeed, parseSeed } from "./seed.ts";
 
-test("seed: every form has one way to be written", () => {
+test("seed: every form has a canonical spelling", () => {
   const forms: readonly (readonly [string, string])[] = [
     ["db1.example.com:7411", "db1.example.com:7411"],
     ["db1", "db1:7400"],
@@ -20,7 +20,7 @@ test("seed: every form has one way to be written", () => {
   }
 });
 
-test("seed: what is none says why", () => {
+test("seed: invalid text returns a problem", () => {
   const wrong = ["", "db1:", "db1:0", "db1:99999", "::1", "a b", "srv:", "srv:a..b", "srv:a b"];
   for (const text of wrong) assert.ok("problem" in parseSeed(text), text);
 });

@@ -12,7 +12,7 @@ async function rejected(text: string, line: number, message: RegExp, hint = /./)
   });
 }
 
-test("settings file: names with their values, units turned into numbers, and lines", async () => {
+test("settings file: returns values with their line numbers and converts units", async () => {
   const text = `
 # of all nodes
 peers: [n0=db0:7400, n1]
@@ -33,7 +33,7 @@ storage:
   assert.equal((await parseSettings('{"id": "n0"}')).get("id")?.value, "n0");
 });
 
-test("settings file: an unknown name is refused, with the likely one, and without its value", async () => {
+test("settings file: rejects an unknown key with a suggestion and hides its value", async () => {
   await rejected("id: n0\ncluster: shop", 2, /^cluster: there is no such/, /clusterId/);
   await rejected("request:\n  timeout: 5", 2, /^request\.timeout: /, /request\.timeoutMs/);
   await rejected("request-timeout-ms: 5", 1, /there is no such/, /request\.timeoutMs/);
@@ -42,7 +42,7 @@ test("settings file: an unknown name is refused, with the likely one, and withou
   await rejected("request: { constructor: 1 }", 1, /^request\.constructor: there is no such/);
 });
 
-test("settings file: a value that cannot be is refused with what may be", async () => {
+test("settings file: rejects an invalid value and states the allowed values", async () => {
   await rejected("tombstones:\n  gcEpochMs: 20 min", 2, /from 10 ms to 10 min.*\(got "20 min"\)$/);
   await rejected("request: { valueBytesMax: 1 MB }", 1, /like "64 MiB" \(got "1 MB"\)/);
   await rejected("replicas: 17", 1, /^replicas: must be an integer from 1 to 16 \(got 17\)/);
@@ -55,16 +55,16 @@ test("settings file: a value that cannot be is refused with what may be", async 
   await rejected("- id", 1, /^the file must be a mapping/);
 });
 
-test("settings file: of what stands under an anchor the line is where it is asked for", async () => {
+test("settings file: reports an aliased value at the line of the alias", async () => {
   const text = "limits: &few\n  drainMs: 5 s\nrequest:\n  *few";
   await rejected(text, 4, /^request\.drainMs: there is no such/, /limits\.drainMs/);
 });
 
-test("settings file: what is for one start is not for a file", async () => {
+test("settings file: rejects flag-only settings", async () => {
   await rejected("storage:\n  restored: true", 2, /one start/, /--restored/);
 });
 
-test("settings file: what is no YAML is refused where it stops being any", async () => {
+test("settings file: reports invalid YAML with its line number", async () => {
   await rejected("id: n0\nid: n1", 2, /Map keys must be unique/);
   await rejected("id: n0\nzone: !rack a", 2, /Unresolved tag/);
   await rejected("id: n0\n---\nid: n1", 2, /multiple documents/);

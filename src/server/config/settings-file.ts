@@ -19,7 +19,7 @@ export interface ConfiguredValue {
   readonly line: number;
 }
 
-/** What is wrong with a file, where, and what to do. */
+/** An error in a configuration file, with its line number and a hint on how to fix it. */
 export class SettingsFileError extends Error {
   override readonly name = "SettingsFileError";
   readonly line: number;
@@ -36,9 +36,9 @@ const SECTIONS: ReadonlySet<string> = new Set(
   SETTINGS.map((setting) => setting.section).filter((section) => section !== ""),
 );
 
-/** By name. Throws a FileProblem for the first thing that cannot be. */
+/** Returns the values by setting name. Throws a SettingsFileError for the first problem. */
 export async function parseSettings(text: string): Promise<ReadonlyMap<string, ConfiguredValue>> {
-  // Only who has a file waits for this to be loaded.
+  // Imported lazily, so that nodes without a configuration file start faster.
   const { isNode, LineCounter, parseDocument } = await import("yaml");
   const lines = new LineCounter();
   const document = parseDocument(text, { lineCounter: lines, prettyErrors: false });
@@ -53,7 +53,7 @@ export async function parseSettings(text: string): Promise<ReadonlyMap<string, C
   const lineOf = (path: readonly string[]): number => {
     const node = document.getIn(path, true);
     if (isNode(node) && node.range) return lines.linePos(node.range[0]).line;
-    // What stands elsewhere, under an anchor, was asked for by the name above it.
+    // A value reached through an alias has no node of its own, so use the line of its parent.
     return path.length > 1 ? lineOf(path.slice(0, -1)) : 1;
   };
   const configured = new Map<string, ConfiguredValue>();
@@ -71,7 +71,7 @@ export async function parseSettings(text: string): Promise<ReadonlyMap<string, C
   return configured;
 }
 
-/** An anchor that is not there, or that is used without end, is only noticed now. */
+/** Unresolved and excessively expanded aliases are detected only at this step. */
 function contentOf(document: Document): unknown {
   try {
     return document.toJS();
@@ -84,7 +84,7 @@ function contentOf(document: Document): unknown {
   }
 }
 
-/** Of what has settings below it, or nothing yet. */
+/** Returns the entries of a mapping. An empty section has none. */
 function entriesOf(what: string, input: unknown, line: number): readonly [string, unknown][] {
   if (input === null) return [];
   if (typeof input === "object" && !Array.isArray(input)) return Object.entries(input);

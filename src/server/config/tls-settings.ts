@@ -1,7 +1,4 @@
-/**
- * The certificate of a node and whom it believes, checked: a node whose certificate is for another
- * one would be refused by all others, so it does not begin.
- */
+/** The section `tls`: the certificate of a node and the authorities that it trusts. */
 import {
   Credentials,
   CredentialsError,
@@ -13,12 +10,13 @@ import { required, section, setting, type SettingEntries } from "./setting.ts";
 import { SettingsError } from "./settings-error.ts";
 import { BOOLEAN, oneOf, type SettingSchema, text } from "./value-schemas.ts";
 
-/** Paths of PEM files, which are read again when they change. */
+/** TLS settings. The paths name PEM files, which are reloaded when they change. */
 export interface TlsSettings extends TlsPolicy {
-  /** Of this node: it names the cluster and the id. */
+  /** The certificate of this node, which must name its cluster and id. Required. */
   readonly cert: string;
+  /** The private key of the certificate. Required. */
   readonly key: string;
-  /** Of the authorities whose certificates are believed. */
+  /** The certificate authorities to trust. Required. */
   readonly ca: string;
 }
 

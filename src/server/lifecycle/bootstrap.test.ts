@@ -28,7 +28,7 @@ function waitReasonOf(one: Bootstrap, others: readonly Bootstrap[]): string {
   return decision instanceof Layout ? "" : decision;
 }
 
-test("founding: who founds a cluster follows from the names", () => {
+test("bootstrap: derives the initial members from the node id", () => {
   const names = (id: string): string => deriveInitialMembers(nodeId(id), 3).join(" ");
   assert.equal(names("db-0"), "db-0 db-1 db-2");
   assert.equal(names("db-17"), "db-0 db-1 db-2");
@@ -37,7 +37,7 @@ test("founding: who founds a cluster follows from the names", () => {
   assert.equal(names("db"), "");
 });
 
-test("founding: the first of all founders makes the layout, when all of them wait", () => {
+test("bootstrap: the first member builds the layout once all initial members are waiting", () => {
   const [first, second, third, later] = [0, 1, 2, 3].map((number) => {
     return bootstrap(number, { zone: `z${number}`, weight: number + 1 });
   }) as [Bootstrap, Bootstrap, Bootstrap, Bootstrap];
@@ -54,7 +54,7 @@ test("founding: the first of all founders makes the layout, when all of them wai
   assert.match(waitReasonOf(first, [second, third]), /begins in a moment/);
 });
 
-test("founding: founders that were told different things found nothing", () => {
+test("bootstrap: members with different settings do not form a cluster", () => {
   const others = [bootstrap(1), bootstrap(2, { replicas: 2 })];
   assert.match(
     waitReasonOf(bootstrap(0), others),
@@ -62,14 +62,14 @@ test("founding: founders that were told different things found nothing", () => {
   );
 });
 
-test("founding: a node that does not wait is told from one that does", () => {
+test("bootstrap: ignores the status of a node that is not waiting", () => {
   const one = bootstrap(0);
   for (const status of ["", "null", "7", "{}", '{"id":"db-1"}', '{"waiting":{"id":"db-1"}}']) {
     assert.equal(one.recordStatus(status), false, status);
   }
 });
 
-test("founding: what is said beside bootstrapExpect, and would do nothing, is refused by name", () => {
+test("bootstrap: rejects settings that conflict with bootstrapExpect", () => {
   const rejected = (more: Partial<NodeSettings>, field: string, label: RegExp): void => {
     assert.throws(() => bootstrap(0, more), { field, message: label });
   };

@@ -2,13 +2,14 @@
  * Creates the first layout of a cluster started with `gramme start --bootstrap-expect 3`. The node
  * ids determine the initial members; all other nodes join.
  *
- *     db-0 db-1 db-2      wait until all three have met, and none of them knows a cluster
- *     db-0                makes the first layout of what they say of themselves, and begins
- *     db-1 db-2           find it there, and begin too
- *     db-3 …              join it
+ *     db-0 db-1 db-2      wait until all three have met and none knows an existing cluster
+ *     db-0                builds the first layout from their reported settings, and starts
+ *     db-1 db-2           fetch the layout from db-0, and start
+ *     db-3 …              join the cluster
  *
- * Two halves never found two clusters: one node alone may, and it needs all the others to wait with
- * it. Whoever has a directory in which it is a member waits for nobody.
+ * A network partition cannot create two clusters: only the first member may build the layout, and
+ * only while all other initial members are waiting too. A node whose data directory shows that it
+ * is already a member skips the bootstrap.
  */
 import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
@@ -16,19 +17,19 @@ import { planLayout } from "../../core/model/ring/placement.ts";
 import { createStrategy } from "../../core/model/ring/strategies.ts";
 import type { ResolvedSettings } from "../config/node-settings.ts";
 
-/** What a node that waits says of itself. */
+/** The status that a node publishes while it waits for the bootstrap. */
 interface BootstrapStatus {
   readonly id: string;
   readonly address: string;
   readonly weight: number;
   readonly zone: string;
-  /** How it was told to begin. */
+  /** A summary of the cluster settings. It must be identical on all initial members. */
   readonly shape: string;
-  /** It knows a layout that names it, and is about to go by it. */
+  /** True once the node has found a layout that includes it and is about to start. */
   readonly isBeginning: boolean;
 }
 
-/** Before it every node goes by a layout of its own, in which it owns nothing. */
+/** Epoch 1 is taken by each node's placeholder layout, in which it owns no partitions. */
 const FIRST_EPOCH = 2;
 
 export class Bootstrap {
@@ -47,18 +48,18 @@ export class Bootstrap {
     this.#own = { id, address, weight, zone, shape: fullShape, isBeginning: false };
   }
 
-  /** The document for whoever asks how this node is. */
+  /** Returns the JSON response to a status request. */
   status(): string {
     const { clusterId } = this.#settings;
     return JSON.stringify({ clusterId, waiting: { ...this.#own, isBeginning: this.#isBeginning } });
   }
 
-  /** Everybody is asked anew. */
+  /** Clears the recorded statuses before a new poll. */
   resetPeers(): void {
     this.#peers = new Map();
   }
 
-  /** Whether this is the status of a node that waits as well. */
+  /** Records another node's status. Returns false if that node is not waiting for the bootstrap. */
   recordStatus(json: string): boolean {
     const waiting = parseBootstrapStatus(json);
     if (waiting === undefined) return false;
@@ -66,30 +67,30 @@ export class Bootstrap {
     return true;
   }
 
-  /** The layout that it has found names it: from now on it founds nothing with anybody. */
+  /** Call this on finding a layout that includes this node. It prevents a second bootstrap. */
   markStarting(): void {
     this.#isBeginning = true;
   }
 
-  /** The first layout, for the one who makes it, or what is waited for. */
+  /** Returns the first layout if this node can build it now, or else the reason for waiting. */
   decide(problem: string): Layout | string {
     const { initialMembers, id, clusterId } = this.#settings;
     this.#peers.set(id, this.#own);
     const present = initialMembers.flatMap((initialMember) => this.#peers.get(initialMember) ?? []);
-    const names = present.map((initialMember) => initialMember.id).join(", ") || "nobody";
+    const names = present.map((initialMember) => initialMember.id).join(", ") || "none";
     const missing = initialMembers.filter((initialMember) => !this.#peers.has(initialMember));
     const count = initialMembers.length;
-    const prefix = `cluster ${clusterId} begins when its ${count} founders have met`;
+    const prefix = `cluster ${clusterId} starts when its ${count} initial members have met`;
     if (missing.length > 0) {
       const detail = problem === "" ? "" : ` (${problem})`;
-      return `${prefix}: here: ${names}; ${missing.length} missing: ${missing.join(", ")}${detail}`;
+      return `${prefix}: present: ${names}; ${missing.length} missing: ` + `${missing.join(", ")}${detail}`;
     }
     const other = present.find(({ shape }) => shape !== this.#own.shape);
     if (other !== undefined) {
-      return `${prefix}, and ${other.id} was told "${other.shape}", this node "${this.#own.shape}"`;
+      return `${prefix}, but their settings differ: ${other.id} has "${other.shape}", this ` + `node has "${this.#own.shape}"`;
     }
     if (id !== initialMembers[0] || present.some(({ isBeginning }) => isBeginning)) {
-      return `all founders of cluster ${clusterId} are here: ${names}; it begins in a moment`;
+      return `all initial members of cluster ${clusterId} are present: ${names}; it starts shortly`;
     }
     return this.#initialLayout(present);
   }
@@ -105,7 +106,7 @@ export class Bootstrap {
   }
 }
 
-/** Said by a stranger. What it says of itself as a member is judged with the layout. */
+/** Parses untrusted input. Only types are checked here; `planLayout` validates the values. */
 function parseBootstrapStatus(json: string): BootstrapStatus | undefined {
   try {
     const { waiting } = (JSON.parse(json) ?? {}) as { readonly waiting?: Partial<BootstrapStatus> };

@@ -1,12 +1,11 @@
 /**
- * A node before it is connected: its directory, its identity, its host and its engine, put together
- * once.
+ * Assembles a node from its data directory, identity, engine and host, without connecting it.
  *
- * With a data directory a node is who its rows belong to (`core/identity/boot.ts`). On the memory
- * engine it remembers nothing, so every boot is a new identity: a random actor whose dots nobody
- * has seen before (law 6), and a generation from the wall clock, by which its peers know the
- * younger of two boots. With a clock set back over a restart they refuse it, by name, until the
- * clock has caught up; an identity that is stored counts its boots instead.
+ * With a data directory, the identity is stored with the rows (`core/cluster/identity/boot.ts`),
+ * and the generation counts the boots. An in-memory node gets a new identity on every boot: a
+ * random actor, so that its dots are unique, and a generation from the wall clock, which lets peers
+ * recognize the newer of two boots. If the clock is set back across a restart, peers reject an
+ * in-memory node until the clock has caught up.
  */
 import { createHash, randomBytes, scryptSync } from "node:crypto";
 import { Random } from "../../core/base/random.ts";
@@ -31,12 +30,12 @@ import { Host } from "../runtime/host.ts";
 
 export interface CreatedNode {
   readonly host: Host;
-  /** Where others find it. */
+  /** The address at which other nodes and clients reach this node. */
   readonly advertise: Address;
   readonly storage: NodeStorage | undefined;
 }
 
-/** Says from the first moment on how the boot came to be, and ends it when it is outlived. */
+/** Creates the host, reports how the storage was opened, and watches for a newer boot. */
 export function createNode(
   settings: ResolvedSettings,
   tick: Tick,
@@ -51,14 +50,17 @@ export function createNode(
   return { host, advertise, storage };
 }
 
-/** The data directory of the settings, if they name one. */
+/** Opens the data directory. Resolves to undefined for an in-memory node. */
 export function openStorage(settings: ResolvedSettings): Promise<NodeStorage | undefined> {
   const { storage, clusterId, id } = settings;
   if (storage === undefined) return Promise.resolve(undefined);
   return NodeStorage.open(storage, { clusterId, nodeId: id, layout: describeLayout(settings) });
 }
 
-/** All that the place of a key follows from: see `disk/layout-file.ts`. */
+/**
+ * Describes the settings that determine key placement. The text is part of the disk format (see
+ * `../disk/layout-file.ts`), so changing it invalidates existing data directories.
+ */
 export function describeLayout(settings: ResolvedSettings): string {
   if (settings.join.length > 0) return "as its cluster had it when it joined";
   const { members, replicas, partitions, placement: strategy, virtualNodes } = settings;
@@ -70,14 +72,14 @@ export function describeLayout(settings: ResolvedSettings): string {
   return `${shape}, placed ${placement}, on ${names.join(" ")}`;
 }
 
-/** Says how this boot came to be. */
+/** Emits the event that reports the state in which this boot found the data directory. */
 export function emitStorageOpened(host: Host, { reason, findings, identity }: NodeStorage): void {
   host.emit({ kind: "storage-opened", reason, findings, generation: identity.generation });
 }
 
 /**
- * Ends the boot when peers know a younger one: then the directory was set back under the node, and
- * what it would hand out may have been handed out before.
+ * Stops the node if peers know a newer boot of it. The data directory was then rolled back, and the
+ * node could issue dots that it has issued before.
  */
 function watchBoot(host: Host, storage: NodeStorage): void {
   emitStorageOpened(host, storage);
@@ -87,15 +89,13 @@ function watchBoot(host: Host, storage: NodeStorage): void {
     stopListening();
     storage.markSuperseded(known.generation, () => {
       host.failed(
-        `${known.message}: the data directory was set back or is in use elsewhere, or a ` +
-          "clock was ahead in an earlier life. " +
-          "Started again, the node goes on under a new identity",
+        `${known.message}: the data directory was rolled back or is in use elsewhere, ` + "or the clock was ahead during an earlier boot. Restart the node to continue " + "with a new identity",
       );
     });
   });
 }
 
-/** The boot of this node that somebody has met who knows more: a peer, or the gossip. */
+/** Returns the newer boot of this node that a peer's rejection or a gossip update reveals. */
 function detectNewerBoot(
   event: NodeEvent,
   id: NodeId,
@@ -111,11 +111,11 @@ function detectNewerBoot(
     event.kind === "clone-detected" && event.member === id && event.generation > generation;
   if (!isOwn) return undefined;
   const known = event.generation;
-  const message = `boot ${generation} of ${id} is older than ${known}, which members know`;
+  const message = `boot ${generation} of ${id} is older than boot ${known}, which other members have seen`;
   return { generation: known, message };
 }
 
-/** How others reach it, once it is known at which port it listens. */
+/** Returns the advertised address, with port 0 replaced by the port that was bound. */
 export function resolveAdvertise(
   { advertise }: Pick<ResolvedSettings, "advertise">,
   port: number,
@@ -124,8 +124,8 @@ export function resolveAdvertise(
 }
 
 /**
- * The host of a node, without a transport yet: alone, it is a cluster of one. `layout`: to begin
- * with, when the settings do not say it.
+ * Creates a host without a transport. `layout` overrides the initial layout that follows from the
+ * settings.
  */
 export function createHost(
   settings: ResolvedSettings,
@@ -169,9 +169,9 @@ export function createHost(
 }
 
 /**
- * The key that seals contexts, the same on all nodes. A secret is stretched, since people choose
- * short ones. Without one the key follows from the cluster id: it then detects accidents, and
- * forgery by nobody who knows that name.
+ * Derives the key that authenticates contexts, which is the same on all nodes. The secret is
+ * stretched because it may be short. Without a secret, the key derives from the cluster id: it then
+ * detects accidental corruption, but the cluster id is enough to forge a context.
  */
 function secretKey({ secret, clusterId }: ResolvedSettings): SipKey {
   const bytes =

@@ -1,6 +1,6 @@
 /**
- * What a node keeps for others would wait until it is back, or be gone with its memory. So before
- * it stops it brings home what it can, to those who are there and take it.
+ * Delivers hints to reachable replicas before a node stops. Otherwise the hints would be delayed
+ * until the node restarts, or lost if it stores them in memory.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { TargetHints } from "../../core/replication/handoff/admin.ts";
@@ -8,7 +8,7 @@ import type { Host } from "../runtime/host.ts";
 
 const POLL_INTERVAL_MS = 20;
 
-/** Answers how many are left. */
+/** Returns the number of hints that remain undelivered. */
 export async function drainHints(host: Host, timeoutMs: number): Promise<number> {
   const endsAt = performance.now() + timeoutMs;
   let { targets } = host.hints({ kind: "deliver", target: undefined });

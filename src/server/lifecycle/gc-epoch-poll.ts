@@ -1,13 +1,12 @@
 /**
- * What the other members say of their eras, for a node whose rows were put back
- * (`core/identity/settling.ts`): asked at all places where they may be, as often as is wanted.
+ * Polls the other members for their GC epochs during the restore check (`restore-check.ts`).
  *
- *     members' addresses ─┐
- *     seeds               ├─▶ endpoints ─▶ status ─▶ { n1: era 7, settled; n2: …  }
- *     where they were met ┘                   └─▶ where they have met others: asked the next time
+ *     member addresses ─┐
+ *     seeds             ├─▶ endpoints ─▶ status ─▶ { n1: GC epoch 7, verified; n2: … }
+ *     stored addresses ─┘                  └─▶ peer addresses, added to the next poll
  *
- * A member counts once, wherever it was found. Answers of an earlier time are not kept: who has
- * answered is there.
+ * Each member counts once, even if it responds at several endpoints. Responses are not carried over
+ * between polls, so every response comes from a member that is currently reachable.
  */
 import type { GcEpochReport } from "../../core/cluster/identity/restore-check.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
@@ -20,7 +19,7 @@ export interface GcEpochPollResult {
   readonly problem: string;
 }
 
-/** Of a status, what matters here. All of it was said by a stranger. */
+/** The fields of a status document that the poll uses. They are untrusted input. */
 interface PolledStatus {
   readonly id: string;
   readonly clusterId: string;
@@ -29,14 +28,14 @@ interface PolledStatus {
   readonly peers: readonly { readonly id: string; readonly address: string }[];
 }
 
-/** A member has one address at a time, and may have moved a few times. */
+/** Allows for a member having changed its address a few times. */
 const ADDRESSES_PER_MEMBER = 4;
 
 export class GcEpochPoll {
   readonly #options: PollOptions;
   readonly #others: readonly NodeId[];
   readonly #addresses: readonly string[];
-  /** Where members are said to be by those that were asked before. */
+  /** Member addresses learned from earlier responses and from incoming handshakes. */
   readonly #learned: Set<string> = new Set();
 
   /** Polls the members `others`, starting at `addresses`. */
@@ -66,10 +65,10 @@ export class GcEpochPoll {
   ): void {
     const member = this.#others.find((other) => other === id);
     if (member === undefined || clusterId !== this.#options.clusterId) return;
-    // A node of an earlier release does not say, and never waits.
+    // A node is verified unless it reports a restore check of its own.
     const isVerified = typeof restoreCheck !== "string";
     const gcEpoch = tombstones.gcEpochAhead ?? tombstones.gcEpoch;
-    // Two may answer as one member, the older of them forgotten at its old address.
+    // Two processes may respond with the same id, if an old one still runs at a former address.
     const before = responses.get(member) ?? { gcEpoch, isVerified };
     responses.set(member, {
       gcEpoch: Math.max(before.gcEpoch, gcEpoch),
@@ -78,7 +77,7 @@ export class GcEpochPoll {
     for (const { id: other, address } of peers) this.addAddress(other, address);
   }
 
-  /** Somebody says that this member is there. */
+  /** Adds a possible address of a member to later polls. */
   addAddress(member: string, address: string): void {
     const others = this.#others;
     const isWanted = address !== "" && others.some((each) => each === member);

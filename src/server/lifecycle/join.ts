@@ -1,13 +1,12 @@
 /**
- * How a node comes to a cluster that is there already: it asks members for their layout, until that
- * names it.
+ * Joins an existing cluster by polling its members until their layout includes this node.
  *
- *     n3 ─ layout? ─▶ n0     7, of n0 n1 n2: it waits, and says what an operator can do
- *                            or, with `auto`, asks to be added itself
- *     n3 ─ layout? ─▶ n0     8, of n0 n1 n2 n3: it begins, as a member without rows
+ *     n3 ─ layout? ─▶ n0     epoch 7 (n0 n1 n2): n3 waits and prints the command that adds it,
+ *                            or, with `autoJoin`, requests the change itself
+ *     n3 ─ layout? ─▶ n0     epoch 8 (n0 n1 n2 n3): n3 starts as an empty member
  *
- * It is no peer of anybody meanwhile, and asks as clients do. Who was removed once is told so, and
- * ends: an id is used once.
+ * Until then the node is not a peer, so it connects as a client. A node that was removed from the
+ * cluster fails to start, because ids are never reused.
  */
 import type { LayoutCommandResult } from "../../core/cluster/rebalance/admin.ts";
 import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
@@ -23,14 +22,14 @@ import { type StartupContext, waitForNextPoll } from "./startup-context.ts";
 import { StartupListener } from "./startup-listener.ts";
 
 const POLL_INTERVAL_MS = 500;
-/** Voters have five seconds to agree. */
+/** Longer than the five seconds that the voters have to agree on a layout. */
 const COMMAND_TIMEOUT_MS = 10_000;
 
-/** Throws for a node that was removed. */
+/** Throws a SettingsError if the node was removed from the cluster. */
 export function rejectIfRemoved({ clusterId, epoch, removed }: Layout, id: NodeId): void {
   if (!removed.includes(id)) return;
-  const problem = `${id} was removed from cluster ${clusterId}, which is at epoch ${epoch} now`;
-  const hint = "an id is used once: start it under another one, with an empty directory";
+  const problem = `${id} was removed from cluster ${clusterId}, which is now at epoch ${epoch}`;
+  const hint = "ids cannot be reused; start the node with a new id and an empty data directory";
   throw new SettingsError("id", id, problem, hint);
 }
 
@@ -55,18 +54,17 @@ export async function joinCluster(context: StartupContext): Promise<Layout> {
     }
     if (layout !== undefined) rejectIfRemoved(layout, id);
     if (layout === undefined && result.isWrongCluster) {
-      const problem = `who is there is of another cluster: ${result.problem}`;
-      throw new SettingsError("clusterId", clusterId, problem, "name it, or other places in join");
+      const problem = `the nodes to join belong to another cluster: ${result.problem}`;
+      throw new SettingsError("clusterId", clusterId, problem, "set --cluster to the name of that cluster, or correct --join");
     }
     const decision = result.isBootstrapped ? undefined : bootstrap?.decide(result.problem);
     if (decision instanceof Layouts) return decision;
     const reason =
       layout === undefined
-        ? (decision ?? `nobody can be asked for the layout: ${result.problem}`)
+        ? (decision ?? `cannot fetch the layout from any member: ${result.problem}`)
         : settings.autoJoin
           ? await requestJoin(context, result.endpoint!, layout)
-          : `${id} is no member of cluster ${clusterId} yet: ` +
-            `gramme layout apply --add ${formatMemberArgument(localMember(context))}`;
+          : `${id} is not a member of cluster ${clusterId} yet; run: gramme layout apply ` + `--add ${formatMemberArgument(localMember(context))}`;
     if (reason !== "" && reason !== lastReason) onEvent?.({ kind: "join-waiting", reason });
     lastReason = reason;
     await waitForNextPoll(context, POLL_INTERVAL_MS);
@@ -76,14 +74,14 @@ export async function joinCluster(context: StartupContext): Promise<Layout> {
 /** Publishes this node's bootstrap status, which the other initial members poll. */
 function startBootstrap(context: StartupContext): Bootstrap {
   const bootstrap = new Bootstrap(context.settings, context.address);
-  const phase = { rejectionMessage: "there is no cluster yet", status: () => bootstrap.status() };
+  const phase = { rejectionMessage: "the cluster has not been bootstrapped yet", status: () => bootstrap.status() };
   context.listener.serve(new StartupListener(context, phase));
   return bootstrap;
 }
 
 /**
- * Of two nodes with one id the younger boot counts, and the other ends: who comes without rows must
- * not be taken for a member that serves.
+ * Throws if a member with this id is running at another address. The newer of two boots wins, so an
+ * empty node would otherwise displace a member that is serving.
  */
 async function rejectDuplicateId(
   context: StartupContext,
@@ -93,13 +91,14 @@ async function rejectDuplicateId(
   if ("problem" in endpoint || address === context.address) return;
   const response = await queryNode(LAYOUT_QUERY, endpoint, { ...context, node: id });
   if ("problem" in response) return;
-  const problem = `${id} is a member already, and runs at ${address}`;
-  throw new SettingsError("id", id, problem, "choose another one, or stop that node first");
+  const problem = `${id} is already a member and is running at ${address}`;
+  throw new SettingsError("id", id, problem, "choose another id, or stop that node first");
 }
 
 /**
- * What a node goes by that has not heard of its cluster yet: it owns nothing there, and the first
- * layout that it is told is kept before it follows it. Before the very first one there is none.
+ * Returns the layout with which a joining node creates its host. The node owns no partitions in it,
+ * so it adopts the real layout in the normal way, by persisting it first. A layout of epoch 1 has
+ * no predecessor and is returned unchanged.
  */
 export function placeholderLayout(joined: Layout, self: NodeId): Layout {
   const { clusterId, strategy, partitionCount, epoch } = joined;
@@ -113,13 +112,13 @@ export function placeholderLayout(joined: Layout, self: NodeId): Layout {
 }
 
 interface SeedPollResult {
-  /** The latest that anybody told, and where. */
+  /** The newest layout that a node returned. `endpoint` is the address of that node. */
   readonly layout: Layout | undefined;
   readonly endpoint: Address | undefined;
   readonly problem: string;
-  /** Everybody who was reached is of another cluster. */
+  /** True if the queries failed and every failure was WRONG_CLUSTER. */
   readonly isWrongCluster: boolean;
-  /** Somebody is a member already, and may have had no time to tell the layout. */
+  /** True if some node is already a member, even if it was too busy to return the layout. */
   readonly isBootstrapped: boolean;
 }
 
@@ -158,7 +157,7 @@ async function pollSeeds(
   };
 }
 
-/** Why it still waits; empty when it was added. */
+/** Requests a layout that includes this node. Returns the reason to keep waiting, or "". */
 async function requestJoin(
   context: StartupContext,
   endpoint: Address,
@@ -167,18 +166,18 @@ async function requestJoin(
   const goal = targetLayoutOf(layout);
   const nodes = [...goal.nodes, localMember(context)];
   const { epoch: baseEpoch, clusterId } = layout;
-  // Whoever comes leaves no key with fewer owners, and no zone with more of them.
+  // Forcing is safe: adding a node reduces neither the replicas of a key nor their zone spread.
   const query = adminQuery("layout.change", {
     baseEpoch,
     goal: { ...goal, nodes, isForced: true },
   });
   if (layout.change !== undefined) {
-    return `it asks to be added when the change that cluster ${clusterId} is in has ended`;
+    return `cluster ${clusterId} has a layout change in progress; this node will join after it`;
   }
   const options = { ...context, timeoutMs: COMMAND_TIMEOUT_MS };
   const response = await queryNode(query, endpoint, options);
   const problem = "problem" in response ? response.problem : formatProblem(response.response);
-  return problem === "" ? "" : `it asks cluster ${clusterId} to be added: ${problem}`;
+  return problem === "" ? "" : `the request to join cluster ${clusterId} failed: ${problem}`;
 }
 
 function formatProblem(response: LayoutCommandResult): string {
@@ -188,9 +187,9 @@ function formatProblem(response: LayoutCommandResult): string {
     case "refused":
       return response.problem;
     case "unavailable":
-      return `${response.needed} voters are needed, and ${response.got} can be reached`;
+      return `${response.needed} voters are required, but only ${response.got} can be reached`;
     default:
-      return "somebody else has changed the layout meanwhile";
+      return "the layout was changed concurrently";
   }
 }
 
@@ -199,7 +198,7 @@ function localMember({ settings, address }: StartupContext): LayoutNode {
   return { id, address, weight, zone };
 }
 
-/** As `--add` and `--peers` have it. */
+/** Formats a member in the syntax of `--add` and `--peers`. */
 function formatMemberArgument({ id, address, weight, zone }: LayoutNode): string {
   return `${id}=${address}${zone === "" ? "" : `@${zone}`}${weight === 1 ? "" : `*${weight}`}`;
 }

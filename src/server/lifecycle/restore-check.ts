@@ -1,12 +1,13 @@
 /**
- * What a node does whose rows were put back, before it says a word to anybody: it finds out from
- * the other members whether they still count (`core/identity/settling.ts`).
+ * Runs the restore check. Before a node with restored data connects to its peers, it polls their GC
+ * epochs to find out whether the data could resurrect deleted keys. The rules are in
+ * `core/cluster/identity/restore-check.ts`.
  *
- *     not settled ─▶ listens, and answers how it is ─▶ asks the others ──┬─▶ keep · give up
- *                                       ▲                                │
- *                                       └────────── a second later ──────┘
+ *     unverified ─▶ serve status only ─▶ poll the members ──┬─▶ keep or discard the data
+ *                                               ▲           │
+ *                                               └─ 1 s later ┘
  *
- * With nobody to ask, or with an operator who says so, they are kept.
+ * The data is kept without a check if there are no other members or `trustRestoredData` is set.
  */
 import type { GcEpochReport, RestoreVerdict } from "../../core/cluster/identity/restore-check.ts";
 import { RestoreCheck } from "../../core/cluster/identity/restore-check.ts";
@@ -35,11 +36,11 @@ export async function runRestoreCheck(
   const ownGcEpoch = storage.identity.hasLaterGcEpoch === true ? 0 : host.gcEpoch;
   const check = new RestoreCheck(ownGcEpoch, others.length);
   const poll = new GcEpochPoll(context, others, candidateAddresses(context, storage, members));
-  let reason = `it asks ${others.join(", ")} whether its rows, which were put back, still count`;
+  let reason = `checking the restored data with ${others.join(", ")}`;
   const peers = disconnectedPeers(members, settings.id);
   const startupListener = new StartupListener(context, {
     host,
-    rejectionMessage: `${host.id} was put back, and asks the other members whether its rows count`,
+    rejectionMessage: `${host.id} is checking its restored data with the other members`,
     status: () =>
       JSON.stringify(buildNodeStatus(host, address, peers, storage, { restoreCheck: reason })),
     onPeerSeen: (id, peerAddress) => poll.addAddress(id, peerAddress),
@@ -51,7 +52,7 @@ export async function runRestoreCheck(
       const result = await poll.poll();
       context.signal.throwIfAborted();
       const found = check.verdict([...result.responses.values()]);
-      // That others have them as well, nobody has looked at: an operator has to know.
+      // The data may be the only copy of some keys, so only an operator may decide to discard it.
       const verdict =
         found === "give-up" && !storage.settings.discardRestoredData ? "operator" : found;
       if (verdict === "keep" || verdict === "give-up") return verdict;
@@ -64,7 +65,7 @@ export async function runRestoreCheck(
     }
   } finally {
     stopListening();
-    startupListener.close("it has found out what its rows are worth, or was stopped");
+    startupListener.close("the restore check has ended");
   }
 }
 
@@ -79,10 +80,10 @@ function candidateAddresses(
   return [...addresses.filter((address) => address !== ""), ...seeds, ...storage.addresses];
 }
 
-/** For those who ask this node where the others are. */
+/** Lists the members as down, so that other polling nodes can still learn their addresses. */
 function disconnectedPeers(members: readonly LayoutNode[], id: NodeId): readonly PeerStatus[] {
   const counts = { droppedCount: 0, expiredCount: 0, outboundBytes: 0, queuedBytes: {} };
-  const problem = "the node does not take part yet";
+  const problem = "this node is still checking its restored data";
   return members
     .filter((member) => member.id !== id)
     .map((member) => ({
@@ -94,7 +95,7 @@ function disconnectedPeers(members: readonly LayoutNode[], id: NodeId): readonly
     }));
 }
 
-/** For an operator. */
+/** Explains to the operator why the node is waiting and how to proceed. */
 function formatWaitReason(
   verdict: Exclude<RestoreVerdict, "keep" | "give-up">,
   { needed, staleFromGcEpoch }: RestoreCheck,
@@ -104,23 +105,17 @@ function formatWaitReason(
   const verified = [...answers.values()].filter(({ isVerified }) => isVerified).length;
   if (verdict === "operator") {
     return (
-      `its rows were put back and are old: era ${staleFromGcEpoch - 2}, and another member is ` +
-      `in era ${maxGcEpoch(answers.values())}; ` +
-      `${verified} of ${others.length} others have rows that are ` +
-      `known to be good. With its rows what was deleted since may come back; without them what ` +
-      `nobody else has is gone. When the others hold all that matters, start it with ` +
-      `--discard-restored-data, which moves its rows aside; if not, with --trust-restored-data`
+      `the restored data is too old: it is from GC epoch ${staleFromGcEpoch - 2}, and ` + `another member is in GC epoch ${maxGcEpoch(answers.values())}; ${verified} of ` + `${others.length} other members have verified data. Keeping the data may ` + "resurrect deleted keys; discarding it loses keys that no other node has. If the " + "other nodes have all the data you need, restart with --discard-restored-data, " + "which moves the data aside. Otherwise restart with --trust-restored-data"
     );
   }
   const unresponsive = others.filter((other) => !answers.has(other));
   const unverified = answers.size - verified;
   return (
-    `its rows were put back, and ${needed} of ${others.length} other members have to say whether ` +
-    `they still count, or all of those whose own were put back: ${verified} did so` +
-    (unverified === 0 ? "" : `, and ${unverified} of the others`) +
-    `; no answer from ${unresponsive.join(", ")}` +
+    `the restored data must be checked with ${needed} of ${others.length} other ` + `members that have verified data, or else with all members: ${verified} verified ` + "responded" +
+    (unverified === 0 ? "" : `, and ${unverified} unverified`) +
+    `; no response from ${unresponsive.join(", ")}` +
     (problem === "" ? "" : ` (${problem})`) +
-    `. Start it with --trust-restored-data if they are to count in any case`
+    ". To skip the check, restart with --trust-restored-data"
   );
 }
 

@@ -1,11 +1,10 @@
 /**
- * A cluster of one node in this process: nothing listens. Its rows are in memory, for tests, caches
- * and to begin with, or in a data directory.
+ * A single-node cluster inside the current process, with no listening socket. It stores its rows in
+ * memory (for tests, caches and prototypes) or in a data directory.
  *
- * It is the same node and the same host as in a cluster, without a transport. In memory it ends
- * with the process or the store, whichever is first, and its cluster id, which is all that its
- * contexts are sealed with, is drawn anew each time: those of an earlier life are refused. With a
- * directory the id is kept there.
+ * It uses the same node and host as a networked cluster. Its contexts are authenticated with the
+ * cluster id alone. An in-memory node gets a random cluster id on every start, so it rejects
+ * contexts from earlier runs. With a data directory, the id is stored there.
  */
 import { randomUUID } from "node:crypto";
 import type { Layout } from "../../core/model/ring/layout.ts";
@@ -27,7 +26,7 @@ import { describeLayout, createHost, emitStorageOpened } from "./create-node.ts"
 export interface StandaloneNode {
   readonly host: Host;
   layout(): Layout;
-  /** Its rows, for who lists them. */
+  /** Serves scans and other bulk requests. */
   handleBulkRequest(request: BulkRequest, requester: BulkRequester): void;
   status(): NodeStatus;
 }
@@ -37,7 +36,7 @@ export interface StandaloneSettings
   readonly onEvent?: (event: NodeEvent) => void;
 }
 
-/** In the layout every node has an address; this one says that nobody can dial it. */
+/** A layout requires an address for every node. This one cannot be dialed. */
 const ADDRESS = "127.0.0.1:0";
 const ID = "solo";
 
@@ -55,7 +54,7 @@ export async function startStandaloneNode({
   const { host } = createHost({ ...settings, clusterId }, new Tick(), 0, opened);
   const transport = new StandaloneTransport(host);
   host.attach(transport);
-  // There is nobody who could have forgotten anything.
+  // No restore check is needed, because no other member could have collected tombstones.
   if (opened?.isVerified === false) await opened.markVerified();
   host.start();
   if (onEvent !== undefined) host.onEvent(onEvent);
@@ -68,10 +67,7 @@ export async function startStandaloneNode({
   };
 }
 
-/**
- * The links of a node that is alone in its process: it has no peers, and talks to nobody but who
- * lists its rows.
- */
+/** A transport without peers. It only routes the node's replies to the bulk data service. */
 
 class StandaloneTransport implements Transport {
   readonly bulkData: BulkDataService;

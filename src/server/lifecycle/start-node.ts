@@ -38,36 +38,34 @@ import { runRestoreCheck } from "./restore-check.ts";
 import type { StartupContext } from "./startup-context.ts";
 
 export interface RunningNode {
-  /** The way to the cluster for this process: it has the face of `client/door.ts`. */
+  /** Accepts requests from this process. It matches the client's `Backend` interface. */
   readonly host: Host;
-  /** How others reach the node, with the port that listening found. */
+  /** The advertised address, with the port that was actually bound. */
   readonly address: string;
-  /** Its rows, for who lists or copies them. */
+  /** Serves scans, backups and restores. */
   handleBulkRequest(request: BulkRequest, requester: BulkRequester): void;
   readonly changeFeed: ChangeFeed;
   readonly settings: ResolvedSettings;
-  /** What its sockets share, also with those of other doors beside it. */
+  /** State shared by the node's sockets and those of its gateways. */
   readonly socketEnv: SocketEnv;
   status(): NodeStatus;
-  /** Where this process serves those who speak other protocols: told in its status. */
+  /** The addresses of the gateways, by protocol name. They appear in the status. */
   readonly listeners: Map<string, string>;
-  /** With the addresses as they are now. */
+  /** Returns the layout with the current addresses of the members. */
   layout(): Layout;
   readonly traffic: TrafficStats;
-  /**
-   * Whether all other members of the layout are connected, as soon as they are or the time is over.
-   */
+  /** Resolves to true once all other members are connected, or to false on timeout. */
   connected(timeoutMs: number): Promise<boolean>;
-  /** Takes nothing new, waits for what is open at most `limits.drainMs`, then closes. */
+  /** Rejects new requests, waits up to `limits.drainMs` for open ones, and closes the node. */
   stop(): Promise<void>;
 }
 
 export interface StartOptions {
-  /** Hears every fact, from the first on. */
+  /** Receives every event, including those emitted during startup. */
   readonly onEvent?: (event: NodeEvent) => void;
-  /** Where names are looked up, by default where this machine does. */
+  /** Resolves host names. The default uses this machine's hosts file and DNS configuration. */
   readonly resolver?: NameResolver;
-  /** Ends a start that waits, since its rows were put back and nobody says whether they count. */
+  /** Aborts a startup that is waiting to join, to bootstrap, or for the restore check. */
   readonly signal?: AbortSignal;
 }
 
@@ -176,7 +174,7 @@ function startupSignal(
   caller: AbortSignal | undefined,
 ): Pick<StartupContext, "signal" | "abort"> & { readonly dispose: () => void } {
   const controller = new AbortController();
-  const onAbort = (): void => controller.abort(new StartupAbortedError("stopped while it waited"));
+  const onAbort = (): void => controller.abort(new StartupAbortedError("startup was aborted while waiting for other nodes"));
   caller?.addEventListener("abort", onAbort);
   if (caller?.aborted === true) onAbort();
   return {
@@ -236,7 +234,10 @@ async function serve(
   };
 }
 
-/** It is a member once it keeps the layout that says so: before, it would forget that. */
+/**
+ * Feeds the layout to the node and waits until it has been persisted and adopted. Until then a
+ * restart would lose the membership.
+ */
 async function adoptLayout(host: Host, layout: Layout): Promise<void> {
   const isMember = (): boolean => host.layout().node(host.id) !== undefined;
   while (!isMember() && host.state === "running") {
@@ -247,7 +248,7 @@ async function adoptLayout(host: Host, layout: Layout): Promise<void> {
         stopListening();
         resolve();
       };
-      // Without room for it on the disk it is told again.
+      // Retry, because persisting the layout fails while the disk is full.
       const timer = setTimeout(finish, ADOPT_RETRY_MS);
       const stopListening = host.onEvent(({ kind }) => {
         if (kind === "layout-adopted") finish();
@@ -272,8 +273,9 @@ function waitForPeers(host: Host, transport: TcpTransport, timeoutMs: number): P
 }
 
 /**
- * A value above our own bound but below the usual one still arrives, and is refused by name; the
- * frame that would not even be read ends the connection, with everything that was open on it.
+ * Returns the frame limit for clients. It is never below the default value limit, so a value that
+ * exceeds a lower configured limit gets a proper error. An oversized frame instead closes the
+ * connection and fails all of its open requests.
  */
 function maxRequestBytes({ config }: ResolvedSettings): number {
   return Math.max(config.valueBytesMax, DEFAULT_CONFIG.valueBytesMax) + FRAME_OVERHEAD_BYTES;

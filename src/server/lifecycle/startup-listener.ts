@@ -27,7 +27,7 @@ import type { ListenerDelegate } from "../transport/listener.ts";
 import { nodeHandshake } from "../transport/tcp-transport.ts";
 import type { StartupContext } from "./startup-context.ts";
 
-/** The code of a node that does not take part yet. */
+/** The rejection code that peers receive during the restore check. */
 const UNSETTLED = "UNSETTLED";
 
 export interface StartupPhase {
@@ -58,7 +58,7 @@ export class StartupListener implements ListenerDelegate, ClientConnectionDelega
     this.requestTimeoutMs = context.settings.config.requestTimeoutMs;
   }
 
-  /** Whoever is here comes back, and meets the node itself, or nobody. */
+  /** Disconnects all clients. When they reconnect, the started node serves them. */
   close(reason: string): void {
     this.#isClosed = true;
     for (const { frames } of this.#clients) frames.end(reason);
@@ -88,7 +88,7 @@ export class StartupListener implements ListenerDelegate, ClientConnectionDelega
     this.#phase.onPeerSeen?.(nodeId, address);
     if (nodeId !== "") return { code: UNSETTLED, message: this.#rejectionMessage };
     if (this.#clients.size < clientConnectionsMax) return undefined;
-    return { code: "BUSY", message: `it has its ${clientConnectionsMax} clients` };
+    return { code: "BUSY", message: `the node has reached its limit of ${clientConnectionsMax} client connections` };
   }
 
   onNode(frames: FrameSocket): void {

@@ -1,6 +1,6 @@
 /**
- * What a host observes beside its node: its data, connections and their ends. One stream with the
- * facts of the core, so that logs, metrics and tests have one place to listen.
+ * The events that the server emits about storage, membership, certificates and connections. They
+ * share one stream with the core's events, so logs, metrics and tests need only one listener.
  */
 import type { BootReason } from "../../core/cluster/identity/boot.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
@@ -10,51 +10,52 @@ import type { CoreEvent } from "../../core/node/events.ts";
 export type StorageEvent = {
   readonly kind: "storage-opened";
   readonly reason: BootReason;
-  /** What a clean stop does not leave, in words; empty when nothing. */
+  /** Describes anything found on disk that a clean shutdown does not leave. Empty if none. */
   readonly findings: string;
   readonly generation: number;
 };
 
-/** What becomes of rows that were put back: see `settle-rows.ts`. */
+/** The progress and result of the check of restored data. See `lifecycle/restore-check.ts`. */
 export type RestoreCheckEvent =
-  /** Said when it is not as before. */
+  /** The check is waiting. Emitted whenever the reason changes. */
   | { readonly kind: "restore-check-waiting"; readonly gcEpoch: number; readonly reason: string }
   | { readonly kind: "restored-data-accepted"; readonly gcEpoch: number }
   | { readonly kind: "restored-data-quarantined"; readonly gcEpoch: number; readonly path: string };
 
-/** Who the members are, as this node goes by it. */
+/** Changes to the membership, according to this node's layout. */
 export type ClusterEvent =
-  /** Said when it is not as before. */
+  /** The node is waiting to join or bootstrap. Emitted whenever the reason changes. */
   | { readonly kind: "join-waiting"; readonly reason: string }
-  /** At the start, and whenever the layout is another one. */
+  /** Emitted at startup and whenever the layout changes. */
   | { readonly kind: "members-updated"; readonly layout: Layout }
-  /** It is none any more: the others have all that it had, and have forgotten it. */
+  /** This node was removed from the cluster, and its data is now on the other nodes. */
   | { readonly kind: "removed"; readonly clusterId: string; readonly epoch: number };
 
-/** The files of its certificate have changed. */
+/** The certificate files have changed on disk. */
 export type CertificateEvent =
-  /** New connections use them; `until` is when the certificate expires. */
+  /** New connections use the new certificate, which is valid until `expiresAt`. */
   | { readonly kind: "certificate-reloaded"; readonly path: string; readonly expiresAt: string }
-  /** They cannot be used, and what was read before stays in use. */
+  /** The new files are unusable, so the previous certificate remains in use. */
   | { readonly kind: "certificate-rejected"; readonly problem: string };
 
+/** Events about the listener and the connections to peers and clients. */
 export type TransportEvent =
   | { readonly kind: "listening"; readonly address: string }
-  /** A greeting was answered with a refusal, by us or by them; nothing was exchanged. */
+  /** This node or the remote side rejected the handshake. No messages were exchanged. */
   | {
       readonly kind: "connection-rejected";
       readonly by: "us" | "them";
       readonly remote: string;
       readonly code: string;
       readonly message: string;
-      /** The generation that an older boot came after, when whoever refuses it says so. */
+      /** When an older boot is rejected: the newer generation that the rejecting side knows. */
       readonly knownGeneration?: number;
     }
-  /** A connection ended before the two sides had greeted each other. */
+  /** A connection ended before its handshake was complete. */
   | { readonly kind: "handshake-failed"; readonly remote: string; readonly reason: string }
   /**
-   * What came of asking who is at a seed, said when it is not as the last time; the problem is
-   * empty when there was none.
+   * The result of probing a seed. Emitted for the first probe and whenever `problem` changes.
+   * `problem` is empty on success.
    */
   | {
       readonly kind: "seed-probed";
@@ -64,12 +65,13 @@ export type TransportEvent =
     }
   | { readonly kind: "peer-connection-closed"; readonly peer: NodeId; readonly reason: string }
   /**
-   * The first of a row of messages that found no room on their way to a peer; the status counts
-   * them all.
+   * Messages to a peer are being dropped because they do not fit in its send queue. Only the first
+   * drop of a series is reported; the status counts all of them.
    */
   | { readonly kind: "sends-dropped"; readonly peer: NodeId; readonly outboundBytes: number }
   | { readonly kind: "client-closed"; readonly remote: string; readonly reason: string };
 
+/** Any event that a node emits. Use `kind` to distinguish them. */
 export type NodeEvent =
   | CoreEvent
   | StorageEvent

@@ -98,7 +98,7 @@ function settled(host: Host, request: typeof put): Promise<Outcome> {
 
 const endOfTick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-test("host: a request settles after the call, in the same turn", async () => {
+test("host: runs the callback after submit returns, within the same tick", async () => {
   const { host } = hostOf(1);
   const outcomes: Outcome[] = [];
   host.submit(put, (outcome) => outcomes.push(outcome));
@@ -109,7 +109,7 @@ test("host: a request settles after the call, in the same turn", async () => {
   await host.close();
 });
 
-test("host: a caller that asks again inside its answer is no re-entry", async () => {
+test("host: a callback can submit another request without re-entering the node", async () => {
   const { host } = hostOf(1);
   let rounds = 0;
   await new Promise<void>((resolve) => {
@@ -123,7 +123,7 @@ test("host: a caller that asks again inside its answer is no re-entry", async ()
   await host.close();
 });
 
-test("host: the wall time of a request is the host's, and forwarding is not a client's to claim", async () => {
+test("host: overrides the wall time and the forwarded flag of a client's request", async () => {
   const { host } = hostOf(1);
   const before = Date.now();
   await settled(host, { ...put, wallMs: 5, forwarded: true });
@@ -133,7 +133,7 @@ test("host: the wall time of a request is the host's, and forwarding is not a cl
   await host.close();
 });
 
-test("host: an asker gets its own number back, once", async () => {
+test("host: responds once per request, with the requester's own id", async () => {
   const { host } = hostOf(1);
   const results: string[] = [];
   const requester = {
@@ -146,7 +146,7 @@ test("host: an asker gets its own number back, once", async () => {
   await host.close();
 });
 
-test("host: a peer's request is the node's own to answer", async () => {
+test("host: responds to a forwarded request through the transport", async () => {
   const { host, transport } = hostOf(2);
   host.receive(N2, hello(1, 1, 0));
   host.receive(N2, forwardRequest({ ...get, id: 9, forwarded: true, r: "one" }));
@@ -161,7 +161,7 @@ test("host: a peer's request is the node's own to answer", async () => {
   await host.close();
 });
 
-test("host: the node's deadlines are kept without anybody calling", async () => {
+test("host: fires the node's deadlines without further input", async () => {
   const { host, transport } = hostOf(2);
   host.receive(N2, hello(1, 1, 0));
   const outcome = await settled(host, { ...put, timeoutMs: 20, w: "all" });
@@ -170,7 +170,7 @@ test("host: the node's deadlines are kept without anybody calling", async () => 
   await host.close();
 });
 
-test("host: an engine that completes later is waited for, one that completes at once is not re-entered", async () => {
+test("host: waits for a late engine completion and handles it at the end of the tick", async () => {
   const waiting: (() => void)[] = [];
   const { host } = hostOf(1, (events) => {
     return new MemoryEngine({
@@ -190,7 +190,7 @@ test("host: an engine that completes later is waited for, one that completes at 
   await host.close();
 });
 
-test("host: a throw from inside the node stops everything and says why (law 9)", async () => {
+test("host: an exception inside the node stops the host and is reported", async () => {
   const { host, transport } = hostOf(1, (events) => {
     const engine = new MemoryEngine(events);
     engine.write = () => coreAssert(false, "the disk lied");
@@ -221,7 +221,7 @@ test("host: a throw from inside the node stops everything and says why (law 9)",
   assert.equal(fatal.length, 1);
 });
 
-test("host: a caller's exception reaches the process, and the other callers their answers", async () => {
+test("host: an exception in a callback is uncaught and does not affect other requests", async () => {
   const { host } = hostOf(1);
   const listeners = process.listeners("uncaughtException");
   process.removeAllListeners("uncaughtException");
@@ -241,7 +241,7 @@ test("host: a caller's exception reaches the process, and the other callers thei
   await host.close();
 });
 
-test("host: what was cancelled is not settled, also not by closing", async () => {
+test("host: never runs the callback of a canceled request, even on close", async () => {
   const { host } = hostOf(2);
   host.receive(N2, hello(1, 1, 0));
   let isSettled = false;
@@ -251,7 +251,7 @@ test("host: what was cancelled is not settled, also not by closing", async () =>
   host.cancel(id);
   host.cancel(id);
   host.cancel(123_456);
-  // This one has its answer already, and nobody has been told.
+  // This request already has an outcome, but its callback has not run yet.
   host.cancel(
     host.submit({ ...get, r: 99 }, () => {
       isSettled = true;
@@ -262,7 +262,7 @@ test("host: what was cancelled is not settled, also not by closing", async () =>
   assert.equal(isSettled, false);
 });
 
-test("host: closing waits a bounded time for what is open, then says what is known of it", async () => {
+test("host: close waits a bounded time for open requests, then fails them", async () => {
   const { host, transport } = hostOf(2);
   host.receive(N2, hello(1, 1, 0));
   const write = settled(host, { ...put, w: "all", timeoutMs: 5_000 });
@@ -278,7 +278,7 @@ test("host: closing waits a bounded time for what is open, then says what is kno
   assert.deepEqual(transport.calls, ["stopAccepting", "close"]);
 });
 
-test("host: facts are heard until the listener has enough", async () => {
+test("host: delivers events until the listener is removed", async () => {
   const { host, events } = hostOf(1);
   const received: string[] = [];
   const stop = host.onEvent(({ kind }) => received.push(kind));

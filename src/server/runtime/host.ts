@@ -1,16 +1,16 @@
 /**
- * The process around one node: it gives the node time, messages, requests and completions, and
- * turns what the node does into bytes and calls, at the pace of the event loop.
+ * The runtime around one core node. The host feeds the node time, messages, requests and disk
+ * completions, and turns the node's effects into I/O and callbacks.
  *
  *     chunk ─▶ frames ─▶ node ─▶ send      into the peer's buffer
- *                                persist   the engine, at once
- *                                reply     into the client's buffer, or a queue of callbacks
- *     end of turn ─▶ completions, all of them ─▶ callbacks ─▶ one timer ─▶ one write a socket
+ *                                persist   to the engine, immediately
+ *                                reply     into the client's buffer, or the callback queue
+ *     end of tick ─▶ all completions ─▶ one timer ─▶ callbacks ─▶ one write per socket
  *
- * The node is never entered while it runs: an engine that completes inside `write`, a caller that
- * asks again inside its answer, both wait for the end of the turn. A throw from inside the node
- * means that its state is unknown. The host then stops everything and says why (law 9); it never
- * feeds such a node again.
+ * The node is never re-entered. Completions that the engine reports inside `write`, and callbacks
+ * that might submit another request, are deferred to the end of the tick. If the node throws, its
+ * state is unknown: the host stops everything, reports the error, and gives the node no further
+ * input (fail stop).
  */
 import { assert } from "../../core/base/assert.ts";
 import { IdTable } from "../../core/base/id-table.ts";
@@ -62,22 +62,19 @@ import { recordSpan } from "../../net/telemetry.ts";
 import type { NodeEvent } from "./events.ts";
 import { RequestStats } from "./request-stats.ts";
 
-/** Where the outcome of a request goes: to a connection, or to a function in this process. */
+/** Receives the outcome of a request that was submitted from this process. */
 
 export type OutcomeHandler = (outcome: Outcome) => void;
 
 /**
- * Who asked for somebody else: the number is the asker's own. Called while the node runs, so it
- * only records.
+ * Receives the outcomes of requests from a connection, under the connection's own request ids. It
+ * is called while the node is running, so it must not call back into the host.
  */
 export interface Requester {
   onOutcome(requestId: number, outcome: Outcome): void;
 }
 
-/**
- * A request that the node has and has not answered. Either an asker waits for it or a settle
- * function.
- */
+/** A request that the node has not responded to yet. It has either a requester or a callback. */
 interface OpenRequest {
   readonly operation: OperationKind;
   readonly requester: Requester | undefined;
@@ -85,53 +82,55 @@ interface OpenRequest {
   readonly callback: OutcomeHandler | undefined;
 }
 
-/** What keeps the identity of a node with its rows, as its host needs it: `NodeStorage`. */
+/** The part of `NodeStorage` that the host needs in order to persist the node's identity. */
 
 interface IdentityStore {
-  /** Called at the end of every turn. */
+  /** Called at the end of every tick. */
   renewLease(): void;
-  /** Where a member was met: for the next start. */
+  /** Stores the address of a member for the next start. */
   storeAddress(member: NodeId, address: string): void;
   /**
-   * After the engine was closed. Clean is a stop after which nothing is known to this process
-   * alone; sums of the rows as they were closed may be kept for the next start.
+   * Called after the engine has closed, or after a crash. `isClean` means that no state exists only
+   * in this process. `trees` is a snapshot of the Merkle trees for the next start.
    */
   close(isClean: boolean, trees: Uint8Array | undefined): Promise<void>;
 }
 
-/** Numbers of requests stay small integers, which V8 does not box. */
+/** Keeps request ids in the range of small integers, which V8 does not box. */
 const REQUEST_ID_END = 2 ** 30;
 
 export interface HostDeps extends Omit<NodeDeps, "rows" | "effects"> {
-  /** Makes the engine. Its completions may come inside `write` or at any later time. */
-  /** `share`: of its usual pace, what its background work has time for; above 0, at most 1. */
+  /**
+   * Creates the storage engine, which may report completions inside `write` or at any later time.
+   * `share` returns the fraction of its full rate, in (0, 1], that background work may use.
+   */
   readonly engine: (events: EngineEvents, share: () => number) => Engine;
-  /** Who the node is, on its disk; without one it is nobody again when it ends. */
+  /** Persists the node's identity. Without it, the identity ends with the process. */
   readonly identityStore: IdentityStore | undefined;
   readonly tick: Tick;
   /** How long `close` waits for open requests. */
   readonly drainMs: number;
 }
 
-/** The way to the other nodes. Nothing is promised of a message (see `Effects.send`). */
+/** Carries messages to other nodes on a best-effort basis (see `Effects.send`). */
 export interface Transport {
   /** See `Effects.send`. */
   send(to: NodeId, message: Message, isLowPriority?: boolean): void;
-  /** Finds out who is at this address, or connects with the member that is said to be there. */
+  /** Probes an address, or connects to `member` at that address. See `Effects.contact`. */
   contact(address: string, member: NodeId | undefined): void;
-  /** The node has a new layout: these are the members to be connected with. */
+  /** Updates the connections to match the members of a new layout. */
   updateLayout(layout: Layout): void;
-  /** Takes no new connection; those that are there go on. */
+  /** Stops accepting connections. Existing connections stay open. */
   stopAccepting(): void;
-  /** Says what is still to be said, then closes everything. */
+  /** Flushes pending messages, then closes all connections. */
   close(): Promise<void>;
-  /** Closes everything at once. */
+  /** Closes all connections immediately. */
   abort(): void;
 }
 
 /**
- * In this process a request is `submit`ted: the face of `client/door.ts`, where the order of the
- * layers lets none name it.
+ * Matches the client's `Backend` interface, so code in this process can `submit` requests. There is
+ * no `implements` clause because the server may not import the client.
  */
 export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask {
   readonly id: NodeId;
@@ -151,7 +150,9 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   readonly #completedResults: DiskWriteResult[] = [];
   readonly #callbacks: CallbackQueue<Outcome> = new CallbackQueue();
   readonly #drain: Drain = new Drain();
-  /** Dots of refused rows are known to this process alone. */
+  /**
+   * The dots of writes that the disk rejected exist only in memory, so the shutdown is not clean.
+   */
   #hadRejectedWrite = false;
   #transport: Transport | undefined = undefined;
   #closing: Promise<void> | undefined = undefined;
@@ -173,26 +174,26 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#node = new Node({ ...deps, rows: this.#engine, effects: this });
   }
 
-  /** Once, before the first input: without links a node talks to itself only. */
+  /** Call this once, before the first input. Without a transport, outgoing messages are dropped. */
   attach(transport: Transport): void {
-    assert(this.#transport === undefined, "a host has one transport");
+    assert(this.#transport === undefined, "the host already has a transport");
     this.#transport = transport;
   }
 
-  /** Sums that the last life has left of exactly these rows. Before `start`. */
+  /** Loads the Merkle trees that the previous boot saved for these rows. Call it before `start`. */
   restoreTrees(trees: Uint8Array): void {
     this.#node.restoreTrees(trees);
   }
 
   /**
-   * Until `start` it only shows what it has: no time passes for it. For a node of which it is not
-   * known yet whether its rows count.
+   * Suspends the node's timers until `start`, so that it only reports its state. This is used
+   * during the restore check.
    */
   suspend(): void {
     this.#isSuspended = true;
   }
 
-  /** Once it can be reached: from now on it looks after others, and after its own rows. */
+  /** Starts membership and background work. Call it once the node is reachable. */
   start(): void {
     this.#isSuspended = false;
     this.#node.start(performance.now());
@@ -200,8 +201,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   /**
-   * Called while the node runs: a listener looks and records, it calls nothing of this host, and
-   * does not throw. The answer ends the listening.
+   * Adds an event listener and returns a function that removes it. The listener is called while the
+   * node is running, so it must not call the host and must not throw.
    */
   onEvent(listener: (event: NodeEvent) => void): () => void {
     this.#eventListeners.add(listener);
@@ -209,8 +210,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   /**
-   * The node is poisoned and everything has been stopped. Without a listener the process gets the
-   * exception. The answer ends the listening.
+   * Adds a listener for fatal errors and returns a function that removes it. It is called after the
+   * host has stopped. Without a listener, the error becomes an uncaught exception.
    */
   onFatal(listener: (error: unknown) => void): () => void {
     this.#fatalListeners.add(listener);
@@ -221,7 +222,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     return this.#node.layout;
   }
 
-  /** What is given to the node from outside bears it. */
+  /** The current GC epoch. Messages that the server injects into the node must carry it. */
   get gcEpoch(): number {
     return this.#node.gcEpoch;
   }
@@ -230,18 +231,18 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     return statsWithoutSystemRows(this.#engine);
   }
 
-  /** Rows as they are stored, to be copied elsewhere; nothing once the node has stopped. */
+  /** Reads stored rows for a scan or a backup. Returns undefined once the node has stopped. */
   scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice | undefined {
     return this.#stopped === undefined ? this.#engine.scan(partition, from, limit) : undefined;
   }
 
-  /** What is stored here for a key, whatever the others have; nothing once the node has stopped. */
+  /** Reads the local row of a key. Returns undefined once the node has stopped. */
   row(key: Key): RowRead {
     if (this.#stopped !== undefined) return undefined;
     return this.#engine.get(this.#node.layout.partitioner.of(key), key);
   }
 
-  /** The sums by which anti-entropy compares a partition; nothing while they are being made. */
+  /** Returns the Merkle tree of a partition, or undefined while it is being built. */
   tree(partition: number): MerkleTree | undefined {
     return this.#callNode(() => this.#node.tree(partition));
   }
@@ -250,42 +251,42 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     return this.#node.openRequests;
   }
 
-  /** Of `cas` buckets: whether there are any, and votes to learn again, and what is in the way. */
+  /** The state of `cas` buckets: whether any are in use, and the recovery of acceptor state. */
   get registers(): Pick<Registers, "isUsed" | "isRecovering" | "executeRecoveryCommand"> {
     return this.#node.registers;
   }
 
-  /** How far the forgetting of deletions has got. */
+  /** Returns the progress of tombstone GC. */
   tombstones(): TombstoneGcReport {
     return this.#node.tombstones();
   }
 
-  /** How busy it is, and what gives way to that. */
+  /** Returns the current load, and how much background work is throttled. */
   load(): LoadReport {
     return this.#node.load(performance.now());
   }
 
-  /** What is kept for others, seen and steered; nothing once the node has stopped. */
+  /** Executes a hint command. The report is empty once the node has stopped. */
   hints(command: HintCommand): HintReport {
     const report = this.#callNode((now) => this.#node.hints(now, command));
     return report ?? { isCounted: false, targets: [] };
   }
 
-  /** Anti-entropy, seen and hurried; nothing once the node has stopped. */
+  /** Executes an anti-entropy command. The report is empty once the node has stopped. */
   repair(command: RepairCommand): RepairReport {
     return (
       this.#callNode((now) => this.#node.repair(now, command)) ?? emptyRepairReport(this.generation)
     );
   }
 
-  /** How the cluster's way to another layout goes, as far as this node knows. */
+  /** Returns the progress of the current layout change, as far as this node knows it. */
   layoutReport(): LayoutReport {
     return this.#stopped === undefined
       ? this.#node.layoutReport()
       : emptyReport(this.#layout.epoch);
   }
 
-  /** Asks the voters for what follows the layout of now. Not answered once the node has stopped. */
+  /** Proposes the next layout to the voters. `done` is not called once the node has stopped. */
   changeLayout(next: Layout, done: (agreement: LayoutAgreement) => void): void {
     this.#callNode((now) =>
       this.#node.changeLayout(now, next, (_at, agreement) => done(agreement)),
@@ -297,7 +298,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     return this.#closing !== undefined ? "stopping" : "running";
   }
 
-  // What comes in
+  // Inputs
 
   receive(from: NodeId, message: Message): void {
     if (this.#stopped !== undefined) return;
@@ -309,13 +310,13 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#tick.schedule();
   }
 
-  /** A node said in its greeting where it can be reached. */
+  /** Records the address that a node advertised in its handshake. */
   onPeerAddress(id: NodeId, generation: number, address: string): void {
     this.#identityStore?.storeAddress(id, address);
     this.receive(id, located(generation, address));
   }
 
-  /** A request of somebody who is not in this process. */
+  /** Handles a request from a client connection. */
   handleRequest(request: ClientRequest, requester: Requester, requestId: number): void {
     const { operation } = request;
     this.#run(request, { operation, requester, requestId, callback: undefined });
@@ -331,19 +332,19 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#callbacks.cancel(id);
   }
 
-  /** Nobody hears what it has asked any more: nothing is settled, and nothing needless is done. */
+  /** Abandons the open requests of a closed connection, so that the node skips needless work. */
   abandonRequests(requester: Requester): void {
     const ids = this.#open.ids().filter((id) => this.#open.get(id)?.requester === requester);
     if (ids.length > 0) this.#abandon(ids);
   }
 
-  /** Stops accepting, waits for what is open at most `drainMs`, then closes all there is. */
+  /** Stops accepting requests, waits up to `drainMs` for open ones, then closes everything. */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
   }
 
-  // What the engine says
+  // Engine events
 
   completed(token: number, answer: DiskWriteResult): void {
     if (answer === "full") this.#hadRejectedWrite = true;
@@ -357,7 +358,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#tick.schedule();
   }
 
-  // What goes out: called by the node, inside one of the inputs
+  // Effects, which the node calls while it handles an input
 
   send(to: NodeId, message: Message, isLowPriority?: boolean): void {
     this.#transport?.send(to, message, isLowPriority);
@@ -384,7 +385,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     for (const listener of this.#eventListeners) listener(event);
   }
 
-  // The end of a turn
+  // End of the tick
 
   onTickEnd(): void {
     this.#drainCompletions();
@@ -421,7 +422,9 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     return id;
   }
 
-  /** Of an operator. Nothing once the node has stopped. */
+  /**
+   * Calls the node and treats an exception as fatal. Returns undefined once the node has stopped.
+   */
   #callNode<Result>(call: (now: number) => Result): Result | undefined {
     if (this.#stopped !== undefined) return undefined;
     try {
@@ -447,7 +450,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
 
   #rejection(): Outcome {
     if (this.#stopped !== undefined) return stoppedOutcome(this.#stopped.reason);
-    return failed("UNAVAILABLE", "the node is being closed", { needed: 1, got: 0 });
+    return failed("UNAVAILABLE", "the node is shutting down", { needed: 1, got: 0 });
   }
 
   #deliver(id: number, open: OpenRequest, outcome: Outcome): void {
@@ -458,7 +461,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   #drainCompletions(): void {
     const tokens = this.#completedTokens;
     const results = this.#completedResults;
-    // What the node does with a completion may complete further writes: those are drained too.
+    // Handling a completion may complete further writes. The loop drains those too.
     for (let i = 0; i < tokens.length && this.#stopped === undefined; i++) {
       try {
         this.#node.completed(performance.now(), tokens[i]!, results[i]!);
@@ -494,7 +497,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     await this.#identityStore?.close(!isPoisoned && !this.#hadRejectedWrite, trees);
   }
 
-  /** While the rows can still be read: the last writes may not have been counted yet. */
+  /** Must run before the engine closes, because the trees may not include the latest writes yet. */
   #trees(): Uint8Array | undefined {
     try {
       return this.#node.snapshotTrees();
@@ -513,7 +516,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     for (const listener of this.#fatalListeners) listener(error);
   }
 
-  /** No input from here on. Whoever still waits is told what is known. */
+  /** Stops all input and fails the open requests. */
   #stop(reason: string): void {
     if (this.#stopped !== undefined) return;
     this.#stopped = { reason };
@@ -521,7 +524,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     for (const id of this.#open.ids()) {
       const open = this.#open.take(id)!;
       const isRead = isReadOnly(open.operation);
-      // Who hears nothing of it asks another node.
+      // Remote clients retry an unanswered read on another node.
       if (isRead && open.requester !== undefined) continue;
       const outcome = isRead ? stoppedOutcome(reason) : failed("OUTCOME_UNKNOWN", reason);
       this.#deliver(id, open, outcome);
@@ -530,14 +533,14 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 }
 
-/** A node that has stopped reads from nobody. */
+/** Returns the failure for a request that a stopped node did not execute. */
 function stoppedOutcome(reason: string): Outcome {
   return failed("QUORUM_NOT_MET", reason, { needed: 1, got: 0 });
 }
 
 /**
- * The disk of a node has failed: nothing can be said about what is on it, so the node has stopped
- * (law 9). The text is for its operator.
+ * The disk has failed and its contents are unknown, so the node has stopped (fail stop). The
+ * message is meant for the operator.
  */
 
 export class DiskFailureError extends Error {

@@ -1,13 +1,11 @@
-/**
- * How a running node is, as the document that `status-ask` is answered with (`node-status.ts`).
- */
+/** Builds the status document of a node, which `core/node/status.ts` defines. */
 import type { RepairCommand } from "../../core/replication/anti-entropy/admin.ts";
 import type { NodeStorage } from "../disk/node-storage.ts";
 import type { Host } from "./host.ts";
 import type { NodeStatus, PeerStatus, StorageStatus } from "../../core/node/status.ts";
 import { VERSION } from "../version.ts";
 
-/** What the host does not know. */
+/** The fields that the caller supplies because the host does not know them. */
 type StatusExtras = Pick<
   NodeStatus,
   "restoreCheck" | "lastTransfer" | "certificateExpiresAt" | "listeners" | "clients"

@@ -7,7 +7,7 @@ function received(bytes: number, elapsedMs: number): Parameters<RecentTransfers[
   return { kind: "partition-received", ...rest, bytes, elapsedMs };
 }
 
-test("last moves: time in which several were on their way counts once, and pauses do not", () => {
+test("recent transfers: counts overlapping time once and excludes gaps", () => {
   const transfers = new RecentTransfers();
   transfers.onEvent({ kind: "layout-adopted", epoch: 2 }, 10);
   assert.equal(transfers.status(), null);
@@ -17,7 +17,7 @@ test("last moves: time in which several were on their way counts once, and pause
   assert.deepEqual(transfers.status(), { partitions: 3, bytes: 600, elapsedMs: 90 });
 });
 
-test("last moves: those of long ago are forgotten", () => {
+test("recent transfers: keeps only the last 64 transfers", () => {
   const transfers = new RecentTransfers();
   transfers.onEvent(received(1_000_000, 1), 1);
   for (let at = 1; at <= 64; at++) transfers.onEvent(received(10, 5), at * 10);

@@ -1,9 +1,10 @@
 /**
- * How fast a node was brought partitions, the last time that it was: for the estimate of the next.
+ * Tracks the throughput of the partition transfers that a node received most recently, which is
+ * used to estimate the duration of the next layout change.
  *
- *     12  ├───────┤              8 at a time, say: the time in which any of them was on its way
- *     47     ├─────────┤         counts once, and the rest between them not at all
- *     90                    ├──┤
+ *     partition 12  ├───────┤              overlapping time counts once,
+ *     partition 47     ├─────────┤         and gaps between transfers
+ *     partition 90                    ├──┤ do not count
  */
 import type { TransferStatus } from "../../core/node/status.ts";
 import type { NodeEvent } from "./events.ts";
@@ -19,7 +20,7 @@ const SAMPLES_MAX = 64;
 export class RecentTransfers {
   readonly #transfers: TransferSample[] = [];
 
-  /** `nowMs`: of any clock that only goes forward. */
+  /** `nowMs` may come from any monotonic clock. */
   onEvent(event: NodeEvent, nowMs: number): void {
     if (event.kind !== "partition-received") return;
     const { bytes, elapsedMs } = event;
@@ -27,7 +28,7 @@ export class RecentTransfers {
     if (this.#transfers.length > SAMPLES_MAX) this.#transfers.shift();
   }
 
-  /** Nothing before the first one since the node was started. */
+  /** Returns null if the node has received no partition since it started. */
   status(): TransferStatus | null {
     if (this.#transfers.length === 0) return null;
     let untilMs = Number.NEGATIVE_INFINITY;

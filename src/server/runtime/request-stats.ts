@@ -1,6 +1,6 @@
 /**
- * The requests that a node has coordinated since its start, for its status: whoever asks twice
- * knows their rates, and how long they took in between.
+ * Counts the requests that a node has coordinated since it started, for its status. The difference
+ * between two readings gives the request rate and the latency distribution in that interval.
  */
 import type { RequestsStatus } from "../../core/node/status.ts";
 import type { RequestFinished } from "../../core/protocol/events.ts";

@@ -1,6 +1,6 @@
 /**
- * What has gone to the other nodes and what has come from them: messages by kind, and their bytes.
- * It counts frames as they are encoded; of those that find no room afterwards `PeerStatus` tells.
+ * Counts the messages and bytes exchanged with other nodes, by message kind. Outgoing messages are
+ * counted when they are encoded; `PeerStatus` reports those that are dropped afterward.
  */
 import type { Message } from "../../core/node/messages.ts";
 

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import fc from "fast-check";
 import { BOUNDS_MS, DurationBuckets, bucketIndex } from "./duration-buckets.ts";
 
-test("durations: the bounds are two for each doubling, and whole milliseconds from one on", () => {
+test("duration buckets: there are two bounds per doubling, from 1/16 ms to 65,536 ms", () => {
   assert.deepEqual(
     BOUNDS_MS.slice(0, 9),
     [0.0625, 0.09375, 0.125, 0.1875, 0.25, 0.375, 0.5, 0.75, 1],
@@ -11,7 +11,7 @@ test("durations: the bounds are two for each doubling, and whole milliseconds fr
   assert.deepEqual(BOUNDS_MS.slice(-2), [49_152, 65_536]);
 });
 
-test("durations: each is counted at the first bound that is not below it", () => {
+test("duration buckets: a duration is counted at the first bound that is not below it", () => {
   const expected = (ms: number): number => {
     const index = BOUNDS_MS.findIndex((bound) => ms <= bound);
     return index < 0 ? BOUNDS_MS.length : index;

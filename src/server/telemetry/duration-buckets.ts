@@ -1,24 +1,24 @@
 /**
- * How long things took, as counts between fixed bounds: two for each doubling.
+ * A latency histogram with fixed bounds, two per doubling.
  *
  *     ms   1/16 · 3/32 · 1/8 · … · 1 · 1.5 · 2 · 3 · 4 · 6 · 8 · 12 · … · 65,536 · more
  *
- * What is read from them, as the time that 99 of 100 stay below, is off by a third at most. All
- * nodes have the same bounds for ever, so that their counts can be added up. To count is a few
- * integer operations and allocates nothing.
+ * A percentile read from it is off by at most one bucket, whose width is at most a third of its
+ * upper bound. The bounds must never change, so that the histograms of all nodes can be summed. An
+ * observation takes a few integer operations and allocates nothing.
  */
 
-/** Bounds are whole multiples of this part of a millisecond. */
+/** Every bound is a whole number of these units. */
 const UNITS_PER_MS = 32;
 const DOUBLINGS = 20;
-/** In units, ascending: 2, 3, 4, 6, 8, 12 … */
+/** The bounds in units: 2, 3, 4, 6, 8, 12 … */
 const BOUNDS: readonly number[] = Array.from({ length: 2 * DOUBLINGS + 1 }, (_, index) => {
   const whole = 2 << (index >> 1);
   return index % 2 === 0 ? whole : whole * 1.5;
 });
 const UNITS_MAX = BOUNDS.at(-1)!;
 
-/** The upper bound of each count but the last, which has none. */
+/** The upper bound of each bucket except the last, which is unbounded. */
 export const BOUNDS_MS: readonly number[] = BOUNDS.map((units) => units / UNITS_PER_MS);
 
 export class DurationBuckets {
@@ -33,7 +33,7 @@ export class DurationBuckets {
   }
 }
 
-/** Where the first bound stands that is not below. */
+/** Returns the index of the first bound that is at least `ms`. */
 export function bucketIndex(ms: number): number {
   const units = Math.ceil(ms * UNITS_PER_MS);
   if (units <= 2) return 0;

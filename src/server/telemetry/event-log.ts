@@ -1,11 +1,11 @@
 /**
- * Facts as lines of a log, with their fields.
+ * Writes events as JSON log lines.
  *
  *     {"level":"warn","node":"n0","operation":"put","bucket":"carts",…,"msg":"slow-request"}
  *
- * A key may be a secret, as that of a session is: a line has its bucket and its slot. Values are in
- * no fact. And trouble comes in floods, so there are few lines of each kind in a second; the next
- * one says how many were left out.
+ * A key may be a secret, such as a session id, so only its bucket and slot are logged. Events never
+ * contain values. Faults cause bursts of events, so each kind is rate-limited per second, and the
+ * next line of that kind reports how many were suppressed.
  */
 import { type Logger, pino, stdTimeFunctions } from "pino";
 import { bucketOf, type Key } from "../../core/model/ring/key.ts";
@@ -21,12 +21,12 @@ interface RateWindow {
 }
 
 const LINES_PER_SECOND = 20;
-/** What a reader that is slow may leave here. Beyond it lines are lost, and the node goes on. */
+/** If stderr is read too slowly, lines beyond this backlog are dropped so the node can continue. */
 const BUFFERED_BYTES_MAX = 4 * 1024 * 1024;
 
 export function stderrLogger(node: string, level: LogLevel): Logger {
   const formatters = { level: (label: string) => ({ level: label }) };
-  // Pino's own destination would wait for that reader when the process ends.
+  // Pino's own destination would block on a slow reader when the process exits.
   const { stderr } = process;
   const write = (line: string): void => {
     if (stderr.writableLength < BUFFERED_BYTES_MAX) stderr.write(line);
@@ -73,7 +73,7 @@ export class EventLog {
   }
 }
 
-/** Layouts and contexts are too long for a line. */
+/** Omits objects such as layouts and contexts, which are too large for a log line. */
 function fieldsOf(event: NodeEvent): object {
   const fields: Record<string, unknown> = {};
   for (const [name, value] of Object.entries(event)) {

@@ -1,8 +1,8 @@
 /**
- * What a node notes, counted: one stream of facts feeds log lines, tests and these.
+ * The metrics that are derived from a node's events. The same events feed the log and the tests.
  *
- * A fact says which of its branches it was, and that is the label. The key that it may name is
- * never one: there are too many, and they are nobody's business.
+ * Labels come from small sets, such as outcomes and reasons. Keys are never used as labels, because
+ * there are too many of them and they may be sensitive.
  */
 import type { MemberState } from "../../core/cluster/membership/messages.ts";
 import type { NodeEvent } from "../runtime/events.ts";
@@ -13,7 +13,7 @@ type Handlers = {
 };
 
 export class EventMetrics {
-  /** Facts come by the thousand for every second: a map finds them faster than an object. */
+  /** There are thousands of events per second, and a Map lookup is faster than an object lookup. */
   readonly #handlers: ReadonlyMap<string, (event: never) => void>;
 
   constructor(registry: MetricRegistry) {
@@ -38,30 +38,30 @@ export class EventMetrics {
 function requests(registry: MetricRegistry): Handlers {
   const finished = registry.counter(
     "gramme_requests_total",
-    "Requests that were answered; one that was forwarded counts at both nodes",
+    "Completed requests; a forwarded request counts on both nodes",
     "operation",
     "outcome",
   );
   const durations = registry.histogram(
     "gramme_request_duration_seconds",
-    "From a request to its answer, by the owners it needed: one, quorum, all, or a number",
+    "Request latency by consistency level: one, quorum, all, or a number of replicas",
     "operation",
     "level",
   );
   const forwarded = registry.counter(
     "gramme_requests_forwarded_total",
-    "Requests that were sent on to an owner of their key",
+    "Requests forwarded to a replica of their key",
   );
   const replicas = registry.histogram(
     "gramme_replica_request_duration_seconds",
-    "From asking another owner to its answer: to a read, or that it holds a write",
+    "Time until another replica responded to a read or acknowledged a write",
     "peer",
     "phase",
   );
   return {
     "request-finished": ({ operation, outcome, elapsedMs, needed, replicaCount: of }) => {
       finished.add(1, operation, outcome);
-      // What is refused at once would make everything else look slow.
+      // Requests that were rejected on admission would skew the latency.
       if (of > 0) durations.observe(elapsedMs, operation, consistencyLabel(needed, of));
     },
     "request-forwarded": () => forwarded.add(1),
@@ -76,33 +76,33 @@ function reads(registry: MetricRegistry): Handlers {
   );
   const mismatches = registry.counter(
     "gramme_read_digest_mismatches_total",
-    "Owners that held something else than the node that read",
+    "Replica responses to a read that differed from the coordinator's record",
   );
   const repairs = registry.counter(
     "gramme_read_repairs_total",
-    "Owners that a read found behind and sent what they lacked: foreground, or background, after its answer",
+    "Read repairs sent to stale replicas, before (foreground) or after (background) " + "the response",
     "timing",
   );
   const writtenBack = registry.counter(
     "gramme_read_write_backs_total",
-    "Owners that had to hold what a session read before it was answered",
+    "Write-backs to replicas that a session read required before it could respond",
   );
   const extraRequests = registry.counter(
     "gramme_extra_replica_requests_total",
-    "Nodes asked beyond the first: a hedge, a spare for a silent owner, a stand-in for one away",
+    "Requests to additional nodes: hedge, speculative or fallback",
     "reason",
   );
   const hedgesWon = registry.counter(
     "gramme_hedges_won_total",
-    "Hedges without which the read would have waited",
+    "Hedged reads in which the hedged replica's response counted toward the quorum",
   );
   const damaged = registry.counter(
     "gramme_rows_damaged_total",
-    "Reads of a row that cannot be read; it is mended from other owners",
+    "Reads of an unreadable row; such rows are repaired from other replicas",
   );
   const epochs = registry.counter(
     "gramme_key_epochs_allocated_total",
-    "New epochs of this node for a key, by their reason; many but first are a sign of lost data",
+    "Key epochs allocated by this node; many with a reason other than first indicate " + "data loss",
     "reason",
   );
   return {
@@ -122,12 +122,12 @@ function reads(registry: MetricRegistry): Handlers {
 function hints(registry: MetricRegistry): Handlers {
   const stored = registry.counter(
     "gramme_hints_stored_total",
-    "Writes that this node has kept for an owner that could not be reached",
+    "Hints stored for an unavailable replica",
     "target",
   );
   const delivered = registry.counter(
     "gramme_hints_delivered_total",
-    "Writes that were kept for an owner and that it holds by now",
+    "Hints delivered to their target replica",
     "target",
   );
   return {
@@ -140,26 +140,26 @@ function members(registry: MetricRegistry): Handlers {
   const states: Map<string, MemberState> = new Map();
   const count = registry.gauge(
     "gramme_members",
-    "Other members that were heard of, by what is thought of them; it changes no ownership",
+    "Other known members by liveness state, which does not affect partition ownership",
     "state",
   );
   const changes = registry.counter(
     "gramme_member_changes_total",
-    "Members that were found to be in another state, by the new one",
+    "Changes of a member's liveness state, by the new state",
     "state",
   );
   const anomalies = registry.counter(
     "gramme_membership_anomalies_total",
-    "What should not happen among members: suspected, rejected, rejected-by-peer, duplicate-id, table-full",
+    "Membership anomalies: suspected, rejected, rejected-by-peer, duplicate-id or table-full",
     "kind",
   );
   const awareness = registry.gauge(
     "gramme_awareness_score",
-    "How much this node doubts its own judgement of others, since it is slow itself; 0 is well",
+    "Local health score; it rises when this node is too slow to judge others, and 0 is " + "healthy",
   );
   const stalls = registry.counter(
     "gramme_stalls_total",
-    "Times that this process was asleep for so long that it accused nobody afterwards",
+    "Process pauses long enough that the node withheld suspicion of other members",
   );
   const recount = (): void => {
     count.clear();
@@ -190,30 +190,30 @@ function members(registry: MetricRegistry): Handlers {
 function antiEntropy(registry: MetricRegistry): Handlers {
   const rounds = registry.counter(
     "gramme_anti_entropy_rounds_total",
-    "Comparisons of a partition with another owner that this node began, by how they ended",
+    "Anti-entropy rounds initiated by this node, by result",
     "result",
   );
   const durations = registry.histogram(
     "gramme_anti_entropy_round_duration_seconds",
-    "From the beginning of a comparison of a partition to its end",
+    "Duration of anti-entropy rounds",
   );
   const keys = registry.counter(
     "gramme_anti_entropy_keys_total",
-    "Keys in these comparisons: compared, moved, unchanged (moved for nothing), recent, stuck",
+    "Keys in anti-entropy rounds: compared, moved, unchanged, recent or stuck",
     "result",
   );
   const declined = registry.counter(
     "gramme_anti_entropy_rounds_declined_total",
-    "Comparisons that other owners began and this node declined",
+    "Anti-entropy rounds initiated by other replicas that this node declined",
     "reason",
   );
   const built = registry.counter(
     "gramme_merkle_trees_built_total",
-    "Trees of sums that were made anew from the rows of a partition",
+    "Merkle trees built from the rows of a partition",
   );
   const differed = registry.counter(
     "gramme_merkle_leaf_mismatches_total",
-    "Leaves of such trees that were not what the writes had made of them: rot, or a bug",
+    "Merkle leaves that differed from the stored rows, which indicates corruption or a bug",
   );
   return {
     "anti-entropy-finished": (event) => {
@@ -234,16 +234,16 @@ function antiEntropy(registry: MetricRegistry): Handlers {
 function tombstoneGc(registry: MetricRegistry): Handlers {
   const collected = registry.counter(
     "gramme_tombstones_collected_total",
-    "Deletions that this node has forgotten, since every member has vouched for them",
+    "Tombstones removed after every member confirmed them",
   );
   const rounds = registry.counter(
     "gramme_tombstone_gc_rounds_total",
-    "Rounds of asking the members about deletions, by how they ended",
+    "Tombstone GC rounds, by result",
     "result",
   );
   const durations = registry.histogram(
     "gramme_tombstone_gc_round_duration_seconds",
-    "From the beginning of a round of asking about deletions to its end",
+    "Duration of tombstone GC rounds",
   );
   return {
     "tombstone-collected": () => collected.add(1),
@@ -257,23 +257,23 @@ function tombstoneGc(registry: MetricRegistry): Handlers {
 function layouts(registry: MetricRegistry): Handlers {
   const adopted = registry.counter(
     "gramme_layouts_adopted_total",
-    "Layouts that this node went over to",
+    "Layouts adopted by this node",
   );
   const received = registry.counter(
     "gramme_partitions_received_total",
-    "Partitions that it was brought as a new owner",
+    "Partitions transferred to this node as a new owner",
   );
   const rows = registry.counter(
     "gramme_partition_rows_received_total",
-    "Rows that came with partitions",
+    "Rows received in partition transfers",
   );
   const bytes = registry.counter(
     "gramme_partition_received_bytes_total",
-    "Bytes of rows that came with partitions",
+    "Bytes received in partition transfers",
   );
   const erased = registry.counter(
     "gramme_partition_cleanup_rows_total",
-    "Rows erased of partitions that it does not own any more",
+    "Rows erased from partitions that this node no longer owns",
   );
   return {
     "layout-adopted": () => adopted.add(1),
@@ -289,26 +289,26 @@ function layouts(registry: MetricRegistry): Handlers {
 function connections(registry: MetricRegistry): Handlers {
   const opened = registry.counter(
     "gramme_peer_connections_opened_total",
-    "Connections with a member that were made",
+    "Peer connections established",
     "peer",
   );
   const lost = registry.counter(
     "gramme_peer_connections_closed_total",
-    "Connections with a member that ended",
+    "Peer connections closed",
     "peer",
   );
   const failed = registry.counter(
     "gramme_handshakes_failed_total",
-    "Connections that came to nothing: refused by us, by them, or ended before anybody spoke",
+    "Failed handshakes, by the rejecting side: us, them, or none if the connection just ended",
     "rejected_by",
   );
   const clients = registry.counter(
     "gramme_client_connections_closed_total",
-    "Connections of native clients that ended",
+    "Native client connections closed",
   );
   const dropped = registry.counter(
     "gramme_messages_ignored_total",
-    "Messages that came and were not acted on, by the reason",
+    "Incoming messages that were ignored, by reason",
     "reason",
   );
   return {
@@ -321,7 +321,7 @@ function connections(registry: MetricRegistry): Handlers {
   };
 }
 
-/** Of so many owners: the word that people use for it. */
+/** Returns the name of the consistency level that requires `needed` of `replicas` replicas. */
 function consistencyLabel(needed: number, replicas: number): string {
   if (needed === 1) return "one";
   if (needed === replicas) return "all";

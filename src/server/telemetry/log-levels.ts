@@ -1,8 +1,8 @@
-/** How much each kind of fact matters to whoever reads a log. */
+/** Assigns a log level to each kind of event. */
 import type { LogLevel } from "../config/log-level.ts";
 import type { NodeEvent } from "../runtime/events.ts";
 
-/** All others come with every request or round, and are for `debug`. */
+/** All other kinds occur with every request or round, and are logged at `debug`. */
 const KINDS_BY_LEVEL: Readonly<Record<Exclude<LogLevel, "debug">, readonly NodeEvent["kind"][]>> = {
   error: ["row-damaged", "certificate-rejected", "restored-data-quarantined"],
   warn: [

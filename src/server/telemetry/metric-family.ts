@@ -1,12 +1,12 @@
 /**
- * One metric by name: its numbers, one for each combination of labels.
+ * Counters, gauges and histograms. A metric family has one series per combination of labels.
  *
  *     gramme_requests_total    get, found      12
  *                              put, stored      7
  *
- * Labels are few and short lists: operations, reasons, members. Never a key or a value. Should one
- * grow all the same, what is new is counted under "other" (law 7). Two labels are enough for all,
- * and as arguments they cost no allocation.
+ * Label values come from small sets such as operations, reasons and members, never from keys or
+ * values. If a family still exceeds `SERIES_MAX`, new combinations are counted under "other", which
+ * keeps memory bounded. There are at most two labels, passed as arguments to avoid allocation.
  */
 import { BOUNDS_MS, DurationBuckets } from "./duration-buckets.ts";
 
@@ -15,7 +15,7 @@ export type MetricType = "counter" | "gauge" | "histogram";
 export interface MetricDescriptor {
   readonly name: string;
   readonly type: MetricType;
-  /** What it counts, as a phrase. */
+  /** The HELP text, as a phrase without a final period. */
   readonly help: string;
   readonly labels: readonly string[];
 }
@@ -37,11 +37,12 @@ abstract class MetricFamily<Series> implements MetricDescriptor {
     this.labels = labels;
   }
 
-  /** As Prometheus reads it. */
+  /** Yields the lines of the Prometheus text format. */
   *lines(): Iterable<string> {
     yield `# HELP ${this.name} ${this.help}`;
     yield `# TYPE ${this.name} ${this.type}`;
-    // What counts without labels is there from the beginning, so that the first event is a step.
+    // Export unlabeled counters and histograms from zero, so that the first event shows as an
+    // increase.
     if (this.labels.length === 0 && this.type !== "gauge") this.seriesFor("", "");
     for (const [label1, others] of this.#series) {
       for (const [label2, seriesFor] of others) {
@@ -95,7 +96,7 @@ abstract class ScalarFamily extends MetricFamily<Value> {
   }
 }
 
-/** Events, counted where they are noticed. */
+/** A counter that is incremented when an event occurs. */
 export class CounterMetric extends ScalarFamily {
   override readonly type = "counter";
 
@@ -104,7 +105,7 @@ export class CounterMetric extends ScalarFamily {
   }
 }
 
-/** What is known elsewhere, and looked at when somebody asks. */
+/** A gauge or counter whose value is maintained elsewhere and copied in with `set`. */
 export class SampledMetric extends ScalarFamily {
   override readonly type: "counter" | "gauge";
 
@@ -120,7 +121,10 @@ export class SampledMetric extends ScalarFamily {
     this.seriesFor(label1, label2).value = value;
   }
 
-  /** Before it is read anew: who is gone has no number any more. */
+  /**
+   * Removes all series before resampling, so that obsolete labels, such as removed peers,
+   * disappear.
+   */
   clear(): void {
     this.reset();
   }

@@ -1,6 +1,6 @@
 /**
- * Every metric, in the words of docs/reference/metrics.md, and seen to move: by one scripted fact of each
- * kind, and by two reports of which the second has other numbers throughout.
+ * Checks that every metric matches docs/reference/metrics.md and that its value changes. The input
+ * is one event of each kind and two status snapshots that differ in every number.
  */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
@@ -101,7 +101,7 @@ const EVENTS: readonly NodeEvent[] = [
   { kind: "message-dropped", from: N2, reason: "late" },
 ];
 
-/** All numbers are `n`, and every flag is up when that is odd. */
+/** Returns a snapshot in which all numbers are `n`, and all flags are true if `n` is odd. */
 function report(n: number): MetricsSnapshot {
   const isUp = n % 2 === 1;
   const load = {
@@ -159,20 +159,20 @@ function report(n: number): MetricsSnapshot {
   return { status, hints, traffic };
 }
 
-/** The lines of each metric that have a number. */
+/** Returns the sample lines of one metric. */
 function numbers(text: string, { name }: MetricDescriptor): string {
   const own = new RegExp(`^${name}(_bucket|_sum|_count)?[ {].*$`, "gm");
   return (text.match(own) ?? []).join("\n");
 }
 
-test("metrics: each of them is in the text, and moves", async () => {
+test("metrics: every metric is exported and changes with its input", async () => {
   const metrics = new NodeMetrics();
   const http = new HttpMetrics(metrics.registry);
   const before = metrics.text(report(1));
   for (const event of EVENTS) metrics.onEvent(event);
   http.onConnection(1);
   http.onResponse("/v1/status", "200", 1);
-  // The event loop is looked at by a clock.
+  // The event loop delay is sampled by a timer.
   await sleep(150);
   const after = metrics.text(report(2));
   metrics.stop();
@@ -182,14 +182,14 @@ test("metrics: each of them is in the text, and moves", async () => {
   }
 });
 
-test("metrics: no label holds a key", () => {
+test("metrics: no label contains a key", () => {
   const metrics = new NodeMetrics();
   for (const event of EVENTS) metrics.onEvent(event);
   assert.ok(!metrics.text(report(1)).includes(KEY));
   metrics.stop();
 });
 
-test("metrics: docs/reference/metrics.md says of each what it is, and names no other", () => {
+test("metrics: docs/reference/metrics.md lists exactly the registered metrics", () => {
   const metrics = new NodeMetrics();
   metrics.stop();
   new HttpMetrics(metrics.registry);
@@ -201,7 +201,7 @@ test("metrics: docs/reference/metrics.md says of each what it is, and names no o
   assert.deepEqual(documented.map(squeezed).sort(), rows.map(squeezed).sort());
 });
 
-/** The formatter makes the columns of a table even. */
+/** Removes the padding that the formatter adds to table columns. */
 function squeezed(row: string): string {
   return row.replace(/ +/g, " ");
 }

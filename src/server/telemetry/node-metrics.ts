@@ -1,9 +1,9 @@
 /**
- * All metrics of a node and its process.
+ * Combines all metrics of a node and its process.
  *
- *     facts ──▶ counted at once ─┐
- *     status ──▶ read when asked ├─▶ text
- *     process ─▶ both ───────────┘
+ *     events ──▶ counted as they occur ─┐
+ *     status ──▶ sampled on each scrape ├─▶ text
+ *     process ─▶ both ──────────────────┘
  */
 import type { NodeEvent } from "../runtime/events.ts";
 import { EventMetrics } from "./event-metrics.ts";
@@ -11,18 +11,18 @@ import { MetricRegistry } from "./registry.ts";
 import { type MetricsSnapshot, StatusMetrics } from "./status-metrics.ts";
 
 export class NodeMetrics {
-  /** Also for what the doors of the node count themselves. */
+  /** Gateways register their own metrics here too. */
   readonly registry: MetricRegistry = new MetricRegistry();
   readonly #events: EventMetrics = new EventMetrics(this.registry);
   readonly #status: StatusMetrics = new StatusMetrics(this.registry);
   readonly #process: ProcessMetrics = new ProcessMetrics(this.registry);
 
-  /** From the first fact on: `onFact` of `startNode`. */
+  /** Call this from the `onEvent` option of `startNode`, so that startup events are counted. */
   onEvent(event: NodeEvent): void {
     this.#events.onEvent(event);
   }
 
-  /** Without a report, while there is no node yet, all but what that says. */
+  /** Renders all metrics. Pass undefined before the node has started to skip the status metrics. */
   text(report: MetricsSnapshot | undefined): string {
     if (report !== undefined) this.#status.read(report);
     this.#process.read();
@@ -34,14 +34,14 @@ export class NodeMetrics {
   }
 }
 
-/**
- * What the process costs the machine, and how late its event loop is: a node that comes late to
- * everything is slow for all, whatever else it measures.
- */
 
-/** Seldom enough to cost nothing, often enough that a pause of a quarter of a second is met. */
+/** Long enough to cost almost nothing, and short enough to detect a pause of 250 ms. */
 const SAMPLE_INTERVAL_MS = 100;
 
+/**
+ * Measures CPU time, memory and event loop delay. A delayed event loop slows down every request,
+ * even when the other metrics look healthy.
+ */
 class ProcessMetrics {
   readonly #read: () => void;
   readonly #timer: NodeJS.Timeout;
@@ -49,14 +49,14 @@ class ProcessMetrics {
   constructor(registry: MetricRegistry) {
     const delay = registry.histogram(
       "gramme_event_loop_delay_seconds",
-      "How late the event loop came to a timer, ten times a second",
+      "Event loop delay, sampled ten times per second",
     );
     const cpu = registry.sampledCounter(
       "process_cpu_seconds_total",
-      "Processor time of the process",
+      "User and system CPU time of the process",
     );
-    const resident = registry.gauge("process_resident_memory_bytes", "Memory of the process");
-    const heap = registry.gauge("nodejs_heap_size_used_bytes", "Memory of its JavaScript objects");
+    const resident = registry.gauge("process_resident_memory_bytes", "Resident memory of the process");
+    const heap = registry.gauge("nodejs_heap_size_used_bytes", "JavaScript heap in use");
     this.#read = () => {
       const { user, system } = process.cpuUsage();
       const { rss, heapUsed } = process.memoryUsage();

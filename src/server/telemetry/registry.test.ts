@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MetricRegistry } from "./registry.ts";
 
-test("registry: the text says what each metric is, and escapes what labels may hold", () => {
+test("registry: renders HELP and TYPE lines and escapes label values", () => {
   const registry = new MetricRegistry();
   registry.counter("a_total", "Without labels");
   const b = registry.counter("b_total", "With two", "one", "two");
@@ -22,7 +22,7 @@ test("registry: the text says what each metric is, and escapes what labels may h
   ]);
 });
 
-test("registry: the counts of a histogram add up, bound by bound", () => {
+test("registry: histogram buckets are cumulative", () => {
   const registry = new MetricRegistry();
   const durations = registry.histogram("d_seconds", "How long", "of");
   for (const ms of [0.5, 1, 3]) durations.observe(ms, "x");
@@ -35,7 +35,7 @@ test("registry: the counts of a histogram add up, bound by bound", () => {
   assert.match(text, /^d_seconds_count\{of="x"\} 3$/m);
 });
 
-test("registry: labels that grow without end are counted together", () => {
+test("registry: series beyond the limit are counted under other", () => {
   const registry = new MetricRegistry();
   const counter = registry.counter("a_total", "Of too many", "of");
   for (let each = 0; each < 5_000; each++) counter.add(1, `k${each}`);

@@ -1,8 +1,8 @@
 /**
- * All metrics of a process in the order in which they were declared, and their text for Prometheus.
+ * Holds the metrics of a process and renders them in the Prometheus text format, in the order of
+ * registration.
  *
- * Whoever counts something declares it here with its meaning, which is also what `docs/reference/metrics.md`
- * says: a test compares the two.
+ * Each help string must equal the description in `docs/reference/metrics.md`; a test compares them.
  */
 import { assert } from "../../core/base/assert.ts";
 import {
@@ -12,7 +12,7 @@ import {
   SampledMetric,
 } from "./metric-family.ts";
 
-/** The version of the text format. */
+/** The content type of the Prometheus text format. */
 export const METRICS_CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8";
 
 export class MetricRegistry {
@@ -22,7 +22,7 @@ export class MetricRegistry {
     return this.#register(new CounterMetric(name, help, labels));
   }
 
-  /** Events that somebody else counts. */
+  /** Registers a counter whose total is maintained elsewhere. */
   sampledCounter(name: string, help: string, ...labels: readonly string[]): SampledMetric {
     return this.#register(new SampledMetric("counter", name, help, labels));
   }
@@ -50,7 +50,7 @@ export class MetricRegistry {
   #register<Family extends CounterMetric | SampledMetric | HistogramMetric>(
     family: Family,
   ): Family {
-    assert(!this.#families.has(family.name), `two metrics are called ${family.name}`);
+    assert(!this.#families.has(family.name), `metric ${family.name} is already registered`);
     assert(family.labels.length <= 2, `${family.name} has more than two labels`);
     this.#families.set(family.name, family);
     return family;

@@ -1,6 +1,6 @@
 /**
- * What a node can say of itself at any time, as numbers: read anew whenever somebody asks, from the
- * same documents that `gramme status` and `gramme hints` show.
+ * The metrics that are sampled on each scrape, from the same reports that `gramme status` and
+ * `gramme hints` display.
  */
 import type { HintReport } from "../../core/replication/handoff/admin.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
@@ -9,11 +9,11 @@ import type { SampledMetric } from "./metric-family.ts";
 import type { MetricRegistry } from "./registry.ts";
 import type { LogActivity } from "../../core/storage/log/log-engine.ts";
 
-/** What a number is read from. */
+/** The data from which the metrics are sampled. */
 export interface MetricsSnapshot {
   readonly status: NodeStatus;
   readonly hints: HintReport;
-  /** Nothing for a node without others. */
+  /** Undefined for a standalone node. */
   readonly traffic: TrafficStats | undefined;
 }
 
@@ -29,7 +29,7 @@ export class StatusMetrics {
       ...maintenance(registry),
       ...engine(registry),
       single(
-        registry.gauge("gramme_client_connections", "Connections of native clients now"),
+        registry.gauge("gramme_client_connections", "Open native client connections"),
         ({ clients }) => clients,
       ),
       ...peers(registry),
@@ -42,7 +42,7 @@ export class StatusMetrics {
   }
 }
 
-/** A number without labels. What is not known now is not there. */
+/** Returns a collector for an unlabeled metric. The sample is omitted while the value is null. */
 function single(metric: SampledMetric, value: (status: NodeStatus) => number | null): Collector {
   return ({ status }) => {
     const now = value(status);
@@ -54,23 +54,23 @@ function single(metric: SampledMetric, value: (status: NodeStatus) => number | n
 function node(registry: MetricRegistry): readonly Collector[] {
   const info = registry.gauge(
     "gramme_node_info",
-    "Always 1; its labels say who this is",
+    "Always 1; the labels carry the node id and version",
     "node",
     "version",
   );
   const state = registry.gauge(
     "gramme_node_running",
-    "1 while the node serves, 0 while it waits, stops or has stopped",
+    "1 while the node is running, 0 while it is waiting, stopping or stopped",
   );
-  const uptime = registry.gauge("gramme_uptime_seconds", "Since the node was started");
-  const epoch = registry.gauge("gramme_layout_epoch", "Of the layout that the node goes by");
+  const uptime = registry.gauge("gramme_uptime_seconds", "Time since the node started");
+  const epoch = registry.gauge("gramme_layout_epoch", "Epoch of the node's current layout");
   const rows = registry.gauge(
     "gramme_rows",
-    "Rows that the node holds: deletions, hints and votes included",
+    "Rows stored on the node, including tombstones, hints and acceptor state",
   );
   const bytes = registry.gauge(
     "gramme_row_bytes",
-    "Bytes of keys and rows, without the engine's own structures",
+    "Total size of keys and rows, excluding the engine's overhead",
   );
   return [
     ({ status: { id, version } }) => {
@@ -86,32 +86,32 @@ function node(registry: MetricRegistry): readonly Collector[] {
 }
 
 function load(registry: MetricRegistry): readonly Collector[] {
-  const open = registry.gauge("gramme_open_requests", "Requests for which somebody is waited for");
-  const inFlight = registry.gauge("gramme_requests_in_flight", "Requests without an answer yet");
+  const open = registry.gauge("gramme_open_requests", "Operations that a graceful shutdown would wait for");
+  const inFlight = registry.gauge("gramme_requests_in_flight", "Admitted requests that have no response yet");
   const limit = registry.gauge(
     "gramme_requests_in_flight_limit",
-    "So many the node takes now; one more is refused",
+    "Current limit on requests in flight; further requests are rejected",
   );
   const pressure = registry.gauge(
     "gramme_load_pressure_ratio",
-    "How hard it is for clients right now, from 0 to 1",
+    "Load pressure on client requests, from 0 to 1",
   );
   const shares = registry.gauge(
     "gramme_background_share_ratio",
-    "Of its usual pace, what each kind of background work has: below 1 it gives way to clients",
+    "Fraction of its full rate at which each kind of background work may run",
     "kind",
   );
   const skipped = registry.sampledCounter(
     "gramme_read_repairs_skipped_total",
-    "Read repairs that gave way to clients",
+    "Read repairs skipped because of load",
   );
   const latency = registry.gauge(
     "gramme_disk_write_latency_seconds",
-    "Until a write is durable on the node's own disk, of late",
+    "Recent time until a write is durable on the local disk",
   );
   const degraded = registry.gauge(
     "gramme_disk_degraded",
-    "1 while the disk is so slow that the node leaves coordination to others",
+    "1 while the disk is so slow that the node forwards coordination to other replicas",
   );
   return [
     single(open, ({ openRequests }) => openRequests),
@@ -128,41 +128,41 @@ function load(registry: MetricRegistry): readonly Collector[] {
 }
 
 function maintenance(registry: MetricRegistry): readonly Collector[] {
-  const pending = registry.gauge("gramme_hints_pending", "Writes kept for an owner now", "target");
+  const pending = registry.gauge("gramme_hints_pending", "Hints currently stored for a replica", "target");
   const pendingBytes = registry.gauge(
     "gramme_hints_pending_bytes",
-    "Bytes of writes kept for an owner now",
+    "Size of the hints currently stored for a replica",
     "target",
   );
   const backingOff = registry.gauge(
     "gramme_hints_backing_off",
-    "1 while the owner has refused them, or did not answer, and is left in peace",
+    "1 while hint delivery is backing off because the target rejected hints or did not " + "respond",
     "target",
   );
   const pairs = registry.gauge(
     "gramme_anti_entropy_pairs",
-    "Partitions of the node, once for each other owner, by whether they were proven in sync",
+    "Pairs of a local partition and another replica, by whether they were verified as in sync",
     "state",
   );
   const oldest = registry.gauge(
     "gramme_anti_entropy_oldest_sync_age_seconds",
-    "How long ago the oldest of the last proofs of being in sync was",
+    "Time since the least recently verified pair was verified",
   );
   const tombstones = registry.gauge(
     "gramme_tombstones",
-    "Deletions that are not forgotten yet, of keys whose home is the node",
+    "Uncollected tombstones of keys for which this node is the preferred coordinator",
   );
   const blockers = registry.gauge(
     "gramme_tombstone_gc_blocking_members",
-    "Members that must come back before deletions can be forgotten",
+    "Members that must return before tombstones can be collected",
   );
   const casRecovering = registry.gauge(
     "gramme_cas_recovering",
-    "1 while the node has to learn its votes on registers of cas buckets again",
+    "1 while the node is recovering its acceptor state for cas buckets",
   );
   const scrubbed = registry.gauge(
     "gramme_scrub_damaged_rows",
-    "Unreadable rows that the last look at the whole disk has found",
+    "Unreadable rows found by the last full scrub",
   );
   return [
     ({ hints }) => {
@@ -200,48 +200,48 @@ function engine(registry: MetricRegistry): readonly Collector[] {
       "memoryReads",
       registry.sampledCounter(
         "gramme_log_memory_reads_total",
-        "Rows that were read from what was written of late",
+        "Rows read from the in-memory tail of the log",
       ),
     ),
     of(
       "diskReads",
-      registry.sampledCounter("gramme_log_disk_reads_total", "Rows that were read from files"),
+      registry.sampledCounter("gramme_log_disk_reads_total", "Rows read from segment files"),
     ),
     of(
       "compactions",
-      registry.sampledCounter("gramme_log_compactions_total", "Segments that were compacted"),
+      registry.sampledCounter("gramme_log_compactions_total", "Segments compacted"),
     ),
     of(
       "compactionsFailed",
       registry.sampledCounter(
         "gramme_log_compactions_failed_total",
-        "Compactions that found no room",
+        "Compactions that failed for lack of disk space",
       ),
     ),
-    of("segments", registry.gauge("gramme_log_segments", "Files of the log")),
-    of("isFull", registry.gauge("gramme_log_full", "1 while writes are refused for lack of room")),
+    of("segments", registry.gauge("gramme_log_segments", "Segment files in the log")),
+    of("isFull", registry.gauge("gramme_log_full", "1 while writes are rejected for lack of disk space")),
   ];
 }
 
 function peers(registry: MetricRegistry): readonly Collector[] {
   const connected = registry.gauge(
     "gramme_peer_connected",
-    "1 while there is a connection with the peer",
+    "1 while the peer is connected",
     "peer",
   );
   const outbound = registry.gauge(
     "gramme_peer_outbound_bytes",
-    "Bytes that wait for the peer",
+    "Bytes waiting to be sent to the peer",
     "peer",
   );
   const dropped = registry.sampledCounter(
     "gramme_peer_messages_dropped_total",
-    "Messages for the peer that found no connection or no room",
+    "Messages dropped because the peer was disconnected or its send queue was full",
     "peer",
   );
   const expired = registry.sampledCounter(
     "gramme_peer_messages_expired_total",
-    "Requests for the peer that were not sent, since their time passed while they waited",
+    "Requests that timed out in the send queue and were never sent",
     "peer",
   );
   return [
@@ -260,22 +260,22 @@ function peers(registry: MetricRegistry): readonly Collector[] {
 function messages(registry: MetricRegistry): readonly Collector[] {
   const sent = registry.sampledCounter(
     "gramme_messages_sent_total",
-    "Messages to other nodes",
+    "Messages sent to other nodes",
     "kind",
   );
   const sentBytes = registry.sampledCounter(
     "gramme_messages_sent_bytes_total",
-    "Bytes of messages to other nodes",
+    "Bytes sent to other nodes",
     "kind",
   );
   const received = registry.sampledCounter(
     "gramme_messages_received_total",
-    "Messages from other nodes",
+    "Messages received from other nodes",
     "kind",
   );
   const receivedBytes = registry.sampledCounter(
     "gramme_messages_received_bytes_total",
-    "Bytes of messages from other nodes",
+    "Bytes received from other nodes",
     "kind",
   );
   const copy = (

@@ -1,11 +1,10 @@
 /**
- * A native client's connection to this node: requests in, answers out, in whatever order they are
- * ready.
+ * The server side of a native client's connection. Responses are sent in the order in which they
+ * become ready, each with the client's request id.
  *
- * The client numbers its requests, the host numbers them again for the node, and the answer carries
- * the client's number. What a client can make us hold is bounded on both sides (law 7): with too
- * many requests open, or too many bytes of answers not taken, we stop reading from it, and TCP
- * tells it to wait. Requests of the chunk that was being read are held back until a write has left.
+ * Memory per client is bounded. With too many open requests or too many unread response bytes, the
+ * node stops reading from the socket, and TCP flow control slows the client down. Requests in the
+ * chunk that was already read are queued until a socket write completes.
  */
 import { utf8Encode } from "../../core/base/utf8.ts";
 import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
@@ -38,21 +37,21 @@ import type { Requester } from "../runtime/host.ts";
 
 const SLOW_RETRY_MS = 100;
 
-/** What a client's connection needs of the node it reached. */
+/** The services that a client connection needs from its node. */
 export interface ClientConnectionDelegate {
   readonly limits: ServerLimits;
-  /** Of a request that does not say how long its client waits. */
+  /** The timeout for requests that do not set their own. */
   readonly requestTimeoutMs: number;
   readonly admin: AdminHandlers;
   handleRequest(request: ClientRequest, requester: Requester, requestId: number): void;
   handleBulkRequest(handleRequest: BulkRequest, requester: BulkRequester): void;
   layout(): Layout;
-  /** A JSON document. */
+  /** Returns the node's status as JSON. */
   status(): string;
   onClientClosed(connection: ClientConnection, reason: string): void;
 }
 
-/** A request that waits to be begun, and since when. */
+/** A request that arrived while the connection was paused, with its arrival time. */
 interface QueuedRequest {
   readonly request: ClientRequest;
   readonly sinceMs: number;
@@ -64,7 +63,9 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
   readonly #queued: QueuedRequest[] = [];
   #inFlightCount = 0;
   #isPaused = false;
-  /** Which write tells it: whoever asks again before that has left is told by the same frame. */
+  /**
+   * The socket write that carries the last response. Repeated requests share it until it is sent.
+   */
   #layoutSentInWrite = -1;
   #statusSentInWrite = -1;
 
@@ -77,15 +78,15 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
 
   onFrame(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
     const isValid = this.#onMessage(kind, bytes, start, end);
-    if (!isValid) this.frames.destroy(`a malformed frame of kind ${kind}, or not one for a client`);
+    if (!isValid) this.frames.destroy(`malformed or unexpected frame of kind ${kind}`);
     return isValid;
   }
 
-  /** Every answer leaves by a write, so this is when there may be room again. */
+  /** Responses leave through socket writes, so capacity may have become available. */
   onWritten(): void {
     if (!this.#isPaused) return;
     while (this.#queued.length > 0 && !this.#isFull(1)) this.#serveQueued(this.#queued.shift()!);
-    // Half empty, not just below full: starting and stopping the reading costs more than a request.
+    // Resume only at half capacity, because pausing and resuming costs more than a request.
     if (this.#queued.length > 0 || this.#isFull(0.5)) return;
     this.#isPaused = false;
     this.frames.resume();
@@ -101,7 +102,7 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     if (!this.frames.isOpen) return;
     const { clientOutboundBytesMax, frameBytesMax } = this.#delegate.limits;
     const isFull = this.frames.outboundBytes >= clientOutboundBytesMax;
-    // A write happened, and its short answer is always said. What was read can be read again.
+    // The outcome of a write is small and must be delivered. A read can safely be retried.
     const response = isFull && outcome.kind === "found" ? slowReaderOutcome() : outcome;
     const writer = this.frames.writer;
     const start = writer.length;
@@ -114,21 +115,21 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     this.#pauseWhenFull();
   }
 
-  /** The answer to what a backup or a restore asked. */
+  /** Sends the response to a bulk request. */
   respond(response: BulkResponse): void {
     this.#inFlightCount--;
     if (!this.frames.isOpen) return;
     const { clientOutboundBytesMax } = this.#delegate.limits;
     const isFull = this.frames.outboundBytes >= clientOutboundBytesMax;
-    // Who does not read is told to ask again: rows are long, and so are lists of keys and news.
+    // If the client is not reading, replace a large response with a rejection that it can retry.
     const isLong = response.kind !== "merge-response" && response.kind !== "bulk-rejected";
     encodeBulk(this.frames.writer, isLong && isFull ? this.#busy(response.id) : response);
     this.#pauseWhenFull();
   }
 
   /**
-   * Every write that was begun is answered by now. Without this word the client could not tell
-   * those that came too late from those that were done.
+   * Closes the connection with a CLOSING frame. Every write that was started has a response by now,
+   * so the frame proves to the client that its unanswered requests were not executed.
    */
   close(message: string): void {
     if (!this.frames.isOpen) return;
@@ -136,7 +137,7 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     this.frames.end(message);
   }
 
-  /** Also unasked. */
+  /** Sends the layout, either on request or unsolicited. */
   sendLayout(): void {
     this.#layoutSentInWrite = this.frames.writeCount;
     encodeMessage(this.frames.writer, layoutResponse(this.#delegate.layout()));
@@ -206,7 +207,9 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     this.#pauseWhenFull();
   }
 
-  /** It has so much less time by now, or none: then nobody waits for what would be done. */
+  /**
+   * Deducts the time spent in the queue from the timeout, and fails the request if none is left.
+   */
   #serveQueued({ request, sinceMs }: QueuedRequest): void {
     const budgetMs = request.timeoutMs === 0 ? this.#delegate.requestTimeoutMs : request.timeoutMs;
     const timeoutMs = Math.floor(budgetMs - (performance.now() - sinceMs));
@@ -242,17 +245,17 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
 }
 
 function slowReaderOutcome(): Outcome {
-  const detail = "the answers on this connection are not being read";
+  const detail = "the client is not reading the responses on this connection";
   return failed("OVERLOADED", detail, { retryAfterMs: SLOW_RETRY_MS });
 }
 
 function queueTimeoutOutcome(timeoutMs: number): Outcome {
-  const detail = `it was not begun in its ${timeoutMs} ms: the connection has too much open`;
+  const detail = `the request was not started within ${timeoutMs} ms because the connection is overloaded`;
   return failed("OVERLOADED", detail, { retryAfterMs: SLOW_RETRY_MS });
 }
 
 function oversizedOutcome(length: number, limit: number): Outcome {
-  return failed("TOO_MANY_SIBLINGS", `the answer has ${length} bytes, a frame at most ${limit}`, {
+  return failed("TOO_MANY_SIBLINGS", `the response has ${length} bytes, which exceeds the frame limit of ${limit}`, {
     needed: length,
     got: limit,
   });

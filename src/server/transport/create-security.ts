@@ -13,7 +13,7 @@ interface SecuritySettings {
   readonly tls: TlsSettings | undefined;
 }
 
-/** Throws a SettingsError for files that cannot be used. Nothing for plain TCP. */
+/** Returns undefined without TLS. Throws a SettingsError if the files are unusable. */
 export function createSecurity(
   { id, clusterId, tls }: SecuritySettings,
   emit: (event: NodeEvent) => void,
@@ -36,8 +36,8 @@ export function createSecurity(
   const { certificate } = credentials.current;
   const holders = certificate === undefined ? [] : identitiesOf(certificate).map(identityUri);
   if (!holders.includes(needed)) {
-    const found = holders.length === 0 ? "names no holder" : `is for ${holders.join(", ")}`;
-    throw new SettingsError("tls.cert", cert, `it ${found}, and not for ${needed}`, CERTS_HINT);
+    const found = holders.length === 0 ? "contains no Gramme identity" : `is for ${holders.join(", ")}`;
+    throw new SettingsError("tls.cert", cert, `the certificate ${found}, but this node is ${needed}`, CERTS_HINT);
   }
   return new TlsSecurity(credentials, rules);
 }

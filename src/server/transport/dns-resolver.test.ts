@@ -39,18 +39,18 @@ async function endpoints(text: string): Promise<readonly string[]> {
   return all.map(({ host, port }) => `${host} ${port}`);
 }
 
-test("names: all addresses of a name, in order; an address is itself", async () => {
+test("dns: returns all addresses of a name in order, and an IP address unchanged", async () => {
   assert.deepEqual(await endpoints("db:9"), ["10.0.0.1 9", "2001:db8::1 9"]);
   assert.deepEqual(await endpoints("[::1]:9"), ["::1 9"]);
   assert.deepEqual(await endpoints("10.9.9.9:9"), ["10.9.9.9 9"]);
 });
 
-test("names: a service is its targets in order, each address once, without those that fail", async () => {
+test("dns: returns SRV targets in order, without duplicates or unresolvable names", async () => {
   const expected = ["10.0.0.1 1", "10.0.0.2 2", "2001:db8::1 1"];
   assert.deepEqual(await endpoints("srv:_gramme._tcp.db"), expected);
 });
 
-test("names: a failure names the name and its code", async () => {
+test("dns: an error includes the name and the code", async () => {
   const cases: readonly (readonly [string, RegExp])[] = [
     ["nowhere:9", /^DNS: nowhere is not found \(ENOTFOUND\)$/],
     ["none:9", /^DNS: none has no address \(ENODATA\)$/],
@@ -61,7 +61,7 @@ test("names: a failure names the name and its code", async () => {
   }
 });
 
-test("names: sockets ask the same source, for one address or for all", async () => {
+test("dns: the socket lookup returns one address or all of them", async () => {
   const lookup = createLookup(FAKE);
   const queried = (name: string, all: boolean): Promise<unknown> =>
     new Promise((resolve) => {
@@ -75,10 +75,10 @@ test("names: sockets ask the same source, for one address or for all", async () 
     { address: "2001:db8::1", family: 6 },
   ];
   assert.deepEqual(await queried("db", true), [both, undefined]);
-  assert.equal(await queried("nowhere", true), "DNS: nowhere is not found (ENOTFOUND)");
+  assert.equal(await queried("nowhere", true), "DNS: cannot resolve nowhere (ENOTFOUND)");
 });
 
-test("names: localhost is known without any server", async () => {
+test("dns: resolves localhost without a server", async () => {
   const names = new DnsResolver(["127.0.0.1:1"]);
   assert.ok((await names.addresses("localhost")).includes("127.0.0.1"));
   assert.deepEqual(await names.addresses("db.localhost"), ["127.0.0.1", "::1"]);

@@ -1,15 +1,15 @@
 /**
- * What names mean now: asked anew each time, since addresses move, and never for longer than a
- * few seconds.
+ * Resolves host names and SRV records. Results are not cached, because addresses change, and every
+ * lookup times out within a few seconds. The sources, in order:
  *
- *     10.0.0.5, ::1       itself
- *     the hosts file      what the machine's owner wrote down wins
+ *     10.0.0.5, ::1       an IP address needs no lookup
+ *     the hosts file      overrides DNS
  *     localhost           the loopback addresses
- *     DNS                 A and AAAA, without a thread
- *     the system          what else it knows: search domains, mDNS …
+ *     DNS                 A and AAAA queries, which need no thread
+ *     the system          search domains, mDNS and so on
  *
- * The system's own resolver blocks a thread of the pool that the disk needs as well, for half a
- * minute when no server answers. So it is asked last, and for one name at a time.
+ * The system resolver blocks a thread of the pool that disk I/O also uses, for half a minute if no
+ * server responds. It is therefore tried last, and for one name at a time.
  */
 import { lookup as systemLookup, promises as dns } from "node:dns";
 import { readFile } from "node:fs/promises";
@@ -18,16 +18,16 @@ import type { Address } from "../../net/tcp/address.ts";
 import type { Seed } from "../config/seed.ts";
 import { orderSrvTargets, type SrvTarget } from "./srv-order.ts";
 
-/** Where names are looked up. Both reject with an error that has a code, as ENOTFOUND. */
+/** Looks up names. Both methods reject with an error that has a code, such as ENOTFOUND. */
 export interface NameResolver {
-  /** IP addresses, in the order to try them. */
+  /** Returns the IP addresses in the order in which to try them. */
   addresses(name: string): Promise<readonly string[]>;
   targets(service: string): Promise<readonly SrvTarget[]>;
 }
 
-/** Of one name; a cluster has fewer nodes. */
+/** Maximum addresses per name, which is enough for any cluster. */
 const ADDRESSES_MAX = 1_024;
-/** Of one service: their names are all asked for at once. */
+/** Maximum targets per SRV record. They are all resolved concurrently. */
 const TARGETS_MAX = 256;
 const DNS_TIMEOUT_MS = 2_500;
 const DNS_ATTEMPT_TIMEOUT_MS = 1_000;
@@ -36,7 +36,7 @@ const HOSTS_FILE =
   process.platform === "win32" ? "C:\\Windows\\System32\\drivers\\etc\\hosts" : "/etc/hosts";
 const LOOPBACK = ["127.0.0.1", "::1"] as const;
 
-/** All that can be dialled for a seed, in order. Rejects with the name in the message. */
+/** Returns the endpoints of a seed in the order in which to try them. Errors include the name. */
 export async function resolveSeed(
   seed: Seed,
   source: NameResolver,
@@ -58,7 +58,7 @@ export async function resolveSeed(
   const problems = results.flatMap((result) =>
     result.status === "rejected" ? [result.reason as unknown] : [],
   );
-  // One target that has no address is no reason to leave out the others.
+  // Fail only if no target could be resolved.
   if (endpoints.length === 0 && problems.length > 0) throw problems[0];
   const texts = new Set<string>();
   return endpoints.slice(0, ADDRESSES_MAX).filter(({ host, port }) => {
@@ -67,7 +67,7 @@ export async function resolveSeed(
   });
 }
 
-/** For sockets. */
+/** Adapts a resolver to the `lookup` option of `net.connect`. */
 export function createLookup(source: NameResolver): LookupFunction {
   return (name, options, callback) => {
     resolveHost(name, source).then(
@@ -81,9 +81,9 @@ export function createLookup(source: NameResolver): LookupFunction {
   };
 }
 
-/** The names of this machine and of the servers that it asks, or of given ones instead. */
+/** Resolves names with this machine's configuration, or with the given DNS servers. */
 export class DnsResolver implements NameResolver {
-  /** All nodes of a process share the pool. */
+  /** Static, because all nodes in a process share the thread pool. */
   static #isSystemLookupPending = false;
   readonly #servers: readonly string[] | undefined;
 
@@ -131,7 +131,7 @@ export class DnsResolver implements NameResolver {
     return withTimeout(SYSTEM_TIMEOUT_MS, found);
   }
 
-  /** A new one each time reads what the machine's configuration is by now. */
+  /** A new resolver per lookup picks up changes to the machine's DNS configuration. */
   #resolver(): dns.Resolver {
     const resolver = new dns.Resolver({ timeout: DNS_ATTEMPT_TIMEOUT_MS, tries: 2 });
     if (this.#servers !== undefined) resolver.setServers(this.#servers);
@@ -159,13 +159,13 @@ function withPort({ port }: Address, addresses: readonly string[]): readonly Add
   return addresses.map((host) => ({ host, port }));
 }
 
-/** With a message that says which name it was. */
+/** Adds the name to the error message of a failed lookup. */
 async function withDnsError<T>(name: string, result: Promise<T>): Promise<T> {
   try {
     return await result;
   } catch (error) {
     const code = String((error as NodeJS.ErrnoException).code ?? "EAI_FAIL");
-    throw new DnsError(code, `DNS: ${name} is not found (${code})`, error);
+    throw new DnsError(code, `DNS: cannot resolve ${name} (${code})`, error);
   }
 }
 

@@ -1,9 +1,9 @@
 /**
- * The door for connections from outside: nodes and clients come in by the same port and say in
- * their greeting which they are.
+ * Accepts incoming connections. Nodes and native clients share one port and declare their role in
+ * the handshake.
  *
- * Strangers knock here, so every number is bounded: connections that have not greeted, the time
- * they have for it, what they may send until then, and the clients that are in.
+ * The remote side is untrusted, so everything is bounded: the number of pending handshakes, their
+ * duration, the bytes accepted before a handshake completes, and the number of clients.
  */
 import { createServer, type Server, type Socket } from "node:net";
 import type { FrameSocket, SocketEnv } from "../../net/tcp/frame-socket.ts";
@@ -19,19 +19,16 @@ import { assert } from "../../core/base/assert.ts";
 import { encodeRejection } from "../../core/wire/rejection.ts";
 import { emitHandshakeFailure } from "./peer.ts";
 
-/**
- * Connections in their first seconds. A cluster that restarts has one for each node and client at a
- * time.
- */
+/** When a cluster restarts, all nodes and clients may be in their handshake at the same time. */
 const PENDING_HANDSHAKES_MAX = 1_024;
 const BACKLOG = 1_024;
 
 export interface ListenerDelegate {
   localHandshake(): HandshakeMessage;
-  /** What speaks against this node or client, beyond what every greeting is checked for. */
+  /** Applies checks beyond those common to all handshakes. Returns undefined to accept. */
   validatePeer(remote: HandshakeMessage): ConnectionRejection | undefined;
   onNode(frames: FrameSocket, remote: HandshakeMessage): void;
-  /** It knows now who is here, and says where it is itself. */
+  /** Handles a probe, which only exchanges ids and addresses. */
   onProbe(frames: FrameSocket, remote: HandshakeMessage): void;
   onClient(frames: FrameSocket): void;
   emit(event: NodeEvent): void;
@@ -61,18 +58,19 @@ export class NodeListener implements HandshakeDelegate {
     );
   }
 
-  /** From here on connections are answered; those before are turned away. */
+  /** Hands new connections to `delegate`. Before the first call, connections are dropped. */
   serve(delegate: ListenerDelegate): void {
     this.#delegate = delegate;
   }
 
-  /** Resolves to the address with its true port, or rejects with the system's error. */
+  /** Resolves to the address with the port that was bound, or rejects with the system's error. */
   listen(address: Address): Promise<Address> {
     return new Promise((resolve, reject) => {
       this.#server.once("error", reject);
       this.#server.listen({ host: address.host, port: address.port, backlog: BACKLOG }, () => {
         this.#server.off("error", reject);
-        // Running out of file descriptors is reported here; the next connection may find one again.
+        // Running out of file descriptors is reported here. It is not fatal; a later accept may
+        // succeed.
         this.#server.on("error", (error) => this.#onServerError(error));
         const bound = this.#server.address();
         const port = typeof bound === "object" && bound !== null ? bound.port : address.port;
@@ -81,10 +79,10 @@ export class NodeListener implements HandshakeDelegate {
     });
   }
 
-  /** Takes no further connection. Resolves when those that are there have ended. */
+  /** Stops accepting connections. Resolves when the existing ones have closed. */
   stop(): Promise<void> {
     this.#tlsAcceptor?.close();
-    for (const frames of this.#pendingHandshakes) frames.destroy("the node is being closed");
+    for (const frames of this.#pendingHandshakes) frames.destroy("the node is shutting down");
     return new Promise((resolve) => {
       this.#server.close(() => resolve());
     });
@@ -131,11 +129,11 @@ export class NodeListener implements HandshakeDelegate {
     new Handshake(frames, this, this.#handshakeTimeoutMs);
   }
 
-  /** A flood of connections that say nothing must not keep out one that does. */
+  /** Evicts the oldest handshake, so that a flood of idle connections cannot lock out real ones. */
   #dropOldest(): void {
     for (const frames of this.#pendingHandshakes) {
       this.#pendingHandshakes.delete(frames);
-      return frames.destroy("silent, and others are waiting");
+      return frames.destroy("too many pending handshakes");
     }
   }
 
@@ -144,7 +142,7 @@ export class NodeListener implements HandshakeDelegate {
   }
 
   get #activeDelegate(): ListenerDelegate {
-    assert(this.#delegate !== undefined, "a handshake before serve");
+    assert(this.#delegate !== undefined, "handshake before serve() was called");
     return this.#delegate;
   }
 }

@@ -1,11 +1,11 @@
 /**
- * One question to whoever is at an address, as a client asks it, so that nodes answer it that are
- * no peers of ours, or not yet: how are you, which layout do you go by, may I join?
+ * Sends one request to a node over a new client connection. This works for nodes that are not
+ * peers, and is used to fetch a status or a layout and to request a join.
  *
- *     we ── greeting (client) ──▶ they
- *        ◀─────────── greeting ──
- *        ── the question ───────▶
- *        ◀─────────── its answer ──   and that is all
+ *     local ── handshake (client) ──▶ remote
+ *           ◀─────────── handshake ──
+ *           ── request ─────────────▶
+ *           ◀──────────── response ──   then the connection closes
  */
 import type { ByteWriter } from "../../core/base/bytes.ts";
 import { utf8Decode } from "../../core/base/utf8.ts";
@@ -35,7 +35,7 @@ import type { FrameHandler, FrameSocket, SocketEnv } from "../../net/tcp/frame-s
 import { DISCARD_HANDLER, type HandshakeFailure } from "../../net/tcp/handshake.ts";
 import { formatHandshakeFailure } from "./peer.ts";
 
-/** What is asked, and how its answer is read: nothing of a frame that is none. */
+/** Encodes a request and decodes its response. `decode` returns undefined for any other frame. */
 export interface NodeQuery<Response> {
   readonly encode: (writer: ByteWriter) => void;
   readonly decode: (
@@ -46,12 +46,12 @@ export interface NodeQuery<Response> {
   ) => Response | undefined;
 }
 
-/** Or why there is none; `code` when it was refused by name. */
+/** The response, or the reason that there is none. `code` is set for a handshake rejection. */
 export type QueryResult<Response> =
   | { readonly response: Response }
   | { readonly problem: string; readonly code?: string };
 
-/** How it is: a JSON document. */
+/** Fetches the node's status as JSON. */
 export const STATUS_QUERY: NodeQuery<string> = {
   encode: encodeStatusRequest,
   decode: (kind, bytes, start, end) => {
@@ -86,11 +86,11 @@ export function adminQuery<Method extends AdminMethod>(
 
 export interface OneShotOptions {
   readonly socketEnv: SocketEnv;
-  /** Who is of another one refuses to answer. */
+  /** A node of another cluster rejects the connection. */
   readonly clusterId: string;
-  /** Who is meant, if it is not whoever is there. */
+  /** The expected node. If omitted, any node at the address is accepted. */
   readonly node?: NodeId;
-  /** For the whole of it. */
+  /** Covers connecting, the handshake and the response. */
   readonly timeoutMs: number;
 }
 
@@ -110,10 +110,10 @@ export class OneShotRequest<Response> implements DialDelegate, FrameHandler {
       this.#resolve = resolve;
     });
     this.#frames = dialNode(socketEnv, address, this, timeoutMs);
-    this.#timer = setTimeout(() => this.cancel(`no answer within ${timeoutMs} ms`), timeoutMs);
+    this.#timer = setTimeout(() => this.cancel(`no response within ${timeoutMs} ms`), timeoutMs);
   }
 
-  /** The answer then says so. */
+  /** Closes the connection and resolves `result` with this problem. */
   cancel(problem: string): void {
     this.#finish({ problem });
     this.#frames.destroy(problem);
@@ -143,14 +143,14 @@ export class OneShotRequest<Response> implements DialDelegate, FrameHandler {
   }
 
   onFrame(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
-    // Both greet at once, so that a refusal comes behind the greeting.
+    // Both sides send their handshake at once, so a rejection can arrive after the handshake.
     const rejection =
       kind === FRAME_KIND.rejection ? decodeRejection(bytes, start, end) : undefined;
     if (rejection !== undefined) {
       this.onFailed(this.#frames, { kind: "refused", by: "them", rejection });
     }
     const response = this.#query.decode(kind, bytes, start, end);
-    this.#finish(response === undefined ? { problem: `a frame of kind ${kind}` } : { response });
+    this.#finish(response === undefined ? { problem: `unexpected frame of kind ${kind}` } : { response });
     this.#frames.handler = DISCARD_HANDLER;
     this.#frames.end("answered");
     return false;

@@ -23,7 +23,7 @@ class Fixture {
     this.lanes = new OutboundLanes(new WriterPool(), bytesMax);
   }
 
-  /** Answers whether there was room. */
+  /** Returns whether the message was queued. */
   send(message: Message, { now = 0, elsewhere = 0, waitsForDownNodes = false } = {}): boolean {
     const index = laneOf(message, waitsForDownNodes);
     const lane = this.lanes.laneFor(index, elsewhere, (frames) => (this.dropped += frames));
@@ -33,7 +33,7 @@ class Fixture {
     return true;
   }
 
-  /** What the next write holds. */
+  /** Returns the messages of the next socket write. */
   take(now = 0): Message[] {
     const writer = new ByteWriter();
     this.lanes.drainInto(now, writer);
@@ -59,7 +59,7 @@ function comparison(kib: number): Message {
   return antiEntropyEnvelope({ kind: "sync-request", gcEpoch: 0, id: 1, step: 1, offers });
 }
 
-test("lanes: what goes first is not what came first, and within a class it is", () => {
+test("lanes: sends by priority across lanes, and in order within a lane", () => {
   const fixture = new Fixture();
   fixture.send(comparison(1));
   fixture.send(write(7, 1, 0, 100, KEY, new Uint8Array(3)), { waitsForDownNodes: true });
@@ -72,7 +72,7 @@ test("lanes: what goes first is not what came first, and within a class it is", 
   assert.deepEqual([fixture.lanes.bytes, fixture.lanes.frames], [0, 0]);
 });
 
-test("lanes: behind megabytes of anti-entropy a word of membership waits for one write", () => {
+test("lanes: a membership message overtakes megabytes of anti-entropy in the next write", () => {
   const fixture = new Fixture(64 * 1024 * KIB);
   for (let count = 0; count < 40; count++) assert.ok(fixture.send(comparison(256)));
   assert.equal(fixture.take().length, 1);
@@ -83,7 +83,7 @@ test("lanes: behind megabytes of anti-entropy a word of membership waits for one
   assert.ok(next.length <= 3);
 });
 
-test("lanes: a class that others overtake all the time goes on all the same", () => {
+test("lanes: a low-priority lane does not starve", () => {
   const fixture = new Fixture(16 * 1024 * KIB);
   fixture.send(comparison(10));
   let writes = 0;
@@ -95,7 +95,7 @@ test("lanes: a class that others overtake all the time goes on all the same", ()
   assert.ok(writes > 1 && fixture.dropped === 0);
 });
 
-test("lanes: what clients do not wait for has less room, and makes way", () => {
+test("lanes: background traffic has less capacity and is evicted by requests", () => {
   const fixture = new Fixture(1024 * KIB);
   while (fixture.send(comparison(16))) {}
   const compared = fixture.lanes.bytes;
@@ -105,14 +105,14 @@ test("lanes: what clients do not wait for has less room, and makes way", () => {
   assert.ok(fixture.lanes.bytes >= 512 * KIB && fixture.lanes.bytes < 512 * KIB + 20 * KIB);
   assert.equal(fixture.dropped, 0);
   while (fixture.send(write(1, 1, 0, 100, KEY, new Uint8Array(16 * KIB)))) {}
-  assert.ok(fixture.dropped > 30, "both made way for writes");
+  assert.ok(fixture.dropped > 30, "writes evict both background lanes");
   assert.deepEqual(Object.keys(fixture.lanes.queuedBytes()), ["requests"]);
   assert.ok(fixture.lanes.bytes < 1024 * KIB + 20 * KIB);
-  assert.ok(fixture.send(LAYOUT_REQUEST), "membership has room of its own");
+  assert.ok(fixture.send(LAYOUT_REQUEST), "membership has reserved capacity");
   assert.equal(fixture.send(writeAck(1), { elsewhere: 2048 * KIB }), false);
 });
 
-test("lanes: a request whose time passed while it waited is not sent, and counted", () => {
+test("lanes: drops and counts a request that timed out in the queue", () => {
   const fixture = new Fixture();
   fixture.send(read(1, 1, 100, KEY, DIGEST), { now: 1_000 });
   fixture.send(read(2, 1, 300, KEY, DIGEST), { now: 1_000 });
@@ -122,7 +122,7 @@ test("lanes: a request whose time passed while it waited is not sent, and counte
   assert.equal(fixture.lanes.expiredCount, 1);
 });
 
-test("lanes: what was taken is not kept, however long something waits", () => {
+test("lanes: reclaims consumed bytes even if the lane never empties", () => {
   const fixture = new Fixture(64 * 1024 * KIB);
   let next = 0;
   let seen = 0;
@@ -138,7 +138,7 @@ test("lanes: what was taken is not kept, however long something waits", () => {
   assert.ok(lane.writer.bytes.length <= 4096 * KIB, `${lane.writer.bytes.length}`);
 });
 
-test("lanes: the last words are those that somebody waits for", () => {
+test("lanes: the final flush sends only membership messages and requests", () => {
   const fixture = new Fixture(64 * 1024 * KIB);
   fixture.send(comparison(100));
   for (let id = 0; id < 20; id++) fixture.send(write(id, 1, 0, 100, KEY, new Uint8Array(64 * KIB)));

@@ -1,18 +1,18 @@
 /**
- * What waits for a peer that takes less than it is sent: a lane for each class of messages, and
- * what the connection can take goes out by class.
+ * Priority queues for the messages to a peer that cannot keep up. Each class of message has its own
+ * lane, and the lanes drain in order of priority.
  *
- *     membership    ▐▌                        always first: a node must not look dead because it
- *     requests      ▐▌▐▌▐▌▐▌                  is sent much
+ *     membership    ▐▌                        highest priority: heavy traffic must not make a
+ *     requests      ▐▌▐▌▐▌▐▌                  node look dead
  *     read repair   ▐▌▐▌
  *     hints         ▐▌▐▌▐▌▐▌▐▌
- *     anti-entropy  ▐███████▌▐███████▌        first to be dropped
- *                        └──▶ one write of about 256 KiB, then the next
+ *     anti-entropy  ▐███████▌▐███████▌        dropped first
+ *                        └──▶ one socket write of about 256 KiB at a time
  *
- * Nothing waits here while the connection takes what it is given: then a frame goes straight into
- * the socket's buffer. Every eighth write begins with a frame of the last class that waits, so that
- * none waits for ever. Lanes are bounded in bytes and frames; a class with clients behind it takes
- * the room of those without. A request whose time passed while it waited is not sent.
+ * While the connection keeps up, frames bypass the lanes. Every eighth write starts with a frame
+ * from the lowest non-empty lane, to prevent starvation. The lanes are bounded in bytes and frames;
+ * membership messages and requests evict background traffic. A request that times out in its lane
+ * is not sent.
  */
 import { assert } from "../../core/base/assert.ts";
 import type { ByteWriter } from "../../core/base/bytes.ts";
@@ -25,16 +25,16 @@ const READ_REPAIR = 2;
 const HINTS = 3;
 const ANTI_ENTROPY = 4;
 
-/** Of all the bytes that may wait for a peer, with how many a frame of this class is dropped. */
+/** For each lane, the fraction of the peer's byte limit at which its new frames are dropped. */
 const CAPACITY_RATIOS: readonly number[] = [1.125, 1, 1 / 2, 3 / 8, 1 / 4];
 const FRAMES_MAX = 262_144;
 const WRITE_BYTES_MAX: number = 256 * 1024;
 const FAIRNESS_INTERVAL = 8;
 
 export class OutboundLanes {
-  /** Frames whose time passed while they waited. */
+  /** Number of frames that timed out in a lane. */
   expiredCount = 0;
-  /** About so much of a write is decided at a time. */
+  /** The approximate size of one socket write. */
   readonly writeBytes: number;
   readonly #bytesMax: number;
   readonly #lanes: readonly FrameQueue[];
@@ -58,7 +58,7 @@ export class OutboundLanes {
     return frames;
   }
 
-  /** By name, those in which something waits. */
+  /** Returns the size of each non-empty lane, by name. */
   queuedBytes(): Readonly<Partial<Record<LaneName, number>>> {
     const waiting: Partial<Record<LaneName, number>> = {};
     for (const [index, name] of LANES.entries()) {
@@ -69,8 +69,8 @@ export class OutboundLanes {
   }
 
   /**
-   * The lane for one more frame, when so many bytes wait elsewhere. `onDropped` hears of those that
-   * make way for it.
+   * Returns the lane at `index` if it can take another frame, or undefined. `bytesElsewhere` is the
+   * amount already in the socket's buffers. `onDropped` receives the number of evicted frames.
    */
   laneFor(
     index: number,
@@ -89,7 +89,7 @@ export class OutboundLanes {
     return undefined;
   }
 
-  /** Fills a write with what goes first. */
+  /** Fills one socket write with frames, in order of priority. */
   drainInto(now: number, writer: ByteWriter): void {
     if (this.frames === 0) return;
     if (++this.#writeCount % FAIRNESS_INTERVAL === 0) this.#move(now, writer, this.#last());
@@ -98,14 +98,16 @@ export class OutboundLanes {
     }
   }
 
-  /** The last words: what somebody waits for, however much it is. */
+  /**
+   * Flushes all membership messages and requests, regardless of size, before the connection closes.
+   */
   flushEssential(now: number, writer: ByteWriter): void {
     for (const lane of this.#lanes.slice(0, READ_REPAIR)) {
       while (lane.frames > 0) this.#move(now, writer, lane);
     }
   }
 
-  /** Forgets all of it; answers how many frames. */
+  /** Discards all frames and returns their number. */
   clear(): number {
     let frames = 0;
     for (const lane of this.#lanes) frames += lane.clear();
@@ -121,7 +123,9 @@ export class OutboundLanes {
   }
 }
 
-/** `isPatient`: a write that no client waits for, as when a hint is delivered. */
+/**
+ * Returns the lane index. `isLowPriority` marks a message that no client waits for, such as a hint.
+ */
 export function laneOf(message: Message, isLowPriority: boolean): number {
   switch (message.kind) {
     case "membership":
@@ -141,26 +145,26 @@ export function laneOf(message: Message, isLowPriority: boolean): number {
   }
 }
 
-/** When nobody waits for this message any more. */
+/** Returns the time after which it is pointless to send the message. */
 export function expiryOf(message: Message, now: number): number {
   if ("remainingMs" in message) return now + message.remainingMs;
   const isTimed = message.kind === "forward-request" && message.request.timeoutMs > 0;
   return isTimed ? now + message.request.timeoutMs : Number.POSITIVE_INFINITY;
 }
 
-/**
- * Frames of one kind that wait for room in a socket, first in, first out, each with the instant
- * from which on nobody wants it any more.
- *
- *     bytes    │ taken │ frame │ frame │ frame │      cut by the length that each begins with
- *     expiry             9000    ∞       9120
- *              0       head                    length
- */
+/** Size of the length prefix of a frame. */
 
 const LENGTH_BYTES = 4;
-/** What was taken is moved over when it is so much, and more than what waits. */
+/** A queue is compacted when its consumed bytes exceed both this size and its remaining bytes. */
 const COMPACT_THRESHOLD_BYTES: number = 256 * 1024;
 
+/**
+ * A FIFO queue of encoded frames, each with an expiry time.
+ *
+ *     bytes    │ consumed │ frame │ frame │ frame │      delimited by their length prefixes
+ *     expiry                9000    ∞       9120
+ *              0          head                    length
+ */
 class FrameQueue {
   readonly #pool: WriterPool;
   #writer: ByteWriter | undefined = undefined;
@@ -180,7 +184,7 @@ class FrameQueue {
     return this.#expiries.length - this.#first;
   }
 
-  /** The next frame goes in here, whole, and then `push` says so. */
+  /** Write exactly one complete frame here, then call `push`. */
   get writer(): ByteWriter {
     return (this.#writer ??= this.#pool.acquire());
   }
@@ -189,10 +193,12 @@ class FrameQueue {
     this.#expiries.push(expiresAt);
   }
 
-  /** Hands the first frame to the writer, unless nobody wants it any more: answers whether. */
+  /**
+   * Removes the first frame and copies it to `to`. Returns false, without copying, if it expired.
+   */
   dequeueInto(now: number, to: ByteWriter): boolean {
     const writer = this.#writer;
-    assert(writer !== undefined && this.frames > 0, "a lane is moved that has nothing");
+    assert(writer !== undefined && this.frames > 0, "cannot dequeue from an empty lane");
     const start = this.#head;
     const end = start + LENGTH_BYTES + lengthAt(writer.bytes, start);
     const isLive = this.#expiries[this.#first++]! > now;
@@ -203,7 +209,7 @@ class FrameQueue {
     return isLive;
   }
 
-  /** Forgets all of it; answers how many frames. */
+  /** Discards all frames and returns their number. */
   clear(): number {
     const { frames } = this;
     if (this.#writer !== undefined) this.#releaseWriter(this.#writer);

@@ -1,14 +1,12 @@
 /**
- * Another node, as this one sees it: an address to dial, a connection while there is one, and what
- * was dropped.
+ * The connection to one other node: its address, reconnection, send queue and liveness check.
  *
- *     down ──dial──▶ dialling ──both greeted──▶ linked ──closed──▶ down ──backoff──▶ dialling …
- *       └───────────── the peer dialled us ───────▲
+ *     down ──dial──▶ connecting ──handshake──▶ connected ──closed──▶ down ──backoff──▶ …
+ *       └────────────── the peer dials ───────────▲
  *
- * Of two nodes the one with the smaller id dials, so that there is one connection between them and
- * no race for it. A new connection replaces the old one: its dialler would not have made it if it
- * believed in the old. The node hears `hello` when the link is made and `goodbye` when it is gone,
- * never two of a kind in a row.
+ * The node with the smaller id dials, so each pair has one connection and no race for it. A new
+ * connection replaces the old one, because the peer dials only if it considers the old one dead.
+ * The core receives `hello` on connect and `goodbye` on disconnect, in strict alternation.
  */
 import type { LookupFunction } from "node:net";
 import type { ByteWriter } from "../../core/base/bytes.ts";
@@ -35,17 +33,17 @@ import type { NodeEvent } from "../runtime/events.ts";
 import type { TrafficStats } from "../runtime/traffic-stats.ts";
 import { expiryOf, laneOf, OutboundLanes } from "./outbound-lanes.ts";
 
-/** What a peer needs of the node it is connected to. */
+/** The services that a peer connection needs from the local node. */
 export interface PeerDelegate {
   readonly id: NodeId;
   readonly limits: ServerLimits;
   readonly socketEnv: SocketEnv;
-  /** Of a name, all the addresses it has now. */
+  /** Resolves a host name to its current addresses. */
   readonly lookup: LookupFunction;
   localHandshake(): HandshakeMessage;
-  /** Who is there, if anybody whom we are connected with. */
+  /** Returns the connected peer that has this address, if any. */
   connectedAt(address: string): NodeId | undefined;
-  /** It said in its greeting where it can be reached. */
+  /** Receives the handshake of a node, which contains its advertised address. */
   onPeerAddress(remote: HandshakeMessage): void;
   readonly traffic: TrafficStats;
   receive(from: NodeId, message: Message): void;
@@ -54,9 +52,9 @@ export interface PeerDelegate {
 
 export class Peer implements FrameHandler, DialDelegate {
   readonly id: NodeId;
-  /** Empty while nobody has told it. */
+  /** Empty until the address is known. */
   address = "";
-  /** Messages that found no connection or no room. */
+  /** Messages dropped because there was no connection or they did not fit. */
   droppedCount = 0;
   readonly #delegate: PeerDelegate;
   readonly #dialer: Dialer;
@@ -65,7 +63,7 @@ export class Peer implements FrameHandler, DialDelegate {
   #connection: FrameSocket | undefined = undefined;
   #isMember = false;
   #isDropping = false;
-  /** The youngest boot of this node that we met. */
+  /** The generation of the newest boot of this peer that has connected. */
   #generation = 0;
   #connectedAt = 0;
   #lastReceivedBytes = 0;
@@ -85,14 +83,14 @@ export class Peer implements FrameHandler, DialDelegate {
     return this.#dialer.isDialing ? "connecting" : "down";
   }
 
-  /** Why there is no link, as far as is known; empty when there is one. */
+  /** The last known reason that the peer is not connected. Empty while it is connected. */
   get problem(): string {
     if (this.state === "connected") return "";
     if (this.#problem !== "") return this.#problem;
     if (this.address === "") return "no address is known yet";
     return this.#delegate.id < this.id
-      ? "not dialled yet"
-      : "it is the one to dial, and has not yet";
+      ? "not dialed yet"
+      : "waiting for the peer to connect";
   }
 
   get isMember(): boolean {
@@ -107,39 +105,42 @@ export class Peer implements FrameHandler, DialDelegate {
     return this.#connection === undefined ? 0 : this.#connection.outboundBytes + this.#lanes.bytes;
   }
 
-  /** Of those, what waits for its turn. */
+  /** The part of `outboundBytes` that is queued, by lane. */
   get queuedBytes(): Readonly<Partial<Record<LaneName, number>>> {
     return this.#lanes.queuedBytes();
   }
 
-  /** Requests that were not sent, since their time passed while they waited. */
+  /** Requests that timed out in the send queue and were never sent. */
   get expiredCount(): number {
     return this.#lanes.expiredCount;
   }
 
-  /** The layout names this node: keep a connection with it. */
+  /** Marks the peer as a member of the layout, and maintains a connection to it from now on. */
   addAsMember(address: string): void {
     if (this.address === "") this.address = address;
     this.#isMember = true;
     if (this.#connection === undefined && this.#dialer.isIdle) this.#connect();
   }
 
-  /** It is said to be there now: whoever looks for it elsewhere looks there at once. */
+  /** Sets a new address. If the peer is a disconnected member, it is redialed immediately. */
   updateAddress(address: string): void {
     if (this.address === address) return;
     this.address = address;
     this.#problem = "";
     if (!this.#isMember || this.state === "connected") return;
-    this.#dialer.reset("it has moved");
+    this.#dialer.reset("the peer's address has changed");
     this.#connect();
   }
 
-  /** Somebody else's dial of it, in our name, came to nothing. */
+  /** Records why seed discovery could not reach this peer. */
   onProbeFailed(problem: string): void {
     if (this.state !== "connected") this.#problem = problem;
   }
 
-  /** The layout does not name it, or we are closing. Its dial of us may still be answered. */
+  /**
+   * Closes the connection and stops redialing, because the peer has left the layout or this node is
+   * shutting down. An incoming connection from the peer may still be accepted.
+   */
   disconnect(reason: string): void {
     this.#isMember = false;
     this.#dialer.cancel(reason);
@@ -155,14 +156,14 @@ export class Peer implements FrameHandler, DialDelegate {
     this.#connection?.destroy(reason);
   }
 
-  /** `isPatient`: no client waits for this write. */
+  /** Sends or queues a message. `isLowPriority` means that no client is waiting for it. */
   send(message: Message, isLowPriority = false): void {
     const connection = this.#connection;
     if (connection === undefined || !connection.isOpen) {
       this.droppedCount++;
       return;
     }
-    // While the connection takes what it is given, and this turn has not said much, nothing waits.
+    // Bypass the lanes if no write is in progress and little has been buffered in this tick.
     const isFree = !connection.isWriting && connection.pendingBytes < this.#lanes.writeBytes;
     if (isFree) this.#encode(connection.writer, message);
     else this.#enqueue(connection, message, isLowPriority);
@@ -179,7 +180,7 @@ export class Peer implements FrameHandler, DialDelegate {
     lane.push(expiryOf(message, performance.now()));
   }
 
-  /** Answers whether it was a frame that the other side takes. */
+  /** Returns false, and drops the message, if it exceeds the frame limit. */
   #encode(writer: ByteWriter, message: Message): boolean {
     const start = writer.length;
     encodeMessage(writer, message);
@@ -189,16 +190,16 @@ export class Peer implements FrameHandler, DialDelegate {
       this.#delegate.traffic.onSent(message.kind, bytes);
       return true;
     }
-    // The other side would close the connection over it: it is this one message that cannot travel.
+    // The peer would close the connection on an oversized frame, so drop only this message.
     writer.length = start;
     this.#drop(this.outboundBytes);
     return false;
   }
 
   /**
-   * Looks whether the other side is still there. TCP alone takes a quarter of an hour to notice
-   * that a machine is gone while bytes for it wait. `isStalled`: we were asleep ourselves, so that
-   * its silence proves nothing.
+   * Closes the connection if the peer is unresponsive. With unacknowledged data, TCP alone takes
+   * about 15 minutes to detect a dead machine. `isStalled` means that this process was paused, so
+   * the lack of traffic proves nothing.
    */
   checkLiveness(now: number, isStalled: boolean): void {
     const connection = this.#connection;
@@ -212,20 +213,18 @@ export class Peer implements FrameHandler, DialDelegate {
     }
     const idleMs = now - this.#lastReceivedAt;
     const { peerTimeoutMs } = this.#delegate.limits;
-    if (idleMs >= 2 * peerTimeoutMs) connection.destroy(`silent for ${Math.round(idleMs)} ms`);
-    // Not all that we say is owed an answer; this is.
+    if (idleMs >= 2 * peerTimeoutMs) connection.destroy(`unresponsive for ${Math.round(idleMs)} ms`);
+    // Not every message gets a response. A layout request does, so it serves as a ping.
     else if (idleMs >= peerTimeoutMs) this.send(LAYOUT_REQUEST);
   }
 
-  // The handshake
+  // Handshake
 
   localHandshake(): HandshakeMessage {
     return this.#delegate.localHandshake();
   }
 
-  /**
-   * Whoever dialled and whoever was dialled asks the same: is this the node, in its youngest boot?
-   */
+  /** Checks the peer's id and rejects older boots, for both outgoing and incoming connections. */
   validatePeer(remote: HandshakeMessage): ConnectionRejection | undefined {
     if (remote.nodeId !== this.id) {
       const message = `expected ${this.id} at ${this.address}, found ${remote.nodeId}`;
@@ -266,7 +265,7 @@ export class Peer implements FrameHandler, DialDelegate {
     this.#scheduleReconnect();
   }
 
-  // The link
+  // Established connection
 
   onFrame(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
     const message = decodeMessage(kind, bytes, start, end);
@@ -293,8 +292,8 @@ export class Peer implements FrameHandler, DialDelegate {
   }
 
   onClose(reason: string): void {
-    // A link that ends as soon as it was made is no success: the other side has refused us in its
-    // second word.
+    // Keep backing off after a short-lived connection: the peer probably rejected this node right
+    // after the handshake.
     const { reconnectDelayMsMax } = this.#delegate.limits;
     if (performance.now() - this.#connectedAt >= reconnectDelayMsMax) this.#dialer.resetBackoff();
     this.#onDisconnected(reason);
@@ -305,10 +304,10 @@ export class Peer implements FrameHandler, DialDelegate {
     const rejection =
       kind === FRAME_KIND.rejection ? decodeRejection(bytes, start, end) : undefined;
     if (rejection === undefined) {
-      this.#connection?.destroy(`a malformed frame of kind ${kind}`);
+      this.#connection?.destroy(`malformed frame of kind ${kind}`);
     } else {
       emitHandshakeFailure(this.#delegate, this.id, { kind: "refused", by: "them", rejection });
-      this.#connection?.end(`refused: ${rejection.code}`);
+      this.#connection?.end(`rejected: ${rejection.code}`);
     }
     return false;
   }
@@ -329,11 +328,11 @@ export class Peer implements FrameHandler, DialDelegate {
   }
 
   #connect(): void {
-    // Whoever is told the address later connects then.
+    // Only the smaller id dials. If the address is unknown, `updateAddress` connects later.
     if (!(this.#delegate.id < this.id) || this.address === "") return;
     const address = parseAddress(this.address);
     if ("problem" in address) {
-      // Of a layout that was made elsewhere: what cannot be dialled is only said.
+      // The address came from another node's layout, so report it instead of throwing.
       this.#problem = address.problem;
       return emitHandshakeFailure(this.#delegate, this.id, {
         kind: "ended",
@@ -342,7 +341,7 @@ export class Peer implements FrameHandler, DialDelegate {
     }
     const other = this.#delegate.connectedAt(this.address);
     if (other !== undefined) {
-      // It would take our greeting for a newer connection, and end the one that it has.
+      // That node would treat the handshake as a newer connection and close the existing one.
       this.#problem = `${other} is at ${this.address}`;
       return this.#scheduleReconnect();
     }
@@ -357,14 +356,14 @@ export class Peer implements FrameHandler, DialDelegate {
   }
 }
 
-/** For a person who wonders why there is no connection. */
+/** Describes a handshake failure for status output and logs. */
 export function formatHandshakeFailure(failure: HandshakeFailure): string {
   if (failure.kind === "ended") return failure.reason;
   const { code, message } = failure.rejection;
-  return `refused by ${failure.by === "us" ? "this node" : "it"}: ${code}: ${message}`;
+  return `rejected by ${failure.by === "us" ? "this node" : "the peer"}: ${code}: ${message}`;
 }
 
-/** A handshake that came to nothing, as a fact. */
+/** Emits the event for a failed handshake, unless the node merely connected to itself. */
 export function emitHandshakeFailure(
   delegate: { emit(event: NodeEvent): void },
   remote: string,

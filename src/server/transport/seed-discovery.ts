@@ -1,14 +1,14 @@
 /**
- * The search for members at addresses that were written down: seeds, and where members were once.
+ * Discovers members by probing seeds and previously known addresses.
  *
- *     seed ─▶ names ─▶ 10.0.0.5:7400   met n2
- *                      10.0.0.6:7400   this node itself
- *                      10.0.0.7:7400   connected already: passed over
- *                      10.0.0.8:7400   refused: WRONG_CLUSTER …
+ *     seed ─▶ DNS ─▶ 10.0.0.5:7400   found n2
+ *                    10.0.0.6:7400   this node itself
+ *                    10.0.0.7:7400   already connected: skipped
+ *                    10.0.0.8:7400   rejected: WRONG_CLUSTER …
  *
- * All addresses of a name are looked at in turn, also when the first has somebody: two islands of
- * one cluster stand behind one name, and each address shows one of them. When to look again is for
- * membership to say; here each place is looked at once at a time, and only a few places at once.
+ * All addresses of a name are probed, even after one succeeds, because they may lead to different
+ * halves of a split cluster. The membership protocol decides when to probe again. This module only
+ * limits the concurrency, and runs at most one probe per target.
  */
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { HandshakeMessage } from "../../core/wire/handshake.ts";
@@ -22,28 +22,28 @@ import type { NodeEvent } from "../runtime/events.ts";
 import { resolveSeed, type NameResolver } from "./dns-resolver.ts";
 import { emitHandshakeFailure, formatHandshakeFailure } from "./peer.ts";
 
-/**
- * One look at who is at an address: a connection on which both sides greet, and that is all.
- *
- *     we ── greeting (scout) ──▶ they
- *        ◀─────────── greeting ──
- *
- * Afterwards both know the other's id and where it wants to be dialled, and the one with the
- * smaller id dials the other, as always. So there is no second way to a connection between nodes,
- * and no race of two. Whoever must not meet is refused by name, like anybody.
- */
 
-/** What a scout needs of the node that sends it. */
+/** The services that a probe needs from the local node. */
 interface ProbeDelegate {
   readonly socketEnv: SocketEnv;
   readonly limits: { readonly handshakeTimeoutMs: number };
   localHandshake(): HandshakeMessage;
-  /** What speaks against this node, beyond what every greeting is checked for. */
+  /** Applies checks beyond those common to all handshakes. Returns undefined to accept. */
   validatePeer(remote: HandshakeMessage): ConnectionRejection | undefined;
 }
 
+/**
+ * Identifies the node at an address with a connection that only exchanges handshakes.
+ *
+ *     local ── handshake (probe) ──▶ remote
+ *           ◀────────── handshake ──
+ *
+ * Both sides learn the other's id and advertised address, and the smaller id then dials as usual.
+ * A probe never becomes a peer connection, so it cannot race with one. It is subject to the same
+ * checks as any other handshake.
+ */
 class HandshakeProbe implements DialDelegate {
-  /** Who is there, or why nobody is known to be. */
+  /** The remote node's handshake, or the failure. */
   readonly result: Promise<HandshakeMessage | HandshakeFailure>;
   readonly #delegate: ProbeDelegate;
   readonly #frames: FrameSocket;
@@ -58,7 +58,7 @@ class HandshakeProbe implements DialDelegate {
     this.#frames = dialNode(socketEnv, endpoint, this, limits.handshakeTimeoutMs);
   }
 
-  /** The report then says so. */
+  /** Closes the connection, which resolves `result` with a failure. */
   cancel(reason: string): void {
     this.#frames.destroy(reason);
   }
@@ -85,31 +85,31 @@ class HandshakeProbe implements DialDelegate {
 export interface SeedDiscoveryDelegate extends ProbeDelegate {
   readonly id: NodeId;
   readonly resolver: NameResolver;
-  /** In this boot of it. */
+  /** Returns whether this exact boot of the node is connected. */
   isConnectedWith(remote: HandshakeMessage): boolean;
-  /** Who of those that are connected is dialled there. */
+  /** Returns the connected peer that has this address, if any. */
   connectedAt(address: string): NodeId | undefined;
   onPeerAddress(remote: HandshakeMessage): void;
-  /** The member that was looked for there was not found. */
+  /** Reports that a member was not found at its expected address. */
   onProbeFailed(member: NodeId, problem: string): void;
   emit(event: NodeEvent): void;
 }
 
 const CONCURRENCY = 8;
-/** Endpoints whose inhabitant is remembered. */
+/** Maximum number of endpoints whose last handshake is cached. */
 const KNOWN_ENDPOINTS_MAX = 4_096;
-/** Of several endpoints that fail the first few say enough. */
+/** Maximum number of failed endpoints listed in one report. */
 const REPORTED_PROBLEMS_MAX = 3;
 
 export class SeedDiscovery {
   readonly #delegate: SeedDiscoveryDelegate;
-  /** Places by who is looked for there, and seeds, which come first. */
+  /** Queued addresses, each with the member expected there. Queued seeds take priority. */
   readonly #queuedMembers: Map<string, NodeId> = new Map();
   readonly #queuedSeeds: Set<string> = new Set();
   readonly #inProgress: Set<string> = new Set();
   readonly #probes: Set<HandshakeProbe> = new Set();
   readonly #handshakeByEndpoint: Map<string, HandshakeMessage> = new Map();
-  /** What was said last of each seed. */
+  /** The last problem reported for each seed, to avoid repeating it. */
   readonly #lastProblemBySeed: Map<string, string> = new Map();
   #isStopped = false;
 
@@ -117,7 +117,7 @@ export class SeedDiscovery {
     this.#delegate = delegate;
   }
 
-  /** Looks there, as soon as it can. With a member named, it is a place and no seed. */
+  /** Queues a probe. `target` is the address of `member`, or a seed if `member` is undefined. */
   discover(target: string, member: NodeId | undefined): void {
     if (this.#isStopped || this.#inProgress.has(target)) return;
     if (member === undefined) this.#queuedSeeds.add(target);
@@ -129,7 +129,7 @@ export class SeedDiscovery {
     this.#isStopped = true;
     this.#queuedMembers.clear();
     this.#queuedSeeds.clear();
-    for (const probe of this.#probes) probe.cancel("the node is being closed");
+    for (const probe of this.#probes) probe.cancel("the node is shutting down");
   }
 
   #next(): void {
@@ -188,7 +188,7 @@ export class SeedDiscovery {
     return result;
   }
 
-  /** Whoever is connected need not be met again. */
+  /** Returns true if the node at the endpoint is already connected and needs no probe. */
   #isKnown(endpoint: string): boolean {
     const known = this.#handshakeByEndpoint.get(endpoint);
     if (known !== undefined && this.#delegate.isConnectedWith(known)) return true;
@@ -202,7 +202,7 @@ export class SeedDiscovery {
     return remote.nodeId as NodeId;
   }
 
-  /** That a name leads to this node as well is how names are, and no problem. */
+  /** Returns the problems to report. A seed that resolves to this node itself is normal. */
   #failure(
     target: string,
     member: NodeId | undefined,

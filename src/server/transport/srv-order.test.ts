@@ -11,7 +11,7 @@ function names(targets: readonly SrvTarget[]): string {
   return targets.map(({ name }) => name).join(" ");
 }
 
-test("service order: priorities before weights, whatever the answer's order", () => {
+test("SRV order: priority comes before weight, regardless of the input order", () => {
   const targets = [target("late", 9, 100), target("b", 1, 0), target("mid", 5, 1)];
   for (const listed of [targets, targets.toReversed()]) {
     assert.equal(names(orderSrvTargets(listed, () => 0.99)), "b mid late");
@@ -22,7 +22,7 @@ test("service order: priorities before weights, whatever the answer's order", ()
   );
 });
 
-test("service order: among equals the draw decides, the same draw the same order", () => {
+test("SRV order: within a priority, the order depends only on the random numbers", () => {
   const targets = [target("a", 1, 0), target("b", 1, 1), target("c", 1, 3)];
   assert.equal(names(orderSrvTargets(targets, () => 0)), "a b c");
   assert.equal(names(orderSrvTargets(targets, () => 0.6)), "c b a");
@@ -30,7 +30,7 @@ test("service order: among equals the draw decides, the same draw the same order
   assert.equal(names(orderSrvTargets(targets, () => 0.2)), "b c a");
 });
 
-test("service order: the first is drawn by weight", () => {
+test("SRV order: picks the first target in proportion to its weight", () => {
   const random = new Random("weights");
   const targets = [target("a", 1, 10), target("b", 1, 30), target("c", 1, 60)];
   const firsts = new Map<string, number>();

@@ -1,9 +1,9 @@
 /**
- * The order in which the targets of an SRV record are tried (RFC 2782): those of the smallest
- * priority first; among equals each next one is drawn, by weight.
+ * Orders the targets of an SRV record as in RFC 2782: by ascending priority, and within a priority
+ * by weighted random selection.
  *
- *     weights 0 1 3, drawn 0.6 of 4      sums 0 1 4      the first sum ≥ 2.4 is the third
- *     weights 0 1,   drawn 0.0 of 1      sums 0 1        the first: weight 0 has a small chance
+ *     weights 0 1 3, random 0.6 × 4      sums 0 1 4      picks the third, the first sum ≥ 2.4
+ *     weights 0 1,   random 0.0 × 1      sums 0 1        picks the first, despite its weight 0
  */
 export interface SrvTarget {
   readonly name: string;
@@ -12,7 +12,7 @@ export interface SrvTarget {
   readonly weight: number;
 }
 
-/** `draw` answers numbers in [0, 1). */
+/** `random` returns numbers in [0, 1). */
 export function orderSrvTargets(
   targets: readonly SrvTarget[],
   random: () => number,
@@ -40,7 +40,7 @@ function pickWeighted(samePriority: readonly SrvTarget[], random: () => number):
   return samePriority.length - 1;
 }
 
-/** The order in which an answer lists its records is nobody's word: only a draw may count. */
+/** A total order, so that the result does not depend on the order of the DNS response. */
 function compareTargets(one: SrvTarget, other: SrvTarget): number {
   if (one.priority !== other.priority) return one.priority - other.priority;
   if (one.weight !== other.weight) return one.weight - other.weight;

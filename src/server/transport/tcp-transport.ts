@@ -1,14 +1,13 @@
 /**
- * All connections of a node: one with each other member of the layout, and those of native clients.
+ * Manages all connections of a node: one to each other member, and those from native clients.
  *
  *     n1 ──dials──▶ n2          the smaller id dials the larger
  *      └───dials──▶ n3 ◀──dials── n2
  *     clients ─────▶ any
  *
- * It carries messages and decides nothing about them. Members come from the layout and change with
- * it; where they are, membership says, and a search finds out at seeds. A refused or lost peer is
- * dialled again for as long as it is a member, its name looked up anew each time, since addresses
- * move.
+ * The transport only carries messages. The layout determines the members; their addresses come from
+ * the membership protocol and from seed discovery. A member is redialed for as long as it is in the
+ * layout, and its name is resolved again each time because addresses change.
  */
 import type { LookupFunction } from "node:net";
 import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
@@ -42,16 +41,16 @@ export interface TcpTransportDeps {
   readonly host: Host;
   readonly socketEnv: SocketEnv;
   readonly limits: ServerLimits;
-  /** Listening already, so that its port is known. */
+  /** Must already be listening, so that the port is known. */
   readonly listener: NodeListener;
-  /** The longest frame that a client may send. */
+  /** Maximum size of a frame from a client. */
   readonly requestBytesMax: number;
-  /** Of a request that does not say how long its client waits. */
+  /** The timeout for requests that do not set their own. */
   readonly requestTimeoutMs: number;
-  /** How others reach this node. */
+  /** The address at which other nodes and clients reach this node. */
   readonly advertise: Address;
   readonly resolver: NameResolver;
-  /** The document for those who ask how the node is. */
+  /** Returns the node's status as JSON. */
   readonly status: (peers: readonly PeerStatus[]) => string;
 }
 
@@ -81,7 +80,7 @@ export class TcpTransport
   readonly #peers: Map<NodeId, Peer> = new Map();
   readonly #clients: Set<ClientConnection> = new Set();
   readonly #discovery: SeedDiscovery = new SeedDiscovery(this);
-  /** As clients are told it; made anew when somebody has moved. */
+  /** Caches the layout sent to clients. It is cleared when the layout or an address changes. */
   #layoutWithAddresses: Layout | undefined = undefined;
   #livenessTimer: NodeJS.Timeout | undefined = undefined;
   #checkedAt = 0;
@@ -104,7 +103,7 @@ export class TcpTransport
     this.admin = createAdminHandlers(deps.host);
   }
 
-  /** Answers whoever knocks, and dials the members. */
+  /** Starts accepting connections and dials the members. */
   start(): void {
     this.#deps.listener.serve(this);
     this.updateLayout(this.#host.layout());
@@ -121,14 +120,14 @@ export class TcpTransport
     return this.#bulkData.changeFeed;
   }
 
-  // Links
+  // Transport
 
   send(to: NodeId, message: Message, isLowPriority?: boolean): void {
     if (to === BULK_SENDER_ID) this.#bulkData.onReply(message);
     else this.#peers.get(to)?.send(message, isLowPriority);
   }
 
-  /** Of two nodes the smaller id dials; the larger one can only say where it is itself. */
+  /** The smaller id dials. The larger one only probes, which gives the other node its address. */
   contact(address: string, member: NodeId | undefined): void {
     if (member !== undefined) {
       const peer = this.#peer(member);
@@ -144,7 +143,7 @@ export class TcpTransport
     this.emit({ kind: "members-updated", layout });
     if (layout.node(this.id) === undefined) {
       const { clusterId, epoch } = layout;
-      // A client that did nothing since the change began may know nobody else who stays.
+      // Push the layout, because an idle client may not know any of the remaining members.
       for (const client of this.#clients) client.sendLayout();
       return this.emit({ kind: "removed", clusterId, epoch });
     }
@@ -153,7 +152,7 @@ export class TcpTransport
     }
     for (const peer of this.#peers.values()) {
       if (layout.node(peer.id) !== undefined) continue;
-      // Nobody else will tell it.
+      // This is the last chance to inform the peer of its removal.
       peer.send(layoutResponse(layout));
       peer.disconnect("no longer a member");
     }
@@ -169,8 +168,8 @@ export class TcpTransport
     this.#isClosed = true;
     this.#layoutPoll?.abort();
     clearInterval(this.#livenessTimer);
-    for (const peer of this.#peers.values()) peer.disconnect("the node is being closed");
-    for (const client of this.#clients) client.close("the node is being closed");
+    for (const peer of this.#peers.values()) peer.disconnect("the node is shutting down");
+    for (const client of this.#clients) client.close("the node is shutting down");
     await this.#stopped;
   }
 
@@ -184,7 +183,7 @@ export class TcpTransport
     for (const client of this.#clients) client.frames.destroy("the node has stopped");
   }
 
-  // What peers, clients and the listener need
+  // Delegate methods for peers, clients and the listener
 
   localHandshake(): HandshakeMessage {
     return nodeHandshake(this.#host, formatAddress(this.#deps.advertise));
@@ -193,7 +192,7 @@ export class TcpTransport
   validatePeer(remote: HandshakeMessage): ConnectionRejection | undefined {
     if (remote.nodeId === "") return this.#checkClientLimit();
     const layout = this.#host.layout();
-    // A layout that we have not seen yet may name it; ours does not.
+    // Accept an unknown node that has a newer layout, because that layout may include it.
     if (layout.node(remote.nodeId) === undefined && remote.layoutEpoch <= layout.epoch) {
       const nodes = `the nodes of layout epoch ${layout.epoch} of ${this.id}`;
       const message = `${remote.nodeId} is not among ${nodes}`;
@@ -263,7 +262,7 @@ export class TcpTransport
     this.#bulkData.handle(request, requester);
   }
 
-  /** With the addresses as they are now, which clients dial. */
+  /** Returns the layout with the current addresses of the members, for clients to dial. */
   layout(): Layout {
     const addressOf = (id: NodeId): string => this.#peers.get(id)?.address ?? "";
     this.#layoutWithAddresses ??= this.#host.layout().withAddresses(addressOf);
@@ -274,7 +273,7 @@ export class TcpTransport
     return this.#deps.status(this.peerStatuses());
   }
 
-  /** With every other member of the layout. */
+  /** True if all other members of the layout are connected. */
   get isConnected(): boolean {
     for (const { isMember, state } of this.#peers.values()) {
       if (isMember && state !== "connected") return false;
@@ -305,7 +304,7 @@ export class TcpTransport
   #checkClientLimit(): ConnectionRejection | undefined {
     const { clientConnectionsMax } = this.limits;
     if (this.#clients.size < clientConnectionsMax) return undefined;
-    return { code: "BUSY", message: `${this.id} has its ${clientConnectionsMax} clients` };
+    return { code: "BUSY", message: `${this.id} has reached its limit of ${clientConnectionsMax} client connections` };
   }
 
   /**
@@ -343,15 +342,17 @@ export class TcpTransport
     this.#checkedAt = now;
     for (const peer of this.#peers.values()) {
       peer.checkLiveness(now, isStalled);
-      // Nobody will dial it, and whoever was removed has no reason to come back.
+      // A disconnected non-member is never redialed, so its entry can be deleted.
       if (!peer.isMember && peer.state === "down") this.#peers.delete(peer.id);
     }
   }
 }
 
-/** How a node greets: its peers, its clients, and whoever comes while it waits. */
 
-/** `address`: where others can reach it. */
+/**
+ * Returns the handshake that a node sends to peers and clients. `address` is its advertised
+ * address.
+ */
 export function nodeHandshake(host: Host, address: string): HandshakeMessage {
   const layout = host.layout();
   return {
