@@ -18,7 +18,7 @@ const STORAGE_EXIT = 5;
 const PORT = 7_400;
 const KIB = 1024;
 export const DISK_MIB = 24;
-const UNEXPLAINED = /damaged|were lost|new identity|under a new one|refused by|state is unknown/;
+const UNEXPLAINED = /damaged|were lost|new identity|rejected by|state is unknown/;
 /** Small, so that segments are sealed and compacted all the time, and a full disk is soon felt. */
 const SIZES = [
   ...["--set", `storage.segmentBytes=${64 * KIB}`],

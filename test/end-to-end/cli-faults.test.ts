@@ -21,7 +21,7 @@ for (const victim of ["n0", "n1", "n2"]) {
       const done = Promise.all(Array.from({ length: WORKERS }, (_, worker) => load.run(worker)));
       await until("the load runs", () => load.done > 500);
       await dev.killNode(victim);
-      await until("the death is noticed", () => dev.running.stderr.includes(`${victim} has ended`));
+      await until("the death is noticed", () => dev.running.stderr.includes(`${victim} exited`));
       const before = load.done;
       await until("the load goes on", () => load.done > before + 2_000 || load.failures.length > 0);
       load.isOver = true;
@@ -170,7 +170,7 @@ for (const signal of ["SIGTERM", "SIGINT"] as const) {
     const dev = await Dev.start();
     assert.equal(await dev.running.stop(signal), 0);
     await untilFree(dev.ports);
-    assert.doesNotMatch(dev.running.stderr, /error|has ended/);
+    assert.doesNotMatch(dev.running.stderr, /error|exited/);
   });
 }
 
@@ -184,7 +184,7 @@ test("cli: dev whose nodes have all died ends and says so", async () => {
   const dev = await Dev.start([], 1);
   await dev.killNode("n0");
   assert.equal(await dev.running.ended(), 3);
-  assert.match(dev.running.stderr, /no node is left/);
+  assert.match(dev.running.stderr, /all nodes have exited/);
 });
 
 test("cli: a port in use is named, and nothing is left running", async () => {

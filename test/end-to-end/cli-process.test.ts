@@ -81,7 +81,7 @@ test("stop: systemd is told, and a node that cannot stop in time ends and says s
     existsSync(result) && readFileSync(result, "utf8") === text;
   await until("it is ready", hasPrinted("READY=1\n"));
   assert.equal(await node.stop(), 3);
-  assert.match(node.stderr, /"msg":"listening"[^]*"error".*not stopped in order within 200 ms/);
+  assert.match(node.stderr, /"msg":"listening"[^]*"error".*did not shut down within 200 ms/);
   await until("it stops", hasPrinted("READY=1\nSTOPPING=1\n"));
 });
 

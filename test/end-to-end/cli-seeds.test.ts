@@ -105,7 +105,7 @@ test("cli: a node with a directory finds its cluster without any seed left", asy
     const env = { GRAMME_PEERS: "n0,n1,n2", GRAMME_SEEDS: at(first) };
     const start = ["start", "--id", "n2", "--listen", at(fourth), ...dir];
     const again = await RunningProcess.start(start, env);
-    assert.match(again.readyLine, /linked with 1 of 2 peers/);
+    assert.match(again.readyLine, /connected to 1 of 2 peers/);
     const read = await gramme(["get", "key", "--node", at(fourth)]);
     assert.equal(read.stdout, "value\n");
     assert.equal(await again.stop(), 0);

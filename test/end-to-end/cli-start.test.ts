@@ -11,7 +11,7 @@ test("cli: a node alone listens, is ready, serves, and stops with 0", async () =
   const [port = 0] = await freePorts(1);
   const node = await RunningProcess.start(["start", "--id", "solo", "--listen", at(port)]);
   assert.equal(node.stdout.split("\n")[0], `listening solo at ${at(port)}`);
-  assert.equal(node.readyLine, `ready solo at ${at(port)}, linked with 0 of 0 peers`);
+  assert.equal(node.readyLine, `ready solo at ${at(port)}, connected to 0 of 0 peers`);
   const stored = await gramme(["put", "key", "value", "--node", at(port)]);
   assert.equal(stored.stdout, "stored, held by solo (needed 1)\n");
   assert.equal(await node.stop(), 0);
@@ -28,7 +28,7 @@ test("cli: a node is ready when any key has its quorum, not before", async () =>
   ];
   // The first is ready when the second is there; neither waits for the third for ever.
   const nodes = await Promise.all([RunningProcess.start(args(0)), RunningProcess.start(args(1))]);
-  for (const node of nodes) assert.match(node.readyLine, /linked with 1 of 2 peers$/);
+  for (const node of nodes) assert.match(node.readyLine, /connected to 1 of 2 peers$/);
   const ring = await grammeJson(["ring", "--node", at(ports[0]!)]);
   const { clusterId, strategy, virtualNodes } = ring;
   assert.deepEqual([clusterId, strategy, virtualNodes], ["by-hand", "ring", 8]);

@@ -42,7 +42,9 @@ test("tls: the commands of docs/reference/security.md do what it says", async ()
     }
     assert.equal(answers.filter((answer) => answer === "hello\n").length, 2);
     assert.match(answers.at(-2)!, /URI:gramme:gramme\/node\/n0\n {2}DNS:localhost/);
-    await until("the node has remarked it", () => /was renewed: valid/.test(node!.stderr));
+    await until("the node has remarked it", () =>
+      /reloaded certificate .*: valid/.test(node!.stderr),
+    );
     assert.equal(statSync(join(certs, "node-n0.key")).mode & 0o777, 0o600);
     await gramme(["certs", "node", certs, "--id", "n0", "--replace", "--days", "3"]);
     const status = await gramme(["status"], { env });

@@ -60,9 +60,9 @@ test("founding: three that are started alike become one cluster, and a fourth jo
   const pods = await Pods.of(4);
   try {
     const late = pods.start(3);
-    await output(late, /here: nobody; 3 missing: db-0, db-1, db-2/);
+    await output(late, /present: none; 3 missing: db-0, db-1, db-2/);
     const two = [pods.start(2), pods.start(0)];
-    for (const pod of two) await output(pod, /here: db-0, db-2; 1 missing: db-1 /);
+    for (const pod of two) await output(pod, /present: db-0, db-2; 1 missing: db-1 /);
     const status = await gramme(["status", "--node", pods.addresses[0]!]);
     assert.equal(status.code, 3, "there is no cluster yet");
     for (const pod of [...two, pods.start(1), late]) await output(pod, /^ready db-\d/m);
@@ -71,7 +71,7 @@ test("founding: three that are started alike become one cluster, and a fourth jo
     await Promise.all([0, 1, 2, 3].map((number) => pods.kill(number)));
     for (const pod of [1, 2, 3].map((number) => pods.start(number))) {
       await output(pod, /^ready db-\d/m);
-      assert.doesNotMatch(pod.stderr, /founders/);
+      assert.doesNotMatch(pod.stderr, /initial members/);
     }
     await putAndGet(pods.addresses.slice(1, 2), 50);
     rmSync(pods.dirOf(0), { recursive: true });
@@ -88,7 +88,7 @@ test("founding: who was told something else founds nothing, and it is said what"
     const first = pods.start(0);
     pods.start(1);
     pods.start(2, ["--replicas", "2"]);
-    await output(first, /db-2 was told "3 founders, 2 replicas of 16 partitions, placed balanced"/);
+    await output(first, /db-2 has "3 founders, 2 replicas of 16 partitions, placed balanced"/);
     await pods.kill(2);
     pods.start(2);
     await output(first, /^ready db-0/m);
@@ -125,7 +125,7 @@ test("founding: a member that has no time for questions is one all the same", as
     rmSync(pods.dirOf(0), { recursive: true });
     const only = await connect(pods.addresses.slice(1));
     const again = pods.start(0, alone);
-    await output(again, /nobody can be asked for the layout: .*BUSY/);
+    await output(again, /cannot fetch the layout from any member: .*BUSY/);
     await only.close();
     await output(again, /^ready db-0/m);
     assert.match((await gramme(["layout", "--node", pods.addresses[0]!])).stdout, /^db-1 /m);

@@ -17,7 +17,7 @@ test("members: who came with --join, and who was there, is started again with th
     const waiting = cluster.join(2);
     await output(
       waiting,
-      /waiting: n2 is no member of cluster gramme yet: gramme layout apply --add n2=/,
+      /waiting: n2 is not a member of cluster gramme yet; run: gramme layout apply --add n2=/,
     );
     await cluster.apply(["--replicas", "3", "--add", `n2=${cluster.addresses[2]}`]);
     await output(waiting, /^ready n2/m);
@@ -61,7 +61,7 @@ test("members: a change is turned back, and what cannot be is refused by name", 
     const forced = await cluster.layoutJson(["plan", "--remove", "n1", "--force"]);
     assert.match(String(forced["risks"]), /2 replicas instead of 3/);
     for (const order of ["revert", "pause", "resume"]) {
-      await refused([order], 2, /no change is under way/);
+      await refused([order], 2, /no layout change is in progress/);
     }
     await refused(["revert", "--replicas", "2"], 2, /unknown option '--replicas'/);
     const add = ["--add", `n3=${cluster.addresses[3]}`];

@@ -23,7 +23,7 @@ test("members: who was removed while it was away is told, and ends; so does the 
     assert.match(back.stdout, /^removed n1 from cluster gramme/m);
     const again = RunningProcess.watch(cluster.argsOf(1));
     assert.equal(await again.ended(), 2);
-    assert.match(again.stderr, /n1 was removed from cluster gramme.*\n.*an id is used once/);
+    assert.match(again.stderr, /n1 was removed from cluster gramme.*\n.*ids cannot be reused/);
   } finally {
     await cluster.end();
   }

@@ -92,7 +92,7 @@ for (const engine of ["log", "lmdb", "level"]) {
 
     const third = await solo.start("--engine", engine);
     assert.equal((await solo.storage())["boot"], "unclean");
-    assert.match(third.stderr, /^the last run did not stop in order: [^\n]*\n$/);
+    assert.match(third.stderr, /^the previous run did not shut down cleanly; [^\n]*\n$/);
     assert.equal((await solo.run("get", "key")).stdout, "value\n");
     assert.equal(await third.stop("SIGINT"), 0);
   });
@@ -132,7 +132,7 @@ test("durable: dev --memory keeps nothing, and makes nothing", async () => {
   const dir = join(root, "never");
   const first = await startDev("--memory", "--data-dir", dir);
   assert.equal((await gramme(["put", "key", "value", "--node", first.node])).code, 0);
-  assert.match(first.dev.stdout, /stops all; nothing is kept/);
+  assert.match(first.dev.stdout, /stop the cluster and discard its data/);
   assert.equal(await first.dev.stop(), 0);
   const second = await startDev("--memory", "--data-dir", dir);
   assert.equal((await gramme(["get", "key", "--node", second.node])).code, 1);

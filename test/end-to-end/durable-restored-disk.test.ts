@@ -91,7 +91,7 @@ async function waitsForTheOperator(
 ): Promise<void> {
   const waiting = RunningProcess.watch([...cluster.words(0), ...args]);
   await become("it waits for a word", async () =>
-    /are old: era \d+, .*2 of 2 others.*--discard-restored-data.*--trust-restored-data/.test(
+    /too old: it is from GC epoch \d+, .*2 of 2 other members.*--discard-restored-data.*--trust-restored-data/.test(
       await waitingFor(cluster, 0),
     ),
   );
@@ -178,7 +178,7 @@ test("put back: an old copy whose rows are to count keeps them, deleted or not",
   const { cluster, store } = await restoreCopy();
   try {
     await cluster.start(0, ["--trust-restored-data"]);
-    assert.match(cluster.optionsOf(0), /its rows, which were put back, count/);
+    assert.match(cluster.optionsOf(0), /the restored data was accepted/);
     assert.deepEqual((await cluster.status(0)).storage!.quarantined, []);
     await cluster.connected();
     await verify(store, "v");
@@ -198,15 +198,18 @@ test("put back: a node that finds too few others waits, says why, and stops when
       let reason = "";
       await become("it waits", async () => {
         reason = await waitingFor(cluster, 0);
-        return reason.includes("no answer from n2");
+        return reason.includes("no response from n2");
       });
       assert.match(
         reason,
-        /2 of 2 other members have .*: 1 did so; no answer from n2 .*--trust-restored-data/,
+        /2 of 2 other members that have .*: 1 verified responded; no response from n2 .*--trust-restored-data/,
       );
-      assert.match(waiting.stderr, /waiting: its rows were put back/);
+      assert.match(waiting.stderr, /waiting: the restored data must be checked/);
       const { problem } = (await cluster.status(1)).peers.find(({ id }) => id === "n0")!;
-      assert.match(problem, /UNSETTLED: n0 was put back|it is the one to dial|lost/);
+      assert.match(
+        problem,
+        /UNSETTLED: n0 is checking its restored data|waiting for the peer to connect|lost/,
+      );
       const { stderr } = await gramme(["get", "stays1", "--node", cluster.addresses[0]!]);
       assert.match(stderr, /QUORUM_NOT_MET/);
       const large = ["put", "large", "x".repeat(2_000), "--node", cluster.addresses[0]!];
@@ -237,7 +240,7 @@ test("put back: what peers find out while it runs is asked about at the next sta
     assert.equal(await RunningProcess.watch(cluster.words(0)).ended(), 5);
     const waiting = RunningProcess.watch(cluster.words(0));
     await become("it waits for a word", async () =>
-      /are old: era 0, /.test(await waitingFor(cluster, 0)),
+      /too old: it is from GC epoch 0, /.test(await waitingFor(cluster, 0)),
     );
     assert.equal(await waiting.stop("SIGTERM"), 0);
   } finally {
@@ -319,10 +322,13 @@ test("put back: a member in a process waits until it is told not to, or that its
     await become("it waits", async () => events.length > 0);
     assert.match(
       events[0]!,
-      /1 of 1 other members have .*: 0 did so; no answer from n2 \(.*ECONNREFUSED/,
+      /1 of 1 other members that have .*: 0 verified responded; no response from n2 \(.*ECONNREFUSED/,
     );
     stopped.abort();
-    await assert.rejects(opening, { code: "OPEN_FAILED", message: /stopped while it waited/ });
+    await assert.rejects(opening, {
+      code: "OPEN_FAILED",
+      message: /aborted while waiting for other nodes/,
+    });
     const kept = await open({
       node: { ...copied, storage: { ...storage, trustRestoredData: true } },
       connectTimeoutMs: 0,

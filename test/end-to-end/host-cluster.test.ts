@@ -93,7 +93,7 @@ test("host: a peer that goes dead without a word is given up, and found again", 
   await until("n1 gives n3 up", () =>
     cluster
       .eventsOf(0, "peer-connection-closed")
-      .some(({ peer, reason }) => peer === "n3" && /silent/.test(reason)),
+      .some(({ peer, reason }) => peer === "n3" && /unresponsive/.test(reason)),
   );
   await put(cluster.nodes[0]!.host, "b", BYTES);
   cluster.proxies[2]!.revive();

@@ -77,7 +77,7 @@ test("joining: who waits to be named can be stopped, and leaves nothing open", a
   const starting = startNode(settings, { onEvent, signal: stop.signal });
   const rejected = assert.rejects(starting, StartupAbortedError);
   await until("it waits", () => waits.length > 0);
-  assert.match(waits[0]!, /^n4 is no member of cluster gramme yet: .* --add n4=127/);
+  assert.match(waits[0]!, /^n4 is not a member of cluster gramme yet; .* --add n4=127/);
   stop.abort();
   await rejected;
   await cluster.stop();
@@ -87,7 +87,7 @@ test("joining: under the id of a member that runs nobody comes, and the member s
   const cluster = await LocalCluster.start({ settings: FEW });
   try {
     const twin = startNode({ ...(await joiner(cluster)), id: "n2" });
-    await assert.rejects(twin, /n2 is a member already, and runs at 127/);
+    await assert.rejects(twin, /n2 is already a member and is running at 127/);
     assert.equal(cluster.nodes[1]!.host.state, "running");
   } finally {
     await cluster.stop();

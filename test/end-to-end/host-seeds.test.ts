@@ -283,8 +283,8 @@ test("seeds: all addresses of a name are tried in turn, a service by its ports",
   const n2 = await start("n2", { seeds, names });
   await until("not found", () => n2.seedProblems().length === 2);
   assert.deepEqual(n2.seedProblems().toSorted(), [
-    "DNS: _gramme._tcp.db is not found (ENOTFOUND)",
-    "DNS: db is not found (ENOTFOUND)",
+    "DNS: cannot resolve _gramme._tcp.db (ENOTFOUND)",
+    "DNS: cannot resolve db (ENOTFOUND)",
   ]);
   names.hosts.set("db", ["127.0.0.2", "127.0.0.1"]);
   await until("connected", () => n2.links.includes("n1"));

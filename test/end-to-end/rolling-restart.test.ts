@@ -49,7 +49,7 @@ test("cluster: all nodes are restarted one after the other, and no operation fai
     for (const [index, each] of args.entries()) {
       assert.equal(await nodes[index]!.stop(), 0);
       nodes[index] = await RunningProcess.start(each);
-      assert.match(nodes[index].readyLine, /linked with 2 of 2 peers$/);
+      assert.match(nodes[index].readyLine, /connected to 2 of 2 peers$/);
     }
     clearInterval(timer);
     await Promise.all(open);

@@ -245,7 +245,10 @@ test("tls: files that do not fit are refused by name before anything is open", a
     [{ cert: "/nowhere" }, /^tls\.cert: the file cannot be read: ENOENT/],
     [{ key: app.key }, /^tls\.key: the key does not belong to /],
     [{ ca: app.key }, /^tls\.ca: not a valid certificate/],
-    [app, /^tls\.cert: it is for gramme:gramme\/client\/app, and not for gramme:gramme\/node\/n1/],
+    [
+      app,
+      /^tls\.cert: the certificate is for gramme:gramme\/client\/app, but this node is gramme:gramme\/node\/n1/,
+    ],
   ] as const;
   for (const [tls, expectedError] of wrong) {
     await assert.rejects(alone(tls), (error: Error) => expectedError.test(error.message));

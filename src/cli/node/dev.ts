@@ -111,9 +111,7 @@ async function dev(
   let isReady = false;
   const onExit = ({ id, commandLine }: DevNode, status: string): void => {
     if (!isReady) return;
-    printStderr(
-      `${colorize("red", id, process.stderr)} exited (${status}). Restart it with:`,
-    );
+    printStderr(`${colorize("red", id, process.stderr)} exited (${status}). Restart it with:`);
     printStderr(`  ${commandLine}`);
   };
   const stopped = waitForStopSignal().then(() => "stopped" as const);
@@ -157,9 +155,17 @@ function printReady(
       return [`curl ${url}`, `read it over HTTP (ports ${httpPorts.join(" ")})`] as const;
     }),
     ...redisPorts.slice(0, 1).map((port) => {
-      return [`redis-cli -p ${port}`, `connect a Redis client (ports ${redisPorts.join(" ")})`] as const;
+      return [
+        `redis-cli -p ${port}`,
+        `connect a Redis client (ports ${redisPorts.join(" ")})`,
+      ] as const;
     }),
-    ["Ctrl-C", dir === undefined ? "stop the cluster and discard its data" : `stop the cluster; the data stays in ${dir}`],
+    [
+      "Ctrl-C",
+      dir === undefined
+        ? "stop the cluster and discard its data"
+        : `stop the cluster; the data stays in ${dir}`,
+    ],
   ] as const;
   const columnWidth = Math.max(...hints.map(([line]) => line.length));
   print("");

@@ -23,7 +23,6 @@ import { BASE_PORT_DEFAULT, integerIn } from "../shared/flags.ts";
 import { printStderr, print, printError } from "../shared/output.ts";
 import { areFree } from "./local-cluster.ts";
 
-
 /** The access settings that all gateways of a process share. */
 interface GatewayAccess {
   readonly tokens?: string | undefined;
@@ -79,7 +78,6 @@ function onHttpBug(error: unknown): void {
   printError("internal error while handling an HTTP request; this is a bug in gramme");
   printStderr(error instanceof Error ? (error.stack ?? error.message) : String(error));
 }
-
 
 export interface RedisPortFlags {
   readonly nodes: number;
@@ -175,7 +173,6 @@ export class Gateways {
   }
 }
 
-
 export interface GrpcPortFlags {
   readonly grpcPort?: number;
 }
@@ -240,7 +237,6 @@ function warnPlaintextTokens(listen: string): void {
 function onTokenFileError(problem: string): void {
   printStderr(`warning: ${problem}. The previous tokens remain in use`);
 }
-
 
 /** Converts a failure to bind a port to a usage error. Returns other errors unchanged. */
 export function listenFailure(error: unknown, listen: string): unknown {

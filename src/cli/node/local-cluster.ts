@@ -152,7 +152,6 @@ async function probe(address: string, operation: OperationKind): Promise<void> {
   }
 }
 
-
 /** A stopping node waits up to `limits.drainMs` for open requests. After this time it is killed. */
 const STOP_TIMEOUT_MS = 8_000;
 const ERROR_PREFIX = /^(?:error|hint): +/;

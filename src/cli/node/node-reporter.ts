@@ -49,7 +49,8 @@ function reportRestoreCheck(event: RestoreCheckEvent): void {
     return printStderr("the restored data was accepted");
   }
   printStderr(
-    "the restored data is too old: other nodes have collected tombstones since. It was " + `moved to ${event.path}, and this node will be refilled from the other replicas`,
+    "the restored data is too old: other nodes have collected tombstones since. It was " +
+      `moved to ${event.path}, and this node will be refilled from the other replicas`,
   );
 }
 
@@ -93,14 +94,17 @@ export class NodeReporter {
       return printStderr(`reloaded certificate ${event.path}: valid until ${event.expiresAt}`);
     }
     if (event.kind === "certificate-rejected") {
-      return printStderr(`cannot use the new certificate, so the previous one remains in use: ${event.problem}`);
+      return printStderr(
+        `cannot use the new certificate, so the previous one remains in use: ${event.problem}`,
+      );
     }
     if (this.isStopping) return;
     if (event.kind === "members-updated") return this.#onMembers(event.layout);
     if (event.kind === "removed") return this.#onNodeRemoved(event);
     if (event.kind === "peer-connected") return this.#onConnected(event.peer);
     if (event.kind === "peer-lost") return this.#onLost(event.peer);
-    if (event.kind === "row-damaged") printStderr(`found a damaged row in bucket ${bucketOf(event.key)}`);
+    if (event.kind === "row-damaged")
+      printStderr(`found a damaged row in bucket ${bucketOf(event.key)}`);
     if (event.kind === "sends-dropped") {
       printStderr(`${event.peer} is too slow: dropping messages to it`);
     }
@@ -218,7 +222,6 @@ export class NodeReporter {
   }
 }
 
-
 const NOTIFY_TIMEOUT_MS = 5_000;
 
 /**
@@ -239,7 +242,8 @@ function notifySupervisor(state: "READY=1" | "STOPPING=1"): void {
 export function beginStopping(id: string, timeoutMs: number): void {
   notifySupervisor("STOPPING=1");
   const forceExit = (): void => {
-    const hint = "the next start recovers as after a crash; raise --shutdown-timeout to allow more time";
+    const hint =
+      "the next start recovers as after a crash; raise --shutdown-timeout to allow more time";
     printError(`${id} did not shut down within ${formatDuration(timeoutMs)}`, hint);
     process.exit(EXIT.unavailable);
   };

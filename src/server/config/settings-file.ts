@@ -85,12 +85,12 @@ function contentOf(document: Document): unknown {
 }
 
 /** Returns the entries of a mapping. An empty section has none. */
-function entriesOf(what: string, input: unknown, line: number): readonly [string, unknown][] {
+function entriesOf(label: string, input: unknown, line: number): readonly [string, unknown][] {
   if (input === null) return [];
   if (typeof input === "object" && !Array.isArray(input)) return Object.entries(input);
   throw new SettingsFileError(
     line,
-    `${what} must be a mapping of keys to values`,
+    `${label} must be a mapping of keys to values`,
     "write each setting as key: value",
   );
 }

@@ -41,9 +41,9 @@ test("bootstrap: the first member builds the layout once all initial members are
   const [first, second, third, later] = [0, 1, 2, 3].map((number) => {
     return bootstrap(number, { zone: `z${number}`, weight: number + 1 });
   }) as [Bootstrap, Bootstrap, Bootstrap, Bootstrap];
-  assert.match(waitReasonOf(first, [second]), /here: db-0, db-1; 1 missing: db-2$/);
-  assert.match(waitReasonOf(later, []), /here: nobody; 3 missing: db-0, db-1, db-2$/);
-  assert.match(waitReasonOf(second, [first, third, later]), /begins in a moment/);
+  assert.match(waitReasonOf(first, [second]), /present: db-0, db-1; 1 missing: db-2$/);
+  assert.match(waitReasonOf(later, []), /present: none; 3 missing: db-0, db-1, db-2$/);
+  assert.match(waitReasonOf(second, [first, third, later]), /starts shortly/);
   const layout = decisionOf(first, [later, third, second]);
   assert.ok(layout instanceof Layout);
   assert.deepEqual(
@@ -51,14 +51,14 @@ test("bootstrap: the first member builds the layout once all initial members are
     ["db-0=db-0:7400@z0*1", "db-1=db-1:7400@z1*2", "db-2=db-2:7400@z2*3"],
   );
   second.markStarting();
-  assert.match(waitReasonOf(first, [second, third]), /begins in a moment/);
+  assert.match(waitReasonOf(first, [second, third]), /starts shortly/);
 });
 
 test("bootstrap: members with different settings do not form a cluster", () => {
   const others = [bootstrap(1), bootstrap(2, { replicas: 2 })];
   assert.match(
     waitReasonOf(bootstrap(0), others),
-    /db-2 was told "3 founders, 2 replicas of 16 .*", this node "3 founders, 3 replicas of 16/,
+    /db-2 has "3 founders, 2 replicas of 16 .*", this node has "3 founders, 3 replicas of 16/,
   );
 });
 

@@ -83,11 +83,17 @@ export class Bootstrap {
     const prefix = `cluster ${clusterId} starts when its ${count} initial members have met`;
     if (missing.length > 0) {
       const detail = problem === "" ? "" : ` (${problem})`;
-      return `${prefix}: present: ${names}; ${missing.length} missing: ` + `${missing.join(", ")}${detail}`;
+      return (
+        `${prefix}: present: ${names}; ${missing.length} missing: ` +
+        `${missing.join(", ")}${detail}`
+      );
     }
     const other = present.find(({ shape }) => shape !== this.#own.shape);
     if (other !== undefined) {
-      return `${prefix}, but their settings differ: ${other.id} has "${other.shape}", this ` + `node has "${this.#own.shape}"`;
+      return (
+        `${prefix}, but their settings differ: ${other.id} has "${other.shape}", this ` +
+        `node has "${this.#own.shape}"`
+      );
     }
     if (id !== initialMembers[0] || present.some(({ isBeginning }) => isBeginning)) {
       return `all initial members of cluster ${clusterId} are present: ${names}; it starts shortly`;

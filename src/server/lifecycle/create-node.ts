@@ -89,7 +89,9 @@ function watchBoot(host: Host, storage: NodeStorage): void {
     stopListening();
     storage.markSuperseded(known.generation, () => {
       host.failed(
-        `${known.message}: the data directory was rolled back or is in use elsewhere, ` + "or the clock was ahead during an earlier boot. Restart the node to continue " + "with a new identity",
+        `${known.message}: the data directory was rolled back or is in use elsewhere, ` +
+          "or the clock was ahead during an earlier boot. Restart the node to continue " +
+          "with a new identity",
       );
     });
   });

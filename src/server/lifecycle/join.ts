@@ -55,7 +55,12 @@ export async function joinCluster(context: StartupContext): Promise<Layout> {
     if (layout !== undefined) rejectIfRemoved(layout, id);
     if (layout === undefined && result.isWrongCluster) {
       const problem = `the nodes to join belong to another cluster: ${result.problem}`;
-      throw new SettingsError("clusterId", clusterId, problem, "set --cluster to the name of that cluster, or correct --join");
+      throw new SettingsError(
+        "clusterId",
+        clusterId,
+        problem,
+        "set --cluster to the name of that cluster, or correct --join",
+      );
     }
     const decision = result.isBootstrapped ? undefined : bootstrap?.decide(result.problem);
     if (decision instanceof Layouts) return decision;
@@ -64,7 +69,8 @@ export async function joinCluster(context: StartupContext): Promise<Layout> {
         ? (decision ?? `cannot fetch the layout from any member: ${result.problem}`)
         : settings.autoJoin
           ? await requestJoin(context, result.endpoint!, layout)
-          : `${id} is not a member of cluster ${clusterId} yet; run: gramme layout apply ` + `--add ${formatMemberArgument(localMember(context))}`;
+          : `${id} is not a member of cluster ${clusterId} yet; run: gramme layout apply ` +
+            `--add ${formatMemberArgument(localMember(context))}`;
     if (reason !== "" && reason !== lastReason) onEvent?.({ kind: "join-waiting", reason });
     lastReason = reason;
     await waitForNextPoll(context, POLL_INTERVAL_MS);
@@ -74,7 +80,10 @@ export async function joinCluster(context: StartupContext): Promise<Layout> {
 /** Publishes this node's bootstrap status, which the other initial members poll. */
 function startBootstrap(context: StartupContext): Bootstrap {
   const bootstrap = new Bootstrap(context.settings, context.address);
-  const phase = { rejectionMessage: "the cluster has not been bootstrapped yet", status: () => bootstrap.status() };
+  const phase = {
+    rejectionMessage: "the cluster has not been bootstrapped yet",
+    status: () => bootstrap.status(),
+  };
   context.listener.serve(new StartupListener(context, phase));
   return bootstrap;
 }

@@ -105,13 +105,20 @@ function formatWaitReason(
   const verified = [...answers.values()].filter(({ isVerified }) => isVerified).length;
   if (verdict === "operator") {
     return (
-      `the restored data is too old: it is from GC epoch ${staleFromGcEpoch - 2}, and ` + `another member is in GC epoch ${maxGcEpoch(answers.values())}; ${verified} of ` + `${others.length} other members have verified data. Keeping the data may ` + "resurrect deleted keys; discarding it loses keys that no other node has. If the " + "other nodes have all the data you need, restart with --discard-restored-data, " + "which moves the data aside. Otherwise restart with --trust-restored-data"
+      `the restored data is too old: it is from GC epoch ${staleFromGcEpoch - 2}, and ` +
+      `another member is in GC epoch ${maxGcEpoch(answers.values())}; ${verified} of ` +
+      `${others.length} other members have verified data. Keeping the data may ` +
+      "resurrect deleted keys; discarding it loses keys that no other node has. If the " +
+      "other nodes have all the data you need, restart with --discard-restored-data, " +
+      "which moves the data aside. Otherwise restart with --trust-restored-data"
     );
   }
   const unresponsive = others.filter((other) => !answers.has(other));
   const unverified = answers.size - verified;
   return (
-    `the restored data must be checked with ${needed} of ${others.length} other ` + `members that have verified data, or else with all members: ${verified} verified ` + "responded" +
+    `the restored data must be checked with ${needed} of ${others.length} other ` +
+    `members that have verified data, or else with all members: ${verified} verified ` +
+    "responded" +
     (unverified === 0 ? "" : `, and ${unverified} unverified`) +
     `; no response from ${unresponsive.join(", ")}` +
     (problem === "" ? "" : ` (${problem})`) +

@@ -174,7 +174,8 @@ function startupSignal(
   caller: AbortSignal | undefined,
 ): Pick<StartupContext, "signal" | "abort"> & { readonly dispose: () => void } {
   const controller = new AbortController();
-  const onAbort = (): void => controller.abort(new StartupAbortedError("startup was aborted while waiting for other nodes"));
+  const onAbort = (): void =>
+    controller.abort(new StartupAbortedError("startup was aborted while waiting for other nodes"));
   caller?.addEventListener("abort", onAbort);
   if (caller?.aborted === true) onAbort();
   return {

@@ -88,7 +88,10 @@ export class StartupListener implements ListenerDelegate, ClientConnectionDelega
     this.#phase.onPeerSeen?.(nodeId, address);
     if (nodeId !== "") return { code: UNSETTLED, message: this.#rejectionMessage };
     if (this.#clients.size < clientConnectionsMax) return undefined;
-    return { code: "BUSY", message: `the node has reached its limit of ${clientConnectionsMax} client connections` };
+    return {
+      code: "BUSY",
+      message: `the node has reached its limit of ${clientConnectionsMax} client connections`,
+    };
   }
 
   onNode(frames: FrameSocket): void {

@@ -80,7 +80,8 @@ function reads(registry: MetricRegistry): Handlers {
   );
   const repairs = registry.counter(
     "gramme_read_repairs_total",
-    "Read repairs sent to stale replicas, before (foreground) or after (background) " + "the response",
+    "Read repairs sent to stale replicas, before (foreground) or after (background) " +
+      "the response",
     "timing",
   );
   const writtenBack = registry.counter(
@@ -102,7 +103,8 @@ function reads(registry: MetricRegistry): Handlers {
   );
   const epochs = registry.counter(
     "gramme_key_epochs_allocated_total",
-    "Key epochs allocated by this node; many with a reason other than first indicate " + "data loss",
+    "Key epochs allocated by this node; many with a reason other than first indicate " +
+      "data loss",
     "reason",
   );
   return {
@@ -155,7 +157,8 @@ function members(registry: MetricRegistry): Handlers {
   );
   const awareness = registry.gauge(
     "gramme_awareness_score",
-    "Local health score; it rises when this node is too slow to judge others, and 0 is " + "healthy",
+    "Local health score; it rises when this node is too slow to judge others, and 0 is " +
+      "healthy",
   );
   const stalls = registry.counter(
     "gramme_stalls_total",
@@ -255,10 +258,7 @@ function tombstoneGc(registry: MetricRegistry): Handlers {
 }
 
 function layouts(registry: MetricRegistry): Handlers {
-  const adopted = registry.counter(
-    "gramme_layouts_adopted_total",
-    "Layouts adopted by this node",
-  );
+  const adopted = registry.counter("gramme_layouts_adopted_total", "Layouts adopted by this node");
   const received = registry.counter(
     "gramme_partitions_received_total",
     "Partitions transferred to this node as a new owner",

@@ -34,7 +34,6 @@ export class NodeMetrics {
   }
 }
 
-
 /** Long enough to cost almost nothing, and short enough to detect a pause of 250 ms. */
 const SAMPLE_INTERVAL_MS = 100;
 
@@ -55,7 +54,10 @@ class ProcessMetrics {
       "process_cpu_seconds_total",
       "User and system CPU time of the process",
     );
-    const resident = registry.gauge("process_resident_memory_bytes", "Resident memory of the process");
+    const resident = registry.gauge(
+      "process_resident_memory_bytes",
+      "Resident memory of the process",
+    );
     const heap = registry.gauge("nodejs_heap_size_used_bytes", "JavaScript heap in use");
     this.#read = () => {
       const { user, system } = process.cpuUsage();

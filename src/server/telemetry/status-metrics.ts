@@ -86,8 +86,14 @@ function node(registry: MetricRegistry): readonly Collector[] {
 }
 
 function load(registry: MetricRegistry): readonly Collector[] {
-  const open = registry.gauge("gramme_open_requests", "Operations that a graceful shutdown would wait for");
-  const inFlight = registry.gauge("gramme_requests_in_flight", "Admitted requests that have no response yet");
+  const open = registry.gauge(
+    "gramme_open_requests",
+    "Operations that a graceful shutdown would wait for",
+  );
+  const inFlight = registry.gauge(
+    "gramme_requests_in_flight",
+    "Admitted requests that have no response yet",
+  );
   const limit = registry.gauge(
     "gramme_requests_in_flight_limit",
     "Current limit on requests in flight; further requests are rejected",
@@ -128,7 +134,11 @@ function load(registry: MetricRegistry): readonly Collector[] {
 }
 
 function maintenance(registry: MetricRegistry): readonly Collector[] {
-  const pending = registry.gauge("gramme_hints_pending", "Hints currently stored for a replica", "target");
+  const pending = registry.gauge(
+    "gramme_hints_pending",
+    "Hints currently stored for a replica",
+    "target",
+  );
   const pendingBytes = registry.gauge(
     "gramme_hints_pending_bytes",
     "Size of the hints currently stored for a replica",
@@ -136,7 +146,8 @@ function maintenance(registry: MetricRegistry): readonly Collector[] {
   );
   const backingOff = registry.gauge(
     "gramme_hints_backing_off",
-    "1 while hint delivery is backing off because the target rejected hints or did not " + "respond",
+    "1 while hint delivery is backing off because the target rejected hints or did not " +
+      "respond",
     "target",
   );
   const pairs = registry.gauge(
@@ -219,7 +230,10 @@ function engine(registry: MetricRegistry): readonly Collector[] {
       ),
     ),
     of("segments", registry.gauge("gramme_log_segments", "Segment files in the log")),
-    of("isFull", registry.gauge("gramme_log_full", "1 while writes are rejected for lack of disk space")),
+    of(
+      "isFull",
+      registry.gauge("gramme_log_full", "1 while writes are rejected for lack of disk space"),
+    ),
   ];
 }
 

@@ -255,8 +255,12 @@ function queueTimeoutOutcome(timeoutMs: number): Outcome {
 }
 
 function oversizedOutcome(length: number, limit: number): Outcome {
-  return failed("TOO_MANY_SIBLINGS", `the response has ${length} bytes, which exceeds the frame limit of ${limit}`, {
-    needed: length,
-    got: limit,
-  });
+  return failed(
+    "TOO_MANY_SIBLINGS",
+    `the response has ${length} bytes, which exceeds the frame limit of ${limit}`,
+    {
+      needed: length,
+      got: limit,
+    },
+  );
 }

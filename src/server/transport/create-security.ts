@@ -36,8 +36,14 @@ export function createSecurity(
   const { certificate } = credentials.current;
   const holders = certificate === undefined ? [] : identitiesOf(certificate).map(identityUri);
   if (!holders.includes(needed)) {
-    const found = holders.length === 0 ? "contains no Gramme identity" : `is for ${holders.join(", ")}`;
-    throw new SettingsError("tls.cert", cert, `the certificate ${found}, but this node is ${needed}`, CERTS_HINT);
+    const found =
+      holders.length === 0 ? "contains no Gramme identity" : `is for ${holders.join(", ")}`;
+    throw new SettingsError(
+      "tls.cert",
+      cert,
+      `the certificate ${found}, but this node is ${needed}`,
+      CERTS_HINT,
+    );
   }
   return new TlsSecurity(credentials, rules);
 }

@@ -52,9 +52,9 @@ test("dns: returns SRV targets in order, without duplicates or unresolvable name
 
 test("dns: an error includes the name and the code", async () => {
   const cases: readonly (readonly [string, RegExp])[] = [
-    ["nowhere:9", /^DNS: nowhere is not found \(ENOTFOUND\)$/],
+    ["nowhere:9", /^DNS: cannot resolve nowhere \(ENOTFOUND\)$/],
     ["none:9", /^DNS: none has no address \(ENODATA\)$/],
-    ["srv:_other._tcp.db", /^DNS: _other\._tcp\.db is not found \(ENOTFOUND\)$/],
+    ["srv:_other._tcp.db", /^DNS: cannot resolve _other\._tcp\.db \(ENOTFOUND\)$/],
   ];
   for (const [text, message] of cases) {
     await assert.rejects(endpoints(text), ({ message: said }: Error) => message.test(said));

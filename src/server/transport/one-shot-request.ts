@@ -150,7 +150,9 @@ export class OneShotRequest<Response> implements DialDelegate, FrameHandler {
       this.onFailed(this.#frames, { kind: "refused", by: "them", rejection });
     }
     const response = this.#query.decode(kind, bytes, start, end);
-    this.#finish(response === undefined ? { problem: `unexpected frame of kind ${kind}` } : { response });
+    this.#finish(
+      response === undefined ? { problem: `unexpected frame of kind ${kind}` } : { response },
+    );
     this.#frames.handler = DISCARD_HANDLER;
     this.#frames.end("answered");
     return false;

@@ -88,9 +88,7 @@ export class Peer implements FrameHandler, DialDelegate {
     if (this.state === "connected") return "";
     if (this.#problem !== "") return this.#problem;
     if (this.address === "") return "no address is known yet";
-    return this.#delegate.id < this.id
-      ? "not dialed yet"
-      : "waiting for the peer to connect";
+    return this.#delegate.id < this.id ? "not dialed yet" : "waiting for the peer to connect";
   }
 
   get isMember(): boolean {
@@ -213,7 +211,8 @@ export class Peer implements FrameHandler, DialDelegate {
     }
     const idleMs = now - this.#lastReceivedAt;
     const { peerTimeoutMs } = this.#delegate.limits;
-    if (idleMs >= 2 * peerTimeoutMs) connection.destroy(`unresponsive for ${Math.round(idleMs)} ms`);
+    if (idleMs >= 2 * peerTimeoutMs)
+      connection.destroy(`unresponsive for ${Math.round(idleMs)} ms`);
     // Not every message gets a response. A layout request does, so it serves as a ping.
     else if (idleMs >= peerTimeoutMs) this.send(LAYOUT_REQUEST);
   }

@@ -22,7 +22,6 @@ import type { NodeEvent } from "../runtime/events.ts";
 import { resolveSeed, type NameResolver } from "./dns-resolver.ts";
 import { emitHandshakeFailure, formatHandshakeFailure } from "./peer.ts";
 
-
 /** The services that a probe needs from the local node. */
 interface ProbeDelegate {
   readonly socketEnv: SocketEnv;

@@ -304,7 +304,10 @@ export class TcpTransport
   #checkClientLimit(): ConnectionRejection | undefined {
     const { clientConnectionsMax } = this.limits;
     if (this.#clients.size < clientConnectionsMax) return undefined;
-    return { code: "BUSY", message: `${this.id} has reached its limit of ${clientConnectionsMax} client connections` };
+    return {
+      code: "BUSY",
+      message: `${this.id} has reached its limit of ${clientConnectionsMax} client connections`,
+    };
   }
 
   /**
@@ -347,7 +350,6 @@ export class TcpTransport
     }
   }
 }
-
 
 /**
  * Returns the handshake that a node sends to peers and clients. `address` is its advertised
