@@ -59,6 +59,7 @@ export interface ErrorDetails {
  * ```
  */
 export class GrammeError extends Error {
+  /** Always "GrammeError". */
   override readonly name = "GrammeError";
   /** Identifies the cause of the error. */
   readonly code: ErrorCode;

@@ -8,6 +8,7 @@ import { GrammeError } from "./gramme-error.ts";
  * Valibot and ArkType schemas implement it.
  */
 export interface StandardSchema<Input = unknown, Output = Input> {
+  /** The validator and metadata of the schema. */
   readonly "~standard": {
     readonly version: 1;
     readonly vendor: string;

@@ -5,6 +5,7 @@ import type { ReplicationEvent } from "../protocol/events.ts";
 import type { AntiEntropyEvent } from "../replication/anti-entropy/events.ts";
 import type { GcEvent } from "../replication/tombstone-gc/events.ts";
 
+/** An event from a node's deterministic core. Use its `kind` field to narrow the type. */
 export type CoreEvent =
   | MembershipEvent
   | AntiEntropyEvent

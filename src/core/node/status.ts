@@ -34,10 +34,13 @@ export type PeerState = "down" | "connecting" | "connected";
 export const LANES = ["membership", "requests", "read-repair", "hints", "anti-entropy"] as const;
 export type LaneName = (typeof LANES)[number];
 
+/** The state of a node's connection to another member. */
 export interface PeerStatus {
+  /** The ID of the peer. */
   readonly id: string;
   /** Empty until the address is known. */
   readonly address: string;
+  /** The state of the connection. */
   readonly state: PeerState;
   /** The last known reason that the peer is not connected. Empty while it is connected. */
   readonly problem: string;
@@ -67,6 +70,7 @@ export interface StorageStatus {
 
 /** Anti-entropy progress. A pair is one of this node's partitions and one other replica of it. */
 export interface AntiEntropyStatus {
+  /** The total number of pairs. */
   readonly pairs: number;
   /** Pairs that have been verified as in sync since the node started. */
   readonly verified: number;
@@ -74,28 +78,43 @@ export interface AntiEntropyStatus {
   readonly oldestVerifiedMs: number | null;
 }
 
+/** A snapshot of one node's state, as returned by `Store.status`. */
 export interface NodeStatus {
+  /** The ID of the node. */
   readonly id: string;
+  /** The node's "host:port" for peers and native clients. */
   readonly address: string;
+  /** The ID of the node's cluster. */
   readonly clusterId: string;
+  /** The Gramme version that the node runs. */
   readonly version: string;
+  /** The ID of the node's process. */
   readonly pid: number;
+  /** The lifecycle stage. A node serves requests while it is `running`. */
   readonly state: "waiting" | "running" | "stopping" | "stopped";
   /** Explains why the node is waiting for the check of its restored data. Otherwise null. */
   readonly restoreCheck: string | null;
+  /** Identifies this boot of the node. A later boot has a higher generation. */
   readonly generation: number;
+  /** The epoch of the node's current layout. */
   readonly layoutEpoch: number;
+  /** The connections to the other members. */
   readonly peers: readonly PeerStatus[];
+  /** Number of rows in the storage engine, including internal ones. */
   readonly keys: number;
   /** Total size of keys and rows, excluding the engine's overhead. */
   readonly bytes: number;
+  /** Number of requests in progress. */
   readonly openRequests: number;
+  /** Request counts and latencies. */
   readonly requests: RequestsStatus;
   /** CPU time used by the whole process. */
   readonly cpuMs: number;
+  /** Resident memory of the whole process. */
   readonly residentBytes: number;
   /** Number of hints stored for unavailable replicas, one per key and target. */
   readonly hints: number;
+  /** Anti-entropy progress. */
   readonly repair: AntiEntropyStatus;
   /** The current load, and how much background work is throttled. */
   readonly load: LoadReport;
@@ -113,6 +132,7 @@ export interface NodeStatus {
   readonly clients: number;
   /** Activity of the `log` engine, or null for other engines. */
   readonly log: LogActivity | null;
+  /** Time since the node started. */
   readonly uptimeMs: number;
   /** Null for a node that stores its data in memory. */
   readonly storage: StorageStatus | null;

@@ -20,6 +20,7 @@ import type { Address } from "../../net/tcp/address.ts";
 import { isLoopback } from "../../net/tcp/loopback.ts";
 import type { Credentials, TlsFiles } from "../../net/tls/credentials.ts";
 
+/** The listener and access settings that the HTTP, gRPC and Redis gateways share. */
 export interface GatewaySettings {
   /** The address to listen on, as host:port. Port 0 picks a free port. */
   readonly listen: string;

@@ -9,6 +9,7 @@ import {
   type GatewaySettings,
 } from "../backend/gateway-settings.ts";
 
+/** Settings of the Redis gateway. See docs/reference/redis.md. */
 export interface RespSettings extends GatewaySettings {
   /**
    * Serves Redis Cluster clients. Each node then lists only the keys that it coordinates, and only
