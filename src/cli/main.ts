@@ -1,10 +1,10 @@
 #!/usr/bin/env node
 /**
- * `gramme`: the table of its verbs, and how each of them ends.
+ * The entry point of `gramme`: the command table, dispatch and error handling.
  *
- * A verb is a file that describes its flags and runs. Only the one that is asked for is loaded: to
- * put a value takes no simulator. The process ends by itself when nothing is left to do, with the
- * exit code that was set, so that no output is ever cut off by leaving.
+ * Each command lives in a module that defines its flags and action. Only the requested module is
+ * loaded, so `gramme put` does not load the simulator. Commands set `process.exitCode` and let the
+ * event loop drain, so that exiting never truncates output.
  */
 import { Command, CommanderError } from "commander";
 import { VERSION } from "../server/version.ts";
@@ -213,12 +213,12 @@ async function main(args: readonly string[]): Promise<void> {
   }
 }
 
-/** A verb, or the one of its orders that ran. */
+/** Returns true if the command, or the subcommand that ran, received `--json`. */
 function wantsJson(command: Command): boolean {
   return command.opts()["json"] === true || command.commands.some(wantsJson);
 }
 
-/** Whoever reads our output may stop reading, as in `gramme status | head -1`: that is no error. */
+/** A closed pipe, as in `gramme status | head -1`, is not an error. */
 process.stdout.on("error", (error: NodeJS.ErrnoException) => {
   if (error.code !== "EPIPE") throw error;
   process.exit();

@@ -1,4 +1,4 @@
-/** Whose rows a backup takes: of all owners or of one, damaged ones, those of one that restarts. */
+/** Tests how a backup reads replicas: all or one, with corrupt rows, and across restarts. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
@@ -48,7 +48,7 @@ function keysIn({ partitions }: Manifest): number {
   return partitions.reduce((sum, { keys }) => sum + keys, 0);
 }
 
-test("backup: what a single owner has is in it, unless one owner is enough", async () => {
+test("backup: includes a record that only one replica has, unless it reads a single replica", async () => {
   const cluster = await LocalCluster.start({ settings: { partitions: 16 } });
   const client = await RemoteClient.connect(cluster.addresses);
   const key = keyOf("test", "lonely");
@@ -71,7 +71,7 @@ test("backup: what a single owner has is in it, unless one owner is enough", asy
   await cluster.stop();
 });
 
-test("backup: rows that cannot be read are counted and named", async () => {
+test("backup: unreadable rows are counted and listed", async () => {
   const dataDir = newDirectory();
   const cluster = await LocalCluster.start({ count: 1, settings: { partitions: 16, dataDir } });
   const { host } = cluster.nodes[0]!;
@@ -93,7 +93,7 @@ test("backup: rows that cannot be read are counted and named", async () => {
   await cluster.stop();
 });
 
-test("backup: a node that restarts in the middle of a partition is read again from its beginning", async () => {
+test("backup: rereads a partition from the start if its node restarts midway", async () => {
   const dataDir = newDirectory();
   const cluster = await LocalCluster.start({ count: 1, settings: { partitions: 16, dataDir } });
   const { host } = cluster.nodes[0]!;
@@ -116,7 +116,7 @@ test("backup: a node that restarts in the middle of a partition is read again fr
   await cluster.stop();
 });
 
-test("backup: siblings that are too long for one question are restored in pieces", async () => {
+test("backup: siblings too large for one request are restored in fragments", async () => {
   const cluster = await LocalCluster.start({ count: 1, settings: { partitions: 16 } });
   const client = await RemoteClient.connect(cluster.addresses);
   const { host } = cluster.nodes[0]!;
@@ -142,13 +142,13 @@ test("backup: siblings that are too long for one question are restored in pieces
   for (const each of [cluster, other]) await each.stop();
 });
 
-test("backup: of many rows that cannot be read, those that are lost are named", async () => {
+test("backup: lost rows are listed even when the list of unreadable rows is full", async () => {
   const cluster = await LocalCluster.start({ count: 2, settings: { partitions: 16 } });
   const client = await RemoteClient.connect(cluster.addresses);
   const layout = client.layout();
   const keys = Array.from({ length: 2_000 }, (_, i) => keyOf("test", `key ${i}`));
   for (let i = 0; i < keys.length; i++) await put(client, `key ${i}`, Uint8Array.of(1));
-  // Partitions are read in their order, so when this one is, a thousand others have been named.
+  // Partitions are read in order, so the list is full before this key is reached.
   const lost = keys.find((key) => layout.partitioner.of(key) === 15)!;
   const gateway = copyBackend(client, async (node, question, timeoutMs) => {
     const answer = await client.copy(node, question, timeoutMs);
@@ -168,7 +168,7 @@ test("backup: of many rows that cannot be read, those that are lost are named", 
   await cluster.stop();
 });
 
-test("backup: a value that is too long for the nodes there leaves out no other", async () => {
+test("backup: a value too large for the target cluster does not affect other records", async () => {
   const dir = newDirectory();
   const writer = await BackupWriter.create(dir, new Uint8Array(8));
   const from = await LocalCluster.start({ count: 1, settings: { partitions: 16 } });
@@ -178,7 +178,7 @@ test("backup: a value that is too long for the nodes there leaves out no other",
   const payload = new Uint8Array(19 * 1024 * 1024);
   const record = encodeRecord(putDelta(EMPTY_CONTEXT, { ...dot, payload }));
   const long = { key: keyOf("test", "{same}long"), record };
-  // As from a node with a larger `request.valueBytesMax`.
+  // Simulate a source node with a larger `request.valueBytesMax`.
   const gateway = copyBackend(source, async (node, question, timeoutMs) => {
     const answer = await source.copy(node, question, timeoutMs);
     if (answer.kind !== "rows-response" || answer.records.length === 0) return answer;
@@ -197,7 +197,7 @@ test("backup: a value that is too long for the nodes there leaves out no other",
   for (const problem of report.unresponsive.values()) {
     assert.match(
       problem,
-      /a record of 199229\d\d bytes, and its request.valueBytesMax may be less/,
+      /a record of 199229\d\d bytes, which may exceed its request.valueBytesMax/,
     );
   }
   assert.equal(report.unresponsive.size, 2);
@@ -205,7 +205,7 @@ test("backup: a value that is too long for the nodes there leaves out no other",
   for (const each of [from, to]) await each.stop();
 });
 
-test("backup: what goes to other owners while it is taken and restored is in it, and back", async () => {
+test("backup: no key is lost when partitions move during backup and restore", async () => {
   const cluster = await LocalCluster.start({ settings: { partitions: 16 } });
   const client = await RemoteClient.connect(cluster.addresses);
   const gateway = cluster.nodes[0]!.host;

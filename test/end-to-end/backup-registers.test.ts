@@ -1,4 +1,4 @@
-/** Registers of `cas` buckets in backups: all of them, settled, and back without any harm. */
+/** Tests that backups include every register of `cas` buckets, and that restoring them is safe. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import * as fs from "node:fs";
@@ -44,7 +44,7 @@ function newDirectory(): string {
   return join(root, String(made++));
 }
 
-/** Runs the test with a cluster and a client that are closed whatever happens. */
+/** Runs `use` with a cluster and a client, and always closes both. */
 async function withCluster<T>(
   options: Parameters<typeof LocalCluster.start>[0],
   use: (client: RemoteClient, cluster: LocalCluster) => Promise<T>,
@@ -112,7 +112,7 @@ async function lockMany(gateway: Asked, count: number): Promise<readonly string[
   return names;
 }
 
-test("backup: registers come back, into other numbers of nodes and partitions", async () => {
+test("backup: registers are restored into clusters with different node and partition counts", async () => {
   const settings = { partitions: 16 };
   const { dir, names } = await withCluster({ settings }, async (client) => {
     const locks = await lockMany(client, 300);
@@ -144,7 +144,7 @@ test("backup: registers come back, into other numbers of nodes and partitions", 
   }
 });
 
-test("backup: registers of nodes that let no request take long are in it, and come back", async () => {
+test("backup: registers are backed up and restored when nodes have a low timeout limit", async () => {
   const request = { timeoutMs: 500, timeoutMsMax: 2_000 };
   await withCluster({ settings: { partitions: 16, request } }, async (client) => {
     const request = { mode: "cas", key: keyOf("locks", "a"), value: Buffer.from("x") } as const;
@@ -157,11 +157,11 @@ test("backup: registers of nodes that let no request take long are in it, and co
   });
 });
 
-test("backup: with an owner away every register is in it; without a majority it says so", async () => {
+test("backup: includes every register with one replica down, and reports a missing majority", async () => {
   await withCluster({ settings: { partitions: 16 } }, async (client, cluster) => {
     await lockMany(client, 200);
     await cluster.nodes[0]!.stop();
-    // Each of the others has missed half of them, which the one that is away has.
+    // Each remaining replica lists only half of the keys, as if it had missed the other writes.
     const half = new Map([
       [nodeId("n2"), 0],
       [nodeId("n3"), 1],
@@ -176,14 +176,14 @@ test("backup: with an owner away every register is in it; without a majority it 
     });
     assert.equal((await backUp(gateway)).registers, 200);
     await cluster.nodes[1]!.stop();
-    await assert.rejects(backUp(client), /registers: |the register of /);
+    await assert.rejects(backUp(client), /can list its cas keys: |cannot read cas key /);
     const { manifest } = await backUp(client, true);
     assert.equal(manifest.complete, false);
     assert.ok(manifest.partitions.every(({ read }) => read.length === 1));
   });
 });
 
-test("backup: a value that one owner alone has accepted is settled, not guessed", async () => {
+test("backup: settles a value that only one acceptor has accepted", async () => {
   await withCluster({ settings: { partitions: 16 } }, async (client, cluster) => {
     await lock(client, "a", "before");
     const key = keyOf("locks", "a");
@@ -205,7 +205,7 @@ test("backup: a value that one owner alone has accepted is settled, not guessed"
       value,
     } as const;
     host.receive(nodeId("n2"), casEnvelope(accept));
-    // Whether this one has accepted it too, and so it was agreed on, nobody can know now.
+    // With this replica down, it is impossible to know whether the value reached a majority.
     await cluster.nodes[2]!.stop();
     const { dir } = await backUp(client);
     assert.equal(await ownerOf(client, "a"), "halfway");
@@ -216,7 +216,7 @@ test("backup: a value that one owner alone has accepted is settled, not guessed"
   });
 });
 
-test("backup: registers that go to other owners meanwhile are in it, and come back", async () => {
+test("backup: no register is lost when partitions move", async () => {
   await withCluster({ settings: { partitions: 16 } }, async (client, cluster) => {
     const names = await lockMany(client, 200);
     const { host } = cluster.nodes[0]!;
@@ -225,7 +225,7 @@ test("backup: registers that go to other owners meanwhile are in it, and come ba
     const asked = { join: [cluster.addresses[0]!], autoJoin: true, limits: QUICK_LIMITS };
     const added = await startNode({ id: "n4", listen: at(port), ...asked });
     try {
-      await until("it has begun", () => !isSettled());
+      await until("the layout change has started", () => !isSettled());
       const during: Taken[] = [];
       while (!isSettled()) during.push(await backUp(client));
       during.push(await backUp(client));
@@ -239,7 +239,7 @@ test("backup: registers that go to other owners meanwhile are in it, and come ba
   });
 });
 
-test("backup: a restore leaves registers that are there as they are, and names them", async () => {
+test("backup: a restore skips and lists registers that have changed", async () => {
   await withCluster({ settings: { partitions: 16 } }, async (client) => {
     await lockMany(client, 50);
     const { dir } = await backUp(client);
@@ -258,13 +258,13 @@ test("backup: a restore leaves registers that are there as they are, and names t
       await done(other, { operation: "put", key, value: Uint8Array.of(3) });
       const { created: count, skipped } = (await restore(other, dir)).registers;
       assert.equal(count, 49);
-      const row = { bucket: "locks", key: "lock 3", encoding: "utf8", found: "ordinary-value" };
+      const row = { bucket: "locks", key: "lock 3", encoding: "utf8", reason: "ordinary-value" };
       assert.deepEqual(skipped, { count: 1, rows: [row] });
     });
   });
 });
 
-test("backup: a restore of registers that was interrupted is run again", async () => {
+test("backup: an interrupted restore of registers can be repeated", async () => {
   const count = 5_000;
   const dir = await withCluster({ count: 1, settings: { partitions: 16 } }, async (client) => {
     await lockMany(client, count);
@@ -274,17 +274,17 @@ test("backup: a restore of registers that was interrupted is run again", async (
     const child = spawn(process.execPath, [CLI, "restore", dir, "--node", cluster.addresses[0]!]);
     const closed = new Promise((resolve) => child.once("close", resolve));
     const { host } = cluster.nodes[0]!;
-    await until("it has begun", () => host.stats().keys > 100);
+    await until("the restore has started", () => host.stats().keys > 100);
     child.kill("SIGKILL");
     await closed;
     const { created: rest, unchanged, skipped } = (await restore(client, dir)).registers;
     assert.deepEqual([rest + unchanged, skipped.count], [count, 0]);
-    assert.ok(rest > 0 && unchanged > 0, `${rest} were left, ${unchanged} there`);
+    assert.ok(rest > 0 && unchanged > 0, `${rest} created, ${unchanged} unchanged`);
     assert.equal(await ownerOf(client, "lock 4999"), "owner of lock 4999");
   });
 });
 
-test("backup: of a cluster without registers it is as before, at one question a node", async () => {
+test("backup: without registers, it writes version 1 and does not list keys for every partition", async () => {
   await withCluster({ settings: { partitions: 256 } }, async (client) => {
     await put(client, "ordinary", Uint8Array.of(1));
     let questions = 0;
@@ -295,12 +295,12 @@ test("backup: of a cluster without registers it is as before, at one question a 
     const { manifest } = await backUp(gateway);
     assert.equal(manifest.version, 1);
     assert.ok(manifest.partitions.every((partition) => !("registers" in partition)));
-    // Four partitions are read at once.
+    // Four partitions are read concurrently.
     assert.ok(questions <= 4 * 3, `${questions} questions`);
   });
 });
 
-test("backup: a register whose key has an ordinary value too is named, and keeps no other", async () => {
+test("backup: a register whose key also has a non-cas value is listed, and the rest are copied", async () => {
   await withCluster({ settings: { partitions: 16 } }, async (client) => {
     await lockMany(client, 20);
     const key = keyOf("locks", "lock 7");
@@ -317,22 +317,22 @@ test("backup: a register whose key has an ordinary value too is named, and keeps
   });
 });
 
-test("backup: people are told of registers", async () => {
+test("backup: the commands report cas keys in their output", async () => {
   const dir = newDirectory();
   await withCluster({ settings: { partitions: 16 } }, async (client, cluster) => {
     const node = ["--node", cluster.addresses[0]!];
     await lockMany(client, 3);
-    assert.match((await gramme(["backup", dir, ...node])).stdout, /0 keys, 3 registers, \d+ B/);
-    assert.match((await gramme(["verify", dir])).stdout, /0 keys \(0 deleted\), 3 registers, /);
+    assert.match((await gramme(["backup", dir, ...node])).stdout, /0 keys, 3 cas keys, \d+ B/);
+    assert.match((await gramme(["verify", dir])).stdout, /0 keys \(0 deleted\), 3 cas keys, /);
     await lock(client, "lock 1", "a newer one");
     const { code, stdout, stderr } = await gramme(["restore", dir, ...node]);
     assert.equal(code, 0);
-    assert.match(stdout, /3 registers: 0 put, 2 there already, 1 left as they are/);
-    assert.match(stderr, /locks\/"lock 1": another value is there, and stays/);
-    assert.doesNotMatch(stderr, /this very cluster/);
+    assert.match(stdout, /3 cas keys: 0 created, 2 unchanged, 1 skipped/);
+    assert.match(stderr, /locks\/"lock 1": skipped, the key has a different value/);
+    assert.doesNotMatch(stderr, /from this cluster/);
     await withCluster({ count: 1 }, async (_, other) => {
       const again = await gramme(["restore", dir, "--node", other.addresses[0]!]);
-      assert.match(again.stderr, /this very cluster: some of the 3 registers that were put may/);
+      assert.match(again.stderr, /from this cluster, some of the 3 restored cas keys may/);
     });
   });
 });

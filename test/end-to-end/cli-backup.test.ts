@@ -1,4 +1,4 @@
-/** `gramme backup`, `verify` and `restore` as people run them, on clusters of real processes. */
+/** Runs `gramme backup`, `verify` and `restore` against clusters of real processes. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import * as fs from "node:fs";
@@ -17,7 +17,7 @@ function newDirectory(): string {
   return join(root, String(made++));
 }
 
-/** Runs the test with a cluster that is stopped whatever happens. */
+/** Runs `use` with a cluster, and always stops it. */
 async function withDev<T>(
   args: readonly string[],
   nodes: number,
@@ -31,7 +31,7 @@ async function withDev<T>(
   }
 }
 
-/** Stores `key 0` and so on, each with a value that says which it is. */
+/** Stores `key 0`, `key 1` and so on, each with a value that includes its number. */
 async function fill(dev: Dev, count: number, valueBytes = 10): Promise<void> {
   const lines = Array.from({ length: count }, (_, i) => {
     return JSON.stringify({ key: `key ${i}`, value: `value ${i}`.padEnd(valueBytes, ".") });
@@ -40,7 +40,7 @@ async function fill(dev: Dev, count: number, valueBytes = 10): Promise<void> {
   assert.equal(code, 0, stderr);
 }
 
-/** What a get says of the key, without what differs from cluster to cluster. */
+/** Returns the fields of a get that do not vary between clusters. */
 async function read(dev: Dev, key: string): Promise<unknown> {
   const { values, siblings, found } = await dev.json(["get", key, "-c", "all"]);
   return { values, siblings, found };
@@ -69,7 +69,7 @@ async function backUp(dev: Dev, ...args: string[]): Promise<string> {
   return dir;
 }
 
-/** Restores, and sees that every owner holds every key. */
+/** Restores a backup and asserts that every replica stored every key. */
 async function restore(dev: Dev, dir: string): Promise<Record<string, unknown>> {
   const report = await dev.json(["restore", dir]);
   const byReplicaCount = report["byReplicaCount"] as readonly number[];
@@ -100,7 +100,7 @@ for (const [engine, args] of [
     assert.equal(code, 0);
     assert.equal(report.verdict, "good");
     assert.equal(report.damagedRows, 0);
-    // Also the key with which `dev` sees that it is ready, which it deletes.
+    // The count includes the readiness probe key, which `dev` writes and deletes.
     assert.equal(report.keys, 302);
     assert.equal(report.tombstones, 2);
     await withDev(args, 3, async (dev) => {
@@ -111,7 +111,7 @@ for (const [engine, args] of [
         const { value } = await dev.json(["get", `key ${i}`]);
         assert.equal(value, `value ${i}`.padEnd(10, "."));
       }
-      // The context of a read before the backup replaces what that read saw, and nothing later.
+      // A context from before the backup replaces only the versions that its read returned.
       assert.equal((await dev.run(["put", "both", "later", "-m", "siblings"])).code, 0);
       assert.equal((await dev.run(["put", "both", "merged", "--context", context])).code, 0);
       const { values } = (await read(dev, "both")) as { readonly values: readonly string[] };
@@ -120,7 +120,7 @@ for (const [engine, args] of [
   });
 }
 
-test("backup: from one engine into another", async () => {
+test("backup: restores across storage engines", async () => {
   const path: readonly (readonly [engine: string, nodes: number])[] = [
     ["lmdb", 3],
     ["level", 1],
@@ -148,7 +148,7 @@ test("backup: from one engine into another", async () => {
   }
 });
 
-test("backup: into clusters of one and of five nodes, with other partitions", async () => {
+test("backup: restores into one and five nodes with different partition counts", async () => {
   const dir = await withDev(["--partitions", "64"], 3, async (dev) => {
     await fill(dev, 500);
     return backUp(dev, "--replicas", "one");
@@ -169,7 +169,7 @@ test("backup: into clusters of one and of five nodes, with other partitions", as
   }
 });
 
-test("backup: a restore undoes nothing that is newer, and running it again changes nothing", async () => {
+test("backup: a restore keeps newer writes and is idempotent", async () => {
   await withDev(["--memory"], 3, async (dev) => {
     await fill(dev, 50);
     const dir = await backUp(dev);
@@ -185,7 +185,7 @@ test("backup: a restore undoes nothing that is newer, and running it again chang
   });
 });
 
-test("backup: while a writer writes, what was acknowledged before is in it", async () => {
+test("backup: under concurrent writes, it includes all writes acknowledged before it started", async () => {
   await withDev([], 3, async (dev) => {
     await fill(dev, 2_000, 100);
     let isDone = false;
@@ -217,42 +217,45 @@ test("backup: while a writer writes, what was acknowledged before is in it", asy
   });
 });
 
-test("backup: a node that dies meanwhile is done without, and named", async () => {
+test("backup: continues and warns when a node dies", async () => {
   await withDev([], 3, async (dev) => {
     await fill(dev, 4_000, 1_000);
     const pid = (await dev.pids()).get("n2")!;
     const dir = newDirectory();
     const backup = dev.run(["backup", dir, "--json"]);
-    await until("it has begun", () => fs.existsSync(join(dir, "data-0001.unfinished")));
+    await until("the backup has started", () => fs.existsSync(join(dir, "data-0001.unfinished")));
     process.kill(pid, "SIGKILL");
     const { code, stdout, stderr } = await backup;
     assert.equal(code, 0, stderr);
-    assert.match(stderr, /n2 did not answer all along/);
+    assert.match(stderr, /n2 was unreachable at times/);
     const report = JSON.parse(stdout);
     assert.equal(report.complete, true);
     assert.equal(report.belowQuorum, 0);
     assert.equal(report.keys, 4_001);
     assert.equal((await verdict(dir)).code, 0);
-    // Into the cluster without that node: a quorum holds each key, and the warning says so.
+    // Restore with that node still down. Each key reaches a quorum, with a warning.
     const restored = await dev.run(["restore", dir]);
     assert.equal(restored.code, 0, restored.stderr);
-    assert.match(restored.stdout, /4001 held by 2 of 3 owners/);
-    assert.match(restored.stderr, /warning: not all owners hold every key, though 2 or more/);
+    assert.match(restored.stdout, /4001 stored on 2 of 3 replicas/);
+    assert.match(
+      restored.stderr,
+      /warning: some keys did not reach all replicas, but each reached at least 2/,
+    );
     process.kill((await dev.pids()).get("n1")!, "SIGKILL");
     const alone = await dev.run(["restore", dir]);
     assert.equal(alone.code, 3);
-    assert.match(alone.stderr, /4001 keys are held by less than 2 of 3 owners/);
+    assert.match(alone.stderr, /4001 keys reached fewer than 2 of 3 replicas/);
   });
 });
 
-test("backup: a partition without an owner fails it, or is listed as missing", async () => {
+test("backup: a partition without a live replica fails the backup, unless --partial is set", async () => {
   await withDev(["--memory", "--replicas", "1", "--partitions", "16"], 2, async (dev) => {
     await fill(dev, 100);
     process.kill((await dev.pids()).get("n1")!, "SIGKILL");
     const dir = newDirectory();
     const failed = await dev.run(["backup", dir]);
     assert.equal(failed.code, 3);
-    assert.match(failed.stderr, /no owner of partition \d+ can be read \(n1\)/);
+    assert.match(failed.stderr, /no replica of partition \d+ is readable \(n1\)/);
     assert.match(failed.stderr, /--partial/);
     assert.deepEqual(fs.readdirSync(dir), []);
     const partial = await dev.run(["backup", dir, "--partial"]);
@@ -265,7 +268,7 @@ test("backup: a partition without an owner fails it, or is listed as missing", a
   });
 });
 
-test("backup: what is damaged, cut short or interrupted is found, and nothing of it is restored", async () => {
+test("backup: a corrupt, truncated or interrupted backup is detected and not restored", async () => {
   await withDev(["--memory"], 3, async (dev) => {
     await fill(dev, 3_000, 1_000);
     const whole = await backUp(dev);
@@ -278,18 +281,18 @@ test("backup: what is damaged, cut short or interrupted is found, and nothing of
       assert.equal(code, 6);
       assert.equal(report.verdict, "damaged");
       assert.equal(report.damage[0]!.file, "data-0001");
-      assert.match((await gramme(["verify", whole])).stdout, /damaged {2}data-0001, byte \d+: /);
+      assert.match((await gramme(["verify", whole])).stdout, /corrupt {2}data-0001, byte \d+: /);
       await withDev(["--memory"], 1, async (empty) => {
         const refused = await empty.run(["restore", whole]);
         assert.equal(refused.code, 6);
-        assert.match(refused.stderr, /the backup is damaged, nothing was restored/);
+        assert.match(refused.stderr, /the backup is corrupt, so nothing was restored/);
         assert.equal((await empty.run(["get", "key 1"])).code, 1);
       });
     }
     const half = newDirectory();
     const child = spawn(process.execPath, [CLI, "backup", half, ...dev.nodeFlags]);
     const closed = new Promise((resolve) => child.once("close", resolve));
-    await until("it has begun", () => fs.existsSync(join(half, "data-0001.unfinished")));
+    await until("the backup has started", () => fs.existsSync(join(half, "data-0001.unfinished")));
     child.kill("SIGKILL");
     await closed;
     assert.ok(!fs.existsSync(join(half, "manifest.json")));
@@ -299,15 +302,15 @@ test("backup: what is damaged, cut short or interrupted is found, and nothing of
     ]) {
       const refused = await gramme(args);
       assert.equal(refused.code, 6);
-      assert.match(refused.stderr, /a backup that was interrupted: it has no manifest/);
+      assert.match(refused.stderr, /the backup was interrupted and has no manifest/);
     }
     const again = await dev.run(["backup", half]);
     assert.equal(again.code, 5);
-    assert.match(again.stderr, /it holds half a backup/);
+    assert.match(again.stderr, /contains an unfinished backup/);
   });
 });
 
-test("backup: a restore that was interrupted is run again", async () => {
+test("backup: an interrupted restore can be repeated", async () => {
   const dir = await withDev(["--memory"], 1, async (dev) => {
     await fill(dev, 4_000, 1_000);
     return backUp(dev);
@@ -323,7 +326,7 @@ test("backup: a restore that was interrupted is run again", async () => {
     child.kill("SIGKILL");
     await closed;
     assert.equal((await restore(dev, dir))["records"], 4_001);
-    // The key of `dev` is the same in both clusters.
+    // The readiness probe key of `dev` is the same in both clusters.
     assert.equal(await keys(), 4_001);
   });
 });
@@ -332,7 +335,7 @@ interface Counted {
   readonly keys: number;
 }
 
-test("backup: usage: directories that are none, and nobody to ask", async () => {
+test("backup: exit codes for a missing directory, an unreachable cluster and bad arguments", async () => {
   const nowhere = newDirectory();
   assert.equal((await gramme(["verify", nowhere])).code, 5);
   assert.equal((await gramme(["restore", nowhere, "--node", "127.0.0.1:1"])).code, 3);

@@ -1,6 +1,6 @@
 /**
- * Registers that most of their owners have lost, as an operator sees them and gives up what is
- * gone: five nodes without data directories, of which two are restarted at once.
+ * Tests `gramme cas-recovery` after a majority of replicas lose their state. The cluster has five
+ * in-memory nodes, two of which restart together.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -34,7 +34,7 @@ test("cas-recovery: force requires --yes and keeps the surviving values", async 
     for (const key of KEYS) await locks.put(key, "taken");
     const calm = await gramme(["cas-recovery", "force", ...at]);
     assert.equal(calm.code, 0, calm.stderr);
-    assert.match(calm.stdout, /no node has lost votes/);
+    assert.match(calm.stdout, /no node is recovering cas state/);
 
     for (const index of LOST) await cluster.nodes[index]!.stop();
     for (const index of LOST) await cluster.startNode(index);
@@ -57,7 +57,7 @@ test("cas-recovery: force requires --yes and keeps the surviving values", async 
 
     const refused = await gramme(["cas-recovery", "force", ...at]);
     assert.equal(refused.code, 2);
-    assert.match(refused.stdout, /^n4 .* n5 \(has lost all of \d+\)/m);
+    assert.match(refused.stdout, /^n4 .* n5 \(no state, \d+ partitions\)/m);
     assert.match(refused.stderr, /nothing was changed/);
     assert.ok((await nodes()).every(({ forced }) => forced === 0));
 

@@ -1,4 +1,4 @@
-/** What a shell is offered, asked as the scripts for it ask. */
+/** Tests completion candidates, requested in the same way as by the shell scripts. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
@@ -21,7 +21,7 @@ test("completion: commands, subcommands, flags and choices", async () => {
   assert.deepEqual(await offered("put", "gre"), []);
 });
 
-test("completion: the script for bash is one", async () => {
+test("completion: the bash script is syntactically valid", async () => {
   const { stdout } = await gramme(["completion", "bash"]);
   execFileSync("bash", ["-n"], { input: stdout });
 });

@@ -1,4 +1,4 @@
-/** `gramme start --config`, and what `gramme config` says of such a file. */
+/** Tests `gramme start --config` and `gramme config`. */
 import assert from "node:assert/strict";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -22,7 +22,7 @@ request:
   valueBytesMax: 1 KiB
 `;
 
-test("cli: a node does what its --config says, and what is said beside it wins", async (t) => {
+test("cli: a node applies its --config file, and flags and variables override it", async (t) => {
   const folder = mkdtempSync(join(tmpdir(), "gramme-config-"));
   t.after(() => rmSync(folder, { recursive: true }));
   const file = join(folder, "gramme.yaml");
@@ -59,7 +59,7 @@ test("cli: a node does what its --config says, and what is said beside it wins",
   assert.ok(!table.stdout.includes("swordfish"));
 });
 
-test("cli: config check ends as a start would, and names the line", async (t) => {
+test("cli: config check fails like start does, and names the line", async (t) => {
   const folder = mkdtempSync(join(tmpdir(), "gramme-config-"));
   t.after(() => rmSync(folder, { recursive: true }));
   const file = join(folder, "gramme.yaml");
@@ -81,7 +81,7 @@ test("cli: config check ends as a start would, and names the line", async (t) =>
   assert.match(stderr, /--config .*none\.yaml: ENOENT/);
 });
 
-test("cli: config explain says what a setting is for, by any of its names", async () => {
+test("cli: config explain finds a setting by key, flag or variable", async () => {
   const { stdout } = await gramme(["config", "explain", "request.timeoutMs"]);
   assert.match(stdout, /^request\.timeoutMs: .*\n +allowed +from 1 ms to 10 min/);
   const names = ["--replicas", "GRAMME_REPLICAS"];
@@ -95,7 +95,7 @@ test("cli: config explain says what a setting is for, by any of its names", asyn
   assert.equal(unknown.code, 2);
 });
 
-test("cli: config schema is what the package brings for editors", async () => {
+test("cli: config schema prints the packaged JSON schema", async () => {
   const { stdout } = await gramme(["config", "schema"]);
   assert.equal(stdout, readFileSync("dist/gramme.schema.json", "utf8"));
 });

@@ -1,7 +1,4 @@
-/**
- * Processes that die, and are stopped: what a client of the cluster sees of it, and what is left
- * behind.
- */
+/** Kills and stops node processes, and checks the effect on clients and on leftover processes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, text, type Store } from "gramme/client";
@@ -19,18 +16,24 @@ for (const victim of ["n0", "n1", "n2"]) {
     const load = new Load(store);
     try {
       const done = Promise.all(Array.from({ length: WORKERS }, (_, worker) => load.run(worker)));
-      await until("the load runs", () => load.done > 500);
+      await until("the load is running", () => load.done > 500);
       await dev.killNode(victim);
-      await until("the death is noticed", () => dev.running.stderr.includes(`${victim} exited`));
+      await until("dev reports the exit", () => dev.running.stderr.includes(`${victim} exited`));
       const before = load.done;
-      await until("the load goes on", () => load.done > before + 2_000 || load.failures.length > 0);
+      await until(
+        "the load continues",
+        () => load.done > before + 2_000 || load.failures.length > 0,
+      );
       load.isOver = true;
       await done;
       assert.deepEqual(load.failures, []);
-      assert.ok(load.slowestMs <= ANSWER_WITHIN_MS, `the slowest took ${load.slowestMs} ms`);
+      assert.ok(
+        load.slowestMs <= ANSWER_WITHIN_MS,
+        `the slowest request took ${load.slowestMs} ms`,
+      );
       assert.match(dev.running.stderr, new RegExp(`gramme start --id ${victim} --listen`));
     } finally {
-      // Also when it has failed: nobody else would ever end it.
+      // Stop the load on failure too, or it would run forever.
       load.isOver = true;
       await store.close();
       await dev.stop();
@@ -38,7 +41,7 @@ for (const victim of ["n0", "n1", "n2"]) {
   });
 }
 
-/** Each worker writes a key of its own and reads it back: what was acknowledged must be there. */
+/** Each worker writes its own keys and checks that it reads back every acknowledged write. */
 class Load {
   isOver = false;
   done = 0;
@@ -62,7 +65,7 @@ class Load {
     }
   }
 
-  /** One try and one retry, which is what a call of the API makes. */
+  /** Times one API call, which includes at most one retry. */
   async #timed<T>(
     description: string,
     call: () => Promise<T>,
@@ -80,12 +83,12 @@ class Load {
   }
 }
 
-test("cli: one node down is no error, two are exit code 3 with both numbers", async () => {
+test("cli: requests succeed with one node down, and exit with 3 and the counts with two down", async () => {
   const dev = await Dev.start();
   try {
     await dev.json(["put", "key", "value"]);
     await dev.killNode("n1");
-    await until("n1 is missed", () => dev.running.stderr.includes("lost n1"));
+    await until("the loss of n1 is logged", () => dev.running.stderr.includes("lost n1"));
     assert.equal((await dev.run(["get", "key"])).stdout, "value\n");
     assert.equal((await dev.run(["put", "key", "newer"])).code, 0);
     const { nodes } = await dev.json(["status"]);
@@ -93,7 +96,7 @@ test("cli: one node down is no error, two are exit code 3 with both numbers", as
     assert.deepEqual(states, ["running", "down", "running"]);
 
     await dev.killNode("n2");
-    await until("n2 is missed", () => dev.running.stderr.includes("n0 | lost n2"));
+    await until("the loss of n2 is logged", () => dev.running.stderr.includes("n0 | lost n2"));
     for (const args of [
       ["get", "key"],
       ["put", "key", "newest"],
@@ -113,7 +116,7 @@ test("cli: one node down is no error, two are exit code 3 with both numbers", as
   }
 });
 
-test("cli: a node that is frozen counts as down, and holds up nobody for long", async () => {
+test("cli: a frozen node is shown as down and does not block requests for long", async () => {
   const dev = await Dev.start();
   const pid = (await dev.pids()).get("n1")!;
   try {
@@ -137,13 +140,13 @@ test("cli: a node that is frozen counts as down, and holds up nobody for long", 
 
 const EXIT_UNAVAILABLE = 3;
 
-test("cli: a node that was killed is started again by the line that dev prints", async () => {
+test("cli: the command that dev prints restarts a killed node", async () => {
   const dev = await Dev.start();
   try {
     await dev.json(["put", "key", "value"]);
     await dev.killNode("n2");
     const hint = /^ +gramme (start --id n2 .*)$/m;
-    await until("dev says how", () => hint.test(dev.running.stderr));
+    await until("dev prints the restart command", () => hint.test(dev.running.stderr));
     const args = hint.exec(dev.running.stderr)![1]!.split(" ");
     const again = await RunningProcess.start(args);
     try {
@@ -151,7 +154,7 @@ test("cli: a node that was killed is started again by the line that dev prints",
       const { nodes } = await dev.json(["status"]);
       const states = (nodes as readonly { state: string }[]).map(({ state }) => state);
       assert.deepEqual(states, ["running", "running", "running"]);
-      // Ready is a node with a quorum: the last of its peers may link a moment later.
+      // A node is ready once it has a quorum, so its last peer may connect slightly later.
       const get = ["get", "key", "-r", "all", "--node", dev.addresses[2]!];
       let read = await gramme(get);
       for (let i = 0; i < 20 && read.code === EXIT_UNAVAILABLE; i++) read = await gramme(get);
@@ -174,20 +177,20 @@ for (const signal of ["SIGTERM", "SIGINT"] as const) {
   });
 }
 
-test("cli: a dev that is killed outright leaves nobody behind", async () => {
+test("cli: SIGKILL of dev leaves no node running", async () => {
   const dev = await Dev.start();
   await dev.running.stop("SIGKILL");
   await untilFree(dev.ports);
 });
 
-test("cli: dev whose nodes have all died ends and says so", async () => {
+test("cli: dev exits with an error when all its nodes have died", async () => {
   const dev = await Dev.start([], 1);
   await dev.killNode("n0");
   assert.equal(await dev.running.ended(), 3);
   assert.match(dev.running.stderr, /all nodes have exited/);
 });
 
-test("cli: a port in use is named, and nothing is left running", async () => {
+test("cli: a port in use is reported, and no node is left running", async () => {
   const dev = await Dev.start([], 2);
   try {
     const second = await gramme([

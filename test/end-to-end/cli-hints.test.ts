@@ -1,7 +1,4 @@
-/**
- * What is kept for a node that is away, as operators see it and steer it: three processes, of which
- * one is killed under load.
- */
+/** Tests `gramme hints` with three node processes, one of which is killed under load. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, text, type Store } from "gramme/client";
@@ -44,11 +41,14 @@ async function hintsBecome(dev: Dev, predicate: (hints: HintsDocument) => boolea
   for (;;) {
     const hints = await hintsOf(dev);
     if (predicate(hints)) return;
-    assert.ok(performance.now() < end, `the hints stay: ${JSON.stringify(hints)}`);
+    assert.ok(
+      performance.now() < end,
+      `hints did not reach the expected state: ${JSON.stringify(hints)}`,
+    );
   }
 }
 
-/** What a node keeps for n2. For one that is only slow there may be hints too. */
+/** Returns a node's hints for n2. It may also have hints for a node that was only slow. */
 function forN2({ targets }: NodeDocument): TargetDocument | undefined {
   return targets.find(({ target }) => target === "n2");
 }
@@ -62,10 +62,10 @@ async function writeAll(store: Store, round: string): Promise<void> {
   await Promise.all(Array.from({ length: KEYS }, (_, n) => bucket.put(`k${n}`, `${round} ${n}`)));
 }
 
-/** Kills it, and waits until the others miss it. */
+/** Kills a node and waits until the others notice. */
 async function kill(dev: Dev, id: string): Promise<void> {
   await dev.killNode(id);
-  await until(`${id} is missed`, () => {
+  await until(`the loss of ${id} is logged`, () => {
     const { stderr } = dev.running;
     return ["n0", "n1"].every((node) => stderr.includes(`${node} | lost ${id}`));
   });
@@ -73,11 +73,11 @@ async function kill(dev: Dev, id: string): Promise<void> {
 
 async function startAgain(dev: Dev, id: string): Promise<RunningProcess> {
   const hint = new RegExp(`^ +gramme (start --id ${id} .*)$`, "m");
-  await until("dev says how", () => hint.test(dev.running.stderr));
+  await until("dev prints the restart command", () => hint.test(dev.running.stderr));
   return RunningProcess.start(hint.exec(dev.running.stderr)![1]!.split(" "));
 }
 
-test("hints: a node that dies under load misses nothing once it is back", async () => {
+test("hints: a node killed under load receives every missed write when it returns", async () => {
   const dev = await Dev.start(QUORUM);
   const store = await connect(dev.addresses);
   let again: RunningProcess | undefined = undefined;
@@ -91,8 +91,8 @@ test("hints: a node that dies under load misses nothing once it is back", async 
     assert.deepEqual(load, [undefined]);
     await writeAll(store, "after");
 
-    // What is kept for one that was only slow goes at once. What waits is looked through now and
-    // then: not all of it has to.
+    // Wait until hints for merely slow nodes are delivered, and those for n2 are idle between their
+    // periodic scans.
     await hintsBecome(
       dev,
       (hints) =>
@@ -105,7 +105,7 @@ test("hints: a node that dies under load misses nothing once it is back", async 
       nodes.map(({ state }) => state),
       ["up", "up", "down"],
     );
-    // A client that finds one of the two slow has the other coordinate all.
+    // If the client finds one node slow, the other one coordinates every write.
     const keeper = nodes.find((node) => forN2(node) !== undefined)!;
     const first = forN2(keeper)!;
     assert.equal(first.state, "waiting");
@@ -113,7 +113,7 @@ test("hints: a node that dies under load misses nothing once it is back", async 
     const shown = await dev.run(["hints"]);
     assert.match(shown.stdout, /hints, .* for 1 node\n/);
     assert.match(shown.stdout, new RegExp(`^${keeper.id} {2,}n2 .* waiting`, "m"));
-    assert.match(shown.stderr, /n2 does not answer/);
+    assert.match(shown.stderr, /n2 is unreachable/);
     const status = (await dev.json(["status"])) as unknown as { nodes: { hints: number }[] };
     assert.deepEqual(
       status.nodes.map(({ hints }) => hints),
@@ -130,7 +130,11 @@ test("hints: a node that dies under load misses nothing once it is back", async 
       assert.equal(await alone.get(`k${n}`, { r: "all" }), `after ${n}`);
     }
     const read = await dev.json(["get", "k7", "--bucket", "load", "-r", "all"]);
-    assert.deepEqual((read["receipt"] as { stored: string[] }).stored.length, 3, "nothing differs");
+    assert.deepEqual(
+      (read["receipt"] as { stored: string[] }).stored.length,
+      3,
+      "all replicas match",
+    );
   } finally {
     await store.close();
     if (again !== undefined) await again.stop();
@@ -138,7 +142,7 @@ test("hints: a node that dies under load misses nothing once it is back", async 
   }
 });
 
-test("hints: deliver spares the patience, and says what it waits for", async () => {
+test("hints: deliver skips the delivery delay and reports unreachable targets", async () => {
   const dev = await Dev.start([...QUORUM, "--set", "hints.deliveryDelayMs=600000"]);
   const store = await connect(dev.addresses);
   let again: RunningProcess | undefined = undefined;
@@ -149,7 +153,7 @@ test("hints: deliver spares the patience, and says what it waits for", async () 
     assert.equal(away.code, 3, away.stderr);
     const { remaining, delivered } = JSON.parse(away.stdout) as Record<string, number>;
     assert.ok(remaining! >= KEYS && delivered === 0, away.stdout);
-    assert.match(away.stderr, /n2 cannot be reached: \d+ hints wait for it/);
+    assert.match(away.stderr, /n2 is unreachable: \d+ hints will be delivered/);
 
     again = await startAgain(dev, "n2");
     await hintsBecome(dev, ({ nodes }) =>
@@ -157,13 +161,13 @@ test("hints: deliver spares the patience, and says what it waits for", async () 
     );
     const other = await dev.run(["hints", "deliver", "--target", "n1"]);
     assert.deepEqual(
-      [other.code, /^delivered \d+ hints .*, 0 are left$/m.test(other.stdout)],
+      [other.code, /^delivered \d+ hints .*, 0 remaining$/m.test(other.stdout)],
       [0, true],
     );
-    assert.ok(keysForN2(await hintsOf(dev)) >= KEYS, "it is left in peace");
+    assert.ok(keysForN2(await hintsOf(dev)) >= KEYS, "the hints for n2 are not delivered");
     const done = await dev.run(["hints", "deliver"]);
     assert.equal(done.code, 0, done.stderr);
-    assert.match(done.stdout, /^delivered \d{3} hints in .*, 0 are left\n$/);
+    assert.match(done.stdout, /^delivered \d{3} hints in .*, 0 remaining\n$/);
     assert.equal((await hintsOf(dev)).keys, 0);
   } finally {
     await store.close();
@@ -172,7 +176,7 @@ test("hints: deliver spares the patience, and says what it waits for", async () 
   }
 });
 
-test("hints: who stops watching a delivery leaves it running", async () => {
+test("hints: delivery continues after the command is interrupted", async () => {
   const slow = ["hints.deliveryDelayMs=600000", "hints.rowsPerSecond=40"];
   const dev = await Dev.start([...QUORUM, ...slow.flatMap((each) => ["--set", each])]);
   const store = await connect(dev.addresses);
@@ -189,7 +193,7 @@ test("hints: who stops watching a delivery leaves it running", async () => {
       nodes.some(({ targets }) => targets.some(({ state }) => state === "delivering")),
     );
     assert.equal(await watcher.stop("SIGINT"), 0);
-    assert.match(watcher.stderr, /the nodes go on by themselves/);
+    assert.match(watcher.stderr, /delivery continues in the background/);
     await hintsBecome(dev, ({ keys }) => keys === 0);
   } finally {
     await store.close();
@@ -198,7 +202,7 @@ test("hints: who stops watching a delivery leaves it running", async () => {
   }
 });
 
-test("hints: drop needs a name and a yes, and forgets what is kept for that node", async () => {
+test("hints: drop requires a known target and --yes, and discards that target's hints", async () => {
   const dev = await Dev.start(QUORUM);
   const store = await connect(dev.addresses);
   try {
@@ -207,16 +211,19 @@ test("hints: drop needs a name and a yes, and forgets what is kept for that node
     const keys = keysForN2(await hintsOf(dev));
     const unknown = await dev.run(["hints", "drop", "--target", "n9", "--yes"]);
     assert.equal(unknown.code, 2);
-    assert.match(unknown.stderr, /--target: cluster gramme has no node "n9".*\n.*n0 n1 n2/);
+    assert.match(
+      unknown.stderr,
+      /--target: cluster gramme has no node or hint target "n9".*\n.*n0 n1 n2/,
+    );
     const unsure = await dev.run(["hints", "drop", "--target", "n2"]);
     assert.equal(unsure.code, 2);
-    assert.match(unsure.stdout, /^n0 keeps for n2: \d+ keys, .*\nn1 keeps for n2: /);
-    assert.match(unsure.stderr, new RegExp(`${keys} keys .* nothing was changed.*\n.*--yes`));
+    assert.match(unsure.stdout, /^n0 stores hints for n2: \d+ keys, .*\nn1 stores hints for n2: /);
+    assert.match(unsure.stderr, new RegExp(`${keys} hints .* nothing was changed.*\n.*--yes`));
     assert.equal(keysForN2(await hintsOf(dev)), keys);
 
     const dropped = await dev.run(["hints", "drop", "--target", "n2", "--yes"]);
     assert.equal(dropped.code, 0, dropped.stderr);
-    assert.match(dropped.stdout, new RegExp(`^dropped ${keys} keys, .* kept for n2\n$`));
+    assert.match(dropped.stdout, new RegExp(`^dropped ${keys} hints .* for n2\n$`));
     assert.equal(keysForN2(await hintsOf(dev)), 0);
     const nothing = await dev.json(["hints", "drop", "--target", "n2", "--yes"]);
     assert.deepEqual([nothing["keys"], nothing["remaining"]], [0, 0]);

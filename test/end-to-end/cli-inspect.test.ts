@@ -1,4 +1,4 @@
-/** `gramme inspect` over directories that were written here, and damaged by hand. */
+/** Runs `gramme inspect` on data directories that the tests write and then corrupt. */
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import * as fs from "node:fs";
@@ -35,7 +35,7 @@ after(() => fs.rmSync(root, { recursive: true, force: true }));
 
 let made = 0;
 
-/** The directory of a node that has stored so many rows and stopped in order. */
+/** Creates the directory of a node that stored `rows` rows and shut down cleanly. */
 async function stored(rows = 100, known?: StoreMark): Promise<string> {
   const dir = join(root, String(made++));
   const directory = openDataDirectory(dir);
@@ -90,7 +90,7 @@ function corrupt(path: string, at: number): void {
   fs.writeFileSync(path, bytes);
 }
 
-/** Every file of a directory with its bytes. */
+/** Lists every file in a directory with its size and hash. */
 function state(dir: string): readonly string[] {
   return fs
     .readdirSync(dir, { recursive: true, encoding: "utf8" })
@@ -117,16 +117,16 @@ interface Report {
   };
 }
 
-/** Runs it with --json, and sees that it changes nothing. */
+/** Runs `inspect --json` and asserts that the directory is unchanged. */
 async function inspected(dir: string, code: number, ...args: string[]): Promise<Report> {
   const before = state(dir);
   const ended = await gramme(["inspect", dir, "--json", ...args]);
   assert.equal(ended.code, code, ended.stderr + ended.stdout);
-  assert.deepEqual(state(dir), before, "it changed the directory");
+  assert.deepEqual(state(dir), before, "inspect changed the directory");
   return JSON.parse(ended.stdout) as Report;
 }
 
-test("inspect: the directory of a real node is at home, and a copy of it is not", async () => {
+test("inspect: distinguishes a node's original directory from a copy", async () => {
   const dir = join(root, String(made++));
   const settings = { ...STORAGE_DEFAULTS, reserveBytes: 65_536, dir };
   const owner = { clusterId: "c1", nodeId: "n1", layout: "1 replicas on n1" };
@@ -147,7 +147,7 @@ test("inspect: the directory of a real node is at home, and a copy of it is not"
   assert.match((await gramme(["inspect", copy])).stdout, /this is a copy/);
 });
 
-test("inspect: rows that are not those which the identity knows are told", async () => {
+test("inspect: reports rows that are older than the identity file", async () => {
   const dir = await stored(3, { store: OPTIONS.newStoreId, writes: 4 });
   const { code, stdout } = await gramme(["inspect", dir]);
   assert.equal(code, 0);
@@ -156,7 +156,7 @@ test("inspect: rows that are not those which the identity knows are told", async
   assert.match((await gramme(["inspect", same])).stdout, / clean shutdown/);
 });
 
-test("inspect: a whole store, with all fields", async () => {
+test("inspect: reports every field for an intact store", async () => {
   const dir = await stored();
   const report = await inspected(dir, 0, "--check", "--keys", "--limit", "3");
   assert.deepEqual(Object.keys(report), [
@@ -222,7 +222,7 @@ test("inspect: a whole store, with all fields", async () => {
   ]);
 });
 
-test("inspect: text for people, and the exit code, say what is damaged", async () => {
+test("inspect: reports corruption in the text output and the exit code", async () => {
   const dir = await stored();
   const whole = await gramme(["inspect", dir]);
   assert.equal(whole.code, 0);
@@ -238,16 +238,16 @@ test("inspect: text for people, and the exit code, say what is damaged", async (
   assert.match(damaged.stdout, /b\/"key \d+" +- +2 +damaged/);
 });
 
-test("inspect: a torn end is told, is no damage, and is left where it is", async () => {
+test("inspect: reports a torn tail without treating it as corruption or removing it", async () => {
   const dir = await stored(10);
-  // A clean stop says how much was durable: that a write was under way is not its word.
+  // A clean shutdown records the durable length, so these extra bytes count as an unfinished write.
   fs.appendFileSync(segmentPath(dir, 1), new Uint8Array(50).fill(1));
   const report = await inspected(dir, 0, "--check");
   assert.equal(report.log.findings["tornBytes"], 50);
   assert.match((await gramme(["inspect", dir])).stdout, /50 bytes of an incomplete write/);
 });
 
-test("inspect: a check finds what a hint file hides", async () => {
+test("inspect: --check finds corruption that a hint file hides", async () => {
   const dir = await stored();
   const disk = new FileDisk(join(dir, "log"));
   const log = await new Promise<RecoveredLog>((done) => {
@@ -267,7 +267,7 @@ test("inspect: a check finds what a hint file hides", async () => {
   assert.equal(report.log.totals["damagedKeys"], 2);
 });
 
-test("inspect: losses are accepted with --yes alone, and then what is left is good", async () => {
+test("inspect: --accept-losses requires --yes and leaves a healthy store", async () => {
   const dir = await stored();
   corrupt(segmentPath(dir, 2), HEAD_BYTES + 3);
   assert.equal((await inspected(dir, 6)).log.loss!.segment, 2);
@@ -289,7 +289,7 @@ test("inspect: losses are accepted with --yes alone, and then what is left is go
   assert.match(again.stderr, /nothing to accept/);
 });
 
-test("inspect: what is no data directory, or is in use, is refused, and nothing is made", async () => {
+test("inspect: rejects a missing, empty or locked directory without creating files", async () => {
   const nowhere = join(root, "nowhere");
   const missing = await gramme(["inspect", nowhere]);
   assert.equal(missing.code, 5);
@@ -309,7 +309,7 @@ test("inspect: what is no data directory, or is in use, is refused, and nothing 
   assert.equal((await gramme(["inspect"])).code, 2);
 });
 
-test("inspect: a damaged identity, a copied directory, and rows of another engine are told", async () => {
+test("inspect: reports a corrupt identity, a copied directory and another engine's data", async () => {
   const dir = await stored(3);
   const copy = join(root, "copy");
   fs.cpSync(dir, copy, { recursive: true });

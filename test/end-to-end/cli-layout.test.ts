@@ -1,4 +1,4 @@
-/** What `gramme layout` tells, and what its flags mean: planned for three nodes, and not done. */
+/** Tests the flags and output of `gramme layout`. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Dev } from "../support/cli.ts";
@@ -12,7 +12,7 @@ interface Plan {
   readonly risks: readonly string[];
 }
 
-test("layout: flags say what shall be different, and a plan what that means", async () => {
+test("layout: plan shows the effect of each flag", async () => {
   const dev = await Dev.start(["--memory", "--partitions", "16"]);
   try {
     const plan = async (args: string): Promise<Plan> =>
@@ -35,13 +35,13 @@ test("layout: flags say what shall be different, and a plan what that means", as
       "--zone",
       "n0=a",
     ]);
-    assert.match(stdout, /^now +16 +any +- +3\nmoving +\d+ +any +any but those without one +/m);
-    assert.match(stdout, /^takes +about .* at 2.0 MB\/s; longer/m);
+    assert.match(stdout, /^now +16 +any +- +3\nmoving +\d+ +any +any except \(no zone\) +/m);
+    assert.match(stdout, /^duration +about .* at 2.0 MB\/s; longer/m);
     const moved = await dev.run(["layout", "plan", "--add", "n1=127.0.0.1:1"]);
-    assert.match(moved.stdout, /is so already/);
+    assert.match(moved.stdout, /nothing to change/);
     assert.match(
       moved.stderr,
-      /n1 is a member already, at .*, and is not looked for at 127.0.0.1:1/,
+      /n1 is already a member at .*, so the address 127.0.0.1:1 is ignored/,
     );
     const so = await plan("--replicas 3");
     assert.deepEqual([so.isNoop, so.moved, so.epoch], [true, 0, 1]);
@@ -50,7 +50,7 @@ test("layout: flags say what shall be different, and a plan what that means", as
   }
 });
 
-test("layout: who stops watching leaves it going on, and who applies it again watches", async () => {
+test("layout: a change continues after --no-wait, and applying it again waits for it", async () => {
   const dev = await Dev.start(["--memory", "--partitions", "16"], 4);
   try {
     const shown = await dev.run(["layout"]);
@@ -61,7 +61,7 @@ test("layout: who stops watching leaves it going on, and who applies it again wa
     const remove = ["layout", "apply", "--remove", "n3"];
     const begun = await dev.run([...remove, "--no-wait"]);
     assert.equal(begun.code, 0, begun.stderr);
-    assert.match(`${begun.stdout}${begun.stderr}`, /on its way to 3 nodes, without n3|n0 n1 n2,/);
+    assert.match(`${begun.stdout}${begun.stderr}`, /changing to 3 nodes, removing n3|n0 n1 n2 at/);
     const { changed, nodes } = await dev.json(remove);
     assert.equal(typeof changed, "boolean");
     assert.equal((nodes as unknown[]).length, 3);

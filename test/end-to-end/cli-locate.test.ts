@@ -1,4 +1,4 @@
-/** What a person sees of a key whose owners do not all have the same. */
+/** Tests `gramme locate` on a key whose replicas differ. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Dev } from "../support/cli.ts";
@@ -8,8 +8,11 @@ test("locate: shows the copy on each replica, and a replica that is down", async
   try {
     await dev.run(["put", "greeting", "hello", "-w", "all"]);
     const whole = await dev.run(["locate", "greeting"]);
-    assert.match(whole.stdout, /^default\/greeting: slot \d+, partition \d+ since layout 1\n/);
-    assert.equal(whole.stdout.match(/ 1 +all there is/g)?.length, 3, whole.stdout);
+    assert.match(
+      whole.stdout,
+      /^default\/greeting: slot \d+, partition \d+, unchanged since epoch 1\n/,
+    );
+    assert.equal(whole.stdout.match(/ 1 +up to date/g)?.length, 3, whole.stdout);
     const { replicas } = JSON.parse((await dev.run(["locate", "nothing", "--json"])).stdout) as {
       readonly replicas: readonly { readonly versions: number }[];
     };
@@ -20,8 +23,8 @@ test("locate: shows the copy on each replica, and a replica that is down", async
     await dev.killNode("n1");
     await dev.run(["put", "greeting", "again"]);
     const gone = await dev.run(["locate", "greeting"]);
-    assert.match(gone.stdout, /n1 +\w+ +0 +no answer: /);
-    assert.match(gone.stdout, /hint holder +1 +kept for owners that were away/);
+    assert.match(gone.stdout, /n1 +\w+ +0 +no response: /);
+    assert.match(gone.stdout, /hint holder +1 +stores a hint for an unavailable replica/);
   } finally {
     await dev.stop();
   }

@@ -1,4 +1,4 @@
-/** `gramme overlay` as people run it: three nodes, one of them killed. */
+/** Tests `gramme overlay` with real node processes. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -9,7 +9,7 @@ import { gramme, grammeJson, RunningProcess } from "../support/cli.ts";
 import { eventually } from "../support/eventually.ts";
 import { at, freePorts } from "../support/ports.ts";
 
-test("cli: an overlay keeps what it was given, also without one of its nodes", async (context) => {
+test("cli: an overlay keeps its data after one node is killed", async (context) => {
   const [first, second, third] = (await freePorts(3)).map(at) as [string, string, string];
   const start = (listen: string, ...args: readonly string[]): Promise<RunningProcess> =>
     RunningProcess.start(["overlay", "start", "--listen", listen, ...args]);
@@ -46,7 +46,7 @@ test("cli: an overlay keeps what it was given, also without one of its nodes", a
   assert.match(strange.stderr, /this node belongs to overlay\.open, not to a cluster/);
 });
 
-test("cli: a member tells an overlay where it is", async (context) => {
+test("cli: a cluster member publishes its address to an overlay", async (context) => {
   const [overlay, member] = (await freePorts(2)).map(at) as [string, string];
   const nodes = [await RunningProcess.start(["overlay", "start", "--listen", overlay])];
   context.after(() => nodes.forEach((node) => node.kill("SIGKILL")));
@@ -55,7 +55,7 @@ test("cli: a member tells an overlay where it is", async (context) => {
   );
   assert.equal((await gramme(["put", "greeting", "hello", "--node", member])).code, 0);
   await using client = await openOverlay({ seeds: [overlay] });
-  const cluster = await eventually("it has told", () => client.cluster());
+  const cluster = await eventually("the member has published its address", () => client.cluster());
   assert.equal(await cluster.bucket("default", text).get("greeting"), "hello");
   await cluster.close();
   assert.equal(await nodes[1]!.stop(), 0);

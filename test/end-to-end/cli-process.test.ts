@@ -1,4 +1,4 @@
-/** A node as a process among others: its log, its supervisor, its way out, and who watches it. */
+/** Tests a node as a system process: logging, systemd notification, shutdown and monitoring. */
 import assert from "node:assert/strict";
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -37,7 +37,7 @@ async function start(
   return started.at(-1)!;
 }
 
-test("log: slow requests of every door are lines with their trace, without keys, and few", async () => {
+test("log: slow requests on every gateway are logged with their trace, rate-limited, without keys", async () => {
   const node = await start(["--log", "warn", "--log-slow", "0ms"]);
   const traces = ["a", "b", "c"].map((digit) => `00-${digit.repeat(32)}-${"1".repeat(16)}-01`);
   const [first = "", second = "", third] = traces;
@@ -50,7 +50,7 @@ test("log: slow requests of every door are lines with their trace, without keys,
     `GRAMME.OPTIONS traceparent ${third}`,
     ...Array<string>(2_000).fill("GET secret"),
   );
-  await eventually("it says how many were left out", async () => {
+  await eventually("the log reports suppressed lines", async () => {
     await payload.send("GET secret");
     assert.match(node.stderr, /"suppressed":\d+/);
   });
@@ -70,7 +70,7 @@ test("log: slow requests of every door are lines with their trace, without keys,
   assert.doesNotMatch(node.stderr, /secret/);
 });
 
-test("stop: systemd is told, and a node that cannot stop in time ends and says so", async () => {
+test("stop: notifies systemd, and exits with an error after the shutdown timeout", async () => {
   const result = join(dir, "told");
   writeFileSync(join(dir, "systemd-notify"), `#!/bin/sh\necho "$1" >> "$NOTIFY_SOCKET"\n`, {
     mode: 0o755,
@@ -79,19 +79,19 @@ test("stop: systemd is told, and a node that cannot stop in time ends and says s
   const node = await start(args, { PATH: dir, NOTIFY_SOCKET: result });
   const hasPrinted = (text: string) => () =>
     existsSync(result) && readFileSync(result, "utf8") === text;
-  await until("it is ready", hasPrinted("READY=1\n"));
+  await until("the node is ready", hasPrinted("READY=1\n"));
   assert.equal(await node.stop(), 3);
   assert.match(node.stderr, /"msg":"listening"[^]*"error".*did not shut down within 200 ms/);
-  await until("it stops", hasPrinted("READY=1\nSTOPPING=1\n"));
+  await until("the node is stopping", hasPrinted("READY=1\nSTOPPING=1\n"));
 });
 
-test("start: other machines are let in without TLS only when that is said", async () => {
+test("start: listening on all interfaces without TLS requires --allow-insecure", async () => {
   const args = ["--listen", `0.0.0.0:${port}`, "--advertise", at(port)];
   await assert.rejects(start(args), /ended with 2/);
   await (await start([...args, "--allow-insecure"])).stop();
 });
 
-test("bench: every door is loaded at a rate, and top sees it", async () => {
+test("bench: loads every gateway at a fixed rate, and top shows the load", async () => {
   const node = await start([]);
   const top = RunningProcess.watch(["top", "--node", at(port), "--interval", "0.2", "--json"]);
   started.push(top);
@@ -110,7 +110,7 @@ test("bench: every door is loaded at a rate, and top sees it", async () => {
   const load = "--rate 200 --seconds 0.5 --warm-up 0 --keys 20 --connections 2".split(" ");
   for (const [gateway, place] of Object.entries(GATEWAYS)) {
     const args = ["bench", "--protocol", gateway, "--node", at(place), ...load];
-    // A key has one owner: writes to two are refused.
+    // Each key has one replica, so writes with w=2 are rejected.
     const result = await grammeJson([...args, "-r", "all", "-w", "2", "--report", report]);
     const { latency, failures } = result as { latency: { count: number }; failures: object };
     assert.ok(latency.count >= 25 && latency.count <= 50, `${gateway}: ${latency.count}`);
@@ -127,7 +127,7 @@ test("bench: every door is loaded at a rate, and top sees it", async () => {
   await node.stop();
 });
 
-test("stop: what a node keeps for another one is brought home first", async () => {
+test("stop: a node delivers its hints before it exits", async () => {
   const peers = ["--peers", `n0=${at(port)},n1=${at(http)}`, "--r", "1", "--w", "1", ...SMALL_RING];
   const member = async (id: string, place: number): Promise<RunningProcess> => {
     started.push(
@@ -147,7 +147,7 @@ test("stop: what a node keeps for another one is brought home first", async () =
   );
 });
 
-test("metrics: a node with a directory counts what its log does, and its clients", async () => {
+test("metrics: a node with a data directory reports log engine and client metrics", async () => {
   for (const node of started) await node.stop();
   await start([
     "--data-dir",

@@ -1,4 +1,4 @@
-/** Redis clients at nodes that the command line has started. */
+/** Tests the Redis gateway of nodes started from the CLI. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -8,7 +8,7 @@ import { Dev, gramme, grammeJson, RunningProcess } from "../support/cli.ts";
 import { at, freePorts } from "../support/ports.ts";
 import { RawRedisClient } from "../support/raw-redis-client.ts";
 
-test("cli: a node serves Redis clients where it is told to, before it is ready", async () => {
+test("cli: a node opens its Redis listeners before it reports ready", async () => {
   const [port = 0, redisPort = 0, clusterPort = 0] = await freePorts(3);
   const dir = mkdtempSync(join(tmpdir(), "gramme-tokens-"));
   const file = join(dir, "tokens");
@@ -31,7 +31,7 @@ test("cli: a node serves Redis clients where it is told to, before it is ready",
   rmSync(dir, { recursive: true });
 });
 
-test("cli: dev serves Redis clients at the ports that it is given", async () => {
+test("cli: dev serves Redis clients on --redis-port", async () => {
   const [redisPort = 0] = await freePorts(1);
   const dev = await Dev.start(["--redis-port", `${redisPort}`], 1);
   using payload = new RawRedisClient(redisPort);

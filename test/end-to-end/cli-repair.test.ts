@@ -1,6 +1,5 @@
 /**
- * `gramme repair` as operators run it: three processes with data, one of which loses its disk, is
- * away, or comes to hold rows that nobody can read.
+ * Tests `gramme repair` on three node processes, with a lost disk, a stopped node and corrupt rows.
  */
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -29,7 +28,7 @@ interface RepairDocument {
 const PARTITIONS = 16;
 const PAIRS = PARTITIONS * 6;
 const KEYS = 400;
-/** A comparison waits for twice the time that a write may take. */
+/** A comparison waits for twice the write timeout, so keep that short. */
 const SHORT_TIMEOUT = ["--set", "request.timeoutMs=250"];
 const ARGS = [...SMALL_RESERVE, ...SHORT_TIMEOUT, "--partitions", `${PARTITIONS}`];
 
@@ -68,7 +67,7 @@ function documentOf({ stdout }: ProcessResult): RepairDocument {
   return JSON.parse(stdout) as RepairDocument;
 }
 
-test("repair: a node whose disk was lost holds everything again when it ends", async () => {
+test("repair: a node that lost its disk has all keys when the command returns", async () => {
   const cluster = await filled();
   try {
     await cluster.kill(2);
@@ -78,13 +77,13 @@ test("repair: a node whose disk was lost holds everything again when it ends", a
     assert.equal(repaired.code, 0, repaired.stderr);
     const { requested, verified, remaining, pairsRemaining } = documentOf(repaired);
     assert.deepEqual([requested, verified, remaining, pairsRemaining], [PAIRS, PAIRS, 0, []]);
-    // Be it by this repair, or by what nodes do without being asked, before it began.
+    // The keys came from this repair or from automatic anti-entropy before it.
     const { keys } = await cluster.status(2);
     assert.ok(keys >= KEYS, `${keys} of ${KEYS}`);
 
     const again = await run(cluster, ["repair"]);
     assert.equal(again.code, 0, again.stderr);
-    const prints = `^${PAIRS} of ${PAIRS} pairs are proven in sync after .*: 0 keys moved`;
+    const prints = `^${PAIRS} of ${PAIRS} pairs verified in sync after .*: 0 keys transferred`;
     assert.match(again.stdout, new RegExp(prints));
     const one = await run(cluster, ["repair", "--replica", "n2", "--partition", "7", "--json"]);
     assert.deepEqual([documentOf(one).requested, documentOf(one).nodes.length], [2, 1]);
@@ -102,13 +101,13 @@ test("repair: a node whose disk was lost holds everything again when it ends", a
     assert.ok(pairs.every(({ verifiedMs }) => verifiedMs < 60_000));
     const shown = await run(cluster, ["status", "--partitions"]);
     assert.match(shown.stdout, /IN SYNC +OLDEST\nn0 .* 32 of 32 /);
-    assert.match(shown.stdout, /PARTITION +NODE +PEER +LAST +PROVEN\n +0 +n0 +n1 +verified +\d/);
+    assert.match(shown.stdout, /PARTITION +NODE +PEER +STATE +VERIFIED\n +0 +n0 +n1 +verified +\d/);
   } finally {
     await cluster.end();
   }
 });
 
-test("repair: what cannot be proven is named, with the reason, and the exit code says so", async () => {
+test("repair: reports unverified pairs with their reason and a nonzero exit code", async () => {
   const cluster = await filled();
   try {
     await cluster.stop(2);
@@ -116,10 +115,10 @@ test("repair: what cannot be proven is named, with the reason, and the exit code
     assert.equal(result.code, 3, result.stderr);
     assert.match(
       result.stdout,
-      new RegExp(`^${PARTITIONS * 2} of ${PARTITIONS * 4} pairs are proven`),
+      new RegExp(`^${PARTITIONS * 2} of ${PARTITIONS * 4} pairs verified`),
     );
-    assert.match(result.stderr, /n2 does not answer, and compares nothing/);
-    assert.match(result.stderr, /n0 with n2: n2 cannot be reached: 16 left, partition 0 1 2/);
+    assert.match(result.stderr, /n2 is unreachable and was not repaired/);
+    assert.match(result.stderr, /n0 with n2: n2 is unreachable: 16 remaining, partition 0 1 2/);
     const json = await run(cluster, ["repair", "--json"]);
     const { remaining, pairsRemaining } = documentOf(json);
     assert.deepEqual([remaining, pairsRemaining.length], [PARTITIONS * 2, PARTITIONS * 2]);
@@ -138,10 +137,10 @@ test("repair: what cannot be proven is named, with the reason, and the exit code
     assert.equal(read.stdout, `${valueOf(8)}\n`);
 
     const usage = await run(cluster, ["repair", "--partition", `${PARTITIONS}`]);
-    assert.deepEqual([usage.code, /they are 0 to 15/.test(usage.stderr)], [2, true]);
+    assert.deepEqual([usage.code, /the partitions are 0 to 15/.test(usage.stderr)], [2, true]);
     const unreachable = await run(cluster, ["repair", "--replica", "n9"]);
     assert.deepEqual(
-      [unreachable.code, /its nodes are n0 n1 n2/.test(unreachable.stderr)],
+      [unreachable.code, /the members are n0 n1 n2/.test(unreachable.stderr)],
       [2, true],
     );
   } finally {
@@ -149,7 +148,7 @@ test("repair: what cannot be proven is named, with the reason, and the exit code
   }
 });
 
-test("repair: who stops watching leaves it going on", async () => {
+test("repair: continues after the command is interrupted", async () => {
   const args = [...SMALL_RESERVE, "--partitions", "2048"];
   const cluster = await DurableCluster.start({ words: args });
   try {
@@ -159,20 +158,21 @@ test("repair: who stops watching leaves it going on", async () => {
     const before = await provenCount();
     await new Promise((resolve) => setTimeout(resolve, 1_000));
     assert.equal(await watcher.stop("SIGINT"), 0, watcher.stderr);
-    assert.match(watcher.stderr, /the nodes go on by themselves/);
+    assert.match(watcher.stderr, /the repair continues in the background/);
     const end = performance.now() + 20_000;
-    while ((await provenCount()) <= before) assert.ok(performance.now() < end, "it has stopped");
+    while ((await provenCount()) <= before)
+      assert.ok(performance.now() < end, "the repair made no progress");
     const begun = await grammeJson(["repair", "--no-wait", ...node]);
     assert.equal(begun["requested"], 2048 * 6);
     const short = await gramme(["repair", "--wait", "300", ...node]);
     assert.equal(short.code, 3, short.stderr);
-    assert.match(short.stderr, /it was not its turn yet/);
+    assert.match(short.stderr, /the comparison has not finished yet/);
   } finally {
     await cluster.end();
   }
 });
 
-/** Turns a byte of the value, wherever the log holds it. */
+/** Corrupts one byte of every occurrence of the value in the log. */
 function harm(directory: string, value: string): void {
   let found = 0;
   for (const name of readdirSync(join(directory, "log"))) {

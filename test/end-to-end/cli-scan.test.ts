@@ -1,10 +1,10 @@
-/** What `gramme scan` lists, and what `gramme locate` and `gramme dev` say beside it. */
+/** Tests the flags of `gramme scan`, plus a few of `gramme locate` and `gramme dev`. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Dev } from "../support/cli.ts";
 import { freePorts } from "../support/ports.ts";
 
-test("scan: its flags choose whose keys, which, how many and how they are told", async () => {
+test("scan: flags select the bucket, prefix, limit and output format", async () => {
   const [port = 0] = await freePorts(1);
   const dev = await Dev.start(["--memory", "--http-port", `${port}`], 1);
   try {

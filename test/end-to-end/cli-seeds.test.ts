@@ -1,4 +1,4 @@
-/** `gramme start` with seeds: real processes that know each other's names and little more. */
+/** Tests `gramme start` with nodes that know only the member ids and a seed address. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -26,7 +26,7 @@ async function status(port: number): Promise<Status> {
   return (await grammeJson(["status", "--node", at(port)])) as unknown as Status;
 }
 
-test("cli: three nodes with one seed are a cluster, and one that moves stays in it", async () => {
+test("cli: three nodes form a cluster from one seed, and a node can change its address", async () => {
   const ports = await freePorts(4);
   const [first = 0, second = 0, third = 0, fourth = 0] = ports;
   const seed = `localhost:${first}`;
@@ -35,7 +35,7 @@ test("cli: three nodes with one seed are a cluster, and one that moves stays in 
     RunningProcess.start(args("n1", second, seed)),
     RunningProcess.start(args("n2", third, seed)),
   ]);
-  // A client that is told the seed learns the rest.
+  // A client that knows only the seed discovers the other nodes.
   const all = ["put", "key", "value", "-w", "all", "--node", at(first)];
   await untilDone(all);
   const before = await status(first);
@@ -49,7 +49,7 @@ test("cli: three nodes with one seed are a cluster, and one that moves stays in 
   );
   assert.equal(await nodes[2].stop(), 0);
   const alone = await gramme(["status", "--node", at(first)]);
-  assert.match(alone.stderr, /n0 is not connected with n2: (lost|connect ECONNREFUSED)/);
+  assert.match(alone.stderr, /n0 is not connected to n2: (lost|connect ECONNREFUSED)/);
   nodes[2] = await RunningProcess.start(args("n2", fourth, seed));
   await untilDone(all);
   const after = await status(second);
@@ -57,7 +57,7 @@ test("cli: three nodes with one seed are a cluster, and one that moves stays in 
   for (const node of nodes) assert.equal(await node.stop(), 0);
 });
 
-test("cli: whoever finds nobody says what it waits for, and a wrong seed by name", async () => {
+test("cli: a node without peers logs the missing members and each failing seed", async () => {
   const [port = 0, outsider = 0, nowhere = 0] = await freePorts(3);
   const other = await RunningProcess.start([
     ...["start", "--id", "n0", "--listen", at(outsider), "--cluster", "blue"],
@@ -89,7 +89,7 @@ test("cli: whoever finds nobody says what it waits for, and a wrong seed by name
   assert.equal(await other.stop(), 0);
 });
 
-test("cli: a node with a directory finds its cluster without any seed left", async () => {
+test("cli: a node with a data directory rejoins when all seeds are down", async () => {
   const folder = mkdtempSync(join(tmpdir(), "gramme-seeds-"));
   const [first = 0, second = 0, third = 0, fourth = 0] = await freePorts(4);
   const dir = ["--data-dir", join(folder, "n2")];
@@ -115,7 +115,7 @@ test("cli: a node with a directory finds its cluster without any seed left", asy
   }
 });
 
-/** A cluster that is coming together takes a moment. */
+/** Retries a command, because a new cluster takes a moment to connect. */
 async function untilDone(command: readonly string[]): Promise<void> {
   for (let tries = 0; ; tries++) {
     const { code, stderr } = await gramme(command);

@@ -1,11 +1,11 @@
-/** `gramme sim`: what it prints, and the exit codes that tell one kind of failure from another. */
+/** Tests the output and exit codes of `gramme sim`. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gramme } from "../support/cli.ts";
 
 const QUICK = ["--nodes", "3", "--virtual-seconds", "3"];
 
-test("cli: one seed is one run, told in numbers, and the same each time", async () => {
+test("cli: sim prints a summary for one seed, with the same trace hash each time", async () => {
   const args = ["sim", "--seed", "7", ...QUICK];
   const first = await gramme([...args, "--json"]);
   assert.equal(first.code, 0, first.stderr);
@@ -22,7 +22,7 @@ test("cli: one seed is one run, told in numbers, and the same each time", async 
   assert.match(result.stdout, /verdict +ok/);
 });
 
-test("cli: many seeds add up, in threads, whatever their order", async () => {
+test("cli: sim totals do not depend on the number of threads", async () => {
   const run = async (jobs: string): Promise<Record<string, unknown>> => {
     const args = ["sim", "--seeds", "1..6", "--jobs", jobs, ...QUICK, "--json"];
     const { code, stdout, stderr } = await gramme(args);
@@ -37,7 +37,7 @@ test("cli: many seeds add up, in threads, whatever their order", async () => {
   assert.deepEqual(sums, await run("1"));
 });
 
-test("cli: full runs say how much hit them, and none is quieter than it should be", async () => {
+test("cli: sim --full reports injected faults, and every run has enough of them", async () => {
   const { code, stdout, stderr } = await gramme(["sim", "--full", "--seeds", "1..2"]);
   assert.equal(code, 0, stderr);
   const [, quietest] = /^strikes +\d+ that hit, (\d+) in the quietest run$/m.exec(stdout) ?? [];
@@ -45,14 +45,14 @@ test("cli: full runs say how much hit them, and none is quieter than it should b
   assert.match(stdout, /^purged +\d+ tombstones$/m);
 });
 
-test("cli: members come and go in elastic runs", async () => {
+test("cli: sim --elastic transfers partitions between members", async () => {
   const args = ["sim", "--elastic", "--seed", "2", "--trace"];
   const { code, stdout, stderr } = await gramme(args, { withinMs: 120_000 });
   assert.equal(code, 0, stderr);
   assert.match(stdout, /partition-received/);
 });
 
-test("cli: a planted bug is a broken promise, found, named and made small", async () => {
+test("cli: sim detects, names and shrinks an injected bug", async () => {
   const args = ["sim", "--inject-bug", "newest-only", "--seeds", "1..2", "--shrink", ...QUICK];
   const { code, stdout, stderr } = await gramme(args, { withinMs: 120_000 });
   assert.equal(code, 11, stderr);
@@ -64,7 +64,7 @@ test("cli: a planted bug is a broken promise, found, named and made small", asyn
   assert.match(stderr, /still fails without/);
 });
 
-test("cli: a run that is not the same twice is found", async () => {
+test("cli: sim detects a nondeterministic run", async () => {
   const args = ["sim", "--seeds", "1..4", "--check-determinism", "--json", ...QUICK];
   assert.equal((await gramme(args)).code, 0);
   const { code, stdout } = await gramme([...args, "--inject-bug", "state-leaks-between-runs"]);
@@ -81,7 +81,7 @@ test("cli: a run that is not the same twice is found", async () => {
   }
 });
 
-test("cli: a trace tells the run in lines, those about a node if one is named", async () => {
+test("cli: sim --trace prints only the lines about the named node", async () => {
   const { code, stdout } = await gramme(["sim", "--seed", "7", ...QUICK, "--trace", "n2"]);
   assert.equal(code, 0);
   const lines = stdout.slice(0, stdout.indexOf("seed 7")).trimEnd().split("\n");
@@ -89,7 +89,7 @@ test("cli: a trace tells the run in lines, those about a node if one is named", 
   for (const line of lines) assert.match(line, /^ *\d+\.\d{3} .*n2/);
 });
 
-test("cli: the bugs that can be planted are listed, with who finds them", async () => {
+test("cli: sim --list-bugs lists each bug with its checker", async () => {
   const { code, stdout } = await gramme(["sim", "--list-bugs", "--json"]);
   assert.equal(code, 0);
   const bugs = JSON.parse(stdout) as readonly Record<string, string>[];

@@ -1,4 +1,4 @@
-/** `gramme start`: single nodes, put together to a cluster by hand. */
+/** Tests `gramme start` with single nodes and manually assembled clusters. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -7,26 +7,26 @@ import { test } from "node:test";
 import { gramme, grammeJson, RunningProcess } from "../support/cli.ts";
 import { at, freePorts, untilFree } from "../support/ports.ts";
 
-test("cli: a node alone listens, is ready, serves, and stops with 0", async () => {
+test("cli: a single node listens, becomes ready, serves requests and exits with 0", async () => {
   const [port = 0] = await freePorts(1);
   const node = await RunningProcess.start(["start", "--id", "solo", "--listen", at(port)]);
   assert.equal(node.stdout.split("\n")[0], `listening solo at ${at(port)}`);
   assert.equal(node.readyLine, `ready solo at ${at(port)}, connected to 0 of 0 peers`);
   const stored = await gramme(["put", "key", "value", "--node", at(port)]);
-  assert.equal(stored.stdout, "stored, held by solo (needed 1)\n");
+  assert.equal(stored.stdout, "stored, acknowledged by solo (needed 1)\n");
   assert.equal(await node.stop(), 0);
   assert.match(node.stdout, /^stopped solo$/m);
   await untilFree([port]);
 });
 
-test("cli: a node is ready when any key has its quorum, not before", async () => {
+test("cli: a node becomes ready once every key has a quorum", async () => {
   const ports = await freePorts(3);
   const peers = ports.map((port, index) => `n${index}=${at(port)}`).join(",");
   const args = (index: number): readonly string[] => [
     ..."start --placement ring --virtual-nodes 8 --cluster by-hand".split(" "),
     ...["--id", `n${index}`, "--listen", at(ports[index]!), "--peers", peers],
   ];
-  // The first is ready when the second is there; neither waits for the third for ever.
+  // The first two nodes form a quorum, so neither waits indefinitely for the third.
   const nodes = await Promise.all([RunningProcess.start(args(0)), RunningProcess.start(args(1))]);
   for (const node of nodes) assert.match(node.readyLine, /connected to 1 of 2 peers$/);
   const ring = await grammeJson(["ring", "--node", at(ports[0]!)]);
@@ -36,7 +36,7 @@ test("cli: a node is ready when any key has its quorum, not before", async () =>
   for (const node of nodes) assert.equal(await node.stop(), 0);
 });
 
-test("cli: a node may be told everything by its environment", async () => {
+test("cli: a node can be configured through environment variables", async () => {
   const [port = 0] = await freePorts(1);
   const env = {
     GRAMME_ID: "quiet",
@@ -54,7 +54,7 @@ test("cli: a node may be told everything by its environment", async () => {
   assert.equal(await node.stop(), 0);
 });
 
-test("cli: a member's zone and weight may stand in the list of peers", async () => {
+test("cli: --peers accepts a zone and weight for each member", async () => {
   const ports = await freePorts(2);
   const peers = `n0=${at(ports[0]!)}@rack-a,n1=${at(ports[1]!)}@rack-b*2`;
   const args = ["start", "--replicas", "1", "--peers", peers];
@@ -83,7 +83,7 @@ test("cli: a member's zone and weight may stand in the list of peers", async () 
   for (const node of nodes) assert.equal(await node.stop(), 0);
 });
 
-test("cli: contexts of one secret are refused under another", async () => {
+test("cli: a context signed with one secret is rejected under another", async () => {
   const folder = mkdtempSync(join(tmpdir(), "gramme-cli-"));
   const [port = 0] = await freePorts(1);
   const args = ["start", "--id", "n0", "--listen", at(port)];
@@ -93,7 +93,7 @@ test("cli: contexts of one secret are refused under another", async () => {
     const first = await RunningProcess.start([...args, "--secret-file", file]);
     const { context } = await grammeJson(["put", "key", "value", "--node", at(port)]);
     await first.stop();
-    // Without the line break it is the same secret.
+    // The trailing newline in the file is not part of the secret.
     const same = await RunningProcess.start(args, { GRAMME_SECRET: "a first long secret" });
     const accepted = await gramme([
       "put",
@@ -124,7 +124,7 @@ test("cli: contexts of one secret are refused under another", async () => {
   }
 });
 
-test("cli: r, w and the other settings of a node have an effect", async () => {
+test("cli: settings passed with --set take effect", async () => {
   const [port = 0] = await freePorts(1);
   const settings = ["--set", "request.valueBytesMax=10", "--set", "limits.clientConnectionsMax=7"];
   const node = await RunningProcess.start([

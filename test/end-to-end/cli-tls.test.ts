@@ -42,7 +42,7 @@ test("tls: the commands of docs/reference/security.md do what it says", async ()
     }
     assert.equal(answers.filter((answer) => answer === "hello\n").length, 2);
     assert.match(answers.at(-2)!, /URI:gramme:gramme\/node\/n0\n {2}DNS:localhost/);
-    await until("the node has remarked it", () =>
+    await until("the node logs the renewal", () =>
       /reloaded certificate .*: valid/.test(node!.stderr),
     );
     assert.equal(statSync(join(certs, "node-n0.key")).mode & 0o777, 0o600);
@@ -58,7 +58,7 @@ test("tls: the commands of docs/reference/security.md do what it says", async ()
   }
 });
 
-test("tls: start, and verbs that talk to a cluster, go by --tls-ca, --tls-cert and --tls-key", async () => {
+test("tls: start and the client commands use --tls-ca, --tls-cert and --tls-key", async () => {
   const files = [
     "--tls-ca",
     "/nowhere/ca",

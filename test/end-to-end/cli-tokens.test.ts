@@ -1,4 +1,4 @@
-/** Tokens from the command line: drawn, listed and taken back. */
+/** Tests creating, listing and revoking tokens from the CLI. */
 import assert from "node:assert/strict";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { gramme } from "../support/cli.ts";
 
-test("tokens: one is shown once, and kept as what proves it", async () => {
+test("tokens: a secret is printed once and is not stored in the token file", async () => {
   const dir = mkdtempSync(join(tmpdir(), "gramme-tokens-"));
   const file = ["--file", join(dir, "tokens")];
   try {

@@ -1,6 +1,6 @@
 /**
- * Deletions in a cluster of processes on disks: kept while a member is away, forgotten when all are
- * there, and not back after a kill.
+ * Tests tombstone GC in a cluster of real processes: tombstones stay while a member is down and are
+ * collected when all members are up.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -36,11 +36,14 @@ async function become(
   for (;;) {
     const nodes = await nodesOf(dev);
     if (predicate(nodes)) return;
-    assert.ok(performance.now() < end, `it stays so: ${JSON.stringify(nodes)}`);
+    assert.ok(
+      performance.now() < end,
+      `nodes did not reach the expected state: ${JSON.stringify(nodes)}`,
+    );
   }
 }
 
-test("tombstones: what is deleted is forgotten by all nodes, and does not come back", async () => {
+test("tombstones: are collected on all nodes, and deleted keys do not reappear", async () => {
   const dev = await Dev.start(QUICK);
   try {
     const store = await connect(dev.addresses);
@@ -48,7 +51,7 @@ test("tombstones: what is deleted is forgotten by all nodes, and does not come b
     for (let n = 0; n < KEYS; n++) await texts.put(`k${n}`, `${n}`, { w: "all" });
     await texts.put("stays", "v", { w: "all" });
     for (let n = 0; n < KEYS; n++) await texts.delete(`k${n}`);
-    // Of each node the kept key, and the era that it is in, are left.
+    // Each node keeps only the live key and the row that stores its GC epoch.
     await become(dev, (nodes) =>
       nodes.every(({ keys, tombstones }) => keys! <= 2 && tombstones!.gcEpoch > 0),
     );
@@ -62,13 +65,13 @@ test("tombstones: what is deleted is forgotten by all nodes, and does not come b
   }
 });
 
-test("tombstones: they stay while a member is away, and status says for whom", async () => {
+test("tombstones: stay while a member is down, and status names that member", async () => {
   const dev = await Dev.start(QUICK);
   try {
     const store = await connect(dev.addresses);
     const texts = store.bucket("texts", text);
     for (let n = 0; n < KEYS; n++) await texts.put(`k${n}`, `${n}`, { w: "all" });
-    // That of the key by which `gramme dev` has seen that it is ready.
+    // Wait until the tombstone of the `gramme dev` readiness probe is collected.
     await become(dev, (nodes) => nodes.some(({ tombstones }) => tombstones?.collected === 1));
     const before = await nodesOf(dev);
     await dev.killNode("n2");
@@ -86,7 +89,7 @@ test("tombstones: they stay while a member is away, and status says for whom", a
     }
     assert.ok(reports.some(({ tombstones }) => tombstones > 0));
     const { stderr } = await dev.run(["status"]);
-    assert.match(stderr, /n[01] keeps \d+ tombstones until n2 can be reached/);
+    assert.match(stderr, /n[01] keeps \d+ tombstones until it can reach n2/);
     await store.close();
   } finally {
     await dev.stop();

@@ -1,7 +1,4 @@
-/**
- * What the command line refuses, and how it says so: always exit code 2, with the field and the
- * value.
- */
+/** Tests usage errors: each exits with code 2 and names the flag or setting and its value. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gramme, helpPages } from "../support/cli.ts";
@@ -68,7 +65,7 @@ const REFUSED: readonly (readonly [words: string, complaint: RegExp])[] = [
 ];
 
 for (const [args, expectedError] of REFUSED) {
-  test(`cli: refused: gramme ${args}`, async () => {
+  test(`cli: rejects gramme ${args}`, async () => {
     const { code, stdout, stderr } = await gramme(args.split(" "));
     assert.match(stderr, expectedError);
     assert.equal(code, 2);
@@ -76,7 +73,7 @@ for (const [args, expectedError] of REFUSED) {
   });
 }
 
-test("cli: an environment variable that cannot be is refused like a flag", async () => {
+test("cli: an invalid environment variable is rejected like a flag", async () => {
   const { code, stderr } = await gramme(["start"], {
     env: { GRAMME_ID: "n1", GRAMME_WEIGHT: "x" },
   });
@@ -84,7 +81,7 @@ test("cli: an environment variable that cannot be is refused like a flag", async
   assert.match(stderr, /GRAMME_WEIGHT: .*"x"/);
 });
 
-test("cli: a secret that is too short is refused, and not shown", async () => {
+test("cli: a secret that is too short is rejected without being printed", async () => {
   const { code, stderr } = await gramme(["start", "--id", "n1"], {
     env: { GRAMME_SECRET: "swordf" },
   });
@@ -93,7 +90,7 @@ test("cli: a secret that is too short is refused, and not shown", async () => {
   assert.doesNotMatch(stderr, /swordf/);
 });
 
-test("cli: a cluster that is not there is exit code 3, and JSON says so too", async () => {
+test("cli: an unreachable cluster exits with 3, also with --json", async () => {
   const args = ["get", "key", "--node", "127.0.0.1:1"];
   const { code, stderr } = await gramme(args);
   assert.equal(code, 3);
@@ -107,7 +104,7 @@ test("cli: a cluster that is not there is exit code 3, and JSON says so too", as
   assert.equal(error["retryable"], true);
 });
 
-test("cli: help for everything, with examples", async () => {
+test("cli: every command has help with examples", async () => {
   const pages = await helpPages();
   for (const command of ["dev", "start", "put", "cas-recovery force", "layout revert", "sim"]) {
     assert.ok(pages.has(command), command);

@@ -1,4 +1,4 @@
-/** The verbs of the command line against a cluster of three processes. */
+/** Runs the CLI commands against a cluster of three processes. */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { connect, text } from "gramme/client";
@@ -10,23 +10,23 @@ before(async () => {
 });
 after(async () => dev.stop());
 
-test("cli: dev says on one line that it is ready, and where", () => {
+test("cli: dev prints one ready line with the node addresses", () => {
   assert.equal(dev.running.readyLine, `ready 3 nodes at ${dev.addresses.join(" ")}`);
   assert.equal(dev.running.stdout.match(/^ready /gm)?.length, 1);
 });
 
 test("cli: put, get, delete", async () => {
   const stored = await dev.run(["put", "greeting", "hello"]);
-  assert.match(stored.stdout, /^stored, held by n\d n\d.* \(needed 2\)\n$/);
+  assert.match(stored.stdout, /^stored, acknowledged by n\d n\d.* \(needed 2\)\n$/);
   assert.deepEqual(await dev.run(["get", "greeting"]), { code: 0, stdout: "hello\n", stderr: "" });
   assert.match((await dev.run(["delete", "greeting"])).stdout, /^deleted/);
   const gone = await dev.run(["get", "greeting"]);
   assert.deepEqual(gone, { code: 1, stdout: "", stderr: "not found\n" });
   const again = await dev.run(["delete", "greeting"]);
-  assert.deepEqual(again, { code: 0, stdout: "nothing was there\n", stderr: "" });
+  assert.deepEqual(again, { code: 0, stdout: "nothing to delete\n", stderr: "" });
 });
 
-test("cli: a put with --ttl is gone when its time is over", async () => {
+test("cli: a put with --ttl expires", async () => {
   await dev.run(["put", "brief", "v", "--ttl", "1ms"]);
   await dev.run(["put", "long", "v", "--ttl", "1.5h"]);
   while ((await dev.run(["get", "brief"])).code === 0) {}
@@ -34,11 +34,11 @@ test("cli: a put with --ttl is gone when its time is over", async () => {
   for (const time of ["0s", "5", "-1s", "1y", "40000d"]) {
     const { code, stderr } = await dev.run(["put", "long", "v", "--ttl", time]);
     assert.equal(code, 2, time);
-    assert.match(stderr, /a time from 1ms to 36525d/);
+    assert.match(stderr, /a duration from 1ms to 36525d/);
   }
 });
 
-test("cli: scan lists what a bucket holds, and a batch takes it", async () => {
+test("cli: scan lists a bucket in a format that batch accepts", async () => {
   await dev.run(["batch", "-b", "listed", "a", "1", "b", "two\nlines", "c", "3"]);
   const only = await dev.run(["scan", "-b", "listed", "--prefix", "c"]);
   assert.deepEqual(only, { code: 0, stdout: "c\t3\n", stderr: "" });
@@ -52,7 +52,7 @@ test("cli: scan lists what a bucket holds, and a batch takes it", async () => {
   assert.match(keys.stdout, /^[abc]\n[abc]\n$/);
 });
 
-test("cli: what a put tells in JSON", async () => {
+test("cli: put --json prints the context and receipt", async () => {
   const put = await dev.json(["put", "told", "v"]);
   assert.deepEqual(Object.keys(put), ["key", "stored", "context", "receipt", "elapsedMs"]);
   assert.equal(put["stored"], true);
@@ -62,7 +62,7 @@ test("cli: what a put tells in JSON", async () => {
   for (const id of [...receipt.stored, ...receipt.answered]) assert.match(id, /^n[012]$/);
 });
 
-test("cli: what a get tells in JSON, found and not", async () => {
+test("cli: get --json prints the same fields for present and missing keys", async () => {
   await dev.json(["put", "told", "v"]);
   const found = await dev.json(["get", "told"]);
   const fields = "key found value values siblings encoding context receipt elapsedMs".split(" ");
@@ -87,16 +87,16 @@ test("cli: what a get tells in JSON, found and not", async () => {
   assert.deepEqual(Object.keys(missing), fields);
   assert.equal(missing["found"], false);
   assert.equal(missing["value"], null);
-  assert.ok((missing["elapsedMs"] as number) < 500, "a missing key is a quick answer");
+  assert.ok((missing["elapsedMs"] as number) < 500, "a missing key is reported quickly");
 });
 
-test("cli: a delete in JSON says whether anything was there", async () => {
+test("cli: delete --json reports whether the key existed", async () => {
   await dev.json(["put", "short-lived", "v"]);
   assert.equal((await dev.json(["delete", "short-lived"]))["existed"], true);
   assert.equal((await dev.json(["delete", "short-lived"]))["existed"], false);
 });
 
-test("cli: an empty value is a value", async () => {
+test("cli: an empty value is stored and found", async () => {
   await dev.json(["put", "empty", ""]);
   assert.deepEqual(await dev.run(["get", "empty"]), { code: 0, stdout: "\n", stderr: "" });
   const found = await dev.json(["get", "empty"]);
@@ -114,7 +114,7 @@ test("cli: a value from stdin may be any bytes", async () => {
   assert.equal((await dev.run(["get", "letter", "--raw"])).stdout, "two\nlines");
 });
 
-test("cli: two puts with one context are siblings, and a put with theirs ends them", async () => {
+test("cli: two puts with the same context create siblings, and a later put resolves them", async () => {
   await dev.json(["put", "cart", "book"]);
   const { context } = await dev.json(["get", "cart"]);
   await dev.json(["put", "cart", "book,pen", "--context", context as string]);
@@ -124,17 +124,17 @@ test("cli: two puts with one context are siblings, and a put with theirs ends th
   assert.equal(both["siblings"], 2);
   const shown = await dev.run(["get", "cart"]);
   assert.equal(shown.stdout, "book,ink\nbook,pen\n");
-  assert.match(shown.stderr, /2 values.*--context/s);
+  assert.match(shown.stderr, /2 siblings.*--context/s);
   await dev.json(["put", "cart", "book,pen,ink", "--context", both["context"] as string]);
   assert.deepEqual((await dev.json(["get", "cart"]))["values"], ["book,pen,ink"]);
 });
 
-test("cli: blind puts into a bucket of siblings stay side by side", async () => {
+test("cli: puts without a context create siblings in siblings mode", async () => {
   for (const value of ["a", "b"]) {
     await dev.json(["put", "note", value, "--bucket", "kept", "--mode", "siblings"]);
   }
   assert.deepEqual((await dev.json(["get", "note", "--bucket", "kept"]))["values"], ["b", "a"]);
-  assert.equal((await dev.run(["get", "note"])).code, 1, "another bucket, another key");
+  assert.equal((await dev.run(["get", "note"])).code, 1, "buckets have separate key spaces");
 });
 
 test("cli: after 200 blind puts there is one value", async () => {
@@ -145,7 +145,7 @@ test("cli: after 200 blind puts there is one value", async () => {
   assert.deepEqual((await dev.json(["get", "counted"]))["values"], ["200"]);
 });
 
-test("cli: batch stores pairs, from words and from lines", async () => {
+test("cli: batch stores pairs from arguments and from stdin", async () => {
   const args = await dev.run(["batch", "b1", "1", "b2", "2", "b3", "3"]);
   assert.deepEqual(args, { code: 0, stdout: "stored 3 of 3\n", stderr: "" });
   const input = Array.from({ length: 300 }, (_, n) => JSON.stringify({ key: `l${n}`, value: "v" }));
@@ -155,10 +155,10 @@ test("cli: batch stores pairs, from words and from lines", async () => {
   assert.equal((await dev.run(["get", "l299"])).stdout, "v\n");
 });
 
-test("cli: a batch reports what failed, and stores the rest", async () => {
+test("cli: batch rejects invalid input and reports failed puts", async () => {
   const long = "k".repeat(5_000);
   const refused = await dev.run(["batch", "fine", "1", long, "2"]);
-  assert.equal(refused.code, 2, "a key that cannot be is refused before anything is stored");
+  assert.equal(refused.code, 2, "an invalid key is rejected before any write");
   assert.match(refused.stderr, /at most 4096 bytes, got 5000/);
   const odd = await dev.run(["batch", "a", "1", "b"]);
   assert.equal(odd.code, 2);
@@ -168,7 +168,7 @@ test("cli: a batch reports what failed, and stores the rest", async () => {
   assert.match(failing.stdout, /stored 0 of 1/);
 });
 
-test("cli: status tells of every node", async () => {
+test("cli: status lists every node", async () => {
   const { nodes, ...cluster } = await dev.json(["status"]);
   assert.deepEqual(cluster, {
     clusterId: "gramme",
@@ -191,17 +191,17 @@ test("cli: status tells of every node", async () => {
   }
   const shown = await dev.run(["status"]);
   assert.match(shown.stdout, /3 of 3 nodes up/);
-  assert.doesNotMatch(shown.stdout, /\u001b/, "no colours where there is no terminal");
+  assert.doesNotMatch(shown.stdout, /\u001b/, "no color without a terminal");
 });
 
-test("cli: colours when asked for, and none with NO_COLOR", async () => {
+test("cli: FORCE_COLOR enables color, and NO_COLOR overrides it", async () => {
   const env = { FORCE_COLOR: "1" };
   assert.match((await dev.run(["status"], { env })).stdout, /\u001b\[32mup/);
   const none = await dev.run(["status"], { env: { ...env, NO_COLOR: "1" } });
   assert.doesNotMatch(none.stdout, /\u001b/);
 });
 
-test("cli: ring tells who owns what, and where a key belongs", async () => {
+test("cli: ring shows partition ownership and the position of a key", async () => {
   const ring = await dev.json(["ring"]);
   assert.equal((ring["owners"] as readonly unknown[]).length, 256);
   const nodes = ring["nodes"] as readonly { partitions: number; coordinated: number }[];
@@ -219,13 +219,13 @@ test("cli: ring tells who owns what, and where a key belongs", async () => {
   assert.deepEqual(owners, (ring["owners"] as readonly string[][])[partition]);
   const shown = await dev.run(["ring", "--key", "cart"]);
   assert.match(shown.stdout, /^slot 0 {6}[abc]{64}$/m);
-  assert.match(shown.stdout, new RegExp(`home   [abc] ${owners[0]} `));
+  assert.match(shown.stdout, new RegExp(`coordinator  [abc] ${owners[0]} `));
 });
 
-test("cli: a put is served through any node, and consistency is what was asked for", async () => {
+test("cli: any node serves a put, at the requested consistency level", async () => {
   for (const address of dev.addresses) {
     const stored = await gramme(["put", "through", address, "-w", "all", "--node", address]);
-    assert.match(stored.stdout, /held by n\d n\d n\d \(needed 3\)/);
+    assert.match(stored.stdout, /acknowledged by n\d n\d n\d \(needed 3\)/);
     const read = await gramme(["get", "through", "-c", "one", "--json", "--node", address]);
     const { value, receipt } = JSON.parse(read.stdout) as Record<string, unknown>;
     assert.equal(value, address);
@@ -233,14 +233,14 @@ test("cli: a put is served through any node, and consistency is what was asked f
   }
 });
 
-test("cli: GRAMME_NODE and GRAMME_BUCKET stand in for flags, and flags win", async () => {
+test("cli: GRAMME_NODE and GRAMME_BUCKET set defaults that flags override", async () => {
   const env = { GRAMME_NODE: dev.addresses.join(","), GRAMME_BUCKET: "from-env" };
   assert.equal((await gramme(["put", "k", "v"], { env })).code, 0);
   assert.equal((await gramme(["get", "k"], { env })).stdout, "v\n");
   assert.equal((await gramme(["get", "k", "--bucket", "other"], { env })).code, 1);
 });
 
-test("cli: bench loads a cluster that runs", async () => {
+test("cli: bench measures a running cluster", async () => {
   const args = "bench -o mixed --seconds 0.3 --warm-up 0.1 --keys 100 --in-flight 8".split(" ");
   const { operationsPerSecond, latency, failures } = await dev.json(args);
   assert.ok((operationsPerSecond as number) > 100);

@@ -56,7 +56,7 @@ test("members: a change is turned back, and what cannot be is refused by name", 
     };
     await refused(["apply", "--remove", "n1"], 2, /2 nodes cannot hold 3 replicas/);
     await refused(["apply", "--remove", "n9"], 2, /no node "n9"\n.*n0 n1 n2/);
-    await refused(["apply"], 2, /what shall be different/);
+    await refused(["apply"], 2, /no change specified/);
     await refused(["show", "--force"], 2, /unknown option '--force'/);
     const forced = await cluster.layoutJson(["plan", "--remove", "n1", "--force"]);
     assert.match(String(forced["risks"]), /2 replicas instead of 3/);
@@ -68,33 +68,33 @@ test("members: a change is turned back, and what cannot be is refused by name", 
     await refused(
       ["apply", ...add, "--epoch", "9"],
       2,
-      /at epoch 1 by now, and the change is for 9/,
+      /is for epoch 9, but the layout is now at epoch 1/,
     );
     const plan = await cluster.layout(["plan", ...add]);
     assert.match(plan.stdout, /n3 +0 +12 +12 +0/);
     assert.match(plan.stdout, /with --epoch 1$/m);
     // Nobody is there yet, so it waits.
     const begun = await cluster.layout(["apply", ...add, "--epoch", "1", "--no-wait"]);
-    assert.match(begun.stdout, /on its way to 4 nodes/);
+    assert.match(begun.stdout, /changing to 4 nodes/);
     await refused(["apply", "--replicas", "2"], 3, /a layout change is in progress/);
     const status = await gramme(["status", "--node", cluster.addresses[0]!]);
-    assert.match(status.stderr, /on its way to 4 nodes/);
+    assert.match(status.stderr, /changing to 4 nodes/);
     const node = ["--node", cluster.addresses[0]!];
     const watching = RunningProcess.watch(["layout", "apply", ...add, ...node]);
     await output(watching, /0 of \d+ partitions/);
     const paused = await cluster.layout(["pause"]);
-    assert.match(paused.stdout, /is paused on its way to 4 nodes/);
-    await output(watching, /moves nothing before gramme layout resume/);
+    assert.match(paused.stdout, /is paused while changing to 4 nodes/);
+    await output(watching, /no data moves until you run gramme layout resume/);
     assert.equal((await cluster.layout(["pause"])).code, 0, "it is so already");
     const shown = await gramme(["status", "--node", cluster.addresses[1]!]);
-    assert.match(shown.stderr, /paused on its way to 4 nodes/);
+    assert.match(shown.stderr, /paused while changing to 4 nodes/);
     const resumed = await cluster.layout(["resume", "--no-wait"]);
-    assert.match(resumed.stdout, /is on its way to 4 nodes/);
+    assert.match(resumed.stdout, /is changing to 4 nodes/);
     await cluster.layout(["pause"]);
     const back = await cluster.layout(["revert"]);
-    assert.match(back.stderr, /n3 will leave, and an id is used once/);
+    assert.match(back.stderr, /n3 will be removed, and ids cannot be reused/);
     assert.equal(await watching.ended(), 3, "what was wished for is not so");
-    assert.match(watching.stderr, /somebody has turned the change back.* is n0 n1 n2,/);
+    assert.match(watching.stderr, /the change was reverted.* has members n0 n1 n2 at/);
     const { nodes, removed } = await cluster.layoutJson(["show"]);
     assert.equal((nodes as unknown[]).length, 3);
     assert.deepEqual(removed, ["n3"]);
@@ -136,7 +136,7 @@ test("members: who watches a change of which all nodes are gone does not watch f
     await output(watching, /0 of \d+ partitions/);
     await cluster.running(0).stop("SIGKILL");
     assert.equal(await watching.ended(), 3);
-    assert.match(watching.stderr, /no node answers any more/);
+    assert.match(watching.stderr, /all nodes stopped responding/);
   } finally {
     await cluster.end();
   }

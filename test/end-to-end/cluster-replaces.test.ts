@@ -16,7 +16,7 @@ test("members: who was removed while it was away is told, and ends; so does the 
     await cluster.apply(["--replace", `n1=n3=${cluster.addresses[3]}`]);
     const { code, stdout } = await cluster.layout(["apply", "--remove", "n1"]);
     assert.equal(code, 0);
-    assert.match(stdout, /is so already/);
+    assert.match(stdout, /nothing to change/);
     await putAndGet([cluster.addresses[2]!], 50);
     const back = RunningProcess.watch(cluster.argsOf(1));
     assert.equal(await back.ended(), 0, back.stderr);

@@ -1,6 +1,4 @@
-/**
- * `gramme backup`: all that a running cluster stores, into a directory, while it goes on.
- */
+/** `gramme backup`: copies the data of a running cluster into a directory. */
 import { randomBytes } from "node:crypto";
 import { Option, type Command } from "commander";
 import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
@@ -67,7 +65,7 @@ async function runBackup(dir: string, flags: BackupFlags): Promise<Manifest> {
   return withCluster(flags, async (client) => {
     const timeoutMs = flags.timeout;
     const findings = await fetchRecoveryFindings(client);
-    // From here on there is something to remove: `takeBackup` does, should it fail.
+    // This creates files. `takeBackup` removes them if it fails.
     const writer = await BackupWriter.create(dir, new Uint8Array(randomBytes(8)));
     const progress = countProgress(client.layout().partitionCount, "partitions");
     let [total, totalRegisters] = [0, 0];
@@ -104,7 +102,7 @@ interface Summary {
   readonly complete: boolean;
   readonly keys: number;
   readonly entries: number;
-  /** Keys of `cas` buckets, beside the others. */
+  /** The number of keys in `cas` buckets, which `keys` does not include. */
   readonly registers: number;
   readonly bytes: number;
   readonly files: number;
@@ -113,7 +111,7 @@ interface Summary {
   readonly missingRegisters: readonly number[];
   readonly belowQuorum: number;
   readonly damaged: number;
-  /** Of the damaged rows that are named, those that no other owner has given. */
+  /** The number of listed unreadable rows that no other replica supplied. */
   readonly lost: number;
   readonly nodes: readonly BackedUpNode[];
 }
@@ -150,7 +148,7 @@ function printSummary(dir: string, manifest: Manifest, elapsedMs: number): void 
   print(`finished in ${formatDuration(elapsedMs)}; the backup is consistent per key`);
 }
 
-/** Most clusters have none, and need not read of them. */
+/** Omits a count of zero, because most clusters have no `cas` buckets. */
 function formatRegisterCount(count: number): string {
   return count === 0 ? "" : `${count} cas keys, `;
 }

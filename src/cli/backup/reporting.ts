@@ -1,6 +1,6 @@
 /**
- * How far a backup, a check or a restore is: for people at a terminal, and silence for everybody
- * else.
+ * Progress and error reporting shared by `backup`, `verify` and `restore`. Progress is shown only
+ * on a terminal.
  */
 import { CommandError, EXIT, type ExitCode } from "../shared/exit-codes.ts";
 import { Progress } from "../shared/progress.ts";
@@ -8,7 +8,7 @@ import { BackupError, type BackupErrorKind } from "./archive/backup-error.ts";
 
 const MIB = 1024 * 1024;
 
-/** Of a number of bytes. */
+/** Shows progress through a number of bytes, in MiB. */
 export class ByteProgress {
   readonly #unit: string;
   #progress: Progress | undefined = undefined;
@@ -26,19 +26,19 @@ export class ByteProgress {
     for (let mib = before; mib < Math.floor(this.#bytes / MIB); mib++) this.#progress.step();
   };
 
-  /** The line is cleared; what comes later begins another. */
+  /** Clears the line. A later `add` starts a new one. */
   end(): void {
     this.#progress?.end();
     this.#progress = undefined;
   }
 }
 
-/** Of a number of things, or nothing where nobody watches. */
+/** Returns a progress display for `total` items, or undefined if stderr is not a terminal. */
 export function countProgress(total: number, unit: string): Progress | undefined {
   return process.stderr.isTTY ? new Progress(total, unit) : undefined;
 }
 
-/** How a backup, a check or a restore that cannot go on ends the process. */
+/** The exit code for each kind of BackupError. */
 
 const EXIT_BY_KIND: { readonly [Problem in BackupErrorKind]: ExitCode } = {
   directory: EXIT.storage,

@@ -1,6 +1,6 @@
 /**
- * `gramme restore`: a backup into a running cluster, of whatever size. Everything is joined with
- * what is there, so nothing newer is undone, and to run it again is harmless.
+ * `gramme restore`: restores a backup into a running cluster of any size. Records are merged with
+ * existing data, so newer writes stay and repeating a restore is safe.
  */
 import type { Command } from "commander";
 import { RetryingCalls } from "../../client/scan/retrying-calls.ts";
@@ -163,7 +163,7 @@ function warn({ backup, records, byReplicaCount, replicas, ...report }: RestoreR
 
 function warnAboutRegisters({ backup, registers }: RestoreReport, clusterId: string): void {
   const { created, skipped, failures } = registers;
-  // A new cluster may have the same id: whether this is the one, its operator knows.
+  // A new cluster may reuse the id, so only the operator knows whether this is the source cluster.
   if (created > 0 && backup.manifest.cluster.id === clusterId) {
     printStderr(
       `if this backup came from this cluster, some of the ${created} restored cas keys may`,

@@ -1,4 +1,4 @@
-/** `gramme verify`: reads a backup to its last byte and says what is not as it was written. */
+/** `gramme verify`: reads a whole backup and reports any corruption. */
 import type { Command } from "commander";
 import { EXIT } from "../shared/exit-codes.ts";
 import { addExamples, jsonFlag } from "../shared/flags.ts";
@@ -84,7 +84,7 @@ function verdictOf({ damage, manifest }: VerifiedBackup): "good" | "partial" | "
   return manifest.complete ? "good" : "partial";
 }
 
-/** As the manifest counts them: a key of a very large partition may have several entries. */
+/** Uses the manifest's counts, because a key in a very large partition may have several entries. */
 function countKeys({ manifest }: VerifiedBackup): number {
   return manifest.partitions.reduce((sum, { keys }) => sum + keys, 0);
 }

@@ -1,9 +1,9 @@
 /**
- * `gramme bench`: load a cluster and say what it did, in operations a second and in latencies.
+ * `gramme bench`: generates load on a cluster and reports throughput and latency.
  *
- * The client is one process with one thread, so on a machine that also runs the nodes the number is
- * that of the whole machine. Failures are counted apart: an operation that failed is not one that
- * was fast.
+ * The client is one single-threaded process. If the nodes run on the same machine, the result
+ * measures the machine as a whole. Failures are counted separately, so fast failures do not improve
+ * the result.
  */
 import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
 import { Option, type Command } from "commander";
@@ -98,7 +98,7 @@ async function benchLocalCluster(flags: BenchFlags): Promise<void> {
   try {
     await cluster.ready();
     const done = bench({ ...flags, node });
-    // Without its nodes the load would only go on failing.
+    // Once the nodes are stopped, the remaining requests would only fail.
     if ((await Promise.race([done, stopped])) === "stop") process.exitCode = EXIT.unavailable;
   } finally {
     await cluster.stop();
@@ -110,7 +110,7 @@ async function bench(flags: BenchFlags): Promise<void> {
   const { protocol, operation, valueBytes, inFlight, rate, keys, seconds, warmUp, report } = flags;
   const { r = "default", w = "default" } = flags;
   const plan: LoadPlan = { operation, inFlight, rate, keys, seconds, warmUpSeconds: warmUp };
-  // Before an hour is spent.
+  // Check that the report is writable before starting a long run.
   if (report !== undefined) withFileErrors(() => appendFileSync(report, ""));
   const target = await createTarget(flags, {
     keys,

@@ -1,4 +1,4 @@
-/** Load by gRPC, on bare streams of HTTP/2: of an answer the status is read, and nothing else. */
+/** The gRPC benchmark target. It uses raw HTTP/2 streams and reads only the response status. */
 import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
 import { type ClientHttp2Session, connect, type IncomingHttpHeaders } from "node:http2";
 import { Level, type ReplicaCountSchema } from "../../gateway/grpc/generated/gramme/v1/call_pb.ts";
@@ -34,7 +34,8 @@ export function grpcTarget(
   });
   const get = create(GetRequestSchema, r === "default" ? {} : { options: { r: consistencyOf(r) } });
   const [putBytes, getBytes] = [toBinary(PutRequestSchema, put), toBinary(GetRequestSchema, get)];
-  // Two messages after each other are one, and bucket and key have the same numbers in both.
+  // Concatenated protobuf messages merge, and bucket and key have the same field numbers in both
+  // requests.
   const encodedKeys = Array.from({ length }, (_, index) => {
     const keyFields = create(GetRequestSchema, {
       bucket: BUCKET,

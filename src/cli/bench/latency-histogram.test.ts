@@ -23,7 +23,7 @@ test("latency histogram: quantiles of a uniform load", () => {
   }
 });
 
-test("latency histogram: nothing recorded, and beyond what it holds", () => {
+test("latency histogram: handles no samples and samples beyond its range", () => {
   assert.equal(new LatencyHistogram().summary().p99Ms, 0);
   const histogram = new LatencyHistogram();
   histogram.record(1e12);

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { runLoad } from "./load.ts";
 import type { BenchTarget } from "./target.ts";
 
-test("load: at a rate, one stall counts for all requests that were due meanwhile", async () => {
+test("load: at a fixed rate, a stall counts against every request that it delays", async () => {
   let sent = 0;
   const stalling: BenchTarget = {
     send: (_isPut, _key, onResponse) => {

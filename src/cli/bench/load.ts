@@ -1,12 +1,12 @@
 /**
- * Requests, as fast as they are answered or at a rate.
+ * The load generator for `gramme bench`. It runs in one of two modes:
  *
- *     closed    so many are in flight, and whenever one is answered the next is sent
- *     open      each is due at its moment, and takes from then on: also while it waits for a place
- *               among those in flight, so that a stall counts for all whom it would have met
+ *     closed loop   a fixed number of requests is in flight; each response triggers the next
+ *     open loop     requests are scheduled at a fixed rate, and latency is measured from the
+ *                   scheduled time, so a stall counts against every request that it delays
  *
- * The first part of the time warms up the machines' code and is not counted. A failure is counted
- * by its code and is no reason to stop; what counts as done was answered without one.
+ * A warm-up period lets the JIT compilers optimize and is not measured. Failures are counted by
+ * code and do not stop the run. Only successful requests count toward throughput and latency.
  */
 import { LatencyHistogram, type LatencySummary } from "./latency-histogram.ts";
 import type { BenchTarget } from "./target.ts";
@@ -16,7 +16,7 @@ export type LoadOperation = "put" | "get" | "mixed";
 export interface LoadPlan {
   readonly operation: LoadOperation;
   readonly inFlight: number;
-  /** Requests a second; without it a closed loop. */
+  /** Requests per second. If unset, the load is a closed loop. */
   readonly rate?: number | undefined;
   readonly keys: number;
   readonly seconds: number;
@@ -27,21 +27,21 @@ export interface LoadResult {
   readonly operationsPerSecond: number;
   readonly seconds: number;
   readonly latency: LatencySummary;
-  /** How many failed, by code. */
+  /** The number of failed requests, by code. */
   readonly failures: Readonly<Record<string, number>>;
-  /** Those that were due and had found no place when the time was over. */
+  /** The number of scheduled requests that were still unsent when the run ended. */
   readonly unsent: number;
-  /** What took no longer than so long, for shares that come ever closer to all. */
+  /** The latency at quantiles that approach 1 on a logarithmic scale. */
   readonly percentiles: readonly { readonly quantile: number; readonly ms: number }[];
-  /** Of what was answered in each of equal stretches of the time. */
+  /** The latencies in each of `INTERVALS` equal slices of the run. */
   readonly intervals: readonly LatencySummary[];
 }
 
 const INTERVALS = 50;
-/** Up to 99.999 %, eight for each nine. */
+/** Quantiles up to 99.999 %, with eight steps per nine. */
 const QUANTILES = Array.from({ length: 41 }, (_, step) => 1 - 10 ** (-step / 8));
 
-/** Every key is stored once, so that reads find what they ask for. */
+/** Writes every key once, so that reads find a value. */
 export async function preload(target: BenchTarget, plan: LoadPlan): Promise<void> {
   await new LoadGenerator(target, {
     ...plan,
@@ -107,7 +107,7 @@ class LoadGenerator {
     const { rate, inFlight, keys, seconds } = this.#plan;
     while (this.#inFlight < inFlight) {
       const dueMs = rate === undefined ? nowMs : (this.#sent * 1_000) / rate;
-      // What is late has a second more. A door that stores nothing is not asked for every key.
+      // Late requests get one extra second. Preloading stops early if no write succeeds.
       const isDone = this.#isPreloading
         ? this.#sent >= keys || (this.#all.count === 0 && this.#sent >= 2 * inFlight)
         : Math.max(Math.min(dueMs, nowMs), nowMs - 1_000) >= seconds * 1_000;
@@ -117,11 +117,11 @@ class LoadGenerator {
     }
   }
 
-  /** Walks the keys with a stride that has no factor in common with most counts. */
+  /** Steps through the keys with a prime stride, which is coprime to most key counts. */
   #send(dueMs: number): void {
     const { operation, keys } = this.#plan;
     const sequence = this.#sent++;
-    // What one walk writes, the next one reads.
+    // Alternate the operation per pass, so that a key written in one pass is read in the next.
     const step = keys % 2 === 0 ? sequence + Math.floor(sequence / keys) : sequence;
     const isPut = operation === "put" || (operation === "mixed" && step % 2 === 0);
     const key = this.#isPreloading ? sequence : (sequence * 7_919) % keys;

@@ -1,11 +1,11 @@
-/** What a load has met, as one page of HTML with its plots: it needs no script and no network. */
+/** Renders benchmark results as one HTML page with plots. The page needs no scripts or network. */
 import type { LoadPlan, LoadResult } from "./load.ts";
 
 interface Plot {
   readonly title: string;
-  /** At equal distances, from the first point to the last. */
+  /** Evenly spaced x-axis labels, from the first point to the last. */
   readonly labels: readonly string[];
-  /** Points are at equal distances too; NaN where there is none. */
+  /** Evenly spaced points for each line. NaN marks a missing point. */
   readonly lines: Readonly<Record<string, readonly number[]>>;
 }
 
@@ -31,7 +31,7 @@ export function reportPage(title: string, plan: LoadPlan, result: LoadResult): s
   ].join("\n");
 }
 
-/** By the heads of their columns. */
+/** Returns the summary figures, keyed by column heading. */
 export function summaryColumns({
   operationsPerSecond,
   latency,

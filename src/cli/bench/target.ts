@@ -1,14 +1,17 @@
-/** What a load is put on: a cluster, by one of its doors. */
+/**
+ * Benchmark targets: the interface for sending load over one protocol, a connection pool, and the
+ * target for the native protocol.
+ */
 import type { RequestBackend } from "../../client/request/backend.ts";
 import { keyOf } from "../../core/model/ring/key.ts";
 import { clientRequest, type Level } from "../../core/protocol/requests.ts";
 import type { Address } from "../../net/tcp/address.ts";
 
-/** With the code of a failure, or nothing. */
+/** Receives the failure code, or undefined on success. */
 export type OnResponse = (failure: string | undefined) => void;
 
 export interface BenchTarget {
-  /** `answered` is called once, and never inside this call. */
+  /** Calls `onResponse` exactly once, and never synchronously. */
   send(isPut: boolean, key: number, onResponse: OnResponse): void;
   close(): void;
 }
@@ -20,31 +23,31 @@ export interface Workload {
   readonly w: Level;
 }
 
-/** Of a door for another protocol. */
+/** Options for connecting to a gateway. */
 export interface ConnectionOptions {
   readonly addresses: readonly Address[];
   readonly connections: number;
-  /** A connection that answers nothing for so long is lost. */
+  /** A connection that is idle for this long is treated as lost. */
   readonly timeoutMs: number;
   readonly token?: string | undefined;
-  /** Authorities, for TLS. */
+  /** Trusted CA certificates. Setting them enables TLS. */
   readonly ca?: Buffer | undefined;
 }
 
 export const BUCKET = "gramme.bench";
 export const CONNECTION_LOST = "CONNECTION_LOST";
 
-/** A Redis has no buckets: there the name tells whose it is. */
+/** The prefix identifies benchmark keys on a Redis server, which has no buckets. */
 export function keyName(key: number): string {
   return `bench:${key}`;
 }
 
-/** One connection, which is made when it is needed, and to the next address when it was lost. */
+/** A connection that opens on demand and moves to the next address after it is lost. */
 export interface BenchConnection extends BenchTarget {
   readonly inFlight: number;
 }
 
-/** Each request takes the connection that has the fewest open. */
+/** Sends each request on the connection with the fewest requests in flight. */
 export function connectionPool(
   { addresses, connections }: ConnectionOptions,
   create: (next: () => Address) => BenchConnection,
@@ -66,14 +69,14 @@ export function connectionPool(
   };
 }
 
-/** Load through the door of the client, below promises, as a program that wants all throughput. */
+/** Submits requests directly to the client backend, avoiding the overhead of promises. */
 
 export function nativeTarget(
   backend: RequestBackend,
   { keys: length, value, r, w }: Workload,
 ): BenchTarget {
   const keys = Array.from({ length }, (_, index) => keyOf(BUCKET, keyName(index)));
-  // A request is a value and may be sent any number of times: making it is not what is measured.
+  // Requests are immutable and reusable. Building them up front keeps that cost out of the result.
   const puts = keys.map((key) => clientRequest({ operation: "put", key, value, r, w }));
   const gets = keys.map((key) => clientRequest({ operation: "get", key, r, w }));
   return {

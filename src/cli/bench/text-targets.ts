@@ -1,7 +1,7 @@
 /**
- * Load in the two protocols whose answers come in the order of the requests: Redis and HTTP/1.1.
- * They are written here by hand, and read only as far as to find where an answer ends: a library
- * would take more of the machine than the node that is measured.
+ * Benchmark targets for Redis and HTTP/1.1, whose responses arrive in request order. Requests are
+ * encoded by hand, and responses are parsed only far enough to find their status and end. A client
+ * library would use more CPU than the node being measured.
  */
 import { connect, type Socket } from "node:net";
 import { connect as connectSecurely } from "node:tls";
@@ -19,7 +19,7 @@ import {
 } from "./target.ts";
 
 interface TextProtocol {
-  /** Requests with which a connection begins. */
+  /** The requests to send when a connection opens. */
   readonly handshake: readonly string[];
   readonly headEnd: string;
   request(isPut: boolean, key: number): string;
@@ -73,7 +73,7 @@ class TextConnection implements BenchConnection {
   #socket: Socket | undefined = undefined;
   #unsent = "";
   #received = "";
-  /** Of the answer whose head has come. */
+  /** The total size of the response whose head has arrived. */
   #expectedBytes = 0;
 
   constructor(protocol: TextProtocol, options: ConnectionOptions, next: () => Address) {
@@ -116,7 +116,7 @@ class TextConnection implements BenchConnection {
       [this.#socket, this.#received, this.#expectedBytes] = [undefined, "", 0];
       for (const onResponse of this.#waiting.splice(0)) onResponse(CONNECTION_LOST);
     });
-    // What is refused of it shows in what follows.
+    // A rejected handshake shows up as failures of the requests that follow.
     for (const request of this.#protocol.handshake) this.#enqueue(request, () => {});
     return socket;
   }

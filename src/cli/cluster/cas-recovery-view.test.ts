@@ -15,7 +15,7 @@ import { CasRecoveryView } from "./cas-recovery-view.ts";
 const SILENCE = unavailable("it does not answer");
 const LOST: CasRecoveryReport = { ...EMPTY_CAS_RECOVERY_REPORT, isRecovering: true, partitions: 3 };
 
-/** Of n1, n2 and n3 in this order. */
+/** Builds a view from the responses of n1, n2 and n3, in that order. */
 async function viewOf(
   ...answers: readonly (CasRecoveryReport | CallFailure)[]
 ): Promise<CasRecoveryView> {
@@ -38,7 +38,7 @@ async function viewOf(
   );
 }
 
-test("registers view: a node that had lost votes has them again when it says so", async () => {
+test("cas recovery view: a node counts as recovered only when it reports so", async () => {
   const recovering = new Set(["n2"]);
   const whole = async (
     ...answers: readonly (CasRecoveryReport | CallFailure)[]

@@ -1,16 +1,16 @@
-/** The lost votes of a whole cluster, as its nodes tell them when all of them are asked at once. */
+/** The cluster-wide state of `cas` recovery, collected by querying all nodes in parallel. */
 import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { CasRecoveryCommand, CasRecoveryReport } from "../../core/consensus/cas/admin.ts";
 import { EMPTY_CAS_RECOVERY_REPORT } from "../../core/consensus/cas/admin.ts";
 
-/** What `--json` tells of one node. */
+/** One node in the `--json` output. */
 export interface CasRecoveryDocument extends CasRecoveryReport {
   readonly id: string;
   readonly address: string;
   readonly state: "up" | "down";
-  /** Why it counts as down; empty for a node that is up. */
+  /** The reason why the node counts as down. Empty if it is up. */
   readonly reason: string;
 }
 
@@ -23,7 +23,7 @@ export class CasRecoveryView {
     this.nodes = nodes;
   }
 
-  /** Gives the order to every node of the layout, and gathers what they say. */
+  /** Sends the command to every node in the layout and collects the responses. */
   static async fetch(
     client: Pick<RemoteClient, "layout" | "admin">,
     command: CasRecoveryCommand,
@@ -48,14 +48,16 @@ export class CasRecoveryView {
     return this.nodes.filter(({ state }) => state === "down");
   }
 
-  /** All of these have said that they have their votes again: silence says nothing. */
+  /**
+   * True if no node is recovering and all of `ids` responded. An unresponsive node proves nothing.
+   */
   haveRecovered(ids: ReadonlySet<string>): boolean {
     return this.nodes.every(({ id, state, isRecovering }) => {
       return !isRecovering && (state === "up" || !ids.has(id));
     });
   }
 
-  /** Partitions that are still to be learned, at all nodes together. */
+  /** The number of partitions left to recover, summed over all nodes. */
   get partitions(): number {
     return this.nodes.reduce((sum, { partitions }) => sum + partitions, 0);
   }

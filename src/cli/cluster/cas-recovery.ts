@@ -18,7 +18,7 @@ interface ForceFlags extends AdminFlags {
 }
 
 const POLL_INTERVAL_MS = 250;
-/** When nothing was learned for so long, somebody is waited for. */
+/** After this long without progress, recovery is assumed to be blocked on some node. */
 const STALLED_MS = 10_000;
 
 const EXTRA_HELP = `
@@ -94,7 +94,7 @@ function printRecovery(view: CasRecoveryView): void {
 }
 
 function tableRow({ id, partitions, forced, waits }: CasRecoveryDocument): readonly string[] {
-  // Before the voters on layouts have begun an epoch for it, it cannot say of which partitions.
+  // The node does not know its partitions until the layout voters have started an epoch for it.
   if (partitions === 0) return [id, "-", "-", "the layout voters"];
   return [id, String(partitions), String(forced), waits.map(formatWait).join(", ") || "-"];
 }

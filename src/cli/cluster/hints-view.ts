@@ -1,10 +1,9 @@
 /**
- * The hints of a whole cluster, as its nodes tell them when all of them are asked at once, for a
- * bounded time.
+ * The hints stored across a cluster, collected by querying all nodes in parallel with a timeout.
  *
- *     n0 keeps 1200 for n2 ┐
- *     n1 keeps  800 for n2 ├─▶ 2000 keys for n2
- *     n2 does not answer   ┘   what it keeps for others, nobody can say
+ *     n0 stores 1200 for n2 ┐
+ *     n1 stores  800 for n2 ├─▶ 2000 keys for n2
+ *     n2 does not respond   ┘   its hints for other nodes are unknown
  */
 import { type NodeReply, queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
@@ -19,32 +18,32 @@ import { type NodeId, checkNodeId } from "../../core/model/ring/node-id.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { printStderr } from "../shared/output.ts";
 
-/** What `--json` tells of one target. */
+/** One target in the `--json` output. */
 interface TargetDocument {
   readonly target: string;
   readonly keys: number;
   readonly bytes: number;
   readonly state: HintState;
-  /** Null when it can be reached. */
+  /** Null if the target is reachable. */
   readonly downMs: number | null;
   readonly rowsPerSecond: number;
 }
 
-/** What `--json` tells of one node. */
+/** One node in the `--json` output. */
 interface NodeHintsDocument {
   readonly id: string;
   readonly address: string;
   readonly state: "up" | "down";
-  /** Why it counts as down; empty for a node that is up. */
+  /** The reason why the node counts as down. Empty if it is up. */
   readonly reason: string;
-  /** False while it may keep more than it says, and for a node that is down. */
+  /** False if the node is down or is still counting, so that it may have more hints. */
   readonly isCounted: boolean;
   readonly keys: number;
   readonly bytes: number;
   readonly targets: readonly TargetDocument[];
 }
 
-/** What one node keeps for one target. */
+/** The hints that one node stores for one target. */
 export interface HintBacklog extends TargetHints {
   readonly holder: NodeId;
 }
@@ -62,7 +61,7 @@ export class HintsView {
     );
   }
 
-  /** Gives the order to every node of the layout, and gathers what they say. */
+  /** Sends the command to every node in the layout and collects the responses. */
   static async fetch(
     client: RemoteClient,
     { kind, ...params }: HintCommand,
@@ -79,7 +78,7 @@ export class HintsView {
     return this.nodes.every(({ state, isCounted }) => state === "down" || isCounted);
   }
 
-  /** Nodes of which nobody knows what they keep, but for the one that is asked about. */
+  /** Returns the nodes whose hints are unknown, excluding the target itself. */
   unreachable(target: NodeId | undefined): readonly NodeHintsDocument[] {
     return this.nodes.filter(({ id, state }) => state === "down" && id !== target);
   }
@@ -89,7 +88,7 @@ export class HintsView {
     return this.backlogs.filter((backlog) => backlog.target === target);
   }
 
-  /** Those for whom something is kept that somebody can be told now. */
+  /** Returns the backlogs that can drain now: the target is reachable or no longer a member. */
   deliverable(target: NodeId | undefined): readonly HintBacklog[] {
     const isMember = (node: NodeId): boolean => this.layout.node(node) !== undefined;
     const backlogs = this.forTarget(target);
@@ -119,7 +118,7 @@ export function totalsOf(backlogs: readonly TargetHints[]): {
   };
 }
 
-/** The target of a flag: a member of the cluster, or a node for which something is still kept. */
+/** Validates `--target`, which must be a member or a node that still has hints stored for it. */
 export function resolveTarget(view: HintsView, name: string): NodeId {
   const { layout, backlogs } = view;
   const id = name as NodeId;

@@ -1,7 +1,4 @@
-/**
- * `gramme hints`: what nodes keep for owners that cannot be reached. It lists, lets it be delivered
- * at once, or lets it be forgotten.
- */
+/** `gramme hints`: lists, delivers or drops the hints stored for unavailable replicas. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
@@ -114,10 +111,10 @@ function tableRow(backlog: HintBacklog): readonly string[] {
 }
 
 /**
- * `gramme hints drop`: what is kept for a node that will not come back is forgotten.
+ * Flags of `gramme hints drop`, which discards the hints for a node that will not return.
  *
- * It tells first what would be lost. A hint may be the only copy of a write besides those that its
- * other owners hold, and where a stand-in counted towards the quorum, one of those is it.
+ * Without `--yes`, the command only shows the hints. Dropping them can lose data: if a fallback
+ * counted toward a write quorum, its hint is one of the acknowledged copies.
  */
 
 interface DropFlags extends AdminFlags {
@@ -181,11 +178,10 @@ function printDropResult(first: HintsView, last: HintsView, target: NodeId, isJs
 }
 
 /**
- * `gramme hints deliver`: the nodes begin at once to bring home what they keep, and we watch.
+ * Flags of `gramme hints deliver`, which starts delivery immediately and waits for it.
  *
- * They deliver by themselves; this only spares their patience. So to stop watching stops nothing.
- * There is no more to watch when nothing is left but for nodes that cannot be reached, or when
- * those that can be reached take nothing.
+ * Nodes deliver hints automatically. The command only skips the delay, so interrupting it does not
+ * stop delivery. It returns when only hints for unreachable nodes remain, or when delivery stalls.
  */
 
 interface DeliverFlags extends AdminFlags {
@@ -193,7 +189,7 @@ interface DeliverFlags extends AdminFlags {
 }
 
 const POLL_INTERVAL_MS = 250;
-/** Twice as long as a delivery waits for an answer, and rests without one. */
+/** Twice the time that a delivery waits for a response and then backs off. */
 const STALLED_MS = 30_000;
 
 async function deliverHints(
@@ -279,7 +275,9 @@ function pendingByTarget(view: HintsView, target: NodeId | undefined): ReadonlyM
   return waiting;
 }
 
-/** Looked at between two questions, so that an answer that was asked for is still taken. */
+/**
+ * Returns a flag that is polled between requests, so that a pending response is still processed.
+ */
 function stopSignal(): () => boolean {
   let isStopped = false;
   void waitForStopSignal().then(() => (isStopped = true));

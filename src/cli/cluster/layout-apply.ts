@@ -2,12 +2,12 @@
  * `gramme layout apply`, `revert`, `pause` and `resume`: submit or control a layout change and wait
  * for it.
  *
- *     look ─▶ so already: done
- *          ─▶ on its way there already: watch
- *          ─▶ order ─▶ agreed: watch
- *                   ─▶ somebody else was faster: look again, or end when an epoch was demanded
+ *     fetch ─▶ already applied: done
+ *           ─▶ already in progress: watch
+ *           ─▶ submit ─▶ committed: watch
+ *                     ─▶ another change won: fetch again, or fail if --epoch was set
  *
- * The nodes do it by themselves: to stop watching stops nothing.
+ * The nodes carry out the change, so interrupting the command does not stop it.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
@@ -31,11 +31,11 @@ import { planOrThrow } from "./layout-plan.ts";
 
 const POLL_INTERVAL_MS = 250;
 const FAST_POLL_INTERVAL_MS = 20;
-/** Voters have five seconds to agree, and one who turns back may have to try again. */
+/** Voters have five seconds to agree, and a revert may need a second attempt. */
 const COMMAND_TIMEOUT_MS = 10_000;
 const ATTEMPTS_MAX = 5;
 const RETRY_DELAY_MS = 500;
-/** Nodes that are started again are back before. */
+/** Long enough for restarting nodes to return. */
 const NO_RESPONSE_TIMEOUT_MS = 10_000;
 
 export async function applyLayout(
@@ -65,14 +65,14 @@ export async function applyLayout(
     if (flags.epoch !== undefined && flags.epoch !== baseEpoch) {
       throw staleEpochError(flags.epoch, baseEpoch);
     }
-    // What is impossible is said without asking for it.
+    // Reject an invalid change locally, without submitting it.
     planOrThrow(layout, desired);
     const change = { baseEpoch, goal: desired };
     const response = await client.admin(undefined, "layout.change", change, COMMAND_TIMEOUT_MS);
     if (response.kind === "agreed") {
       return watchChange(client, flags, response.epoch, timeoutMs, isApplied);
     }
-    // A cluster that has just begun needs a moment until it can agree on anything.
+    // A cluster that has just started needs a moment before it can commit a change.
     if (response.kind === "unavailable" && attempts < ATTEMPTS_MAX) {
       await sleep(RETRY_DELAY_MS);
       continue;
@@ -98,7 +98,7 @@ export async function revertLayout(
   await watchChange(client, flags, epoch, timeoutMs);
 }
 
-/** It stays as it is at once, and there is nothing to watch. */
+/** Pausing takes effect immediately, so there is no progress to wait for. */
 export async function pauseLayout(
   client: RemoteClient,
   flags: AdminFlags,
@@ -116,7 +116,7 @@ export async function resumeLayout(
   await watchChange(client, flags, await controlChange(client, "resume"), timeoutMs);
 }
 
-/** The epoch from which on the change under way goes on so. */
+/** Returns the epoch at which the command takes effect. */
 async function controlChange(
   client: RemoteClient,
   kind: "revert" | "pause" | "resume",
@@ -129,8 +129,9 @@ async function controlChange(
 }
 
 /**
- * `epoch`: that was agreed on. Nobody may go by it yet: it is kept by a node first, and until then
- * there is nothing to tell, also for who does not wait. `isSo`: the cluster is what it was to be.
+ * Waits for a change and prints the result. `epoch` is the committed epoch. A node must persist it
+ * before it takes effect, so even `--no-wait` waits for that. `isApplied` checks whether the final
+ * layout is the requested one.
  */
 async function watchChange(
   client: RemoteClient,

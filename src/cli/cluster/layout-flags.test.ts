@@ -32,21 +32,21 @@ function nodesWith(flags: DesiredLayoutFlags): string {
     .join(" ");
 }
 
-test("layout goal: what is said is different, all else stays", () => {
+test("layout flags: only the specified fields change", () => {
   const rest = "n0=n0:7400@a*2 n2=n2:7400@a*2";
   assert.equal(nodesWith({ remove: ["n1"] }), rest);
   const replace = parseReplacement("n1=n9=db9:7400@b", undefined);
   assert.equal(nodesWith({ replace }), `${rest} n9=db9:7400@b*2`);
   const { replicas, strategy } = desiredLayoutFrom(layout, { replicas: 1 });
   assert.deepEqual([replicas, strategy], [1, "balanced"]);
-  assert.throws(() => desiredLayoutFrom(layout, {}), /what shall be different/);
+  assert.throws(() => desiredLayoutFrom(layout, {}), /no change specified/);
   assert.throws(
     () => desiredLayoutFrom(layout, { weight: [{ id: "n7", value: "3" }] }),
     /no node "n7"/,
   );
 });
 
-test("layout goal: virtual nodes stay with the strategy that has them", () => {
+test("layout flags: the virtual node count is kept unless the strategy changes", () => {
   const ring = { ...layout.data, strategy: "ring-16" };
   const of = (flags: DesiredLayoutFlags): unknown =>
     desiredLayoutFrom(new Layout(ring), flags).virtualNodes;
@@ -56,29 +56,29 @@ test("layout goal: virtual nodes stay with the strategy that has them", () => {
   assert.equal(of({ virtualNodes: 32 }), 32);
 });
 
-test("layout goal: whoever is a member already is added to no effect", () => {
+test("layout flags: adding an existing member has no effect", () => {
   const add = parseAddedMembers("n1=elsewhere:7400,n2=n2:7400,n3=n3:7400", undefined);
   assert.ok(matchesTarget(layout, desiredLayoutFrom(layout, { add: add.slice(0, 2) })));
   const [first = "", ...more] = addressMismatches(layout, { add });
   assert.match(
     first,
-    /^n1 is a member already, at n1:7400, and is not looked for at elsewhere:7400/,
+    /^n1 is already a member at n1:7400, so the address elsewhere:7400 is ignored/,
   );
   assert.deepEqual(more, []);
   const heavier = parseAddedMembers("n1=n1:7400*3", undefined);
   assert.ok(!matchesTarget(layout, desiredLayoutFrom(layout, { add: heavier })));
-  assert.throws(() => parseAddedMembers("n1", undefined), /Say where n1 is/);
-  assert.throws(() => parseReplacement("n1=db9:7400", undefined), /Write old=new=host:port/);
+  assert.throws(() => parseAddedMembers("n1", undefined), /Missing address: use n1=host:port/);
+  assert.throws(() => parseReplacement("n1=db9:7400", undefined), /Expected old=new=host:port/);
 });
 
-test("layout goal: who is a member already takes nobody's place", () => {
+test("layout flags: an existing member cannot replace another", () => {
   for (const newMember of ["n1", "n2"]) {
     const replace = parseReplacement(`n1=${newMember}=db9:7400`, undefined);
-    assert.throws(() => desiredLayoutFrom(layout, { replace }), /is a member already/);
+    assert.throws(() => desiredLayoutFrom(layout, { replace }), /is already a member/);
   }
 });
 
-test("layout goal: a place that nobody can dial is refused before an id is used up for it", () => {
+test("layout flags: an undialable address is rejected before it uses up an id", () => {
   for (const member of ["db3", "db3:0", "db3:74000", "0.0.0.0:7400", "[::]:7400"]) {
     assert.throws(
       () => parseAddedMembers(`n3=${member}`, undefined),

@@ -1,6 +1,6 @@
 /**
- * What a cluster shall be, from what is to be different: the flags of `gramme layout plan` and
- * `apply`. Who asks for what is so already asks for nothing, so that a command can be repeated.
+ * Builds the desired layout from the flags of `gramme layout plan` and `apply`. A flag that matches
+ * the current layout has no effect, so commands are idempotent.
  */
 import { InvalidArgumentError } from "commander";
 import { targetLayoutOf, type TargetLayout } from "../../core/model/ring/desired-layout.ts";
@@ -33,7 +33,7 @@ export interface DesiredLayoutFlags {
   readonly force?: true;
 }
 
-/** `n1=2` */
+/** A per-node flag value, such as `n1=2`. */
 interface NodeValue {
   readonly id: string;
   readonly value: string;
@@ -68,7 +68,7 @@ export function desiredLayoutFrom(layout: Layout, flags: DesiredLayoutFlags): Ta
   for (const member of add ?? []) nodes.set(member.id, memberOf(member, nodes.get(member.id)));
   for (const { oldId, newMember } of replace ?? []) {
     const old = lookUp("replace", oldId);
-    // That would only remove the old one.
+    // Otherwise the replacement would only remove the old member.
     if (old !== undefined && nodes.has(newMember.id)) {
       const problem = `--replace: ${newMember.id} is already a member and cannot replace ${oldId}`;
       throw new CommandError(EXIT.usage, problem, "ids cannot be reused; choose a new one");
@@ -93,7 +93,7 @@ export function desiredLayoutFrom(layout: Layout, flags: DesiredLayoutFlags): Ta
   };
 }
 
-/** Who was named with another address than it has: nobody is moved by that. */
+/** Returns a warning for each existing member added with a different address, which is ignored. */
 export function addressMismatches(
   { nodes }: Layout,
   { add = [] }: DesiredLayoutFlags,
@@ -123,7 +123,7 @@ export function parseAddedMembers(
   return [...(before ?? []), ...added];
 }
 
-/** `n1=n4=db4:7400`: the old one, then the new one as it is added. */
+/** Parses `n1=n4=db4:7400`: the old id, then the new member in the syntax of `--add`. */
 export function parseReplacement(
   text: string,
   before: readonly Replacement[] | undefined,
@@ -139,7 +139,7 @@ export function parseIds(text: string, before: readonly string[] | undefined): r
   return [...(before ?? []), ...text.split(",").map((part) => part.trim())];
 }
 
-/** `n1=2`, where the value has this form. */
+/** Returns a parser for lists such as `n1=2`, whose values must match `pattern`. */
 export function nodeValueParser(
   pattern: RegExp,
   hint: string,
@@ -165,7 +165,7 @@ function requireMember(node: LayoutNode | undefined, id: string): LayoutNode {
   throw new CommandError(EXIT.usage, `cannot set the weight or zone of ${id}: it was removed`);
 }
 
-/** A member that cannot be dialled is waited for, and to turn that back uses up its id. */
+/** An unreachable new member blocks the change, and reverting the change uses up its id. */
 function assertMemberAddress(id: string, address: string | undefined): void {
   if (address === undefined)
     throw new InvalidArgumentError(`Missing address: use ${id}=host:port.`);

@@ -1,6 +1,6 @@
 /**
- * `gramme layout plan`: what a change would mean. The same plan that a node makes when it is
- * applied, for the layout of now; nothing is changed.
+ * `gramme layout plan`: previews a change to the current layout without applying it. It runs the
+ * same planner that a node runs on `apply`.
  */
 import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
@@ -26,7 +26,7 @@ import { type PlanFlags, desiredLayoutFrom, addressMismatches } from "./layout-f
 import { ClusterLayoutView } from "./layout-view.ts";
 import { estimateMove, type MoveEstimate } from "./move-estimate.ts";
 
-/** Of nodes that may not fail. */
+/** The maximum number of names listed as unable to fail. */
 const NAMES_SHOWN = 5;
 
 export async function planLayoutChange(
@@ -55,7 +55,7 @@ export async function planLayoutChange(
   print(`nothing was changed; run gramme layout apply with the same flags and --epoch ${epoch}`);
 }
 
-/** Throws what a node would say. */
+/** Throws the same error that a node would return for an invalid change. */
 export function planOrThrow(layout: Layout, desired: TargetLayout): Layout {
   const planned = planChange(layout, desired);
   if (!("problem" in planned)) return planned;
@@ -99,7 +99,7 @@ function printReport(report: PlanReport, estimate: MoveEstimate): void {
   for (const risk of report.risks) print(`risk      ${risk}`);
 }
 
-/** Who may fail at each step, so that every partition still takes writes. */
+/** Shows which node or zone may fail at each step while every partition stays writable. */
 function stepsTable({ steps }: PlanReport): string {
   const head = [
     "STEP",
@@ -129,7 +129,7 @@ function formatTolerance(needed: readonly string[], all: number): string {
   return `any except ${names.join(", ")}${more === 0 ? "" : ` and ${more} more`}`;
 }
 
-/** 100 % is exactly fair. */
+/** 100 % is exactly a fair share. */
 function percent(share: number): string {
   return `${(share * 100).toFixed(0)} %`;
 }

@@ -1,10 +1,10 @@
 /**
- * The layout of a cluster as its nodes tell it now: all are asked at once, for a bounded time, and
- * the latest that any of them goes by counts.
+ * The current layout of a cluster, and the output of `gramme layout show`. All nodes are queried in
+ * parallel with a timeout, and the highest epoch wins.
  *
- *     n0  epoch 41, leads the change: n3 is being filled, 8 partitions
+ *     n0  epoch 41, leads the change: n3 is receiving 8 partitions
  *     n1  epoch 40
- *     n3  does not answer
+ *     n3  does not respond
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
@@ -27,9 +27,9 @@ const PAUSED = "no data moves until you run gramme layout resume or gramme layou
 
 export class ClusterLayoutView {
   readonly layout: Layout;
-  /** Of the nodes that answered. */
+  /** The reports of the nodes that responded. */
   readonly reports: ReadonlyMap<NodeId, LayoutReport>;
-  /** Why the others did not. */
+  /** The reason why each other node did not respond. */
   readonly problems: ReadonlyMap<NodeId, string>;
 
   private constructor(
@@ -54,7 +54,7 @@ export class ClusterLayoutView {
       else reports.set(node.id, report);
     }
     const epoch = Math.max(0, ...[...reports.values()].map((report) => report.epoch));
-    // What is later than the client's own is on its way already.
+    // If a node has a newer layout, it is already being sent to this client.
     const endsAt = performance.now() + LAYOUT_TIMEOUT_MS;
     while (client.layout().epoch < epoch && performance.now() < endsAt) {
       await sleep(POLL_INTERVAL_MS);
@@ -62,12 +62,12 @@ export class ClusterLayoutView {
     return new ClusterLayoutView(client.layout(), reports, problems);
   }
 
-  /** Why the change under way does not go on; who leads it knows. */
+  /** The conditions that block the change in progress, as reported by its leader. */
   get waits(): readonly LayoutWait[] {
     return [...this.reports.values()].flatMap(({ waits }) => waits);
   }
 
-  /** The same for an operator, who may have paused it. */
+  /** The same conditions as text, or a note that the change is paused. */
   get waitReasons(): readonly string[] {
     if (this.layout.change?.isPaused === true) return [PAUSED];
     return this.waits.map(formatWait);
@@ -79,7 +79,7 @@ export class ClusterLayoutView {
     );
   }
 
-  /** Partitions that are not where they will be. */
+  /** The number of partitions that have not finished moving. */
   get remaining(): number {
     return remainingPartitions(this.layout);
   }
@@ -102,7 +102,7 @@ export class ClusterLayoutView {
   }
 }
 
-/** Partitions by stage: see `core/ring/change.ts`. */
+/** Counts partitions by stage: waiting, transferring, draining and moved. */
 export function countStages({ change }: Layout): readonly number[] {
   const stages = [0, 0, 0, 0];
   for (const stage of change?.stages ?? []) stages[stage]! += 1;
@@ -114,7 +114,7 @@ export function remainingPartitions(layout: Layout): number {
   return waiting + transferring + draining;
 }
 
-/** Where a change is, in a clause. */
+/** Describes the progress of a change, as a clause that can follow "cluster X is". */
 export function formatChange(layout: Layout): string {
   const { change, partitionCount, nodes } = layout;
   const leaving = change?.leaving ?? [];
@@ -145,7 +145,7 @@ function formatWait({ node, reason, partitions }: LayoutWait): string {
   }
 }
 
-/** `gramme layout show`: the members, what they own, and where a change of that is. */
+/** `gramme layout show`: prints the members, their partitions and any change in progress. */
 
 export async function printLayout(
   client: RemoteClient,
@@ -166,7 +166,7 @@ export async function printLayout(
   if (change !== undefined) printChangeProgress(view);
 }
 
-/** What every order prints with `--json`, among others. */
+/** The `--json` fields shared by all layout subcommands except `plan`. */
 export function layoutDocument(view: ClusterLayoutView): object {
   const { layout, problems } = view;
   const { clusterId, epoch, replicas, strategy, partitionCount, voters, removed } = layout;

@@ -9,7 +9,7 @@ const planned = (id: NodeId, gained: number, incomingBytes: number) => {
   return { id, before: 0, after: gained, gained, lost: 0, incomingBytes };
 };
 
-test("move estimate: the slowest node counts, at its own pace or at that of the others", () => {
+test("move estimate: uses the slowest node, at its own throughput or the cluster's mean", () => {
   const nodes = [planned(A, 8, 100_000_000), planned(B, 8, 100_000_000), planned(C, 0, 0)];
   const fast = { partitions: 9, bytes: 90_000_000, elapsedMs: 1_000 };
   const slow = { partitions: 9, bytes: 10_000_000, elapsedMs: 1_000 };
@@ -18,8 +18,8 @@ test("move estimate: the slowest node counts, at its own pace or at that of the 
     estimateMove({ nodes }, new Map(moves)).etaMs;
   assert.equal(etaOf([A, fast], [B, slow]), 11_000);
   assert.equal(etaOf([A, fast], [B, null]), 2_111);
-  assert.equal(etaOf([A, null]), 51_000, "the pace beside clients");
-  assert.equal(etaOf([A, none], [C, none]), 51_000, "too little to tell");
+  assert.equal(etaOf([A, null]), 51_000, "uses the default throughput");
+  assert.equal(etaOf([A, none], [C, none]), 51_000, "the sample is too small");
   assert.equal(estimateMove({ nodes }, new Map([[C, slow]])).isMeasured, true);
   assert.equal(estimateMove({ nodes: [] }, new Map()).etaMs, 0);
 });

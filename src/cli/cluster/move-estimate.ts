@@ -1,9 +1,9 @@
 /**
- * How long a change will take: each node is brought what it lacks, all at the same time, at the
- * pace at which nodes were brought partitions last.
+ * Estimates the duration of a layout change. All nodes receive their partitions in parallel, each
+ * at the throughput of its last transfer.
  *
  *     n3   192 partitions, 3.1 GB    at 40 MB/s: 1 min 41 s
- *     n4    12 partitions, 0.2 GB                            the slowest counts
+ *     n4    12 partitions, 0.2 GB                            the slowest node sets the total
  */
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { PlanReport } from "../../core/model/ring/plan-report.ts";
@@ -11,17 +11,17 @@ import type { TransferStatus } from "../../core/node/status.ts";
 
 export interface MoveEstimate {
   readonly etaMs: number;
-  /** Of a node for which no own pace is known. */
+  /** The throughput assumed for a node that has no measurement of its own. */
   readonly bytesPerSecond: number;
-  /** False when no node was brought enough to tell. */
+  /** False if past transfers were too small to measure, so that a default was used. */
   readonly isMeasured: boolean;
 }
 
-/** The steps of a partition, on two cores that had more to do. Not a promise. */
+/** The per-partition overhead, measured on a busy two-core machine. It is only a rough guide. */
 const PARTITIONS_PER_SECOND = 8;
-/** Where no pace is known: a page of 32 KB each 16 ms, as rows come while clients are served. */
+/** The default throughput: one 32 KB page every 16 ms, the transfer rate under client load. */
 const BYTES_PER_SECOND = 2_000_000;
-/** Of less most of the time went to questions and answers. */
+/** In smaller transfers, round trips dominate the elapsed time. */
 const SAMPLE_BYTES_MIN = 10_000_000;
 
 export function estimateMove(
@@ -38,7 +38,7 @@ export function estimateMove(
   return { etaMs, bytesPerSecond: Math.round(bytesPerSecond), isMeasured: measured !== undefined };
 }
 
-/** Bytes a second for one of them in the mean, if they tell it. */
+/** Returns the mean bytes per second, or undefined if the sample is too small. */
 function throughputOf(moves: readonly (TransferStatus | null)[]): number | undefined {
   let [bytes, elapsedMs] = [0, 0];
   for (const each of moves) {

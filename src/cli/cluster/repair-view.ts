@@ -1,9 +1,8 @@
 /**
- * Anti-entropy of a cluster, as its nodes tell it when all of them are asked at once, for a bounded
- * time.
+ * Lists the anti-entropy state of a cluster by querying all nodes in parallel with a timeout.
  *
- * Each node speaks of pairs: a partition of its own and another owner of it. So most pairs are told
- * twice, from both ends, and each end must have seen the proof to say so.
+ * Each node reports pairs: one of its partitions and another replica of that partition. Most pairs
+ * therefore appear twice, and each side reports only the verification that it has seen itself.
  */
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type {
@@ -14,22 +13,24 @@ import type {
 import type { LayoutNode } from "../../core/model/ring/layout.ts";
 import type { CallFailure } from "../../core/retry/call-outcome.ts";
 
-/** A pair, and who tells of it. */
+/** A pair and the node that reported it. */
 export interface NodePair extends PairStatus {
   readonly node: string;
 }
 
-/** What `--json` tells of a pair. */
+/** One pair in the `--json` output. */
 export interface PairDocument {
   readonly partition: number;
   readonly node: string;
   readonly peer: string;
   readonly state: PairState;
-  /** Null when it was never proven in sync in this life of the node. */
+  /** The time since the pair was last verified. Null if it has not been since the node started. */
   readonly verifiedMs: number | null;
 }
 
-/** All pairs of these nodes, or those of a partition: ascending, with the nodes in their order. */
+/**
+ * Returns these nodes' pairs, optionally for one partition, sorted by partition and then by node.
+ */
 export async function listPairs(
   client: RemoteClient,
   nodes: readonly LayoutNode[],

@@ -1,10 +1,9 @@
 /**
- * A comparison that was asked for, followed to its end.
+ * Starts the anti-entropy rounds for `gramme repair` and follows their progress.
  *
- * The nodes go on by themselves, so to stop watching stops nothing. There is no more to watch when
- * all pairs are proven in sync, or when those that are left wait for a node that cannot be reached
- * or for rows that cannot be read. A node that is started again has forgotten what it was asked:
- * then it is asked again.
+ * The nodes run the rounds, so interrupting the command does not stop them. Following ends when
+ * every pair is verified, or is blocked by an unreachable node or by corrupt rows. A node that
+ * restarts loses the request, so the request is sent again.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type NodeReply, queryAllNodes } from "../../client/remote/query-all-nodes.ts";
@@ -18,14 +17,14 @@ export interface RepairWatchOptions {
   readonly nodes: readonly LayoutNode[];
   readonly partition: number | undefined;
   readonly timeoutMs: number;
-  /** Told to stop, or long enough. */
+  /** Returns true once the user has interrupted or the wait limit has passed. */
   readonly isDone: () => boolean;
 }
 
-/** Of one node since it was asked. */
+/** One node's progress since the repair was requested. */
 export interface NodeRepairProgress {
   readonly node: LayoutNode;
-  /** Why it has not answered when it was asked last; empty when it has. */
+  /** The reason why the last request to the node failed. Empty if it succeeded. */
   readonly reason: string;
   readonly requested: number;
   readonly remaining: PairCounts;
@@ -34,7 +33,7 @@ export interface NodeRepairProgress {
 }
 
 const POLL_INTERVAL_MS = 250;
-/** So long without any change: longer than a pair that failed waits to be tried again. */
+/** The limit on time without progress. It is longer than the retry delay of a failed pair. */
 const STALLED_MS = 60_000;
 const BLOCKED_STATES: readonly string[] = ["down", "stuck"];
 
@@ -81,7 +80,7 @@ export class RepairRun {
     return this.#sum(({ keysUnchanged }) => keysUnchanged);
   }
 
-  /** Comes back when there is nothing more to see. */
+  /** Resolves when the repair has finished, is blocked or has stalled, or when `isDone` is true. */
   async follow(): Promise<void> {
     const progress = new Progress(this.requested, "pairs");
     let done = 0;
@@ -112,7 +111,7 @@ export class RepairRun {
     return true;
   }
 
-  /** A tree is made of its rows: it takes as long as it takes. */
+  /** Building a Merkle tree reads every row and can take arbitrarily long, so it is not a stall. */
   get #isBuilding(): boolean {
     return this.nodes.some(({ remaining }) => "building" in remaining);
   }
@@ -153,9 +152,9 @@ class NodeRepairTracker implements NodeRepairProgress {
   remainingCount: number;
   keysMoved = 0;
   keysUnchanged = 0;
-  /** What it said when it was last asked to compare: the beginning of what is counted. */
+  /** The response to the latest compare request, which is the baseline for the counters. */
   #first: RepairReport | undefined;
-  /** Moved in a life before that. */
+  /** The counts from before the node's latest restart. */
   #movedBefore = 0;
   #unchangedBefore = 0;
 
@@ -168,12 +167,12 @@ class NodeRepairTracker implements NodeRepairProgress {
     this.requested = this.remainingCount;
   }
 
-  /** One that did not answer then was never asked. */
+  /** False if the node did not respond to the initial request. */
   get isStarted(): boolean {
     return this.#first !== undefined;
   }
 
-  /** False when the node has forgotten that it was asked. */
+  /** Returns false if the node has restarted and lost the request. */
   onResponse({ report, reason }: NodeReply<RepairReport>): boolean {
     this.reason = reason;
     if (report === undefined) return true;

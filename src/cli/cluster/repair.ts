@@ -1,9 +1,8 @@
 /**
- * `gramme repair`: owners compare what they hold now, mend what differs, and we watch until it is
- * proven that nothing does.
+ * `gramme repair`: runs anti-entropy now and waits until all replicas are verified in sync.
  *
- * They compare by themselves, again and again. This is for whoever wants to know now: after a disk
- * was replaced, before a node is taken away.
+ * Replicas also run anti-entropy periodically. Use the command when you need the result now, such
+ * as after replacing a disk or before removing a node.
  */
 import type { Command } from "commander";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
@@ -20,7 +19,7 @@ import { waitForStopSignal } from "../shared/stop-signal.ts";
 interface RepairFlags extends AdminFlags {
   readonly partition?: number;
   readonly replica?: string;
-  /** False: not at all. True: until it is over. */
+  /** False to return immediately, true to wait without a limit, or a limit in milliseconds. */
   readonly wait: boolean | number;
 }
 
@@ -151,7 +150,7 @@ function warnUnreachable(run: RepairRun): void {
   }
 }
 
-/** Of each node and peer, and each reason, how many and which. */
+/** Prints the unverified partitions, grouped by node, peer and reason. */
 function warnRemaining(remaining: readonly NodePair[]): void {
   const groups = new Map<string, NodePair[]>();
   for (const pair of remaining) {

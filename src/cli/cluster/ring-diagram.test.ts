@@ -4,10 +4,10 @@ import { Layout } from "../../core/model/ring/layout.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
 import { renderRing } from "./ring-diagram.ts";
 
-// What is compared here is the text, whatever the terminal that runs the tests can do.
+// Compare plain text, even if the test terminal supports color.
 process.env["NO_COLOR"] = "1";
 
-/** Two nodes; the first is home of the partitions that `isFirst` says. */
+/** Builds a two-node layout in which n0 coordinates the partitions that match `isFirst`. */
 function layoutOf(partitionCount: number, isFirst: (partition: number) => boolean): Layout {
   const ownerIndexes = new Uint16Array(partitionCount * 2);
   for (let partition = 0; partition < partitionCount; partition++) {
@@ -24,7 +24,7 @@ function layoutOf(partitionCount: number, isFirst: (partition: number) => boolea
   return new Layout({ ...head, partitionCount, nodes, ownerIndexes });
 }
 
-test("ring picture: a letter a partition, the home's, with the first slot of each line", () => {
+test("ring diagram: shows each partition's coordinator and each line's first slot", () => {
   const picture = renderRing(
     layoutOf(128, (partition) => partition < 64),
     undefined,
@@ -32,7 +32,7 @@ test("ring picture: a letter a partition, the home's, with the first slot of eac
   assert.equal(picture, `slot 0      ${"a".repeat(64)}\nslot 8192   ${"b".repeat(64)}`);
 });
 
-test("ring picture: the marked partition is pointed at from below", () => {
+test("ring diagram: puts a caret below the marked partition", () => {
   const lines = renderRing(
     layoutOf(128, () => true),
     67,
@@ -40,7 +40,7 @@ test("ring picture: the marked partition is pointed at from below", () => {
   assert.equal(lines[2], `${" ".repeat("slot 8192   ".length + 3)}^`);
 });
 
-test("ring picture: a ring of many partitions is drawn smaller, and says so", () => {
+test("ring diagram: scales down a large ring and adds a note", () => {
   const lines = renderRing(
     layoutOf(4_096, (partition) => partition % 8 === 0),
     4_095,
@@ -48,5 +48,5 @@ test("ring picture: a ring of many partitions is drawn smaller, and says so", ()
   assert.equal(lines[0], `slot 0      ${"ab".repeat(32)}`);
   assert.equal(lines.length, 16 + 2);
   assert.equal(lines[16], `${" ".repeat("slot 8192   ".length + 63)}^`);
-  assert.match(lines[17]!, /one letter for 4 partitions/);
+  assert.match(lines[17]!, /one letter per 4 partitions/);
 });

@@ -1,11 +1,11 @@
 /**
- * The ring as letters: one for each partition, the letter of the node that is its home.
+ * Draws the ring as text. Each partition is shown as the letter of its preferred coordinator.
  *
- *     slot 0      a b c a b c …         16384 slots, cut into equal partitions
- *     slot 4096   c a b b c a …         the order of the lines is the way around the ring
+ *     slot 0      a b c a b c …         16384 slots, divided into equal partitions
+ *     slot 4096   c a b b c a …         the lines follow the order of the ring
  *
- * A ring of more partitions than a screen shows is drawn with one letter for several neighbours,
- * and the picture says so.
+ * If the partitions do not fit on a screen, one letter represents several adjacent partitions, and
+ * a note explains this.
  */
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
@@ -48,7 +48,7 @@ export function renderRing(layout: Layout, marked: number | undefined): string {
   return lines.join("\n");
 }
 
-/** A node's letter, in its colour. */
+/** Returns a node's letter in its color. */
 export function letterOf(layout: Layout, node: NodeId): string {
   const index = layout.nodes.findIndex(({ id }) => id === node);
   return colorize(colorOf(index), LETTERS[index % LETTERS.length]!);

@@ -1,9 +1,9 @@
 /**
- * `gramme ring`: who owns what, and how evenly; with `--key`, who owns one key and why.
+ * `gramme ring`: shows partition ownership and balance, and with `--key` the placement of one key.
  *
- *     key ──crc16──▶ slot ──top bits──▶ partition ──layout──▶ owners, home first
+ *     key ──crc16──▶ slot ──top bits──▶ partition ──layout──▶ replicas, coordinator first
  *
- * It shows the layout that a node has told: a value, the same on every node of the epoch.
+ * The layout comes from one node. It is identical on every node at the same epoch.
  */
 import type { Command } from "commander";
 import { balanceOf } from "../../core/model/ring/balance.ts";
@@ -28,7 +28,7 @@ interface KeyLocation {
   readonly slot: number;
   readonly partition: number;
   readonly owners: readonly string[];
-  /** While it moves: who else must hold what is written. */
+  /** While the partition moves, the other nodes that must also store its writes. */
   readonly coOwners: readonly string[];
 }
 
@@ -134,7 +134,7 @@ function printKeyLocation(
   for (const other of others) print(`  pending      ${nameOf(other)}, while the partition moves`);
 }
 
-/** 1 is exactly fair. */
+/** A share of 1 is exactly fair. */
 function formatPercent(share: number): string {
   return `${(share * 100).toFixed(1)} %`;
 }

@@ -1,8 +1,8 @@
 /**
- * `gramme status`: every node of the layout is asked how it is, all at once, for a bounded time.
+ * `gramme status`: queries the status of every node in parallel, with a timeout.
  *
- * Who does not answer is down, as far as this client can tell. That changes nothing about what it
- * owns (law 5), so it stays in the list.
+ * A node that does not respond is shown as down. It stays in the list, because liveness does not
+ * affect ownership.
  */
 import type { Command } from "commander";
 import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
@@ -40,9 +40,9 @@ interface DownNode {
 
 type NodeEntry = NodeStatus | DownNode;
 
-/** Time enough to notice it, and to do it. */
+/** Warn about an expiring certificate early enough to notice and renew it. */
 const RENEW_BEFORE_MS = 30 * 24 * 60 * 60 * 1_000;
-/** Of missing connections. */
+/** The maximum number of missing connections to print. */
 const MISSING_SHOWN = 20;
 
 export function defineStatus(command: Command): void {
@@ -138,7 +138,7 @@ function expiresSoon(until: string | null): boolean {
   return until !== null && Date.parse(until) < Date.now() + RENEW_BEFORE_MS;
 }
 
-/** Why nodes that are up are not connected with others. */
+/** Describes each missing connection from a running node to a peer. */
 function missingConnections(nodes: readonly NodeEntry[]): readonly string[] {
   const up = nodes.filter(isRunning);
   return up.flatMap(({ id, peers }) =>
@@ -148,7 +148,7 @@ function missingConnections(nodes: readonly NodeEntry[]): readonly string[] {
   );
 }
 
-/** Deletions that cannot be forgotten while somebody is away; empty when there are none. */
+/** Describes tombstones that cannot be collected while a node is down. Empty if there are none. */
 function formatBlockedGc({ tombstones, waitingFor }: TombstoneGcReport): string {
   if (tombstones === 0 || waitingFor.length === 0) return "";
   return `keeps ${tombstones} tombstones until it can reach ${waitingFor.join(", ")}`;
@@ -159,7 +159,7 @@ function formatSlowDisk({ disk }: LoadReport): string {
   return `a write takes ${ms} ms; it coordinates requests only when no other replica can`;
 }
 
-/** What gives way to the clients, and how far; empty where nothing does. */
+/** Describes the background work that is throttled in favor of clients. Empty if there is none. */
 function formatThrottling({ inFlight, inFlightLimit, shares }: LoadReport): string {
   const waiting = shares.filter(({ share }) => share < 1);
   if (waiting.length === 0) return "";
@@ -187,7 +187,7 @@ function tableRow(node: NodeEntry): readonly string[] {
   ];
 }
 
-/** How many pairs were proven in sync, and how old the oldest of these proofs is. */
+/** Returns the count of verified pairs and the age of the oldest verification. */
 function syncCells({ pairs, verified, oldestVerifiedMs }: AntiEntropyStatus): readonly string[] {
   const share = `${verified} of ${pairs}`;
   return [

@@ -1,6 +1,6 @@
 /**
- * `gramme top`: what every node does, as the difference between two of its statuses. A terminal is
- * written over; elsewhere one table, or one line of JSON, follows the other.
+ * `gramme top`: shows each node's activity as the difference between two status samples. On a
+ * terminal the table is redrawn in place; otherwise each table or JSON line is appended.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
@@ -21,7 +21,7 @@ interface Activity extends Pick<NodeStatus, "residentBytes" | "keys" | "hints" |
   readonly readsPerSecond: number;
   readonly writesPerSecond: number;
   readonly failedPerSecond: number;
-  /** The next power of two above it; null without requests. */
+  /** The upper bound of the quantile's power-of-two bucket. Null if there were no requests. */
   readonly p50Ms: number | null;
   readonly p99Ms: number | null;
   readonly cpuShare: number;
@@ -29,7 +29,7 @@ interface Activity extends Pick<NodeStatus, "residentBytes" | "keys" | "hints" |
 
 interface Row {
   readonly id: string;
-  /** Null unless the same process has answered twice. */
+  /** Null unless both samples came from the same process. */
   readonly activity: Activity | null;
 }
 
@@ -77,7 +77,7 @@ async function fetchStatuses(
   client: RemoteClient,
   timeoutMs: number,
 ): Promise<Map<string, NodeStatus | undefined>> {
-  // By that the client hears of members that have come.
+  // This request makes the client learn about new members.
   await client.admin(undefined, "layout.status", {}, timeoutMs);
   const replies = await queryAllNodes(client.layout().nodes, (id) => client.status(id));
   return new Map(replies.map(({ node, report }) => [node.id, report]));

@@ -1,11 +1,11 @@
 /**
- * `gramme batch`: many puts, each for itself. A batch is no transaction: what failed is reported by
- * key, and the rest is stored.
+ * `gramme batch`: runs many independent puts. A batch is not a transaction: failures are reported
+ * by key, and the other keys are stored.
  *
  *     gramme batch a 1 b 2 c 3         pairs
- *     gramme batch - < lines           one document a line, {"key": …, "value": …}
+ *     gramme batch - < lines           one JSON object per line, {"key": …, "value": …}
  *
- * So many are under way at a time; the others wait for their turn here, not in the cluster.
+ * Concurrency is bounded, so excess puts queue in this process rather than in the cluster.
  */
 import type { Command } from "commander";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
@@ -29,7 +29,7 @@ interface PairFailure {
 }
 
 const IN_FLIGHT_MAX = 64;
-/** Failures that are told one by one: a cluster that is gone fails thousands in the same way. */
+/** The limit on printed errors. An unreachable cluster causes thousands of identical ones. */
 const PRINTED_ERRORS_MAX = 10;
 
 export function defineBatch(command: Command): void {
@@ -99,9 +99,7 @@ function report(
   print(`stored ${stored} of ${count}`);
 }
 
-/**
- * Unknown outweighs unavailable, which outweighs refused: it is what the caller must look after.
- */
+/** Returns the code that most needs attention: bug, unknown outcome, unavailable, then rejected. */
 function worstExitCode(failures: readonly PairFailure[]): ExitCode {
   const codes = new Set(failures.map(({ error }) => exitCodeOfError(error)));
   const bySeverity = [EXIT.bug, EXIT.unknownOutcome, EXIT.unavailable, EXIT.usage];

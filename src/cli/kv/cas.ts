@@ -1,6 +1,6 @@
 /**
- * `gramme cas`: compare and set, by value. It reads the key, and puts on the condition that the
- * version that it has read is still there: of those who expect the same, one wins.
+ * `gramme cas`: compare-and-set by value. It reads the key, checks the value, and writes only if
+ * the version is unchanged. Of several clients that expect the same value, only one succeeds.
  */
 import type { Command } from "commander";
 import type { SuccessOutcome } from "../../client/request/call.ts";

@@ -1,9 +1,8 @@
 /**
- * `gramme put`, `get` and `delete`: one key, one request, one answer.
+ * `gramme put`, `get` and `delete`: single-key commands that each send one request.
  *
- * A read prints the value and nothing else. When concurrent writes left several values, it prints
- * them all, the newest first, and says on stderr how they become one again: by a put with the
- * context of that read.
+ * `get` prints only the value to stdout. If there are siblings, it prints all of them, newest
+ * first, and explains on stderr how to resolve them with a put that carries the read's context.
  */
 import type { Command } from "commander";
 import type { SuccessOutcome } from "../../client/request/call.ts";
@@ -33,7 +32,7 @@ interface GetFlags extends RequestFlags {
   readonly raw?: true;
 }
 
-/** What every key verb has to tell. */
+/** The result fields common to all key commands. */
 export interface OperationResult<Receipt extends object> {
   readonly done: SuccessOutcome;
   readonly receipt: Receipt;
@@ -117,7 +116,7 @@ async function runOperation(
   });
 }
 
-/** In a bucket without contexts they are versions. */
+/** A `cas` bucket uses versions in place of contexts. */
 function versionIn({ mode }: RequestFlags, version: string): { readonly version?: string } {
   return mode === "cas" ? { version } : {};
 }
@@ -131,7 +130,7 @@ export function getDocument(key: string, result: OperationResult<object>): objec
   return { key, found, value, values, siblings, encoding, context, receipt, elapsedMs };
 }
 
-/** `put`: the verb that makes one of several. */
+/** Prints the values of a read. `put` is the command to suggest for resolving siblings. */
 export function printValues(done: SuccessOutcome, isRaw: boolean, put: string): void {
   if (done.kind !== "found") return;
   const { siblings } = done;

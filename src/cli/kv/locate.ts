@@ -25,7 +25,7 @@ interface LocateFlags extends AdminFlags {
 
 const RESPONSE_TIMEOUT_MS = 2_000;
 
-/** What a person makes of it. */
+/** The text shown in the table for each state. */
 const STATE_DESCRIPTIONS: { readonly [State in KeyReplicaState["state"]]: string } = {
   current: "up to date",
   behind: "stale; read repair, hinted handoff or anti-entropy will update it",
@@ -77,27 +77,26 @@ function printReplicas(replicas: readonly KeyReplicaState[]): void {
 }
 
 /**
- * What each node has of one key, compared with the others: its copy as an owner, and what it keeps
- * of it for owners that could not be reached.
+ * One node's copy of a key, as a replica or as a hint, compared with the merge of all copies.
  *
- *     n0   2 versions     all there is
- *     n1   1 version      misses a write
- *     n2   no answer
- *     n3   keeps a write for others
+ *     n0   2 versions     up to date
+ *     n1   1 version      is missing a write
+ *     n2   no response
+ *     n3   stores a hint
  */
 
 interface KeyReplicaState {
   readonly node: NodeId;
   readonly role: "coordinator" | "replica" | "pending replica" | "hint holder";
   readonly state: "current" | "behind" | "absent" | "damaged" | "unresponsive";
-  /** Values, fields and members that are alive in it. */
+  /** The number of live values, fields and members in the copy. */
   readonly versions: number;
-  /** Why nothing is known of it; else empty. */
+  /** The reason why the node could not be read. Empty if it responded. */
   readonly problem: string;
 }
 
 interface ReplicaRead {
-  /** Undefined when it cannot be read. */
+  /** Undefined if the row is corrupt. */
   readonly record: CausalRecord | undefined;
   readonly problem: string;
 }
@@ -149,7 +148,7 @@ function compareReplica(
   return { state: isCurrent ? "current" : "behind", versions, problem };
 }
 
-/** Outlines alone travel: however large the values are, this takes little. */
+/** Fetches only record metadata, so the request is cheap even for large values. */
 async function fetchRecord(
   calls: RetryingCalls,
   node: NodeId,

@@ -40,7 +40,7 @@ function found(...values: readonly Uint8Array[]): SuccessOutcome {
   return { kind: "found", siblings, context: EMPTY_BYTES, receipt: RECEIPT };
 }
 
-test("answer: a receipt names the owners that its masks point at", () => {
+test("outcome document: receipt masks are resolved to node ids", () => {
   // The preference list of every partition here is n2, n0, n1.
   const { answered, stored, hinted } = receiptDocument(RECEIPT, REQUEST, LAYOUT);
   assert.deepEqual(answered, ["n2", "n1"]);
@@ -48,12 +48,12 @@ test("answer: a receipt names the owners that its masks point at", () => {
   assert.deepEqual(hinted, ["n2"]);
 });
 
-test("answer: of a layout that is not known only the positions are told", () => {
+test("outcome document: a receipt from an unknown layout lists only positions", () => {
   const { stored } = receiptDocument({ ...RECEIPT, epoch: 5 }, REQUEST, LAYOUT);
   assert.deepEqual(stored, ["owner-1", "owner-2"]);
 });
 
-test("answer: values are text, or all of them base64", () => {
+test("outcome document: values are either all text or all base64", () => {
   const [text, bytes] = [utf8Encode("né"), new Uint8Array([0xff])];
   assert.deepEqual(valuesDocument(found(text)), { encoding: "utf8", values: ["né"] });
   assert.deepEqual(valuesDocument(found(bytes, text)), {

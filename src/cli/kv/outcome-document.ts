@@ -1,8 +1,8 @@
 /**
- * An outcome as the command line prints it with `--json`: stable fields, all of them always there.
+ * Converts request outcomes to `--json` output. The fields are stable and always present.
  *
- * Values are text where they are UTF-8. If one of a key's values is not, all of them are base64 and
- * `encoding` says so: a script that decodes by it never guesses.
+ * Values are text if they are valid UTF-8. If any value of a key is not, all of them are base64.
+ * The `encoding` field states which, so a script never has to guess.
  */
 import type { SuccessOutcome } from "../../client/request/call.ts";
 import { Context } from "../../client/request/context.ts";
@@ -16,11 +16,11 @@ export interface ReceiptDocument {
   readonly coordinator: NodeId;
   readonly epoch: number;
   readonly needed: number;
-  /** Owners that answered in time, by id. */
+  /** The ids of the replicas that responded in time. */
   readonly answered: readonly string[];
-  /** Owners that hold the write, or exactly what was read. */
+  /** The replicas that stored the write, or that have exactly the data that was read. */
   readonly stored: readonly string[];
-  /** Owners that could not be reached, and for which another node holds it until they can. */
+  /** The unreachable replicas for which another node stored a hint. */
   readonly hinted: readonly string[];
 }
 
@@ -29,13 +29,13 @@ export interface ValuesDocument {
   readonly values: readonly string[];
 }
 
-/** The receipt with names: its masks are positions among those who hold the key's partition. */
+/** Resolves a receipt's bit masks, which index the partition's replicas, to node ids. */
 export function receiptDocument(
   receipt: CoreReceipt,
   request: ClientRequest,
   layout: Layout,
 ): ReceiptDocument {
-  // Of a layout that this client has not heard of yet only the positions are known.
+  // If the client does not have the receipt's layout, only the positions are known.
   const partition = layout.partitioner.of(request.key);
   const isKnown = layout.epochOf(partition) === receipt.epoch;
   const owners = isKnown ? layout.holders(partition).all : [];

@@ -1,6 +1,6 @@
 /**
- * The flags of a request about keys, and the request that they make. What each of them means is the
- * core's word (`core/requests.ts`); nothing is decided here.
+ * Defines the flags of key commands and builds a `ClientRequest` from them. The core defines the
+ * meaning of each option.
  */
 import { InvalidArgumentError, Option, type Command } from "commander";
 import { Context } from "../../client/request/context.ts";
@@ -27,7 +27,7 @@ export interface RequestFlags extends ClusterFlags {
   readonly context?: Uint8Array;
   readonly ifVersion?: string;
   readonly ifAbsent?: true;
-  /** Milliseconds. */
+  /** The time to live in milliseconds. */
   readonly ttl?: number;
 }
 
@@ -78,7 +78,7 @@ const QUORUM_FLAGS = {
   ],
 } as const;
 
-/** For writes: what a get --json told. */
+/** Adds `--context` to a write command. Its value comes from `get --json`. */
 export function contextFlag(command: Command): Command {
   return command.addOption(
     new Option("--context <token>", "replace only the versions read by this get --json").argParser(
@@ -92,13 +92,13 @@ export function contextFlag(command: Command): Command {
   );
 }
 
-/** For writes with `--mode cas`. */
+/** Adds `--if-version`, for writes with `--mode cas`. */
 export function versionFlag(command: Command): Command {
   const description = "with --mode cas: write only if this is the current version";
   return command.option("--if-version <version>", description);
 }
 
-/** For puts. */
+/** Adds `--ttl`, for puts. */
 export function ttlFlag(command: Command): Command {
   return command.addOption(
     new Option("--ttl <time>", "time to live, such as 500ms, 90s, 15m, 12h or 7d").argParser(

@@ -1,10 +1,10 @@
 /**
- * `gramme scan`: what a bucket holds, line by line as it is found.
+ * `gramme scan`: streams the contents of a bucket, one key per line.
  *
- *     greeting<TAB>hello          a key and its value; with --keys the key alone
- *     {"key":"greeting",…}        with --json, which also tells apart what holds line breaks
+ *     user:1<TAB>alice            a key and its value; with --keys, only the key
+ *     {"key":"user:1",…}          with --json, which is unambiguous for values with line breaks
  *
- * Whoever reads slowly slows the scan, and who stops reading ends it.
+ * A slow reader slows the scan down, and closing the pipe ends it.
  */
 import { once } from "node:events";
 import type { Command } from "commander";
@@ -35,7 +35,7 @@ interface ScanFlags extends ClusterFlags {
   readonly r?: ConsistencyLevel;
 }
 
-/** Bytes as a document says them. */
+/** Bytes encoded for JSON output. */
 interface EncodedText {
   readonly text: string;
   readonly encoding: "utf8" | "base64";
@@ -99,7 +99,7 @@ function encodeText(input: UserKey): EncodedText {
   return { text: Buffer.from(input).toString("base64"), encoding: "base64" };
 }
 
-/** Bytes as they are, a tab between them. */
+/** Joins the raw key and value with a tab. */
 function lineOf(key: UserKey, value?: Uint8Array): Uint8Array {
   const tail = value === undefined ? [LINE_END] : [TAB, value, LINE_END];
   return Buffer.concat([typeof key === "string" ? utf8Encode(key) : key, ...tail]);

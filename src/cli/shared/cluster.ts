@@ -1,6 +1,6 @@
 /**
- * The way of the command line into a cluster: a remote client for as long as a verb runs, and one
- * request after the other through it, each tried again once where that means the same.
+ * Connects CLI commands to a cluster. A command uses one remote client for its whole run, and a
+ * request is retried once if that is safe.
  */
 import { ConnectError } from "../../client/remote/connect-error.ts";
 import { RemoteClient } from "../../client/remote/remote-client.ts";
@@ -12,7 +12,7 @@ import { retryBudget } from "../../core/retry/retries.ts";
 import type { TlsFiles } from "../../net/tls/credentials.ts";
 import { nodesOf, type ClusterFlags, tlsOf } from "./flags.ts";
 
-/** Hands the cluster to `use`, and leaves it afterwards, whatever happened. */
+/** Connects, calls `use`, and always closes the client afterward. */
 export async function withCluster<T>(
   flags: ClusterFlags,
   use: (client: RemoteClient) => Promise<T>,
@@ -40,10 +40,10 @@ export async function connectToCluster(
   }
 }
 
-/** One for all that a verb asks. */
+/** All requests of a command share one retry budget. */
 const RETRY_BUDGET = retryBudget();
 
-/** Rejects with a GrammeError for every outcome that is a failure. */
+/** Rejects with a GrammeError if the request fails. */
 export function sendRequest(
   client: RemoteClient,
   request: ClientRequest,

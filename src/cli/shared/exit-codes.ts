@@ -1,18 +1,18 @@
 /**
- * How the command line ends, as a number that scripts can act on.
+ * The exit codes of the CLI.
  *
- *     0  done                                         10  sim: a node threw
- *     1  the key is not there                         11  sim: a promise was broken
- *     2  wrong usage, or an invalid setting           12  sim: the cluster did not recover
- *     3  unavailable: too few nodes, or overload      13  sim: what must happen never did
- *     4  nobody knows whether the write happened      70  a bug in this program
- *     5  a directory cannot be used, or its disk failed
- *     6  inspect, backup, verify, restore: damage was found
- *     7  there is another version than the one that was to be replaced
+ *     0  success                                      10  sim: a node crashed
+ *     1  key not found                                11  sim: a safety violation
+ *     2  usage error or invalid setting               12  sim: the cluster did not recover
+ *     3  unavailable: too few nodes, or overload      13  sim: a required event never occurred
+ *     4  the outcome of a write is unknown            70  a bug in this program
+ *     5  a directory is unusable, or its disk failed
+ *     6  inspect, backup, verify, restore, repair: corruption found
+ *     7  version conflict
  *
- * Absent, not-enough-replies and unknown-outcome are three different numbers because they are three
- * different answers (law 4): the first is a fact, the second may be tried again at once, the third
- * only by somebody who knows what the write means.
+ * Not found, unavailable and unknown outcome have separate codes because scripts must treat them
+ * differently. The first is a definite result, the second can be retried immediately, and the third
+ * can be retried only if the caller knows that repeating the write is safe.
  */
 import type { ErrorCode } from "../../client/request/gramme-error.ts";
 
@@ -34,11 +34,11 @@ export const EXIT = {
 
 export type ExitCode = (typeof EXIT)[keyof typeof EXIT];
 
-/** An end that was foreseen: what to say, and how to end. Anything else that is thrown is a bug. */
+/** An expected failure with a message and an exit code. Errors of unrecognized types are bugs. */
 export class CommandError extends Error {
   override readonly name = "CommandError";
   readonly exitCode: ExitCode;
-  /** What to do about it; empty when the message says it all. */
+  /** The suggested next step, or empty if the message is enough. */
   readonly hint: string;
 
   constructor(exitCode: ExitCode, message: string, hint = "") {

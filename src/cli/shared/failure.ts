@@ -1,8 +1,7 @@
 /**
- * Everything that can go wrong, told in one form: a line for people, a document for scripts, and an
- * exit code.
+ * Reports any error in a uniform way: a line of text or a JSON document, and an exit code.
  *
- *     error: QUORUM_NOT_MET: put failed, needed 2, got 1: too few owners can be reached …
+ *     error: QUORUM_NOT_MET: put failed, needed 2, got 1: …
  *     { "error": { "code": "QUORUM_NOT_MET", "needed": 2, "got": 1, "retryable": true, … } }
  */
 import type { ErrorCode } from "../../client/request/gramme-error.ts";
@@ -15,12 +14,12 @@ import { printJson, printStderr, printError } from "./output.ts";
 
 interface Failure {
   readonly exitCode: ExitCode;
-  /** With the hint, where the error brought one of its own. */
+  /** For a GrammeError, the message already includes the hint. */
   readonly message: string;
   readonly document: ErrorDocument;
 }
 
-/** What `--json` prints under "error". Every field is always there. */
+/** The "error" object in `--json` output. Every field is always present. */
 interface ErrorDocument {
   readonly code: ErrorCode | "BUG";
   readonly message: string;
@@ -31,7 +30,7 @@ interface ErrorDocument {
   readonly retryAfterMs: number | null;
 }
 
-/** Says what happened and answers the exit code. */
+/** Prints the error and returns its exit code. */
 export function reportFailure(error: unknown, json: boolean): ExitCode {
   const { exitCode, message, document } = failureOf(error);
   if (json) printJson({ error: document });
@@ -41,7 +40,7 @@ export function reportFailure(error: unknown, json: boolean): ExitCode {
   return exitCode;
 }
 
-/** The document of one failure among others that succeeded. */
+/** Returns the JSON form of an error, for commands that report several failures. */
 export function errorDocument(error: unknown): ErrorDocument {
   return failureOf(error).document;
 }
@@ -60,7 +59,7 @@ function failureOf(error: unknown): Failure {
     return createFailure(EXIT.usage, "INVALID_ARGUMENT", error.message, error.hint);
   }
   if (error instanceof DirectoryError || error instanceof MissingPackageError) {
-    // What to do stands in the message.
+    // The message already includes the next step.
     return createFailure(EXIT.storage, "OPEN_FAILED", error.message, "");
   }
   return createFailure(EXIT.bug, "BUG", "this is a bug in gramme", "please report it");

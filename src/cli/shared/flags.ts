@@ -1,9 +1,9 @@
 /**
- * Flags from text to values, and the flags that several verbs share.
+ * Flag parsers, and the flags that several commands share.
  *
- * A value that cannot be is refused with the flag, the value and the reason, before anything is
- * sent: the process ends with exit code 2. Most flags may also come from a GRAMME_… variable of the
- * environment; a flag that is given wins over it.
+ * An invalid value is rejected before any request is sent, with exit code 2 and a message that
+ * names the flag, the value and the reason. Many flags can also be set with a GRAMME_… environment
+ * variable; the flag takes precedence.
  */
 import { Option, type Command, InvalidArgumentError } from "commander";
 import type { Level } from "../../core/protocol/requests.ts";
@@ -14,7 +14,7 @@ import { CommandError, EXIT } from "./exit-codes.ts";
 export const BASE_PORT_DEFAULT = 7400;
 export const NODE_DEFAULT: string = `127.0.0.1:${BASE_PORT_DEFAULT}`;
 
-/** A flag whose text becomes a number within bounds. */
+/** Returns a parser for an integer from `min` to `max`. */
 export function integerIn(min: number, max: number): (text: string) => number {
   return (text) => {
     const value = /^[0-9]+$/.test(text) ? Number(text) : NaN;
@@ -31,14 +31,14 @@ export function numberIn(min: number, max: number): (text: string) => number {
   };
 }
 
-/** How many owners: a number, or a word that means one for any number of replicas. */
+/** Parses a replica count: a number, or a level that adapts to the replication factor. */
 export function parseLevel(text: string): Exclude<Level, "default"> {
   if (text === "one" || text === "quorum" || text === "all") return text;
   if (/^[0-9]{1,2}$/.test(text) && Number(text) >= 1 && Number(text) <= 16) return Number(text);
   throw new InvalidArgumentError("Expected one, quorum, all, or a number from 1 to 16.");
 }
 
-/** A flag that may be repeated, or given once with commas. */
+/** Parses addresses from a flag that is repeated or has a comma-separated list. */
 export function parseAddresses(
   text: string,
   before: readonly string[] | undefined,
@@ -48,14 +48,14 @@ export function parseAddresses(
   return [...(before ?? []), ...added];
 }
 
-/** What nobody can dial, whoever listens. */
+/** Rejects an address that is malformed or has port 0. */
 export function assertDialable(address: string): void {
   const parsed = parseAddress(address);
   if ("problem" in parsed) throw new InvalidArgumentError(`${capitalize(parsed.problem)}.`);
   if (parsed.port === 0) throw new InvalidArgumentError("Cannot connect to port 0.");
 }
 
-/** What every verb that talks to a cluster has. */
+/** The flags of every command that connects to a cluster. */
 export interface ClusterFlags extends TlsFlags {
   readonly node?: readonly string[];
   readonly timeout?: number;
@@ -104,7 +104,7 @@ export function nodesOf(flags: ClusterFlags): readonly string[] {
   return flags.node ?? [NODE_DEFAULT];
 }
 
-/** Adds worked examples below the help of a verb. */
+/** Appends examples to a command's help. */
 export function addExamples(
   command: Command,
   lines: readonly (readonly [string, string])[],
@@ -116,15 +116,12 @@ export function addExamples(
   return command.addHelpText("after", `\nExamples:\n${text.join("\n")}`);
 }
 
-/** The first letter of a sentence that began as a clause. */
+/** Capitalizes the first letter, to turn a clause into a sentence. */
 export function capitalize(text: string): string {
   return `${text.slice(0, 1).toUpperCase()}${text.slice(1)}`;
 }
 
-/**
- * Certificates on the command line: the same three flags for nodes and for whoever talks to them,
- * or the same three variables of the environment.
- */
+/** The TLS flags, which can also be set through environment variables. */
 
 export interface TlsFlags {
   readonly tlsCert?: string;
@@ -132,7 +129,7 @@ export interface TlsFlags {
   readonly tlsCa?: string;
 }
 
-/** Nothing for plain TCP. */
+/** Returns undefined if no TLS flag is set, which selects plain TCP. */
 export function tlsOf({ tlsCert, tlsKey, tlsCa }: TlsFlags): TlsFiles | undefined {
   if (tlsCert === undefined && tlsKey === undefined && tlsCa === undefined) return undefined;
   if (tlsCa === undefined) {

@@ -1,6 +1,4 @@
-/**
- * Standard input, whole and bounded: a pipe that never ends must not fill the memory (law 7).
- */
+/** Reads all of standard input, with a size limit so that an endless pipe cannot exhaust memory. */
 import { CommandError, EXIT } from "./exit-codes.ts";
 
 const INPUT_BYTES_MAX = 64 * 1024 * 1024;

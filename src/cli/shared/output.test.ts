@@ -2,10 +2,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { formatBytes, formatDuration, formatTable } from "./output.ts";
 
-// What is compared here is the text, whatever the terminal that runs the tests can do.
+// Compare plain text, even if the test terminal supports color.
 process.env["NO_COLOR"] = "1";
 
-test("output: a table is as wide as its cells, numbers to the right, no blanks at the end", () => {
+test("output: a table fits its cells, right-aligns numbers and has no trailing spaces", () => {
   const text = formatTable({
     head: ["NODE", "KEYS", "STATE"],
     right: ["KEYS"],
@@ -21,7 +21,7 @@ test("output: a table is as wide as its cells, numbers to the right, no blanks a
   ]);
 });
 
-test("output: painted cells are as wide as they look", () => {
+test("output: color codes do not count toward cell width", () => {
   const rows = [
     ["\u001b[32mup\u001b[39m", "x"],
     ["down", "y"],
@@ -31,7 +31,7 @@ test("output: painted cells are as wide as they look", () => {
   assert.equal(second, "down  y");
 });
 
-test("output: bytes and durations as people say them", () => {
+test("output: sizes and durations use readable units", () => {
   const bytes = [0, 999, 1_500, 12_000_000, 2e9, 3e15];
   assert.deepEqual(bytes.map(formatBytes), [
     "0 B",

@@ -1,9 +1,9 @@
 /**
- * What the command line says, and where: answers on stdout, everything about them on stderr, so
- * that `gramme get key > file` holds the value and nothing else.
+ * Output helpers for the CLI. Results go to stdout and diagnostics to stderr, so `gramme get key >
+ * file` captures only the value.
  *
- * Colour is an extra for people. It is left out when the stream is no terminal, when NO_COLOR is
- * set, or when the terminal has none; no meaning hangs on it. FORCE_COLOR asks for it regardless.
+ * Color never carries meaning by itself. It is off if NO_COLOR is set or the stream is not a color
+ * terminal. FORCE_COLOR turns it on for any stream.
  */
 import { styleText, stripVTControlCharacters } from "node:util";
 
@@ -14,12 +14,12 @@ export function print(line: string): void {
   process.stdout.write(`${line}\n`);
 }
 
-/** One document on one line: what stands between two line breaks can be parsed. */
+/** Prints a document on one line, so that each output line can be parsed separately. */
 export function printJson(document: unknown): void {
   print(JSON.stringify(document));
 }
 
-/** Where stderr is a log, nothing else may stand between its lines. */
+/** If stderr carries a structured log, all diagnostics must go through the logger. */
 interface Log {
   info(line: string): void;
   warn(line: string): void;
@@ -51,11 +51,11 @@ export function colorize(style: TextStyle, text: string, stream: Stream = proces
 export interface TextTable {
   readonly head: readonly string[];
   readonly rows: readonly (readonly string[])[];
-  /** Columns of numbers: their last digits stand below each other. */
+  /** The headings of the right-aligned columns. */
   readonly right?: readonly string[];
 }
 
-/** Columns as wide as they need, two spaces apart. Cells may be painted. */
+/** Formats columns to fit their content, two spaces apart. Cells may contain color codes. */
 export function formatTable({ head, rows, right = [] }: TextTable): string {
   const widths = head.map((title, column) =>
     Math.max(title.length, ...rows.map((row) => width(row[column] ?? ""))),
@@ -72,7 +72,7 @@ export function formatTable({ head, rows, right = [] }: TextTable): string {
   return [colorize("bold", formatLine(head)), ...rows.map(formatLine)].join("\n");
 }
 
-/** A number of bytes, as people say it: 999 B, 1.5 kB, 2.0 GB. */
+/** Formats a size in decimal units: 999 B, 1.5 kB, 2.0 GB. */
 export function formatBytes(bytes: number): string {
   const units = ["B", "kB", "MB", "GB", "TB"];
   let amount = bytes;
@@ -84,7 +84,7 @@ export function formatBytes(bytes: number): string {
   return `${unit === 0 ? amount : amount.toFixed(1)} ${units[unit]}`;
 }
 
-/** A stretch of time in its two largest units: 850 ms, 12 s, 3 min 20 s, 2 h 5 min, 4 d 1 h. */
+/** Formats a duration in at most two units: 850 ms, 12 s, 3 min 20 s, 2 h 5 min, 4 d 1 h. */
 export function formatDuration(ms: number): string {
   if (ms < 1_000) return `${Math.round(ms)} ms`;
   const seconds = Math.floor(ms / 1_000);

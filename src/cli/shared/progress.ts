@@ -1,6 +1,6 @@
 /**
- * How far a long job is: one line that is written over on a terminal, a line every few seconds
- * elsewhere. On stderr, since it is no result.
+ * Shows the progress of a long operation on stderr: one line redrawn in place on a terminal, or a
+ * new line every few seconds otherwise.
  */
 import { printStderr, formatDuration } from "./output.ts";
 
@@ -21,13 +21,13 @@ export class Progress {
     this.#unit = unit;
   }
 
-  /** One more is done. */
+  /** Counts one more item as done. */
   step(extra = ""): void {
     this.#done += 1;
     this.update(extra);
   }
 
-  /** Nothing more is done, and there may be other news. */
+  /** Refreshes the display without counting an item. */
   update(extra = ""): void {
     const now = performance.now();
     const everyMs = this.#isTerminal ? REDRAW_INTERVAL_MS : LOG_INTERVAL_MS;
@@ -42,7 +42,7 @@ export class Progress {
     if (this.#isTerminal && this.#reportedAt > 0) process.stderr.write("\r\u001b[K");
   }
 
-  /** One that is longer than the terminal is wide could not be written over. */
+  /** Truncates to the terminal width, because a wrapped line cannot be redrawn. */
   #renderBar(line: string): string {
     const filled = Math.min(BAR_COLUMNS, Math.floor((BAR_COLUMNS * this.#done) / this.#total));
     const bar = "█".repeat(filled).padEnd(BAR_COLUMNS, "░");

@@ -1,6 +1,6 @@
 /**
- * The wish that this process should end, as the system and a terminal express it. Only the first is
- * heard: a second Ctrl-C ends the process at once, as it does everywhere.
+ * Waits for a request to stop the process. Only the first signal is handled, so a second Ctrl-C
+ * terminates the process immediately.
  */
 const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 
@@ -14,7 +14,7 @@ export function waitForStopSignal(): Promise<void> {
   });
 }
 
-/** Whoever started this process with a channel to it is gone. */
+/** Resolves when the IPC channel to the parent process closes. Never resolves without a channel. */
 export function waitForParentExit(): Promise<void> {
   return new Promise((resolve) => {
     if (process.send === undefined) return;

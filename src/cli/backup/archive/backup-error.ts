@@ -1,10 +1,10 @@
-/** A backup or a restore that cannot go on, in words for its operator. */
+/** The error type for a backup, verification or restore that cannot continue. */
 export type BackupErrorKind = "directory" | "damaged" | "unavailable";
 
 export class BackupError extends Error {
   override readonly name = "BackupError";
   readonly problem: BackupErrorKind;
-  /** What to do about it; empty when the message says it all. */
+  /** The suggested next step, or empty if the message is enough. */
   readonly hint: string;
 
   constructor(problem: BackupErrorKind, message: string, hint = "") {
@@ -13,7 +13,7 @@ export class BackupError extends Error {
     this.hint = hint;
   }
 
-  /** Of something that the file system refused; anything else stays what it is. */
+  /** Wraps a file system error. Any other error is returned unchanged. */
   static fromSystemError(path: string, error: unknown): unknown {
     const code = systemErrorCode(error);
     if (code === undefined) return error;
@@ -25,7 +25,7 @@ export class BackupError extends Error {
   }
 }
 
-/** Undefined for an error that no call of the system has given. */
+/** Returns undefined if the error did not come from a system call. */
 export function systemErrorCode(error: unknown): string | undefined {
   if (!(error instanceof Error) || !("errno" in error) || !("code" in error)) return undefined;
   return typeof error.code === "string" ? error.code : undefined;

@@ -1,4 +1,7 @@
-/** Backups on a disk: written, read, damaged in every place, and cut short at every length. */
+/**
+ * Tests backup files on disk: round trips, corruption of every byte, and truncation at every
+ * length.
+ */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { basename, join } from "node:path";
@@ -47,7 +50,7 @@ async function recordsIn(dir: string, manifest: Manifest): Promise<ReadonlyMap<s
   return records;
 }
 
-/** The places that are found damaged, or that it cannot be read at all. */
+/** Returns the corrupt locations, or the error if the backup cannot be read at all. */
 async function damageIn(dir: string): Promise<readonly string[]> {
   try {
     return (await check(dir)).damage.map(({ file, problem }) => `${file}: ${problem}`);
@@ -72,7 +75,7 @@ for (const [golden, hasRegisters] of [
   });
 }
 
-test("backup: the fixture is read as what it was made of", async () => {
+test("backup: the v1 fixture decodes to its original records", async () => {
   const { manifest, entries, tombstones, damage, missing } = await check(FIXTURE);
   assert.deepEqual(
     { entries, tombstones, damage, missing },
@@ -88,7 +91,7 @@ test("backup: the fixture is read as what it was made of", async () => {
   assert.equal(records.get("b/two"), Buffer.from(encodeRecord(valueOf(4, 5))).toString("hex"));
 });
 
-test("backup: registers are read apart from records, whatever their bytes", async () => {
+test("backup: register values are not decoded as records", async () => {
   const verified = await check(FIXTURE_WITH_REGISTERS);
   const { manifest, entries, tombstones, registers, damage } = verified;
   assert.deepEqual(
@@ -99,7 +102,7 @@ test("backup: registers are read apart from records, whatever their bytes", asyn
   assert.deepEqual([records.get("locks/one"), records.get("locks/empty")], ["010203", ""]);
 });
 
-test("backup: what it spreads over several files is all there", async () => {
+test("backup: data can span several files, and swapped files are detected", async () => {
   const dir = newDirectory();
   const manifest = await writeSmall(dir, 100);
   assert.deepEqual(filesIn(dir), ["data-0001", "data-0002", "manifest.json"]);
@@ -109,10 +112,10 @@ test("backup: what it spreads over several files is all there", async () => {
   fs.renameSync(join(dir, "data-0002"), join(dir, "data-0001"));
   fs.renameSync(join(dir, "other"), join(dir, "data-0002"));
   const damage = await damageIn(dir);
-  assert.equal(damage.filter((each) => each.includes("does not begin like")).length, 2);
+  assert.equal(damage.filter((each) => each.includes("file header does not match")).length, 2);
 });
 
-test("backup: every changed byte is found", async () => {
+test("backup: a change to any byte is detected", async () => {
   const dir = newDirectory();
   await writeSmall(dir, undefined, true);
   for (const name of filesIn(dir)) {
@@ -129,7 +132,7 @@ test("backup: every changed byte is found", async () => {
   assert.deepEqual(await damageIn(dir), []);
 });
 
-test("backup: every end that is missing, and every byte too many, is found", async () => {
+test("backup: any truncation or trailing byte is detected", async () => {
   const dir = newDirectory();
   await writeSmall(dir);
   for (const name of filesIn(dir)) {
@@ -140,12 +143,12 @@ test("backup: every end that is missing, and every byte too many, is found", asy
       assert.notEqual((await damageIn(dir)).length, 0, `${length} bytes of ${name}`);
     }
     fs.writeFileSync(path, Buffer.concat([good, Buffer.of(0)]));
-    assert.notEqual((await damageIn(dir)).length, 0, `one byte more of ${name}`);
+    assert.notEqual((await damageIn(dir)).length, 0, `one extra byte in ${name}`);
     fs.writeFileSync(path, good);
   }
 });
 
-test("backup: damage is named by its place, and what is behind it is still read", async () => {
+test("backup: corruption is reported with its location, and later blocks are still read", async () => {
   const dir = newDirectory();
   await writeSmall(dir);
   const path = join(dir, "data-0001");
@@ -158,25 +161,25 @@ test("backup: damage is named by its place, and what is behind it is still read"
     file: "data-0001",
     offset: 24,
     partition: null,
-    problem: "383 bytes of entries of partition 2 are damaged",
+    problem: "checksum mismatch in 383 bytes of partition 2",
   });
   assert.deepEqual(damage[1], {
     file: null,
     offset: null,
     partition: 2,
-    problem: "0 entries, it should have 3",
+    problem: "found 0 entries, expected 3",
   });
   assert.equal(damage.length, 2);
 });
 
-test("backup: a missing file is found", async () => {
+test("backup: a missing file is detected", async () => {
   const dir = newDirectory();
   await writeSmall(dir);
   fs.rmSync(join(dir, "data-0001"));
-  assert.match((await damageIn(dir))[0]!, /data-0001: it cannot be opened: ENOENT/);
+  assert.match((await damageIn(dir))[0]!, /data-0001: cannot open the file: ENOENT/);
 });
 
-test("backup: blocks of a backup with another id are refused", async () => {
+test("backup: a data file from another backup is rejected", async () => {
   const [one, other] = [newDirectory(), newDirectory()];
   await writeSmall(one);
   const writer = await BackupWriter.create(
@@ -188,37 +191,37 @@ test("backup: blocks of a backup with another id are refused", async () => {
   const files = manifestIn(one).files;
   const bytes = encodeManifest({ ...manifestIn(other), files });
   fs.writeFileSync(join(other, "manifest.json"), bytes);
-  assert.match((await damageIn(other))[0]!, /does not begin like this file of this backup/);
+  assert.match((await damageIn(other))[0]!, /the file header does not match the backup id/);
 });
 
-test("backup: what is not finished is none", async () => {
+test("backup: an unfinished, missing or empty directory is rejected", async () => {
   const dir = newDirectory();
   await writeSmall(dir);
   fs.rmSync(join(dir, "manifest.json"));
-  await assert.rejects(check(dir), /a backup that was interrupted: it has no manifest/);
-  await assert.rejects(check(newDirectory()), /it is not there/);
-  await assert.rejects(check(fs.mkdtempSync(newDirectory())), /it is empty/);
+  await assert.rejects(check(dir), /the backup was interrupted and has no manifest/);
+  await assert.rejects(check(newDirectory()), /no such directory/);
+  await assert.rejects(check(fs.mkdtempSync(newDirectory())), /the directory is empty/);
 });
 
-test("backup: only a new or an empty directory is written into", async () => {
+test("backup: the destination must be a new or empty directory", async () => {
   const dir = newDirectory();
   fs.mkdirSync(dir);
   await writeSmall(dir);
   const before = filesIn(dir);
-  await assert.rejects(BackupWriter.create(dir, SMALL_ID), /it holds a backup/);
+  await assert.rejects(BackupWriter.create(dir, SMALL_ID), /already contains a backup/);
   assert.deepEqual(filesIn(dir), before);
   const incomplete = newDirectory();
   fs.mkdirSync(incomplete);
   fs.writeFileSync(join(incomplete, "data-0001.unfinished"), "");
-  await assert.rejects(BackupWriter.create(incomplete, SMALL_ID), /it holds half a backup/);
+  await assert.rejects(BackupWriter.create(incomplete, SMALL_ID), /contains an unfinished backup/);
   const other = newDirectory();
   fs.mkdirSync(other);
   fs.writeFileSync(join(other, "notes"), "");
-  await assert.rejects(BackupWriter.create(other, SMALL_ID), /it is not empty/);
+  await assert.rejects(BackupWriter.create(other, SMALL_ID), /the directory is not empty/);
   await assert.rejects(BackupWriter.create(join(other, "notes"), SMALL_ID), /EEXIST|ENOTDIR/);
 });
 
-test("backup: of two that begin at once one gets the directory", async () => {
+test("backup: only one of two concurrent writers gets the directory", async () => {
   const dir = newDirectory();
   const started = await Promise.allSettled([
     BackupWriter.create(dir, SMALL_ID),
@@ -226,12 +229,12 @@ test("backup: of two that begin at once one gets the directory", async () => {
   ]);
   const reasons = started.flatMap((each) => (each.status === "rejected" ? [each.reason] : []));
   assert.equal(reasons.length, 1);
-  assert.match(String(reasons[0]), /it holds half a backup/);
+  assert.match(String(reasons[0]), /contains an unfinished backup/);
   for (const each of started) if (each.status === "fulfilled") await each.value.abort();
   assert.deepEqual(filesIn(dir), []);
 });
 
-test("backup: what is given up is removed, and nothing beside it", async () => {
+test("backup: abort removes only the files that the writer created", async () => {
   const dir = newDirectory();
   const writer = await BackupWriter.create(dir, SMALL_ID, 100);
   const copy = new PartitionCopy(2, writer);
@@ -245,16 +248,16 @@ test("backup: what is given up is removed, and nothing beside it", async () => {
   assert.deepEqual(filesIn(dir), ["notes"]);
 });
 
-test("backup: what the file system says is told; anything else is no problem of a directory", () => {
+test("backup: file system errors are wrapped, and other errors pass through", () => {
   const full = Object.assign(new Error("ENOSPC: no space left"), { code: "ENOSPC", errno: -28 });
   const caught = BackupError.fromSystemError("/mnt/x", full) as BackupError;
   assert.equal(caught.message, "/mnt/x: ENOSPC: no space left");
-  assert.match(caught.hint, /make room there/);
+  assert.match(caught.hint, /free some disk space/);
   const bug = new TypeError("x is not a function");
   assert.equal(BackupError.fromSystemError("/mnt/x", bug), bug);
 });
 
-test("backup: a manifest of a newer version is not damaged, but cannot be used", async () => {
+test("backup: a newer manifest version is reported as unusable, not as corrupt", async () => {
   const dir = newDirectory();
   fs.mkdirSync(dir);
   const manifest = manifestIn(FIXTURE);
@@ -268,7 +271,7 @@ test("backup: a manifest of a newer version is not damaged, but cannot be used",
   assert.deepEqual(problems, ["directory", "damaged"]);
 });
 
-test("backup: whatever field of a manifest is of another kind is named", () => {
+test("backup: a manifest field of the wrong type is named in the error", () => {
   const manifest = manifestIn(FIXTURE_WITH_REGISTERS);
   const row = { node: "n1", partition: 1, bucket: "b", key: "k", encoding: "utf8", isSaved: true };
   const good = JSON.stringify({ ...manifest, damaged: { count: 1, rows: [row] } });
@@ -282,7 +285,7 @@ test("backup: whatever field of a manifest is of another kind is named", () => {
         Object.assign(at, { [name]: wrong });
         const decoded = decodeManifest(encodeManifest(root as Manifest));
         assert.ok("problem" in decoded, `${here}: ${JSON.stringify(wrong)}`);
-        assert.match(decoded.problem, /it has version|is missing or invalid/);
+        assert.match(decoded.problem, /unsupported format version|is missing or invalid/);
         if (wrong === null) assert.ok(decoded.problem.includes(here), decoded.problem);
         seen++;
       }
@@ -296,22 +299,22 @@ test("backup: whatever field of a manifest is of another kind is named", () => {
   assert.ok(seen > 500, `${seen} changes`);
 });
 
-test("backup: a manifest whose parts do not belong together, or that leads elsewhere, is refused", () => {
+test("backup: a manifest that is inconsistent or points outside the directory is rejected", () => {
   const manifest = manifestIn(FIXTURE);
   const problemOf = (changes: Partial<Manifest>): string => {
     const decoded = decodeManifest(encodeManifest({ ...manifest, ...changes }));
     return "problem" in decoded ? decoded.problem : "";
   };
   assert.equal(problemOf({}), "");
-  assert.match(problemOf({ version: 3 }), /version 3, and this program reads versions 1 and 2/);
-  assert.match(problemOf({ id: "../../../etc" }), /its field backup.id is missing or invalid/);
+  assert.match(problemOf({ version: 3 }), /version 3; this program reads versions 1 and 2/);
+  assert.match(problemOf({ id: "../../../etc" }), /field backup.id is missing or invalid/);
   const file = { name: "data-0001", bytes: 1, blocks: 1 };
   const outside = { ...file, name: "../data-0001" };
-  assert.match(problemOf({ files: [outside] }), /its file 1 is named ..\/data-0001/);
-  assert.match(problemOf({ files: [file, file] }), /its file 2 is named data-0001/);
+  assert.match(problemOf({ files: [outside] }), /file 1 has the unexpected name ..\/data-0001/);
+  assert.match(problemOf({ files: [file, file] }), /file 2 has the unexpected name data-0001/);
   assert.match(problemOf({ partitions: manifest.partitions.slice(1) }), /lists 15 of 16/);
   const swapped = manifest.partitions.toReversed();
-  assert.match(problemOf({ partitions: swapped }), /partition 0 is not where it should be/);
+  assert.match(problemOf({ partitions: swapped }), /partition 0 is out of order/);
 });
 
 function manifestIn(dir: string): Manifest {

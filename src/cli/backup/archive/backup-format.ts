@@ -1,19 +1,19 @@
 /**
- * The data files of a backup as bytes: `docs/internals/formats/backup.md` draws them, and a
- * change here is a change there first.
+ * Encodes and decodes the data files of a backup. The format is specified in
+ * `docs/internals/formats/backup.md`; update that page before changing it here.
  *
  *     file    "GRMB" │ version u16 │ 0 u16 │ id u8 x 8 │ number u32 │ checksum u32 │ block …
  *     block   length u32 │ partition u16 │ content u16 │ checksum u32 │ entries │ checksum u32
  *     entry   key: varint length, bytes │ record: varint length, bytes
  *
- * Example, the block of one entry, "b/k" with a record of two bytes:
+ * For example, a block with one entry, the key "b/k" with a two-byte record:
  *
  *     00 00 00 07 | 00 05 | 00 00 | .. .. .. .. | 03 62 2f 6b | 02 01 02 | .. .. .. ..
- *     length        partition 5     of the head   key           record     of the entries
+ *     length        partition 5     header CRC    key           record     entries CRC
  *
- * The checksum of a file's head begins that of each block's head, which covers where the block lies
- * and begins that of its entries. So bytes that are right in themselves but lie elsewhere than they
- * were written are found too.
+ * Checksums are chained. The file header's checksum seeds each block header's checksum, which also
+ * covers the block's offset and seeds the checksum of the entries. An intact block in the wrong
+ * file or at the wrong offset is therefore detected too.
  */
 import { assert } from "../../../core/base/assert.ts";
 import { ByteReader, ByteWriter } from "../../../core/base/bytes.ts";
@@ -22,37 +22,37 @@ import type { Key } from "../../../core/model/ring/key.ts";
 import { PARTITION_COUNT_MAX } from "../../../core/model/ring/slot.ts";
 import { readKey, writeKey } from "../../../core/protocol/key-codec.ts";
 
-/** Of a file's head and the frames of its blocks; the manifest has the version of the backup. */
+/** The version of the file header and block framing. The manifest has its own version. */
 const FILE_VERSION = 1;
 export const FILE_HEADER_BYTES = 24;
 export const BLOCK_HEADER_BYTES = 12;
-/** Of a block without its entries. */
+/** The size of a block, excluding its entries. */
 export const BLOCK_OVERHEAD_BYTES: number = BLOCK_HEADER_BYTES + 4;
 
 const MAGIC = 0x4752_4d42;
 const ID_BYTES = 8;
 const CHECKSUM_BYTES = 4;
 
-/** What the entries of a block are. Order is that of the format: append only. */
+/** The kinds of entries in a block. The index is stored on disk, so only append to this list. */
 export const BLOCK_CONTENTS = ["records", "registers"] as const;
 export type BlockContent = (typeof BLOCK_CONTENTS)[number];
 
-/** An entry inside the bytes of its block. */
+/** A decoded entry and its position in the block body. */
 export interface BlockEntry {
   readonly key: Key;
-  /** Of a register, its value. */
+  /** The encoded record, or the plain value in a block of registers. */
   readonly record: Uint8Array;
-  /** Where all of the entry lies. */
+  /** The byte range of the whole entry. */
   readonly start: number;
   readonly end: number;
 }
 
 export interface BlockHeader {
-  /** Of the entries. */
+  /** The length of the entries in bytes. */
   readonly length: number;
   readonly partition: number;
   readonly content: BlockContent;
-  /** What the checksum of the entries begins with. */
+  /** The header checksum, which seeds the checksum of the entries. */
   readonly checksum: number;
 }
 
@@ -68,12 +68,12 @@ export function encodeFileHeader(id: Uint8Array, number: number): Uint8Array {
   return writer.finishExact();
 }
 
-/** What the checksums of the blocks of this file begin with. */
+/** Returns the seed for the block checksums in this file. */
 export function fileHeaderChecksum(header: Uint8Array): number {
   return crc32c(header, 0, FILE_HEADER_BYTES - CHECKSUM_BYTES, 0);
 }
 
-/** A block that is being filled. */
+/** A block under construction. */
 export class Block {
   readonly partition: number;
   readonly #content: BlockContent;
@@ -94,7 +94,7 @@ export class Block {
     return this.#writer.length - BLOCK_HEADER_BYTES;
   }
 
-  /** Answers the bytes of the entry: a view that is good until the next one. */
+  /** Appends an entry and returns a view of its bytes, valid until the next call. */
   add(key: Key, record: Uint8Array): Uint8Array {
     const start = this.#writer.length;
     writeKey(this.#writer, key);
@@ -102,7 +102,7 @@ export class Block {
     return this.#writer.bytes.subarray(start, this.#writer.length);
   }
 
-  /** The block as it lies at this offset of a file: a view until the block is cleared. */
+  /** Encodes the block for this file offset. The returned view is valid until `clear`. */
   seal(fileChecksum: number, offset: number): Uint8Array {
     const writer = this.#writer;
     const { length } = this;
@@ -115,7 +115,7 @@ export class Block {
   }
 }
 
-/** Undefined for bytes that are not the head of a block at this place. */
+/** Returns undefined unless the bytes are a valid block header for this file and offset. */
 export function decodeBlockHeader(
   header: Uint8Array,
   fileChecksum: number,
@@ -131,14 +131,14 @@ export function decodeBlockHeader(
   return { length, partition, content, checksum };
 }
 
-/** True when these are the entries, with their checksum behind them, of the block of that head. */
+/** Checks `body` (the entries followed by their checksum) against the block header. */
 export function isValidBlockBody(header: BlockHeader, body: Uint8Array): boolean {
   if (body.length !== header.length + CHECKSUM_BYTES) return false;
   const reader = new ByteReader(body, header.length);
   return reader.u32() === crc32c(body, 0, header.length, header.checksum);
 }
 
-/** The entries in bytes[0, length); where they are malformed, undefined, and no more. */
+/** Yields the entries in body[0, length). At a malformed entry, yields undefined and stops. */
 export function* decodeEntries(
   body: Uint8Array,
   length: number,

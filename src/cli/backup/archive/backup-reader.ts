@@ -1,8 +1,9 @@
 /**
- * Reads a backup, block by block, and says of everything that is not as it was written where it is.
+ * Reads a backup block by block and reports the location of any corruption.
  *
- * Behind damaged entries the next block is found by the length in the head, which has a checksum of
- * its own. Behind a damaged head nothing is: where the next block would begin nobody knows.
+ * If a block's entries are corrupt, reading continues at the next block, because the length is in
+ * the separately checksummed header. If a header is corrupt, the next block cannot be located and
+ * the rest of the file is unreadable.
  */
 import type { FileHandle } from "node:fs/promises";
 import { open, readdir, readFile, stat } from "node:fs/promises";
@@ -27,13 +28,13 @@ export interface ReadBlock {
   readonly offset: number;
   readonly partition: number;
   readonly content: BlockContent;
-  /** The entries, and then their checksum. */
+  /** The entries, followed by their checksum. */
   readonly body: Uint8Array;
-  /** Of the entries. */
+  /** The length of the entries in bytes. */
   readonly length: number;
 }
 
-/** Something is not as it was written. */
+/** A part of a data file that is corrupt or unreadable. */
 export interface CorruptRegion {
   readonly kind: "bad";
   readonly file: string;
@@ -41,7 +42,7 @@ export interface CorruptRegion {
   readonly problem: string;
 }
 
-/** Rejects with a BackupError when there is no backup, or none that can be read. */
+/** Rejects with a BackupError if the manifest is missing or unreadable. */
 export async function readManifest(dir: string): Promise<Manifest> {
   const path = join(resolve(dir), MANIFEST_NAME);
   try {
@@ -63,7 +64,7 @@ export async function readManifest(dir: string): Promise<Manifest> {
   }
 }
 
-/** Every block of every file in order, and every bad place. */
+/** Yields every block and every corrupt region, in file order. */
 export async function* readBlocks(
   dir: string,
   manifest: Manifest,
@@ -133,7 +134,7 @@ async function* readBlockRange(
   yield { kind: "bad", file: file.name, offset, problem };
 }
 
-/** Undefined also when the block would not fit into what is left. */
+/** Returns undefined if the header is invalid or the block would extend past `end`. */
 async function readHeaderAt(
   handle: FileHandle,
   offset: number,
@@ -148,7 +149,7 @@ async function readHeaderAt(
     : header;
 }
 
-/** Undefined when the file ends before. */
+/** Returns undefined if the file ends before `count` bytes are read. */
 async function readBytesAt(
   handle: FileHandle,
   offset: number,

@@ -1,14 +1,13 @@
 /**
- * Writes the files of a backup so that it is whole or none: under names that say it is unfinished,
- * synced, then renamed, the manifest last of all.
+ * Writes the files of a backup atomically. Each file is written under a temporary name, synced and
+ * renamed. The manifest is renamed last, which commits the backup.
  *
  *     data-0001.unfinished ─▶ sync ─▶ data-0001 ─▶ … ─▶ manifest.json.unfinished ─▶ manifest.json
  *
- * The manifest's unfinished file is there from the beginning: who makes it has the directory for
- * itself, so that of two that start at once one is refused. What is given up is removed by name,
- * and nothing beside it.
+ * The temporary manifest is created first and exclusively, so it also locks the directory against a
+ * second backup. An aborted backup removes only its own files.
  *
- * Partitions come several at a time; their blocks are written one behind the other.
+ * Several partitions are copied concurrently, and their blocks are appended one at a time.
  */
 import type { FileHandle } from "node:fs/promises";
 import { mkdir, open, readdir, rename, rm } from "node:fs/promises";
@@ -38,10 +37,10 @@ export class BackupWriter {
   readonly #files: DataFile[] = [];
   #open: OpenFile | undefined = undefined;
   #isAborted = false;
-  /** What is written now, and all before it. */
+  /** The tail of the write queue. It settles when all earlier appends have finished. */
   #last: Promise<void> = Promise.resolve();
 
-  /** The directory must be new or empty. Rejects with a BackupError. */
+  /** The directory must be new or empty. Rejects with a BackupError otherwise. */
   static async create(
     dir: string,
     id: Uint8Array,
@@ -69,22 +68,23 @@ export class BackupWriter {
     this.#fileBytesMax = fileBytesMax;
   }
 
-  /** Writes the block behind the others; until then it is not to be changed. */
+  /** Queues the block for writing. Do not modify it until the promise resolves. */
   append(block: Block): Promise<void> {
     const before = this.#last;
     this.#last = before.then(() => this.#withSystemErrors(() => this.#append(block)));
-    // Whoever waits is told; that it is also the one before the next is nobody's failure.
+    // The caller receives the error. Keeping the promise as the queue's tail must not cause an
+    // unhandled rejection.
     this.#last.catch(() => {});
     return this.#last;
   }
 
-  /** Makes everything durable; the manifest is made of the files that there are. */
+  /** Makes the data files durable, then builds the manifest from them and commits it. */
   async finish(buildManifest: (files: readonly DataFile[]) => Manifest): Promise<Manifest> {
     await this.#last;
     return this.#withSystemErrors(async () => {
       await this.#closeFile();
       for (const { name } of this.#files) await this.#renameToFinal(name);
-      // The manifest must not be found without the files that it names.
+      // After a crash, the manifest must never exist without the files that it lists.
       await syncDirectory(this.#dir);
       const manifest = buildManifest(this.#files);
       await writeAll(this.#manifest, encodeManifest(manifest));
@@ -97,7 +97,7 @@ export class BackupWriter {
     });
   }
 
-  /** Removes what was written, as far as it can be: the directory is empty again. */
+  /** Removes the files written so far, on a best-effort basis. */
   async abort(): Promise<void> {
     this.#isAborted = true;
     await this.#last.catch(() => {});
@@ -165,7 +165,7 @@ async function writeAll(handle: FileHandle, bytes: Uint8Array): Promise<void> {
   }
 }
 
-/** Windows keeps names durable by itself, and opens no directories. */
+/** Does nothing on Windows, which cannot open directories and persists renames itself. */
 async function syncDirectory(path: string): Promise<void> {
   if (process.platform === "win32") return;
   const handle = await open(path, "r");

@@ -1,10 +1,10 @@
-/** Entries of one partition on their way into a backup, in blocks, and what they amount to. */
+/** Groups the entries of one partition into blocks, and computes their totals and digest. */
 import { sipHash, type SipKey, parseSipKey } from "../../../core/base/siphash.ts";
 import { binaryToBytes } from "../../../core/base/utf8.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import { Block, type BlockContent } from "./backup-format.ts";
 
-/** Where blocks go: `BackupWriter`. */
+/** The destination of blocks. `BackupWriter` implements it. */
 export interface BlockSink {
   append(block: Block): Promise<void>;
 }
@@ -21,7 +21,7 @@ export class BlockBuffer {
     this.#sink = sink;
   }
 
-  /** False when what is there is to be written before this one is added. */
+  /** Returns false if the current block must be written before this record is added. */
   hasCapacityFor(record: Uint8Array): boolean {
     return this.#block.length === 0 || this.#block.length + record.length <= BLOCK_BYTES;
   }
@@ -31,7 +31,7 @@ export class BlockBuffer {
     this.sum.add(entry, 0, entry.length, key.length + record.length);
   }
 
-  /** Writes what is there. Until then nothing is added. */
+  /** Writes the current block. Do not call `add` until the promise resolves. */
   async write(): Promise<void> {
     if (this.#block.length === 0) return;
     await this.#sink.append(this.#block);
@@ -40,26 +40,26 @@ export class BlockBuffer {
 }
 
 /**
- * What a partition of a backup amounts to: how many entries, how many bytes, and a digest that does
- * not depend on their order, since owners scan in orders of their own.
+ * The totals of a partition in a backup: entry count, byte count and a digest. The digest is
+ * independent of order, because each replica scans in its own order.
  *
  *     digest = sum of SipHash-2-4 (entry), modulo 2^64
  *
- * A sum and not an exclusive or: an entry that stands there twice must show.
+ * It is a sum rather than an XOR so that duplicate entries do not cancel out.
  */
 
-/** "gramme backup 1 ": not a secret, the digest guards against accidents. */
+/** The key is not secret: the digest only detects accidental corruption. */
 const KEY: SipKey = parseSipKey(binaryToBytes("gramme backup 1 "));
 const U32 = 0x1_0000_0000;
 
 export class PartitionDigest {
   entries = 0;
-  /** Of keys and records. */
+  /** The total size of the keys and records. */
   bytes = 0;
   #high = 0;
   #low = 0;
 
-  /** The entry lies at bytes[start, end). */
+  /** Adds the entry encoded at bytes[start, end). */
   add(bytes: Uint8Array, start: number, end: number, keyAndRecordBytes: number): void {
     const { hi, lo } = sipHash(KEY, bytes, start, end);
     const low = this.#low + lo;
@@ -69,7 +69,7 @@ export class PartitionDigest {
     this.bytes += keyAndRecordBytes;
   }
 
-  /** 16 hexadecimal digits. */
+  /** Returns 16 hexadecimal digits. */
   digest(): string {
     return [this.#high, this.#low]
       .map((incomplete) => incomplete.toString(16).padStart(8, "0"))

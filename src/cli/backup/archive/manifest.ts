@@ -1,11 +1,11 @@
 /**
- * The manifest: what a backup is of, and what must be in its data files. A directory without one is
- * no backup.
+ * The backup manifest, which describes the source cluster and the expected content of the data
+ * files. A directory without a manifest is not a backup.
  *
  *     {"backup":{ … },"crc32c":"9a8b7c6d"}
  *
- * JSON, because people and scripts look into it. The checksum is of the inner document's bytes, so
- * whatever tool rewrites the file is noticed.
+ * It is JSON so that people and scripts can read it. The checksum covers the exact bytes of the
+ * inner document, so even reformatting the file is detected.
  */
 import * as v from "valibot";
 import { crc32c } from "../../../core/base/crc32c.ts";
@@ -13,20 +13,22 @@ import { fromBinary, toBinary, utf8Decode, utf8Encode } from "../../../core/base
 import { bucketOf, type Key, userKeyOf } from "../../../core/model/ring/key.ts";
 import { checkPartitionCount } from "../../../core/model/ring/slot.ts";
 
-/** Of a backup without registers: programs that know no later one read it. */
+/** Used for a backup without registers, so that programs that know only version 1 can read it. */
 export const VERSION_RECORDS_ONLY = 1;
 export const VERSION_WITH_REGISTERS = 2;
 export const MANIFEST_NAME = "manifest.json";
 export const MANIFEST_BYTES_MAX: number = 64 * 1024 * 1024;
-/** Of rows that could not be read so many are named. */
+/** The maximum number of unreadable rows that a manifest lists. */
 export const DAMAGED_LISTED_MAX = 1_000;
 
 export interface BackedUpNode {
   readonly id: string;
   readonly address: string;
-  /** False when some question to it stayed without an answer. */
+  /** False if any request to the node got no response. */
   readonly reached: boolean;
-  /** What its start found amiss in its directory; empty when nothing, or not known. */
+  /**
+   * Storage problems that the node found at startup. Empty if there were none or they are unknown.
+   */
   readonly findings: string;
 }
 
@@ -47,34 +49,34 @@ export interface DataFile {
 
 export interface BackedUpPartition {
   readonly partition: number;
-  /** Owners that were read to the end; none when the partition is missing. */
+  /** The replicas that were read completely. Empty if the partition is missing. */
   readonly read: readonly string[];
   readonly keys: number;
   readonly entries: number;
   readonly bytes: number;
   readonly digest: string;
-  /** Only where there are any. */
+  /** Present only if the partition has registers, or may have some that could not be read. */
   readonly registers?: BackedUpRegisters;
 }
 
-/** Those of `cas` buckets in one partition. */
+/** Totals for the registers (keys of `cas` buckets) in one partition. */
 export interface BackedUpRegisters {
   readonly count: number;
-  /** Of keys and values. */
+  /** The total size of the keys and values. */
   readonly bytes: number;
   readonly digest: string;
-  /** False when there may be others, which could not be named or read. */
+  /** False if some registers could not be listed or read. */
   readonly complete: boolean;
 }
 
-/** A row that an owner could not read. */
+/** A row that a replica could not read. */
 export interface DamagedRow {
   readonly node: string;
   readonly partition: number;
   readonly bucket: string;
   readonly key: string;
   readonly encoding: "utf8" | "base64";
-  /** Another owner's record of the key is in the backup. */
+  /** True if the backup has another replica's record for the key. */
   readonly isSaved: boolean;
 }
 
@@ -147,10 +149,10 @@ const ENVELOPE_PREFIX = '{"backup":';
 const CHECKSUM_PREFIX = ',"crc32c":"';
 const ENVELOPE_SUFFIX = '"}\n';
 
-/** Why bytes are not taken for a manifest. */
+/** The reason why a manifest was rejected. */
 export interface ManifestError {
   readonly problem: string;
-  /** Nothing is wrong with it: this program is too old. */
+  /** True if the manifest is intact but has a version newer than this program supports. */
   readonly isNewer: boolean;
 }
 
@@ -165,7 +167,7 @@ export function encodeManifest(manifest: Manifest): Uint8Array {
   );
 }
 
-/** The manifest, or what is wrong with these bytes. */
+/** Returns the validated manifest, or the reason why it is invalid. */
 export function decodeManifest(bytes: Uint8Array): Manifest | ManifestError {
   const text = utf8Decode(bytes, 0, bytes.length);
   if (text === undefined || !text.startsWith(ENVELOPE_PREFIX)) {
@@ -194,13 +196,13 @@ export function decodeManifest(bytes: Uint8Array): Manifest | ManifestError {
   return problem === undefined ? result.output : manifestError(problem);
 }
 
-/** Partitions of whose registers some may be missing. */
+/** Returns the partitions in which some registers may be missing. */
 export function missingRegisters({ partitions }: Manifest): readonly number[] {
   const incomplete = partitions.filter(({ registers }) => registers?.complete === false);
   return incomplete.map(({ partition }) => partition);
 }
 
-/** How a key is written for people and scripts: as text where it is UTF-8. */
+/** Splits a key for display. The user key is text if it is valid UTF-8, and base64 otherwise. */
 export function printableKey(key: Key): Pick<DamagedRow, "bucket" | "key" | "encoding"> {
   const bucket = bucketOf(key);
   const binary = userKeyOf(key);
@@ -209,7 +211,7 @@ export function printableKey(key: Key): Pick<DamagedRow, "bucket" | "key" | "enc
   return { bucket, key: Buffer.from(binary, "latin1").toString("base64"), encoding: "base64" };
 }
 
-/** Whether its parts, each of which is well formed, belong together. */
+/** Checks that the well-formed fields of a manifest agree with each other. */
 function checkConsistency({ cluster, files, partitions }: Manifest): string | undefined {
   const problem = checkPartitionCount(cluster.partitions);
   if (problem !== undefined) return problem;

@@ -16,7 +16,7 @@ function delta(low: number, n = 1, bytes = 1): CausalRecord {
   return putDelta(EMPTY_CONTEXT, { high: 0, low, epoch: 1, n, kind: REGISTER, path: "", payload });
 }
 
-/** Keeps what is written, and joins it by key as a restore would. */
+/** Collects the written entries and merges them by key, as a restore would. */
 class Sink {
   readonly joined: Map<string, CausalRecord> = new Map();
   entries = 0;
@@ -36,7 +36,7 @@ function add(copy: PartitionCopy, name: string, record: CausalRecord): boolean {
   return copy.add({ key: keyOf("b", name), record: encodeRecord(record) });
 }
 
-test("a partition copy: what owners hold of a key is joined into one entry", async () => {
+test("partition copy: the replicas' records for a key are merged into one entry", async () => {
   const sink = new Sink();
   const copy = new PartitionCopy(0, sink);
   add(copy, "a", delta(1));
@@ -52,7 +52,7 @@ test("a partition copy: what owners hold of a key is joined into one entry", asy
   assert.deepEqual(sink.joined.get("b/b"), delta(1));
 });
 
-test("a partition copy: a malformed record is refused, first or second", () => {
+test("partition copy: a malformed record is rejected for both new and known keys", () => {
   const copy = new PartitionCopy(0, new Sink());
   const record = Uint8Array.of(9, 9);
   assert.equal(copy.add({ key: keyOf("b", "a"), record }), false);
@@ -62,7 +62,7 @@ test("a partition copy: a malformed record is refused, first or second", () => {
   assert.equal(copy.keys, 1);
 });
 
-test("a partition copy: beyond its bound it writes early, and what differs becomes an entry", async () => {
+test("partition copy: a full buffer is written early, and a differing copy adds an entry", async () => {
   const sink = new Sink();
   const copy = new PartitionCopy(0, sink, 100);
   for (const name of ["a", "b", "c"]) add(copy, name, delta(1, 1, 50));
@@ -80,7 +80,7 @@ test("a partition copy: beyond its bound it writes early, and what differs becom
   assert.deepEqual(sink.joined.get("b/b"), delta(1, 1, 50).join(delta(2)));
 });
 
-test("a partition copy: the digest does not depend on the order, and shows what is there twice", async () => {
+test("partition copy: the digest ignores order and detects duplicates", async () => {
   const digestOf = async (names: readonly string[]): Promise<string> => {
     const copy = new PartitionCopy(0, new Sink());
     for (const name of names) add(copy, name, delta(1));

@@ -1,14 +1,14 @@
 /**
- * One partition on its way into a backup: what its owners hold, joined by key, until it is written.
+ * Merges the records from a partition's replicas by key, and writes them to a backup.
  *
  *     n1 ─▶ {a: 1, b: 2}  ┐
  *     n2 ─▶ {a: 1, c: 3}  ├─▶ a, b ⊔ b', c ─▶ blocks
  *     n3 ─▶ {b': 4}       ┘
  *
- * Owners scan in orders of their own, so a partition is held until all have been read; and since it
- * may be larger than memory, only up to a bound. Beyond it what is held is written, and of each key
- * the digest is kept: a copy that is the same is passed over, one that differs becomes another
- * entry, which the restore joins.
+ * Each replica scans in its own order, so records are buffered until all replicas have been read. A
+ * partition may not fit in memory, so the buffer is bounded. A full buffer is written early, and
+ * only a digest per key is kept. A later copy with the same digest is skipped; a different copy
+ * becomes a second entry, which the restore merges.
  */
 import {
   type RecordDigest,
@@ -28,7 +28,7 @@ export class PartitionCopy {
   readonly #blocks: BlockBuffer;
   #buffered: Map<Key, Uint8Array> = new Map();
   #bufferedBytes = 0;
-  /** The digests of what was written of a key, when it was written before the end. */
+  /** The digests of the records that were written early, by key. */
   readonly #written: Map<Key, RecordDigest[]> = new Map();
   #keys = 0;
   #writing: Promise<void> = Promise.resolve();
@@ -43,7 +43,7 @@ export class PartitionCopy {
     return this.#blocks.sum;
   }
 
-  /** So far; every key once. */
+  /** The number of distinct keys added so far. */
   get keys(): number {
     return this.#keys;
   }
@@ -52,7 +52,7 @@ export class PartitionCopy {
     return this.#buffered.has(key) || this.#written.has(key);
   }
 
-  /** False for a record that is malformed: nothing of it is taken. */
+  /** Returns false, and ignores the record, if it is malformed. */
   add({ key, record }: KeyRecord): boolean {
     const buffered = this.#buffered.get(key);
     if (buffered === undefined) return this.#addFirst(key, record);
@@ -65,12 +65,12 @@ export class PartitionCopy {
     return true;
   }
 
-  /** Resolves when there is room for more. */
+  /** Resolves when the buffer has capacity again. */
   async flushIfFull(): Promise<void> {
     if (this.#bufferedBytes > this.#bufferedBytesMax) await this.#write(true);
   }
 
-  /** Writes what is left. */
+  /** Writes the remaining records. */
   async end(): Promise<void> {
     await this.#write(false);
   }
@@ -97,7 +97,7 @@ export class PartitionCopy {
         else digests.push(digestOf(record));
       }
     }
-    // The blocks are filled one after the other: whoever writes waits for whoever wrote before.
+    // All writes share one block buffer, so they must run one at a time.
     this.#writing = this.#writing.then(() => this.#writeBlocks(buffered));
     return this.#writing;
   }

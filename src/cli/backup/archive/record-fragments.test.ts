@@ -35,7 +35,7 @@ function randomRecord(random: Random): CausalRecord {
   return new CausalRecord(context, dots);
 }
 
-test("pieces of a record join to the record, in any order and any number of times", () => {
+test("record fragments: merge into the original record in any order, even if repeated", () => {
   const random = new Random("pieces");
   for (let round = 0; round < 2_000; round++) {
     const record = encodeRecord(randomRecord(random));
@@ -43,14 +43,14 @@ test("pieces of a record join to the record, in any order and any number of time
     const order = fragments.toSorted(() => random.integer(3) - 1);
     assert.deepEqual(encodeRecord(joined(order)), record);
     assert.deepEqual(encodeRecord(joined([...order, ...fragments])), record);
-    // None takes away what another brings.
+    // No fragment supersedes a live dot of another fragment.
     const live = fragments.map((fragment) => decodeRecord(fragment)!.dots.length);
     const others = live.slice(1).reduce((sum, count) => sum + count, 0);
     assert.equal(joined(fragments.slice(1)).dots.length, others);
   }
 });
 
-test("a set with many members is in as few pieces as there must be", () => {
+test("record fragments: a large set is packed into few fragments", () => {
   const actor = { high: 0, low: 1, epoch: 1 };
   const dots = Array.from({ length: 5_000 }, (_, index): Dot => {
     return { ...actor, n: index + 1, kind: REGISTER, path: `m${index}`, payload: EMPTY_BYTES };
@@ -62,7 +62,7 @@ test("a set with many members is in as few pieces as there must be", () => {
   assert.deepEqual(encodeRecord(joined(fragments)), record);
 });
 
-test("a short record, one value, and a tombstone stay in one piece", () => {
+test("record fragments: a small record, a single value and a tombstone are not split", () => {
   const dot = { high: 0, low: 1, epoch: 1, n: 1, kind: REGISTER, path: "", payload: EMPTY_BYTES };
   const one = encodeRecord(putDelta(EMPTY_CONTEXT, dot));
   assert.deepEqual(splitRecord(one, 0), [one]);

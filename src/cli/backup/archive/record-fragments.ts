@@ -1,13 +1,14 @@
 /**
- * A record in pieces whose join it is, for one that is too long to be sent at once.
+ * Splits a record that is too large for one message into fragments that merge back into it.
  *
  *     seen {a 1-9, b 1}, live a7, b1
- *         what was replaced     seen {a 1-6, 8-9}, live nothing
- *         some live dots        seen {a7}, live a7      seen {b1}, live b1
+ *         superseded dots       seen {a 1-6, 8-9}, live nothing
+ *         groups of live dots   seen {a7}, live a7      seen {b1}, live b1
  *
- * What was replaced goes first. Of the rest as many go together as there is room for: a set may
- * have a million members, and its owners write it anew with each piece. An owner that has some of
- * the pieces holds a record like any other: it has not seen the rest yet.
+ * The superseded dots go first. Live dots are packed into as few fragments as possible, because a
+ * set may have a million members and a replica rewrites the whole record for each fragment. A
+ * replica that has only some fragments still has a valid record: it has not seen the other dots
+ * yet.
  */
 import type { CausalContext, ContextEntry } from "../../../core/model/causality/context.ts";
 import { contextOf, createEntry } from "../../../core/model/causality/context.ts";
@@ -16,12 +17,12 @@ import { decodeRecord, encodeRecord } from "../../../core/model/causality/record
 import type { Dot } from "../../../core/model/causality/record.ts";
 import { CausalRecord } from "../../../core/model/causality/record.ts";
 
-/** A node takes a frame at least twice as long. */
+/** A node accepts frames of at least twice this size. */
 export const FRAGMENT_BYTES_MAX: number = 8 * 1024 * 1024;
-/** What a dot takes beside its path and payload, with an entry of its own or a gap before it. */
+/** An upper bound on a dot's size beyond its path and payload, including a context entry or gap. */
 const DOT_FRAME_BYTES_MAX = 64;
 
-/** The record itself, when it is short enough or has nothing to be divided. */
+/** Returns the record unsplit if it is small enough or has fewer than two dots. */
 export function splitRecord(record: Uint8Array, bytesMax: number): readonly Uint8Array[] {
   if (record.length <= bytesMax) return [record];
   const decoded = decodeRecord(record);
@@ -34,7 +35,7 @@ export function splitRecord(record: Uint8Array, bytesMax: number): readonly Uint
   return fragments.map(encodeRecord);
 }
 
-/** Each as large as it may be, but for a dot that is larger alone. */
+/** Packs dots into groups of at most `bytesMax`. A larger dot gets a group of its own. */
 function groupDots(dots: readonly Dot[], bytesMax: number): readonly (readonly Dot[])[] {
   const groups: Dot[][] = [];
   let bytes = Number.POSITIVE_INFINITY;
@@ -50,7 +51,7 @@ function groupDots(dots: readonly Dot[], bytesMax: number): readonly (readonly D
   return groups;
 }
 
-/** What the context has seen but for these dots, which are sorted. */
+/** Returns the context without these dots, which must be sorted. */
 function without(context: CausalContext, dots: readonly Dot[]): CausalContext {
   return context.flatMap((entry) => {
     const numbers = dots.filter((dot) => compareActors(dot, entry) === 0).map(({ n }) => n);

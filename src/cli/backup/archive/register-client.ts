@@ -1,7 +1,7 @@
 /**
- * Registers of `cas` buckets as any client reads and writes them, with more patience: a majority of
- * the owners may just be restarting. Once that was waited for in vain, the next ones are asked once
- * each, until one is answered.
+ * Reads and writes registers (keys of `cas` buckets) for backup and restore. It uses ordinary
+ * client requests with many more retries, because a majority of replicas may be restarting. Once
+ * the retries run out, later requests get one attempt each until one succeeds.
  */
 import type { Backend } from "../../../client/request/backend.ts";
 import { Call, type SuccessOutcome, type CallScope } from "../../../client/request/call.ts";
@@ -13,13 +13,13 @@ import type { Key } from "../../../core/model/ring/key.ts";
 import { decodeVersion } from "../../../core/protocol/cas-options.ts";
 import { clientRequest, type ClientRequest } from "../../../core/protocol/requests.ts";
 
-/** The way of backups and restores to the nodes: `RemoteClient`. */
+/** The cluster access that backup and restore need. `RemoteClient` provides it. */
 
 export interface BackupBackend extends Backend, RowBackend {}
 
 export interface FoundRegister {
   readonly value: Uint8Array | undefined;
-  /** There was one, as far as the owners know. */
+  /** True if the replicas still have a record of the key's deletion. */
   readonly isDeleted: boolean;
 }
 
@@ -28,13 +28,13 @@ type RequestFields = Pick<ClientRequest, "operation" | "key"> & Partial<ClientRe
 const TIMEOUT_MS = 5_000;
 const FAIL_FAST_TIMEOUT_MS = 1_000;
 const RETRIES = 50;
-/** Nobody else asks here: each request may be asked again, and so many more than once. */
+/** The retry budget is not shared, so it allows one retry per request plus this burst. */
 const RETRY_BURST = 1_000;
 
 export class BackupRegisterClient {
   readonly #scope: CallScope;
   #isFailingFast = false;
-  /** What the nodes allow, as far as one has said. */
+  /** Lowered when a node rejects a timeout as too long. */
   #timeoutMsMax = TIMEOUT_MS;
 
   constructor(backend: Backend) {
@@ -45,12 +45,12 @@ export class BackupRegisterClient {
   async get(key: Key): Promise<FoundRegister> {
     const done = await this.#send({ operation: "get", key });
     if (done.kind === "found") return { value: done.siblings[0]!.value, isDeleted: false };
-    // One that never was has seen no ballot.
+    // A register that never existed has ballot counter 0.
     const isDeleted = (decodeVersion(done.context)?.counter ?? 0) > 0;
     return { value: undefined, isDeleted };
   }
 
-  /** False when there is a value already. Rejects with a GrammeError. */
+  /** Returns false if the key already has a value. Other failures reject with a GrammeError. */
   async create(key: Key, value: Uint8Array): Promise<boolean> {
     const context = requestContext("cas", "put", { ifAbsent: true });
     try {
@@ -88,7 +88,7 @@ export class BackupRegisterClient {
   }
 }
 
-/** Of a node that lets no request take as long as this one was given; else nothing. */
+/** Returns the node's timeout limit if the request was rejected for exceeding it. */
 function timeoutLimitFrom(error: unknown, timeoutMs: number): number | undefined {
   if (!GrammeError.is(error, "INVALID_REQUEST") || error.got !== timeoutMs) return undefined;
   return error.needed !== undefined && error.needed < timeoutMs ? error.needed : undefined;

@@ -1,11 +1,11 @@
 /**
- * Restores a backup into a running cluster, of whatever size: it is checked first, then every
- * record is sent to all owners of its key there, and joined with what they hold.
+ * Restores a backup into a running cluster of any size. The backup is verified first. Each record
+ * is then sent to all replicas of its key, which merge it with their own copy.
  *
- * Joining undoes nothing: what the cluster knows that is newer stays, what is concurrent becomes a
- * sibling, and what was already there changes nothing, so a restore that was interrupted is run
- * again from the beginning. An owner holds a record when it has made it durable. Registers of `cas`
- * buckets are put by way of the cluster instead: `restore-registers.ts`.
+ * Merging never undoes a write: newer data stays, concurrent values become siblings, and known data
+ * changes nothing. An interrupted restore can therefore be run again from the start. A replica
+ * acknowledges a record once it is durable. Registers of `cas` buckets are written through ordinary
+ * requests instead; see `restore-registers.ts`.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { RetryingCalls, NoResponse } from "../../../client/scan/retrying-calls.ts";
@@ -33,23 +33,23 @@ export interface RestoreOptions {
 
 export interface RestoreReport {
   readonly backup: VerifiedBackup;
-  /** Records that were sent: one for each key, but for keys of very large partitions. */
+  /** The number of records sent: one per key, or more for some keys of very large partitions. */
   readonly records: number;
-  /** At index n: records that n owners hold. */
+  /** At index n, the number of records that exactly n replicas stored. */
   readonly byReplicaCount: readonly number[];
-  /** Owners that each key has. */
+  /** The number of replicas per key in the target cluster. */
   readonly replicas: number;
-  /** Most of them. */
+  /** A majority of `replicas`. */
   readonly quorum: number;
-  /** Records that fewer owners hold. */
+  /** The number of records that fewer than `quorum` replicas stored. */
   readonly belowQuorum: number;
-  /** Why an owner does not hold a record, and how often. */
+  /** How often a replica did not store a record, by reason. */
   readonly rejections: ReadonlyMap<Exclude<RestoreResult, "held">, number>;
   readonly unresponsive: ReadonlyMap<NodeId, string>;
   readonly registers: RegisterRestoreReport;
 }
 
-/** Rejects with a BackupError, before anything is sent, when the backup is not good. */
+/** Rejects with a BackupError, before sending any record, if the backup fails verification. */
 export async function restoreBackup(
   calls: RetryingCalls<BackupBackend>,
   dir: string,
@@ -70,7 +70,7 @@ export async function restoreBackup(
     const entries =
       block.kind === "block" ? [...decodeEntries(block.body, block.length)] : [undefined];
     for (const entry of entries) {
-      // It was good a moment ago.
+      // The file passed verification, so it must have changed since.
       if (entry === undefined) throw changedError(dir, block.file);
       const isRegister = block.kind === "block" && block.content === "registers";
       if (isRegister) await registers.add(entry.key, entry.record);
@@ -81,7 +81,7 @@ export async function restoreBackup(
   return { ...(await restore.end()), backup, registers: await registers.end() };
 }
 
-/** Of partitions that go to other owners meanwhile. */
+/** A record to resend because its partition moved to other replicas. */
 interface MovedRecord {
   readonly record: KeyRecord;
   readonly attempts: number;
@@ -110,7 +110,7 @@ class Restore {
     if (this.#moved.length >= MOVED_MAX) await this.#sendMoved();
   }
 
-  /** To all who hold its key: also to those that it is moving to. */
+  /** Sends a record to all replicas of its key, including those that the partition is moving to. */
   async #send({ record: { key, record }, attempts }: MovedRecord): Promise<void> {
     const layout = this.#calls.backend.layout();
     const { owners, all } = layout.holders(layout.partitioner.of(key));
@@ -153,7 +153,9 @@ class Restore {
     }
   }
 
-  /** By then it is known where they belong. To join a record twice is harmless. */
+  /**
+   * Resends after a delay in which the client can learn the new layout. Merging twice is harmless.
+   */
   async #sendMoved(): Promise<void> {
     const moved = this.#moved.splice(0);
     await sleep(MOVED_RETRY_DELAY_MS);
@@ -197,20 +199,20 @@ function changedError(dir: string, file: string): BackupError {
 }
 
 /**
- * The way of records to one owner: gathered into questions, a few of them open at a time. Whoever
- * adds waits for room, so that a slow node slows the reading of the backup and fills no memory.
+ * Sends records to one replica in batches, with a few batches in flight. `add` waits for capacity,
+ * so a slow node slows down reading instead of filling memory.
  *
- * A record that is longer than what every node takes goes when nothing else is open: a node that
- * does not take it hangs up, and what else was on the way would be lost with it.
+ * A record that may exceed the node's frame limit is sent alone. A node closes the connection on an
+ * oversized frame, which would also lose every other batch in flight.
  */
 
-/** What an owner made of a record, or that it did not say. */
+/** A replica's result for one record, or "no-response". */
 type RestoreResult = BulkMergeResult | "no-response";
 type OnRestoreResult = (result: RestoreResult) => void;
 
 const BATCH_BYTES: number = 128 * 1024;
 const IN_FLIGHT_MAX = 4;
-/** Every node takes a value as long as the default, with half of what is granted beside it. */
+/** A size that every node accepts: the default value limit plus half of the frame allowance. */
 const SAFE_FRAME_BYTES: number = DEFAULT_CONFIG.valueBytesMax + FRAME_OVERHEAD_BYTES / 2;
 
 class RecordSender {
@@ -235,7 +237,7 @@ class RecordSender {
     this.#bytes += bytes;
   }
 
-  /** Resolves when everything has its result. */
+  /** Resolves when every record has a result. */
   async end(): Promise<void> {
     if (this.#records.length > 0) await this.#send();
     await Promise.all(this.#inFlight);

@@ -1,15 +1,15 @@
 /**
- * Registers on their way back: each is put on the condition that there is none, by way of the
- * cluster like any change of a client. What is there instead stays, and is told.
+ * Restores registers (keys of `cas` buckets) with ordinary put-if-absent requests. Any existing
+ * state of the key stays, and the key is reported as skipped.
  *
- *     in the backup   in the cluster     then
- *     x               never was          x is put
- *     x               x                  nothing: so a restore can be run again
+ *     in the backup   in the cluster     result
+ *     x               never existed      x is written
+ *     x               x                  no change, so a restore can be repeated
  *     x               y                  y stays
- *     x               was deleted        it stays deleted: a lock that was given back is free
- *     x               an ordinary value  that stays, and there is no register
+ *     x               deleted            stays deleted, so a released lock stays free
+ *     x               a non-cas value    that value stays, and no register is created
  *
- * A deletion that the owners have forgotten looks as if there never was a value.
+ * Once a delete has been garbage-collected, the key looks as if it never existed.
  */
 import type { Backend } from "../../../client/request/backend.ts";
 import { type ErrorCode, GrammeError } from "../../../client/request/gramme-error.ts";
@@ -17,24 +17,24 @@ import type { Key } from "../../../core/model/ring/key.ts";
 import { printableKey } from "./manifest.ts";
 import { BackupRegisterClient } from "./register-client.ts";
 
-/** What stands in the way of a register. */
+/** The reason why a register was not restored. */
 export type RegisterSkipReason = "another-value" | "deleted" | "ordinary-value";
 
-/** A register that was left as it is in the cluster. */
+/** A register that the restore left unchanged because of conflicting state in the cluster. */
 export interface SkippedRegister extends ReturnType<typeof printableKey> {
   readonly reason: RegisterSkipReason;
 }
 
 export interface RegisterRestoreReport {
   readonly created: number;
-  /** They had the same value already. */
+  /** The number of registers that already had the backed-up value. */
   readonly unchanged: number;
   readonly skipped: { readonly count: number; readonly rows: readonly SkippedRegister[] };
-  /** Why a register may not be there now, and how often. */
+  /** The number of registers that may not have been restored, by error code. */
   readonly failures: ReadonlyMap<ErrorCode, number>;
 }
 
-/** Of registers that were left as they are so many are named. */
+/** The maximum number of skipped registers that a report lists. */
 const LISTED_MAX = 1_000;
 const CONCURRENT_WRITES = 32;
 
@@ -51,7 +51,7 @@ export class RegisterRestore {
     this.#calls = new BackupRegisterClient(backend);
   }
 
-  /** Resolves when there is room for another one. */
+  /** Resolves when the write has started, after waiting for a free slot. */
   async add(key: Key, value: Uint8Array): Promise<void> {
     while (this.#inFlight.size >= CONCURRENT_WRITES) await Promise.race(this.#inFlight);
     const inFlight: Promise<void> = this.#restore(key, value).finally(() =>
@@ -76,7 +76,7 @@ export class RegisterRestore {
       let found = await this.#calls.get(key);
       if (found.value === undefined && !found.isDeleted) {
         if (await this.#calls.create(key, value)) return void this.#created++;
-        // Somebody was faster.
+        // Another client created the key first.
         found = await this.#calls.get(key);
       }
       if (found.value === undefined) this.#skip(key, "deleted");

@@ -1,4 +1,4 @@
-/** A small backup for tests: a few records in two partitions, by a writer without a cluster. */
+/** Test helper: writes a small backup with a few records in two partitions, without a cluster. */
 import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -24,7 +24,7 @@ const PARTITIONS = 16;
 let root: string | undefined = undefined;
 let made = 0;
 
-/** A directory of its own that is not there yet; gone after the tests. */
+/** Returns a unique path that does not exist yet and is removed after the tests. */
 export function newDirectory(): string {
   if (root === undefined) {
     const path = mkdtempSync(join(tmpdir(), "gramme-backup-"));
@@ -34,7 +34,7 @@ export function newDirectory(): string {
   return join(root, String(made++));
 }
 
-/** A record with one value of one actor. */
+/** Returns a record with one value from one actor. */
 export function valueOf(n: number, bytes = 1): CausalRecord {
   const actor = { high: 1, low: 2, epoch: 3 };
   const payload = new Uint8Array(bytes).fill(n);
@@ -45,7 +45,10 @@ export function keyRecord(name: string, record: CausalRecord): KeyRecord {
   return { key: keyOf("b", name), record: encodeRecord(record) };
 }
 
-/** Two keys and a tombstone in partition 2, one key in partition 5; and two registers there. */
+/**
+ * Writes two keys and a tombstone to partition 2, and one key (optionally with two registers) to
+ * partition 5.
+ */
 export async function writeSmall(
   dir: string,
   fileBytesMax?: number,

@@ -1,13 +1,13 @@
 /**
- * Takes a backup of a running cluster: reads the partitions, a few at a time, each from its owners.
+ * Backs up a running cluster by reading a few partitions at a time from their replicas.
  *
- *     partition ─▶ its owners, all at once ─▶ slices of 128 KiB, one question at a time each
- *               └▶ PartitionCopy: joined by key ─▶ BackupWriter
- *               └▶ RegisterCopies: each as a client reads it ─▶ BackupWriter
+ *     partition ─▶ all replicas in parallel ─▶ 128 KiB pages, one request at a time per replica
+ *               └▶ PartitionCopy: merged by key ─▶ BackupWriter
+ *               └▶ RegisterBackup: read like a client would ─▶ BackupWriter
  *
- * Nothing stops for it. An owner that falls silent is left out once it stays silent; a partition
- * without one owner that was read to the end fails the backup, or is listed as missing if that was
- * allowed beforehand.
+ * The cluster keeps serving requests. A replica that stays unresponsive is skipped. If no replica
+ * of a partition can be read completely, the backup fails, or lists the partition as missing if a
+ * partial backup is allowed.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { GrammeError } from "../../../client/request/gramme-error.ts";
@@ -35,19 +35,19 @@ import { type BackupBackend, BackupRegisterClient } from "./register-client.ts";
 
 export interface BackupOptions {
   readonly owners: "all" | "one";
-  /** A partition that cannot be read does not fail the backup. */
+  /** If true, an unreadable partition does not fail the backup. */
   readonly isPartial: boolean;
   readonly program: string;
-  /** What each node says of its start, for the manifest. */
+  /** The storage problems that each node found at startup, recorded in the manifest. */
   readonly findings: ReadonlyMap<NodeId, string>;
-  /** After each partition. */
+  /** Called after each partition. */
   readonly onPartition: (bytes: number, registers: number) => void;
 }
 
 const PAGE_BYTES: number = 128 * 1024;
 const CONCURRENT_PARTITIONS = 4;
 
-/** Rejects with a BackupError; what was written is then removed. */
+/** On failure, removes the files written so far and rejects with a BackupError. */
 export async function takeBackup(
   calls: RetryingCalls<BackupBackend>,
   writer: BackupWriter,
@@ -114,13 +114,13 @@ class BackupRun {
     const { keys, sum } = copy;
     const { entries, bytes } = sum;
     const records = { partition, read, keys, entries, bytes, digest: sum.digest() };
-    // Of a missing partition nobody can name any.
+    // If no replica is readable, none can list the registers either.
     const registers = read.length === 0 ? undefined : await this.#registers.copy(partition);
     this.#partitions[partition] = registers === undefined ? records : { ...records, registers };
     this.#options.onPartition(bytes + (registers?.bytes ?? 0), registers?.count ?? 0);
   }
 
-  /** Answers the owners that were read to the end. */
+  /** Returns the replicas that were read completely. */
   async #readReplicas(
     copy: PartitionCopy,
     damaged: Map<NodeId, Set<Key>>,
@@ -132,7 +132,7 @@ class BackupRun {
       const problems: string[] = [];
       const read = await this.#readSelected(copy, owners, { damaged, problems });
       if (read.length > 0) return read.toSorted();
-      // It may have gone to others meanwhile, and this is known in a moment.
+      // The partition may have moved. Wait briefly for the new layout to arrive.
       await sleep(MOVE_RETRY_DELAY_MS);
       const isMoved = backend.layout().owners(partition).join() !== owners.join();
       if (isMoved && attempts < MOVES_MAX) continue;
@@ -165,7 +165,7 @@ class BackupRun {
     return read;
   }
 
-  /** Answers what kept the owner from being read to its end. */
+  /** Returns the reason why the replica could not be read completely, or undefined on success. */
   async #readReplica(
     copy: PartitionCopy,
     replica: NodeId,
@@ -198,7 +198,7 @@ class BackupRun {
     else if (!row.isSaved) this.#replaceSavedRow(row);
   }
 
-  /** Of a row that is lost people must hear, whatever else there is to tell. */
+  /** When the list is full, a lost row takes the place of a row that another replica supplied. */
   #replaceSavedRow(lost: DamagedRow): void {
     const saved = this.#damaged.findIndex(({ isSaved }) => isSaved);
     if (saved >= 0) this.#damaged[saved] = lost;
@@ -237,19 +237,19 @@ function addTo(damaged: Map<NodeId, Set<Key>>, node: NodeId, key: Key): void {
 }
 
 /**
- * Registers on their way into a backup: the owners of a partition name them, and each is read
- * through the cluster as any client reads it. So what only some owners have accepted is settled
- * first, and not guessed.
+ * Options for `RegisterBackup`, which copies registers into a backup. The replicas of a partition
+ * list the keys, and each key is then read with an ordinary `cas` read. That read settles any value
+ * that only some acceptors have accepted, so the backup never guesses.
  */
 
 interface RegisterBackupOptions {
-  /** Registers without a majority of their owners do not fail the backup. */
+  /** If true, registers without a reachable majority do not fail the backup. */
   readonly isPartial: boolean;
-  /** No client can read it, whoever is there: the key has an ordinary value too. */
+  /** Called for a register that no client can read, because the key also has a non-cas value. */
   readonly onUnreadable: (partition: number, key: Key) => void;
 }
 
-/** Of one partition. */
+/** The limit applies per partition. */
 const CONCURRENT_READS = 8;
 const NO_QUORUM = "short";
 
@@ -271,8 +271,8 @@ class RegisterBackup {
   }
 
   /**
-   * Nothing where there are none. Rejects with a BackupError when some are missing, unless the
-   * backup may be partial.
+   * Returns undefined if the partition has no registers. Rejects with a BackupError if some are
+   * unreadable, unless a partial backup is allowed.
    */
   async copy(partition: number): Promise<BackedUpRegisters | undefined> {
     const { keys, problem } = await this.#keys.list(partition);
@@ -290,7 +290,10 @@ class RegisterBackup {
     return { count: sum.entries, bytes: sum.bytes, digest: sum.digest(), complete };
   }
 
-  /** False when there was no majority for one: then there is none for the others either. */
+  /**
+   * Stops and returns false at the first read without a majority: the other keys have the same
+   * replicas.
+   */
   async #readAll(partition: number, keys: readonly Key[], blocks: BlockBuffer): Promise<boolean> {
     for (let at = 0; at < keys.length; at += CONCURRENT_READS) {
       const some = keys.slice(at, at + CONCURRENT_READS);
@@ -305,7 +308,7 @@ class RegisterBackup {
     return true;
   }
 
-  /** Nothing when it was deleted. */
+  /** Returns undefined if the register is deleted or permanently unreadable. */
   async #read(partition: number, key: Key): Promise<Uint8Array | undefined | typeof NO_QUORUM> {
     try {
       return (await this.#calls.get(key)).value;

@@ -1,6 +1,6 @@
 /**
- * Reads all of a backup and holds it against its manifest: every block and every record, and what
- * each partition amounts to.
+ * Verifies a backup: checks every block and record, and compares the totals of each partition with
+ * the manifest.
  */
 import { decodeRecord } from "../../../core/model/causality/record-codec.ts";
 import { decodeEntries } from "./backup-format.ts";
@@ -10,26 +10,26 @@ import type { BackedUpPartition, BackedUpRegisters, Manifest } from "./manifest.
 
 export interface VerifiedBackup {
   readonly manifest: Manifest;
-  /** What was read and is good. */
+  /** These four totals count only intact data. */
   readonly entries: number;
   readonly tombstones: number;
   readonly registers: number;
   readonly bytes: number;
-  /** Places and partitions that are not as they were written; empty for a good backup. */
+  /** The corrupt locations and mismatched partitions. Empty for an intact backup. */
   readonly damage: readonly BackupDamage[];
-  /** Partitions that were not backed up. */
+  /** The partitions that the backup does not include. */
   readonly missing: readonly number[];
 }
 
 export interface BackupDamage {
-  /** Null for what is wrong with a partition as a whole. */
+  /** Null if the problem concerns a whole partition. */
   readonly file: string | null;
   readonly offset: number | null;
   readonly partition: number | null;
   readonly problem: string;
 }
 
-/** Rejects with a BackupError when there is nothing that could be checked. */
+/** Rejects with a BackupError if the manifest cannot be read. */
 export async function verifyBackup(
   dir: string,
   onRead: (bytes: number, totalBytes: number) => void,
