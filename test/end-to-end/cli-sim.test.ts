@@ -16,7 +16,13 @@ test("cli: sim prints a summary for one seed, with the same trace hash each time
   const again = JSON.parse((await gramme([...args, "--json"])).stdout) as Record<string, unknown>;
   assert.equal(again["traceHash"], run["traceHash"]);
   const result = await gramme(args);
-  for (const part of ["seed 7", "faults", "facts", "seeds an hour", run["traceHash"] as string]) {
+  for (const part of [
+    "seed 7",
+    "faults",
+    "events       ",
+    "seeds per hour",
+    run["traceHash"] as string,
+  ]) {
     assert.ok(result.stdout.includes(part), part);
   }
   assert.match(result.stdout, /verdict +ok/);
@@ -40,9 +46,10 @@ test("cli: sim totals do not depend on the number of threads", async () => {
 test("cli: sim --full reports injected faults, and every run has enough of them", async () => {
   const { code, stdout, stderr } = await gramme(["sim", "--full", "--seeds", "1..2"]);
   assert.equal(code, 0, stderr);
-  const [, quietest] = /^strikes +\d+ that hit, (\d+) in the quietest run$/m.exec(stdout) ?? [];
-  assert.ok(Number(quietest) >= 40, stdout);
-  assert.match(stdout, /^purged +\d+ tombstones$/m);
+  const [, fewestHits] =
+    /^injections +\d+ took effect, at least (\d+) per run$/m.exec(stdout) ?? [];
+  assert.ok(Number(fewestHits) >= 40, stdout);
+  assert.match(stdout, /^collected +\d+ tombstones$/m);
 });
 
 test("cli: sim --elastic transfers partitions between members", async () => {
@@ -59,7 +66,7 @@ test("cli: sim detects, names and shrinks an injected bug", async () => {
   assert.match(stdout, /seed \d+: S1 /);
   assert.match(stdout, /the smallest run that fails the same way/);
   const again =
-    /see it with {2}gramme sim --nodes 3 --virtual-seconds 3 --inject-bug newest-only --seed \d+ --trace/;
+    /replay with {2}gramme sim --nodes 3 --virtual-seconds 3 --inject-bug newest-only --seed \d+ --trace/;
   assert.match(stdout, again);
   assert.match(stderr, /still fails without/);
 });

@@ -36,6 +36,7 @@ export const REGISTER_CHECKERS: readonly CheckerFactory[] = [
   requestLeaks,
 ];
 
+/** The default checkers for a run that does not use `cas` buckets. */
 export const ALL_CHECKERS: readonly CheckerFactory[] = [
   lostWrites,
   phantomValues,

@@ -21,10 +21,14 @@ import type { FaultKind } from "./faults.ts";
 import type { HistoryEntry } from "./history.ts";
 import type { Observer } from "./observer.ts";
 
+/** Faults are injected in `safety`, the cluster recovers in `liveness`, and `done` is final. */
 export type Phase = "safety" | "liveness" | "done";
 
+/** A read-only view of a run for checkers. */
 export interface RunView {
+  /** The virtual time in milliseconds. */
   readonly now: Instant;
+  /** The current phase of the run. */
   readonly phase: Phase;
   /** Client operations in invocation order. Each entry is filled in when its operation ends. */
   readonly history: readonly HistoryEntry[];
@@ -34,6 +38,7 @@ export interface RunView {
   readonly nodes: readonly NodeId[];
   /** The nodes that are currently members of the cluster. */
   readonly members: readonly NodeId[];
+  /** The latest layout that any node has adopted. */
   readonly layout: Layout;
   /** The configuration that all nodes share. */
   readonly config: NodeConfig;
@@ -43,6 +48,7 @@ export interface RunView {
   readonly keys: readonly Key[];
   /** The kind of storage that the nodes use. */
   readonly storage: StorageKind;
+  /** Returns true if the node is running, even if it is paused. */
   isUp(node: NodeId): boolean;
   /** Returns `Node.openRequests`, or 0 if the node is down. */
   openRequests(node: NodeId): number;
@@ -58,24 +64,29 @@ export interface RunView {
   holders(key: Key): PartitionHolders;
   /** Returns all rows of a node as its next read would see them, even if the node is down. */
   contents(node: NodeId): readonly RowEntry[];
+  /** Returns the row as the node's next read would see it. */
   row(node: NodeId, key: Key): RowRead;
   /** Returns the row that remains if the node crashes now and loses all uncompleted writes. */
   durableRow(node: NodeId, key: Key): RowRead;
   /** Returns the node's hint row for the key. */
   hint(node: NodeId, key: Key): RowRead;
+  /** Returns the hint row that would survive a crash. */
   durableHint(node: NodeId, key: Key): RowRead;
   /** Returns the node's durable identity, or undefined if its storage has no identity files. */
   storedIdentity(node: NodeId): StoredIdentity | undefined;
   /** Returns the number of events of this kind so far. */
   eventCount(kind: CoreEvent["kind"]): number;
+  /** Returns the number of faults of this kind so far. */
   faultCount(kind: FaultKind): number;
 }
 
+/** Verifies one invariant over a run. */
 export interface Checker {
   /** A short, stable id such as `S1`. */
   readonly id: string;
   /** The invariant in one sentence. */
   readonly rule: string;
+  /** The hooks with which the checker watches the run. */
   readonly observer?: Observer;
   /** The number of operations or rows checked so far. A pass with a count of 0 proves nothing. */
   readonly checked: number;
@@ -83,4 +94,5 @@ export interface Checker {
   finish(run: RunView): readonly string[];
 }
 
+/** Creates a checker at the start of a run. */
 export type CheckerFactory = (run: RunView) => Checker;

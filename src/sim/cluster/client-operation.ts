@@ -27,9 +27,13 @@ export interface ClientState {
 
 /** A handle to a client operation. It is filled in when the operation ends. */
 export class ClientOperation {
+  /** The client that issued the operation. */
   readonly client: ClientState;
+  /** The history entry, which holds the status and any returned values. */
   readonly entry: RecordedEntry;
+  /** The retry state. */
   readonly retries: Retries;
+  /** The final outcome, or undefined while the operation is open. */
   outcome: CallOutcome | undefined = undefined;
   /**
    * Called once when the operation ends. It may run inside a node, so it must only schedule work.
@@ -55,6 +59,7 @@ export class ClientOperation {
     return this.outcome?.context ?? EMPTY_BYTES;
   }
 
+  /** True once the operation has ended, successfully or not. */
   get isDone(): boolean {
     return this.entry.status !== "open";
   }

@@ -18,10 +18,15 @@ import type { OperationKind } from "../../core/protocol/requests.ts";
 import type { ClientState, ClientOperation } from "./client-operation.ts";
 import type { Clients, OperationOptions } from "./clients.ts";
 
+/** A simulated client. Create one with `Simulation.client`. */
 export class Client implements ClientState {
+  /** The name of the client in the history. */
   readonly name: string;
+  /** True after `close`. */
   isClosed = false;
+  /** Limits retries to a fraction of the requests. */
   readonly retryBudget: RatioBudget = retryBudget();
+  /** Rejects requests locally while nodes are overloaded. Undefined with `bypassThrottle`. */
   readonly throttle: Throttle | undefined;
   readonly #clients: Clients;
   readonly #defaults: OperationOptions;
@@ -34,14 +39,17 @@ export class Client implements ClientState {
     this.throttle = defaults.bypassThrottle === true ? undefined : new Throttle();
   }
 
+  /** Starts a read of the key. */
   get(key: string, options?: OperationOptions): ClientOperation {
     return this.#start("get", key, undefined, options);
   }
 
+  /** Starts a write of the value. */
   put(key: string, value: string, options?: OperationOptions): ClientOperation {
     return this.#start("put", key, value, options);
   }
 
+  /** Starts a delete of the key. */
   delete(key: string, options?: OperationOptions): ClientOperation {
     return this.#start("delete", key, undefined, options);
   }

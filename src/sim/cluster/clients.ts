@@ -45,6 +45,7 @@ import type { Recorder } from "./recorder.ts";
 import type { Scheduler } from "./scheduler.ts";
 import type { SimulatedHost } from "./simulated-host.ts";
 
+/** The options of a simulated client operation. */
 export interface OperationOptions {
   /**
    * The node to send the request to. Defaults to the client's node, or a random node that is up.
@@ -54,8 +55,11 @@ export interface OperationOptions {
   readonly context?: Uint8Array;
   /** The bucket mode. It is also the bucket name, so a key is never written in two modes. */
   readonly mode?: BucketMode;
+  /** The read quorum. Defaults to the node's setting. */
   readonly r?: Level;
+  /** The write quorum. Defaults to the node's setting. */
   readonly w?: Level;
+  /** Whether the operation uses session consistency. */
   readonly session?: boolean;
   /** The TTL of a put, in milliseconds. */
   readonly ttlMs?: number;

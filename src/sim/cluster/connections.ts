@@ -14,8 +14,11 @@ import { GOODBYE } from "../../core/protocol/messages.ts";
 import type { Network } from "./network.ts";
 import type { Scheduler } from "./scheduler.ts";
 
+/** The timing of simulated connections, in virtual milliseconds. */
 export interface SimulatedConnectionOptions {
+  /** The time to establish a connection. */
   readonly connectMs: number;
+  /** The time until a peer notices that a node has stopped. */
   readonly disconnectMs: number;
   /** How long a connection survives a cut link or a silent crash. Undefined means forever. */
   readonly timeoutMs: number | undefined;

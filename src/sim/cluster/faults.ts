@@ -43,8 +43,10 @@ const CLUSTER_FAULTS = [
   "change-paused",
 ] as const;
 
+/** The name under which an injected fault is counted. */
 export type FaultKind = (typeof CLUSTER_FAULTS)[number] | DiskFault;
 
+/** The fault kinds that a sweep considers in its coverage check. */
 export const FAULT_KINDS: readonly FaultKind[] = [
   ...new Set([...CLUSTER_FAULTS, ...DISK_FAULTS.filter((fault) => fault !== "disk-slowed")]),
 ];

@@ -22,11 +22,14 @@ import {
 import type { FailureCode, CoreReceipt } from "../../core/protocol/outcomes.ts";
 import type { BucketMode, Level, OperationKind } from "../../core/protocol/requests.ts";
 
+/** `open` is pending, `ok` succeeded, `fail` had no effect, and `info` has an unknown outcome. */
 export type OperationStatus = "open" | "ok" | "fail" | "info";
 
 /** One attempt of an operation. */
 export interface RequestAttempt {
+  /** The node that the attempt was sent to. */
   readonly node: NodeId;
+  /** The start time in virtual milliseconds. */
   readonly at: number;
   /** The failure code, or undefined if the attempt has not failed. */
   failure: FailureCode | undefined;
@@ -34,7 +37,9 @@ export interface RequestAttempt {
   wasDisconnected?: true;
 }
 
+/** One client operation, including all of its attempts. */
 export interface HistoryEntry {
+  /** The name of the client. */
   readonly client: string;
   /** The position of the operation in invocation order. */
   readonly sequence: number;
@@ -42,11 +47,17 @@ export interface HistoryEntry {
   readonly node: NodeId;
   /** All attempts, oldest first. */
   readonly attempts: readonly RequestAttempt[];
+  /** The kind of operation. */
   readonly operation: OperationKind;
+  /** The key, including its bucket. */
   readonly key: Key;
+  /** The mode of the bucket. */
   readonly mode: BucketMode;
+  /** The requested read quorum. */
   readonly r: Level;
+  /** The requested write quorum. */
   readonly w: Level;
+  /** Whether the operation used session consistency. */
   readonly session: boolean;
   /** The TTL of a put, or 0 for no expiry. */
   readonly ttlMs: number;
@@ -60,13 +71,17 @@ export interface HistoryEntry {
   readonly version?: Version | undefined;
   /** The start time in virtual milliseconds. */
   readonly invokedAt: number;
+  /** The end time, or undefined while the operation is open. */
   completedAt: number | undefined;
+  /** The result of the operation so far. */
   status: OperationStatus;
+  /** The failure code, if the operation did not succeed. */
   code: FailureCode | undefined;
   /** The values that a get returned, newest first. Empty if the key was not found. */
   returned: readonly string[] | undefined;
   /** The decoded context of the response. */
   context: CausalContext | undefined;
+  /** The receipt of a successful operation. */
   receipt: CoreReceipt | undefined;
 }
 

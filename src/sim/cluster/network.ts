@@ -17,19 +17,27 @@ import type { Message } from "../../core/node/messages.ts";
 import type { FaultKind } from "./faults.ts";
 import type { Scheduler } from "./scheduler.ts";
 
+/** The latency and fault rates of the network. Times are in virtual milliseconds. */
 export interface NetworkOptions {
   /** The minimum delay. An exponentially distributed delay with mean `delayMsMean` is added. */
   readonly delayMs: number;
+  /** The mean of the random delay that is added to `delayMs`. */
   readonly delayMsMean: number;
   /** The probability of an extra delay of up to `spikeMsMax`. */
   readonly spikeRate: number;
+  /** The maximum extra delay of a latency spike. */
   readonly spikeMsMax: number;
+  /** The probability that a message is lost. */
   readonly lossRate: number;
+  /** The probability that a message is delivered twice. */
   readonly duplicateRate: number;
   /** The probability that a message is delivered again after `lateMsMin` to `lateMsMax`. */
   readonly lateRate: number;
+  /** The minimum delay of a late copy. */
   readonly lateMsMin: number;
+  /** The maximum delay of a late copy. */
   readonly lateMsMax: number;
+  /** Whether each link preserves the order of its messages, except for late copies. */
   readonly inOrder: boolean;
 }
 
@@ -46,6 +54,7 @@ export const RELIABLE_NETWORK: NetworkOptions = {
   inOrder: false,
 };
 
+/** Whether a partition cuts both directions or only left to right. */
 export type Direction = "both" | "one-way";
 
 interface Link {
@@ -63,7 +72,9 @@ interface Link {
 
 /** An active network partition. */
 export interface Partition {
+  /** True once the partition has ended. */
   readonly isHealed: boolean;
+  /** Ends this partition. Calling it again has no effect. */
   heal(): void;
 }
 
@@ -77,7 +88,9 @@ export interface NetworkDeps {
   onChange(): void;
 }
 
+/** The network of a simulation, available as `Simulation.network`. */
 export class Network {
+  /** The current latency and fault rates. They can be replaced during a run. */
   options: NetworkOptions;
   readonly #deps: NetworkDeps;
   readonly #scheduler: Scheduler;
@@ -98,6 +111,7 @@ export class Network {
     }));
   }
 
+  /** Sends a message between two nodes, which are given by index. */
   send(source: number, target: number, message: Message): void {
     const link = this.#link(source, target);
     if (link.cuts > 0) return;

@@ -36,7 +36,9 @@ export interface CrashOptions {
   readonly crashScope?: CrashScope;
 }
 
+/** Controls one simulated node. Get one with `Simulation.node`. */
 export class NodeHandle {
+  /** The id of the node. */
   readonly id: NodeId;
   readonly #deps: NodeHandleDeps;
 
@@ -45,6 +47,7 @@ export class NodeHandle {
     this.#deps = deps;
   }
 
+  /** True if the node is running, even if it is paused. */
   get isUp(): boolean {
     return this.#deps.host.isUp;
   }
@@ -54,6 +57,7 @@ export class NodeHandle {
     return this.#deps.host.isDown;
   }
 
+  /** True if the node is up and has all of its acceptor state for registers and layouts. */
   get hasAcceptorState(): boolean {
     return this.#deps.host.hasAcceptorState;
   }
@@ -71,10 +75,12 @@ export class NodeHandle {
     return this.#deps.host.wallMs;
   }
 
+  /** True between `pause` and `resume`. */
   get isPaused(): boolean {
     return this.#deps.host.isPaused;
   }
 
+  /** All readable data rows, even if the node is down. */
   get rows(): readonly RowEntry[] {
     return [...this.#deps.host.storage.rows()];
   }
@@ -125,6 +131,7 @@ export class NodeHandle {
     this.#deps.host.pause();
   }
 
+  /** Resumes a paused node, which then processes its queued inputs. */
   resume(): void {
     this.#deps.host.resume();
   }
@@ -141,6 +148,7 @@ export class NodeHandle {
     this.#faults.slow(syncMs);
   }
 
+  /** Undoes `slowDisk`. */
   resetDiskSpeed(): void {
     this.#faults.resetSpeed();
   }
@@ -151,6 +159,7 @@ export class NodeHandle {
     this.#faults.fill();
   }
 
+  /** Undoes `fillDisk`. */
   freeDisk(): void {
     this.#faults.free();
   }
@@ -165,6 +174,7 @@ export class NodeHandle {
     return damaged;
   }
 
+  /** Returns true if the row of this key is known to be unreadable. */
   isDamaged(key: Key): boolean {
     return this.#deps.host.storage.visible(this.#storagePartitionOf(key), key) === DAMAGED;
   }

@@ -16,17 +16,20 @@ import type { RestartKind } from "../storage/model-identity.ts";
 import type { FaultKind } from "./faults.ts";
 import type { HistoryEntry } from "./history.ts";
 
+/** A set of optional hooks. Register it with `Simulation.observe`. `at` is the virtual time. */
 export interface Observer {
   /** A client operation has started and is in the history. */
   onInvoke?(entry: HistoryEntry, at: Instant): void;
   /** An operation has ended, possibly after retries, and its entry is filled in. */
   onReply?(entry: HistoryEntry, outcome: CallOutcome, at: Instant): void;
+  /** A node has emitted an event. */
   onEvent?(node: NodeId, event: CoreEvent, at: Instant): void;
   /**
    * A node has written rows. They are visible now and durable at `onDurable`. Rows that a full disk
    * rejects are reported as `write-rejected` faults instead.
    */
   onPersist?(node: NodeId, writes: readonly RowWrite[], token: number, at: Instant): void;
+  /** The rows that were written with this token are durable. */
   onDurable?(node: NodeId, token: number, at: Instant): void;
   /** A node has changed its hint for a key. An undefined row means that the hint was removed. */
   onHint?(node: NodeId, write: RowWrite, at: Instant): void;
@@ -36,10 +39,13 @@ export interface Observer {
   onBoot?(node: NodeId, identity: NodeIdentity, at: Instant): void;
   /** A node is stopping because of a disk error or invalid data on its disk. */
   onFailed?(node: NodeId, problem: string, at: Instant): void;
+  /** A node has sent a message, which may still be lost. */
   onSend?(from: NodeId, to: NodeId, message: Message, at: Instant): void;
+  /** A node is about to handle a message. */
   onReceive?(from: NodeId, to: NodeId, message: Message, at: Instant): void;
   /** A node has crashed. Its lost uncompleted writes have already been rolled back. */
   onCrash?(node: NodeId, at: Instant): void;
+  /** A node has restarted. */
   onRestart?(node: NodeId, kind: RestartKind, at: Instant): void;
   /**
    * A fault was injected. `node` is set for faults of one node, and `key` for faults of one row.

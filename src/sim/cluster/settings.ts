@@ -34,7 +34,9 @@ export interface ClockSkewOptions {
   readonly driftPpmMax: number;
 }
 
+/** The complete settings of a simulation, with defaults applied. */
 export interface SimulationSettings {
+  /** The seed of all randomness in the run. */
   readonly seed: number;
   /** The number of nodes. They are named n1, n2, n3 and so on. */
   readonly nodes: number;
@@ -42,19 +44,29 @@ export interface SimulationSettings {
   readonly members: number;
   /** The number of replicas per partition. */
   readonly replicas: number;
+  /** The number of partitions. */
   readonly partitions: number;
+  /** The strategy that assigns partitions to nodes. */
   readonly placement: StrategyName;
+  /** The replication settings of every node. */
   readonly config: NodeConfig;
+  /** The settings of tombstone GC. */
   readonly tombstoneGc: TombstoneGcConfig;
+  /** The settings of garbage collection for deleted registers. */
   readonly registerGc: RegisterGcConfig;
+  /** The settings for layout changes. */
   readonly rebalance: LayoutConfig;
+  /** The latency and fault rates of the network. */
   readonly network: NetworkOptions;
+  /** The timing of connections between nodes. */
   readonly connections: SimulatedConnectionOptions;
   /** The storage of the nodes: an in-memory model, or the log engine on simulated disks. */
   readonly storage: StorageKind;
+  /** The sync latency of the disks. */
   readonly disk: DiskOptions;
   /** The segment, reserve and buffer sizes of the log engine. */
   readonly log: LogSizes;
+  /** The limits of wall clock skew. */
   readonly wall: ClockSkewOptions;
   /** The number of epochs leased at a time. A small number makes the lease a bottleneck. */
   readonly leaseBlock: number;
@@ -64,6 +76,7 @@ export interface SimulationSettings {
   readonly onBug: "throw" | "keep";
 }
 
+/** The options of a `Simulation`. Only `seed` is required; the default is five healthy nodes. */
 export interface SimulationOptions extends Partial<
   Omit<
     SimulationSettings,
@@ -78,15 +91,25 @@ export interface SimulationOptions extends Partial<
     | "wall"
   >
 > {
+  /** The seed of all randomness in the run. */
   readonly seed: number;
+  /** Overrides the replication settings of every node. */
   readonly config?: Partial<NodeConfig>;
+  /** Overrides the settings of tombstone GC. */
   readonly tombstoneGc?: Partial<TombstoneGcConfig>;
+  /** Overrides the settings of garbage collection for deleted registers. */
   readonly registerGc?: Partial<RegisterGcConfig>;
+  /** Overrides the settings for layout changes. */
   readonly rebalance?: Partial<LayoutConfig>;
+  /** Overrides the latency and fault rates of the network. */
   readonly network?: Partial<NetworkOptions>;
+  /** Overrides the timing of connections between nodes. */
   readonly connections?: Partial<SimulatedConnectionOptions>;
+  /** Overrides the sync latency of the disks. */
   readonly disk?: Partial<DiskOptions>;
+  /** Overrides the sizes that the log engine uses. */
   readonly log?: Partial<LogSizes>;
+  /** Sets the limits of wall clock skew. Clocks are exact by default. */
   readonly wall?: Partial<ClockSkewOptions>;
 }
 

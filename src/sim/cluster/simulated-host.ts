@@ -178,7 +178,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   }
 
   /** This host's response to the restore check of a peer. */
-  get gcEpochAnswer(): GcEpochReport | undefined {
+  get gcEpochReport(): GcEpochReport | undefined {
     if (this.#isPaused) return undefined;
     if (this.#node !== undefined) {
       return { gcEpoch: this.#node.tombstones().gcEpochAhead, isVerified: true };

@@ -173,7 +173,7 @@ test("simulation: the restart kind determines which rows survive", () => {
   sim.node("n1").restart();
   assert.equal(sim.faultCount("restart-clean"), 1);
   sim.node("n2").crash();
-  assert.throws(() => sim.node("n2").restart("clean"), /did not stop in order/);
+  assert.throws(() => sim.node("n2").restart("clean"), /did not stop cleanly/);
 });
 
 test("simulation: a replica with a full disk serves reads but stores no writes until freed", () => {
@@ -216,7 +216,7 @@ test("simulation: a graceful stop is unclean if the disk rejected a row", () => 
   sim.client("c1").put("k", "v", { node: "n1" });
   sim.runFor(100);
   sim.node("n1").stop();
-  assert.throws(() => sim.node("n1").restart("clean"), /did not stop in order/);
+  assert.throws(() => sim.node("n1").restart("clean"), /did not stop cleanly/);
   sim.node("n1").restart();
   assert.equal(sim.faultCount("restart-unclean"), 1);
   sim.node("n1").stop();

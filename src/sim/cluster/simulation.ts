@@ -59,22 +59,45 @@ import { WallClock } from "./wall-clock.ts";
 
 /** An exception thrown by a node, which is down afterwards. */
 export interface NodeException {
+  /** The node that threw. */
   readonly node: NodeId;
   /** The input that the node was processing. */
   readonly input: string;
+  /** The virtual time of the exception. */
   readonly at: Instant;
+  /** The thrown error. */
   readonly error: Error;
 }
 
 /** How often `runUntil` checks its condition, in virtual milliseconds. */
 const POLL_INTERVAL_MS = 1;
 
+/**
+ * A whole cluster in one thread. Virtual time only passes in `runFor` and `runUntil`.
+ *
+ * @example
+ * ```ts
+ * const sim = new Simulation({ seed: 7, nodes: 3 });
+ * sim.runFor(100); // Let the nodes connect.
+ * sim.network.partition(["n1"], ["n2", "n3"]);
+ * const put = sim.client("c1").put("cart", "book", { node: "n2" }); // A handle, not a promise.
+ * sim.runUntil(() => put.isDone, { within: 2_000 });
+ * sim.network.heal();
+ * sim.runUntil(() => sim.converged, { within: 60_000 });
+ * ```
+ */
 export class Simulation implements RunView {
+  /** The options with all defaults applied. */
   readonly settings: SimulationSettings;
+  /** The network, which you can partition, hold and heal. */
   readonly network: Network;
+  /** All nodes, up or down, in creation order. */
   readonly nodes: readonly NodeId[];
+  /** The key that seals and opens client contexts. */
   readonly secret: SipKey;
+  /** The exceptions that nodes have thrown. */
   readonly exceptions: NodeException[] = [];
+  /** The current phase of the run. `runSeed` advances it. */
   phase: Phase = "safety";
   readonly #scheduler = new Scheduler();
   readonly #recorder = new Recorder(this.#scheduler);
@@ -119,18 +142,19 @@ export class Simulation implements RunView {
     this.#connections.refresh();
   }
 
-  // Creates a client. `defaults` apply to all of its operations.
-
+  /** Creates a client. `defaults` apply to all of its operations. */
   client(name: string, defaults: OperationOptions = {}): Client {
     return new Client(this.#clients, name, defaults);
   }
 
+  /** Returns the handle of a node such as `n1`. Throws if there is no such node. */
   node(name: string): NodeHandle {
     const handle = this.#handles[this.nodes.indexOf(name as NodeId)];
     assert(handle !== undefined, "there is no node {}", name);
     return handle;
   }
 
+  /** Runs the cluster for `ms` virtual milliseconds. */
   runFor(ms: number): void {
     this.#runTo(this.now + ms);
   }
@@ -160,6 +184,7 @@ export class Simulation implements RunView {
     for (const { storage } of this.#hosts) storage.faults.disableFaults();
   }
 
+  /** Registers an observer. */
   observe(observer: Observer): void {
     this.#recorder.observe(observer);
   }
@@ -211,6 +236,7 @@ export class Simulation implements RunView {
     return this.nodes.filter((node) => this.layout.node(node) !== undefined);
   }
 
+  /** Returns the replicas of the key and any other nodes that store its writes during a move. */
   holders(key: Key): PartitionHolders {
     return this.#layouts.holders(key);
   }
@@ -230,30 +256,37 @@ export class Simulation implements RunView {
     });
   }
 
+  /** The virtual time in milliseconds. */
   get now(): Instant {
     return this.#scheduler.now;
   }
 
+  /** The configuration that all nodes share. */
   get config(): NodeConfig {
     return this.settings.config;
   }
 
+  /** Operations on `cas` buckets, which are not included in `history`. */
   get registerHistory(): readonly HistoryEntry[] {
     return this.#recorder.registerHistory;
   }
 
+  /** Client operations in invocation order. */
   get history(): readonly HistoryEntry[] {
     return this.#recorder.history;
   }
 
+  /** Every key that a client has used, in order of first use. */
   get keys(): readonly Key[] {
     return this.#clients.keys;
   }
 
+  /** The number of scheduler events executed so far. */
   get events(): number {
     return this.#scheduler.executed;
   }
 
+  /** A hash of all events so far. Identical runs have the same hash. */
   get traceHash(): string {
     return this.#recorder.trace.hash;
   }
@@ -263,6 +296,7 @@ export class Simulation implements RunView {
     return this.#recorder.eventDetails;
   }
 
+  /** The number of injected faults by kind. */
   get faults(): ReadonlyMap<FaultKind, number> {
     return this.#recorder.faults;
   }
@@ -272,10 +306,12 @@ export class Simulation implements RunView {
     return this.#clients.pending;
   }
 
+  /** True if every node is running. */
   get areAllUp(): boolean {
     return this.#hosts.every(({ isUp }) => isUp);
   }
 
+  /** Returns true if the node is running, even if it is paused. */
   isUp(node: NodeId): boolean {
     return this.#host(node).isUp;
   }
@@ -285,40 +321,49 @@ export class Simulation implements RunView {
     return this.#host(node).restoreCheck.isWaiting;
   }
 
+  /** Returns the number of open requests on the node, or 0 if it is down. */
   openRequests(node: NodeId): number {
     return this.#host(node).openRequests;
   }
 
+  /** Returns the number of open requests that have no response yet. */
   requestsInFlight(node: NodeId): number {
     return this.#host(node).requestsInFlight;
   }
 
+  /** Returns the replicas of the key in preference order. */
   replicas(key: Key): readonly NodeId[] {
     return this.layout.ownersOf(key);
   }
 
+  /** Returns all readable data rows of a node, even if it is down. */
   contents(node: NodeId): readonly RowEntry[] {
     return this.node(node).rows;
   }
 
+  /** Returns the row as the node's next read would see it. */
   row(node: NodeId, key: Key): RowRead {
     return this.#host(node).storage.visible(this.layout.partitioner.of(key), key);
   }
 
+  /** Returns the row that remains if the node crashes now and loses all uncompleted writes. */
   durableRow(node: NodeId, key: Key): RowRead {
     return this.#host(node).storage.durable(this.layout.partitioner.of(key), key);
   }
 
+  /** Returns the node's hint row for the key. */
   hint(node: NodeId, key: Key): RowRead {
     const partition = HINT_PARTITIONS + this.layout.partitioner.of(key);
     return this.#host(node).storage.visible(partition, key);
   }
 
+  /** Returns the hint row that would survive a crash. */
   durableHint(node: NodeId, key: Key): RowRead {
     const partition = HINT_PARTITIONS + this.layout.partitioner.of(key);
     return this.#host(node).storage.durable(partition, key);
   }
 
+  /** Returns the latest wall time that the node has seen since it booted. */
   wallMs(node: NodeId): number {
     return this.node(node).wallMs;
   }
@@ -337,14 +382,17 @@ export class Simulation implements RunView {
     return this.members.flatMap((node) => this.node(node).hints.map((key) => ({ node, key })));
   }
 
+  /** The kind of storage that the nodes use. */
   get storage(): StorageKind {
     return this.settings.storage;
   }
 
+  /** Returns the node's durable identity, or undefined on model storage. */
   storedIdentity(node: NodeId): StoredIdentity | undefined {
     return this.#host(node).storage.storedIdentity;
   }
 
+  /** Returns the number of events of this kind so far. */
   eventCount(kind: CoreEvent["kind"]): number {
     let total = 0;
     for (const [detail, count] of this.eventDetails) {
@@ -358,6 +406,7 @@ export class Simulation implements RunView {
     return this.#recorder.faultsInjected;
   }
 
+  /** Returns the number of faults of this kind so far. */
   faultCount(kind: FaultKind): number {
     return this.faults.get(kind) ?? 0;
   }
@@ -367,6 +416,7 @@ export class Simulation implements RunView {
     return this.keys.every((key) => this.isConverged(key));
   }
 
+  /** Returns true if all replicas of the key hold the same record. */
   isConverged(key: Key): boolean {
     const [first, ...others] = this.replicas(key).map((owner) => this.row(owner, key));
     return others.every((row) => sameRecord(first, row));

@@ -51,9 +51,9 @@ export class Supervisor {
     for (const other of hosts()) {
       if (other === requester) continue;
       ifReachable(other, () => {
-        const { gcEpochAnswer } = other;
-        if (gcEpochAnswer !== undefined) {
-          ifReachable(other, () => void responses.push(gcEpochAnswer));
+        const { gcEpochReport } = other;
+        if (gcEpochReport !== undefined) {
+          ifReachable(other, () => void responses.push(gcEpochReport));
         }
       });
     }

@@ -85,8 +85,8 @@ function ttlInSeconds(): Undo {
     Coordinator.prototype,
     "request",
     (original) =>
-      function (this: Coordinator, now, request, asker) {
-        original.call(this, now, { ...request, ttlMs: request.ttlMs * 1_000 }, asker);
+      function (this: Coordinator, now, request, requester) {
+        original.call(this, now, { ...request, ttlMs: request.ttlMs * 1_000 }, requester);
       },
   );
 }

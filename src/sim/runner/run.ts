@@ -28,38 +28,54 @@ import { drawRun, SAFETY_EXTENSION_MAX } from "./swarm.ts";
 import type { WorkloadKey } from "./workload.ts";
 import { RandomWorkload } from "./workload.ts";
 
+/** The result of a run: `ok`, or the kind of its most severe finding. */
 export type Verdict = "ok" | "crash" | "safety" | "liveness";
 
+/** One failure that a run detected. */
 export interface Finding {
+  /** The kind of failure. */
   readonly verdict: Exclude<Verdict, "ok">;
   /** The checker id: `node` for an exception, and `L1` or `L2` for a missed liveness deadline. */
   readonly checker: string;
+  /** A description of the failure. */
   readonly detail: string;
 }
 
+/** The findings and statistics of one run. */
 export interface RunResult {
+  /** The seed of the run. */
   readonly seed: number;
+  /** The options that the run used. */
   readonly options: RunOptions;
+  /** The kind of the most severe finding, or `ok`. */
   readonly verdict: Verdict;
+  /** All failures. The list is empty if the run passed. */
   readonly findings: readonly Finding[];
+  /** The number of scheduler events executed. */
   readonly events: number;
+  /** The duration in virtual milliseconds. */
   readonly virtualMs: number;
   /** The number of operations by final status. */
   readonly operations: Readonly<Record<OperationStatus, number>>;
   /** The client steps that ran, which the shrinker can skip. */
   readonly steps: readonly number[];
+  /** The names of the fault injections performed, which the shrinker can skip. */
   readonly injections: readonly string[];
   /** The number of injections that took effect. */
   readonly hits: number;
+  /** The number of faults by kind. */
   readonly faults: ReadonlyMap<FaultKind, number>;
   /** Event counts by kind, or by kind and detail such as `epoch-allocated/boot-floor`. */
   readonly eventCounts: ReadonlyMap<EventName, number>;
   /** The number of checks that each checker performed. */
   readonly checked: ReadonlyMap<string, number>;
+  /** A hash of all events. Identical runs have the same hash. */
   readonly traceHash: string;
 }
 
+/** Customizes how a run is checked and observed. */
 export interface RunHooks {
+  /** Replaces the default checkers. */
   readonly checkers?: readonly CheckerFactory[];
   /** Called before the simulation starts, for example to add an observer. */
   readonly prepare?: (sim: Simulation) => void;

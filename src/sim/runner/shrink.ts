@@ -22,6 +22,7 @@ import { FAST_DISK } from "../storage/simulated-engine.ts";
 import type { RunOptions } from "./swarm.ts";
 import { drawRun, withModel } from "./swarm.ts";
 
+/** One attempt to reduce a failing run. */
 export interface ShrinkStep {
   /** The number of runs so far. */
   readonly runs: number;
@@ -29,11 +30,15 @@ export interface ShrinkStep {
   readonly reduction: string;
   /** True if the reduced run still fails and is kept. */
   readonly isAccepted: boolean;
+  /** The smallest failing run so far. */
   readonly smallest: RunResult;
 }
 
+/** The options of `shrink`. */
 export interface ShrinkOptions extends RunHooks {
+  /** The maximum number of runs. Defaults to 500. */
   readonly runsMax?: number;
+  /** The options of the failing run. Defaults to those that the seed draws. */
   readonly options?: RunOptions;
 }
 
@@ -204,8 +209,8 @@ function withoutLog(options: RunOptions): RunOptions | undefined {
 }
 
 function withFastDisk(options: RunOptions): RunOptions | undefined {
-  const isQuick = options.simulation.disk === FAST_DISK;
-  return isQuick ? undefined : withSimulation(options, { disk: FAST_DISK });
+  const isFast = options.simulation.disk === FAST_DISK;
+  return isFast ? undefined : withSimulation(options, { disk: FAST_DISK });
 }
 
 function withoutRetries(options: RunOptions): RunOptions | undefined {

@@ -18,9 +18,13 @@ import type { NetworkOptions } from "../cluster/network.ts";
 import type { SimulationOptions } from "../cluster/settings.ts";
 import type { WorkloadOptions } from "./workload.ts";
 
+/** Everything that defines a run besides its seed. `drawRun` draws these options. */
 export interface RunOptions {
+  /** The cluster, network and disks. */
   readonly simulation: SimulationOptions;
+  /** The clients and their operations. */
   readonly workload: WorkloadOptions;
+  /** The faults to inject. */
   readonly nemesis: NemesisOptions;
   /** The duration of the fault phase in virtual milliseconds. */
   readonly safetyMs: number;
@@ -87,6 +91,7 @@ class Draws {
   }
 }
 
+/** Returns the options that a seed draws. The same seed always gives the same options. */
 export function drawRun(seed: number): RunOptions {
   const draws = new Draws(seed);
   const workload = drawWorkload(draws);

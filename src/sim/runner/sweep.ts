@@ -13,22 +13,33 @@ import type { RunHooks, RunResult, Verdict } from "./run.ts";
 import { runSeed } from "./run.ts";
 import { drawRun } from "./swarm.ts";
 
+/** The totals of a sweep. */
 export interface SweepSummary {
+  /** The number of runs. */
   readonly runs: number;
+  /** The number of runs by verdict. */
   readonly verdicts: ReadonlyMap<Verdict, number>;
   /** The seeds whose verdict was not `ok`. */
   readonly failed: readonly number[];
+  /** The number of scheduler events executed. */
   readonly events: number;
+  /** The total virtual time in milliseconds. */
   readonly virtualMs: number;
+  /** The number of operations by final status. */
   readonly operations: ReadonlyMap<string, number>;
   /** The total number of injections that took effect. */
   readonly hits: number;
+  /** The lowest number of effective injections in any run. */
   readonly fewestHits: number;
+  /** The number of faults by kind. */
   readonly faults: ReadonlyMap<FaultKind, number>;
+  /** The number of events by name. */
   readonly eventCounts: ReadonlyMap<EventName, number>;
+  /** The number of checks that each checker performed. */
   readonly checked: ReadonlyMap<string, number>;
   /** The coverage gaps. A short sweep only reports runs with too few faults. */
   readonly missing: readonly string[];
+  /** True if no run failed and no coverage is missing. */
   readonly ok: boolean;
 }
 
@@ -162,6 +173,7 @@ export class SweepTotals {
   #events = 0;
   #virtualMs = 0;
 
+  /** Adds the result of one run. */
   add(result: RunResult): void {
     this.#runs++;
     if (result.options.workload.modes.includes("cas")) this.#isCasRun = true;
@@ -179,6 +191,7 @@ export class SweepTotals {
     addAll(this.#checked, result.checked);
   }
 
+  /** Returns the totals so far, including any coverage gaps. */
   summary(): SweepSummary {
     const checksCoverage = this.#runs >= COVERAGE_SEEDS_MIN && !this.#isCasRun;
     const uncovered = checksCoverage ? this.#missing() : [];

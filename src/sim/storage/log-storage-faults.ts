@@ -1,4 +1,4 @@
-/** The faults of the disk under a log, as a nemesis asks for them. */
+/** Implements `StorageFaults` for log storage by injecting faults into its simulated disk. */
 import { AssertionFailure } from "../../core/base/assert.ts";
 import type { Random } from "../../core/base/random.ts";
 import type { Key } from "../../core/model/ring/key.ts";
@@ -9,11 +9,11 @@ import { FAST_LATENCY } from "./disk/disk-latency.ts";
 import type { SimulatedDisk } from "./disk/simulated-disk.ts";
 import type { Corruption, StorageFaults } from "./simulated-storage.ts";
 
-/** The name of no file. */
+/** A name that matches no file. */
 const NO_FILE = "";
 
 export class LogStorageFaults implements StorageFaults {
-  /** Empty until there is one. */
+  /** Empty until the first backup. */
   backup: DiskCopy = new Map();
   readonly #disk: SimulatedDisk;
   readonly #random: Random;
@@ -33,7 +33,7 @@ export class LogStorageFaults implements StorageFaults {
     this.#disk.latency = this.#baseLatency;
   }
 
-  /** What there is fills it to the last byte. */
+  /** Sets the capacity to the current size of the files. */
   fill(): void {
     this.#disk.capacityBytes = this.#disk.list().reduce((sum, { bytes }) => sum + bytes, 0);
   }
@@ -42,7 +42,9 @@ export class LogStorageFaults implements StorageFaults {
     this.#disk.capacityBytes = Infinity;
   }
 
-  /** Rows lie somewhere on the disk: some sector rots, and whoever reads it finds out. */
+  /**
+   * Corrupts a random sector, since the row's location is unknown. A later read detects the damage.
+   */
   damage(_partition: number, _key: Key): boolean {
     this.#disk.damage.rot(this.#victim);
     return false;
@@ -65,15 +67,17 @@ export class LogStorageFaults implements StorageFaults {
     }
   }
 
-  /** Of what is kept twice the first copy is spared: one of the two is to be whole. */
+  /**
+   * Picks a file to corrupt. The first copy of a duplicated file is spared, so one stays intact.
+   */
   get #victim(): string | undefined {
     const files = this.#disk.list().filter(({ name }) => !name.endsWith("-0"));
     return files.length === 0 ? NO_FILE : this.#random.pick(files).name;
   }
 
   /**
-   * Not the segment that grows: what its end was, nobody has written down, and no reader could tell
-   * a truncated one from a shorter one.
+   * Picks a segment file other than the active log. The length of the active log is not recorded,
+   * so its truncation would be undetectable.
    */
   get #sealed(): string {
     const files = this.#disk.list().filter(({ name }) => name.startsWith("segment-"));
@@ -93,11 +97,11 @@ export class LogStorageFaults implements StorageFaults {
     this.#disk.faults.disableFaults();
   }
 
-  /** The files as a crash leaves them that loses all it can. */
+  /** A read-only view of the files after a worst-case crash. */
   get durableFiles(): Disk {
     const disk = this.#disk;
     const never = (): never => {
-      throw new AssertionFailure("what is durable is only looked at");
+      throw new AssertionFailure("the view of the durable files is read-only");
     };
     return {
       list: () => disk.list().filter(({ name }) => disk.durable(name) !== undefined),

@@ -1,16 +1,16 @@
 /**
- * The storage that a node really has: the log engine and the identity files, on a simulated disk.
+ * The production storage stack (log engine and identity files) on a simulated disk.
  *
- *     open    disk as the last life left it ─▶ log recovered ─▶ boot decided ─▶ identity durable
- *     run     writes ─▶ engine; after each input flush and tend the lease; work now and then
- *     close   engine closed ─▶ identity says clean ─▶ the process ends
+ *     open    recover the log ─▶ decide the boot ─▶ make the identity durable
+ *     run     write to the engine; flush and renew the lease after each input; do periodic work
+ *     close   close the engine ─▶ mark the identity as clean ─▶ end the process
  *
- * The disk outlives process and machine. Everything takes its time in between, and a crash may come
- * at any moment of it, also while it opens or closes. When the engine or the identity gives up, so
- * does the process.
+ * The disk survives the process and the machine. Every step takes virtual time, and a crash can
+ * occur at any point, including during open and close. A failure of the engine or the identity
+ * files stops the process.
  *
- * Checkers look at an account of what was written and completed, not at the engine: a read of
- * theirs would find a broken sector that nobody else has met.
+ * Checkers read from a ledger of written and completed rows, not from the engine, because their
+ * reads would otherwise discover broken sectors before the node does.
  */
 import { assert } from "../../core/base/assert.ts";
 import type { Instant } from "../../core/base/instant.ts";
@@ -68,15 +68,15 @@ export type LogStorageEventName =
   | "log-rows-damaged"
   | "log-regions-lost";
 
-/** The process around the storage. */
+/** The process that hosts the storage. */
 export interface LogProcess extends StorageEvents {
-  /** Something that the process does when it gets to it, and never if it dies before. */
+  /** Runs the callback as an input of the process, or never if the process dies first. */
   input(run: () => void): void;
   later(delayMs: number, action: () => void): void;
   wallMs(): number;
-  /** Who it is in this life is durable. */
+  /** Called when the identity for this boot is durable. */
   booted(identity: NodeIdentity): void;
-  /** What a boot found, and what the engine came to, by name. */
+  /** Counts a boot result or an engine event. */
   count(name: LogStorageEventName): void;
 }
 
@@ -86,16 +86,16 @@ export interface LogStorageDeps {
   readonly random: Random;
   readonly latency: SimulatedDiskLatency;
   readonly sizes: LogSizes;
-  /** Epochs that are handed out between two extensions of the lease. */
+  /** The number of epochs available between two lease extensions. */
   readonly leaseBlock: number;
   readonly env: DiskEnv;
   readonly process: LogProcess;
 }
 
-/** One life of the process, from the moment the log is recovered. */
+/** The state of one boot after the log is recovered. */
 interface OpenState {
   readonly engine: LogEngine;
-  readonly keeper: LeaseRenewer;
+  readonly renewer: LeaseRenewer;
   readonly lease: EpochLease;
 }
 
@@ -107,7 +107,9 @@ interface Completed {
 const WORK_BYTES = 4096;
 const WORK_BUSY_MS = 5;
 const WORK_IDLE_MS = 50;
-/** A full disk is looked at again after many calls: so that this takes a second, not a minute. */
+/**
+ * The engine rechecks a full disk only after many calls. This makes it take a second, not a minute.
+ */
 const WORK_FULL_MS = 4;
 const LEASE_RETRY_MS = 100;
 
@@ -118,22 +120,22 @@ export class LogStorage implements SimulatedStorage {
   readonly #process: LogProcess;
   readonly #disk: SimulatedDisk;
   readonly #ledger = new RowLedger();
-  /** Of what is kept for others. */
+  /** The ledger for hint rows. */
   readonly #hints = new RowLedger();
   readonly #gcEpoch = new RowLedger();
   readonly #ledgers: readonly RowLedger[] = [this.#ledger, this.#hints, this.#gcEpoch];
   #state: "closed" | "opening" | "open" | "closing" = "closed";
-  /** What is to be opened when the close has ended. */
+  /** The boot to start when the current close finishes. */
   #pendingBoot: BootMode | undefined = undefined;
-  /** Of a boot that has not come to its end: a crash of it leaves to the next what it was to be. */
+  /** The mode of an unfinished boot. If that boot crashes, the next one inherits the mode. */
   #requestedBoot: BootMode = "default";
-  /** Its rows were put back, which an operator says at every start until one has come so far. */
+  /** The operator's restored flag, which is passed to every start until one completes. */
   #isRestored = false;
   #current: OpenState | undefined = undefined;
-  /** Grows with every end of a process. */
+  /** Incremented whenever the process ends. */
   #bootId = 0;
   #boots = 0;
-  /** Names the directory: a copy lies in another one. */
+  /** Identifies the directory. A copied disk gets a new location. */
   #location = 1;
   #knownGeneration: number | undefined = undefined;
   #hasDroppedDirtyBytes = false;
@@ -163,7 +165,7 @@ export class LogStorage implements SimulatedStorage {
       this.#pendingBoot = boot;
       return;
     }
-    assert(this.#state === "closed", "a storage that is {} is not opened", this.#state);
+    assert(this.#state === "closed", "cannot open storage that is {}", this.#state);
     this.#state = "opening";
     if (boot !== "default") this.#prepareDisk(boot);
     this.#requestedBoot = boot === "default" ? this.#requestedBoot : boot;
@@ -184,7 +186,8 @@ export class LogStorage implements SimulatedStorage {
       const decision = this.#decide(file.stored, freshActor, log);
       if ("problem" in decision) return this.#fail(decision.problem);
       file.write(decision.identity, (answer) => {
-        if (answer !== "done") return this.#fail(answer === "full" ? "no room" : answer.problem);
+        if (answer !== "done")
+          return this.#fail(answer === "full" ? "the disk is full" : answer.problem);
         this.#startEngine({ disk, options, log, file, decision });
       });
     });
@@ -209,7 +212,7 @@ export class LogStorage implements SimulatedStorage {
     const number = ++this.#lastNumber;
     this.#tokens.set(number, token);
     engine.write(writes, number);
-    // A refusal is told at the end of the turn: here it has to be known before anybody reads.
+    // The engine reports a rejection on flush, but the ledger needs the result before any read.
     if (engine.isFull) engine.flush();
     const last = this.#completed.at(-1);
     if (last?.number === number && last.answer === "full") return false;
@@ -257,7 +260,7 @@ export class LogStorage implements SimulatedStorage {
   }
 
   markVerified(callback: (isDurable: boolean) => void): void {
-    this.#current!.keeper.markVerified((answer) => {
+    this.#current!.renewer.markVerified((answer) => {
       if (typeof answer === "object") this.#fail(answer.problem);
       else callback(answer === "done");
     });
@@ -270,11 +273,11 @@ export class LogStorage implements SimulatedStorage {
   }
 
   close(isClean: boolean): void {
-    const { engine, keeper } = this.#current!;
+    const { engine, renewer } = this.#current!;
     this.#state = "closing";
     engine.close(() => {
       if (!isClean || this.#problem !== undefined) return this.#end();
-      keeper.stopClean(engine.mark, () => this.#end());
+      renewer.stopClean(engine.mark, () => this.#end());
     });
   }
 
@@ -290,12 +293,12 @@ export class LogStorage implements SimulatedStorage {
     return this.#ledger.rows();
   }
 
-  /** What is on the disk for certain: how far epochs may be handed out. */
+  /** The identity that is certainly durable. Its lease bounds the epochs that may be allocated. */
   get storedIdentity(): StoredIdentity {
     return new IdentityFile(this.faults.durableFiles).stored;
   }
 
-  /** Does to the disk what this restart is to find. */
+  /** Puts the disk into the state that this boot mode requires. */
   #prepareDisk(boot: BootMode): void {
     const disk = this.#disk;
     if (boot === "new-identity" || boot === "restored") this.#isRestored = boot === "restored";
@@ -342,22 +345,22 @@ export class LogStorage implements SimulatedStorage {
       completed: (number, answer) => void this.#completed.push({ number, answer }),
       failed: (problem) => this.#fail(problem),
     });
-    const keeper = new LeaseRenewer({
+    const renewer = new LeaseRenewer({
       identity,
       lease,
       file,
-      onFault: (trouble) => {
-        if (trouble !== "full") return this.#fail(trouble.problem);
+      onFault: (fault) => {
+        if (fault !== "full") return this.#fail(fault.problem);
         this.#process.count("lease-rejected");
         this.#leaseRetryAt = this.#deps.env.now + LEASE_RETRY_MS;
       },
     });
-    this.#current = { engine, keeper, lease };
+    this.#current = { engine, renewer, lease };
     this.#state = "open";
     this.#spendEpochs(lease);
     for (const ledger of this.#ledgers) {
       const lost = ledger.reload((partition, key) => engine.get(partition, key));
-      // An era or a layout is learned from the others again: nobody has lost anything.
+      // A GC epoch or layout is learned again from peers, so losing one is not data loss.
       if (ledger === this.#gcEpoch) continue;
       for (const key of lost) this.#process.lost(key);
     }
@@ -374,7 +377,7 @@ export class LogStorage implements SimulatedStorage {
     return partition >= GC_EPOCH_PARTITION ? this.#gcEpoch : this.#hints;
   }
 
-  /** So that a lease ends while a run lasts, most of it is handed out to nobody. */
+  /** Discards most of the lease, so that it runs out during a run. */
   #spendEpochs(lease: EpochLease): void {
     const { leaseBlock } = this.#deps;
     this.#leaseEnd = lease.end;
@@ -385,12 +388,12 @@ export class LogStorage implements SimulatedStorage {
     this.#leaseLeft = left;
   }
 
-  #maintainLease({ keeper, lease }: OpenState): void {
+  #maintainLease({ renewer, lease }: OpenState): void {
     const { leaseBlock, env } = this.#deps;
     if (this.#state !== "open") return;
     if (lease.end > this.#leaseEnd) this.#spendEpochs(lease);
     if (this.#leaseLeft > leaseBlock / 2 || env.now < this.#leaseRetryAt) return;
-    keeper.extendIfLow();
+    renewer.extendIfLow();
   }
 
   #work(current: number, delayMs: number): void {
@@ -407,7 +410,7 @@ export class LogStorage implements SimulatedStorage {
     });
   }
 
-  /** Of a process that has ended meanwhile nothing is left to do it. */
+  /** Runs the callback as a process input, unless this boot has ended by then. */
   #input(run: () => void): void {
     const current = this.#bootId;
     this.#process.input(() => {
@@ -434,7 +437,7 @@ export class LogStorage implements SimulatedStorage {
     if (lostRegions > 0) this.#process.count("log-regions-lost");
   }
 
-  /** The process has ended by itself. */
+  /** Ends the process after a close, and starts the pending boot if there is one. */
   #end(): void {
     this.#resetProcessState();
     this.#stopDisk("process");
@@ -444,8 +447,8 @@ export class LogStorage implements SimulatedStorage {
   }
 
   /**
-   * After a sync that failed the machine is started anew too: what it still shows of the bytes is
-   * not on the disk, and never will be.
+   * After a failed sync the machine is rebooted too, because its cache holds bytes that will never
+   * reach the disk.
    */
   #stopDisk(crashScope: CrashScope): void {
     const isMachine = crashScope === "machine" || this.#hasDroppedDirtyBytes;
@@ -485,7 +488,7 @@ function identityOnly(copy: DiskCopy): DiskCopy {
   return new Map([...copy].filter(([name]) => IDENTITY_FILES.includes(name)));
 }
 
-/** What a restart is to those who watch: what it was asked to be, or what the boot made of it. */
+/** Returns the restart kind for observers: the requested mode, or else the result of the boot. */
 function restartOf(boot: BootMode, reason: BootReason): RestartKind | undefined {
   if (boot === "first") return undefined;
   if (boot !== "default" && boot !== "unclean" && boot !== "clean") return boot;

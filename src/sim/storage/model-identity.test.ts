@@ -10,7 +10,7 @@ function used(block = 10): ModelIdentity {
   return identity;
 }
 
-test("identity: no epoch is handed out twice, whatever the restart", () => {
+test("identity: no kind of restart allocates an epoch twice", () => {
   const kinds: RestartKind[] = ["unclean", "clean", "lost", "unclean", "lost", "clean"];
   const identity = new ModelIdentity(new Random(1), 4);
   const taken: number[] = [];
@@ -28,14 +28,14 @@ test("identity: no epoch is handed out twice, whatever the restart", () => {
   );
 });
 
-test("identity: after a kill every epoch of before is at or below the boot floor", () => {
+test("identity: after a kill, all earlier epochs are at or below the boot floor", () => {
   const identity = used();
   identity.onRestart("unclean");
   assert.equal(identity.lease.bootFloor, 10);
   assert.equal(identity.lease.take(), 11);
 });
 
-test("identity: after a stop in order, and after an unnoticed loss, nothing is floored", () => {
+test("identity: a clean stop or an undetected loss does not raise the boot floor", () => {
   for (const kind of ["clean", "lost"] as const) {
     const identity = used();
     const { actor } = identity;
@@ -46,7 +46,7 @@ test("identity: after a stop in order, and after an unnoticed loss, nothing is f
   }
 });
 
-test("identity: a new one is another actor and begins again", () => {
+test("identity: a new identity has a new actor and starts at epoch 1", () => {
   const identity = used();
   const { actor } = identity;
   identity.onRestart("new-identity");

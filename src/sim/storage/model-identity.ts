@@ -1,33 +1,34 @@
 /**
- * What of a node survives its process, beside its rows: who it is, how often it booted, and which
- * epochs are leased.
+ * Models the identity that survives a node's process: its actor, generation and epoch lease.
  *
- *     kept           the process was killed, or stopped after its disk had refused a row: epochs go
- *                    on at the leased end, the boot floor
- *     clean          the process stopped in order: epochs go on where they were
- *     lost           the rows are gone and nobody noticed: epochs go on where they were
- *     new-identity   everything is gone: another actor, epochs from the first
- *     restored       the rows are older ones: another actor, since the copy does not know how far
- *     copied         the old one came; a boot in another place finds out by itself
+ *     unclean        killed, or stopped after a rejected write: epochs resume at the end of the
+ *                    lease, above the new boot floor
+ *     clean          stopped gracefully: epochs continue
+ *     lost           the rows are gone undetected: epochs continue
+ *     new-identity   everything is gone: a new actor, with epochs from 1
+ *     restored       the rows are from an older copy: a new actor, because the copy does not record
+ *     copied         how far the old one got. A boot in a new location detects the copy itself.
  *
- * `lost` is the worst case a node can survive without being told: no boot floor helps, so a dot
- * that it handed out before is kept from coming back by what clients and peers have seen of it
- * alone.
+ * `lost` is the worst case that a node can survive undetected. No boot floor helps, so only the
+ * contexts from clients and peers keep it from reusing a dot.
  */
 import type { Random } from "../../core/base/random.ts";
 import type { ActorId } from "../../core/model/causality/actor.ts";
 import { EpochLease } from "../../core/model/causality/epoch-lease.ts";
 
 /**
- * The damage of a stop to what a node knew; `identity.ts` says what each leaves behind. Of two the
- * operator is the cause:
+ * The state in which a node finds its disk on a restart.
  *
- *     restored   an older copy of the disk was put back, and the operator said so
- *     copied     the same in another place, and nobody said so
+ * - `unclean`: the node was killed, or stopped after its disk rejected a row.
+ * - `clean`: the node stopped gracefully.
+ * - `lost`: the rows are gone, but the identity remains.
+ * - `new-identity`: the disk is empty.
+ * - `restored`: the operator restored an older copy of the disk and declared it.
+ * - `copied`: an older copy is in a different location, and the operator did not declare it.
  */
 export type RestartKind = "unclean" | "clean" | "lost" | "new-identity" | "restored" | "copied";
 
-/** Knows how far it has come: a host that stops in order writes that down. */
+/** A lease that exposes its next epoch, which a graceful stop records. */
 class CountingLease extends EpochLease {
   next: number;
 
@@ -62,7 +63,7 @@ export class ModelIdentity {
     return this.#lease;
   }
 
-  /** Before every boot but the first. */
+  /** Updates the identity before every boot except the first. */
   onRestart(kind: RestartKind): void {
     const { next, end, bootFloor } = this.#lease;
     switch (kind) {
@@ -81,7 +82,7 @@ export class ModelIdentity {
     }
   }
 
-  /** Half of the block is used up: time to lease the next. */
+  /** True once half of the block is used and the next one should be leased. */
   get isLeaseLow(): boolean {
     return this.#lease.end - this.#lease.next <= this.#block / 2;
   }

@@ -1,4 +1,4 @@
-/** The storage of a node as a model: rows in a map, and an identity that is never written. */
+/** Fast model storage for a simulated node. It keeps the rows and the identity in memory. */
 import { assert } from "../../core/base/assert.ts";
 import type { Random } from "../../core/base/random.ts";
 import type { Key } from "../../core/model/ring/key.ts";
@@ -24,7 +24,7 @@ import {
   SimulatedEngine,
 } from "./simulated-engine.ts";
 
-/** The queue, and who else can be told to wait. */
+/** A disk queue that can also schedule arbitrary callbacks. */
 export interface ModelQueue extends DiskQueue {
   later(delayMs: number, action: () => void): void;
 }
@@ -43,13 +43,13 @@ export class ModelStorage implements SimulatedStorage, StorageFaults {
   readonly #queue: ModelQueue;
   readonly #events: StorageEvents;
   #stoppedCleanly = false;
-  /** Grows with every life: an extension that a dead process asked for is void. */
+  /** Incremented when the process ends, which cancels its pending lease extension. */
   #bootId = 0;
   #isLeasing = false;
   #isVerified = true;
-  /** How the disk was before it became slow. */
+  /** The disk options from before `slow` was called. */
   #baseDisk: DiskOptions | undefined = undefined;
-  /** Empty until there is one. */
+  /** Empty until the first backup. */
   #backup: RowsCopy = new Map();
 
   constructor({ random, disk, leaseBlock, queue, events }: ModelStorageDeps) {
@@ -119,11 +119,11 @@ export class ModelStorage implements SimulatedStorage, StorageFaults {
   }
 
   onEvent(): void {
-    // The lease itself knows how far it has come.
+    // The lease tracks its own position.
   }
 
   onSuperseded(): void {
-    // Its generations only grow.
+    // Model generations never decrease, so there is nothing to correct.
   }
 
   markVerified(callback: (isDurable: boolean) => void): void {
@@ -193,7 +193,10 @@ export class ModelStorage implements SimulatedStorage, StorageFaults {
   }
 
   #restartOf(boot: BootMode): RestartKind | undefined {
-    assert(boot !== "clean" || this.#stoppedCleanly, "it did not stop in order");
+    assert(
+      boot !== "clean" || this.#stoppedCleanly,
+      "cannot restart as clean: the node did not stop cleanly",
+    );
     if (boot === "default") return this.#stoppedCleanly ? "clean" : "unclean";
     return boot === "first" ? undefined : boot;
   }

@@ -1,6 +1,6 @@
 /**
- * The disk as one process sees it: what the disk answers is an input of the process, and waits
- * behind a pause or a queue like any other, while the disk itself goes on.
+ * One process's view of a disk. Completions are inputs of the process, so they wait while it is
+ * paused or busy, even though the disk itself continues.
  */
 import type { AppendResult, Disk, FileEntry, UNREADABLE } from "../../core/storage/disk.ts";
 import type { SyncResult } from "./disk/disk-queues.ts";
@@ -9,7 +9,7 @@ export class ProcessDisk implements Disk {
   readonly #disk: Disk;
   readonly #input: (run: () => void) => void;
 
-  /** `input` runs it when the process gets to it, or never when that dies before. */
+  /** `input` runs a callback when the process reaches it, or never if the process dies first. */
   constructor(disk: Disk, input: (run: () => void) => void) {
     this.#disk = disk;
     this.#input = input;
@@ -26,16 +26,16 @@ export class ProcessDisk implements Disk {
   append(
     file: string,
     pieces: readonly Uint8Array[],
-    callback: (callback: AppendResult) => void,
+    callback: (result: AppendResult) => void,
   ): void {
     this.#disk.append(file, pieces, (result) => this.#input(() => callback(result)));
   }
 
-  sync(file: string, callback: (callback: SyncResult) => void): void {
+  sync(file: string, callback: (result: SyncResult) => void): void {
     this.#disk.sync(file, (result) => this.#input(() => callback(result)));
   }
 
-  remove(file: string, from: number, callback: (callback: SyncResult) => void): void {
+  remove(file: string, from: number, callback: (result: SyncResult) => void): void {
     this.#disk.remove(file, from, (result) => this.#input(() => callback(result)));
   }
 }

@@ -1,10 +1,10 @@
 /**
- * What a storage was given and what it has said of it, row by row: so that a checker can look at a
- * node without making its disk turn.
+ * Mirrors the visible and durable rows of a storage, so that checkers can inspect a node without
+ * reading its disk.
  *
  *     write a, b, c      visible: a b c     durable:
  *     completed a        visible: a b c     durable: a
- *     restart            both as the storage then reads them
+ *     restart            both are reloaded from the storage
  */
 import { assert } from "../../core/base/assert.ts";
 import { bytesEqual } from "../../core/base/bytes.ts";
@@ -20,7 +20,7 @@ interface Pending {
 export class RowLedger {
   readonly #visible: Map<Key, RowRead> = new Map();
   readonly #durable: Map<Key, RowRead> = new Map();
-  /** Of every key that was ever written here, or may have been. */
+  /** The partition of every key that may ever have been written here. */
   readonly #partitions: Map<Key, number> = new Map();
   #pending: Pending[] = [];
 
@@ -48,7 +48,7 @@ export class RowLedger {
 
   complete(number: number): void {
     const first = this.#pending.shift();
-    assert(first?.number === number, "write {} is durable before {}", number, first?.number);
+    assert(first?.number === number, "write {} completed before write {}", number, first?.number);
     for (const { key, row } of first.writes) this.#durable.set(key, row);
   }
 
@@ -57,13 +57,15 @@ export class RowLedger {
     this.#visible.set(key, DAMAGED);
   }
 
-  /** A row that was damaged has been found. */
+  /** Records that a damaged row is readable again. */
   recover(key: Key, row: RowRead): void {
     this.#visible.set(key, row);
     this.#durable.set(key, row);
   }
 
-  /** Answers the keys whose durable rows are damaged now, or are not there. */
+  /**
+   * Reloads all rows after a restart. Returns the keys whose durable rows are now damaged or lost.
+   */
   reload(read: (partition: number, key: Key) => RowRead): readonly Key[] {
     const lost: Key[] = [];
     for (const [key, partition] of this.#partitions) {

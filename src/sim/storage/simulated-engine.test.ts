@@ -12,18 +12,18 @@ import { FAST_DISK, SimulatedEngine } from "./simulated-engine.ts";
 const KEYS = ["a", "b", "c"].map((name) => keyOf("t", name));
 const [A, B] = KEYS as [Key, Key, Key];
 
-/** A disk whose completions the test hands out by itself. */
+/** An engine whose writes the test completes manually. */
 class ManualDisk {
   readonly engine: SimulatedEngine;
   readonly waiting: number[] = [];
-  readonly delayRandom: number[] = [];
+  readonly delays: number[] = [];
   now = 0;
 
   constructor(seed = 1) {
     const queue = {
       now: 0,
       complete: (delayMs: number, write: number): void => {
-        this.delayRandom.push(delayMs);
+        this.delays.push(delayMs);
         this.waiting.push(write);
       },
       onStall: (): void => {},
@@ -48,12 +48,12 @@ function textOf(row: RowRead): string | undefined {
   return row === undefined || row === DAMAGED ? row : utf8Decode(row);
 }
 
-test("storage: a write is visible at once and durable when it is settled", () => {
+test("storage: a write is visible immediately and durable on completion", () => {
   const disk = new ManualDisk();
   disk.write(A, "one", 7);
   assert.equal(disk.read(A), "one");
   assert.equal(disk.engine.durable(1, A), undefined);
-  assert.ok(disk.delayRandom[0]! > 0, "never at once");
+  assert.ok(disk.delays[0]! > 0, "a write never completes immediately");
   assert.deepEqual(disk.settle(), { token: 7, answer: "durable" });
   assert.equal(textOf(disk.engine.durable(1, A)), "one");
 });
@@ -61,10 +61,10 @@ test("storage: a write is visible at once and durable when it is settled", () =>
 test("storage: later writes never complete before earlier ones", () => {
   const disk = new ManualDisk();
   for (let i = 0; i < 100; i++) disk.write(A, `${i}`);
-  for (let i = 1; i < 100; i++) assert.ok(disk.delayRandom[i]! >= disk.delayRandom[i - 1]!);
+  for (let i = 1; i < 100; i++) assert.ok(disk.delays[i]! >= disk.delays[i - 1]!);
 });
 
-test("storage: one token may stand for many writes", () => {
+test("storage: several writes may share a token", () => {
   const disk = new ManualDisk();
   disk.write(A, "one");
   disk.write(A, "two");
@@ -72,7 +72,7 @@ test("storage: one token may stand for many writes", () => {
   assert.equal(textOf(disk.engine.durable(1, A)), "one");
 });
 
-test("storage: a crash keeps all that was durable and a prefix of the rest, and every prefix happens", () => {
+test("storage: a crash keeps all durable writes and any prefix of the rest", () => {
   const left = new Set<string>();
   for (let seed = 0; seed < 100; seed++) {
     const disk = new ManualDisk(seed);
@@ -83,12 +83,16 @@ test("storage: a crash keeps all that was durable and a prefix of the rest, and 
     disk.write(A, "3");
     disk.engine.crash();
     left.add(`${disk.read(A)} ${disk.read(B)}`);
-    assert.equal(textOf(disk.engine.durable(1, A)), disk.read(A), "what a crash left is durable");
+    assert.equal(
+      textOf(disk.engine.durable(1, A)),
+      disk.read(A),
+      "rows that survive a crash are durable",
+    );
   }
   assert.deepEqual([...left].sort(), ["1 2", "1 undefined", "3 2", "durable undefined"]);
 });
 
-test("storage: a stop in order keeps everything, an empty disk nothing", () => {
+test("storage: a graceful stop keeps all rows, and a wipe removes them", () => {
   const disk = new ManualDisk();
   disk.write(A, "one");
   disk.engine.completeAll();
@@ -99,7 +103,7 @@ test("storage: a stop in order keeps everything, an empty disk nothing", () => {
   assert.deepEqual(disk.engine.stats(), { keys: 0, bytes: 0 });
 });
 
-test("storage: a damaged row cannot be read until it is written, and a crash can bring the damage back", () => {
+test("storage: a damaged row stays damaged until an overwrite is durable", () => {
   const disk = new ManualDisk(3);
   assert.equal(disk.engine.damage(1, A), false, "there is no row to damage");
   disk.write(A, "one");
@@ -112,7 +116,7 @@ test("storage: a damaged row cannot be read until it is written, and a crash can
   assert.equal(disk.engine.durable(1, A), DAMAGED);
 });
 
-test("storage: a full disk stores nothing and says so in its turn, and goes on reading", () => {
+test("storage: a full disk rejects writes in order and still serves reads", () => {
   const disk = new ManualDisk();
   disk.write(A, "one", 1);
   disk.engine.isFull = true;
@@ -131,10 +135,10 @@ test("storage: a full disk stores nothing and says so in its turn, and goes on r
   disk.engine.isFull = true;
   disk.write(A, "four");
   disk.engine.crash();
-  assert.equal(disk.read(A), "three", "a crash has nothing of it to take back");
+  assert.equal(disk.read(A), "three", "a crash has nothing to roll back for a rejected write");
 });
 
-test("storage: an empty disk has room", () => {
+test("storage: a wiped disk is no longer full", () => {
   const disk = new ManualDisk();
   disk.engine.isFull = true;
   disk.engine.wipe();
@@ -142,7 +146,7 @@ test("storage: an empty disk has room", () => {
   assert.equal(disk.read(A), "one");
 });
 
-test("storage: a scan goes through a partition in the order of keys, a slice at a time", () => {
+test("storage: a scan returns a partition in key order, one slice at a time", () => {
   const disk = new ManualDisk();
   for (const key of KEYS.toReversed()) disk.write(key, key);
   const first = disk.engine.scan(1, undefined, 2);

@@ -1,20 +1,20 @@
 /**
- * The simulated disk of one node: an engine whose writes become durable later, or not at all.
+ * An in-memory storage engine whose writes become durable after a delay, unless it crashes first.
  *
- *     write a   write b   write c            visible at once: get answers c
- *     ├ durable ┤├── uncompleted ──┤         a crash keeps a drawn prefix of the uncompleted ones:
+ *     write a   write b   write c            visible immediately: get returns c
+ *     ├ durable ┤├── uncompleted ──┤         a crash keeps a random prefix of the uncompleted writes:
  *                                            nothing · b · b and c
  *
- * A log engine with group commit behaves so: completions come in the order of the writes, and what
- * a crash leaves is the log up to some point. Before each write the engine keeps what it replaces,
- * so that a crash can put it back.
+ * This models a log engine with group commit: writes complete in order, and a crash keeps the log
+ * up to some point. An undo log holds the row that each write replaced, so that a crash can roll it
+ * back.
  *
- * A full disk stores nothing of a write, so that no `get` ever sees it, and says so when its turn
- * to complete has come. What was written before stays, and becomes durable. Removals, and what is
- * vital, go on, as on the log's reserve.
+ * A full disk stores no part of a write, so `get` never sees it, and reports the rejection when the
+ * write would have completed. Earlier writes still become durable. Removals and writes with
+ * `canUseReserve` succeed, as they do with the log's reserve.
  *
- * The engine outlives its node's process: it is the data directory. `identity.ts` says what a
- * restart finds in it.
+ * The engine represents the data directory and outlives the process. `model-identity.ts` describes
+ * the kinds of restart.
  */
 import { assert } from "../../core/base/assert.ts";
 import type { Instant } from "../../core/base/instant.ts";
@@ -33,12 +33,15 @@ import {
   DAMAGED,
 } from "../../core/storage/engine.ts";
 
+/** The sync latency of a simulated disk, in virtual milliseconds. */
 export interface DiskOptions {
-  /** A sync takes at least `syncMs`, and exponentially more with the given mean. */
+  /** The minimum sync latency. An exponential delay with mean `syncMsMean` is added. */
   readonly syncMs: number;
+  /** The mean of the random delay that is added to `syncMs`. */
   readonly syncMsMean: number;
-  /** Probability that a sync stalls, and for how long at most. */
+  /** The probability that a sync stalls, for at most `stallMsMax`. */
   readonly stallRate: number;
+  /** The maximum duration of a stall. */
   readonly stallMsMax: number;
 }
 
@@ -49,24 +52,22 @@ export const FAST_DISK: DiskOptions = {
   stallMsMax: 0,
 };
 
-/** What the disk needs of the world: the time, and a word later. */
+/** The clock and timer that the engine needs. */
 export interface DiskQueue {
   readonly now: Instant;
-  /** Has `settle(write)` called after the delay, never at once. */
+  /** Schedules a call of `completeWrite(write)` after the delay. Never calls it directly. */
   complete(delayMs: number, write: number): void;
   onStall(): void;
 }
 
-/** How a write ended. */
+/** The result of a write. */
 export interface WriteResult {
   readonly token: number;
   readonly answer: DiskWriteResult;
 }
 
 interface Undo {
-  /**
-   * Number of the write, in order. A token will not do: the node may use one for several writes.
-   */
+  /** The sequence number of the write. Tokens are not unique, since a node may reuse one. */
   readonly write: number;
   readonly token: number;
   readonly partition: number;
@@ -76,25 +77,25 @@ interface Undo {
 
 type Rows = Map<Key, Uint8Array>;
 
-/** All rows as they were visible at one moment, by partition. */
+/** A snapshot of all visible rows, by partition. */
 export type RowsCopy = ReadonlyMap<number, ReadonlyMap<Key, Uint8Array>>;
 
 export class SimulatedEngine implements Engine {
   disk: DiskOptions;
-  /** There is no room: reads go on, writes are refused, but for removals and vital ones. */
+  /** Rejects writes, except removals and those that may use the reserve. Reads still work. */
   isFull = false;
   readonly #random: Random;
   readonly #queue: DiskQueue;
   readonly #partitions = new Map<number, Rows>();
   /** Rows that cannot be read, by partition and key. */
   readonly #damaged = new Set<string>();
-  /** What uncompleted writes replaced, oldest first. Everything before `#settled` is durable. */
+  /** The undo log, oldest first. The first `#completedCount` entries are durable. */
   #undo: Undo[] = [];
-  /** Tokens of writes that were refused and whose turn has not come, by number. */
+  /** The tokens of rejected writes that have not completed yet, by sequence number. */
   readonly #rejected = new Map<number, number>();
   #completedCount = 0;
   #lastWrite = 0;
-  /** When the last write asked for completes: a later one never overtakes it. */
+  /** The completion time of the last write, which later writes never overtake. */
   #lastDoneAt: Instant = 0;
 
   constructor(random: Random, disk: DiskOptions, queue: DiskQueue) {
@@ -108,7 +109,7 @@ export class SimulatedEngine implements Engine {
     return this.#partitions.get(partition)?.get(key);
   }
 
-  /** Whether there is room for them now. */
+  /** Returns true if the disk would accept these writes now. */
   hasSpaceFor(writes: readonly RowWrite[]): boolean {
     return (
       !this.isFull || writes.every(({ row, canUseReserve }) => row === undefined || canUseReserve)
@@ -125,7 +126,7 @@ export class SimulatedEngine implements Engine {
     this.#queue.complete(doneAt - now, write);
   }
 
-  /** The turn of this write has come: it is durable and no crash takes it back, or was refused. */
+  /** Completes a write that is due. It is now durable, unless it was rejected. */
   completeWrite(write: number): WriteResult {
     const rejected = this.#rejected.get(write);
     if (rejected !== undefined) {
@@ -134,7 +135,7 @@ export class SimulatedEngine implements Engine {
     }
     const undo = this.#undo;
     const first = undo[this.#completedCount];
-    assert(first?.write === write, "write {} settles out of order", write);
+    assert(first?.write === write, "write {} completed out of order", write);
     while (undo[this.#completedCount]?.write === write) this.#completedCount++;
     if (this.#completedCount === undo.length) {
       undo.length = 0;
@@ -143,7 +144,7 @@ export class SimulatedEngine implements Engine {
     return { token: first.token, answer: "durable" };
   }
 
-  /** The process died: of the uncompleted writes a drawn prefix survives. */
+  /** Simulates a crash, which a random prefix of the uncompleted writes survives. */
   crash(): void {
     const pending = this.#undo.slice(this.#completedCount);
     const oldest = pending[0]?.write ?? this.#lastWrite + 1;
@@ -154,7 +155,7 @@ export class SimulatedEngine implements Engine {
     this.completeAll();
   }
 
-  /** A graceful stop: everything written is durable. */
+  /** Makes all writes durable, as a graceful stop does. */
   completeAll(): void {
     this.#undo = [];
     this.#rejected.clear();
@@ -162,7 +163,7 @@ export class SimulatedEngine implements Engine {
     this.#lastDoneAt = 0;
   }
 
-  /** The disk was replaced by an empty one. */
+  /** Replaces the disk with an empty one. */
   wipe(): void {
     this.#partitions.clear();
     this.#damaged.clear();
@@ -174,22 +175,20 @@ export class SimulatedEngine implements Engine {
     return new Map([...this.#partitions].map(([number, rows]) => [number, new Map(rows)]));
   }
 
-  /** An older copy of the disk was put in its place; the copy stays as it is. */
+  /** Replaces all rows with those of the copy, which is not modified. */
   restore(copy: RowsCopy): void {
     this.wipe();
     for (const [number, rows] of copy) this.#partitions.set(number, new Map(rows));
   }
 
-  /**
-   * From here on the row cannot be read, until somebody writes it. False when there is no such row.
-   */
+  /** Makes a row unreadable until it is overwritten. Returns false if there is no such row. */
   damage(partition: number, key: Key): boolean {
     if (this.#partitions.get(partition)?.has(key) !== true) return false;
     this.#damaged.add(nameOf(partition, key));
     return true;
   }
 
-  /** The row as a crash would leave it that loses every uncompleted write. */
+  /** Returns the row that remains if a crash loses every uncompleted write. */
   durable(partition: number, key: Key): RowRead {
     for (let i = this.#completedCount; i < this.#undo.length; i++) {
       const undo = this.#undo[i]!;
@@ -199,7 +198,7 @@ export class SimulatedEngine implements Engine {
   }
 
   flush(): void {
-    // Every write is on its way by itself.
+    // Each write schedules its own completion.
   }
 
   scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice {
@@ -216,7 +215,7 @@ export class SimulatedEngine implements Engine {
     return damaged.length > 0 ? { entries, next, damaged } : { entries, next };
   }
 
-  /** Every readable row that is no hint, by partition and key. */
+  /** Yields every readable data row, ordered by partition and key. Hints are excluded. */
   *rows(): IterableIterator<RowEntry> {
     for (const partition of [...this.#partitions.keys()].sort((left, right) => left - right)) {
       if (partition >= HINT_PARTITIONS) break;
@@ -239,7 +238,7 @@ export class SimulatedEngine implements Engine {
     closed();
   }
 
-  /** How long the next sync takes. */
+  /** Draws the latency of the next sync. */
   syncMs(): number {
     const { syncMs, syncMsMean, stallRate, stallMsMax } = this.disk;
     const baseMs = syncMs + this.#random.exponential(syncMsMean);

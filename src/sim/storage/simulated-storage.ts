@@ -1,14 +1,14 @@
 /**
- * What a simulated host keeps its node's data in: who the node is, and its rows. It outlives the
- * process.
+ * The interface to the storage of a simulated host. It holds the node's identity and rows, and
+ * outlives the process.
  *
  *     closed ──open──▶ opening ──opened──▶ open ──close──▶ closing ──▶ closed
  *        ▲                │                  │                │
  *        └────────────────┴───── crash ──────┴────────────────┘
  *
- * There are two: a model, in which a restart is a moment and the rows are a map (`ModelStorage`),
- * and the log engine with the identity files over a disk that fails (`LogStorage`). The first is
- * quick and says what is promised; the second is what runs in the end.
+ * There are two implementations. `ModelStorage` keeps rows in a map and restarts instantly; it is
+ * fast and models the storage contract. `LogStorage` runs the production log engine and identity
+ * files on a faulty disk.
  */
 import type { StoredIdentity } from "../../core/cluster/identity/identity-file.ts";
 import type { ActorId } from "../../core/model/causality/actor.ts";
@@ -26,67 +26,74 @@ import type { RestartKind } from "./model-identity.ts";
 
 export type StorageKind = "model" | "log";
 
-/** Who dies: the process alone, or the machine with what its disk had not written. */
+/** Whether a crash kills only the process, or the machine along with its unsynced data. */
 export type CrashScope = "process" | "machine";
 
-/** Who the node is in this life. */
+/** The identity of the node for this boot. */
 export interface OpenedStorage {
   readonly actor: ActorId;
   readonly generation: number;
   readonly epochs: EpochLease;
-  /** Otherwise its rows may have been put back, and it asks before it speaks (`settling.ts`). */
+  /**
+   * False if the rows may have been restored, so the node must pass a restore check before
+   * starting.
+   */
   readonly isVerified: boolean;
-  /** What the restart turned out to be; undefined for the first boot of all. */
+  /** The kind of restart, or undefined for the first boot. */
   readonly restart: RestartKind | undefined;
 }
 
 export interface StorageEvents {
-  /** Maybe from within `open`. */
+  /** May be called synchronously from `open`. */
   opened(storage: OpenedStorage): void;
   completed(token: number, answer: DiskWriteResult): void;
-  /** The process has to end, and says why. */
+  /** The storage has failed, and the process must stop. */
   failed(problem: string): void;
-  /** A row is damaged, or gone, that was there when it was last looked at. */
+  /** A row that was intact when last seen is now damaged or missing. */
   lost(key: Key): void;
-  /** The node has read a row. Storages that cannot be wrong do not tell. */
+  /** The node has read a row. Model storage does not report reads. */
   read(key: Key, row: RowRead): void;
 }
 
-/** `usual`: with everything that survived the stop, whatever that is. */
+/** How a node boots. `default` keeps all data that survived the last stop. */
 export type BootMode = RestartKind | "first" | "default";
 
 export interface SimulatedStorage extends Pick<Engine, "get" | "scan"> {
-  /** Of this boot or the last one. */
+  /** The generation of the current or last boot. */
   readonly generation: number;
-  /** It opens, or will when it is closed. */
+  /** True while opening, or if an open is waiting for a close to finish. */
   readonly isStarting: boolean;
   open(boot: BootMode): void;
-  /** False when there is no room, and nothing was stored. */
+  /** Returns false, and stores nothing, if the disk is full. */
   write(writes: readonly RowWrite[], token: number): boolean;
-  /** An event of the scheduler with this number is due. */
+  /** Handles the scheduled completion with this number. */
   onDue(number: number): void;
-  /** The process has been given an input, and what came of it is known. */
+  /** Called after the process has handled an input. */
   endInput(): void;
   onEvent(event: CoreEvent): void;
-  /** Peers know a younger boot of this node, of this generation. */
+  /** Records that peers know a newer boot of this node with this generation. */
   onSuperseded(generation: number): void;
-  /** The rows may be believed. The answer is false when there is no room to write that down. */
+  /**
+   * Marks the rows as verified. The callback receives false if the disk is too full to record that.
+   */
   markVerified(callback: (isDurable: boolean) => void): void;
   crash(crashScope: CrashScope): void;
-  /** In order; a node that keeps in memory alone what it should remember is not `clean`. */
+  /** Closes gracefully. `isClean` is false if the node has state that it failed to persist. */
   close(isClean: boolean): void;
-  /** As the next read would see it, also of a node that is down. To look does not change it. */
+  /**
+   * Returns the row as the next read would see it, without side effects, even if the node is down.
+   */
   visible(partition: number, key: Key): RowRead;
-  /** The row as a crash leaves it that loses every uncompleted write. */
+  /** Returns the row that remains if a crash loses every uncompleted write. */
   durable(partition: number, key: Key): RowRead;
-  /** Every readable row that is no hint, as `visible`. */
+  /** Returns every visible, readable data row. Hints are excluded. */
   rows(): Iterable<RowEntry>;
-  /** What a crash leaves of who the node is; undefined for a storage without such a file. */
+  /** The identity that would survive a crash, or undefined if the storage has no identity files. */
   readonly storedIdentity: StoredIdentity | undefined;
   readonly faults: StorageFaults;
 }
 
-/** What befalls a disk that is real enough: at once, or the next operation that can meet it. */
+/** The corruptions of log storage. Each applies immediately or to the next eligible operation. */
 export const CORRUPTIONS = [
   "sector-rotted",
   "sector-broken",
@@ -100,19 +107,19 @@ export const CORRUPTIONS = [
 
 export type Corruption = (typeof CORRUPTIONS)[number];
 
-/** The faults of a disk, as far as both kinds of storage have them. */
+/** Disk fault injection for both kinds of storage. */
 export interface StorageFaults {
-  /** Every sync takes at least so long, until `quicken`. */
+  /** Makes every sync take at least `syncMs`, until `resetSpeed`. */
   slow(syncMs: number): void;
   resetSpeed(): void;
   fill(): void;
   free(): void;
-  /** The row cannot be read any more. False when there is none. */
+  /** Damages storage. Returns true only if this row is known to be unreadable now. */
   damage(partition: number, key: Key): boolean;
-  /** False when this disk cannot be harmed so, or has nothing to harm. */
+  /** Returns false if the storage does not support this corruption or has nothing to corrupt. */
   injectCorruption(corruption: Corruption): boolean;
-  /** For a restart as `restored` or `copied`. */
+  /** Saves a copy of the disk for a later `restored` or `copied` restart. */
   backUp(): void;
-  /** From now on it is at its best. */
+  /** Makes the disk fast and turns off its random faults. */
   disableFaults(): void;
 }

@@ -4,7 +4,7 @@ import { ManualDisk, pattern } from "./manual-disk.test.ts";
 
 const SEEDS = Array.from({ length: 200 }, (_, seed) => seed);
 
-test("disk crash: a kill keeps what was answered, and a prefix of what was under way", () => {
+test("disk crash: a kill keeps completed appends and a prefix of the pending ones", () => {
   const lengths = new Set<number>();
   for (const seed of SEEDS) {
     const manual = new ManualDisk(seed);
@@ -22,7 +22,7 @@ test("disk crash: a kill keeps what was answered, and a prefix of what was under
   assert.equal(lengths.size, 7);
 });
 
-test("disk crash: what a killed process left is not durable until it is synced", () => {
+test("disk crash: data left by a killed process is not durable until it is synced", () => {
   let lost = 0;
   for (const seed of SEEDS) {
     const manual = new ManualDisk(seed);
@@ -40,9 +40,9 @@ test("disk crash: what a killed process left is not durable until it is synced",
   assert.ok(lost > 20, `${lost} lost`);
 });
 
-test("disk crash: each sector that was not synced is kept, lost or torn", () => {
+test("disk crash: each unsynced sector is kept, lost or torn", () => {
   const bytes = pattern(5000);
-  const outcomeRandom = new Set<string>();
+  const outcomes = new Set<string>();
   for (const seed of SEEDS) {
     const manual = new ManualDisk(seed);
     manual.put("log", bytes.subarray(0, 700));
@@ -52,28 +52,28 @@ test("disk crash: each sector that was not synced is kept, lost or torn", () => 
     const left = manual.bytes("log");
     assert.deepEqual(left.subarray(0, 700), bytes.subarray(0, 700));
     assert.ok(left.length <= 5000);
-    if (left.length < 5000) outcomeRandom.add("shorter");
+    if (left.length < 5000) outcomes.add("shorter");
     let isAnyLost = false;
     for (let from = 700; from < left.length; from = (Math.floor(from / 512) + 1) * 512) {
       const sector = left.subarray(from, (Math.floor(from / 512) + 1) * 512);
       const kept = sector.findIndex((byte, index) => byte !== bytes[from + index]);
-      if (kept === -1 && isAnyLost) outcomeRandom.add("overtook");
+      if (kept === -1 && isAnyLost) outcomes.add("overtook");
       if (kept === -1) continue;
       isAnyLost = true;
-      outcomeRandom.add(kept === 0 ? "lost" : "torn");
+      outcomes.add(kept === 0 ? "lost" : "torn");
       assert.ok(
         sector.subarray(kept).every((byte) => byte === 0),
         "the rest is zeros",
       );
     }
-    if (left.length === 5000 && !isAnyLost) outcomeRandom.add("whole");
-    if (left.length === 700) outcomeRandom.add("nothing");
+    if (left.length === 5000 && !isAnyLost) outcomes.add("whole");
+    if (left.length === 700) outcomes.add("nothing");
   }
   const all = ["lost", "nothing", "overtook", "shorter", "torn", "whole"];
-  assert.deepEqual([...outcomeRandom].toSorted(), all);
+  assert.deepEqual([...outcomes].toSorted(), all);
 });
 
-test("disk crash: a name that was not synced may vanish with all its bytes", () => {
+test("disk crash: a file that was never synced may disappear", () => {
   const outcomes = new Set<string>();
   for (const seed of SEEDS) {
     const manual = new ManualDisk(seed);
@@ -88,7 +88,7 @@ test("disk crash: a name that was not synced may vanish with all its bytes", () 
   assert.deepEqual([...outcomes].toSorted(), ["new,old", "old"]);
 });
 
-test("disk crash: an unlinked file may come back until a later sync of any file", () => {
+test("disk crash: an unlinked file may reappear until a later sync of any file", () => {
   const back = new Map<string, number>();
   for (const seed of SEEDS) {
     for (const synced of ["none", "before", "other", "same", "queued"]) {
@@ -112,10 +112,10 @@ test("disk crash: an unlinked file may come back until a later sync of any file"
   assert.equal(back.get("same"), 0);
   assert.equal(back.get("queued"), 0);
   assert.ok(back.get("none")! > 50);
-  assert.ok(back.get("before")! > 50, "asked for before the removal was answered");
+  assert.ok(back.get("before")! > 50, "the sync was requested before the removal completed");
 });
 
-test("disk crash: of an unlinked file and a new one of its name, one is there", () => {
+test("disk crash: an unlinked file and its replacement never both survive", () => {
   const outcomes = new Set<string>();
   for (const seed of SEEDS) {
     const manual = new ManualDisk(seed);
@@ -137,7 +137,7 @@ test("disk crash: of an unlinked file and a new one of its name, one is there", 
   assert.equal(manual.text("log"), "new");
 });
 
-test("disk crash: a cut may come undone until the file is synced, also below new bytes", () => {
+test("disk crash: a truncation may be undone until the file is synced", () => {
   const outcomes = new Set<string>();
   for (const seed of SEEDS) {
     const manual = new ManualDisk(seed);
@@ -162,7 +162,7 @@ test("disk crash: a cut may come undone until the file is synced, also below new
   }
 });
 
-test("disk crash: nothing of an earlier life is answered, and the next one works", () => {
+test("disk crash: pending operations never complete, and the disk works afterwards", () => {
   const manual = new ManualDisk();
   manual.append("log", "abc");
   manual.sync("log");
@@ -175,7 +175,7 @@ test("disk crash: nothing of an earlier life is answered, and the next one works
   assert.equal(manual.text("next"), "life");
 });
 
-test("disk crash: garble takes a sector, also of what was synced", () => {
+test("disk crash: a garbled sector can destroy synced data", () => {
   const manual = new ManualDisk();
   const bytes = pattern(2000);
   manual.put("log", bytes);

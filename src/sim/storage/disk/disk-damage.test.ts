@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { UNREADABLE } from "../../../core/storage/disk.ts";
 import { ManualDisk, pattern } from "./manual-disk.test.ts";
 
-/** The sectors in which two files differ. */
+/** Returns the sectors in which two files differ. */
 function changed(left: Uint8Array, right: Uint8Array): number[] {
   const sectors = new Set<number>();
   for (let at = 0; at < Math.max(left.length, right.length); at++) {
@@ -12,7 +12,7 @@ function changed(left: Uint8Array, right: Uint8Array): number[] {
   return [...sectors];
 }
 
-test("disk damage: rot flips bits of durable bytes, in the sector that is named", () => {
+test("disk damage: rot flips durable bits in the requested sector", () => {
   const manual = new ManualDisk();
   const bytes = pattern(1300);
   manual.put("log", bytes);
@@ -23,7 +23,7 @@ test("disk damage: rot flips bits of durable bytes, in the sector that is named"
   assert.equal(manual.count("sector-rotted"), 1);
 });
 
-test("disk damage: rot is drawn among files with durable bytes, and leaves the others", () => {
+test("disk damage: random rot only affects files with durable bytes", () => {
   for (let seed = 0; seed < 50; seed++) {
     const manual = new ManualDisk(seed);
     manual.put("a", pattern(1000));
@@ -41,7 +41,7 @@ test("disk damage: rot is drawn among files with durable bytes, and leaves the o
   }
 });
 
-test("disk damage: there is nothing to damage without durable bytes, or such a sector", () => {
+test("disk damage: does nothing without durable bytes or for a missing sector", () => {
   const manual = new ManualDisk();
   manual.append("log", "abc");
   manual.settle();
@@ -57,7 +57,7 @@ test("disk damage: there is nothing to damage without durable bytes, or such a s
   assert.equal(manual.faults.size, 0);
 });
 
-test("disk damage: a broken sector cannot be read until it is removed and written again", () => {
+test("disk damage: a broken sector is unreadable until it is removed and rewritten", () => {
   const manual = new ManualDisk();
   manual.put("log", pattern(2048));
   manual.disk.damage.breakSector("log", 2);
@@ -79,7 +79,7 @@ test("disk damage: a broken sector cannot be read until it is removed and writte
   assert.equal(manual.count("read-failed"), 4);
 });
 
-test("disk damage: a read may find a broken sector, and finds it again", () => {
+test("disk damage: a sector that breaks during a read stays broken", () => {
   const manual = new ManualDisk();
   manual.put("log", pattern(2048));
   manual.disk.faults.arm("sector-broken");
@@ -89,7 +89,7 @@ test("disk damage: a read may find a broken sector, and finds it again", () => {
   assert.deepEqual(manual.disk.read("log", 0, 512), pattern(512));
 });
 
-test("disk damage: a file that lost its end is shorter, also after a crash", () => {
+test("disk damage: a truncated file stays truncated after a crash", () => {
   for (let seed = 0; seed < 20; seed++) {
     const manual = new ManualDisk(seed);
     manual.put("log", "abcdef");
@@ -105,7 +105,7 @@ test("disk damage: a file that lost its end is shorter, also after a crash", () 
   }
 });
 
-test("disk damage: a lost file does not come back", () => {
+test("disk damage: a lost file stays lost after a crash", () => {
   for (let seed = 0; seed < 20; seed++) {
     const manual = new ManualDisk(seed);
     manual.put("log", "old");
@@ -118,7 +118,7 @@ test("disk damage: a lost file does not come back", () => {
   }
 });
 
-test("disk damage: a misdirected write lands on another sector, and its own place stays", () => {
+test("disk damage: a misdirected write overwrites another sector instead of its target", () => {
   const cached = new Set<string>();
   for (let seed = 0; seed < 100; seed++) {
     const manual = new ManualDisk(seed);
@@ -142,7 +142,7 @@ test("disk damage: a misdirected write lands on another sector, and its own plac
       const stayed = left.subarray(Math.max(700, sector * 512), (sector + 1) * 512);
       return sector > 0 && stayed.every((byte) => byte === 0);
     });
-    assert.ok(moved !== undefined, "its own place holds what was there before");
+    assert.ok(moved !== undefined, "the target sector keeps its previous contents");
     const victim = target === "other" ? victims[0]! : own.find((sector) => sector !== moved)!;
     const found = manual.bytes(target === "other" ? "other" : "log");
     const written = bytes.subarray(moved * 512, (moved + 1) * 512);
@@ -157,7 +157,7 @@ test("disk damage: a misdirected write lands on another sector, and its own plac
   assert.equal(cached.size, 2);
 });
 
-test("disk damage: a misdirected write waits until there is another place for it", () => {
+test("disk damage: a misdirected write stays armed until another sector exists", () => {
   const manual = new ManualDisk();
   manual.disk.faults.arm("write-misdirected");
   manual.put("log", "abc");

@@ -1,10 +1,10 @@
 /**
- * What befalls durable bytes: rot, broken sectors, files that are shorter or gone, writes that
- * landed elsewhere.
+ * Corrupts durable data: bit rot, unreadable sectors, truncated or lost files, and misdirected
+ * writes.
  *
- * A fault names its file and sector, or lets them be drawn among those that have something to lose;
- * it answers where it struck, or `undefined` when there was nothing. The process sees it at once,
- * as if the system had just dropped what it kept in memory.
+ * Each method takes a file and sector, or draws them among those with durable bytes. It returns the
+ * location of the damage, or undefined if there was nothing to damage. The process sees the damage
+ * immediately, as if the page cache had just been dropped.
  */
 import type { Random } from "../../../core/base/random.ts";
 import type { DiskDirectory } from "./disk-directory.ts";
@@ -30,7 +30,7 @@ export class DiskDamage {
     this.#onFault = onFault;
   }
 
-  /** Flips a bit in each of a few neighbouring bytes. */
+  /** Flips one bit in each of a few adjacent bytes. */
   rot(name?: string, sector?: number): DamagedSector | undefined {
     const target = this.#draw(name, sector);
     if (target === undefined) return undefined;
@@ -44,7 +44,7 @@ export class DiskDamage {
     return target;
   }
 
-  /** It cannot be read until it is removed. */
+  /** Makes a sector unreadable until it is removed. */
   breakSector(name?: string, sector?: number): DamagedSector | undefined {
     const target = this.#draw(name, sector);
     if (target === undefined) return undefined;
@@ -53,7 +53,7 @@ export class DiskDamage {
     return target;
   }
 
-  /** The file loses its end, durably; by default a drawn part. Answers its name. */
+  /** Durably truncates a file, by default to a random length. Returns its name. */
   truncate(name?: string, length?: number): string | undefined {
     const target = this.#draw(name, undefined);
     if (target === undefined) return undefined;
@@ -65,7 +65,7 @@ export class DiskDamage {
     return target.file;
   }
 
-  /** The file is gone, durably. Who appends to it makes a new one. Answers its name. */
+  /** Durably deletes a file and returns its name. A later append creates a new file. */
   lose(name?: string): string | undefined {
     const target = this.#draw(name, undefined);
     if (target === undefined) return undefined;
@@ -75,8 +75,8 @@ export class DiskDamage {
   }
 
   /**
-   * A sync that writes a sector of this file over another one. False, and nothing done, when it had
-   * nothing to write or there is no other sector.
+   * Syncs the file, but writes one of its sectors over a different sector. Returns false without
+   * any effect if there are no dirty bytes or no other sector.
    */
   misdirect(source: SimulatedFile): boolean {
     const { dirtyFrom, cached } = source;
@@ -111,7 +111,7 @@ export class DiskDamage {
   }
 }
 
-/** How many sectors of a file hold clean bytes, apart from a dirty one: it can share the last. */
+/** Counts the sectors with clean bytes except `own`, which may be both partly clean and dirty. */
 function otherSectors(file: SimulatedFile, own: number | undefined): number {
   const sectors = sectorsOf(file.cleanBytes);
   return own !== undefined && own < sectors ? sectors - 1 : sectors;

@@ -1,11 +1,11 @@
 /**
- * The names on a simulated disk: which files there are, and which names survive a crash.
+ * The directory of a simulated disk. It tracks the files and decides which entries survive a crash.
  *
- * A name is durable with the first sync of its file. A removal is durable with any sync, of
- * whichever file, that was asked for after the removal was answered, and with a sync of a file of
- * the same name: a sync also writes the directory if a file was removed from it. Until then a crash
- * may bring the file back. The name of another file that was never synced itself stays uncertain,
- * although a real directory holds both: nobody may rely on it.
+ * An entry becomes durable with the first sync of its file. A removal becomes durable with a sync
+ * of any file that was requested after the removal completed, or with a sync of a file of the same
+ * name, because a sync also writes the directory after a removal. Until then, a crash may bring the
+ * file back. The entry of a file that was never synced stays uncertain even then, although a real
+ * directory would persist both, because code must not rely on that.
  */
 import type { Random } from "../../../core/base/random.ts";
 import type { DiskFault } from "./disk-faults.ts";
@@ -18,21 +18,21 @@ interface Unlinked {
   readonly file: SimulatedFile;
 }
 
-/** A directory as it was seen, to be put on this disk again or on another. */
+/** A snapshot of a directory, which can be restored to this disk or another one. */
 export type DiskCopy = ReadonlyMap<string, Uint8Array>;
 
 export class DiskDirectory {
   #files = new Map<string, SimulatedFile>();
-  /** Removed, oldest first, and back after a crash if that is drawn. */
+  /** Removed files that a crash may bring back, oldest first. */
   #unlinked: Unlinked[] = [];
   #unlinks = 0;
 
-  /** How many files were removed so far: what a sync asked for now makes durable. */
+  /** The number of removals so far, all of which a sync requested now makes durable. */
   get unlinks(): number {
     return this.#unlinks;
   }
 
-  /** Together, as seen. */
+  /** The total visible size of all files. */
   get bytes(): number {
     let bytes = 0;
     for (const file of this.#files.values()) bytes += file.cached.length;
@@ -43,7 +43,7 @@ export class DiskDirectory {
     return this.#files.get(name);
   }
 
-  /** The file, made if there is none. */
+  /** Returns the file, creating it if necessary. */
   open(name: string): SimulatedFile {
     let file = this.#files.get(name);
     if (file === undefined) {
@@ -53,7 +53,7 @@ export class DiskDirectory {
     return file;
   }
 
-  /** In the order of their names, which does not depend on who was made first. */
+  /** Returns the files sorted by name, so that the order does not depend on creation order. */
   entries(): readonly (readonly [name: string, file: SimulatedFile])[] {
     return [...this.#files].sort(([left], [right]) => (left < right ? -1 : left > right ? 1 : 0));
   }
@@ -65,7 +65,7 @@ export class DiskDirectory {
     this.#unlinked.push({ number: ++this.#unlinks, name, file });
   }
 
-  /** A file was synced: its name is durable, and so are the removals up to this one. */
+  /** Makes the entry of a synced file durable, along with the first `unlinks` removals. */
   sync(name: string, unlinks: number): void {
     const file = this.#files.get(name);
     if (file !== undefined) file.isEntryDurable = true;
@@ -73,7 +73,7 @@ export class DiskDirectory {
     this.#unlinked = this.#unlinked.filter((gone) => gone.number > unlinks && gone.name !== name);
   }
 
-  /** The file is gone, and no crash brings it back. */
+  /** Deletes a file so that no crash can bring it back. */
   lose(name: string): void {
     this.#files.delete(name);
   }
@@ -98,7 +98,7 @@ export class DiskDirectory {
     return new Map(this.entries().map(([name, file]) => [name, file.copy()]));
   }
 
-  /** Nothing is left of what was here; the copy stays as it is. */
+  /** Replaces all files with those of the copy, which is not modified. */
   restore(copy: DiskCopy): void {
     this.#unlinked = [];
     this.#files = new Map(

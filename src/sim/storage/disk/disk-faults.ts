@@ -1,18 +1,17 @@
 /**
- * What can go wrong on a simulated disk, by name, and the switches for what goes wrong while it
- * works.
+ * The names of all simulated disk faults, and the switches for those that affect operations.
  *
- *     rates      a share of the appends, syncs, reads and crashes meets the fault
- *     arm        the next one that can does, whatever the rate
+ *     rates   a fraction of the appends, syncs, reads and crashes gets the fault
+ *     arm     the next eligible operation gets the fault, regardless of the rate
  *
- * Each fault is reported once it did harm, not when it was switched on: a sweep in which one of
- * them never happened is red, because a fault that does not occur proves nothing. What befalls
- * bytes at rest is done by `DiskDamage`. What a crash leaves undone needs no switch: disks are so.
+ * A fault is reported when it takes effect, not when it is enabled, so that a sweep can detect
+ * faults that never occurred. `DiskDamage` corrupts data at rest. The loss of unsynced data in a
+ * crash is normal behavior and has no switch.
  */
 import type { Random } from "../../../core/base/random.ts";
 
 export const DISK_FAULTS = [
-  // While it works.
+  // During operations.
   "disk-stalled",
   "disk-slowed",
   "append-rejected",
@@ -28,7 +27,7 @@ export const DISK_FAULTS = [
   "file-lost",
   "disk-wiped",
   "disk-restored",
-  // At the death of the process, and of the machine.
+  // When the process is killed or the machine loses power.
   "append-partial",
   "sector-lost",
   "sector-torn",
@@ -41,22 +40,24 @@ export const DISK_FAULTS = [
 
 export type DiskFault = (typeof DISK_FAULTS)[number];
 
-/** Probabilities. */
+/** The probability of each fault. */
 export interface DiskFaultRates {
-  /** Of appends: refused as if the disk were full, and nothing of them is stored. */
+  /** Per append: it is rejected as if the disk were full, and nothing is stored. */
   readonly "append-rejected": number;
-  /** Of appends: a problem, and a drawn prefix is stored. */
+  /** Per append: it returns an error after storing a random prefix. */
   readonly "append-failed": number;
   /**
-   * Of syncs: a problem, and nothing of what should have been written ever is. It stays readable
-   * until the machine stops, and the next sync succeeds without it.
+   * Per sync: it returns an error and the dirty bytes are never written. They stay readable until
+   * the machine stops, and the next sync succeeds without them.
    */
   readonly "sync-failed": number;
-  /** Of syncs: one sector lands elsewhere, and what was there before stays in its own place. */
+  /**
+   * Per sync: one sector is written to the wrong location, and its target keeps the old contents.
+   */
   readonly "write-misdirected": number;
-  /** Of reads: a sector of what is read turns out broken, and stays so until it is removed. */
+  /** Per read: one of the sectors becomes unreadable until it is removed. */
   readonly "sector-broken": number;
-  /** Of files at a crash: a sector anywhere in the file holds garbage, also a durable one. */
+  /** Per file in a crash: a random sector, possibly a durable one, is filled with garbage. */
   readonly "sector-garbled": number;
 }
 
@@ -81,23 +82,23 @@ export class DiskFaults {
     this.rates = rates;
   }
 
-  /** The next operations that can meet this fault do. */
+  /** Injects the fault into the next `times` eligible operations. */
   arm(fault: ArmableFault, times = 1): void {
     this.#armed.set(fault, (this.#armed.get(fault) ?? 0) + times);
   }
 
-  /** How many armed ones have not struck. */
+  /** Returns the number of armed injections that are still pending. */
   armed(fault: ArmableFault): number {
     return this.#armed.get(fault) ?? 0;
   }
 
-  /** Takes back what was armed and switches every rate off. */
+  /** Disarms all faults and sets all rates to zero. */
   disableFaults(): void {
     this.#armed.clear();
     this.rates = NO_DISK_FAULTS;
   }
 
-  /** Whether the operation at hand meets the fault. */
+  /** Returns true if the current operation gets the fault. */
   shouldInject(fault: ArmableFault): boolean {
     const armed = this.#armed.get(fault) ?? 0;
     if (armed > 0) {

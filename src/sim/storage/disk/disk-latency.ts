@@ -1,16 +1,16 @@
 /**
- * How long the operations of a simulated disk take. Every time is a least one, and exponentially
- * more with the given mean; a sync may also stall, as a busy device or a full journal makes it.
+ * The latency model of a simulated disk. Each latency is a minimum plus an exponentially
+ * distributed delay. A sync may also stall, as it does on a busy device or with a full journal.
  */
 import type { Random } from "../../../core/base/random.ts";
 
 export interface SimulatedDiskLatency {
-  /** Of an append or a removal, which only change memory. */
+  /** The minimum latency of an append or removal, which only change memory. */
   readonly appendMs: number;
   readonly appendMsMean: number;
   readonly syncMs: number;
   readonly syncMsMean: number;
-  /** Probability that a sync stalls, and for how long at most. */
+  /** The probability that a sync stalls, for at most `stallMsMax`. */
   readonly stallRate: number;
   readonly stallMsMax: number;
 }
@@ -24,7 +24,7 @@ export const FAST_LATENCY: SimulatedDiskLatency = {
   stallMsMax: 0,
 };
 
-/** For how long the next sync stalls: mostly 0. */
+/** Draws the stall time of the next sync, which is usually 0. */
 export function drawStallMs(
   { stallRate, stallMsMax }: SimulatedDiskLatency,
   random: Random,

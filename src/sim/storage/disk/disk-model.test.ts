@@ -26,13 +26,13 @@ const STEP = fc.oneof(
 );
 
 /**
- * The model: of each file, how much of its start nothing may take. A sync gives with its answer; a
- * removal takes from its asking on, since the death of the process may carry it out.
+ * Models the prefix of each file that must survive any crash. A sync extends it on completion. A
+ * removal shortens it as soon as it is requested, because a kill may still execute it.
  */
 class Model {
   readonly manual: ManualDisk;
   readonly #safe = new Map<string, Uint8Array>();
-  /** How far down the removals under way reach. */
+  /** The offsets of the pending removals of each file. */
   #removals = new Map<string, number[]>();
   #salt = 0;
 
@@ -62,7 +62,7 @@ class Model {
     }
   }
 
-  /** How many bytes were safe, and are there. */
+  /** Checks that all safe bytes are present and returns their number. */
   check(): number {
     let checked = 0;
     for (const [file, bytes] of this.#safe) {
@@ -73,7 +73,7 @@ class Model {
     return checked;
   }
 
-  /** What a crash left, another one leaves. */
+  /** Checks that a second crash changes nothing. */
   #checkTheRest(): void {
     const { disk } = this.manual;
     const left = disk.copy();
@@ -96,9 +96,9 @@ class Model {
   }
 }
 
-test("disk life: whatever happens, what was synced and not removed is there", () => {
+test("disk model: synced data survives any sequence of operations until it is removed", () => {
   let checked = 0;
-  const bootId = fc.property(
+  const property = fc.property(
     fc.nat(),
     fc.array(STEP, { minLength: 20, maxLength: 80, size: "max" }),
     (seed, boot) => {
@@ -109,11 +109,11 @@ test("disk life: whatever happens, what was synced and not removed is there", ()
       }
     },
   );
-  fc.assert(bootId, { numRuns: 500 });
+  fc.assert(property, { numRuns: 500 });
   assert.ok(checked > 100_000, `${checked} bytes were compared`);
 });
 
-/** A life with every fault, as text. */
+/** Runs a workload with every fault and returns a text log of it. */
 function runBoot(seed: string): { scenario: string; faults: ManualDisk["faults"] } {
   const manual = new ManualDisk(seed, { ...FAST_LATENCY, stallRate: 0.1, stallMsMax: 100 });
   const { disk } = manual;
@@ -151,12 +151,12 @@ function runBoot(seed: string): { scenario: string; faults: ManualDisk["faults"]
   };
 }
 
-test("disk life: the same seed gives the same life, and another one another", () => {
+test("disk model: the same seed gives the same behavior, and another seed differs", () => {
   assert.equal(runBoot("one").scenario, runBoot("one").scenario);
   assert.notEqual(runBoot("one").scenario, runBoot("two").scenario);
 });
 
-test("disk life: in a handful of lives every fault happens", () => {
+test("disk model: every fault occurs within a few seeds", () => {
   const happened = new Set(
     ["a", "b", "c", "d"].flatMap((seed) => [...runBoot(seed).faults.keys()]),
   );

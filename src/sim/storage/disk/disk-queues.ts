@@ -1,22 +1,24 @@
 /**
- * What is under way on a simulated disk: a lane of operations for each file.
+ * The pending operations of a simulated disk, with one queue per file.
  *
- *     log 1     append 4 · sync 5 · append 8 ──▶     due in this order, whatever each one takes
- *     log 2     append 6 · remove 7 ──▶              overtakes the other file, or not
+ *     log 1     append 4 · sync 5 · append 8 ──▶     complete in this order, regardless of latency
+ *     log 2     append 6 · remove 7 ──▶              may overtake the other file
  *
- * The world is told when a ticket is due and brings it back: then it is the turn of the oldest
- * operation of that file, so that none overtakes another however the world rounds its instants. A
- * ticket is never given twice, and one that comes after its process died means nothing.
+ * The environment schedules a ticket and hands it back when it is due. That completes the oldest
+ * operation of the ticket's file, so the order holds however the scheduler rounds instants. Tickets
+ * are never reused, and those of a dead process are ignored.
  */
 import { assert } from "../../../core/base/assert.ts";
 import type { Instant } from "../../../core/base/instant.ts";
 import type { AppendResult, DiskError } from "../../../core/storage/disk.ts";
 import type { DiskFault } from "./disk-faults.ts";
 
-/** What the disk needs of the world: the time, a word later, and somebody who counts. */
+/** The clock, timer and fault counter that a simulated disk needs. */
 export interface DiskEnv {
   readonly now: Instant;
-  /** Has `settle(ticket)` called after the delay, never at once. */
+  /**
+   * Schedules a call of `SimulatedDisk.complete(ticket)` after the delay. Never calls it directly.
+   */
   complete(delayMs: number, ticket: number): void;
   onFault(fault: DiskFault): void;
 }
@@ -27,22 +29,22 @@ export interface AppendOperation {
   readonly kind: "append";
   readonly name: string;
   readonly pieces: readonly Uint8Array[];
-  readonly callback: (callback: AppendResult) => void;
+  readonly callback: (result: AppendResult) => void;
 }
 
 export interface SyncOperation {
   readonly kind: "sync";
   readonly name: string;
-  /** The removals up to this one were answered when it was asked for. */
+  /** The number of removals that had completed when the sync was requested. */
   readonly unlinks: number;
-  readonly callback: (callback: SyncResult) => void;
+  readonly callback: (result: SyncResult) => void;
 }
 
 export interface RemoveOperation {
   readonly kind: "remove";
   readonly name: string;
   readonly from: number;
-  readonly callback: (callback: SyncResult) => void;
+  readonly callback: (result: SyncResult) => void;
 }
 
 export type QueuedDiskOperation = AppendOperation | SyncOperation | RemoveOperation;
@@ -50,14 +52,14 @@ export type QueuedDiskOperation = AppendOperation | SyncOperation | RemoveOperat
 interface FileQueue {
   /** Oldest first. */
   readonly operations: QueuedDiskOperation[];
-  /** When the last one is due: a later one never overtakes it. */
+  /** The due time of the last operation, which later ones never overtake. */
   lastDueAt: Instant;
 }
 
 export class DiskQueues {
   readonly #env: DiskEnv;
   readonly #queues = new Map<string, FileQueue>();
-  /** The file of each ticket under way. */
+  /** The file of each pending ticket. */
   readonly #names = new Map<number, string>();
   #lastTicket = 0;
 
@@ -65,7 +67,7 @@ export class DiskQueues {
     this.#env = env;
   }
 
-  /** It is due after this time, or with the last one of its file. */
+  /** Queues an operation. It is due after `latencyMs`, but not before earlier ones on its file. */
   add(operation: QueuedDiskOperation, latencyMs: number): void {
     const { now } = this.#env;
     const ticket = ++this.#lastTicket;
@@ -80,9 +82,9 @@ export class DiskQueues {
     this.#env.complete(queue.lastDueAt - now, ticket);
   }
 
-  /** The operation whose turn has come; none if it was abandoned. */
+  /** Returns the operation that is due for this ticket, or undefined if it was abandoned. */
   take(ticket: number): QueuedDiskOperation | undefined {
-    assert(ticket <= this.#lastTicket, "nothing was asked for under ticket {}", ticket);
+    assert(ticket <= this.#lastTicket, "ticket {} was never issued", ticket);
     const name = this.#names.get(ticket);
     if (name === undefined) return undefined;
     this.#names.delete(ticket);
@@ -92,7 +94,7 @@ export class DiskQueues {
     return operation;
   }
 
-  /** Nothing is under way any more. Answers what was, by file, oldest first. */
+  /** Removes all pending operations and returns them by file, oldest first. */
   abandon(): readonly (readonly QueuedDiskOperation[])[] {
     const abandoned = [...this.#queues.values()].map(({ operations }) => operations);
     this.#queues.clear();

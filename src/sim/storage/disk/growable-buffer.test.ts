@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { GrowableBuffer } from "./growable-buffer.ts";
 
-test("growing bytes: a hole is zeros, also where bytes were cut off", () => {
+test("growable buffer: a hole reads as zeros, even after a truncation", () => {
   const bytes = new GrowableBuffer();
   bytes.write(0, Uint8Array.of(1, 2, 3, 4, 5, 6));
   bytes.cut(2);
@@ -15,14 +15,14 @@ test("growing bytes: a hole is zeros, also where bytes were cut off", () => {
   assert.deepEqual([...bytes.copy(3, 100)], [0, 9, 0, 0]);
 });
 
-test("growing bytes: what was written is there after it grew", () => {
+test("growable buffer: keeps its contents when it grows", () => {
   const bytes = new GrowableBuffer();
   for (let i = 0; i < 3000; i++) bytes.write(bytes.length, Uint8Array.of(i % 251));
   assert.equal(bytes.length, 3000);
   assert.ok(bytes.view(0, 3000).every((byte, index) => byte === index % 251));
 });
 
-test("growing bytes: a copy stays as it was, and a view does not", () => {
+test("growable buffer: a later change affects a view but not a copy", () => {
   const bytes = new GrowableBuffer();
   bytes.write(0, Uint8Array.of(1, 2));
   const [copy, view] = [bytes.copy(0, 2), bytes.view(0, 2)];

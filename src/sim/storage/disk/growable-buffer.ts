@@ -1,10 +1,10 @@
 /**
- * Bytes that grow at the end and are cut there, in one array with room to spare.
+ * A byte buffer that grows and is truncated at its end, backed by one array with spare capacity.
  *
- *     ├─ length ─┤── room ──┤      a write costs its own bytes; when the room is used up, the array
- *                                  doubles, so that a file of 1 MiB was moved as often as twice
+ *     ├─ length ─┤─ spare ──┤      a write copies only its own bytes. A full array doubles, so
+ *                                  growth copies about twice the final size in total.
  *
- * A write behind the end leaves a hole, and a hole reads as zeros, as in a file.
+ * A write past the end leaves a hole that reads as zeros, as in a file.
  */
 import { assert } from "../../../core/base/assert.ts";
 
@@ -23,7 +23,7 @@ export class GrowableBuffer {
     this.#array.set(bytes, at);
   }
 
-  /** At least so long: what was not there is zero. */
+  /** Grows the buffer to at least `length`, filling it with zeros. */
   extend(length: number): void {
     if (length <= this.#length) return;
     if (length > this.#array.length) {
@@ -31,18 +31,18 @@ export class GrowableBuffer {
       larger.set(this.view(0, this.#length));
       this.#array = larger;
     } else {
-      // The room may hold what was cut off.
+      // The spare capacity may still hold truncated bytes.
       this.#array.fill(0, this.#length, length);
     }
     this.#length = length;
   }
 
-  /** At most so long. */
+  /** Truncates the buffer to at most `length`. */
   cut(length: number): void {
     this.#length = Math.min(length, this.#length);
   }
 
-  /** The bytes as they are now, for a moment: a later write shows through. */
+  /** Returns a view without copying. Later writes may change it. */
   view(from: number, to: number): Uint8Array {
     return this.#array.subarray(from, Math.min(to, this.#length));
   }
@@ -52,7 +52,7 @@ export class GrowableBuffer {
   }
 
   flipBit(at: number, bit: number): void {
-    assert(at < this.#length, "there is no byte {} among {}", at, this.#length);
+    assert(at < this.#length, "there is no byte {} in a buffer of length {}", at, this.#length);
     this.#array[at] = this.#array[at]! ^ (1 << bit);
   }
 }

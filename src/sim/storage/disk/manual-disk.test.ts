@@ -13,10 +13,10 @@ interface Waiting {
   readonly ticket: number;
 }
 
-/** A disk whose tickets the test hands out by itself, and whose answers and faults it keeps. */
+/** A simulated disk whose operations the test completes manually. It records results and faults. */
 export class ManualDisk {
   readonly disk: SimulatedDisk;
-  /** What is due, soonest first, and in the order of asking for one instant. */
+  /** Pending tickets, by due time and then in request order. */
   readonly waiting: Waiting[] = [];
   readonly answers: string[] = [];
   readonly faults: Map<DiskFault, number> = new Map();
@@ -52,7 +52,7 @@ export class ManualDisk {
     this.disk.remove(file, from, (answer) => this.#record("remove", file, answer));
   }
 
-  /** Hands out the next ticket, or everything. */
+  /** Completes the next `times` tickets, or all of them by default. */
   settle(times: number = Infinity): void {
     for (let i = 0; i < times && this.waiting.length > 0; i++) {
       const { dueAt, ticket } = this.waiting.shift()!;
@@ -61,7 +61,7 @@ export class ManualDisk {
     }
   }
 
-  /** A file with these bytes, all durable. */
+  /** Appends the bytes to a file and makes them durable. */
   put(file: string, bytes: string | Uint8Array): void {
     this.append(file, bytes);
     this.sync(file);
@@ -76,7 +76,7 @@ export class ManualDisk {
   }
 
   text(file: string): string {
-    return utf8Decode(this.bytes(file)) ?? "no text";
+    return utf8Decode(this.bytes(file)) ?? "(not text)";
   }
 
   names(): readonly string[] {
@@ -92,12 +92,12 @@ export class ManualDisk {
   }
 }
 
-/** So many bytes, none of them zero, and different from place to place. */
+/** Returns `length` nonzero bytes that vary by position. */
 export function pattern(length: number, salt = 0): Uint8Array {
   return Uint8Array.from({ length }, (_, index) => 1 + ((index * 7 + salt * 31) % 255));
 }
 
-test("simulated disk: by hand, tickets come due by instant and then in the order of asking", () => {
+test("manual disk: completes tickets by due time, then in request order", () => {
   const manual = new ManualDisk(1, { ...FAST_LATENCY, appendMsMean: 0, syncMsMean: 0 });
   manual.sync("slow");
   manual.append("quick", "x");

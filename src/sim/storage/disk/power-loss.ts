@@ -1,16 +1,16 @@
 /**
- * What a crash of the machine leaves of one file.
+ * Decides which bytes of a file survive a power loss.
  *
- *     seen      ├─ clean ─┤ a │ b │ c │ d ┤       dirty: each sector has its own fate
- *     left      ├─ clean ─┤ a │ 0 │ c₁┤           a kept, b lost, c torn, d lost with the length
+ *     cached    ├─ clean ─┤ a │ b │ c │ d ┤       each dirty sector is drawn separately
+ *     after     ├─ clean ─┤ a │ 0 │ c₁┤           a kept, b lost, c torn, d lost with the length
  *
- * The system writes dirty sectors when it likes and in any order, so a later one may be there and
- * an earlier one not. A lost sector is a hole of zeros, or what was there before a cut, or the file
- * ends before it. A torn one is a prefix, by bytes. The clean bytes are left alone even where a
- * dirty sector begins among them: what was synced is never lost, unless a fault takes it.
+ * The operating system writes dirty sectors at any time and in any order, so a later one may
+ * survive an earlier one. A lost sector reads as zeros or as the contents before a truncation, or
+ * the file ends before it. A torn sector keeps a byte prefix. Clean bytes are untouched even if
+ * they share a sector with dirty ones: only an injected fault destroys synced data.
  *
- * How much is kept is drawn once for a file: if each sector were as likely kept as lost, one would
- * never see all of many kept, nor all lost.
+ * The survival rate is drawn once per file. With a fixed rate of one half, a large file would
+ * practically never keep or lose all of its dirty sectors.
  */
 import type { Random } from "../../../core/base/random.ts";
 import type { DiskFault } from "./disk-faults.ts";
@@ -49,7 +49,7 @@ export function losePower(
   file.remount();
 }
 
-/** A sector anywhere in a file with clean bytes holds garbage. */
+/** Fills a random sector among the file's clean bytes with garbage. */
 export function garble(file: SimulatedFile, random: Random): void {
   const at = random.integer(sectorsOf(file.cleanBytes)) * SECTOR_BYTES;
   const garbage = Uint8Array.from({ length: SECTOR_BYTES }, () => random.integer(256));

@@ -5,7 +5,7 @@ import { UNREADABLE } from "../../../core/storage/disk.ts";
 import { ManualDisk, pattern } from "./manual-disk.test.ts";
 import { FAST_LATENCY } from "./disk-latency.ts";
 
-test("simulated disk: an append is answered later, and can be read from then on", () => {
+test("simulated disk: an append becomes readable when it completes", () => {
   const manual = new ManualDisk();
   manual.append("log", "one ");
   manual.disk.append("log", [utf8Encode("two "), utf8Encode("three")], (callback) =>
@@ -21,7 +21,7 @@ test("simulated disk: an append is answered later, and can be read from then on"
   assert.deepEqual(manual.disk.list(), [{ name: "log", bytes: 13 }]);
 });
 
-test("simulated disk: a read ends with the file, and never changes afterwards", () => {
+test("simulated disk: a read stops at the end of the file and returns a copy", () => {
   const manual = new ManualDisk();
   manual.put("log", "abcdef");
   assert.equal(utf8Decode(manual.disk.read("log", 4, 10) as Uint8Array), "ef");
@@ -36,13 +36,13 @@ test("simulated disk: a read ends with the file, and never changes afterwards", 
   assert.equal(utf8Decode(before), "abcdef");
 });
 
-test("simulated disk: files are listed in the order of their names", () => {
+test("simulated disk: lists files sorted by name", () => {
   const manual = new ManualDisk();
   for (const name of ["b", "a", "10", "9"]) manual.put(name, name);
   assert.deepEqual(manual.names(), ["10", "9", "a", "b"]);
 });
 
-test("simulated disk: one file is answered in the order of asking, whatever each takes", () => {
+test("simulated disk: completes a file's operations in request order", () => {
   const manual = new ManualDisk(3, { ...FAST_LATENCY, syncMsMean: 50, appendMsMean: 5 });
   for (let i = 0; i < 20; i++) {
     manual.append("log", String(i % 10));
@@ -51,7 +51,7 @@ test("simulated disk: one file is answered in the order of asking, whatever each
   const tickets = manual.waiting.map(({ ticket }) => ticket);
   assert.ok(
     tickets.every((ticket, index) => ticket === index + 1),
-    "due in this order, too",
+    "the tickets are also due in request order",
   );
   manual.settle();
   const asked = Array.from({ length: 20 }, (_, i) =>
@@ -61,7 +61,7 @@ test("simulated disk: one file is answered in the order of asking, whatever each
   assert.equal(manual.text("log"), "01234567890123456789");
 });
 
-test("simulated disk: what was appended before a sync was asked for is durable with its answer", () => {
+test("simulated disk: a sync makes all earlier appends durable", () => {
   const manual = new ManualDisk();
   manual.append("log", "before");
   manual.sync("log");
@@ -73,7 +73,7 @@ test("simulated disk: what was appended before a sync was asked for is durable w
   assert.equal(utf8Decode(manual.disk.durable("log")!), "before");
 });
 
-test("simulated disk: a sync of no file is done", () => {
+test("simulated disk: a sync of a missing file succeeds", () => {
   const manual = new ManualDisk();
   manual.sync("none");
   manual.settle();
@@ -81,7 +81,7 @@ test("simulated disk: a sync of no file is done", () => {
   assert.deepEqual(manual.disk.list(), []);
 });
 
-test("simulated disk: a removal cuts the file or unlinks it", () => {
+test("simulated disk: a removal truncates or unlinks the file", () => {
   const manual = new ManualDisk();
   manual.put("log", "abcdef");
   manual.remove("log", 4);
@@ -100,7 +100,7 @@ test("simulated disk: a removal cuts the file or unlinks it", () => {
   assert.deepEqual(manual.answers.slice(-2), ["remove log: done", "remove none: done"]);
 });
 
-test("simulated disk: without room nothing of an append is stored, and removing makes room", () => {
+test("simulated disk: rejects a whole append when full, until a removal frees space", () => {
   const manual = new ManualDisk();
   manual.disk.capacityBytes = 10;
   manual.append("a", "123456");
@@ -125,7 +125,7 @@ test("simulated disk: without room nothing of an append is stored, and removing 
   assert.equal(manual.count("append-rejected"), 1);
 });
 
-test("simulated disk: slowness and stalls take longer, and are counted", () => {
+test("simulated disk: slowdowns and stalls add latency and are counted", () => {
   const latency = { ...FAST_LATENCY, appendMs: 1, appendMsMean: 0, syncMs: 2, syncMsMean: 0 };
   const manual = new ManualDisk(1, { ...latency, stallRate: 1, stallMsMax: 1000 });
   manual.append("log", "x");
@@ -141,7 +141,7 @@ test("simulated disk: slowness and stalls take longer, and are counted", () => {
   assert.equal(manual.count("disk-stalled"), 1);
 });
 
-test("simulated disk: a failed append stores a part, and the next one goes behind it", () => {
+test("simulated disk: a failed append stores a prefix, and the next append follows it", () => {
   const lengths = new Set<number>();
   for (let seed = 0; seed < 50; seed++) {
     const manual = new ManualDisk(seed);
@@ -161,7 +161,7 @@ test("simulated disk: a failed append stores a part, and the next one goes behin
   assert.deepEqual(lengths, new Set([3, 4, 5]));
 });
 
-test("simulated disk: after a failed sync a second one succeeds, without the bytes", () => {
+test("simulated disk: a sync after a failed one succeeds without the dropped bytes", () => {
   const manual = new ManualDisk();
   manual.put("log", "durable ");
   manual.append("log", "forgotten ");
@@ -181,7 +181,7 @@ test("simulated disk: after a failed sync a second one succeeds, without the byt
   assert.equal(manual.count("dirty-bytes-dropped"), 1);
 });
 
-test("simulated disk: a fault strikes as often as it is armed, or by its rate", () => {
+test("simulated disk: injects a fault when it is armed or at its rate", () => {
   const manual = new ManualDisk();
   manual.disk.faults.arm("append-rejected", 2);
   for (let i = 0; i < 3; i++) manual.append("log", "x");
@@ -201,7 +201,7 @@ test("simulated disk: a fault strikes as often as it is armed, or by its rate", 
   assert.ok(manual.answers.every((callback) => callback === "append log: done"));
 });
 
-test("simulated disk: a replaced disk is empty, and a restored one holds the copy", () => {
+test("simulated disk: a wiped disk is empty, and a restored one holds the copy", () => {
   const manual = new ManualDisk();
   manual.put("log", "one");
   manual.append("log", " two");
@@ -227,7 +227,7 @@ test("simulated disk: a replaced disk is empty, and a restored one holds the cop
   assert.equal(manual.count("disk-restored"), 1);
 });
 
-test("simulated disk: what cannot be read is zeros in a copy", () => {
+test("simulated disk: a copy has zeros for unreadable sectors", () => {
   const manual = new ManualDisk();
   manual.put("log", pattern(1024));
   manual.disk.damage.breakSector("log", 1);
@@ -237,7 +237,7 @@ test("simulated disk: what cannot be read is zeros in a copy", () => {
   assert.deepEqual(manual.bytes("log").subarray(512), new Uint8Array(512));
 });
 
-test("simulated disk: many small appends cost about their bytes", () => {
+test("simulated disk: handles many small appends efficiently", () => {
   const manual = new ManualDisk(1, { ...FAST_LATENCY, appendMsMean: 0 });
   const piece = pattern(100);
   for (let i = 0; i < 20_000; i++) {

@@ -1,19 +1,18 @@
 /**
- * The simulated disk of one node: the port of `core/storage/disk.ts` with every fault disks have.
+ * The simulated disk of one node. It implements the `Disk` interface with fault injection.
  *
- *     append a   append b   sync   append c        asked, in order, for one file
- *        ╰── later ─┴────────┴───────┴──▶ settle    carried out and answered one by one
+ *     append a   append b   sync   append c          requested in order for one file
+ *        ╰── later ─┴────────┴───────┴──▶ complete    executed and completed one at a time
  *
- * An operation does nothing until its turn: then it happens all at once, and its answer is given.
- * So a sync finds exactly the bytes of the appends asked for before it, and a crash only has to
- * draw how far each file came.
+ * An operation has no effect until it is due. It then executes atomically and calls its callback. A
+ * sync therefore covers exactly the appends requested before it, and a crash only has to draw how
+ * far each file's queue got.
  *
- *     kill     the process dies: what was answered stays readable, though not durable
- *     crash    the machine dies: what was not synced is kept, lost or torn by sectors
+ *     kill     the process dies: completed appends stay readable but are not durable
+ *     crash    the machine loses power: each unsynced sector is kept, lost or torn
  *
- * Who restarts after a kill therefore reads bytes that a later crash takes away, until they are
- * synced. The files outlive process and machine, and with them the switches of `faults`, the pace
- * and the capacity.
+ * A process that restarts after a kill can thus read bytes that a later crash removes, until they
+ * are synced. The files, fault switches, latency and capacity survive both kills and crashes.
  */
 import type { Random } from "../../../core/base/random.ts";
 import type { AppendResult, Disk, FileEntry } from "../../../core/storage/disk.ts";
@@ -40,17 +39,17 @@ import { garble } from "./power-loss.ts";
 
 export class SimulatedDisk implements Disk {
   latency: SimulatedDiskLatency;
-  /** Of all files together. What is removed gives its room back at once. */
+  /** The limit on the total size of all files. A removal frees its space immediately. */
   capacityBytes: number = Infinity;
-  /** Everything takes so many times as long. */
+  /** The factor by which all latencies are multiplied. */
   slowdown: number = 1;
-  /** What goes wrong while it works, and at a crash. */
+  /** Controls the faults of operations and crashes. */
   readonly faults: DiskFaults;
-  /** What befalls bytes at rest. */
+  /** Corrupts data at rest. */
   readonly damage: DiskDamage;
   readonly #directory: DiskDirectory;
   readonly #queues: DiskQueues;
-  /** Apart from each other: a fault switched on does not change how long anything takes. */
+  /** Latencies have their own generator, so enabling a fault does not change them. */
   readonly #delayRandom: Random;
   readonly #outcomeRandom: Random;
   readonly #onFault: (fault: DiskFault) => void;
@@ -86,21 +85,21 @@ export class SimulatedDisk implements Disk {
   append(
     name: string,
     pieces: readonly Uint8Array[],
-    callback: (callback: AppendResult) => void,
+    callback: (result: AppendResult) => void,
   ): void {
     this.#queues.add({ kind: "append", name, pieces, callback }, this.#appendMs());
   }
 
-  sync(name: string, callback: (callback: SyncResult) => void): void {
+  sync(name: string, callback: (result: SyncResult) => void): void {
     const { unlinks } = this.#directory;
     this.#queues.add({ kind: "sync", name, unlinks, callback }, this.#syncMs());
   }
 
-  remove(name: string, from: number, callback: (callback: SyncResult) => void): void {
+  remove(name: string, from: number, callback: (result: SyncResult) => void): void {
     this.#queues.add({ kind: "remove", name, from, callback }, this.#appendMs());
   }
 
-  /** The turn of this operation has come. Of a process that died, nothing comes any more. */
+  /** Executes the operation that is due. Tickets of a dead process are ignored. */
   complete(ticket: number): void {
     const operation = this.#queues.take(ticket);
     switch (operation?.kind) {
@@ -116,8 +115,8 @@ export class SimulatedDisk implements Disk {
   }
 
   /**
-   * The process dies. Of what is under way some is carried out, for each file up to a drawn place,
-   * which may be within an append; nothing of it is answered.
+   * Simulates the death of the process. A random prefix of each file's pending operations executes,
+   * possibly ending within an append. No callbacks are called.
    */
   kill(): void {
     for (const operations of this.#queues.abandon()) {
@@ -128,7 +127,7 @@ export class SimulatedDisk implements Disk {
     }
   }
 
-  /** The machine dies, and the process with it. */
+  /** Simulates a power loss, which also kills the process. */
   crash(): void {
     this.kill();
     this.#directory.losePower(this.#outcomeRandom, this.#onFault);
@@ -139,26 +138,26 @@ export class SimulatedDisk implements Disk {
     }
   }
 
-  /** The disk was replaced by an empty one. Nothing under way is answered. */
+  /** Replaces the disk with an empty one. Pending operations never complete. */
   wipe(): void {
     this.#queues.abandon();
     this.#directory.restore(new Map());
     this.#onFault("disk-wiped");
   }
 
-  /** A backup, or a clone for another disk: what is seen, with zeros where it cannot be read. */
+  /** Returns a copy of the visible files, with zeros for unreadable sectors. */
   copy(): DiskCopy {
     return this.#directory.copy();
   }
 
-  /** What was here is gone; everything of the copy is durable. Nothing under way is answered. */
+  /** Replaces all files with a durable copy. Pending operations never complete. */
   restore(copy: DiskCopy): void {
     this.#queues.abandon();
     this.#directory.restore(copy);
     this.#onFault("disk-restored");
   }
 
-  /** The file as a crash leaves it that loses all it can: nothing at all without a durable name. */
+  /** Returns the file after a worst-case crash, or undefined if its entry is not durable. */
   durable(name: string): Uint8Array | undefined {
     const file = this.#directory.get(name);
     return file?.isEntryDurable === true ? file.stored.copy(0, file.cleanBytes) : undefined;
@@ -204,7 +203,7 @@ export class SimulatedDisk implements Disk {
   #write(file: SimulatedFile): void {
     if (this.faults.shouldInject("write-misdirected")) {
       if (this.damage.misdirect(file)) return;
-      // It waits for a sync that has something to misdirect.
+      // Keep the fault armed for a sync that has something to misdirect.
       this.faults.arm("write-misdirected");
     }
     file.sync();
@@ -216,7 +215,7 @@ export class SimulatedDisk implements Disk {
     return "done";
   }
 
-  /** The process died within an append: a part of it is there, and not all. */
+  /** Stores part of an append that was interrupted by the death of the process. */
   #appendPartially({ name, pieces }: AppendOperation): void {
     const bytes = sizeOf(pieces);
     if (bytes === 0 || !this.#hasSpaceFor(bytes)) return;
@@ -227,7 +226,7 @@ export class SimulatedDisk implements Disk {
   }
 
   #hasSpaceFor(bytes: number): boolean {
-    // To add up the files costs more than an append: only where there is an end to the room.
+    // Summing the file sizes costs more than an append, so skip it if the capacity is unlimited.
     return this.capacityBytes === Infinity || bytes <= this.capacityBytes - this.#directory.bytes;
   }
 

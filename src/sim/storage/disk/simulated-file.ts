@@ -1,32 +1,33 @@
 /**
- * One file of the simulated disk: what the process sees, and what the disk holds.
+ * One file on the simulated disk. `cached` is the process's view, and `stored` is the data on the
+ * device.
  *
- *     seen      ├── clean ──┤──── dirty ────┤     appended, readable, in memory only
+ *     cached    ├── clean ──┤──── dirty ────┤     appended and readable, but only in memory
  *     stored    ├───────────┤                     a sync copies the dirty bytes here
  *
- *     after a cut at c                            after a failed sync
- *     seen      ├── c ──┤ new ┤                   seen    ├── clean ──┤─ forgotten ─┤ dirty ┤
+ *     after truncating at c                       after a failed sync
+ *     cached    ├── c ──┤ new ┤                   cached  ├── clean ──┤── dropped ──┤ dirty ┤
  *     stored    ├── c ──┤──── old ────┤           stored  ├───────────┤
  *
- * Only the dirty bytes are ever written. So forgotten ones are never, though a process reads them
- * until the machine stops: then only what is stored is left. Nothing here is drawn; `power-loss.ts`
- * draws what a crash leaves.
+ * Only dirty bytes are ever written. Dropped bytes stay readable until the machine stops, and then
+ * only `stored` remains. This class uses no randomness; `power-loss.ts` draws the result of a
+ * crash.
  */
 import { GrowableBuffer } from "./growable-buffer.ts";
 
-/** What a disk writes whole or not, reads or cannot read. */
+/** The unit in which the disk writes data and in which reads fail. */
 export const SECTOR_BYTES = 512;
 
 export class SimulatedFile {
   readonly cached: GrowableBuffer = new GrowableBuffer();
   readonly stored: GrowableBuffer = new GrowableBuffer();
-  /** Its name survives a crash. */
+  /** True if the file's directory entry survives a crash. */
   isEntryDurable = false;
   #dirtyFrom = 0;
   /** Sectors that cannot be read. */
   readonly #broken = new Set<number>();
 
-  /** A file whose bytes are all durable. */
+  /** Creates a file whose bytes are all durable. */
   static fromDurableBytes(bytes: Uint8Array): SimulatedFile {
     const file = new SimulatedFile();
     file.append(bytes);
@@ -35,12 +36,12 @@ export class SimulatedFile {
     return file;
   }
 
-  /** Where the next sync begins to write. */
+  /** The offset at which the next sync starts writing. */
   get dirtyFrom(): number {
     return this.#dirtyFrom;
   }
 
-  /** How much of what the process sees is stored, from the start on. */
+  /** The length of the visible prefix that is also stored. */
   get cleanBytes(): number {
     return Math.min(this.#dirtyFrom, this.stored.length);
   }
@@ -56,7 +57,7 @@ export class SimulatedFile {
     this.#remapSectorsFrom(from);
   }
 
-  /** What is seen is stored, but for what was forgotten. */
+  /** Stores the dirty bytes. Dropped bytes are not written. */
   sync(): void {
     const { cached, stored } = this;
     if (this.#dirtyFrom < cached.length) {
@@ -66,14 +67,17 @@ export class SimulatedFile {
     this.#dirtyFrom = cached.length;
   }
 
-  /** A sync failed: how many bytes will never be written. */
+  /**
+   * Drops the dirty bytes after a failed sync, so that they are never written. Returns their
+   * number.
+   */
   dropDirty(): number {
     const dropped = this.cached.length - this.#dirtyFrom;
     this.#dirtyFrom = this.cached.length;
     return dropped;
   }
 
-  /** The machine has stopped: what is stored is all there is. */
+  /** Resets the cache to the stored bytes after the machine has stopped. */
   remount(): void {
     const { cached, stored } = this;
     cached.cut(0);
@@ -83,13 +87,13 @@ export class SimulatedFile {
     this.#remapSectorsFrom(cached.length);
   }
 
-  /** The file is shorter, here and on the disk, and no sync brings the rest back. */
+  /** Truncates both the cached and the stored bytes. */
   truncate(length: number): void {
     this.cut(length);
     this.stored.cut(length);
   }
 
-  /** Puts other bytes in the place of clean ones, as far as there are any. */
+  /** Overwrites clean bytes. Any part of `bytes` beyond them is ignored. */
   overwrite(at: number, bytes: Uint8Array): void {
     const changed = bytes.subarray(0, Math.max(0, this.cleanBytes - at));
     if (changed.length === 0) return;
@@ -97,7 +101,7 @@ export class SimulatedFile {
     this.stored.write(at, changed);
   }
 
-  /** A clean bit is not what it was. */
+  /** Flips one bit of a clean byte. */
   flipBit(at: number, bit: number): void {
     this.cached.flipBit(at, bit);
     this.stored.flipBit(at, bit);
@@ -115,7 +119,7 @@ export class SimulatedFile {
     return true;
   }
 
-  /** A copy of what is seen, with zeros for what cannot be read. */
+  /** Returns a copy of the visible bytes, with zeros for unreadable sectors. */
   copy(): Uint8Array {
     const bytes = this.cached.copy(0, this.cached.length);
     for (const sector of this.#broken) {
@@ -124,7 +128,9 @@ export class SimulatedFile {
     return bytes;
   }
 
-  /** A sector that is written anew can be read again: the disk takes a spare one. */
+  /**
+   * A broken sector becomes readable when it is rewritten, because the disk remaps it to a spare.
+   */
   #remapSectorsFrom(length: number): void {
     for (const sector of this.#broken) {
       if (sector * SECTOR_BYTES >= length) this.#broken.delete(sector);
@@ -132,12 +138,12 @@ export class SimulatedFile {
   }
 }
 
-/** In which sector a byte is. */
+/** Returns the sector that contains this offset. */
 export function sectorOf(offset: number): number {
   return Math.floor(offset / SECTOR_BYTES);
 }
 
-/** How many sectors so many bytes take. */
+/** Returns the number of sectors that this many bytes occupy. */
 export function sectorsOf(bytes: number): number {
   return Math.ceil(bytes / SECTOR_BYTES);
 }

@@ -1,7 +1,6 @@
 /**
- * Bugs of an overlay to find: a checker that has never found anything has shown nothing.
- *
- * Each is planted from outside for the length of a test, as those of `sim/planted` are.
+ * Injected bugs in the Kademlia overlay, which prove that the rules of `overlay-checker.ts` work.
+ * Like those in `sim/mutations`, each is patched in for the duration of a test.
  */
 import { RpcTable } from "../../../core/kademlia/rpc-table.ts";
 import { ContactManager } from "../../../core/kademlia/contact-maintenance.ts";
@@ -16,7 +15,7 @@ import type { OverlayRule } from "./overlay-checker.ts";
 
 export interface OverlayBug {
   readonly description: string;
-  /** The rule that must see it; others may as well. */
+  /** The rule that must detect the bug. Other rules may detect it too. */
   readonly rule: OverlayRule;
   readonly apply: () => Undo;
 }
@@ -25,7 +24,7 @@ export const OVERLAY_BUGS: ReadonlyMap<string, OverlayBug> = new Map<string, Ove
   [
     "ack-on-send",
     {
-      description: "a write is acknowledged when it was sent",
+      description: "a write is acknowledged as soon as it is sent",
       rule: "K1",
       apply: () =>
         patchMethod(
@@ -42,7 +41,7 @@ export const OVERLAY_BUGS: ReadonlyMap<string, OverlayBug> = new Map<string, Ove
   [
     "never-republished",
     {
-      description: "records stay where they were written",
+      description: "records are never republished",
       rule: "K2",
       apply: () =>
         undoAll([
@@ -54,7 +53,7 @@ export const OVERLAY_BUGS: ReadonlyMap<string, OverlayBug> = new Map<string, Ove
   [
     "rpc-timeout-ignored",
     {
-      description: "whoever does not answer is waited for",
+      description: "a request to an unresponsive node never times out",
       rule: "K3",
       apply: () => patchMethod(RpcTable.prototype, "onTimeout", () => () => {}),
     },
@@ -62,7 +61,7 @@ export const OVERLAY_BUGS: ReadonlyMap<string, OverlayBug> = new Map<string, Ove
   [
     "last-sent-wins",
     {
-      description: "a record takes the place of another, instead of being joined",
+      description: "a record overwrites the stored one instead of being joined with it",
       rule: "K4",
       apply: () =>
         patchMethod(
@@ -79,7 +78,7 @@ export const OVERLAY_BUGS: ReadonlyMap<string, OverlayBug> = new Map<string, Ove
   [
     "oversized-replies",
     {
-      description: "an answer names everybody",
+      description: "a response contains more than k contacts",
       rule: "K5",
       apply: () =>
         patchMethod(
@@ -95,7 +94,7 @@ export const OVERLAY_BUGS: ReadonlyMap<string, OverlayBug> = new Map<string, Ove
   [
     "unverified-contacts-added",
     {
-      description: "whoever asks is a contact, where he says he is",
+      description: "the sender of a request becomes a contact without address verification",
       rule: "K6",
       apply: () =>
         patchMethod(
@@ -111,7 +110,7 @@ export const OVERLAY_BUGS: ReadonlyMap<string, OverlayBug> = new Map<string, Ove
   [
     "no-self-lookup",
     {
-      description: "nobody looks itself up, and nobody asks strangers back",
+      description: "nodes neither look up their own id nor verify unknown senders",
       rule: "K7",
       apply: () =>
         undoAll([

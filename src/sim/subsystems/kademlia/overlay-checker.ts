@@ -1,17 +1,17 @@
 /**
- * What must hold of an overlay, whatever happened. Each rule has a planted bug that it must find.
+ * Checks the invariants of the Kademlia overlay. Each rule has an injected bug that it must find.
  *
- *     K1  when a write is acknowledged, W nodes hold it
- *     K2  an acknowledged write is found, once things are quiet, unless W or more of those who
- *         held it failed within one republish interval
- *     K3  every request is answered once, in bounded time and with bounded questions
- *     K4  what a write has replaced, or a deletion has deleted, does not come back, as in K2
- *     K5  no answer and no bucket is larger than k
- *     K6  every contact is somebody who was there, at the address that he had
- *     K7  once things are quiet, a look-up finds exactly the closest there are
+ *     K1  W nodes hold a write when it is acknowledged
+ *     K2  after faults end, an acknowledged write is found, unless W or more of its holders failed
+ *         within one republish interval
+ *     K3  every request gets one response, in bounded time and with a bounded number of queries
+ *     K4  a replaced or deleted value does not come back, with the same exception as K2
+ *     K5  no response or bucket has more than k contacts
+ *     K6  every contact is a node that really existed at that address
+ *     K7  after faults end, a lookup finds exactly the closest nodes
  *
- * K2 is all that the open mode promises of a write. In a cluster, where a layout says who owns
- * what, it does not take W failures within an interval but W lost disks.
+ * K2 is the only durability guarantee of the open mode. In a cluster with a layout, losing a write
+ * takes W lost disks, not W failures within an interval.
  */
 import type { Instant } from "../../../core/base/instant.ts";
 import type { KademliaEvent } from "../../../core/kademlia/events.ts";
@@ -30,12 +30,12 @@ export interface OverlayFinding {
   readonly detail: string;
 }
 
-/** What somebody did to one key, one thing after the other. */
+/** The expected state of one key, whose operations run sequentially. */
 export interface KeyScenario {
   readonly keyId: OverlayId;
-  /** The value written last, if that was acknowledged and nothing was tried since. */
+  /** The last value written, if it was acknowledged and no write was attempted since. */
   expected: string | undefined;
-  /** Values that an acknowledged write or deletion had seen and covered. */
+  /** Values that an acknowledged write or delete observed and replaced. */
   readonly replaced: Set<string>;
 }
 
@@ -43,17 +43,17 @@ interface AckedWrite {
   readonly keyId: OverlayId;
   readonly context: CausalContext;
   readonly at: Instant;
-  /** When one of those crashed who held it. */
+  /** The times at which holders of the write crashed. */
   readonly failures: Instant[];
 }
 
-/** A republication takes its time too. */
+/** Allows for the time that republishing itself takes. */
 const INTERVAL_SLACK = 1.25;
 
 export class OverlayChecker {
   readonly findings: OverlayFinding[] = [];
   readonly needed: number;
-  /** Writes that were acknowledged, and those of them that were not promised to survive. */
+  /** The number of acknowledged writes, and of lost ones that K2 exempts. */
   readonly counts: { acked: number; exempt: number } = { acked: 0, exempt: 0 };
   readonly #cluster: OverlayCluster;
   readonly #writes: AckedWrite[] = [];
@@ -73,14 +73,15 @@ export class OverlayChecker {
     if (body.kind !== "nodes" && body.kind !== "value") return;
     const { bucketSize } = this.#cluster.config;
     const { length } = body.contacts;
-    if (length > bucketSize) this.#report("K5", `an answer with ${length} contacts`);
+    if (length > bucketSize) this.#report("K5", `a response has ${length} contacts`);
   }
 
   onStored(keyId: OverlayId, context: CausalContext): void {
     const { now } = this.#cluster;
     const write: AckedWrite = { keyId, context, at: now, failures: [] };
     const count = this.#cluster.processes.filter((process) => this.#holds(process, write)).length;
-    if (count < this.needed) this.#report("K1", `held by ${count} nodes of ${this.needed}`);
+    if (count < this.needed)
+      this.#report("K1", `a write is held by ${count} of the ${this.needed} required nodes`);
     this.#writes.push(write);
     this.counts.acked++;
   }
@@ -92,10 +93,10 @@ export class OverlayChecker {
   }
 
   onNoResponse(kind: string, since: Instant): void {
-    this.#report("K3", `a ${kind} of ${since} has no answer`);
+    this.#report("K3", `the ${kind} started at ${since} has no response`);
   }
 
-  /** What a key holds at last, by somebody who asked for it. */
+  /** Checks the result of the final read of a key. */
   checkKey(scenario: KeyScenario, outcome: OverlayOutcome): void {
     const { keyId, expected, replaced } = scenario;
     if (outcome.kind !== "found" && outcome.kind !== "not-found") {
@@ -109,17 +110,20 @@ export class OverlayChecker {
         this.counts.exempt++;
       } else {
         const failures = write.failures.join(", ");
-        this.#report("K2", `the write of ${write.at} is lost; holders failed at ${failures}`);
+        this.#report(
+          "K2",
+          `the write acknowledged at ${write.at} is lost; holders failed at ${failures}`,
+        );
       }
     }
     if (hasExemptLoss) return;
     const siblings = outcome.kind === "found" ? outcome.siblings : [];
     const values = siblings.map(({ value }) => fromBinary(value));
     if (expected !== undefined && !values.includes(expected)) {
-      this.#report("K2", `${expected} was written last, and there is ${values.join()}`);
+      this.#report("K2", `${expected} was written last, but the read returned ${values.join()}`);
     }
     for (const value of values) {
-      if (replaced.has(value)) this.#report("K4", `${value} was replaced, and is back`);
+      if (replaced.has(value)) this.#report("K4", `${value} was replaced but has come back`);
     }
   }
 
@@ -129,15 +133,16 @@ export class OverlayChecker {
       if (!isUp) continue;
       for (const { contact: known } of overlay.table.entries()) {
         const name = `${known.node}@${known.address}`;
-        if (!this.#realContacts.has(name)) this.#report("K6", `${contact.node} knows ${name}`);
+        if (!this.#realContacts.has(name))
+          this.#report("K6", `${contact.node} has the nonexistent contact ${name}`);
         const { length } = overlay.table.bucketOf(known.id).entries;
-        if (length > bucketSize) this.#report("K5", `a bucket with ${length} contacts`);
+        if (length > bucketSize) this.#report("K5", `a bucket has ${length} contacts`);
       }
     }
   }
 
   checkLocated(target: OverlayId, client: OverlayProcess, outcome: OverlayOutcome): void {
-    if (outcome.kind !== "located") return this.#report("K7", `a look-up ended as ${outcome.kind}`);
+    if (outcome.kind !== "located") return this.#report("K7", `a lookup ended as ${outcome.kind}`);
     const expected = this.#cluster
       .closest(target, outcome.closest.length + 1)
       .filter((process) => process !== client)
@@ -153,9 +158,10 @@ export class OverlayChecker {
     if (event.kind !== "lookup-finished") return;
     const { lookupQueriesMax, lookupTimeoutMs } = this.#cluster.config;
     if (event.queries > lookupQueriesMax) {
-      this.#report("K3", `a look-up asked ${event.queries} times`);
+      this.#report("K3", `a lookup sent ${event.queries} queries`);
     }
-    if (event.elapsedMs > lookupTimeoutMs + 1) this.#report("K3", `it took ${event.elapsedMs} ms`);
+    if (event.elapsedMs > lookupTimeoutMs + 1)
+      this.#report("K3", `a lookup took ${event.elapsedMs} ms`);
   }
 
   #holds(process: OverlayProcess, { keyId, context }: AckedWrite): boolean {

@@ -1,9 +1,9 @@
 /**
- * Many nodes of one overlay in one virtual time: ten thousand of them, which come and go.
+ * Simulates a Kademlia overlay of up to about 10,000 nodes with churn, in virtual time.
  *
- * Processes reach each other by address, and a message that names a node is lost when another one
- * lives there now. Clients have no address: they are reached by their name while they are up, as on
- * the connection they have opened.
+ * Processes reach each other by address. A message for a specific node is lost if a different node
+ * now has that address. Clients have no address; they are reachable by name while they are up, as
+ * if over the connection that they opened.
  */
 import type { Instant } from "../../../core/base/instant.ts";
 import { Random } from "../../../core/base/random.ts";
@@ -30,17 +30,17 @@ import { MemberNetwork, type MemberNetworkOptions } from "../membership/member-n
 export interface OverlayClusterOptions {
   readonly seed: number | string;
   readonly count: number;
-  /** As many more, which only ask. */
+  /** The number of additional processes that only send requests. */
   readonly clients?: number;
   readonly config?: Partial<OverlayConfig>;
   readonly network?: Partial<MemberNetworkOptions>;
-  /** Whoever asks a process that has ended hears so, as from a machine that is still there. */
+  /** If true, a message to a dead process reports it as unreachable, like a refused connection. */
   readonly refusesConnections?: boolean;
-  /** What leaves a process, instead of what it said: a liar, say, or a codec. */
+  /** Transforms each outgoing message, for example to forge it or pass it through a codec. */
   readonly intercept?: (from: OverlayProcess, message: KademliaMessage) => KademliaMessage;
 }
 
-/** Between towns: one way takes 30 ms in the mean. */
+/** A wide-area network with a mean one-way latency of 30 ms. */
 const WAN_NETWORK: MemberNetworkOptions = {
   delayMs: 10,
   delayMsMean: 20,
@@ -57,7 +57,7 @@ export class OverlayCluster extends EventLoop {
   readonly random: Random;
   onEvent: (by: OverlayProcess, event: KademliaEvent) => void = () => {};
   onMessage: (by: OverlayProcess, message: KademliaMessage) => void = () => {};
-  /** Requests that have no answer yet. */
+  /** Requests without a response yet. */
   readonly #pending: Map<number, (outcome: OverlayOutcome) => void> = new Map();
   readonly #options: OverlayClusterOptions;
   readonly #byAddress: Map<string, OverlayProcess> = new Map();
@@ -83,7 +83,7 @@ export class OverlayCluster extends EventLoop {
     return this.#pending.size;
   }
 
-  /** Everybody at once, with the contacts that they would have after a while. */
+  /** Starts all processes at once, with the routing tables of a long-running overlay. */
   startWarm(): void {
     for (const process of this.processes) {
       this.#bootProcess(process, []);
@@ -100,7 +100,7 @@ export class OverlayCluster extends EventLoop {
     }
   }
 
-  /** A new life that knows nothing but some addresses, of those who are up if there are any. */
+  /** Boots a process that knows only a few seed addresses, preferably of nodes that are up. */
   join(process: OverlayProcess): void {
     const seeds: string[] = [];
     for (let tries = 0; tries < SEEDS * 8 && seeds.length < SEEDS; tries++) {
@@ -124,7 +124,9 @@ export class OverlayCluster extends EventLoop {
     this.crash(process);
   }
 
-  /** Asks a process for something; its answer comes once, unless the process crashes before. */
+  /**
+   * Submits a request to a process. `onOutcome` is called once, unless the process crashes first.
+   */
   request(
     process: OverlayProcess,
     call: (overlay: Overlay, now: Instant, request: number) => void,
@@ -141,7 +143,7 @@ export class OverlayCluster extends EventLoop {
     process.timer.wakeBy(process.overlay.nextDeadline);
   }
 
-  /** The truth: the closest of all that are up. */
+  /** Returns the nodes that are truly closest to the target among those that are up. */
   closest(target: OverlayId, count: number): OverlayProcess[] {
     const found: OverlayProcess[] = [];
     for (const process of this.processes) {
@@ -221,7 +223,7 @@ function countFromOne(): { take(): number } {
 }
 
 /**
- * The contacts that nodes of an old overlay have: up to k at random out of every bucket.
+ * Builds the routing tables of a long-running overlay: up to k random contacts per bucket.
  *
  *     sorted ids    0001  0010  0110  0111  1010  1100
  *                               self
@@ -229,7 +231,7 @@ function countFromOne(): { take(): number } {
  *     bucket 1      ●     ●     └─────────┘                the quarter without self
  *     bucket 2                              …
  *
- * To get there by joining takes ten thousand nodes millions of questions.
+ * Reaching this state by joining would take 10,000 nodes millions of queries.
  */
 
 class WarmTables {
@@ -283,8 +285,8 @@ function bitOf(id: OverlayId, bit: number): number {
 }
 
 /**
- * One simulated process with nothing in it but an overlay. Each life is a node of its own: it comes
- * back at the same address, under another name and without what it held.
+ * A simulated process that runs only an overlay. Each boot is a new node, with the same address but
+ * a new name and no records.
  */
 
 export class OverlayProcess {
@@ -294,7 +296,7 @@ export class OverlayProcess {
   bootCount = 0;
   isUp = false;
   upSince: Instant = 0;
-  /** Of the present life, or the last one. */
+  /** The contact of the current or last boot. */
   contact: Contact;
   #overlay: Overlay | undefined = undefined;
 

@@ -1,9 +1,9 @@
 /**
- * One run of a small overlay, drawn from a seed: it is born, nodes come and go while clients read
- * and write, then it is quiet, and everything is checked.
+ * A random run of a small overlay: it bootstraps, serves reads and writes under churn, and is
+ * checked after a quiet period.
  *
  *     0 s         30 s                                        230 s           300 s
- *     all join    some crash, others join; some lie, messages are lost    quiet   reads, look-ups
+ *     all join    churn, forged messages and message loss     quiet           reads, lookups
  */
 import type { Instant } from "../../../core/base/instant.ts";
 import type { Random } from "../../../core/base/random.ts";
@@ -26,7 +26,7 @@ import { nodeId } from "../../../core/model/ring/node-id.ts";
 import { type KeyScenario, type OverlayFinding, OverlayChecker } from "./overlay-checker.ts";
 import { OverlayCluster, type OverlayProcess } from "./overlay-cluster.ts";
 
-/** An hour of a real overlay in a minute. */
+/** Compresses an hour of a real overlay into about a minute. */
 const FAST_CONFIG: Partial<OverlayConfig> = {
   bucketSize: 8,
   rpcTimeoutMs: 200,
@@ -38,14 +38,14 @@ const FAST_CONFIG: Partial<OverlayConfig> = {
 };
 const NETWORK = { delayMs: 2, delayMsMean: 3 };
 const QUORUM = 2;
-/** Read and written all the time. */
+/** Keys that are read and written continuously. */
 const HOT_KEYS = 4;
-/** Written once, and then nobody's business but that of those who hold them. */
+/** Keys that are written once and then survive only through their holders. */
 const COLD_KEYS = 12;
 const CLIENTS = 2;
 const BOOTSTRAP_MS = 30_000;
 const FAULT_PHASE_MS = 200_000;
-/** Two rounds of republishing, and of looking at the neighbours. */
+/** Long enough for two rounds of republishing and neighbor refresh. */
 const QUIET_MS = 70_000;
 const FINAL_LOOKUPS = 20;
 
@@ -65,7 +65,7 @@ interface PendingRequest {
   readonly kind: string;
   readonly client: OverlayProcess;
   readonly at: Instant;
-  /** Nothing comes when the asker crashes. */
+  /** Receives undefined if the requesting process crashes. */
   readonly onOutcome: (outcome: OverlayOutcome | undefined) => void;
 }
 
@@ -133,7 +133,7 @@ class Scenario {
     this.#checker.onJoined(process);
   }
 
-  /** Up for a while, away for a moment, and back as somebody else. */
+  /** Repeatedly crashes the process and has it rejoin as a new node shortly afterwards. */
   #scheduleChurn(process: OverlayProcess): void {
     this.#cluster.after(this.#random.exponential(this.#sessionMs), () => {
       if (this.#isQuiet) return;
@@ -152,7 +152,7 @@ class Scenario {
     });
   }
 
-  /** One thing after the other, for as long as there is trouble. */
+  /** Runs operations on the key sequentially until the fault phase ends. */
   #runWorkload(key: KeyScenario): void {
     this.#cluster.after(this.#random.exponential(5_000), () => {
       if (this.#isQuiet) return;
@@ -255,16 +255,13 @@ function codeOf(character: string): number {
 }
 
 /**
- * Nodes that lie about whom they know and where they are. What they hold they hold honestly:
- * against somebody who accepts a record and drops it, an overlay of strangers has no remedy but
- * more copies.
+ * Forges an attacker's contacts or its own address. Attackers still store records honestly: an open
+ * overlay has no defense, other than more replicas, against a node that drops them.
  */
-
-/** What a liar says instead. */
 function forgeMessage(random: Random, message: KademliaMessage): KademliaMessage {
   const { sender, body } = message;
   if (body.kind === "nodes" || body.kind === "value") {
-    // More than anybody needs: itself, some twice, and many that do not exist.
+    // An oversized list with the sender, duplicates and many nonexistent nodes.
     const honest = body.contacts.slice(0, CONTACTS_MAX / 4);
     const contacts = [sender, ...honest, ...honest];
     while (contacts.length < CONTACTS_MAX) contacts.push(fakeContact(random));

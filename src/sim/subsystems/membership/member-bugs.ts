@@ -1,7 +1,6 @@
 /**
- * Bugs of membership to find: a checker that has never found anything has shown nothing.
- *
- * Each is planted from outside for the length of a test, as those of `sim/planted` are.
+ * Injected bugs in membership, which prove that the rules of `member-checker.ts` work. Like those
+ * in `sim/mutations`, each is patched in for the duration of a test.
  */
 import { Membership } from "../../../core/cluster/membership/membership.ts";
 import { MemberStates } from "../../../core/cluster/membership/member-states.ts";
@@ -16,7 +15,7 @@ import type { MemberRule } from "./member-checker.ts";
 
 export interface MemberBug {
   readonly description: string;
-  /** The rule that must see it; others may as well. */
+  /** The rule that must detect the bug. Other rules may detect it too. */
   readonly rule: MemberRule;
   readonly apply: () => Undo;
 }
@@ -25,7 +24,7 @@ export const MEMBER_BUGS: ReadonlyMap<string, MemberBug> = new Map<string, Membe
   [
     "no-refutation",
     {
-      description: "a node that is accused says nothing",
+      description: "a suspected node never refutes the suspicion",
       rule: "M1",
       apply: () => patchMethod(LocalMember.prototype, "refute", () => () => {}),
     },
@@ -33,7 +32,7 @@ export const MEMBER_BUGS: ReadonlyMap<string, MemberBug> = new Map<string, Membe
   [
     "synced-dead-state-trusted",
     {
-      description: "somebody else's dead, in a sync, is dead here",
+      description: "a dead state received in a sync is accepted without suspicion",
       rule: "M3",
       apply: () =>
         patchMethod(
@@ -49,7 +48,7 @@ export const MEMBER_BUGS: ReadonlyMap<string, MemberBug> = new Map<string, Membe
   [
     "local-stall-ignored",
     {
-      description: "a node that was away judges by the time in which it was",
+      description: "a node counts its own stall against its peers",
       rule: "M2",
       apply: stallIgnored,
     },
@@ -57,7 +56,7 @@ export const MEMBER_BUGS: ReadonlyMap<string, MemberBug> = new Map<string, Membe
   [
     "suspicion-never-shrinks",
     {
-      description: "whoever confirms a suspicion does not shorten it",
+      description: "confirmations do not shorten a suspicion",
       rule: "M6",
       apply: () => patchGetter(Suspicion.prototype, "confirmations", () => 0),
     },
@@ -65,7 +64,7 @@ export const MEMBER_BUGS: ReadonlyMap<string, MemberBug> = new Map<string, Membe
   [
     "dead-never-contacted",
     {
-      description: "nobody looks for the dead",
+      description: "dead members are never contacted",
       rule: "M1",
       apply: () => patchMethod(Rejoin.prototype, "contactDead", () => () => {}),
     },
@@ -73,7 +72,7 @@ export const MEMBER_BUGS: ReadonlyMap<string, MemberBug> = new Map<string, Membe
   [
     "seeds-contacted-once",
     {
-      description: "nobody asks at a seed a second time",
+      description: "seeds are contacted only once",
       rule: "M1",
       apply: seedsContactedOnce,
     },
@@ -81,7 +80,7 @@ export const MEMBER_BUGS: ReadonlyMap<string, MemberBug> = new Map<string, Membe
   [
     "address-never-updated",
     {
-      description: "where a member is found first, it is looked for ever after",
+      description: "a member's first address is never updated",
       rule: "M1",
       apply: () =>
         patchMethod(
@@ -97,7 +96,7 @@ export const MEMBER_BUGS: ReadonlyMap<string, MemberBug> = new Map<string, Membe
   [
     "unlimited-retransmits",
     {
-      description: "a rumour is told again and again",
+      description: "a gossip update is retransmitted forever",
       rule: "M5",
       apply: () =>
         patchMethod(
@@ -113,7 +112,7 @@ export const MEMBER_BUGS: ReadonlyMap<string, MemberBug> = new Map<string, Membe
   [
     "oversized-packets",
     {
-      description: "a packet takes every rumour there is",
+      description: "a packet carries all pending updates, regardless of size",
       rule: "M4",
       apply: () =>
         patchMethod(

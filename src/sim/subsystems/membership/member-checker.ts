@@ -1,17 +1,17 @@
 /**
- * What must hold of every run, whatever happens in it.
+ * Checks the invariants of the membership protocol.
  *
- *     M1  when all is quiet, everybody holds of everybody what is so
- *     M2  who is up, awake and connected to an observer since before it was suspected, or for so
- *         long that it must have heard and refuted, is not declared dead by that observer, however
- *         long the observer itself was away
- *     M3  news of a death travels by gossip, soon or never: whoever learns of it later learns it
- *         from a state that may be old, and only suspects
- *     M4  no message is larger than it may be
- *     M5  when all is quiet, nobody has anything left to tell
- *     M6  a crash in a quiet cluster is known to all in time
+ *     M1  after faults end, every member has a correct view of every other member
+ *     M2  an observer does not declare a member dead that has been up, running and reachable since
+ *         before the suspicion, or long enough to refute it, however long the observer stalled
+ *     M3  a death is accepted only from recent gossip. A member that learns of it later has
+ *         possibly stale state and may only suspect.
+ *     M4  no message exceeds its size limit
+ *     M5  after faults end, no member has pending gossip updates
+ *     M6  all members detect a crash in a healthy cluster in time
  *
- * M2 and M3 need to know what was really so: the story that makes the trouble says it here as well.
+ * M2 and M3 need the ground truth, so the scenario reports each fault that it injects to the
+ * checker.
  */
 import type { Instant } from "../../../core/base/instant.ts";
 import { SYNC_BYTES_MAX } from "../../../core/cluster/membership/messages.ts";
@@ -27,11 +27,11 @@ export interface MemberFinding {
   readonly detail: string;
 }
 
-/** A direct probe that began before the trouble may end after it. */
+/** A direct probe that started during a fault may fail after it. This bounds its duration. */
 const PROBE_MS = 1_500;
-/** A suspect is probed by somebody, and hears what is held against it. */
+/** Within this time, a suspect is probed and learns of the suspicion. */
 const REFUTED_MS_MAX = 12_000;
-/** A rumour is told within seconds, unless its bearer stalls. */
+/** Within this time, an update is gossiped, unless the node that holds it stalls. */
 const GOSSIP_MS_MAX = 25_000;
 export const STALL_MS_MAX = 20_000;
 const QUIET_MS_MAX = 120_000;
@@ -46,7 +46,10 @@ interface Fault {
 
 export class MemberChecker {
   readonly findings: MemberFinding[] = [];
-  /** Messages get lost for no reason: then M2 and M6 are only likely. */
+  /**
+   * Set if messages are lost at random, which makes M2, M5 and M6 probabilistic, so they are
+   * skipped.
+   */
   isLossy = false;
   readonly #cluster: MemberCluster;
   readonly #faults: Fault[] = [];
@@ -58,7 +61,7 @@ export class MemberChecker {
     cluster.onEvent = (observed) => this.#onEvent(observed);
   }
 
-  /** Away: stalled, or down. */
+  /** Records that a member is stalled or down during this interval. */
   onUnavailable(index: number, from: Instant, until: Instant): void {
     this.#faults.push({ index, cut: undefined, from, until });
   }
@@ -75,17 +78,19 @@ export class MemberChecker {
     }
   }
 
-  /** The trouble is over: runs the cluster until it is at rest, then some more. */
+  /**
+   * Call after all faults end. Runs the cluster until it converges, then checks that gossip stops.
+   */
   checkConverged(): void {
     const cluster = this.#cluster;
     if (!cluster.runUntil(() => this.#findMismatch() === undefined, QUIET_MS_MAX)) {
-      this.#report("M1", `${this.#findMismatch()} after ${QUIET_MS_MAX / 1_000} s of quiet`);
+      this.#report("M1", `${this.#findMismatch()} after ${QUIET_MS_MAX / 1_000} s without faults`);
     }
     cluster.runFor(30_000);
     if (this.isLossy) return;
     for (const { index, isUp, membership } of cluster.processes) {
       if (!isUp || membership.pendingUpdates === 0) continue;
-      this.#report("M5", `n${index} has ${membership.pendingUpdates} rumours to tell`);
+      this.#report("M5", `n${index} has ${membership.pendingUpdates} pending gossip updates`);
     }
   }
 
@@ -94,16 +99,22 @@ export class MemberChecker {
     cluster.crash(index);
     this.onUnavailable(index, cluster.now, Number.POSITIVE_INFINITY);
     if (cluster.runUntil(() => cluster.allSee(index, "dead"), DETECTED_MS_MAX)) return;
-    this.#report("M6", `not all know of the crash of n${index} after ${DETECTED_MS_MAX / 1_000} s`);
+    this.#report(
+      "M6",
+      `not all members detected the crash of n${index} in ${DETECTED_MS_MAX / 1_000} s`,
+    );
   }
 
   checkSizes(): void {
     const { traffic, config } = this.#cluster;
     if (traffic.packetBytesMax > config.packetBytesMax) {
-      this.#report("M4", `a packet of ${traffic.packetBytesMax} of ${config.packetBytesMax} bytes`);
+      this.#report(
+        "M4",
+        `a packet of ${traffic.packetBytesMax} bytes exceeds ${config.packetBytesMax}`,
+      );
     }
     if (traffic.syncBytesMax > SYNC_BYTES_MAX) {
-      this.#report("M4", `a sync of ${traffic.syncBytesMax} of ${SYNC_BYTES_MAX} bytes`);
+      this.#report("M4", `a sync of ${traffic.syncBytesMax} bytes exceeds ${SYNC_BYTES_MAX}`);
     }
   }
 
@@ -122,7 +133,7 @@ export class MemberChecker {
     const declaredAt = this.#declaredAt.get(claim) ?? Number.NEGATIVE_INFINITY;
     if (at - declaredAt <= GOSSIP_MS_MAX + STALL_MS_MAX) return;
     const ageMs = at - declaredAt;
-    this.#report("M3", `n${by} believes that ${claim} is dead, ${ageMs} ms after anybody saw it`);
+    this.#report("M3", `n${by} marked ${claim} dead ${ageMs} ms after it was last declared dead`);
   }
 
   #checkVerdict(at: Instant, observer: number, member: NodeId, suspectedAt: Instant): void {
@@ -134,7 +145,7 @@ export class MemberChecker {
       return separates(cut, observer, subject) || separates(cut, subject, observer);
     });
     if (isExempt || this.isLossy) return;
-    this.#report("M2", `n${observer} declares ${member} dead, which was well since ${since}`);
+    this.#report("M2", `n${observer} declared ${member} dead, but it was healthy since ${since}`);
   }
 
   #findMismatch(): string | undefined {
@@ -149,7 +160,7 @@ export class MemberChecker {
         if (isCorrect) continue;
         const actual = `${other.isUp ? "up" : "down"} in generation ${other.generation}`;
         const believed = `${view?.state} in generation ${view?.generation}`;
-        return `n${one.index} holds n${other.index} ${believed}, it is ${actual}`;
+        return `n${one.index} sees n${other.index} as ${believed}, but it is ${actual}`;
       }
     }
     return undefined;

@@ -1,9 +1,9 @@
 /**
- * Many members in one virtual time: an event loop of its own, light enough for a thousand of them.
+ * Simulates the membership protocol alone, for up to about 1,000 members, in virtual time.
  *
- * Members are n0, n1, …; each has an address, and all are in the ring unless they are given seeds
- * only. Nothing but membership runs here, so that what is measured is membership. Everybody reaches
- * everybody by name, unless names are all that is known: then addresses must be found out.
+ * Members are named n0, n1 and so on. Each has an address, and all are in the ring unless only
+ * `seeds` are configured. No other subsystem runs, so measurements cover only membership. Members
+ * reach each other by name, except with `seedsOf`, where they must discover addresses first.
  */
 import type { Instant } from "../../../core/base/instant.ts";
 import { Random } from "../../../core/base/random.ts";
@@ -29,11 +29,13 @@ export interface MemberClusterOptions {
   readonly seed: number | string;
   readonly count: number;
   readonly config?: Partial<MembershipConfig>;
-  /** Members know these by index as seeds, and no ring. */
+  /** The indexes of the seed members. If set, members start without a ring. */
   readonly seeds?: readonly number[];
-  /** Members know the names of the ring, and each the addresses of these by index as its seeds. */
+  /**
+   * Returns a member's seed indexes. If set, members know the ring's names but only seed addresses.
+   */
   readonly seedsOf?: (index: number) => readonly number[];
-  /** What arrives, instead of what was sent: a codec, say. */
+  /** Transforms each message before delivery, for example to pass it through a codec. */
   readonly intercept?: (message: MembershipMessage) => MembershipMessage;
 }
 
@@ -46,7 +48,7 @@ export interface ObservedEvent {
 export interface MembershipTraffic {
   messages: number;
   bytes: number;
-  /** Of a message that is not a sync. */
+  /** The size of the largest message other than a sync. */
   packetBytesMax: number;
   syncBytesMax: number;
 }
@@ -60,16 +62,16 @@ export class MemberCluster extends EventLoop {
     packetBytesMax: 0,
     syncBytesMax: 0,
   };
-  /** Sees every fact at once; the cluster keeps none. */
+  /** Receives every event immediately. The cluster does not store events. */
   onEvent: (observed: ObservedEvent) => void = () => {};
-  /** As in force for all members; may change under them. */
+  /** The configuration that all members share. It may be changed while they run. */
   readonly config: { -readonly [Field in keyof MembershipConfig]: MembershipConfig[Field] };
   readonly #options: MemberClusterOptions;
   readonly #members: readonly MemberAddress[];
   readonly #indexOf: ReadonlyMap<NodeId, number>;
   readonly #removed: Set<NodeId> = new Set();
   readonly #delayedUntil: Instant[];
-  /** The first sync of each, which begins with what it says of itself. */
+  /** The addresses that each member has learned. */
   readonly #knownAddresses: KnownAddresses = new KnownAddresses();
   readonly #firstSyncs: Map<number, PushPullMessage> = new Map();
 
@@ -110,7 +112,7 @@ export class MemberCluster extends EventLoop {
     return this.#indexOf.get(id)!;
   }
 
-  /** Everybody, in the first milliseconds. */
+  /** Boots all members within the first 10 ms. */
   startAll(): void {
     for (const process of this.processes) {
       this.after(process.index % 10, () => this.boot(process.index));
@@ -119,8 +121,8 @@ export class MemberCluster extends EventLoop {
   }
 
   /**
-   * A cluster in which everybody has heard of everybody: each is handed what all say of themselves,
-   * and none passes it on. To get there by gossip takes a thousand members a million rumours.
+   * Starts a converged cluster by handing each member the state of all others, without
+   * retransmission. Converging by gossip would take 1,000 members a million updates.
    */
   startWarm(): void {
     const { packetBytesMax, retransmitMult } = this.config;
@@ -137,7 +139,7 @@ export class MemberCluster extends EventLoop {
     Object.assign(this.traffic, { messages: 0, bytes: 0, packetBytesMax: 0, syncBytesMax: 0 });
   }
 
-  /** A new boot, one generation up unless another one is asked for. */
+  /** Boots a member, by default with its next generation. */
   boot(index: number, generation?: number): void {
     const process = this.processes[index]!;
     const boot = this.#bootOf(index);
@@ -145,7 +147,7 @@ export class MemberCluster extends EventLoop {
     process.boot(this.now, { ...boot, generation: generation ?? process.generation + 1 });
   }
 
-  /** A new boot somewhere else. */
+  /** Boots a member at a new address. */
   move(index: number): void {
     const process = this.processes[index]!;
     process.address = `10.1.${process.generation}.${index}:7400`;
@@ -160,7 +162,7 @@ export class MemberCluster extends EventLoop {
     this.processes[index]!.stall(this.now, ms);
   }
 
-  /** What it sends and receives waits so long; its timers go on. */
+  /** Delays the member's incoming and outgoing messages for `ms`. Its timers keep running. */
   delayMessages(index: number, ms: number): void {
     this.#delayedUntil[index] = this.now + ms;
   }
@@ -171,7 +173,7 @@ export class MemberCluster extends EventLoop {
     process.run(this.now, (now) => process.membership.leave(now));
   }
 
-  /** Every member's layout says so, now. */
+  /** Removes a member from the layout of all members at once. */
   remove(index: number): void {
     this.#removed.add(this.id(index));
     const { members, removed } = this.#bootOf(index);
@@ -180,7 +182,7 @@ export class MemberCluster extends EventLoop {
     }
   }
 
-  /** Looks at every tenth of a second; true when it came true in time. */
+  /** Checks the condition every 100 ms. Returns true if it holds within the limit. */
   runUntil(condition: () => boolean, withinMs: number): boolean {
     const until = this.now + withinMs;
     while (!condition()) {
@@ -190,12 +192,12 @@ export class MemberCluster extends EventLoop {
     return true;
   }
 
-  /** What one holds of another; undefined when it never heard of it. */
+  /** Returns the state of `subject` as seen by `observer`, or undefined if it is unknown. */
   stateOf(observer: number, subject: number): MemberState | undefined {
     return this.processes[observer]!.membership.view(this.id(subject))?.state;
   }
 
-  /** True when everybody who is up holds this of the subject. */
+  /** Returns true if every other running member sees the subject in this state. */
   allSee(subject: number, state: MemberState): boolean {
     return this.processes.every(
       ({ isUp, hasLeft, index }) =>
@@ -257,7 +259,7 @@ export class MemberCluster extends EventLoop {
   #contact(from: number, address: string, member: NodeId | undefined): void {
     const one = this.processes[from]!;
     if (member !== undefined) {
-      // Else everybody is connected with everybody.
+      // Without `seedsOf`, all members are already connected.
       if (this.#options.seedsOf === undefined) return;
       this.#knownAddresses.learn(one, this.processes[this.indexOf(member)]!, address);
     }
@@ -269,7 +271,7 @@ export class MemberCluster extends EventLoop {
     });
   }
 
-  /** Both greet, and know then where the other is. */
+  /** Simulates the handshake, in which each side learns the other's address. */
   #connect(one: MemberProcess, other: MemberProcess): void {
     for (const [receiver, { id, generation, address }] of [
       [one, other],
@@ -295,10 +297,10 @@ export class MemberCluster extends EventLoop {
 }
 
 /**
- * Who can be dialled, in a cluster whose members know each other's names and not their addresses.
+ * Tracks connectivity in a cluster whose members know each other's names but not their addresses.
  *
- * Of two the smaller id dials. So they are connected when it knows where the other is now; what it
- * knew in an earlier boot it has forgotten.
+ * The member with the smaller id dials, so a pair is connected when that member knows the other's
+ * current address. A reboot clears the known addresses.
  */
 
 class KnownAddresses {

@@ -1,16 +1,17 @@
 /**
- * The network of a simulated membership: delays, losses, and cuts of single directions.
+ * The network of the membership and overlay simulators: delays, losses, duplicates and one-way
+ * cuts.
  *
- * It is much simpler than `sim/network.ts`, which keeps a link with its own chance for every pair:
- * a million of them for a thousand members. Here one generator serves all.
+ * It is much simpler than `sim/cluster/network.ts`, whose per-link generators would number a
+ * million for 1,000 members. Here all links share one generator.
  *
- * A cut is looked at twice, when a message leaves and when it is due: what is in flight when a
- * partition begins is lost.
+ * The membership simulator checks a cut both on send and on delivery, so a partition also drops
+ * messages in flight.
  */
 import type { Random } from "../../../core/base/random.ts";
 
 export interface MemberNetworkOptions {
-  /** Every message takes `delayMs`, and exponentially more with the given mean. */
+  /** The minimum delay. An exponentially distributed delay with mean `delayMsMean` is added. */
   readonly delayMs: number;
   readonly delayMsMean: number;
   readonly lossRate: number;
@@ -38,7 +39,7 @@ export class MemberNetwork {
     this.#random = random;
   }
 
-  /** Nothing passes from these to those, until `heal`. */
+  /** Drops all messages from `from` to `to` until `heal`. */
   cut(from: Iterable<number>, to: Iterable<number>): NetworkCut {
     const cut = { from: new Set(from), to: new Set(to) };
     this.#cuts.add(cut);
@@ -62,7 +63,7 @@ export class MemberNetwork {
     return this.passes(one, other) && this.passes(other, one);
   }
 
-  /** How long each copy of a message takes: none when it is lost. */
+  /** Returns the delay of each copy of a message. The list is empty if the message is lost. */
   delaysMs(): readonly number[] {
     const { lossRate, duplicateRate } = this.options;
     if (lossRate > 0 && this.#random.chance(lossRate)) return [];

@@ -1,9 +1,8 @@
 /**
- * One simulated process with nothing in it but membership: it can stall, crash and boot again.
+ * A simulated process that runs only membership. It can stall, crash and reboot.
  *
- * A stalled process runs nothing. Its timers fire late and what arrives waits; when it goes on,
- * timers come first and sockets second, which is the order of an event loop, and the harder one for
- * a failure detector.
+ * During a stall, timers are delayed and messages queue up. On resuming, timers run before
+ * messages. That is the order of an event loop, and the harder one for a failure detector.
  */
 import type { Instant } from "../../../core/base/instant.ts";
 import type { Random } from "../../../core/base/random.ts";
@@ -24,7 +23,6 @@ export interface MemberBootParams {
   readonly seeds: readonly string[];
 }
 
-/** What a process needs of the world. */
 export interface MemberProcessDeps {
   readonly index: number;
   readonly id: NodeId;
@@ -37,12 +35,12 @@ export interface MemberProcessDeps {
 export class MemberProcess {
   readonly index: number;
   readonly id: NodeId;
-  /** Changes between boots alone. */
+  /** Changes only between boots. */
   address: string;
   generation = 0;
   isUp = false;
   hasLeft = false;
-  /** When it last booted, crashed, or went on after a stall: since then it has been as it is. */
+  /** The time of the last boot, crash or end of a stall. */
   changedAt: Instant = 0;
   stalledUntil: Instant = Number.NEGATIVE_INFINITY;
   readonly #deps: MemberProcessDeps;
@@ -58,7 +56,7 @@ export class MemberProcess {
     this.address = deps.address;
   }
 
-  /** Of the boot that runs, or ran last. */
+  /** The membership instance of the current or last boot. */
   get membership(): Membership {
     return this.#membership!;
   }
@@ -104,7 +102,7 @@ export class MemberProcess {
     this.run(now, (at) => this.membership.receive(at, from, message));
   }
 
-  /** At once, or when the stall is over. */
+  /** Runs the input immediately, or when the stall ends. */
   run(now: Instant, input: (now: Instant) => void): void {
     if (!this.isUp) return;
     if (this.isStalled(now)) {

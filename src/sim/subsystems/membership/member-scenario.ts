@@ -1,11 +1,11 @@
 /**
- * A run drawn from a seed: a few members, a network, and one trouble after another.
+ * A random membership run with a few members and a sequence of faults.
  *
- * Stalls, crashes, quick restarts, goodbyes, halves that do not hear each other, pairs that do not,
- * one direction or both, and the same member cut off from all in one direction. Some runs lose and
- * double messages; what is only likely then is not checked in them. In the end everything heals,
- * the cluster comes to rest, and one more member crashes. Other runs begin as islands that know
- * nothing but seeds.
+ * The faults are stalls, crashes, quick restarts, graceful leaves, partitions into halves, one-way
+ * cuts between two members, and one-way isolation of a member. Some runs lose and duplicate
+ * messages, and lossy runs skip the probabilistic rules. At the end the network heals, the cluster
+ * converges and one more member crashes. Other runs start partitioned, with members that know only
+ * their seeds.
  */
 import { Random } from "../../../core/base/random.ts";
 import type { MemberFinding } from "./member-checker.ts";
@@ -13,10 +13,10 @@ import { MemberChecker, STALL_MS_MAX } from "./member-checker.ts";
 import { MemberCluster } from "./member-cluster.ts";
 
 const FAULT_COUNT = 8;
-/** Every stall is over by then, and every restart that was planned. */
+/** Long enough for every stall and scheduled restart to finish. */
 const RECOVERY_MS = 65_000;
 const PARTITIONED_MS = 30_000;
-/** A run of so many begins all at once, to fill the packets. */
+/** The number of members that start at once in a run that tests packet size limits. */
 const MASS_START_COUNT = 64;
 
 export function runMemberScenario(seed: number): readonly MemberFinding[] {
@@ -27,8 +27,8 @@ export function runMemberScenario(seed: number): readonly MemberFinding[] {
 }
 
 /**
- * Nobody knows more than names and a seed or two, and the cluster is cut in two before it has come
- * together. Later some come back somewhere else.
+ * Members know only names and one or two seeds, and the cluster is partitioned before it forms.
+ * Later, some members restart at new addresses.
  */
 function runPartitionedStart(seed: number, random: Random): readonly MemberFinding[] {
   const count = random.between(3, 9);
@@ -36,7 +36,7 @@ function runPartitionedStart(seed: number, random: Random): readonly MemberFindi
   const seeds = indexes.slice(0, random.between(1, 2));
   const cluster = new MemberCluster({ seed, count, seedsOf: () => seeds });
   const checker = new MemberChecker(cluster);
-  // Whoever has not been met is thought dead, though it is well.
+  // A healthy member that has never been reached is declared dead, so M2 does not apply.
   checker.isLossy = true;
   const left = indexes.filter(() => random.chance(0.5));
   const right = indexes.filter((index) => !left.includes(index));
@@ -98,7 +98,7 @@ class MemberScenario {
     cluster.runFor(RECOVERY_MS);
     this.#checker.checkConverged();
     const up = cluster.processes.filter(({ isUp }) => isUp);
-    // Of three nobody can confirm, of fewer nobody is left to be told.
+    // With three members or fewer, no peers remain to confirm the suspicion.
     if (up.length >= 4 && !this.#checker.isLossy) {
       this.#checker.checkDetection(random.pick(up).index);
     }
@@ -138,7 +138,7 @@ class MemberScenario {
     this.#checker.onUnavailable(index, now, now + ms);
   }
 
-  /** One is away until it is suspected, then the others are away while it refutes. */
+  /** Stalls one member until it is suspected, then stalls the others while it refutes. */
   #stallAlternately(index: number): void {
     this.#stall(index, this.#random.between(3_000, 5_000));
     for (const other of this.#others(index)) {

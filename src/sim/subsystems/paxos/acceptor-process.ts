@@ -1,12 +1,12 @@
 /**
- * A node that votes: the acceptor, a disk that takes its time, and what the caller of an acceptor
- * has to do.
+ * A simulated acceptor node: the core `Acceptor`, a disk with sync latency, and the duties of its
+ * caller.
  *
- *     question ─▶ epoch ─▶ ruling ─▶ stored ──sync──▶ durable ─▶ answer
+ *     request ─▶ epoch check ─▶ decision ─▶ stored ──sync──▶ durable ─▶ response
  *
- * An epoch that it hears of is begun at once, and durable before any answer of it. A crash takes it
- * back to what is durable. One that takes the disk leaves nothing; then it learns from the others
- * what it held.
+ * The node enters a newer epoch as soon as it sees one, and makes that durable before responding. A
+ * crash reverts it to its durable state. After losing its disk, it recovers its state from the
+ * other acceptors.
  */
 import type { Instant } from "../../../core/base/instant.ts";
 import { Acceptor, rejection } from "../../../core/consensus/paxos/acceptor.ts";
@@ -46,7 +46,7 @@ export class AcceptorProcess {
   #disk: Disk = NEW_DISK;
   #durable: Disk = NEW_DISK;
   #syncedAt: Instant = 0;
-  /** What was under way in an earlier life never ends. */
+  /** Used to ignore callbacks from an earlier boot. */
   #bootCount = 0;
   #recoveries = 0;
   #isUp = true;
@@ -93,7 +93,7 @@ export class AcceptorProcess {
     this.#world.after(downMs, () => this.#restart());
   }
 
-  /** Once all that is held now is; in the order of the calls. */
+  /** Calls `durable` once the current state is durable. Callbacks run in the order of the calls. */
   whenDurable(durable: () => void): void {
     const { now, random, options } = this.#world;
     const bootCount = this.#bootCount;
@@ -120,7 +120,10 @@ export class AcceptorProcess {
     if (!this.#disk.isVoting) this.#recover(this.#world.beginFence(), this.#bootCount);
   }
 
-  /** In an epoch that has begun since the disk was lost, again and again until it knows enough. */
+  /**
+   * Recovers the state in an epoch that started after the disk was lost, retrying until it
+   * succeeds.
+   */
   #recover(epoch: number, bootCount: number): void {
     if (bootCount !== this.#bootCount || this.#disk.isVoting) return;
     const { random } = this.#world;

@@ -1,8 +1,9 @@
 /**
- * A node that proposes for clients: many proposals and removals at a time, one proposer a boot.
+ * A simulated proposer node. It runs concurrent proposals and removals, with one `Proposer` per
+ * boot.
  *
- * It does what the caller of a proposal has to do: routes answers by the id of the proposal, wakes
- * it when it is due, and tells it of an epoch that it has heard of.
+ * It performs the duties of a proposal's caller: routing responses by proposal id, waking proposals
+ * at their deadlines, and passing on newer epochs.
  */
 import type { PaxosResponse, PaxosRequest } from "../../../core/consensus/paxos/messages.ts";
 import type {
@@ -36,7 +37,7 @@ export class ProposerProcess {
   readonly #removals: Map<number, RegisterRemoval> = new Map();
   #proposer: Proposer;
   #nextId = 1;
-  /** The last that it knows to have begun. */
+  /** The latest epoch that this node knows. */
   epoch = 0;
   removedCount = 0;
 
@@ -93,7 +94,7 @@ export class ProposerProcess {
     }
   }
 
-  /** Whoever waits for it notices, and knows nothing. */
+  /** Crashes and reboots the node. All pending proposals end with an unknown outcome. */
   crash(): void {
     const pending = [...this.#proposals.values()];
     this.#proposals.clear();

@@ -1,6 +1,7 @@
 /**
- * Bugs of the register to find: each is a rule of the protocol that is left out, and S10 must see
- * it. Planted from outside for the length of a test, as those of `sim/planted` are.
+ * Injected bugs in the Paxos register. Each omits one rule of the protocol, and the linearizability
+ * check (S10) must detect it. Like those in `sim/mutations`, each is patched in for the duration of
+ * a test.
  */
 import { NO_BALLOT } from "../../../core/protocol/ballot.ts";
 import type { Accepted } from "../../../core/consensus/paxos/messages.ts";
@@ -22,7 +23,7 @@ import { RegisterWorld } from "./register-world.ts";
 export interface RegisterBug {
   readonly description: string;
   readonly apply: () => Undo;
-  /** What makes of a drawn run one in which the bug shows often. */
+  /** Adjusts the drawn options so that the bug shows often. */
   readonly adjustOptions?: (options: RegisterScenarioOptions) => RegisterScenarioOptions;
 }
 
@@ -30,7 +31,7 @@ export const REGISTER_BUGS: ReadonlyMap<string, RegisterBug> = new Map<string, R
   [
     "duplicate-acks-counted",
     {
-      description: "a majority counts answers instead of distinct acceptors",
+      description: "a majority counts responses instead of distinct acceptors",
       apply: repliesCounted,
       adjustOptions: (options) => ({ ...options, duplicateRate: 0.3 }),
     },
@@ -38,7 +39,7 @@ export const REGISTER_BUGS: ReadonlyMap<string, RegisterBug> = new Map<string, R
   [
     "floor-not-raised",
     {
-      description: "a tombstone is removed, and older messages are listened to afterwards",
+      description: "older messages are still accepted after a tombstone is removed",
       apply: floorNotRaised,
       adjustOptions: deletesOften,
     },
@@ -54,7 +55,7 @@ export const REGISTER_BUGS: ReadonlyMap<string, RegisterBug> = new Map<string, R
   [
     "votes-after-disk-loss",
     {
-      description: "an acceptor that has lost its disk votes at once",
+      description: "an acceptor that lost its disk votes without recovering",
       apply: votesAfterDiskLoss,
       adjustOptions: losesDisks,
     },
@@ -62,7 +63,7 @@ export const REGISTER_BUGS: ReadonlyMap<string, RegisterBug> = new Map<string, R
   [
     "responds-before-durable",
     {
-      description: "an acceptor answers before what it says is durable, and crashes",
+      description: "an acceptor responds before its state is durable",
       apply: respondsBeforeDurable,
       adjustOptions: (options) => ({ ...options, syncMsMean: 5, faultMsMean: 5, downMsMean: 1 }),
     },
@@ -70,7 +71,7 @@ export const REGISTER_BUGS: ReadonlyMap<string, RegisterBug> = new Map<string, R
   [
     "prepared-ballot-reused",
     {
-      description: "a turn stays good after it was used, whatever came of it",
+      description: "a prepared ballot is reused after a proposal",
       apply: preparedBallotsReused,
       adjustOptions: (options) => ({ ...options, usesPreparedBallots: true, lossRate: 0.2 }),
     },
@@ -78,35 +79,35 @@ export const REGISTER_BUGS: ReadonlyMap<string, RegisterBug> = new Map<string, R
   [
     "unknown-reported-unavailable",
     {
-      description: "a change that may have happened is said not to have",
+      description: "an unknown outcome is reported as having had no effect",
       apply: unknownReportedUnavailable,
     },
   ],
   [
     "promises-broken",
     {
-      description: "an acceptor accepts a ballot below the one that it has promised",
+      description: "an acceptor accepts a ballot below its promise",
       apply: promisesBroken,
     },
   ],
   [
     "unchosen-value-returned",
     {
-      description: "a value that few have accepted is told without being accepted again",
+      description: "a value accepted by a minority is returned without another accept round",
       apply: () => patchGetter(PromiseSet.prototype, "isChosen", () => true),
     },
   ],
   [
     "operation-history-ignored",
     {
-      description: "a change that is tried again is done again",
+      description: "a retried change is applied twice",
       apply: () => envelopeWithout({ operations: [] }),
     },
   ],
   [
     "evicted-counter-ignored",
     {
-      description: "a change is done again, since too many others came between",
+      description: "a retried change is applied twice after its id was evicted from the history",
       apply: () => envelopeWithout({ evictedCounter: 0 }),
       adjustOptions: deletesOften,
     },
@@ -114,7 +115,7 @@ export const REGISTER_BUGS: ReadonlyMap<string, RegisterBug> = new Map<string, R
   [
     "recovered-from-one",
     {
-      description: "an acceptor learns what it lost from one other, where more are needed",
+      description: "an acceptor recovers its state from only one peer",
       apply: recoveredFromOne,
       adjustOptions: losesDisks,
     },
@@ -122,7 +123,7 @@ export const REGISTER_BUGS: ReadonlyMap<string, RegisterBug> = new Map<string, R
   [
     "no-joint-quorum",
     {
-      description: "when a set of voters takes over, the one before it is not asked any more",
+      description: "the old voters are ignored during a change of voters",
       apply: oneSetOfTwo,
       adjustOptions: (options) => ({
         ...options,
@@ -166,7 +167,7 @@ function floorNotRaised(): Undo {
   );
 }
 
-/** As if all others had accepted the tombstone, once a majority has. */
+/** Treats acceptance of the tombstone by a majority as acceptance by all. */
 function removedByMajority(): Undo {
   const holders = new WeakMap<RegisterRemoval, Set<NodeId>>();
   return patchMethod(
@@ -262,7 +263,7 @@ function envelopeWithout(lost: Partial<RegisterEnvelope>): Undo {
   });
 }
 
-/** One other is asked, whoever it is. */
+/** Recovery needs a response from only one peer. */
 function recoveredFromOne(): Undo {
   return patchMethod(RegisterRecovery.prototype, "needed", () => () => 1);
 }
@@ -271,7 +272,7 @@ function losesDisks(options: RegisterScenarioOptions): RegisterScenarioOptions {
   return { ...options, changesAcceptors: false, faultMsMean: 10, diskLossRate: 0.8 };
 }
 
-/** Much is deleted and forgotten again, while acceptors are away for a moment. */
+/** Registers are frequently deleted and removed while acceptors restart. */
 function deletesOften(options: RegisterScenarioOptions): RegisterScenarioOptions {
   return {
     ...options,

@@ -1,10 +1,10 @@
 /**
- * A client of the register: reads, writes, compares and sets, one operation after the other, at any
- * of the proposers, and writes down what it saw for the judge.
+ * A simulated register client. It runs reads, writes and compare-and-sets sequentially through
+ * random proposers, and records the history for the linearizability check.
  *
- * What is held is a text behind the epoch that the register is in: `2:c1.3`, or `2` alone while it
- * has no text. A value of a later epoch than the proposer's is not changed by it: its voters are
- * others. The client goes on when the proposer has heard of them.
+ * The register holds its epoch followed by a text, such as `2:c1.3`, or just `2` if there is no
+ * text. A proposer does not change a value from a later epoch than its own, because that epoch has
+ * different voters. The client retries once the proposer has learned the epoch.
  */
 import type { Random } from "../../../core/base/random.ts";
 import type {
@@ -25,9 +25,9 @@ interface Cell {
 interface Step {
   readonly id: number;
   readonly calledAt: number;
-  /** As long as its outcome is unknown; nothing for a read, and for a change of epoch. */
+  /** The history event while the outcome is unknown. Undefined for reads and epoch changes. */
   readonly event: RegisterEvent | undefined;
-  /** Nothing for a read. */
+  /** Undefined for a read. */
   readonly change: ((cell: Cell) => Cell | undefined | "keep") | undefined;
   attempts: number;
 }
@@ -69,7 +69,7 @@ export class SimulatedRegisterClient {
     this.#world.after(thinkMs, () => this.#attempt(this.#randomStep(), undefined));
   }
 
-  /** One more read, after everything else. */
+  /** Runs one more read after the workload has finished. */
   finalRead(): void {
     this.#remaining = 1;
     this.#attempt(this.#step(undefined, undefined), undefined);
@@ -107,7 +107,7 @@ export class SimulatedRegisterClient {
     return { id, calledAt: this.#world.now, event, change, attempts: 0 };
   }
 
-  /** To the next voters. */
+  /** Returns a change that advances the register to the next epoch's voters. */
   #move(): Step["change"] {
     const { lastEpoch } = this.#world;
     return ({ epoch, text }) => (epoch < lastEpoch ? { epoch: epoch + 1, text } : "keep");
@@ -132,7 +132,7 @@ export class SimulatedRegisterClient {
     const isLaterEpoch = epoch > node.epoch;
     node.learnEpoch(epoch);
     if (outcome.kind === "kept" && isLaterEpoch && step.change !== undefined) {
-      // What was kept is over: this is another operation.
+      // The operation completed without a change, so the retry needs a new id.
       return this.#attempt({ ...step, id: step.id + ID_STRIDE }, undefined);
     }
     this.#seen = text;
@@ -140,7 +140,7 @@ export class SimulatedRegisterClient {
     this.#next();
   }
 
-  /** What kept the value has read it. */
+  /** Records a completed step. One that left the value unchanged counts as a read. */
   #record(
     { event, calledAt: invokedAt, change }: Step,
     isUnchanged: boolean,

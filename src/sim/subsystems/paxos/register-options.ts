@@ -1,6 +1,6 @@
 /**
- * What a run of the register is like, drawn from its seed: how many take part, how bad the network
- * is, and which of the rare things happen in it.
+ * The options of a register scenario, drawn from its seed: process counts, network quality and
+ * fault rates.
  */
 import { Random } from "../../../core/base/random.ts";
 
@@ -8,35 +8,35 @@ export interface RegisterScenarioOptions {
   readonly acceptors: number;
   readonly proposers: number;
   readonly clients: number;
-  /** Of each client. */
+  /** The number of operations per client. */
   readonly operations: number;
   readonly thinkMsMean: number;
   readonly delayMsMean: number;
   readonly lossRate: number;
   readonly duplicateRate: number;
-  /** Of the messages, those that take fifty times as long. */
+  /** The fraction of messages that take 50 times as long. */
   readonly lateRate: number;
-  /** 0 for a disk that takes no time. */
+  /** The mean sync latency, or 0 for an instant disk. */
   readonly syncMsMean: number;
-  /** From one fault to the next; 0 for none. */
+  /** The mean interval between faults, or 0 for none. */
   readonly faultMsMean: number;
   readonly downMsMean: number;
-  /** Of the faults, those that take an acceptor's disk. */
+  /** The fraction of acceptor crashes that lose the disk. */
   readonly diskLossRate: number;
-  /** Of the operations, those that read, and those that delete. */
+  /** The fraction of operations that are reads. `deleteRate` is the fraction of deletes. */
   readonly readRate: number;
   readonly deleteRate: number;
-  /** Of the others, those that do not mind what they replace. */
+  /** The fraction of the remaining operations that are unconditional writes. */
   readonly blindRate: number;
-  /** From one removal of a tombstone to the next; 0 for none. */
+  /** The mean interval between tombstone removals, or 0 for none. */
   readonly removalMsMean: number;
-  /** Whether the register says who votes on it, and other acceptors take over. */
+  /** Whether the register stores its own epoch and moves to other acceptors. */
   readonly changesAcceptors: boolean;
-  /** Whether a proposer keeps its turns. */
+  /** Whether proposers cache prepared ballots. */
   readonly usesPreparedBallots: boolean;
-  /** Whether messages and rows are made into bytes and read again. */
+  /** Whether messages and rows pass through their codecs. */
   readonly usesCodecs: boolean;
-  /** Up to here a proposer has counted already when it boots, on other registers. */
+  /** Bounds a proposer's initial ballot counter, which simulates earlier use on other registers. */
   readonly countersMax: number;
 }
 

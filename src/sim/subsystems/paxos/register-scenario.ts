@@ -1,9 +1,9 @@
 /**
- * One run of the register, drawn from a seed: clients, proposers and acceptors over a network that
- * loses, doubles and delays, with crashes, lost disks, deletions that are forgotten, and voters
- * that make way for others. The clients' history is judged by S10.
+ * A random run of one Paxos register with clients, proposers and acceptors. The network loses,
+ * duplicates and delays messages, nodes crash or lose disks, tombstones are removed and voters
+ * change. The client history is checked for linearizability (S10).
  *
- *     clients ─▶ proposers ─▶ bad network ─▶ acceptors ─▶ slow disks      then: heal, read again
+ *     clients ─▶ proposers ─▶ lossy network ─▶ acceptors ─▶ slow disks      then: heal, read again
  */
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
 import { nodeId } from "../../../core/model/ring/node-id.ts";
@@ -20,11 +20,11 @@ import { RegisterWorld } from "./register-world.ts";
 
 export interface RegisterScenarioResult {
   readonly verdict: LinearizabilityVerdict;
-  /** Whether the register could be read once the faults were over. */
+  /** Whether the register was readable after the faults ended. */
   readonly isReadable: boolean;
   readonly history: readonly RegisterEvent[];
   readonly events: number;
-  /** How often what happened: a run in which nothing did shows nothing. */
+  /** Counts of outcomes and faults, which show whether the run exercised anything. */
   readonly counts: ReadonlyMap<string, number>;
 }
 
@@ -110,7 +110,7 @@ class RegisterScenario {
     const all = [...this.#acceptors.values()];
     const acceptor = this.#random.pick(all);
     if (!acceptor.isUp) return;
-    // A majority that has lost its disks is beyond any protocol.
+    // No protocol survives the loss of a majority of the disks.
     const lost = all.filter((other) => !other.isVoting && other !== acceptor).length;
     const isTolerable = lost < acceptors - (acceptors >> 1) - 1;
     const losesDisk = this.#random.chance(diskLossRate) && isTolerable;
@@ -137,7 +137,7 @@ class RegisterScenario {
   }
 }
 
-/** Three sets of voters, one after the other, and both together between two of them. */
+/** Plans three successive voter sets, with a joint epoch between each pair. */
 function planAcceptorSets(
   random: Random,
   names: readonly NodeId[],

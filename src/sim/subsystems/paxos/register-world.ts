@@ -1,8 +1,9 @@
 /**
- * What the processes of a run share: virtual time, a bad network, and the list of epochs.
+ * The environment that the processes of a register scenario share: virtual time, a lossy network
+ * and the list of epochs.
  *
- * Whoever hears of an epoch can look up who votes in it, as a node fetches a layout. Nobody hears
- * of one that has not begun: that is up to the processes.
+ * A process that sees an epoch can look up its voters, just as a node fetches a layout. The
+ * processes themselves ensure that none sees an epoch before it has started.
  */
 import { assert } from "../../../core/base/assert.ts";
 import { ByteReader, ByteWriter } from "../../../core/base/bytes.ts";
@@ -23,10 +24,10 @@ export class RegisterWorld extends EventLoop {
   readonly options: RegisterScenarioOptions;
   readonly random: Random;
   readonly #acceptorSets: AcceptorSet[];
-  /** No faults from then on: messages arrive, and what is down comes up. */
+  /** Once true, no messages are lost and no new faults are injected. */
   isHealed = false;
 
-  /** `plan`: who votes in each epoch. */
+  /** `plan` returns the voters of each epoch. */
   constructor(
     seed: number,
     options: RegisterScenarioOptions,
@@ -48,13 +49,13 @@ export class RegisterWorld extends EventLoop {
     return this.#acceptorSets.length - 1;
   }
 
-  /** The same acceptors, in an epoch of its own: a fence. */
+  /** Starts a new epoch with the same acceptors, which fences off older messages. */
   beginFence(): number {
     const { voters } = this.#acceptorSets.at(-1)!;
     return this.#acceptorSets.push({ epoch: this.#acceptorSets.length, voters }) - 1;
   }
 
-  /** Now and then a message is lost, comes twice, or very late. */
+  /** Sends a message, which may be lost, duplicated or heavily delayed. */
   transmit<M extends PaxosMessage>(message: M, deliver: (message: M) => void): void {
     const { lossRate, duplicateRate, usesCodecs } = this.options;
     if (!this.isHealed && this.random.chance(lossRate)) return;
@@ -74,6 +75,6 @@ function roundTrip<M extends PaxosMessage>(message: M): M {
   const writer = new ByteWriter();
   writeRegister(writer, message);
   const read = readRegister(new ByteReader(writer.finish()));
-  assert(read?.kind === message.kind, "{} did not arrive", message.kind);
+  assert(read?.kind === message.kind, "a {} message did not survive the codec", message.kind);
   return read as M;
 }

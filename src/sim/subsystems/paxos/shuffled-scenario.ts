@@ -1,12 +1,12 @@
 /**
- * The smallest run of a register that can go wrong: a few compare-and-sets, and acceptors that lose
- * their disks one after the other. There is no time in it.
+ * A minimal register scenario without a clock: a few compare-and-sets, while acceptors lose their
+ * disks one at a time.
  *
- *     messages on their way  { prepare 7 → a · promised 5 → p · accept 7 → c · … }
- *     a step                 any one of them arrives, or somebody runs out of patience
+ *     messages in flight   { prepare 7 → a · promised 5 → p · accept 7 → c · … }
+ *     a step               a random message arrives, or a proposal times out
  *
- * So what is late and what is not has nothing to do with how long things take, and what would
- * happen once in a million runs over a network happens here in one of a thousand.
+ * Delivery order does not depend on latency, so an interleaving that a simulated network produces
+ * once in a million runs occurs here about once in a thousand.
  */
 import { NO_BALLOT, PROPOSER_ID_LIMIT } from "../../../core/protocol/ballot.ts";
 import { Random } from "../../../core/base/random.ts";
@@ -34,7 +34,7 @@ interface AcceptorNode {
   readonly acceptor: Acceptor;
   stored: StoredRegister;
   epoch: number;
-  /** Under way since it has lost its disk. */
+  /** The recovery in progress after a disk loss. */
   recovery: RegisterRecovery | undefined;
 }
 
@@ -42,7 +42,7 @@ interface Running {
   readonly proposal: Proposal;
   readonly proposer: Proposer;
   readonly calledAt: number;
-  /** Nothing for a read. */
+  /** Undefined for a read. */
   readonly written: { readonly value: string; readonly expected: RegisterState } | undefined;
 }
 
@@ -59,7 +59,7 @@ export class ShuffledScenario {
   readonly #options: ShuffledOptions;
   readonly #nodes: readonly AcceptorNode[];
   readonly #inFlight: (() => void)[] = [];
-  /** On a way that takes far longer. */
+  /** Messages on a much slower path. */
   readonly #late: (() => void)[] = [];
   readonly #running: Map<number, Running> = new Map();
   readonly #history: RegisterEvent[] = [];
@@ -100,7 +100,7 @@ export class ShuffledScenario {
     return checkLinearizability(this.#history, CHECKER_STEPS_MAX);
   }
 
-  /** Whoever recovers has this epoch for itself. */
+  /** Starts a new epoch for an acceptor that is about to recover. */
   beginFence(): number {
     return ++this.#epoch;
   }
@@ -215,7 +215,8 @@ export class ShuffledScenario {
     if (this.#nodes.some(({ acceptor }) => !acceptor.isVoting)) return;
     const node = this.#random.pick(this.#nodes);
     this.#lost++;
-    // What was said before the loss and comes long after it is what a lost disk is dangerous for.
+    // A disk loss is dangerous when messages sent before it arrive long after it, so delay them
+    // all.
     this.#late.push(...this.#inFlight.splice(0));
     node.stored = EMPTY_STATE;
     node.epoch = 0;
@@ -253,7 +254,7 @@ export class ShuffledScenario {
     node.acceptor.isVoting = true;
   }
 
-  /** Somebody has waited for long enough, and begins anew. */
+  /** Times out a random proposal, which then starts a new round. */
   #timeOutProposal(): void {
     const running = [...this.#running];
     if (running.length === 0) return;
