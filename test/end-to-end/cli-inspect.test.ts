@@ -140,11 +140,11 @@ test("inspect: distinguishes a node's original directory from a copy", async () 
     await storage.close(true);
     assert.equal((await inspected(dir, 0)).identity["isOriginalDirectory"], true);
   }
-  assert.doesNotMatch((await gramme(["inspect", dir])).stdout, /this is a copy/);
+  assert.doesNotMatch((await gramme(["inspect", dir])).stdout, /this directory is a copy/);
   const copy = join(root, String(made++));
   fs.cpSync(dir, copy, { recursive: true });
   assert.equal((await inspected(copy, 0)).identity["isOriginalDirectory"], false);
-  assert.match((await gramme(["inspect", copy])).stdout, /this is a copy/);
+  assert.match((await gramme(["inspect", copy])).stdout, /this directory is a copy/);
 });
 
 test("inspect: reports rows that are older than the identity file", async () => {
