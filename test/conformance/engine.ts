@@ -43,7 +43,7 @@ export function testDurableEngine(name: string, createEngine: EngineFactory): vo
 }
 
 function testOneRow(name: string, open: OpenHarness): void {
-  void test(`${name}: a write is visible immediately, only under its partition and key`, async () => {
+  void test(`${name}: a write is visible at once, only under its partition and key`, async () => {
     const { engine, close } = await open();
     assert.equal(engine.get(1, key("a")), undefined);
     engine.write([{ partition: 1, key: key("a"), row: bytes(1, 2) }], 1);
@@ -130,7 +130,7 @@ function testCompletions(name: string, open: OpenHarness): void {
 }
 
 function testScan(name: string, open: OpenHarness): void {
-  void test(`${name}: a scan returns each row of its partition once, at any slice size`, async () => {
+  void test(`${name}: a scan returns each row of a partition once, at any limit`, async () => {
     const { engine, close } = await open();
     const texts = Array.from({ length: 50 }, (_, index) => `key ${(index * 37) % 50}`);
     for (const text of texts) {

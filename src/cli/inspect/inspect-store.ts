@@ -129,8 +129,9 @@ export async function recover(path: string, disk: Disk): Promise<RecoveredLog> {
   const log = await new Promise<RecoveredLog | { readonly problem: string }>((recovered) => {
     recoverLog(disk, options, recovered);
   });
-  if ("problem" in log)
+  if ("problem" in log) {
     throw new DirectoryError(path, log.problem, "the directory was not modified");
+  }
   return log;
 }
 

@@ -3,7 +3,7 @@
  * and records its inode in the identity. After a restore the marker no longer matches the identity,
  * even if the restore tool skipped unchanged files, because the marker changes with every boot.
  *
- *     boot: compare ─▶ create the other marker ─▶ record it in the identity ─▶ delete the old marker
+ *     boot: compare ─▶ create the other marker ─▶ store it in the identity ─▶ delete the old marker
  *
  * Two file names are used alternately, and each step is durable before the next, so the marker
  * recorded in the identity survives an interrupted boot. The files are empty, so that a full disk

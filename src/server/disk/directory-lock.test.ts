@@ -83,8 +83,9 @@ test("directory lock: deletes stale locks whose pid, start time or boot ID diffe
   const lock = DirectoryLock.acquire(path);
   const [own, pid, startTime, boot] = /^\.lock-(\d+)-(\d+|x)-(.+)$/.exec(fs.readdirSync(path)[0]!)!;
   lock.release();
-  if (startTime === "x" || boot === "x")
+  if (startTime === "x" || boot === "x") {
     return t.skip("this system provides no process start time or boot ID");
+  }
   const stale = [
     `.lock-${pid}-${Number(startTime) - 1}-${boot}`,
     `.lock-${pid}-${startTime}-00000000-0000-0000-0000-000000000000`,
@@ -107,8 +108,9 @@ test("directory lock: waits for a candidate that never backs off, then reports i
   // start time.
   const candidate = `.lock-${process.pid}-x-x`;
   fs.writeFileSync(join(path, candidate), "");
-  if (!fs.existsSync("/proc/self/stat"))
+  if (!fs.existsSync("/proc/self/stat")) {
     return t.skip("without /proc, the candidate has the same name as our lock");
+  }
   const startTime = performance.now();
   assert.throws(() => DirectoryLock.acquire(path), { pid: process.pid });
   assert.ok(performance.now() - startTime > 200);

@@ -4,7 +4,7 @@
  *     append   one write at the end of the file, continued after a short write; if a sync is queued
  *              behind it, one O_DSYNC write into preallocated space; on a full disk, the file is
  *              truncated to its previous length
- *     sync     fdatasync, and fsync of the directory if a file was created or deleted since the last
+ *     sync     fdatasync, and fsync of the directory after a file was created or deleted
  *     remove   ftruncate and fsync, or unlink; asynchronous, because freeing a large file is slow
  *     read     pread on a cached descriptor: one system call and one allocation
  *
@@ -417,7 +417,8 @@ export class FileDisk implements Disk {
 
   /** Records a failure. All operations report the first one. */
   #fail(action: string, path: string, error: Error): DiskError {
-    const problem = `could not ${action} ${path} (${errorMessage(error)}): ${systemErrorHint(error)}`;
+    const hint = systemErrorHint(error);
+    const problem = `could not ${action} ${path} (${errorMessage(error)}): ${hint}`;
     this.#problem ??= { problem };
     return this.#problem;
   }
