@@ -140,7 +140,10 @@ test("overlay: another overlay, and a client of clusters, are refused by name", 
   await until("it is refused", () => client.isClosed);
   const { kind, body } = client.frames.at(-1)!;
   assert.equal(kind, FRAME_KIND.rejection);
-  assert.match(decodeRejection(body, 0, body.length)!.message, /but of overlay\.open/);
+  assert.match(
+    decodeRejection(body, 0, body.length)!.message,
+    /belongs to overlay\.open, not to a cluster/,
+  );
 });
 
 test("overlay: one connection too many is refused by name", async (context) => {
