@@ -221,6 +221,24 @@ test("backup: the destination must be a new or empty directory", async () => {
   await assert.rejects(BackupWriter.create(join(other, "notes"), SMALL_ID), /EEXIST|ENOTDIR/);
 });
 
+test("backup: missing parent directories are created", async () => {
+  const dir = join(newDirectory(), "backups", "monday");
+  await writeSmall(dir);
+  assert.deepEqual(await damageIn(dir), []);
+});
+
+test("backup: a directory that cannot be created is an error, not a hang", async () => {
+  const file = newDirectory();
+  fs.writeFileSync(file, "");
+  const parents = process.platform === "linux" ? [file, "/proc"] : [file];
+  for (const parent of parents) {
+    await assert.rejects(BackupWriter.create(join(parent, "x", "y"), SMALL_ID), {
+      problem: "directory",
+      message: /x: cannot create the directory \(E\w+\)$/,
+    });
+  }
+});
+
 test("backup: only one of two concurrent writers gets the directory", async () => {
   const dir = newDirectory();
   const started = await Promise.allSettled([

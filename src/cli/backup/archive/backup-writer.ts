@@ -9,6 +9,7 @@
  *
  * Several partitions are copied concurrently, and their blocks are appended one at a time.
  */
+import { existsSync } from "node:fs";
 import type { FileHandle } from "node:fs/promises";
 import { mkdir, open, readdir, rename, rm } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
@@ -48,7 +49,7 @@ export class BackupWriter {
   ): Promise<BackupWriter> {
     const path = resolve(dir);
     try {
-      await mkdir(path, { recursive: true, mode: 0o700 });
+      await createDirectory(path);
       const names = await readdir(path);
       if (names.length > 0) throw notEmptyError(path, names);
       const lockFile = MANIFEST_NAME + UNFINISHED_SUFFIX;
@@ -156,6 +157,24 @@ export class BackupWriter {
 
   #path(name: string): string {
     return join(this.#dir, name);
+  }
+}
+
+/**
+ * Creates a directory and its missing parents. Node's recursive `mkdir` retries forever if the file
+ * system returns ENOENT although the parent exists, as /proc does.
+ */
+async function createDirectory(path: string): Promise<void> {
+  const parent = dirname(path);
+  if (parent !== path && !existsSync(parent)) await createDirectory(parent);
+  try {
+    await mkdir(path, { mode: 0o700 });
+  } catch (error) {
+    const code = systemErrorCode(error);
+    if (code === undefined) throw error;
+    if (existsSync(path)) return;
+    const problem = `${path}: cannot create the directory (${code})`;
+    throw new BackupError("directory", problem, "choose a location on a writable file system");
   }
 }
 
