@@ -66,7 +66,7 @@ export class OverlayOperation {
     for (const level of levels) {
       const count = countOf(level, env.replicas);
       if (count === undefined) {
-        const detail = `the request needs ${level} replicas, but the overlay stores only ${env.replicas}`;
+        const detail = `requested ${level} replicas, but the overlay has only ${env.replicas}`;
         return failed("INVALID_REQUEST", detail, { needed: env.replicas, got: Number(level) });
       }
       needed = Math.max(needed, count);
@@ -177,11 +177,11 @@ function failureOf({ code, needed, got }: Extract<OverlayOutcome, { kind: "faile
     case "OUTCOME_UNKNOWN":
       return failed(code, "some nodes did not acknowledge the write", { needed, got });
     case "OVERLOADED": {
-      const detail = `this process has reached its limit of ${needed} concurrent overlay requests`;
+      const detail = `reached the limit of ${needed} concurrent overlay requests`;
       return failed(code, detail, { needed, got, retryAfterMs: RETRY_AFTER_MS });
     }
     case "VALUE_TOO_LARGE": {
-      const detail = `the record and its siblings have ${got} bytes, which exceeds the limit of ${needed}`;
+      const detail = `the record has ${got} bytes with its siblings; the limit is ${needed}`;
       return failed(code, detail, { needed, got });
     }
     case "EPOCHS_EXHAUSTED":

@@ -192,8 +192,9 @@ export class OverlayTransport implements ListenerDelegate, OverlayConnectionDele
   /** Skips connections with unsent messages, which may carry the records of a leaving node. */
   #closeOldest(): void {
     for (const connection of this.#outbound.values()) {
-      if (connection.isIdle)
+      if (connection.isIdle) {
         return connection.frames.end("closed to stay within the connection limit");
+      }
     }
   }
 }

@@ -155,7 +155,7 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
       this.#announcements.delete(partition);
       await this.#route(pending);
     } else {
-      const detail = `no owner of partition ${partition} in cluster ${this.#clusterId} is reachable`;
+      const detail = `no owner of partition ${partition} in ${this.#clusterId} is reachable`;
       this.#requests.fail(pending, unavailable(detail));
     }
   }

@@ -20,7 +20,11 @@ test("cli: an overlay keeps its data after one node is killed", async (context) 
     gramme(["overlay", ...args.split(" "), "--node", node]);
 
   const stored = await overlay("put greeting hello -w all", first);
-  assert.deepEqual(stored, { code: 0, stdout: "stored, held by 3 nodes (needed 3)\n", stderr: "" });
+  assert.deepEqual(stored, {
+    code: 0,
+    stdout: "stored, acknowledged by 3 nodes (needed 3)\n",
+    stderr: "",
+  });
   await nodes[2]!.stop("SIGKILL");
   assert.equal((await overlay("get greeting", second)).stdout, "hello\n");
   const refused = await overlay("get greeting -r all", second);
@@ -34,8 +38,8 @@ test("cli: an overlay keeps its data after one node is killed", async (context) 
   const both = await overlay("get greeting", first);
   assert.equal(both.stdout, "hi\nbye\n");
   assert.match(both.stderr, /gramme overlay put KEY VALUE --context TOKEN/);
-  assert.match((await overlay("delete greeting", first)).stdout, /^deleted, held by 2/);
-  assert.equal((await overlay("delete greeting", second)).stdout, "nothing was there\n");
+  assert.match((await overlay("delete greeting", first)).stdout, /^deleted, acknowledged by 2/);
+  assert.equal((await overlay("delete greeting", second)).stdout, "nothing to delete\n");
   assert.equal((await overlay("get greeting", second)).code, 1);
 
   const status = await grammeJson(["overlay", "status", "--node", second]);

@@ -76,7 +76,7 @@ export function defineOverlayDelete(command: Command): void {
     const { done, receipt, context, elapsedMs } = await runOperation("delete", flags, { key });
     const existed = done.kind === "deleted" && done.existed;
     if (flags.json) printJson({ key, deleted: true, existed, context, receipt, elapsedMs });
-    else print(existed ? `deleted, ${formatAcks(receipt)}` : "nothing was there");
+    else print(existed ? `deleted, ${formatAcks(receipt)}` : "nothing to delete");
   });
 }
 
@@ -113,5 +113,5 @@ function assertValueFits(bytes: number): void {
 }
 
 function formatAcks({ stored, needed }: OverlayReceiptDocument): string {
-  return `held by ${stored} nodes (needed ${needed})`;
+  return `acknowledged by ${stored} nodes (needed ${needed})`;
 }

@@ -92,7 +92,7 @@ export class AuthorizedScanPages implements ScanPages {
 export function assertReadable(file: TokenFile, presented: Token, prefix: string): void {
   const token = file.revalidate(presented);
   if (token === undefined || !allows(token.grants, "read", prefix)) {
-    const problem = `token ${presented.name} does not have read permission for all keys with this prefix`;
+    const problem = `token ${presented.name} may not read all keys with this prefix`;
     throw new GrammeError("FORBIDDEN", problem);
   }
   const {

@@ -137,14 +137,16 @@ function parseToken(path: string, name: string, entry: unknown): Token {
   const fail = (problem: string): never => {
     throw new TokenFileError(`${path}: ${JSON.stringify(name)} ${problem}`);
   };
-  if (!isTokenName(name))
+  if (!isTokenName(name)) {
     return fail("is not a valid token name: use 1 to 64 letters, digits, dots and hyphens");
+  }
   if (typeof entry !== "object" || entry === null) return fail("must be an object");
   const { hash, grants, expires, rate, ...others } = entry as { readonly [field: string]: unknown };
   const [unknown] = Object.keys(others);
   if (unknown !== undefined) return fail(`has an unknown field ${unknown}`);
-  if (typeof hash !== "string" || !HASH.test(hash))
+  if (typeof hash !== "string" || !HASH.test(hash)) {
     return fail("must have a hash of 64 hex digits");
+  }
   if (!Array.isArray(grants)) return fail("must have a list of grants");
   const read = grants.map((scope): Grant => {
     const grant = parseGrant(String(scope));

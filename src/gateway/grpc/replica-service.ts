@@ -141,8 +141,9 @@ function treeHashes({ host }: ServedNode, partition: number): { root: bigint; br
   }
   const isOwner = partition < layout.partitionCount && layout.isOwner(host.id, partition);
   const tree = isOwner ? host.tree(partition) : undefined;
-  if (tree === undefined)
+  if (tree === undefined) {
     throw rejection(isOwner ? "the Merkle tree is not built yet" : "not-owner");
+  }
   const hashes = tree.branchHashes();
   const branches = Array.from({ length: hashes.length / 2 }, (_, at) =>
     toUint64(hashes[2 * at]!, hashes[2 * at + 1]!),

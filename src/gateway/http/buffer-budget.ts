@@ -24,7 +24,7 @@ export class BufferBudget {
   /** Throws OVERLOADED if the budget would be exceeded. An unused budget accepts any size. */
   acquire(bytes: number): void {
     if (this.#bytes > 0 && this.#bytes + bytes > this.#max) {
-      const problem = `the HTTP gateway is already buffering ${this.#bytes} bytes of requests and responses`;
+      const problem = `the HTTP gateway is already buffering ${this.#bytes} bytes`;
       throw new HttpError("OVERLOADED", problem, "Retry after a short delay");
     }
     this.#bytes += bytes;

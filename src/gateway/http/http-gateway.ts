@@ -368,8 +368,9 @@ function readBody(
     );
     request.on("close", () => {
       // The connection is closed, so the client never receives this error.
-      if (!request.complete)
+      if (!request.complete) {
         reject(new HttpError("MALFORMED", "the request body is incomplete", ""));
+      }
     });
     request.on("error", reject);
   });
