@@ -103,8 +103,7 @@ export class NodeReporter {
     if (event.kind === "removed") return this.#onNodeRemoved(event);
     if (event.kind === "peer-connected") return this.#onConnected(event.peer);
     if (event.kind === "peer-lost") return this.#onLost(event.peer);
-    if (event.kind === "row-damaged")
-      printStderr(`found a damaged row in bucket ${bucketOf(event.key)}`);
+    if (event.kind === "row-damaged") printStderr(`damaged row in bucket ${bucketOf(event.key)}`);
     if (event.kind === "sends-dropped") {
       printStderr(`${event.peer} is too slow: dropping messages to it`);
     }

@@ -24,7 +24,10 @@ export type ClientAuthMode = (typeof CLIENT_AUTH_MODES)[number];
 export interface TlsPolicy {
   /** With `certified`, the default, clients need a certificate. With `any`, only nodes do. */
   readonly clients?: ClientAuthMode;
-  /** Also accepts and dials plain TCP connections, for migrating a running cluster to TLS. */
+  /**
+   * Also accepts and dials plain TCP connections, for migrating a running cluster to TLS.
+   * Default: `false`.
+   */
   readonly optional?: boolean;
 }
 

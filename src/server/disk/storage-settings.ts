@@ -7,25 +7,35 @@ export const SYNC_KINDS: readonly SyncKind[] = ["always", "interval", "never"];
 export interface StorageSettings {
   /** The data directory. It is created if it does not exist. */
   readonly dir: string;
+  /** The storage engine. Default: `"log"`. */
   readonly engine: EngineKind;
   /**
    * When a write completes: after a sync (`always`), or once the operating system has it, with
-   * periodic syncs (`interval`) or a sync at clean shutdown (`never`).
+   * periodic syncs (`interval`) or a sync at clean shutdown (`never`). Default: `"always"`.
    */
   readonly sync: SyncKind;
-  /** The time between syncs with sync `interval`. */
+  /** The time between syncs with sync `interval`. Default: 1000 (1 s). */
   readonly syncIntervalMs: number;
-  /** `log` only: a segment is sealed when it reaches this size. */
+  /** `log` only: a segment is sealed when it reaches this size. Default: 32 MiB. */
   readonly segmentBytes: number;
-  /** `log` only: the space reserved for deletes and compaction on a full disk. */
+  /** `log` only: the space reserved for deletes and compaction on a full disk. Default: 64 MiB. */
   readonly reserveBytes: number;
-  /** `log` only: how much of the end of the log is cached in memory. */
+  /** `log` only: how much of the end of the log is cached in memory. Default: 32 MiB. */
   readonly tailCacheBytes: number;
-  /** The directory was restored from a backup, so the node takes a new identity. */
+  /**
+   * The directory was restored from a backup, so the node takes a new identity.
+   * Default: `false`.
+   */
   readonly restored: boolean;
-  /** Accept restored rows without the restore check. Deleted keys may reappear. */
+  /**
+   * Accept restored rows without the restore check. Deleted keys may reappear.
+   * Default: `false`.
+   */
   readonly trustRestoredData: boolean;
-  /** Allow the node to quarantine restored rows that the restore check finds too old. */
+  /**
+   * Allow the node to quarantine restored rows that the restore check finds too old.
+   * Default: `false`.
+   */
   readonly discardRestoredData: boolean;
 }
 

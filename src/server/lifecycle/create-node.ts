@@ -113,7 +113,7 @@ function detectNewerBoot(
     event.kind === "clone-detected" && event.member === id && event.generation > generation;
   if (!isOwn) return undefined;
   const known = event.generation;
-  const message = `boot ${generation} of ${id} is older than boot ${known}, which other members have seen`;
+  const message = `boot ${generation} of ${id} is older than boot ${known}, which peers have seen`;
   return { generation: known, message };
 }
 

@@ -250,7 +250,7 @@ function slowReaderOutcome(): Outcome {
 }
 
 function queueTimeoutOutcome(timeoutMs: number): Outcome {
-  const detail = `the request was not started within ${timeoutMs} ms because the connection is overloaded`;
+  const detail = `the request timed out after ${timeoutMs} ms in the connection's queue`;
   return failed("OVERLOADED", detail, { retryAfterMs: SLOW_RETRY_MS });
 }
 

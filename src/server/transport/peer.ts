@@ -211,10 +211,12 @@ export class Peer implements FrameHandler, DialDelegate {
     }
     const idleMs = now - this.#lastReceivedAt;
     const { peerTimeoutMs } = this.#delegate.limits;
-    if (idleMs >= 2 * peerTimeoutMs)
+    if (idleMs >= 2 * peerTimeoutMs) {
       connection.destroy(`unresponsive for ${Math.round(idleMs)} ms`);
-    // Not every message gets a response. A layout request does, so it serves as a ping.
-    else if (idleMs >= peerTimeoutMs) this.send(LAYOUT_REQUEST);
+    } else if (idleMs >= peerTimeoutMs) {
+      // Not every message gets a response. A layout request does, so it serves as a ping.
+      this.send(LAYOUT_REQUEST);
+    }
   }
 
   // Handshake
