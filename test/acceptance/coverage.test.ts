@@ -71,7 +71,7 @@ test("acceptance 13: every flag of every verb has an effect that a test shows", 
 });
 
 test("acceptance 13: every field of the status says what is so", async () => {
-  const cluster = await DurableCluster.start({ words: [...SMALL_RESERVE, "--partitions", "16"] });
+  const cluster = await DurableCluster.start({ args: [...SMALL_RESERVE, "--partitions", "16"] });
   const ask = async (): Promise<StatusDocument> => {
     const args = ["status", "--partitions", "--json", "--node", cluster.addresses[0]!];
     return JSON.parse((await gramme(args)).stdout) as StatusDocument;

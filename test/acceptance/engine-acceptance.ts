@@ -63,7 +63,7 @@ class EngineStand {
     this.#cluster = await DurableCluster.start(
       engine === "memory"
         ? { dirOf: () => undefined }
-        : { words: ["--engine", engine, "--sync", "always", ...durable] },
+        : { args: ["--engine", engine, "--sync", "always", ...durable] },
     );
     this.#store = await this.cluster.connect();
   }

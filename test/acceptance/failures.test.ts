@@ -38,7 +38,7 @@ function ask(cluster: DurableCluster, args: readonly string[]): Promise<unknown>
 
 /** Ready is a node when it has a quorum; here all are to be there. */
 async function started(args: readonly string[]): Promise<DurableCluster> {
-  const cluster = await DurableCluster.start({ words: [...SMALL_RESERVE, ...args] });
+  const cluster = await DurableCluster.start({ args: [...SMALL_RESERVE, ...args] });
   let isConnected = false;
   const look = async (): Promise<void> => {
     const nodes = await Promise.all(cluster.indices.map((index) => cluster.status(index)));

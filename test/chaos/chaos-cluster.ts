@@ -1,12 +1,12 @@
 /**
- * Five nodes and two clients, each in a namespace of its own on one bridge.
+ * A chaos test cluster: five nodes and two clients, each in its own network namespace on one
+ * bridge.
  *
- *     seat 0 … 4    nodes, each on a small disk of its own
- *     seat 5, 6     clients
+ *     host 0 … 4    nodes, each on its own small disk
+ *     host 5, 6     clients
  *
- * Closing it is safe at any moment and does not wait: it is also what happens when the process that
- * runs it ends, however it ends, short of being killed itself. What is left then, the next one
- * removes.
+ * `close()` is synchronous and safe at any time. It also runs when this process exits for any
+ * reason other than SIGKILL. The next run removes anything that a killed run left behind.
  */
 import { ChaosNode, DISK_MIB, nodeAddress } from "./chaos-node.ts";
 import type { LoadSettings } from "./load-main.ts";
@@ -21,7 +21,7 @@ const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 const INTERRUPTED = 130;
 
 export class ChaosCluster {
-  readonly wire: TestNetwork;
+  readonly network: TestNetwork;
   readonly nodes: readonly ChaosNode[];
   readonly clients: LoadProcess[] = [];
   readonly #disks: SmallDisks;
@@ -29,28 +29,29 @@ export class ChaosCluster {
   readonly #onSignal: () => void = () => process.exit(INTERRUPTED);
   #isClosed = false;
 
-  /** Why there can be none on this machine, in one sentence; undefined when there can. */
+  /** Returns the reason why this machine cannot run a chaos cluster, or undefined if it can. */
   static skipReason(): string | undefined {
     const { platform } = process;
-    if (platform !== "linux") return `network namespaces are of Linux, not ${platform}`;
-    if (process.getuid?.() !== 0) return "only root may make network namespaces and mount disks";
+    if (platform !== "linux") return `network namespaces require Linux, not ${platform}`;
+    if (process.getuid?.() !== 0)
+      return "creating network namespaces and mounting disks requires root";
     try {
       new ChaosCluster().close();
       return undefined;
     } catch (error) {
-      return `namespaces, links or disks cannot be made here: ${(error as Error).message}`;
+      return `cannot create namespaces, links or disks: ${(error as Error).message}`;
     }
   }
 
-  /** What dead runs have left. */
+  /** Removes the namespaces and disks left behind by dead runs, and returns their names. */
   static removeStale(): readonly string[] {
     return [...removeStaleNetworks(isDead), ...removeStaleDisks(isDead)];
   }
 
   constructor() {
-    const wire = TestNetwork.open(NODES + CLIENTS);
+    const network = TestNetwork.open(NODES + CLIENTS);
     const disks = new SmallDisks();
-    this.wire = wire;
+    this.network = network;
     this.#disks = disks;
     process.once("exit", this.#onExit);
     for (const signal of SIGNALS) process.once(signal, this.#onSignal);
@@ -58,9 +59,9 @@ export class ChaosCluster {
       this.nodes = Array.from({ length: NODES }, (_, host) => {
         const disk = disks.mount(`n${host}`, DISK_MIB);
         return new ChaosNode({
-          env: host,
+          host,
           hostCount: NODES,
-          namespace: wire.namespace(host),
+          namespace: network.namespace(host),
           disk,
         });
       });
@@ -77,8 +78,8 @@ export class ChaosCluster {
 
   async addClient(settings: Omit<LoadSettings, "client" | "addresses">): Promise<LoadProcess> {
     const number = this.clients.length;
-    const addresses = this.nodes.map(({ location }) => nodeAddress(location.env));
-    const client = await LoadProcess.start(this.wire.namespace(NODES + number), {
+    const addresses = this.nodes.map(({ location }) => nodeAddress(location.host));
+    const client = await LoadProcess.start(this.network.namespace(NODES + number), {
       ...settings,
       client: `c${number}`,
       addresses,
@@ -94,7 +95,7 @@ export class ChaosCluster {
     for (const signal of SIGNALS) process.off(signal, this.#onSignal);
     for (const node of this.nodes) node.destroy();
     for (const client of this.clients) client.destroy();
-    this.wire.close();
+    this.network.close();
     this.#disks.close();
   }
 }

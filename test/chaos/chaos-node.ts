@@ -1,11 +1,11 @@
 /**
- * One node: a process of `gramme start` in a namespace and on a disk of its own.
+ * One node of a chaos cluster: a `gramme start` process with its own namespace and disk.
  *
- *     seat 2   namespace gramme-chaos-PID-s2, 10.213.0.12:7400
- *     disk     a tmpfs of a few MiB: `data` is the node's, `ballast` fills it up
+ *     host 2   namespace gramme-chaos-PID-s2, 10.213.0.12:7400
+ *     disk     a small tmpfs: `data` is the data directory, `ballast` fills the disk
  *
- * The process has a channel to this one: when this one dies without a word, the node stops by
- * itself. Every end that nobody here asked for is kept as a problem, with what the node said.
+ * The node has an IPC channel to this process, so it stops by itself if this process dies. Every
+ * unexpected exit is recorded as a problem, with the end of the node's stderr.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { closeSync, openSync, rmSync, statfsSync, writeSync } from "node:fs";
@@ -19,14 +19,16 @@ const PORT = 7_400;
 const KIB = 1024;
 export const DISK_MIB = 24;
 const UNEXPLAINED = /damaged|were lost|new identity|rejected by|state is unknown/;
-/** Small, so that segments are sealed and compacted all the time, and a full disk is soon felt. */
+/**
+ * Small sizes, so that segments are sealed and compacted constantly and a full disk is hit quickly.
+ */
 const SIZES = [
   ...["--set", `storage.segmentBytes=${64 * KIB}`],
   ...["--set", `storage.reserveBytes=${64 * KIB}`],
 ];
 
 export interface NodeLocation {
-  readonly env: number;
+  readonly host: number;
   readonly hostCount: number;
   readonly namespace: string;
   readonly disk: string;
@@ -34,13 +36,13 @@ export interface NodeLocation {
 
 export class ChaosNode {
   readonly location: NodeLocation;
-  /** What all lives of it have said on stderr. */
+  /** The stderr output of all boots of this node. */
   stderrText = "";
-  /** Ends that nobody asked for. */
+  /** Unexpected exits and spawn errors. */
   readonly problems: string[] = [];
-  /** A disk without room may end it. */
+  /** While the disk is full, an exit with a storage error is expected. */
   isFull = false;
-  /** Called whenever its process has ended, however that came. */
+  /** Called whenever the process exits, for any reason. */
   onEnd: (() => void) | undefined = undefined;
   #child: ChildProcess | undefined = undefined;
   #isExpectedToEnd = false;
@@ -50,16 +52,16 @@ export class ChaosNode {
   }
 
   get id(): string {
-    return `n${this.location.env}`;
+    return `n${this.location.host}`;
   }
 
   get isRunning(): boolean {
     return this.#child !== undefined;
   }
 
-  /** Does not wait until it is ready: it cannot be, while the others are away. */
+  /** Does not wait for readiness, because the node cannot become ready while its peers are down. */
   start(): void {
-    const { namespace, env: host, hostCount } = this.location;
+    const { namespace, host, hostCount } = this.location;
     const peers = Array.from({ length: hostCount }, (_, each) => `n${each}=${nodeAddress(each)}`);
     const args = [
       ...["start", "--id", this.id, "--listen", nodeAddress(host), "--peers", peers.join(",")],
@@ -69,7 +71,7 @@ export class ChaosNode {
     const program = [process.execPath, "--import", SLOW_DISK, CLI, ...args];
     const child = spawn("ip", ["netns", "exec", namespace, ...program], {
       stdio: ["ignore", "ignore", "pipe", "ipc"],
-      env: ownEnvironment(),
+      env: childEnvironment(),
     });
     this.#child = child;
     this.#isExpectedToEnd = false;
@@ -78,12 +80,12 @@ export class ChaosNode {
     child.once("exit", (code, signal) => this.#onExit(child, code, signal));
   }
 
-  /** Answers when it is gone. */
+  /** Sends SIGKILL and resolves when the process has exited. */
   async kill(): Promise<void> {
     await this.#end("SIGKILL");
   }
 
-  /** In order. */
+  /** Shuts the node down gracefully. */
   async stop(): Promise<void> {
     await this.#end("SIGTERM");
   }
@@ -96,7 +98,7 @@ export class ChaosNode {
     this.#child?.kill("SIGCONT");
   }
 
-  /** 0 for as fast as the disk is. A node that starts later knows nothing of it. */
+  /** Delays every sync by `syncMs`; 0 removes the delay. The delay does not survive a restart. */
   slowSyncs(syncMs: number): void {
     const child = this.#child;
     if (child?.connected === true) child.send({ syncMs }, () => {});
@@ -107,7 +109,7 @@ export class ChaosNode {
     return bavail * bsize;
   }
 
-  /** Leaves so much room, and may be called again. */
+  /** Fills the disk until only `leftBytes` are free. May be called repeatedly. */
   fill(leftBytes: number): void {
     this.isFull = true;
     const file = openSync(join(this.location.disk, "ballast"), "a");
@@ -117,7 +119,7 @@ export class ChaosNode {
         writeSync(file, piece, 0, Math.min(left, piece.length));
       }
     } catch (error) {
-      // Others write as well: there is no room now, and that is what was wanted.
+      // The node writes concurrently. ENOSPC means that the disk is full, which is the goal.
       if ((error as NodeJS.ErrnoException).code !== "ENOSPC") throw error;
     } finally {
       closeSync(file);
@@ -133,13 +135,13 @@ export class ChaosNode {
     rmSync(this.#directory, { recursive: true });
   }
 
-  /** What it said that no fault of these explains: no disk was damaged, and none was swapped. */
+  /** Returns log lines that no injected fault explains, since no disk is corrupted or replaced. */
   warnings(): readonly string[] {
     const lines = this.stderrText.split("\n").filter((line) => UNEXPLAINED.test(line));
-    return lines.map((line) => `${this.id} said: ${line}`);
+    return lines.map((line) => `${this.id} logged: ${line}`);
   }
 
-  /** For the very end: whatever state it is in. */
+  /** Kills the process in any state, without waiting. Used for final cleanup. */
   destroy(): void {
     this.#isExpectedToEnd = true;
     this.#child?.kill("SIGKILL");
@@ -165,7 +167,7 @@ export class ChaosNode {
     if (this.#isExpectedToEnd && (signal !== null || code === 0)) return;
     if (this.isFull && code === STORAGE_EXIT) return;
     const last = this.stderrText.trimEnd().split("\n").slice(-6).join(" | ");
-    this.problems.push(`${this.id} ended by itself with ${code ?? signal}: ${last}`);
+    this.problems.push(`${this.id} exited unexpectedly with ${code ?? signal}: ${last}`);
   }
 }
 
@@ -173,8 +175,8 @@ export function nodeAddress(host: number): string {
   return `${addressOf(host)}:${PORT}`;
 }
 
-/** Nothing of the shell around the run reaches its processes. */
-export function ownEnvironment(): NodeJS.ProcessEnv {
+/** Returns the environment for child processes, without variables that would configure them. */
+export function childEnvironment(): NodeJS.ProcessEnv {
   const kept = Object.entries(process.env).filter(([name]) => {
     return !/^(GRAMME_|NODE_TEST|NODE_OPTIONS|FORCE_COLOR|NO_COLOR)/.test(name);
   });

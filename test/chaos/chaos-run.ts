@@ -1,14 +1,14 @@
 /**
- * One run, from nothing to a verdict.
+ * One chaos run, from cluster startup to the report.
  *
- *     calm ─ kill one ─ calm ─ stutter ─ slow link ─ cut off    measured, under full load
- *     the plan of the seed                                      under some load
- *     heal ─ calm: everything must succeed                      liveness
- *     read all ─ copy all rows ─ until owners agree             convergence
- *     judge
+ *     baseline, kill, baseline, stutter, bad link, isolation    measured, under full load
+ *     the fault plan of the seed                                under moderate load
+ *     heal: every operation must succeed                        liveness
+ *     read all keys and copy all rows until replicas agree      convergence
+ *     check the history
  *
- * What is written down on the way (operations, faults, what nodes said) stays in a folder when
- * something was found, or when that was asked for.
+ * The logs (operations, faults, node stderr) are kept in a directory if the run finds a problem or
+ * `keepsLogs` is set.
  */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -30,16 +30,18 @@ import { type Phases, Report } from "./report.ts";
 
 export interface ChaosOptions {
   readonly seed: number;
-  /** Of the faults of the plan alone. */
+  /** Duration of the fault plan, excluding the other phases. */
   readonly faultsMs: number;
   readonly keepsLogs: boolean;
-  /** Whether a bug is planted, which must be found. */
+  /** Whether to inject a bug that the checkers must detect. */
   readonly isInjected: boolean;
   readonly show?: (line: string) => void;
 }
 
 const KEYS = 300;
-/** While speed is measured; and while there are faults, where many of them wait. */
+/**
+ * Workers per client while measuring, and during the fault plan, where many of them are blocked.
+ */
 const WORKERS_MEASURED = 8;
 const WORKERS = 24;
 const THINK_MS = 60;
@@ -47,12 +49,12 @@ const START_WITHIN_MS = 20_000;
 const HEAL_WITHIN_MS = 20_000;
 const READ_WITHIN_MS = 15_000;
 const CONVERGE_WITHIN_MS = 30_000;
-const CALM_MS = 3_000;
+const BASELINE_MS = 3_000;
 
 export async function chaosRun(options: ChaosOptions): Promise<Report> {
   const run = new ChaosRun(options);
   try {
-    return await run.go();
+    return await run.run();
   } finally {
     run.close();
   }
@@ -77,12 +79,12 @@ class ChaosRun {
     this.#nemesis = new Nemesis(this.#cluster, this.#log, now);
   }
 
-  async go(): Promise<Report> {
+  async run(): Promise<Report> {
     const { seed } = this.#options;
-    this.#log.note("run", { seed, nodes: NODES, netem: this.#cluster.wire.hasNetem });
+    this.#log.record("run", { seed, nodes: NODES, netem: this.#cluster.network.hasNetem });
     await this.#start();
     await this.#measure();
-    await this.#applyFault();
+    await this.#runFaultPlan();
     await this.#heal();
     const last = await this.#readEverything();
     return this.#checkHistory(last);
@@ -103,52 +105,53 @@ class ChaosRun {
     for (let number = 0; number < CLIENTS; number++) {
       await this.#cluster.addClient({ ...common, file: this.#historyFile(number) });
     }
-    const unlinked = await this.#untilConnected(START_WITHIN_MS);
-    if (unlinked !== undefined) throw new Error(`the cluster did not start: ${unlinked}`);
+    const disconnected = await this.#untilConnected(START_WITHIN_MS);
+    if (disconnected !== undefined) throw new Error(`the cluster did not start: ${disconnected}`);
   }
 
-  /** Under as much load as the clients can make. */
+  /** Measures throughput and latency under the highest load that the clients can generate. */
   async #measure(): Promise<void> {
     await this.#pace(WORKERS_MEASURED, 0);
     await sleep(1_500);
-    await this.#phase("calm", () => sleep(CALM_MS));
+    await this.#phase("baseline", () => sleep(BASELINE_MS));
     const victim = this.#options.seed % NODES;
     await this.#phase("one killed", () => this.#injectNow("kill", victim, 4_000));
     await this.#untilConnected(START_WITHIN_MS);
     await sleep(1_000);
-    await this.#phase("calm again", () => sleep(CALM_MS));
+    await this.#phase("baseline again", () => sleep(BASELINE_MS));
     const slow = (victim + 1) % NODES;
-    await this.#phase("one stutters", () => this.#injectNow("stutter", slow, 4_000, 100));
+    await this.#phase("one stuttering", () => this.#injectNow("stutter", slow, 4_000, 100));
     await sleep(500);
-    const kind = this.#cluster.wire.hasNetem ? "late-link" : "slow-link";
+    const kind = this.#cluster.network.hasNetem ? "late-link" : "slow-link";
     const amount = kind === "late-link" ? 30 : 1_000;
     await this.#phase("one behind a bad link", () => this.#injectNow(kind, slow, 4_000, amount));
     await sleep(500);
     const cutOff = (victim + 2) % NODES;
-    await this.#phase("one cut off from the others", () => {
+    await this.#phase("one isolated", () => {
       return this.#injectNow("isolate", cutOff, 5_000);
     });
   }
 
-  async #applyFault(): Promise<void> {
+  async #runFaultPlan(): Promise<void> {
     const { seed, faultsMs, isInjected } = this.#options;
     if (isInjected) await this.#nemesis.loseEverything();
-    const { hasNetem } = this.#cluster.wire;
-    const canMake = (kind: FaultKind): boolean => hasNetem || kind !== "late-link";
-    const plan = planOf(seed, NODES, faultsMs, canMake);
+    const { hasNetem } = this.#cluster.network;
+    const isSupported = (kind: FaultKind): boolean => hasNetem || kind !== "late-link";
+    const plan = planOf(seed, NODES, faultsMs, isSupported);
     await this.#pace(WORKERS, THINK_MS);
     await this.#phase("faults", () => this.#nemesis.execute(plan));
-    this.#dropped = this.#cluster.wire.dropped();
+    this.#dropped = this.#cluster.network.dropped();
   }
 
-  /** Everything is whole again: from a bounded time on every operation succeeds. */
+  /** Checks liveness: within a bounded time after the last fault, every operation must succeed. */
   async #heal(): Promise<void> {
     this.#cluster.startAll();
     const healedAt = this.#now();
-    const unlinked = await this.#untilConnected(HEAL_WITHIN_MS);
-    if (unlinked !== undefined) this.#problems.push(`L1: not healed in time: ${unlinked}`);
-    this.#log.note("healed", { afterMs: Math.round(this.#now() - healedAt) });
-    // What was asked before may still fail, and nobody says that this machine can do all at once.
+    const disconnected = await this.#untilConnected(HEAL_WITHIN_MS);
+    if (disconnected !== undefined)
+      this.#problems.push(`L1: the cluster did not heal in time: ${disconnected}`);
+    this.#log.record("healed", { afterMs: Math.round(this.#now() - healedAt) });
+    // Earlier requests may still fail, and this machine may not sustain the full load.
     await this.#pace(WORKERS_MEASURED, THINK_MS);
     await sleep(1_500);
     await this.#phase("healed", () => sleep(2_000));
@@ -156,20 +159,20 @@ class ChaosRun {
   }
 
   async #readEverything(): Promise<{
-    readonly told: LoadResponse;
+    readonly response: LoadResponse;
     readonly statuses: readonly NodeStatus[];
   }> {
     const [first] = this.#cluster.clients;
     const startedAt = this.#now();
     for (;;) {
       await this.#readAll();
-      const result = await first!.command({ kind: "rows" });
-      const differing = differingKeys(result, allKeys());
-      this.#log.note("rows", { differing: differing.length });
+      const response = await first!.command({ kind: "rows" });
+      const differing = differingKeys(response, allKeys());
+      this.#log.record("rows", { differing: differing.length });
       if (differing.length === 0 || this.#now() - startedAt > CONVERGE_WITHIN_MS) {
         const { statuses = [] } = await first!.command({ kind: "statuses" });
         for (const each of this.#cluster.clients) await each.command({ kind: "close" });
-        return { told: result, statuses };
+        return { response, statuses };
       }
       await sleep(1_000);
     }
@@ -182,19 +185,20 @@ class ChaosRun {
       return client.command({ kind: "read-all", keys, withinMs: READ_WITHIN_MS });
     });
     for (const { unread = [] } of await Promise.all(shares)) {
-      for (const { key, why } of unread) this.#problems.push(`L1: ${key} cannot be read: ${why}`);
+      for (const { key, reason } of unread)
+        this.#problems.push(`L1: ${key} cannot be read: ${reason}`);
     }
   }
 
   #checkHistory({
-    told: result,
+    response,
     statuses,
   }: {
-    readonly told: LoadResponse;
+    readonly response: LoadResponse;
     readonly statuses: readonly NodeStatus[];
   }): Report {
     const endedAt = this.#now();
-    const view = this.#view(result, statuses);
+    const view = this.#view(response, statuses);
     const findings = checkHistory(view, this.#nemesis.crashes);
     for (const node of this.#cluster.nodes) {
       this.#problems.push(...node.problems, ...node.warnings());
@@ -207,17 +211,17 @@ class ChaosRun {
       faults: this.#nemesis.counts,
       findings,
       problems: this.#problems,
-      hasNetem: this.#cluster.wire.hasNetem,
+      hasNetem: this.#cluster.network.hasNetem,
       dropped: this.#dropped,
       folder: this.#folder,
       tookMs: this.#now(),
     });
-    this.#log.note("judged", { judgingMs: Math.round(this.#now() - endedAt) });
+    this.#log.record("checked", { checkingMs: Math.round(this.#now() - endedAt) });
     if (report.isClean && !this.#options.keepsLogs) rmSync(this.#folder, { recursive: true });
     return report;
   }
 
-  #view(result: LoadResponse, statuses: readonly NodeStatus[]): FinalView {
+  #view(response: LoadResponse, statuses: readonly NodeStatus[]): FinalView {
     const secret = openSecret();
     const lines = this.#cluster.clients.flatMap((_, number) => {
       return readHistory(this.#historyFile(number));
@@ -225,9 +229,9 @@ class ChaosRun {
     return new FinalView({
       now: this.#now(),
       history: entriesOf(lines, secret),
-      layout: layoutIn(result),
+      layout: layoutIn(response),
       secret,
-      rows: rowsIn(result),
+      rows: rowsIn(response),
       openRequests: new Map(statuses.map(({ id, openRequests }) => [id as NodeId, openRequests])),
     });
   }
@@ -240,7 +244,7 @@ class ChaosRun {
 
   async #phase(name: string, during: () => Promise<void>): Promise<void> {
     const fromMs = this.#now();
-    this.#log.note("stretch", { name });
+    this.#log.record("phase", { name });
     await during();
     this.#phases.set(name, { fromMs, toMs: this.#now() });
   }
@@ -251,12 +255,14 @@ class ChaosRun {
     }
   }
 
-  /** Why not every node is linked with every other, when it takes too long. */
+  /**
+   * Waits until all nodes are connected to each other. On timeout, returns the missing connections.
+   */
   async #untilConnected(withinMs: number): Promise<string | undefined> {
     const until = this.#now() + withinMs;
     for (;;) {
       const { statuses = [] } = await this.#cluster.clients[0]!.command({ kind: "statuses" });
-      const missing = missingLinks(statuses);
+      const missing = missingConnections(statuses);
       if (missing.length === 0) return undefined;
       if (this.#now() > until) return missing.join(", ");
       await sleep(100);
@@ -268,16 +274,16 @@ class ChaosRun {
   }
 }
 
-function missingLinks(statuses: readonly NodeStatus[]): readonly string[] {
+function missingConnections(statuses: readonly NodeStatus[]): readonly string[] {
   const up = statuses.map(({ id }) => id);
   const down = Array.from({ length: NODES }, (_, host) => `n${host}`).filter(
     (id) => !up.includes(id),
   );
-  const unlinked = statuses.flatMap(({ id, peers }) => {
+  const disconnected = statuses.flatMap(({ id, peers }) => {
     const others = peers.filter(({ state }) => state !== "connected");
-    return others.map((peer) => `${id} is not linked with ${peer.id}`);
+    return others.map((peer) => `${id} is not connected to ${peer.id}`);
   });
-  return [...down.map((id) => `${id} does not answer`), ...unlinked];
+  return [...down.map((id) => `${id} does not respond`), ...disconnected];
 }
 
 function allKeys(): readonly Key[] {

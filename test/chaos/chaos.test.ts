@@ -1,6 +1,6 @@
 /**
- * One minute of faults on real processes, and that the network they are on does what it is told.
- * CHAOS_SEED in the environment asks for the plan of a seed again.
+ * A one-minute chaos run on real processes, and a test of the fault-injecting network itself. Set
+ * CHAOS_SEED to repeat the fault plan of a seed.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -12,47 +12,48 @@ import { TestNetwork } from "./test-network.ts";
 
 const FAULTS_MS = 20_000;
 const SEED = Number(process.env["CHAOS_SEED"] ?? process.pid);
-/** As many as a socket keeps for a process that is not given the processor. */
+/** Few enough packets to fit in the socket buffer of a receiver that gets no CPU time. */
 const SENT = 150;
 
-for (const name of ChaosCluster.removeStale()) console.log(`removed ${name}, left by a dead run`);
+for (const name of ChaosCluster.removeStale())
+  console.log(`removed ${name}, left behind by an earlier run`);
 const skip = ChaosCluster.skipReason() ?? false;
 
+test("chaos network: cuts, degrades and restores one direction of a link", { skip }, async () => {
+  const network = TestNetwork.open(3);
+  try {
+    const counts = async (): Promise<readonly number[]> => [
+      await packetsThrough(network, 0, 1, SENT),
+      await packetsThrough(network, 1, 0, SENT),
+    ];
+    assert.deepEqual(await counts(), [SENT, SENT]);
+    network.setConditions((from, to) => (from === 0 && to === 1 ? { ...OPEN, isCut: true } : OPEN));
+    assert.deepEqual(await counts(), [0, SENT]);
+    network.setConditions((from, to) =>
+      from === 1 && to === 0 ? { ...OPEN, lossShare: 0.5 } : OPEN,
+    );
+    const [through, back] = await counts();
+    assert.equal(through, SENT);
+    assert.ok(
+      back! > SENT * 0.3 && back! < SENT * 0.7,
+      `${back} of ${SENT} packets arrived, expected about half`,
+    );
+    assert.ok(network.dropped() > SENT, "dropped packets are counted");
+    network.setConditions(() => OPEN);
+    assert.deepEqual(await counts(), [SENT, SENT]);
+  } finally {
+    network.close();
+  }
+});
+
 test(
-  "chaos, wire: a link is cut, loses and opens again in one direction alone",
+  "chaos: no violations in a minute of kills, pauses, partitions and full disks",
   { skip },
-  async () => {
-    const wire = TestNetwork.open(3);
-    try {
-      const counts = async (): Promise<readonly number[]> => [
-        await packetsThrough(wire, 0, 1, SENT),
-        await packetsThrough(wire, 1, 0, SENT),
-      ];
-      assert.deepEqual(await counts(), [SENT, SENT]);
-      wire.setConditions((from, to) => (from === 0 && to === 1 ? { ...OPEN, isCut: true } : OPEN));
-      assert.deepEqual(await counts(), [0, SENT]);
-      wire.setConditions((from, to) =>
-        from === 1 && to === 0 ? { ...OPEN, lossShare: 0.5 } : OPEN,
-      );
-      const [through, back] = await counts();
-      assert.equal(through, SENT);
-      assert.ok(
-        back! > SENT * 0.3 && back! < SENT * 0.7,
-        `${back} of ${SENT}, half were to be lost`,
-      );
-      assert.ok(wire.dropped() > SENT, "what was lost is counted");
-      wire.setConditions(() => OPEN);
-      assert.deepEqual(await counts(), [SENT, SENT]);
-    } finally {
-      wire.close();
-    }
+  async (t) => {
+    t.diagnostic(`seed ${SEED}`);
+    const options = { seed: SEED, faultsMs: FAULTS_MS, keepsLogs: false, isInjected: false };
+    const report = await chaosRun(options);
+    for (const line of report.lines) t.diagnostic(line);
+    assert.deepEqual(report.problems.slice(0, 20), []);
   },
 );
-
-test("chaos: a minute of kills, pauses, partitions and full disks", { skip }, async (t) => {
-  t.diagnostic(`seed ${SEED}`);
-  const options = { seed: SEED, faultsMs: FAULTS_MS, keepsLogs: false, isInjected: false };
-  const report = await chaosRun(options);
-  for (const line of report.lines) t.diagnostic(line);
-  assert.deepEqual(report.problems.slice(0, 20), []);
-});

@@ -1,7 +1,4 @@
-/**
- * Every rule that judges a run of real processes finds a history that breaks it, and says nothing
- * about the same history without the bug.
- */
+/** Each chaos checker must detect a history that violates its rule and accept a correct history. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseSipKey } from "#src/core/base/siphash.ts";
@@ -31,19 +28,19 @@ import { FinalView } from "./final-view.ts";
 import { type Crash, checkHistory } from "./check-history.ts";
 
 const KEY = keyOf("overwrite", "k");
-const OWNERS = ["a", "b", "c"].map(nodeId);
+const REPLICAS = ["a", "b", "c"].map(nodeId);
 const ALL = 0b111;
 const ACTOR = { high: 1, low: 1, epoch: 1 };
 
-/** A history of one key that a test tells, one operation after the other, and its last rows. */
+/** Builds a sequential history of one key, together with the final rows of its replicas. */
 class HistoryBuilder {
   readonly history: HistoryEntry[] = [];
   readonly crashes: Crash[] = [];
-  readonly rows: CausalRecord[] = OWNERS.map(() => EMPTY_RECORD);
+  readonly rows: CausalRecord[] = REPLICAS.map(() => EMPTY_RECORD);
   #at = 0;
   #dots = 0;
 
-  /** Stored at these owners and answered; `replaces` is what it saw. */
+  /** Records a put stored on the replicas in `at`. `replaces` is the context that it observed. */
   put(
     value: string,
     replaces: CausalContext,
@@ -58,7 +55,7 @@ class HistoryBuilder {
     return delta.context;
   }
 
-  /** As if it had been deleted, and nobody asked for that. */
+  /** Removes values from all replicas without recording a delete operation. */
   forget(seen: CausalContext): void {
     const delta = deleteDelta(seen);
     for (const owner of this.rows.keys()) this.rows[owner] = this.rows[owner]!.join(delta);
@@ -78,17 +75,17 @@ class HistoryBuilder {
   }
 
   crash(): void {
-    this.crashes.push({ node: OWNERS[0]!, at: ++this.#at });
+    this.crashes.push({ node: REPLICAS[0]!, at: ++this.#at });
   }
 
-  /** The rules that found something. */
-  broken(): readonly string[] {
+  /** Returns the IDs of the violated rules. */
+  violatedRules(): readonly string[] {
     const layout = planLayout(balancedPlacement, {
       epoch: 1,
       clusterId: "judged",
-      replicas: OWNERS.length,
+      replicas: REPLICAS.length,
       partitionCount: 16,
-      nodes: OWNERS.map((id) => ({ id, address: "", weight: 1, zone: "" })),
+      nodes: REPLICAS.map((id) => ({ id, address: "", weight: 1, zone: "" })),
     });
     assert.ok(layout instanceof Layout);
     const view = new FinalView({
@@ -97,7 +94,7 @@ class HistoryBuilder {
       layout,
       secret: parseSipKey(new Uint8Array(16)),
       rows: new Map(
-        OWNERS.map((owner, index) => [owner, new Map([[KEY, encodeRecord(this.rows[index]!)]])]),
+        REPLICAS.map((owner, index) => [owner, new Map([[KEY, encodeRecord(this.rows[index]!)]])]),
       ),
       openRequests: new Map(),
     });
@@ -106,7 +103,7 @@ class HistoryBuilder {
   }
 
   #add(operation: OperationKind, changes: Partial<HistoryEntry>): void {
-    const node = OWNERS[0]!;
+    const node = REPLICAS[0]!;
     const invokedAt = ++this.#at;
     const receipt = { coordinator: node, epoch: 1, needed: 2, answered: ALL, stored: ALL };
     this.history.push({
@@ -138,7 +135,7 @@ class HistoryBuilder {
 const FAILED = { status: "fail", code: "QUORUM_NOT_MET", context: undefined } as const;
 const UNKNOWN = { status: "info", code: "OUTCOME_UNKNOWN", context: undefined } as const;
 
-test("chaos, judge: what is as promised is not found fault with", () => {
+test("chaos checkers: accept a correct history", () => {
   const builder = new HistoryBuilder();
   const first = builder.put("v1", EMPTY_CONTEXT);
   builder.get(["v1"], first);
@@ -148,45 +145,45 @@ test("chaos, judge: what is as promised is not found fault with", () => {
   builder.delete(second, { inputContext: second });
   builder.get([], second);
   builder.put("v4", EMPTY_CONTEXT, FAILED, []);
-  assert.deepEqual(builder.broken(), []);
+  assert.deepEqual(builder.violatedRules(), []);
 });
 
-test("chaos, judge S1: a write that no owner knows of is found", () => {
+test("chaos checker S1: detects an acknowledged write that no replica has", () => {
   const builder = new HistoryBuilder();
   builder.put("v1", EMPTY_CONTEXT, {}, []);
-  assert.deepEqual(builder.broken(), ["S1"]);
+  assert.deepEqual(builder.violatedRules(), ["S1"]);
 });
 
-test("chaos, judge S1: what was deleted may be forgotten, but not what came after", () => {
+test("chaos checker S1: allows a deleted key to be collected, but not a later write", () => {
   const builder = new HistoryBuilder();
   const seen = builder.put("v1", EMPTY_CONTEXT);
   builder.delete(seen);
   builder.rows.fill(EMPTY_RECORD);
-  assert.deepEqual(builder.broken(), []);
+  assert.deepEqual(builder.violatedRules(), []);
   builder.put("v2", seen);
   builder.rows.fill(EMPTY_RECORD);
-  assert.deepEqual(builder.broken(), ["S1"]);
+  assert.deepEqual(builder.violatedRules(), ["S1"]);
 });
 
-test("chaos, judge S1: a value that is gone though nobody replaced it is found", () => {
+test("chaos checker S1: detects a value that disappeared without being replaced", () => {
   const builder = new HistoryBuilder();
   const seen = builder.put("v1", EMPTY_CONTEXT);
   builder.forget(seen);
-  assert.deepEqual(builder.broken(), ["S1"]);
-  // Anybody whose outcome is unknown may have been the one, if he was blind.
+  assert.deepEqual(builder.violatedRules(), ["S1"]);
+  // A blind delete with an unknown outcome may have removed the value.
   builder.delete(EMPTY_CONTEXT, UNKNOWN);
-  assert.deepEqual(builder.broken(), []);
+  assert.deepEqual(builder.violatedRules(), []);
 });
 
-test("chaos, judge S1: who had a context that came without the value was not entitled", () => {
+test("chaos checker S1: a write may not replace a value that was not returned with its context", () => {
   const builder = new HistoryBuilder();
   const first = builder.put("v1", EMPTY_CONTEXT);
   const second = builder.put("v2", EMPTY_CONTEXT, { mode: "siblings" });
   builder.delete(joinContexts(first, second), { inputContext: first });
-  assert.deepEqual(builder.broken(), ["S1"]);
+  assert.deepEqual(builder.violatedRules(), ["S1"]);
 });
 
-test("chaos, judge S1: a replaced value that is there at the end is found", () => {
+test("chaos checker S1: detects a replaced value in the final state", () => {
   const builder = new HistoryBuilder();
   const first = builder.put("v1", EMPTY_CONTEXT);
   const kept = builder.rows.slice();
@@ -195,20 +192,20 @@ test("chaos, judge S1: a replaced value that is there at the end is found", () =
     const { context, dots } = builder.rows[owner]!;
     builder.rows[owner] = new CausalRecord(context, [...row.dots, ...dots]);
   }
-  assert.ok(builder.broken().includes("S1"));
+  assert.ok(builder.violatedRules().includes("S1"));
 });
 
-test("chaos, judge S2: a value that nobody put, or whose put failed, is found", () => {
+test("chaos checker S2: detects a value that was never put or whose put failed", () => {
   const builder = new HistoryBuilder();
   const seen = builder.put("v1", EMPTY_CONTEXT);
   builder.get(["v0"], seen);
-  assert.ok(builder.broken().includes("S2"));
+  assert.ok(builder.violatedRules().includes("S2"));
   const other = new HistoryBuilder();
   other.put("v1", EMPTY_CONTEXT, FAILED);
-  assert.deepEqual(other.broken(), ["S2"]);
+  assert.deepEqual(other.violatedRules(), ["S2"]);
 });
 
-test("chaos, judge S3: what a read saw gone and a later one returns is found", () => {
+test("chaos checker S3: detects a value returned after an earlier read saw it removed", () => {
   const build = (isKilled: boolean, stored = ALL): readonly string[] => {
     const builder = new HistoryBuilder();
     const first = builder.put("v1", EMPTY_CONTEXT);
@@ -217,37 +214,41 @@ test("chaos, judge S3: what a read saw gone and a later one returns is found", (
     builder.get(["v2"], joinContexts(first, second), { receipt });
     if (isKilled) builder.crash();
     builder.get(["v1"], first);
-    return builder.broken();
+    return builder.violatedRules();
   };
   assert.deepEqual(build(false), ["S3"]);
-  assert.deepEqual(build(true), [], "what was read was not durable yet");
+  assert.deepEqual(
+    build(true),
+    [],
+    "the first read may have returned data that was not durable yet",
+  );
   assert.deepEqual(
     build(false, 0b001),
     [],
-    "the second read need not have asked the one that knew",
+    "the second read may have missed the only replica with the new value",
   );
 });
 
-test("chaos, judge S5: owners that differ at the end are found", () => {
+test("chaos checker S5: detects replicas that differ at the end", () => {
   const builder = new HistoryBuilder();
   builder.put("v1", EMPTY_CONTEXT, {}, [0, 1]);
-  assert.deepEqual(builder.broken(), ["S5"]);
+  assert.deepEqual(builder.violatedRules(), ["S5"]);
 });
 
-test("chaos, judge S9: a read that misses an acknowledged write is found, unless others stood in", () => {
+test("chaos checker S9: detects a read that misses an acknowledged write, unless it used fallbacks", () => {
   const build = (hinted: number): readonly string[] => {
     const builder = new HistoryBuilder();
     const first = builder.put("v1", EMPTY_CONTEXT);
     builder.put("v2", first);
     const receipt = { ...builder.history[0]!.receipt!, hinted };
     builder.get(["v1"], first, { receipt });
-    return builder.broken();
+    return builder.violatedRules();
   };
   assert.deepEqual(build(0), ["S9", "S20"]);
   assert.deepEqual(build(0b100), []);
 });
 
-test("chaos, judge B3: a question that was never answered is found", () => {
+test("chaos checker B3: detects a request that never completed", () => {
   const builder = new HistoryBuilder();
   builder.put("v1", EMPTY_CONTEXT);
   builder.put(
@@ -256,5 +257,5 @@ test("chaos, judge B3: a question that was never answered is found", () => {
     { status: "open", completedAt: undefined, context: undefined },
     [],
   );
-  assert.deepEqual(builder.broken(), ["B3"]);
+  assert.deepEqual(builder.violatedRules(), ["B3"]);
 });

@@ -1,10 +1,9 @@
 /**
- * The verdict on a run: everything that happened is told to the checkers once more, in the order of
- * its time, and then they are asked.
+ * Checks a chaos run by replaying its operations and crashes to the checkers in time order.
  *
- * Those of the simulator that need only a history and the last rows are the simulator's own. A kill
- * is told twice, before the signal and after the end, since nobody knows where in between the
- * process lost what was not written.
+ * The simulator's checkers are reused where they need only the history and the final rows. A kill
+ * is reported both before the signal and after the exit, because the exact moment at which the
+ * process lost its unwritten data is unknown.
  */
 import { unavailable } from "#src/core/retry/call-outcome.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
@@ -30,7 +29,7 @@ const CHECKERS: readonly CheckerFactory[] = [
   requestLeaks,
 ];
 
-/** A node lost, at that time, what it had not written yet. */
+/** The time at which a node lost its unwritten data. */
 export interface Crash {
   readonly node: NodeId;
   readonly at: number;
@@ -44,18 +43,18 @@ export interface Finding {
 
 interface HistoryEvent {
   readonly at: number;
-  /** Of two at one time: an answer, then a crash, then a question. */
+  /** Breaks ties between simultaneous events: replies, then crashes, then invocations. */
   readonly order: number;
-  readonly tell: (checker: Checker) => void;
+  readonly replay: (checker: Checker) => void;
 }
 
-/** No checker that judges here looks at it: what was answered stands in the entry. */
-const ANSWER = unavailable("");
+/** A placeholder outcome. These checkers read the response from the history entry instead. */
+const PLACEHOLDER_OUTCOME = unavailable("");
 
 export function checkHistory(view: FinalView, crashes: readonly Crash[]): readonly Finding[] {
   const checkers = CHECKERS.map((make) => make(view));
   const events = eventsOf(view, crashes);
-  for (const { tell } of events) for (const checker of checkers) tell(checker);
+  for (const { replay } of events) for (const checker of checkers) replay(checker);
   return checkers.map((checker) => {
     const problems = checker.finish(view);
     return { rule: `${checker.id}: ${checker.rule}`, checked: checker.checked, problems };
@@ -69,17 +68,17 @@ function eventsOf(view: FinalView, crashes: readonly Crash[]): readonly HistoryE
     events.push({
       at: invokedAt,
       order: 2,
-      tell: ({ observer }) => observer?.onInvoke?.(entry, invokedAt),
+      replay: ({ observer }) => observer?.onInvoke?.(entry, invokedAt),
     });
     if (completedAt === undefined) continue;
     events.push({
       at: completedAt,
       order: 0,
-      tell: ({ observer }) => observer?.onReply?.(entry, ANSWER, completedAt),
+      replay: ({ observer }) => observer?.onReply?.(entry, PLACEHOLDER_OUTCOME, completedAt),
     });
   }
   for (const { node, at } of crashes) {
-    events.push({ at, order: 1, tell: ({ observer }) => observer?.onCrash?.(node, at) });
+    events.push({ at, order: 1, replay: ({ observer }) => observer?.onCrash?.(node, at) });
   }
   return events.toSorted((left, right) => left.at - right.at || left.order - right.order);
 }

@@ -1,6 +1,4 @@
-/**
- * What was done to the cluster and when, as lines of JSON: the record that a finding is read with.
- */
+/** A timestamped JSON Lines log of the faults and phases of a run, for diagnosing findings. */
 import { appendFileSync } from "node:fs";
 
 export class FaultLog {
@@ -14,8 +12,8 @@ export class FaultLog {
     this.#show = show;
   }
 
-  note(description: string, details: Readonly<Record<string, unknown>> = {}): void {
-    const line = JSON.stringify({ atMs: Math.round(this.#now()), what: description, ...details });
+  record(description: string, details: Readonly<Record<string, unknown>> = {}): void {
+    const line = JSON.stringify({ atMs: Math.round(this.#now()), event: description, ...details });
     appendFileSync(this.file, `${line}\n`);
     this.#show?.(line);
   }

@@ -8,12 +8,12 @@ const MINUTE_MS = 60_000;
 const NODES = 5;
 const all = (): boolean => true;
 
-test("chaos, plan: it follows from the seed, and from nothing else", () => {
+test("fault plan: depends only on the seed", () => {
   assert.deepEqual(planOf(7, NODES, MINUTE_MS, all), planOf(7, NODES, MINUTE_MS, all));
   assert.notDeepEqual(planOf(7, NODES, MINUTE_MS, all), planOf(8, NODES, MINUTE_MS, all));
 });
 
-test("chaos, plan: what a machine cannot make is left out, and the rest is the same", () => {
+test("fault plan: omits unsupported kinds without changing the other faults", () => {
   for (let seed = 0; seed < 50; seed++) {
     const plan = planOf(seed, NODES, MINUTE_MS, all);
     const without = planOf(seed, NODES, MINUTE_MS, (kind) => kind !== "late-link");
@@ -24,7 +24,7 @@ test("chaos, plan: what a machine cannot make is left out, and the rest is the s
   }
 });
 
-test("chaos, plan: every kind comes, in time, and no process suffers two faults at once", () => {
+test("fault plan: covers every kind, ends on time, and never overlaps two faults of one process", () => {
   const kinds = new Set<string>();
   const processKinds = ["kill", "kill-all", "kill-starting", "stop", "pause", "stutter"];
   for (let seed = 0; seed < 100; seed++) {
@@ -45,7 +45,7 @@ test("chaos, plan: every kind comes, in time, and no process suffers two faults 
   assert.deepEqual(kinds, new Set(FAULT_KINDS));
 });
 
-test("chaos, network: which links a fault cuts", () => {
+test("network faults: each kind cuts the expected links", () => {
   const cut = (kind: Fault["kind"], number = 0): readonly string[] => {
     const fault = { number, kind, atMs: 0, forMs: 1, nodes: [0, 1, 2, 3, 4], amount: 0 };
     const links: string[] = [];
@@ -67,7 +67,7 @@ test("chaos, network: which links a fault cuts", () => {
   assert.deepEqual(cut("client-cut"), ["05", "15", "25", "50", "51", "52"]);
 });
 
-test("chaos, network: of two faults the worse holds, and what is open again is as before", () => {
+test("network faults: overlapping faults combine to the worse condition, and can be undone", () => {
   const slow = { ...OPEN, kilobits: 500, lossShare: 0.1 };
   const both = worse(slow, { ...OPEN, kilobits: 100, isCut: true });
   assert.deepEqual(both, { ...OPEN, kilobits: 100, lossShare: 0.1, isCut: true });

@@ -1,9 +1,10 @@
 /**
- * Which faults, on whom, when and for how long: drawn from the seed, and from nothing else.
+ * Derives the fault plan (kinds, targets, start times and durations) from the seed alone.
  *
- * A seed draws which kinds it knows at all (a run with few kinds goes deeper into each), then one
- * fault after the other. A node suffers one fault of its process, and one of its disk, at a time;
- * of the network two may overlap. No node ever loses its disk, so nothing excuses a lost write.
+ * The seed first selects a subset of the fault kinds, because a run with fewer kinds exercises each
+ * more deeply, and then draws faults one by one. A node has at most one process fault and one disk
+ * fault at a time. Two network faults may overlap. No node loses its disk, so a lost write is
+ * always a bug.
  */
 import { Random } from "#src/core/base/random.ts";
 
@@ -34,9 +35,9 @@ export interface Fault {
   readonly kind: FaultKind;
   readonly atMs: number;
   readonly forMs: number;
-  /** All of them, in an order that means something to some kinds. */
+  /** A permutation of all nodes. The first is the target; partitions also use the order. */
   readonly nodes: readonly number[];
-  /** Share, rate or time, as the kind takes it; 0 for those that take none. */
+  /** A percentage, rate or duration, depending on the kind; 0 if the kind has no parameter. */
   readonly amount: number;
 }
 
@@ -45,7 +46,7 @@ interface Shape {
   readonly forMs: readonly [number, number];
   readonly amount?: readonly [number, number];
   readonly lane: "process" | "network" | "disk";
-  /** How many nodes it takes out of use. */
+  /** How many nodes the fault affects. */
   readonly reach: "one" | "all";
 }
 
@@ -78,12 +79,12 @@ const GAP_MS_MEAN = 1_600;
 const NETWORK_AT_ONCE = 2;
 const TRIES_MAX = 20;
 
-/** Kinds that this machine cannot make are left out, after all draws: the others stay the same. */
+/** Unsupported kinds are filtered out after all draws, so the other faults stay the same. */
 export function planOf(
   seed: number,
   nodes: number,
   durationMs: number,
-  canMake: (kind: FaultKind) => boolean,
+  isSupported: (kind: FaultKind) => boolean,
 ): readonly Fault[] {
   const random = new Random(seed).fork("faults");
   const kinds = drawKinds(random);
@@ -91,7 +92,7 @@ export function planOf(
   let atMs = 0;
   for (;;) {
     atMs += Math.round(random.exponential(GAP_MS_MEAN));
-    if (atMs >= durationMs) return plan.filter(({ kind }) => canMake(kind));
+    if (atMs >= durationMs) return plan.filter(({ kind }) => isSupported(kind));
     for (let tries = 0; tries < TRIES_MAX; tries++) {
       const fault = drawFault(random, kinds, plan.length, atMs, nodes);
       if (atMs + fault.forMs > durationMs || !canOverlap(plan, fault)) continue;
@@ -127,11 +128,11 @@ function drawFault(
   };
 }
 
-/** Only what the fault shares with others that are under way keeps it from beginning. */
+/** A fault conflicts only with active faults in the same lane. */
 function canOverlap(plan: readonly Fault[], fault: Fault): boolean {
   const { lane, reach } = SHAPES[fault.kind];
   const open = plan.filter(({ kind, atMs, forMs }) => {
-    return SHAPES[kind].lane === lane && atMs + forMs + REST_MS > fault.atMs;
+    return SHAPES[kind].lane === lane && atMs + forMs + RECOVERY_MS > fault.atMs;
   });
   if (lane === "network") return open.length < NETWORK_AT_ONCE;
   if (reach === "all") return open.length === 0;
@@ -140,8 +141,8 @@ function canOverlap(plan: readonly Fault[], fault: Fault): boolean {
   });
 }
 
-/** To come back from a fault. */
-const REST_MS = 700;
+/** Recovery time after a fault, during which it still counts as active. */
+const RECOVERY_MS = 700;
 
 function repeated<T>(item: T, times: number): readonly T[] {
   return Array.from({ length: times }, () => item);

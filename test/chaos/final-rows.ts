@@ -1,7 +1,4 @@
-/**
- * The last rows as the process of a client has copied them from all nodes, and whether the owners
- * of a key hold the same.
- */
+/** Decodes the final rows that a client process copied from all nodes, and compares replicas. */
 import { createHash } from "node:crypto";
 import { ByteReader } from "#src/core/base/bytes.ts";
 import { type SipKey, parseSipKey } from "#src/core/base/siphash.ts";
@@ -12,7 +9,7 @@ import { readLayout } from "#src/core/protocol/layout-codec.ts";
 import { bytesOf } from "./history-line.ts";
 import type { LoadResponse } from "./load-main.ts";
 
-/** Of each node and key the encoded record; null for one that the node cannot read. */
+/** Returns the encoded record per node and key, or null if the node cannot read it. */
 export function rowsIn({
   rows,
 }: LoadResponse): ReadonlyMap<NodeId, ReadonlyMap<Key, Uint8Array | null>> {
@@ -31,11 +28,11 @@ export function layoutIn({ layout }: LoadResponse): Layout {
   return readLayout(new ByteReader(bytesOf(layout!)))!;
 }
 
-/** Keys whose owners do not hold the same bytes, or cannot read them. */
-export function differingKeys(result: LoadResponse, keys: readonly Key[]): readonly Key[] {
-  const layout = layoutIn(result);
+/** Returns the keys whose replicas differ or are unreadable. */
+export function differingKeys(response: LoadResponse, keys: readonly Key[]): readonly Key[] {
+  const layout = layoutIn(response);
   const records = new Map<NodeId, ReadonlyMap<Key, string | null>>();
-  for (const { node, rows } of result.rows!) {
+  for (const { node, rows } of response.rows!) {
     records.set(node, new Map(rows.map(({ key, record }) => [key, record])));
   }
   return keys.filter((key) => {
@@ -44,7 +41,7 @@ export function differingKeys(result: LoadResponse, keys: readonly Key[]): reado
   });
 }
 
-/** That seals the contexts of a cluster which was given no secret. */
+/** Returns the key that seals contexts in a cluster without a configured secret. */
 export function openSecret(): SipKey {
   const digest = createHash("sha256").update("gramme open cluster gramme").digest();
   return parseSipKey(new Uint8Array(digest.subarray(0, 16)));

@@ -1,10 +1,10 @@
 /**
- * What is known at the end of a run of real processes, in the shape that the simulator's checkers
- * take: the history of all clients, the rows of all nodes, and how the nodes are.
+ * Presents the end state of a chaos run (client history, rows and node status) as the `RunView`
+ * that the simulator's checkers expect.
  *
- * It is less than the simulator knows: nobody sees messages, disks and facts of a real process. So
- * a checker that needs those cannot judge here, and the two that need them most are written anew,
- * for the history alone: `lost-acks.ts` and `gone-values.ts`.
+ * The messages, disks and events of a real process are not observable, so checkers that need them
+ * cannot run here. Two of them are reimplemented on the history alone: `lost-acks.ts` and
+ * `gone-values.ts`.
  */
 import assert from "node:assert/strict";
 import { DEFAULT_CONFIG, type NodeConfig } from "#src/core/protocol/config.ts";
@@ -23,7 +23,7 @@ export interface Final {
   readonly history: readonly HistoryEntry[];
   readonly layout: Layout;
   readonly secret: SipKey;
-  /** Of each node, every row as encoded records; null for one that it cannot read. */
+  /** The encoded record per node and key, or null if the node cannot read it. */
   readonly rows: ReadonlyMap<NodeId, ReadonlyMap<Key, Uint8Array | null>>;
   readonly openRequests: ReadonlyMap<NodeId, number>;
 }
@@ -61,7 +61,7 @@ export class FinalView implements RunView {
     return this.#openRequests.get(node) ?? 0;
   }
 
-  /** At the end nobody waits for an answer; what is left open is counted above. */
+  /** No client is waiting at the end. `openRequests` reports leaked requests. */
   requestsInFlight(): number {
     return 0;
   }
@@ -90,7 +90,9 @@ export class FinalView implements RunView {
     return this.#rowsOf(node).get(key);
   }
 
-  /** What is read over the network stands in a log already that syncs before it answers. */
+  /**
+   * The rows come from a log engine that syncs before it acknowledges, so they count as durable.
+   */
   durableRow(node: NodeId, key: Key): RowRead {
     return this.row(node, key);
   }
@@ -99,7 +101,7 @@ export class FinalView implements RunView {
     return 0;
   }
 
-  /** Nobody outside sees what a node keeps for others. */
+  /** Hints are not observable from outside the node. */
   hint(): RowRead {
     return undefined;
   }
@@ -122,7 +124,7 @@ export class FinalView implements RunView {
 
   #rowsOf(node: NodeId): ReadonlyMap<Key, RowRead> {
     const rows = this.#rows.get(node);
-    assert(rows !== undefined, `the rows of ${node} were copied`);
+    assert(rows !== undefined, `the rows of ${node} were not copied`);
     return rows;
   }
 }

@@ -1,15 +1,15 @@
 /**
- * S3 for who sees only the history and the last rows: what a read saw gone stays gone.
+ * Checker S3 (no resurrection), using only the history and the final rows.
  *
- *     put v ──▶ answer C        every context that holds all of C has seen v
- *     get 1 ──▶ context ⊇ C, without v          v is gone there
- *     get 2 ──▶ v                               a later read of enough owners: v has come back
+ *     put v ──▶ context C       every context that includes C has seen v
+ *     get 1 ──▶ context ⊇ C, without v          v was removed
+ *     get 2 ──▶ v                               a later overlapping read: v was resurrected
  *
- * `SeenReads` says which reads are comparable. A blind put that overwrites and may have been
- * carried out twice is let off: it replaces whatever there is, so its value may rightly be back.
+ * `ReadHistory` decides which reads are comparable. A blind overwrite that may have executed twice
+ * is exempt: it replaces all existing values, so its value may legitimately reappear.
  *
- * Where it holds: while no owner of the key was killed from the first read to the end of the
- * second, since a read may return what is not durable yet.
+ * The rule applies only if no replica of the key was killed between the first read and the end of
+ * the second, because a read may return data that is not durable yet.
  */
 import { contains, descends } from "#src/core/model/causality/context.ts";
 import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
@@ -25,7 +25,7 @@ export function goneValues(run: RunView): Checker {
 
 class GoneValues extends BaseChecker {
   readonly id = "S3";
-  readonly rule = "a value that a read saw gone is not read again, and not there at the end";
+  readonly rule = "a value that a read saw removed is never read again and is absent at the end";
   readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #puts: Map<string, HistoryEntry> = new Map();
   readonly #seen: ReadHistory = new ReadHistory(this.run, this.#losses);
@@ -52,7 +52,8 @@ class GoneValues extends BaseChecker {
         });
         if (seen === undefined) continue;
         this.violations.push(
-          `${key}: ${value.trim()} is there at the end, though ${nameOf(seen.read)} saw it gone`,
+          `${key}: ${value.trim()} is present at the end, although ` +
+            `${nameOf(seen.read)} saw it removed`,
         );
       }
     }
@@ -73,8 +74,8 @@ class GoneValues extends BaseChecker {
       const isBlind = put.mode === "overwrite" && put.inputContext === undefined;
       if (isBlind && executionsMax(put) > 1) continue;
       this.violations.push(
-        `${read.key}: ${nameOf(read)} returned ${value.trim()}, which ${nameOf(seen.read)}` +
-          ` before it had seen gone at ${seen.replicaCount} owners`,
+        `${read.key}: ${nameOf(read)} returned ${value.trim()}, which the earlier ` +
+          `${nameOf(seen.read)} saw removed on ${seen.replicaCount} replicas`,
       );
     }
   }

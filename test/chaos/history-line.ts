@@ -1,7 +1,7 @@
 /**
- * An operation of a client as one line of text: written by the process that made it, read by the
- * one that judges. Bytes are base64, times are milliseconds of the machine's own clock since the
- * run began, which all processes share.
+ * One client operation as a line of JSON, written by the client process and read by the checking
+ * process. Bytes are base64. Times are milliseconds since the start of the run, on the machine's
+ * monotonic clock, which all processes share.
  */
 import { readFileSync } from "node:fs";
 import type { SipKey } from "#src/core/base/siphash.ts";
@@ -24,7 +24,7 @@ export interface HistoryLine {
   readonly w: number;
   readonly session: boolean;
   readonly value: string | undefined;
-  readonly given: string;
+  readonly inputContext: string;
   readonly invokedAt: number;
   readonly completedAt: number;
   readonly status: Exclude<OperationStatus, "open">;
@@ -38,7 +38,7 @@ export interface HistoryLine {
 
 const NO_NODE = "" as NodeId;
 
-/** Numbered by where they stand: in order of invocation, over all clients. */
+/** Converts lines to history entries, numbered in invocation order across all clients. */
 export function entriesOf(lines: readonly HistoryLine[], secret: SipKey): RecordedEntry[] {
   const ordered = lines.toSorted((left, right) => left.invokedAt - right.invokedAt);
   return ordered.map((line, sequence) => entryOf(line, sequence, secret));
@@ -63,7 +63,7 @@ function entryOf(line: HistoryLine, sequence: number, secret: SipKey): RecordedE
     session,
     ttlMs: 0,
     value,
-    inputContext: line.given === "" ? undefined : bytesOf(line.given),
+    inputContext: line.inputContext === "" ? undefined : bytesOf(line.inputContext),
     invokedAt,
   });
   entry.attempts.push(...line.tries);

@@ -1,23 +1,23 @@
 /**
- * What one direction of one link does to packets, and the words of `tc` that make it so.
+ * Describes the condition of one direction of a link and generates the `tc` commands for it.
  *
- *     bridge ── p3 ── eth0 of node 3         what enters p3 goes to node 3: one class of HTB for
- *               │                            each sender, picked by the source address
- *               ├ 1:1 from seat 0   a queue: open, slow (rate of the class), or cut
- *               ├ 1:2 from seat 1            (a queue that has room for no packet)
+ *     bridge ── p3 ── eth0 of node 3         packets entering p3 go to node 3: one HTB class per
+ *               │                            sender, selected by source address
+ *               ├ 1:1 from host 0   a queue: open, slow (the class rate), or cut
+ *               ├ 1:2 from host 1            (a queue too small for any packet)
  *               ├ …
- *               └ 1:98              has room for nothing: where packets are sent to be lost
+ *               └ 1:98              drops everything: the target for lost packets
  *
- * Every direction has a class of its own, so one-way faults need nothing more. Delay, duplicates
- * and reordering need netem, which not every kernel has; loss is also made by a filter that draws
- * lots, and slowness by a rate.
+ * Each direction has its own class, so one-way faults need no special handling. Delay, duplication
+ * and reordering require netem, which some kernels lack. Without netem, a random BPF filter
+ * produces loss. Rate limits never need netem.
  */
 
 export interface LinkCondition {
   readonly isCut: boolean;
-  /** Of the packets, how many are lost: from 0 to 1. */
+  /** The fraction of packets lost, from 0 to 1. */
   readonly lossShare: number;
-  /** 0 for as fast as it goes. */
+  /** Rate limit in kbit/s; 0 means unlimited. */
   readonly kilobits: number;
   readonly delayMs: number;
   readonly jitterMs: number;
@@ -38,8 +38,8 @@ export const OPEN: LinkCondition = {
 const LOST_CLASS = 98;
 const OTHERS_CLASS = 99;
 const QUEUE_PACKETS = 1_000;
-/** A packet this size fits nowhere. */
-const NO_ROOM = "bfifo limit 1";
+/** A one-byte queue drops every packet. */
+const DROP_ALL = "bfifo limit 1";
 const U32_END = 2 ** 32;
 
 export function addressOf(host: number): string {
@@ -50,7 +50,7 @@ export function portOf(host: number): string {
   return `p${host}`;
 }
 
-/** Both of two faults at once: the worse of each kind. */
+/** Combines two conditions by taking the worse value of each field. */
 export function worse(left: LinkCondition, right: LinkCondition): LinkCondition {
   const rates = [left.kilobits, right.kilobits].filter((rate) => rate > 0);
   return {
@@ -64,14 +64,14 @@ export function worse(left: LinkCondition, right: LinkCondition): LinkCondition 
   };
 }
 
-/** For the port of a seat, once. */
+/** Returns the `tc` commands that initialize the bridge port of a host. */
 export function portLines(to: number, hostCount: number): readonly string[] {
   const port = portOf(to);
   const lines = [
     `qdisc replace dev ${port} root handle 1: htb default ${OTHERS_CLASS}`,
     `class replace dev ${port} parent 1: classid 1:${OTHERS_CLASS} htb ${rateOf(0)}`,
     `class replace dev ${port} parent 1: classid 1:${LOST_CLASS} htb ${rateOf(0)}`,
-    `qdisc replace dev ${port} parent 1:${LOST_CLASS} ${NO_ROOM}`,
+    `qdisc replace dev ${port} parent 1:${LOST_CLASS} ${DROP_ALL}`,
   ];
   for (let from = 0; from < hostCount; from++) {
     const ip = `protocol ip prio ${200 + from} u32 match ip src ${addressOf(from)}`;
@@ -83,7 +83,7 @@ export function portLines(to: number, hostCount: number): readonly string[] {
   return lines;
 }
 
-/** From one condition to another, for what `from` sends to `to`. */
+/** Returns the `tc` commands that change the direction `from` → `to` from `before` to `after`. */
 export function conditionLines(
   from: number,
   to: number,
@@ -105,18 +105,18 @@ export function conditionLines(
   const filter = `dev ${port} parent 1: protocol ip prio ${10 + from}`;
   if (before.lossShare > 0) lines.push(`filter del ${filter}`);
   if (after.lossShare > 0) {
-    const lots = randomFilterProgram(addressOf(from), after.lossShare);
-    lines.push(`filter add ${filter} bpf bytecode "${lots}" flowid 1:${LOST_CLASS}`);
+    const program = randomFilterProgram(addressOf(from), after.lossShare);
+    lines.push(`filter add ${filter} bpf bytecode "${program}" flowid 1:${LOST_CLASS}`);
   }
   return lines;
 }
 
 function queueOf(condition: LinkCondition, hasNetem: boolean): string {
-  if (condition.isCut) return NO_ROOM;
+  if (condition.isCut) return DROP_ALL;
   const { lossShare, delayMs, jitterMs, duplicateShare, reorderShare } = condition;
   const isPlain = lossShare + delayMs + duplicateShare + reorderShare === 0;
   if (isPlain || !hasNetem) return `pfifo limit ${QUEUE_PACKETS}`;
-  // Packets can only overtake others that wait.
+  // netem can reorder packets only if some are delayed.
   const waitMs = reorderShare > 0 ? Math.max(delayMs, 5) : delayMs;
   return [
     `netem limit ${QUEUE_PACKETS}`,
@@ -137,8 +137,9 @@ function percent(share: number): string {
 }
 
 /**
- * A classic filter program: does the packet come from this address, and is a random word below the
- * share? The number of instructions, then code, jump if true, jump if false and operand of each.
+ * Returns a classic BPF program that matches a random `share` of the packets from `address`. The
+ * format is the instruction count, then opcode, jump-if-true, jump-if-false and operand for each
+ * instruction.
  */
 function randomFilterProgram(address: string, share: number): string {
   const source = address.split(".").reduce((sum, part) => sum * 256 + Number(part), 0);

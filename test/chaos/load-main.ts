@@ -1,6 +1,6 @@
 /**
- * The process of a client, in a namespace of its own. It is told what to do over the channel, and
- * writes what it was told by the cluster into a file of lines. It ends when the channel does.
+ * Entry point of a client process, which runs in its own namespace. It receives commands over IPC,
+ * writes its operation history to a JSON Lines file, and exits when the IPC channel closes.
  */
 import { createWriteStream } from "node:fs";
 import { once } from "node:events";
@@ -20,11 +20,11 @@ import { Load, type LoadOptions } from "./load.ts";
 export interface LoadSettings extends LoadOptions {
   readonly addresses: readonly string[];
   readonly file: string;
-  /** Of the machine's clock, when the run began. */
+  /** The monotonic clock reading at the start of the run. */
   readonly zeroMs: number;
 }
 
-/** What the process is asked. Each is answered, with `Told`, in its turn. */
+/** A command for the client process. Each gets one `LoadResponse`, in order. */
 export type LoadCommand =
   | { readonly kind: "pace"; readonly workers: number; readonly thinkMs: number }
   | { readonly kind: "end-load" }
@@ -40,11 +40,11 @@ export interface CopiedRow {
 }
 
 export interface LoadResponse {
-  /** Keys that could not be read at all, and why. */
-  readonly unread?: readonly { readonly key: Key; readonly why: string }[];
+  /** Keys that could not be read, with the last error. */
+  readonly unread?: readonly { readonly key: Key; readonly reason: string }[];
   readonly statuses?: readonly NodeStatus[];
   readonly rows?: readonly { readonly node: NodeId; readonly rows: readonly CopiedRow[] }[];
-  /** As bytes, together with the rows. */
+  /** The encoded layout in base64, sent together with the rows. */
   readonly layout?: string;
   readonly problem?: string;
 }
@@ -58,7 +58,7 @@ const client = await connected();
 const load = new Load(client, settings, now, (line) => lines.write(`${JSON.stringify(line)}\n`));
 
 process.on("message", (command: LoadCommand) => {
-  void answer(command);
+  void respond(command);
 });
 process.once("disconnect", () => process.exit(1));
 process.send!({});
@@ -67,7 +67,7 @@ process.send!({});
 async function connected(): Promise<RemoteClient> {
   for (const until = now() + CONNECT_WITHIN_MS; ;) {
     try {
-      // A node that is back should be used at once.
+      // Reconnect quickly, so that a restarted node is used right away.
       return await RemoteClient.connect(settings.addresses, { reconnectDelayMsMax: 200 });
     } catch (error) {
       if (now() > until) throw error;
@@ -80,7 +80,7 @@ function now(): number {
   return Number(process.hrtime.bigint() / 1_000n) / 1_000 - settings.zeroMs;
 }
 
-async function answer(command: LoadCommand): Promise<void> {
+async function respond(command: LoadCommand): Promise<void> {
   const result = await execute(command).catch((error: unknown) => ({ problem: String(error) }));
   process.send!(result);
 }
@@ -108,18 +108,18 @@ async function execute(command: LoadCommand): Promise<LoadResponse> {
   }
 }
 
-/** From all owners of each key, again until it succeeds or the time is up. */
+/** Reads each key from all its replicas, retrying until it succeeds or the time is up. */
 async function readAll(
   keys: readonly Key[],
   withinMs: number,
-): Promise<{ readonly key: Key; readonly why: string }[]> {
+): Promise<{ readonly key: Key; readonly reason: string }[]> {
   const until = now() + withinMs;
-  const unread: { readonly key: Key; readonly why: string }[] = [];
+  const unread: { readonly key: Key; readonly reason: string }[] = [];
   const left = [...keys];
   const read = async (): Promise<void> => {
     for (let key = left.pop(); key !== undefined; key = left.pop()) {
-      const why = await readKey(key, until);
-      if (why !== undefined) unread.push({ key, why });
+      const reason = await readKey(key, until);
+      if (reason !== undefined) unread.push({ key, reason });
     }
   };
   await Promise.all(Array.from({ length: READERS }, read));
@@ -132,8 +132,8 @@ async function readKey(key: Key, until: number): Promise<string | undefined> {
   const levels = { r: all, pr: all, w: 1, pw: 1 };
   const request = clientRequest({ operation: "get", key, mode, ...levels });
   for (;;) {
-    const asked = { key, request, value: undefined, isRepeated: false };
-    const outcome = await load.ask(`${settings.client}.reader`, asked);
+    const pending = { key, request, value: undefined, mayRetry: false };
+    const outcome = await load.execute(`${settings.client}.reader`, pending);
     if (outcome.kind !== "failed") return undefined;
     if (now() > until) return `${outcome.code}: ${outcome.detail}`;
     await sleep(50);
@@ -141,11 +141,11 @@ async function readKey(key: Key, until: number): Promise<string | undefined> {
 }
 
 async function statuses(): Promise<readonly NodeStatus[]> {
-  const asked = client.layout().nodes.map(({ id }) => client.status(id));
-  const isStatus = (answered: NodeStatus | CallFailure): answered is NodeStatus => {
-    return !("kind" in answered);
+  const pending = client.layout().nodes.map(({ id }) => client.status(id));
+  const isStatus = (response: NodeStatus | CallFailure): response is NodeStatus => {
+    return !("kind" in response);
   };
-  return (await Promise.all(asked)).filter(isStatus);
+  return (await Promise.all(pending)).filter(isStatus);
 }
 
 function layoutText(): string {

@@ -1,14 +1,14 @@
-/** The other end of a client's process: orders go in turn, each waits for its answer. */
+/** The parent's handle on a client process (`load-main.ts`). Responses arrive in command order. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { fileURLToPath } from "node:url";
-import { ownEnvironment } from "./chaos-node.ts";
+import { childEnvironment } from "./chaos-node.ts";
 import type { LoadCommand, LoadSettings, LoadResponse } from "./load-main.ts";
 
 const PROGRAM = fileURLToPath(new URL("load-main.js", import.meta.url));
 
 export class LoadProcess {
   readonly #child: ChildProcess;
-  readonly #awaited: ((request: LoadResponse) => void)[] = [];
+  readonly #awaited: ((pending: LoadResponse) => void)[] = [];
   #stderr = "";
   #ended: LoadResponse | undefined = undefined;
 
@@ -23,23 +23,23 @@ export class LoadProcess {
     const program = [process.execPath, PROGRAM, JSON.stringify(settings)];
     this.#child = spawn("ip", ["netns", "exec", namespace, ...program], {
       stdio: ["ignore", "ignore", "pipe", "ipc"],
-      env: ownEnvironment(),
+      env: childEnvironment(),
     });
     this.#child.stderr!.setEncoding("utf8").on("data", (text: string) => (this.#stderr += text));
-    this.#child.on("message", (request: LoadResponse) => this.#awaited.shift()?.(request));
+    this.#child.on("message", (pending: LoadResponse) => this.#awaited.shift()?.(pending));
     this.#child.once("exit", (code) => {
-      this.#ended = { problem: `the process of a client ended with ${code}: ${this.#stderr}` };
-      for (const answer of this.#awaited.splice(0)) answer(this.#ended);
+      this.#ended = { problem: `a client process exited with ${code}: ${this.#stderr}` };
+      for (const response of this.#awaited.splice(0)) response(this.#ended);
     });
   }
 
   async command(command: LoadCommand): Promise<LoadResponse> {
-    const request = this.#next();
-    // When the channel is closed, the end of the process has answered already, or will.
+    const pending = this.#next();
+    // If the channel is closed, the exit handler resolves the response.
     this.#child.send(command, () => {});
-    const answer = await request;
-    if (answer.problem !== undefined) throw new Error(answer.problem);
-    return answer;
+    const response = await pending;
+    if (response.problem !== undefined) throw new Error(response.problem);
+    return response;
   }
 
   destroy(): void {

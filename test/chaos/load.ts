@@ -1,10 +1,10 @@
 /**
- * Clients that read, put and delete in closed loops, and write down what they were told.
+ * The chaos workload: workers that get, put and delete in closed loops and record every outcome.
  *
- * A value is unique in the run, so it names its put. What makes trouble are contexts (none, that of
- * the last answer, an older one) and levels: some requests count owners alone, most let others
- * stand in, a few are content with one, a few belong to sessions. The library's own rule decides
- * what is tried once more.
+ * Each value is unique within the run, so it identifies its put. Requests vary in context (none,
+ * the latest, or an older one) and consistency: some count only primary replicas, most allow
+ * fallbacks, a few need one replica, and a few use session guarantees. The client library's
+ * `isRetryable` decides whether a request is retried.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { Random } from "#src/core/base/random.ts";
@@ -26,16 +26,16 @@ export interface LoadOptions {
   readonly workers: number;
 }
 
-/** Who reads at the end is no worker: it asks all owners. */
-export interface Asked {
+/** An operation to execute, from a worker or from the final read of all replicas. */
+export interface LoadOperation {
   readonly key: Key;
   readonly request: ClientRequest;
   readonly value: string | undefined;
-  /** Once more, where that means the same. */
-  readonly isRepeated: boolean;
+  /** Whether to retry once if the failure is retryable. */
+  readonly mayRetry: boolean;
 }
 
-/** The client library chooses the node, and does not tell. */
+/** The client library selects the node and does not report which one. */
 const NO_NODE = "" as NodeId;
 const GET_SHARE = 0.45;
 const PUT_SHARE = 0.45;
@@ -58,7 +58,7 @@ export class Load {
   readonly #now: () => number;
   readonly #write: (line: HistoryLine) => void;
   readonly #retryRandom: Random;
-  /** How many of the workers work, and how long each of them rests between two operations. */
+  /** The number of active workers, and their mean think time between operations. */
   #active = 0;
   #thinkMs = 0;
   #isOver = false;
@@ -84,7 +84,7 @@ export class Load {
     this.#thinkMs = thinkMs;
   }
 
-  /** Resolves when nothing is under way any more. */
+  /** Resolves when all operations in flight have completed. */
   async end(): Promise<void> {
     this.#isOver = true;
     await this.#loops;
@@ -100,65 +100,65 @@ export class Load {
         await sleep(50);
         continue;
       }
-      const asked = this.#draw(random, contexts, `${name}.${step}`);
-      const outcome = await this.ask(name, asked);
+      const planned = this.#draw(random, contexts, `${name}.${step}`);
+      const outcome = await this.execute(name, planned);
       const isFailed = outcome.kind === "failed";
       if (isFailed) await sleep(PAUSE_AFTER_FAILURE_MS);
-      else remember(contexts, asked.key, outcome.context);
+      else remember(contexts, planned.key, outcome.context);
       if (this.#thinkMs > 0) await sleep(random.exponential(this.#thinkMs));
     }
   }
 
-  #draw(random: Random, contexts: ReadonlyMap<Key, Uint8Array[]>, name: string): Asked {
+  #draw(random: Random, contexts: ReadonlyMap<Key, Uint8Array[]>, name: string): LoadOperation {
     const index = random.integer(this.#options.keys);
     const mode: BucketMode = index % 2 === 0 ? "overwrite" : "siblings";
     const key = keyOf(mode, `k${index}`);
     const drawn = random.fraction();
     const strictness = random.fraction();
-    const [brings, isOld] = [random.chance(CONTEXT_SHARE), random.chance(OLD_SHARE)];
+    const [hasContext, isOld] = [random.chance(CONTEXT_SHARE), random.chance(OLD_SHARE)];
     const isStrict = strictness < STRICT_SHARE;
     const level = strictness >= 1 - WEAK_SHARE ? 1 : 2;
     const levels = { r: level, w: level, pr: isStrict ? level : 1, pw: isStrict ? level : 1 };
-    const isRepeated = random.chance(RETRY_SHARE);
+    const mayRetry = random.chance(RETRY_SHARE);
     const session = random.chance(SESSION_SHARE);
     const isLong = random.chance(LONG_SHARE);
     const length = random.integer(isLong ? LONG_BYTES_MAX : VALUE_BYTES_MAX);
     const common = { key, mode, session, ...levels };
     if (drawn < GET_SHARE) {
       const request = clientRequest({ operation: "get", ...common });
-      return { key, request, value: undefined, isRepeated };
+      return { key, request, value: undefined, mayRetry };
     }
     const known = contexts.get(key);
     const seen = (isOld ? known?.[0] : known?.at(-1)) ?? EMPTY_BYTES;
-    const context = brings ? seen : EMPTY_BYTES;
+    const context = hasContext ? seen : EMPTY_BYTES;
     if (drawn >= GET_SHARE + PUT_SHARE) {
       const request = clientRequest({ operation: "delete", ...common, context });
-      return { key, request, value: undefined, isRepeated };
+      return { key, request, value: undefined, mayRetry };
     }
     const value = `${name} `.padEnd(length, ".");
     const bytes = utf8Encode(value);
     const request = clientRequest({ operation: "put", ...common, context, value: bytes });
-    return { key, request, value, isRepeated };
+    return { key, request, value, mayRetry };
   }
 
-  /** One operation with its tries, written down when it ends. */
-  async ask(name: string, asked: Asked): Promise<CallOutcome> {
+  /** Executes one operation, with at most one retry, and records it in the history. */
+  async execute(name: string, planned: LoadOperation): Promise<CallOutcome> {
     const invokedAt = this.#now();
     const tries: RequestAttempt[] = [];
     let result: CallOutcome | undefined = undefined;
     for (;;) {
       const one: RequestAttempt = { node: NO_NODE, at: this.#now(), failure: undefined };
       tries.push(one);
-      const outcome = await this.#submit(asked.request);
+      const outcome = await this.#submit(planned.request);
       if (outcome.kind !== "failed") {
-        this.#note(name, asked, invokedAt, tries, outcome);
+        this.#record(name, planned, invokedAt, tries, outcome);
         return outcome;
       }
       one.failure = outcome.code;
-      // After a try that may have been done, no later one may say that nothing was.
+      // If an attempt may have taken effect, a later failure must not hide that.
       if (result?.kind !== "failed" || result.code !== "OUTCOME_UNKNOWN") result = outcome;
-      if (tries.length > 1 || !asked.isRepeated || !isRetryable(outcome.code, asked.request)) {
-        this.#note(name, asked, invokedAt, tries, result);
+      if (tries.length > 1 || !planned.mayRetry || !isRetryable(outcome.code, planned.request)) {
+        this.#record(name, planned, invokedAt, tries, result);
         return result;
       }
       const jitterMs = this.#retryRandom.fraction() * REPEATED_AFTER_MS_MAX;
@@ -172,9 +172,9 @@ export class Load {
     });
   }
 
-  #note(
+  #record(
     client: string,
-    { key, request, value }: Asked,
+    { key, request, value }: LoadOperation,
     invokedAt: number,
     tries: readonly RequestAttempt[],
     outcome: CallOutcome,
@@ -191,7 +191,7 @@ export class Load {
       w: Number(w),
       session,
       value,
-      given: base64(context),
+      inputContext: base64(context),
       invokedAt,
       completedAt: this.#now(),
       status: isUnknown ? "info" : isFailed ? "fail" : "ok",

@@ -1,23 +1,23 @@
 /**
- * S1 for who sees only the history and the last rows: no acknowledged write is lost.
+ * Checker S1 (no acknowledged write is lost), using only the history and the final rows.
  *
- * Per key, over the record of all its owners together at the end (F):
+ * For each key, let F be the merged final record of all its replicas:
  *
- *     (a)  F knows everything that the answer to an acknowledged write said, or all of it was
- *          deleted, and F knows nothing any more
- *     (b)  an acknowledged value that is not in F was replaced by somebody who was entitled to
- *     (c)  what is in F was not replaced by an acknowledged write
+ *     (a)  F's context includes the context returned by every acknowledged write, unless all
+ *          writes were deleted and F is empty
+ *     (b)  an acknowledged value that is not in F was replaced by an entitled write
+ *     (c)  no value in F was replaced by an acknowledged write
  *
- * Entitled to replace a value is, of the writes that did not fail,
+ * A write that did not fail is entitled to replace a value in two cases:
  *
- *     one with a context     whose context came together with that value, to a reader or its writer
- *     a blind one            (not into a bucket that keeps siblings) that did not end before the
- *                            value was put, and whose answer, if one is known, covers it
+ *     with a context     the context was returned together with that value, by a get or its put
+ *     blind              it is not a put in a bucket that keeps siblings, it did not complete before
+ *                        the value's put began, and its returned context, if known, covers the value
  *
- * The dot of a value is not known here, but what was answered to its put covers that dot: a context
- * that holds all of that answer has seen the value.
+ * The dot of a value is not known here, but the context returned by its put covers that dot. Any
+ * context that includes that context has therefore seen the value.
  *
- * Where it holds: always, in runs in which no node loses its disk.
+ * The rule always applies in runs where no node loses its disk.
  */
 import { contains, descends, EMPTY_CONTEXT } from "#src/core/model/causality/context.ts";
 import type { CausalContext } from "#src/core/model/causality/context.ts";
@@ -35,7 +35,7 @@ export function lostAcks(run: RunView): Checker {
 class LostAcks extends BaseChecker {
   readonly id = "S1";
   readonly rule =
-    "an acknowledged write is there at the end, unless somebody who saw it replaced it";
+    "an acknowledged write is present at the end, unless a write that saw it replaced it";
 
   protected override checkFinalState(run: RunView): void {
     const ofKeys = new Map<Key, HistoryEntry[]>();
@@ -54,13 +54,13 @@ class LostAcks extends BaseChecker {
     for (const write of writes) {
       if (write.status !== "ok" || write.context === undefined) continue;
       this.checked++;
-      const result = `${key}: ${write.operation} ${write.sequence} of ${nameOf(write)}`;
+      const label = `${key}: ${write.operation} ${write.sequence} of ${nameOf(write)}`;
       if (!descends(final.context, write.context)) {
-        this.violations.push(`${result} was acknowledged, and its owners do not know of it`);
+        this.violations.push(`${label} was acknowledged, but no replica has it`);
       } else if (write.value !== undefined && !live.has(write.value)) {
         const isEntitled = writes.some((other) => mayReplace(other, write, shown));
         if (isEntitled) continue;
-        this.violations.push(`${result} is gone, and nobody who saw it replaced it`);
+        this.violations.push(`${label} is missing, and no write that saw it replaced it`);
       }
     }
     for (const dot of final.dots) {
@@ -70,12 +70,12 @@ class LostAcks extends BaseChecker {
       });
       if (replacer === undefined) continue;
       const by = `${replacer.operation} ${replacer.sequence} of ${nameOf(replacer)}`;
-      this.violations.push(`${key}: ${valueOf(dot).trim()} is there, though ${by} has replaced it`);
+      this.violations.push(`${key}: ${valueOf(dot).trim()} is present, although ${by} replaced it`);
     }
   }
 }
 
-/** Then nobody has to remember any of it: the tombstone goes when every member has vouched. */
+/** If a delete covers all acknowledged writes, tombstone GC may remove the whole record. */
 function isAllDeleted(writes: readonly HistoryEntry[]): boolean {
   const acknowledged = writes.filter(({ status }) => status === "ok");
   return acknowledged.some(({ operation, context }) => {
@@ -99,7 +99,7 @@ function mayReplace(
   return write.context === undefined || descends(write.context, put.context!);
 }
 
-/** The values that each context came with. */
+/** Maps each context to the values that were returned with it. */
 function shownOf(entries: readonly HistoryEntry[]): ReadonlyMap<string, ReadonlySet<string>> {
   const shown = new Map<string, Set<string>>();
   for (const { status, context, value, returned } of entries) {
@@ -113,7 +113,7 @@ function shownOf(entries: readonly HistoryEntry[]): ReadonlyMap<string, Readonly
   return shown;
 }
 
-/** Contexts never change, and each is looked at very often. */
+/** A cache: contexts are immutable, and each is looked up many times. */
 const texts = new WeakMap<CausalContext, string>();
 
 function textOf(context: CausalContext): string {

@@ -1,12 +1,13 @@
 /**
- * `npm run chaos -- --minutes 10 --seed 7`: real processes on namespaces of their own, faults after
- * a plan that follows from the seed, and a verdict. Exit code 1 when something was found.
+ * Entry point of `npm run chaos -- --minutes 10 --seed 7`. Runs real processes in network
+ * namespaces, injects the fault plan of the seed, and checks the history. Exits with 1 if it finds
+ * a problem.
  */
 import { parseArgs } from "node:util";
 import { ChaosCluster } from "./chaos-cluster.ts";
 import { chaosRun } from "./chaos-run.ts";
 
-const AROUND_MS = 38_000;
+const FIXED_PHASES_MS = 38_000;
 const { values } = parseArgs({
   options: {
     minutes: { type: "string", default: "10" },
@@ -17,20 +18,24 @@ const { values } = parseArgs({
   },
 });
 
-for (const name of ChaosCluster.removeStale()) console.log(`removed ${name}, left by a dead run`);
-const why = ChaosCluster.skipReason();
-if (why === undefined) await go();
-else console.log(`skipped: ${why}`);
+for (const name of ChaosCluster.removeStale())
+  console.log(`removed ${name}, left behind by an earlier run`);
+const reason = ChaosCluster.skipReason();
+if (reason === undefined) await main();
+else console.log(`skipped: ${reason}`);
 
-async function go(): Promise<void> {
+async function main(): Promise<void> {
   const seed = Number(values.seed);
   const wholeMs = Number(values.minutes) * 60_000;
   if (!Number.isSafeInteger(seed) || !(wholeMs > 0)) {
-    console.error(`--seed ${values.seed} --minutes ${values.minutes}: numbers are wanted`);
+    console.error(
+      `--seed must be an integer and --minutes a positive number (got ${values.seed} and ` +
+        `${values.minutes})`,
+    );
     process.exit(2);
   }
   console.log(`seed ${seed}`);
-  const faultsMs = Math.max(5_000, wholeMs - AROUND_MS);
+  const faultsMs = Math.max(5_000, wholeMs - FIXED_PHASES_MS);
   const show = values.quiet ? {} : { show: (line: string): void => console.log(line) };
   const { keep: keepsLogs, injected: isInjected } = values;
   const report = await chaosRun({ seed, faultsMs, keepsLogs, isInjected, ...show });

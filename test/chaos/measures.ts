@@ -1,7 +1,4 @@
-/**
- * What a history says of speed: how many operations a stretch of time had, how long they took, how
- * long there were none, and how soon it was as before.
- */
+/** Computes throughput, latency, unavailability and recovery time from a history. */
 import type { HistoryEntry } from "#src/sim/cluster/history.ts";
 
 export interface Phase {
@@ -9,7 +6,7 @@ export interface Phase {
   readonly toMs: number;
 }
 
-export interface Speed {
+export interface PhaseStats {
   readonly perSecond: number;
   readonly failed: number;
   readonly readP50Ms: number;
@@ -22,8 +19,8 @@ const WINDOW_MS = 500;
 const STEP_MS = 50;
 const ENOUGH_SHARE = 0.8;
 
-/** Of the operations that ended in it. */
-export function speedIn(history: readonly HistoryEntry[], phase: Phase): Speed {
+/** Measures the operations that completed during the phase. */
+export function statsIn(history: readonly HistoryEntry[], phase: Phase): PhaseStats {
   const ended = endedIn(history, phase);
   const done = ended.filter(({ status }) => status === "ok");
   const reads = durations(done.filter(({ operation }) => operation === "get"));
@@ -38,12 +35,12 @@ export function speedIn(history: readonly HistoryEntry[], phase: Phase): Speed {
   };
 }
 
-/** That there were too many siblings is no failure of the cluster. */
+/** TOO_MANY_SIBLINGS is caused by the workload and does not count as a cluster failure. */
 export function isFailure({ status, code }: HistoryEntry): boolean {
   return status !== "ok" && code !== "TOO_MANY_SIBLINGS";
 }
 
-/** The operations that failed though they could be tried once more, by code. */
+/** Counts the failed operations of the phase by operation, code and number of attempts. */
 export function failuresIn(
   history: readonly HistoryEntry[],
   phase: Phase,
@@ -58,7 +55,10 @@ export function failuresIn(
   return counts;
 }
 
-/** From the start of the stretch until half a second was good enough; undefined when none was. */
+/**
+ * Returns the time from the start of the phase to the first 500 ms window with 80% of the previous
+ * throughput, or undefined if there is none.
+ */
 export function recoveredAfterMs(
   history: readonly HistoryEntry[],
   phase: Phase,
@@ -73,8 +73,8 @@ export function recoveredAfterMs(
   return undefined;
 }
 
-/** The longest time within the stretch in which no operation of anybody succeeded. */
-export function longestSilenceMs(history: readonly HistoryEntry[], phase: Phase): number {
+/** Returns the longest interval of the phase in which no operation succeeded. */
+export function longestOutageMs(history: readonly HistoryEntry[], phase: Phase): number {
   let longest = 0;
   let last = phase.fromMs;
   for (const end of okEnds(history)) {

@@ -1,7 +1,6 @@
 /**
- * Carries a plan of faults out: begins each when its time has come, ends it when its time is over,
- * and notes both. After the last one everything is whole again: every process runs, every link is
- * open, every disk has room.
+ * Executes a fault plan: starts and ends each fault on schedule and logs both. After the last
+ * fault, every process is running, every link is open and every disk has free space.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
@@ -14,10 +13,10 @@ import type { Crash } from "./check-history.ts";
 import { OPEN, worse } from "./link-condition.ts";
 import { conditionUnder } from "./network-faults.ts";
 
-/** Too little for a write of any size. */
+/** The free space left on a full disk. */
 const LEFT_BYTES = 4_096;
 const FILL_EVERY_MS = 100;
-const HEARD_LATE_MS = 100;
+const EXIT_DETECTION_MS = 100;
 
 export class Nemesis {
   readonly crashes: Crash[] = [];
@@ -25,14 +24,14 @@ export class Nemesis {
   readonly #cluster: ChaosCluster;
   readonly #log: FaultLog;
   readonly #now: () => number;
-  /** Of the network, those under way. */
+  /** The active network faults. */
   readonly #open: Set<Fault> = new Set();
 
   constructor(cluster: ChaosCluster, log: FaultLog, now: () => number) {
     this.#cluster = cluster;
     this.#log = log;
     this.#now = now;
-    for (const node of cluster.nodes) node.onEnd = () => this.#noteEnd(node.id);
+    for (const node of cluster.nodes) node.onEnd = () => this.#recordExit(node.id);
   }
 
   async execute(plan: readonly Fault[]): Promise<void> {
@@ -45,10 +44,10 @@ export class Nemesis {
     );
   }
 
-  /** A bug to be found: all nodes forget all that they acknowledged. */
+  /** The injected bug: all nodes lose all acknowledged data. */
   async loseEverything(): Promise<void> {
     const { nodes } = this.#cluster;
-    this.#log.note("planted: all directories are removed");
+    this.#log.record("injected bug: all data directories removed");
     await Promise.all(nodes.map((node) => node.kill()));
     for (const node of nodes) {
       node.removeData();
@@ -60,9 +59,9 @@ export class Nemesis {
     const { kind, forMs, nodes, amount, number } = fault;
     this.counts.set(kind, (this.counts.get(kind) ?? 0) + 1);
     const targets = nodes.map((node) => `n${node}`);
-    this.#log.note("begin", { number, kind, forMs, nodes: targets, amount });
+    this.#log.record("begin", { number, kind, forMs, nodes: targets, amount });
     await this.#applyFault(fault, this.#cluster.nodes[nodes[0]!]!);
-    this.#log.note("end", { number, kind });
+    this.#log.record("end", { number, kind });
   }
 
   async #applyFault(fault: Fault, node: ChaosNode): Promise<void> {
@@ -94,12 +93,12 @@ export class Nemesis {
         await sleep(forMs);
         return node.slowSyncs(0);
       default:
-        return this.#weaken(fault);
+        return this.#degradeNetwork(fault);
     }
   }
 
   async #killFor(nodes: readonly ChaosNode[], forMs: number): Promise<void> {
-    for (const { id } of nodes) this.#noteCrash(id);
+    for (const { id } of nodes) this.#recordCrash(id);
     await Promise.all(nodes.map((node) => node.kill()));
     await sleep(forMs);
     for (const node of nodes) start(node);
@@ -115,18 +114,18 @@ export class Nemesis {
     }
   }
 
-  /** What compaction frees is taken as well. */
+  /** Refills periodically, to also consume the space that compaction frees. */
   async #fill(node: ChaosNode, forMs: number): Promise<void> {
     const until = this.#now() + forMs;
     while (this.#now() < until) {
       node.fill(LEFT_BYTES);
       await sleep(FILL_EVERY_MS);
     }
-    this.#log.note("was full", { node: node.id, isRunning: node.isRunning });
+    this.#log.record("was full", { node: node.id, isRunning: node.isRunning });
     node.empty();
   }
 
-  async #weaken(fault: Fault): Promise<void> {
+  async #degradeNetwork(fault: Fault): Promise<void> {
     this.#open.add(fault);
     this.#setLinks();
     await sleep(fault.forMs);
@@ -136,23 +135,23 @@ export class Nemesis {
 
   #setLinks(): void {
     const faults = [...this.#open];
-    this.#cluster.wire.setConditions((from, to) => {
+    this.#cluster.network.setConditions((from, to) => {
       return faults.map((fault) => conditionUnder(fault, from, to, NODES)).reduce(worse, OPEN);
     });
   }
 
-  #noteCrash(id: string, at: number = this.#now()): void {
+  #recordCrash(id: string, at: number = this.#now()): void {
     this.crashes.push({ node: id as NodeId, at });
   }
 
-  /** Of a process that nobody killed it is heard a little late. */
-  #noteEnd(id: string): void {
-    this.#noteCrash(id, this.#now() - HEARD_LATE_MS);
-    this.#noteCrash(id);
+  /** An unexpected exit is noticed slightly late, so an earlier crash time is recorded too. */
+  #recordExit(id: string): void {
+    this.#recordCrash(id, this.#now() - EXIT_DETECTION_MS);
+    this.#recordCrash(id);
   }
 }
 
-/** Nothing is awaited: a node may be long in finding the others. */
+/** Does not wait for readiness, because a node may take long to reach its peers. */
 function start(node: ChaosNode): void {
   if (!node.isRunning) node.start();
 }

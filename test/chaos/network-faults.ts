@@ -1,20 +1,21 @@
 /**
- * Which links a fault touches and what it does to them: a pure function of the fault.
+ * Maps a fault to the condition of each link, as a pure function.
  *
- *     isolate, deaf, mute    one node from the others; it hears, or is heard by, nobody
- *     split, bridge, ring    two | three;  two | two and one that sees all;  neighbours alone
- *     client-cut             one client from three of the nodes
- *     loss, slow-link,       all links of one node; the odd faults of these kinds in the way to it
- *     late-link              alone
+ *     isolate, deaf, mute    one node is cut off in both directions, inbound, or outbound
+ *     split, bridge, ring    two | three;  two | two, and one that reaches all;  neighbors only
+ *     client-cut             one client is cut off from three nodes
+ *     loss, slow-link,       all peer links of one node; for odd-numbered faults, only the
+ *     late-link              inbound direction
  *
- * The odd ones of the first two rows cut the clients off as well: one is on each side.
+ * An odd-numbered `isolate` also cuts the node off from the clients. An odd-numbered `split` puts
+ * one client on each side.
  */
 import { type LinkCondition, OPEN } from "./link-condition.ts";
 import type { Fault } from "./fault-plan.ts";
 
 const CUT: LinkCondition = { ...OPEN, isCut: true };
 
-/** Seats from here on are clients. */
+/** Hosts numbered `nodeCount` and above are clients. */
 export function conditionUnder(
   fault: Fault,
   from: number,
@@ -39,7 +40,7 @@ export function conditionUnder(
     case "bridge":
       return isBetweenNodes && areApart(fault, from, to) ? CUT : OPEN;
     case "ring":
-      return isBetweenNodes && !areNeighbours(fault, from, to) ? CUT : OPEN;
+      return isBetweenNodes && !areNeighbors(fault, from, to) ? CUT : OPEN;
     case "client-cut": {
       const client = nodeCount + (fault.number % 2);
       const others = fault.nodes.slice(0, 3);
@@ -49,34 +50,34 @@ export function conditionUnder(
     case "slow-link":
     case "late-link": {
       const isTouched = isBetweenNodes && (to === one || (from === one && fault.number % 2 === 0));
-      return isTouched ? weaknessOf(fault) : OPEN;
+      return isTouched ? degradationOf(fault) : OPEN;
     }
     default:
       return OPEN;
   }
 }
 
-function weaknessOf({ kind, amount }: Fault): LinkCondition {
+function degradationOf({ kind, amount }: Fault): LinkCondition {
   if (kind === "loss") return { ...OPEN, lossShare: amount / 100 };
   if (kind === "slow-link") return { ...OPEN, kilobits: amount };
   const late = { delayMs: amount, jitterMs: Math.ceil(amount / 3) };
   return { ...OPEN, ...late, duplicateShare: 0.05, reorderShare: 0.1 };
 }
 
-/** The first so many of the nodes are on one side, the first client with them. */
+/** Returns true for the side with the `first` leading nodes and the first client. */
 function sideOf({ nodes }: Fault, host: number, first: number, nodeCount: number): boolean {
   if (host >= nodeCount) return host === nodeCount;
   return nodes.indexOf(host) < first;
 }
 
-/** Two and two, and the last sees all. */
+/** The first two nodes are cut off from the next two. The last node reaches all. */
 function areApart({ nodes }: Fault, from: number, to: number): boolean {
   const [left, right] = [nodes.indexOf(from), nodes.indexOf(to)];
   if (Math.max(left, right) === 4) return false;
   return left < 2 !== right < 2;
 }
 
-function areNeighbours({ nodes }: Fault, from: number, to: number): boolean {
+function areNeighbors({ nodes }: Fault, from: number, to: number): boolean {
   const distance = Math.abs(nodes.indexOf(from) - nodes.indexOf(to));
   return distance === 1 || distance === nodes.length - 1;
 }

@@ -1,13 +1,13 @@
-/** Single packets from one seat to another: how many arrive. Nothing sends them again. */
+/** Sends UDP packets between two hosts and counts the arrivals. Nothing is retransmitted. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
-import { ownEnvironment } from "./chaos-node.ts";
+import { childEnvironment } from "./chaos-node.ts";
 import { addressOf } from "./link-condition.ts";
 import type { TestNetwork } from "./test-network.ts";
 
 const PORT = 7_401;
-/** From the last packet that was sent. */
+/** How long to wait after the last packet was sent. */
 const WAIT_MS = 150;
 
 const RECEIVER = `
@@ -26,15 +26,15 @@ const SENDER = `
 `;
 
 export async function packetsThrough(
-  wire: TestNetwork,
+  network: TestNetwork,
   from: number,
   to: number,
   count: number,
 ): Promise<number> {
-  const receiver = start(wire.namespace(to), RECEIVER, [addressOf(to)]);
+  const receiver = start(network.namespace(to), RECEIVER, [addressOf(to)]);
   try {
     await once(receiver, "message");
-    const sender = start(wire.namespace(from), SENDER, [addressOf(to), `${count}`]);
+    const sender = start(network.namespace(from), SENDER, [addressOf(to), `${count}`]);
     await once(sender, "exit");
     await sleep(WAIT_MS);
     receiver.send("how many?");
@@ -53,6 +53,6 @@ function start(
   const command = [process.execPath, "-e", program, ...args];
   return spawn("ip", ["netns", "exec", namespace, ...command], {
     stdio: ["ignore", "ignore", "inherit", "ipc"],
-    env: ownEnvironment(),
+    env: childEnvironment(),
   });
 }

@@ -1,4 +1,4 @@
-/** What a run came to: figures for a person, and whether anything was found. */
+/** The report of a chaos run: a readable summary and the list of problems. */
 import { existsSync } from "node:fs";
 import { hintedCount } from "#src/sim/checks/quorum-sizes.ts";
 import type { HistoryEntry } from "#src/sim/cluster/history.ts";
@@ -8,12 +8,12 @@ import {
   type Phase,
   failuresIn,
   isFailure,
-  longestSilenceMs,
+  longestOutageMs,
   recoveredAfterMs,
-  speedIn,
+  statsIn,
 } from "./measures.ts";
 
-/** By name: what was going on, from when to when. */
+/** The time span of each phase, by name. */
 export type Phases = Map<string, Phase>;
 
 export interface Outcome {
@@ -22,17 +22,17 @@ export interface Outcome {
   readonly phases: Phases;
   readonly faults: ReadonlyMap<FaultKind, number>;
   readonly findings: readonly Finding[];
-  /** Found on the way, by nobody of the checkers. */
+  /** Problems found during the run rather than by a checker. */
   readonly problems: readonly string[];
   readonly hasNetem: boolean;
-  /** Packets that the network has lost. */
+  /** Packets dropped by the network. */
   readonly dropped: number;
   readonly folder: string;
   readonly tookMs: number;
 }
 
 const SHOWN_MAX = 10;
-/** Nothing that the clients do can be answered with these. */
+/** Error codes that this workload must never cause. */
 const UNEXPLAINED = new Set(["INVALID_REQUEST", "CONTEXT_INVALID", "VALUE_TOO_LARGE", "DAMAGED"]);
 
 export class Report {
@@ -60,7 +60,7 @@ export class Report {
   get lines(): readonly string[] {
     const { seed, tookMs, folder, hasNetem, faults, dropped } = this.#outcome;
     const kinds = [...faults].map(([kind, count]) => `${kind} ${count}`).join(", ");
-    const netem = hasNetem ? [] : ["not here: late-link, since this kernel has no netem"];
+    const netem = hasNetem ? [] : ["skipped: late-link, because this kernel has no netem"];
     const shown = this.problems.slice(0, SHOWN_MAX);
     const more = this.problems.length - shown.length;
     return [
@@ -73,7 +73,7 @@ export class Report {
       `checked: ${this.#checked()}`,
       ...shown.map((problem) => `FOUND ${problem}`),
       ...(more > 0 ? [`FOUND ${more} more`] : []),
-      ...(existsSync(folder) ? [`what happened is in ${folder}`] : []),
+      ...(existsSync(folder) ? [`logs are in ${folder}`] : []),
       `seed ${seed}: ${this.isClean ? "nothing found" : `${this.problems.length} problems`}` +
         ` in ${(tookMs / 1_000).toFixed(1)} s`,
     ];
@@ -88,14 +88,14 @@ export class Report {
     const sorted = [...counts].toSorted(([left], [right]) => (left < right ? -1 : 1));
     const hinted = this.#outcome.history.filter((entry) => hintedCount(entry) > 0).length;
     const named = sorted.map(([name, count]) => `${name} ${count}`).join(", ");
-    return `${named}; with a stand-in ${hinted}`;
+    return `${named}; used a fallback ${hinted}`;
   }
 
   #speeds(): readonly string[] {
     const { history, phases } = this.#outcome;
     return [...phases].map(([name, phase]) => {
-      const speed = speedIn(history, phase);
-      const rate = `${Math.round(speed.perSecond)} a second`;
+      const speed = statsIn(history, phase);
+      const rate = `${Math.round(speed.perSecond)} ops/s`;
       const reads = `reads ${ms(speed.readP50Ms)} / ${ms(speed.readP99Ms)}`;
       const writes = `writes ${ms(speed.writeP50Ms)} / ${ms(speed.writeP99Ms)}`;
       return `${name}: ${rate}, ${reads}, ${writes} ms (p50 / p99), ${speed.failed} failed`;
@@ -104,16 +104,17 @@ export class Report {
 
   #afterKill(): readonly string[] {
     const { history, phases } = this.#outcome;
-    const [calm, killed] = [phases.get("calm"), phases.get("one killed")];
+    const [calm, killed] = [phases.get("baseline"), phases.get("one killed")];
     if (calm === undefined || killed === undefined) return [];
-    const before = speedIn(history, calm).perSecond;
+    const before = statsIn(history, calm).perSecond;
     const backAfterMs = recoveredAfterMs(history, killed, before);
     const failures = [...failuresIn(history, killed)].map(([name, count]) => `${name} ${count}`);
-    const back = backAfterMs === undefined ? "not" : `${Math.round(backAfterMs)} ms after`;
-    const silence = Math.round(longestSilenceMs(history, killed));
+    const back = backAfterMs === undefined ? "never" : `after ${Math.round(backAfterMs)} ms`;
+    const outageMs = Math.round(longestOutageMs(history, killed));
     return [
-      `kill -9 of one of five: above 80 % of the throughput ${back}, longest silence ${silence} ms`,
-      `failed after it: ${failures.join(", ") || "none"}`,
+      `kill -9 of one of five nodes: throughput above 80% ${back}, longest outage ` +
+        `${outageMs} ms`,
+      `failures after the kill: ${failures.join(", ") || "none"}`,
     ];
   }
 
@@ -121,9 +122,9 @@ export class Report {
     const { history, phases } = this.#outcome;
     const during = phases.get("faults")!;
     const changes = history.filter(({ operation }) => operation !== "get");
-    const all = Math.round(longestSilenceMs(history, during));
-    const writes = Math.round(longestSilenceMs(changes, during));
-    return `longest unavailability: ${all} ms of anything, ${writes} ms of writes`;
+    const all = Math.round(longestOutageMs(history, during));
+    const writes = Math.round(longestOutageMs(changes, during));
+    return `longest unavailability: ${all} ms for all operations, ${writes} ms for writes`;
   }
 
   #checked(): string {
@@ -148,7 +149,7 @@ export class Report {
       .filter(isFailure)
       .map(({ key, operation, sequence, code }) => {
         const description = `${operation} ${sequence} failed with ${code}`;
-        return `L1: ${key}: ${description} after everything had healed`;
+        return `L1: ${key}: ${description} after all faults had ended`;
       });
   }
 }

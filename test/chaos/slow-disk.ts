@@ -1,16 +1,16 @@
 /**
- * Loaded into a node before its program (`node --import`): makes every sync of a file as slow as
- * the process around it says over the channel, `{ syncMs: 200 }`; 0 is as fast as the disk is.
+ * Preloaded into a node with `node --import`. Delays every asynchronous file sync by the time that
+ * the parent sends over IPC, such as `{ syncMs: 200 }`; 0 removes the delay.
  *
- * A disk that takes long to sync cannot be had without a device of its own, and to the node it is
- * the same: the callback comes later. What is written is written at once all the same.
+ * A real slow disk would need a dedicated block device, and the effect on the node is the same: the
+ * callback runs later. Writes are not delayed.
  */
 import * as fs from "node:fs";
 import { createRequire, syncBuiltinESMExports } from "node:module";
 
 type Sync = typeof fs.fdatasync;
 
-// The object behind the module can be changed, its view as a module cannot.
+// The CommonJS exports object is mutable, unlike the ES module namespace.
 const changeable = createRequire(import.meta.url)("node:fs") as {
   -readonly [K in keyof typeof fs]: (typeof fs)[K];
 };

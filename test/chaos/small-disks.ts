@@ -1,6 +1,6 @@
 /**
- * Disks of a few MiB, one for each node, below one folder whose name carries the pid: so that a
- * later run can unmount and remove what a dead one has left.
+ * One small tmpfs per node, under a directory whose name includes the pid, so that a later run can
+ * unmount and remove the disks of a dead run.
  */
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,12 +1,12 @@
 /**
- * A network of its own: a namespace for each seat, and one with the bridge between them.
+ * An isolated network: one namespace per host, and one for the bridge that connects them.
  *
  *     gramme-chaos-PID-wire    br0 ┬ p0 ════ eth0  gramme-chaos-PID-s0   10.213.0.10
  *                                  ├ p1 ════ eth0  gramme-chaos-PID-s1   10.213.0.11
  *                                  └ …       veth pairs
  *
- * Nothing of it is in the namespace of the machine: no address, no route, no rule, and no way out.
- * The names carry the pid of who made them, so that a later run can tell what a dead one has left.
+ * No address, route or rule is added to the machine's own namespace, and no traffic can leave.
+ * Names include the creator's pid, so that a later run can identify the leftovers of a dead run.
  */
 import { execFileSync } from "node:child_process";
 import { readdirSync } from "node:fs";
@@ -28,14 +28,14 @@ export class TestNetwork {
   readonly #made: string[] = [];
   readonly #conditions: Map<string, LinkCondition> = new Map();
 
-  /** Throws, in the words of the tool that refused, and leaves nothing behind. */
+  /** On failure, cleans up and throws the error message of the failing tool. */
   static open(hostCount: number): TestNetwork {
-    const wire = new TestNetwork(hostCount, canDelay());
+    const network = new TestNetwork(hostCount, canDelay());
     try {
-      wire.#make();
-      return wire;
+      network.#make();
+      return network;
     } catch (error) {
-      wire.close();
+      network.close();
       throw error;
     }
   }
@@ -49,14 +49,14 @@ export class TestNetwork {
     return nameOf(`s${host}`);
   }
 
-  /** For what `from` sends to `to`; each link has two directions. */
-  setConditions(wanted: (from: number, to: number) => LinkCondition): void {
+  /** Sets the condition of every link, separately for each direction. */
+  setConditions(conditionOf: (from: number, to: number) => LinkCondition): void {
     const lines: string[] = [];
     for (let from = 0; from < this.hostCount; from++) {
       for (let to = 0; to < this.hostCount; to++) {
         if (from === to) continue;
         const name = `${from} ${to}`;
-        const after = wanted(from, to);
+        const after = conditionOf(from, to);
         const before = this.#conditions.get(name) ?? OPEN;
         lines.push(...conditionLines(from, to, before, after, this.hasNetem));
         this.#conditions.set(name, after);
@@ -65,7 +65,7 @@ export class TestNetwork {
     if (lines.length > 0) batch("tc", nameOf("wire"), lines);
   }
 
-  /** Packets that were lost so far, whatever the fault. */
+  /** Returns the number of packets dropped so far by all faults. */
   dropped(): number {
     let sum = 0;
     for (let host = 0; host < this.hostCount; host++) {
@@ -80,22 +80,24 @@ export class TestNetwork {
   }
 
   #make(): void {
-    const wire = this.#add("wire");
-    batch("ip", wire, ["link set lo up", "link add name br0 type bridge", "link set br0 up"]);
+    const network = this.#add("wire");
+    batch("ip", network, ["link set lo up", "link add name br0 type bridge", "link set br0 up"]);
     for (let host = 0; host < this.hostCount; host++) {
       const name = this.#add(`s${host}`);
-      batch("ip", wire, [
+      batch("ip", network, [
         `link add name ${portOf(host)} type veth peer name eth0 netns ${name}`,
         `link set ${portOf(host)} master br0 up`,
       ]);
       const own = `addr add ${addressOf(host)}/24 dev eth0`;
       batch("ip", name, ["link set lo up", own, "link set eth0 up"]);
-      batch("tc", wire, portLines(host, this.hostCount));
+      batch("tc", network, portLines(host, this.hostCount));
     }
     this.#tryLoss();
   }
 
-  /** Better refused now than in the middle of a run. */
+  /**
+   * Checks that the kernel supports packet loss, to fail now rather than in the middle of a run.
+   */
   #tryLoss(): void {
     this.setConditions((from, to) => (from + to === 1 ? { ...OPEN, lossShare: 0.5 } : OPEN));
     this.setConditions(() => OPEN);
@@ -109,7 +111,7 @@ export class TestNetwork {
   }
 }
 
-/** Namespaces of runs that are dead, with whatever still runs in them. */
+/** Removes the namespaces of dead runs and kills any processes still in them. */
 export function removeStaleNetworks(isDead: (pid: number) => boolean): readonly string[] {
   const left = namespaces().filter((name) => isDead(Number(NAME.exec(name)![1])));
   for (const name of left) {
@@ -126,9 +128,9 @@ export function run(tool: string, args: readonly string[], input = ""): string {
     return execFileSync(tool, args, { input, encoding: "utf8", stdio: ["pipe", "pipe", "pipe"] });
   } catch (error) {
     const { code, stderr } = error as { readonly code?: string; readonly stderr?: string };
-    if (code === "ENOENT") throw new Error(`there is no ${tool} here`, { cause: error });
-    const said = (stderr ?? "").trim().split("\n")[0];
-    throw new Error(`${tool} ${args.join(" ")}: ${said || String(code)}`, { cause: error });
+    if (code === "ENOENT") throw new Error(`${tool} is not installed`, { cause: error });
+    const firstLine = (stderr ?? "").trim().split("\n")[0];
+    throw new Error(`${tool} ${args.join(" ")}: ${firstLine || String(code)}`, { cause: error });
   }
 }
 
@@ -148,7 +150,7 @@ function namespaces(): readonly string[] {
   }
 }
 
-/** What cannot be removed now, a later run removes. */
+/** If removal fails, a later run removes the namespace. */
 function removeNamespace(name: string): void {
   try {
     run("ip", ["netns", "del", name]);

@@ -1,92 +1,92 @@
-/** Clients that go away while they wait, and nodes that were asleep. */
+/** Requests whose client disconnects while waiting, and nodes that resume after a stall. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { KEY, SmallCluster, valuesOf, wordOf } from "../support/small-cluster.ts";
+import { KEY, SmallCluster, valuesOf, kindOrCode } from "../support/small-cluster.ts";
 
-test("abandon: a read whose client is gone makes room at once, and asks nobody else", () => {
+test("abandon: an abandoned read frees its slot immediately and queries no more replicas", () => {
   for (const session of [false, true]) {
     const cluster = new SmallCluster({ config: { inFlightMax: 1 } });
-    const id = cluster.ask("a", { operation: "get", session });
+    const id = cluster.submit("a", { operation: "get", session });
     cluster.drop({ kind: "read" });
     const { node } = cluster.at("a");
     node.abandon(cluster.now, new Set([id]));
-    assert.equal(wordOf(cluster.reply(id)), "QUORUM_NOT_MET");
-    cluster.pass(500);
+    assert.equal(kindOrCode(cluster.reply(id)), "QUORUM_NOT_MET");
+    cluster.advance(500);
     assert.deepEqual(cluster.waiting({ kind: "read" }), []);
-    assert.equal(wordOf(cluster.get("a")), "not-found");
+    assert.equal(kindOrCode(cluster.get("a")), "not-found");
     cluster.finish();
   }
 });
 
-test("abandon: a write goes on, a deletion that only reads so far does not", () => {
+test("abandon: a write continues, but a delete in its read phase is canceled", () => {
   const cluster = new SmallCluster();
-  const put = cluster.ask("a", { operation: "put", value: Uint8Array.of(118) });
+  const put = cluster.submit("a", { operation: "put", value: Uint8Array.of(118) });
   cluster.at("a").node.abandon(cluster.now, new Set([put]));
   cluster.run();
-  assert.equal(wordOf(cluster.reply(put)), "stored");
-  const deletion = cluster.ask("a", { operation: "delete" });
+  assert.equal(kindOrCode(cluster.reply(put)), "stored");
+  const deletion = cluster.submit("a", { operation: "delete" });
   cluster.at("a").node.abandon(cluster.now, new Set([deletion]));
   cluster.run();
-  assert.equal(wordOf(cluster.reply(deletion)), "QUORUM_NOT_MET");
+  assert.equal(kindOrCode(cluster.reply(deletion)), "QUORUM_NOT_MET");
   assert.deepEqual(valuesOf(cluster.get("b")), ["v"]);
   const { context } = cluster.get("a");
-  const result = cluster.ask("a", { operation: "delete", context });
-  cluster.at("a").node.abandon(cluster.now, new Set([result]));
+  const deleteWithContext = cluster.submit("a", { operation: "delete", context });
+  cluster.at("a").node.abandon(cluster.now, new Set([deleteWithContext]));
   cluster.run();
-  assert.equal(wordOf(cluster.reply(result)), "deleted");
+  assert.equal(kindOrCode(cluster.reply(deleteWithContext)), "deleted");
   cluster.finish();
 });
 
-test("abandon: of a request that was sent on, a read is given up and a write is not", () => {
+test("abandon: a forwarded read is canceled, but a forwarded write is not", () => {
   const cluster = new SmallCluster({ others: 1 });
-  const get = cluster.ask("x", { operation: "get" });
-  const put = cluster.ask("x", { operation: "put", value: Uint8Array.of(118) });
+  const get = cluster.submit("x", { operation: "get" });
+  const put = cluster.submit("x", { operation: "put", value: Uint8Array.of(118) });
   cluster.at("x").node.abandon(cluster.now, new Set([get]));
   cluster.at("x").node.abandon(cluster.now, new Set([put]));
   cluster.run();
-  assert.equal(wordOf(cluster.reply(get)), "QUORUM_NOT_MET");
-  assert.equal(wordOf(cluster.reply(put)), "stored");
+  assert.equal(kindOrCode(cluster.reply(get)), "QUORUM_NOT_MET");
+  assert.equal(kindOrCode(cluster.reply(put)), "stored");
   cluster.finish();
 });
 
-test("abandon: a change of a register that was sent on is not begun any more", () => {
+test("abandon: a forwarded CAS write that has not started is not executed", () => {
   const cluster = new SmallCluster({ others: 1 });
-  cluster.ask("a", { operation: "get", mode: "cas" });
-  cluster.live(1_000);
+  cluster.submit("a", { operation: "get", mode: "cas" });
+  cluster.runFor(1_000);
   const put = { operation: "put", mode: "cas", value: Uint8Array.of(118) } as const;
-  const left = cluster.ask("x", put);
+  const left = cluster.submit("x", put);
   while (cluster.waiting({ kind: "forward-request" }).length === 0) {
     assert.ok(cluster.deliver() > 0);
   }
   cluster.at("x").node.abandon(cluster.now, new Set([left]));
   cluster.run();
-  assert.equal(wordOf(cluster.reply(left)), "QUORUM_NOT_MET");
-  assert.equal(wordOf(cluster.get("a", { mode: "cas" })), "not-found");
-  assert.equal(wordOf(cluster.do("x", put)), "stored");
+  assert.equal(kindOrCode(cluster.reply(left)), "QUORUM_NOT_MET");
+  assert.equal(kindOrCode(cluster.get("a", { mode: "cas" })), "not-found");
+  assert.equal(kindOrCode(cluster.do("x", put)), "stored");
 });
 
-test("abandon: a number of another client's, of nobody's, or of an answered request is nothing", () => {
+test("abandon: ignores the ID of another client's, an unknown or a completed request", () => {
   const cluster = new SmallCluster({ others: 1 });
-  const get = cluster.ask("x", { operation: "get" });
+  const get = cluster.submit("x", { operation: "get" });
   cluster.deliver();
   for (const name of ["a", "b", "c"]) cluster.at(name).node.abandon(cluster.now, new Set([get]));
   cluster.run();
-  assert.equal(wordOf(cluster.reply(get)), "not-found");
+  assert.equal(kindOrCode(cluster.reply(get)), "not-found");
   cluster.at("x").node.abandon(cluster.now, new Set([get]));
   cluster.at("x").node.abandon(cluster.now, new Set([999]));
   cluster.finish();
 });
 
-test("asleep: work whose time is over by then is not begun, and counted; what has time is", () => {
+test("stall: requests that expired during a stall are dropped and counted, later ones are served", () => {
   const cluster = new SmallCluster();
   const { node } = cluster.at("b");
   node.start(cluster.now);
   const short = { timeoutMs: 300, value: Uint8Array.of(118) };
-  const put = cluster.ask("a", { operation: "put", ...short });
-  cluster.ask("a", { operation: "get", ...short });
+  const put = cluster.submit("a", { operation: "put", ...short });
+  cluster.submit("a", { operation: "get", ...short });
   const toB = cluster.drop({ to: "b" });
   cluster.run();
-  assert.equal(wordOf(cluster.reply(put)), "stored", "by the two others");
+  assert.equal(kindOrCode(cluster.reply(put)), "stored", "stored by the other two replicas");
   node.advance(cluster.now + 3_000, cluster.now);
   for (const { message } of toB) node.receive(cluster.now + 3_000, cluster.names[0]!, message);
   const reasons = cluster
@@ -96,5 +96,5 @@ test("asleep: work whose time is over by then is not begun, and counted; what ha
   assert.deepEqual(reasons.slice(-2), ["expired", "expired"]);
   assert.deepEqual(cluster.at("b").values(KEY), []);
   for (const { message } of toB) node.receive(cluster.now + 3_400, cluster.names[0]!, message);
-  assert.deepEqual(cluster.at("b").values(KEY), ["v"], "once what waited has been read");
+  assert.deepEqual(cluster.at("b").values(KEY), ["v"], "accepted once the backlog has been read");
 });

@@ -5,18 +5,25 @@ import { createEntry } from "#src/core/model/causality/context.ts";
 import type { Failed, Outcome } from "#src/core/protocol/outcomes.ts";
 import { EpochLease } from "#src/core/model/causality/epoch-lease.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
-import { bytesOf, KEY, SECRET, SmallCluster, valuesOf, wordOf } from "../support/small-cluster.ts";
+import {
+  bytesOf,
+  KEY,
+  SECRET,
+  SmallCluster,
+  valuesOf,
+  kindOrCode,
+} from "../support/small-cluster.ts";
 
 const OPERATIONS = ["get", "put", "delete"] as const;
 
-test("admission: more owners than there are is refused, and never lowered", () => {
+test("admission: a level above the replica count is rejected, never lowered", () => {
   for (const operation of OPERATIONS) {
     for (const name of operation === "get" ? (["r", "pr"] as const) : (["w", "pw"] as const)) {
       for (const level of [4, 16, 2 ** 40]) {
-        const refused = refusedAtOnce({ operation, [name]: level });
-        assert.deepEqual([refused.needed, refused.got], [level, 3]);
+        const rejected = rejectedImmediately({ operation, [name]: level });
+        assert.deepEqual([rejected.needed, rejected.got], [level, 3]);
         assert.match(
-          refused.detail,
+          rejected.detail,
           new RegExp(`^${name} ${level} cannot be met by the 3 replicas`),
         );
       }
@@ -24,12 +31,12 @@ test("admission: more owners than there are is refused, and never lowered", () =
   }
 });
 
-test("admission: what is no number of owners is refused, whether the operation looks at it or not", () => {
+test("admission: an invalid level is rejected even if the operation does not use it", () => {
   for (const operation of OPERATIONS) {
     for (const name of ["r", "w", "pr", "pw"] as const) {
       for (const level of [0, -1, 1.5, Number.NaN, Infinity]) {
         assert.match(
-          refusedAtOnce({ operation, [name]: level }).detail,
+          rejectedImmediately({ operation, [name]: level }).detail,
           new RegExp(`^${name} must`),
         );
       }
@@ -37,7 +44,7 @@ test("admission: what is no number of owners is refused, whether the operation l
   }
 });
 
-test("admission: pr and pw raise what r and w ask for, and never lower it", () => {
+test("admission: pr and pw can raise r and w, but never lower them", () => {
   const table = [
     [{ r: 1, pr: 2 }, { w: 1, pw: 2 }, 2],
     [{ r: 3, pr: 1 }, { w: 3, pw: 1 }, 3],
@@ -56,7 +63,7 @@ test("admission: pr and pw raise what r and w ask for, and never lower it", () =
   }
 });
 
-test("admission: what a request does not say, the node's own defaults say", () => {
+test("admission: omitted levels use the node's defaults", () => {
   for (const [config, r, w] of [
     [{}, 2, 2],
     [{ r: "one", w: "all" }, 1, 3],
@@ -71,45 +78,45 @@ test("admission: what a request does not say, the node's own defaults say", () =
   }
 });
 
-test("admission: a default that this key's owners cannot meet is refused, not lowered", () => {
+test("admission: a default level above the replica count is rejected, not lowered", () => {
   const cluster = new SmallCluster({ owners: 2, config: { r: 3 } });
-  assert.equal(wordOf(cluster.get("a")), "INVALID_REQUEST");
-  assert.equal(wordOf(cluster.get("a", { r: "all" })), "not-found");
+  assert.equal(kindOrCode(cluster.get("a")), "INVALID_REQUEST");
+  assert.equal(kindOrCode(cluster.get("a", { r: "all" })), "not-found");
   cluster.finish();
 });
 
-test("admission: more requests than allowed are refused at once, and only until some are answered", () => {
+test("admission: requests above the in-flight limit are rejected until others complete", () => {
   const cluster = new SmallCluster({ config: { inFlightMax: 3 } });
-  for (let count = 0; count < 3; count++) cluster.ask("a", { operation: "get" });
-  const refused = failureOf(cluster.reply(cluster.ask("a", { operation: "put" })));
-  assert.equal(refused.code, "OVERLOADED");
-  assert.deepEqual([refused.needed, refused.got], [3, 3]);
-  assert.ok(refused.retryAfterMs > 0);
+  for (let count = 0; count < 3; count++) cluster.submit("a", { operation: "get" });
+  const rejected = failureOf(cluster.reply(cluster.submit("a", { operation: "put" })));
+  assert.equal(rejected.code, "OVERLOADED");
+  assert.deepEqual([rejected.needed, rejected.got], [3, 3]);
+  assert.ok(rejected.retryAfterMs > 0);
   cluster.run();
-  assert.equal(wordOf(cluster.put("a", "v")), "stored");
+  assert.equal(kindOrCode(cluster.put("a", "v")), "stored");
   cluster.finish();
 });
 
-test("admission: more bytes than allowed are refused, but one request alone never is", () => {
+test("admission: requests above the in-flight byte limit are rejected, but a lone request never is", () => {
   const cluster = new SmallCluster({ config: { inFlightBytesMax: 1024, valueBytesMax: 5000 } });
   const large = "x".repeat(3000);
-  const first = cluster.ask("a", { operation: "put", value: bytesOf(large) });
-  const refused = failureOf(
-    cluster.reply(cluster.ask("a", { operation: "put", value: bytesOf("y") })),
+  const first = cluster.submit("a", { operation: "put", value: bytesOf(large) });
+  const rejected = failureOf(
+    cluster.reply(cluster.submit("a", { operation: "put", value: bytesOf("y") })),
   );
-  assert.equal(refused.code, "OVERLOADED");
-  assert.deepEqual([refused.needed, refused.got], [1024, 3000 + 1 + 2 * KEY.length]);
+  assert.equal(rejected.code, "OVERLOADED");
+  assert.deepEqual([rejected.needed, rejected.got], [1024, 3000 + 1 + 2 * KEY.length]);
   cluster.run();
-  assert.equal(wordOf(cluster.reply(first)), "stored");
-  assert.equal(wordOf(cluster.put("a", "y")), "stored");
+  assert.equal(kindOrCode(cluster.reply(first)), "stored");
+  assert.equal(kindOrCode(cluster.put("a", "y")), "stored");
   cluster.finish();
 });
 
-test("admission: requests that were answered do not count, those that wait for late owners are bounded", () => {
+test("admission: completed requests do not count, and those awaiting late replicas are bounded", () => {
   const cluster = new SmallCluster({ config: { inFlightMax: 10 } });
   for (let count = 0; count < 200; count++) {
-    cluster.ask("a", { operation: "put", value: bytesOf(`${count}`) });
-    // The third owner is stalled: it has a connection and never says a word.
+    cluster.submit("a", { operation: "put", value: bytesOf(`${count}`) });
+    // The third replica is stalled: it stays connected but never responds.
     cluster.drop({ to: "c" });
     cluster.run();
     assert.ok(cluster.at("a").node.openRequests <= 21, `${cluster.at("a").node.openRequests} open`);
@@ -118,31 +125,31 @@ test("admission: requests that were answered do not count, those that wait for l
   cluster.finish();
 });
 
-test("admission: a value that is too large is refused with both numbers", () => {
+test("admission: an oversized value is rejected with the limit and the actual size", () => {
   const cluster = new SmallCluster({ config: { valueBytesMax: 10 } });
-  assert.equal(wordOf(cluster.put("a", "x".repeat(10))), "stored");
-  const refused = failureOf(cluster.put("a", "x".repeat(11)));
-  assert.deepEqual([refused.code, refused.needed, refused.got], ["VALUE_TOO_LARGE", 10, 11]);
+  assert.equal(kindOrCode(cluster.put("a", "x".repeat(10))), "stored");
+  const rejected = failureOf(cluster.put("a", "x".repeat(11)));
+  assert.deepEqual([rejected.code, rejected.needed, rejected.got], ["VALUE_TOO_LARGE", 10, 11]);
   cluster.finish();
 });
 
-test("admission: siblings beyond the limit are refused, with a context that mends it", () => {
+test("admission: a put above the sibling limit is rejected with a context that resolves the siblings", () => {
   const cluster = new SmallCluster({ config: { siblingsMax: 3 } });
   for (const text of ["1", "2", "3"]) cluster.put("a", text, { mode: "siblings" });
-  const refused = failureOf(cluster.put("a", "4", { mode: "siblings" }));
-  assert.deepEqual([refused.code, refused.needed, refused.got], ["TOO_MANY_SIBLINGS", 3, 4]);
+  const rejected = failureOf(cluster.put("a", "4", { mode: "siblings" }));
+  assert.deepEqual([rejected.code, rejected.needed, rejected.got], ["TOO_MANY_SIBLINGS", 3, 4]);
   assert.deepEqual(valuesOf(cluster.get("b")).sort(), ["1", "2", "3"]);
-  const { context } = refused;
-  assert.equal(wordOf(cluster.put("a", "merged", { mode: "siblings", context })), "stored");
+  const { context } = rejected;
+  assert.equal(kindOrCode(cluster.put("a", "merged", { mode: "siblings", context })), "stored");
   assert.deepEqual(valuesOf(cluster.get("b")), ["merged"]);
   cluster.finish();
 });
 
-test("admission: replication is never refused for its siblings", () => {
+test("admission: the sibling limit does not apply to replication", () => {
   const cluster = new SmallCluster({ config: { siblingsMax: 2 } });
   for (const at of "abc") {
     for (const text of ["1", "2"]) {
-      cluster.ask(at, { operation: "put", mode: "siblings", w: 1, value: bytesOf(at + text) });
+      cluster.submit(at, { operation: "put", mode: "siblings", w: 1, value: bytesOf(at + text) });
     }
   }
   cluster.run();
@@ -150,7 +157,7 @@ test("admission: replication is never refused for its siblings", () => {
   cluster.finish();
 });
 
-test("admission: a context of another key, of another cluster, or changed is refused", () => {
+test("admission: a modified context, or one from another key or cluster, is rejected", () => {
   const cluster = new SmallCluster();
   cluster.put("a", "v");
   const { context } = cluster.get("a");
@@ -160,16 +167,16 @@ test("admission: a context of another key, of another cluster, or changed is ref
   const foreign = sealContext(elsewhere, KEY, [createEntry({ high: 1, low: 1, epoch: 1 }, 1)]);
   for (const operation of OPERATIONS) {
     const other = { operation, key: keyOf("carts", "user:8"), context };
-    assert.equal(wordOf(cluster.do("a", other)), "CONTEXT_INVALID");
+    assert.equal(kindOrCode(cluster.do("a", other)), "CONTEXT_INVALID");
     for (const bad of [changed, foreign, Uint8Array.of(1)]) {
-      assert.equal(wordOf(cluster.do("a", { operation, context: bad })), "CONTEXT_INVALID");
+      assert.equal(kindOrCode(cluster.do("a", { operation, context: bad })), "CONTEXT_INVALID");
     }
   }
   assert.deepEqual(valuesOf(cluster.get("b")), ["v"]);
   cluster.finish();
 });
 
-test("admission: a context with more entries than allowed is refused", () => {
+test("admission: a context with too many entries is rejected", () => {
   const cluster = new SmallCluster({ config: { vectorEntriesMax: 4 } });
   for (const [count, expected] of [
     [4, "stored"],
@@ -179,49 +186,49 @@ test("admission: a context with more entries than allowed is refused", () => {
       createEntry({ high: 1, low, epoch: 1 }, 1),
     );
     const context = sealContext(SECRET, KEY, entries);
-    assert.equal(wordOf(cluster.put("a", "v", { context })), expected);
+    assert.equal(kindOrCode(cluster.put("a", "v", { context })), expected);
   }
   cluster.finish();
 });
 
-test("admission: a time-out is kept within its bounds", () => {
+test("admission: an out-of-range timeout is rejected, and a valid one is honored", () => {
   const cluster = new SmallCluster({ config: { requestTimeoutMs: 40, requestTimeoutMsMax: 90 } });
   for (const timeoutMs of [-1, 91, Number.NaN, Infinity]) {
-    assert.equal(wordOf(cluster.get("a", { timeoutMs })), "INVALID_REQUEST", `${timeoutMs}`);
+    assert.equal(kindOrCode(cluster.get("a", { timeoutMs })), "INVALID_REQUEST", `${timeoutMs}`);
   }
   for (const [timeoutMs, waited] of [
     [0, 40],
     [90, 90],
     [1, 1],
   ] as const) {
-    const id = cluster.ask("a", { operation: "put", timeoutMs });
+    const id = cluster.submit("a", { operation: "put", timeoutMs });
     cluster.drop();
-    cluster.pass(waited - 1);
+    cluster.advance(waited - 1);
     assert.ok(!cluster.replies.has(id), `${timeoutMs}`);
-    cluster.pass(1);
-    assert.equal(wordOf(cluster.reply(id)), "OUTCOME_UNKNOWN");
+    cluster.advance(1);
+    assert.equal(kindOrCode(cluster.reply(id)), "OUTCOME_UNKNOWN");
   }
   cluster.finish();
 });
 
-test("admission: without a leased epoch a put is refused as overload, and nothing is stored", () => {
+test("admission: without a leased epoch, a put fails with OVERLOADED and stores nothing", () => {
   const none = new EpochLease({ next: 1, end: 1, bootFloor: 0 });
   const cluster = new SmallCluster({
     epochs: (name) => (name === "a" ? none : EpochLease.forProcess()),
   });
-  assert.equal(wordOf(cluster.put("a", "v")), "OVERLOADED");
+  assert.equal(kindOrCode(cluster.put("a", "v")), "OVERLOADED");
   assert.equal(cluster.at("b").record().context.length, 0);
   assert.equal(
-    wordOf(cluster.put("b", "v", { w: "all" })),
+    kindOrCode(cluster.put("b", "v", { w: "all" })),
     "stored",
-    "it still takes what others write",
+    "the node still accepts replicated writes",
   );
   none.extend(5);
-  assert.equal(wordOf(cluster.put("a", "w")), "stored");
+  assert.equal(kindOrCode(cluster.put("a", "w")), "stored");
   cluster.finish();
 });
 
-test("admission: every refusal is a fact with its code, and leaves nothing open", () => {
+test("admission: every rejection emits an event with its code and leaves no open request", () => {
   const cluster = new SmallCluster({ config: { valueBytesMax: 1 } });
   cluster.put("a", "too large");
   cluster.get("a", { r: 9 });
@@ -236,13 +243,13 @@ test("admission: every refusal is a fact with its code, and leaves nothing open"
   assert.equal(cluster.at("a").node.openRequests, 0);
 });
 
-function refusedAtOnce(request: Parameters<SmallCluster["ask"]>[1]): Failed {
+function rejectedImmediately(request: Parameters<SmallCluster["submit"]>[1]): Failed {
   const cluster = new SmallCluster();
-  const refused = failureOf(cluster.reply(cluster.ask("a", request)));
-  assert.equal(refused.code, "INVALID_REQUEST");
+  const rejected = failureOf(cluster.reply(cluster.submit("a", request)));
+  assert.equal(rejected.code, "INVALID_REQUEST");
   assert.equal(cluster.waiting().length, 0);
   assert.equal(cluster.at("a").node.openRequests, 0);
-  return refused;
+  return rejected;
 }
 
 function failureOf(outcome: Outcome): Failed {

@@ -1,20 +1,20 @@
 /**
- * Real nodes under random messages, connections and unreadable rows, and three promises: nothing
- * asserts, every request is answered exactly once and leaves nothing behind, and what was
- * acknowledged is there in the end, at every owner, unless a later write has seen and replaced it.
+ * Runs core nodes under random message delivery, disconnections and unreadable rows. No assertion
+ * may fail, every request must complete exactly once without leaking state, and every acknowledged
+ * value must end up on every replica unless a later write saw and replaced it.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "#src/core/base/random.ts";
 import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
 import type { BucketMode, ClientRequest } from "#src/core/protocol/requests.ts";
-import { bytesOf, KEY, SmallCluster, textOf, wordOf } from "../support/small-cluster.ts";
+import { bytesOf, KEY, SmallCluster, textOf, kindOrCode } from "../support/small-cluster.ts";
 
 const OWNERS = ["a", "b", "c"];
 const NODES = ["a", "b", "c", "x"];
 const STEPS = 60;
 
-interface Asked {
+interface Submitted {
   readonly id: number;
   readonly value: string | undefined;
 }
@@ -23,12 +23,12 @@ class Chaos {
   readonly cluster = new SmallCluster({ owners: 3, others: 1 });
   readonly #random: Random;
   readonly #mode: BucketMode;
-  readonly #asked: Asked[] = [];
-  /** What clients have read: the context, and the values that it stands for. */
+  readonly #submitted: Submitted[] = [];
+  /** The contexts that clients have read, with the values that each covers. */
   readonly #known: { context: Uint8Array; values: string[] }[] = [];
-  /** Values that a write may have replaced: it had seen them, or its coordinator had. */
+  /** Values that may have been replaced, because a write or its coordinator had seen them. */
   readonly #replaced = new Set<string>();
-  /** Blind writes that look at what there is only later. */
+  /** Blind writes that read the existing values only after a delay. */
   readonly #open: number[] = [];
   readonly #cut = new Set<string>();
 
@@ -43,23 +43,23 @@ class Chaos {
     const random = this.#random;
     const { cluster } = this;
     const dice = random.fraction();
-    if (dice < 0.3) this.#ask();
+    if (dice < 0.3) this.#submit();
     else if (dice < 0.6) this.#deliverSome();
     else if (dice < 0.75) cluster.complete();
-    else if (dice < 0.83) cluster.pass(random.pick([1, 20, 25, 400, 1100]));
+    else if (dice < 0.83) cluster.advance(random.pick([1, 20, 25, 400, 1100]));
     else if (dice < 0.9) this.#toggleLink();
     else if (dice < 0.94) this.#damage();
     else cluster.run();
     this.#learn();
   }
 
-  #ask(): void {
+  #submit(): void {
     const random = this.#random;
     const operation = random.pick(["get", "get", "put", "put", "put", "delete"] as const);
     const known =
       this.#known.length > 0 && random.chance(0.5) ? random.pick(this.#known) : undefined;
-    const value = operation === "put" ? `${this.#asked.length}` : undefined;
-    const given: Partial<ClientRequest> = {
+    const value = operation === "put" ? `${this.#submitted.length}` : undefined;
+    const options: Partial<ClientRequest> = {
       mode: this.#mode,
       r: random.pick(["default", "one", "all"] as const),
       timeoutMs: random.pick([0, 30, 500]),
@@ -68,20 +68,20 @@ class Chaos {
     const isBlind = this.#isBlind(operation, known !== undefined);
     if (operation !== "get") for (const each of known?.values ?? []) this.#replaced.add(each);
     if (isBlind) this.#replaceAll();
-    // A blind write that is still on its way may come to see this value too.
+    // A blind write that is still in flight may also see this value.
     const isWatched = this.#open.some((open) => this.#mayStillRun(open));
     if (value !== undefined && isWatched) this.#replaced.add(value);
-    const id = this.cluster.ask(at, {
+    const id = this.cluster.submit(at, {
       operation,
-      ...given,
+      ...options,
       value: bytesOf(value ?? ""),
       context: known?.context ?? new Uint8Array(0),
     });
-    this.#asked.push({ id, value });
+    this.#submitted.push({ id, value });
     if (isBlind && (operation === "delete" || at === "x")) this.#open.push(id);
   }
 
-  /** It replaces what its coordinator will see: that may be anything asked for so far. */
+  /** A blind write replaces the values that its coordinator sees, possibly all submitted so far. */
   #isBlind(operation: "get" | "put" | "delete", hasContext: boolean): boolean {
     if (operation === "delete") return !hasContext;
     if (operation === "get" || this.#mode === "siblings") return false;
@@ -89,12 +89,12 @@ class Chaos {
   }
 
   #replaceAll(): void {
-    for (const { value } of this.#asked) if (value !== undefined) this.#replaced.add(value);
+    for (const { value } of this.#submitted) if (value !== undefined) this.#replaced.add(value);
   }
 
   #mayStillRun(id: number): boolean {
     const outcome = this.cluster.replies.get(id);
-    return outcome === undefined || wordOf(outcome) === "OUTCOME_UNKNOWN";
+    return outcome === undefined || kindOrCode(outcome) === "OUTCOME_UNKNOWN";
   }
 
   #deliverSome(): void {
@@ -105,7 +105,7 @@ class Chaos {
       if (dice < 0.1) continue;
       if (dice < 0.4) cluster.transit.push(envelope);
       else cluster.receive(envelope.from, envelope.to, envelope.message);
-      // Only messages between owners are safe to double: a request that comes twice is asked twice.
+      // Only replica messages are safe to duplicate: a duplicated forwarded request executes twice.
       if (dice > 0.9 && envelope.message.kind !== "forward-request") cluster.transit.push(envelope);
     }
     random.shuffle(cluster.transit);
@@ -114,12 +114,12 @@ class Chaos {
   #toggleLink(): void {
     const [one, other] = this.#random.pick(["ab", "ac", "bc", "ax", "bx", "cx"]);
     const name = `${one}${other}`;
-    if (this.#cut.delete(name)) return this.cluster.link(one!, other!);
+    if (this.#cut.delete(name)) return this.cluster.connect(one!, other!);
     this.#cut.add(name);
-    this.cluster.unlink(one!, other!);
+    this.cluster.disconnect(one!, other!);
   }
 
-  /** Never the last readable copy of a value: it may be acknowledged already, on its way. */
+  /** Never damages the last readable copy of a value, whose acknowledgment may be in flight. */
   #damage(): void {
     const victim = this.#random.pick(OWNERS);
     const others = OWNERS.filter((name) => name !== victim);
@@ -147,7 +147,7 @@ class Chaos {
   }
 
   #expected(): string[] {
-    return this.#asked.flatMap(({ id, value }) => {
+    return this.#submitted.flatMap(({ id, value }) => {
       const outcome = this.cluster.replies.get(id);
       if (value === undefined || outcome?.kind !== "stored") return [];
       return this.#replaced.has(value) ? [] : [value];
@@ -156,16 +156,16 @@ class Chaos {
 
   #heal(): void {
     const { cluster } = this;
-    for (const name of this.#cut) cluster.link(name[0]!, name[1]!);
+    for (const name of this.#cut) cluster.connect(name[0]!, name[1]!);
     cluster.finish();
-    for (const { id } of this.#asked) assert.ok(cluster.replies.has(id));
+    for (const { id } of this.#submitted) assert.ok(cluster.replies.has(id));
     for (let round = 0; round < 3; round++) {
       for (const name of OWNERS) cluster.get(name, { r: "all", mode: this.#mode });
     }
     cluster.finish();
   }
 
-  /** Acknowledged values that are gone. */
+  /** Returns the acknowledged values that are missing. */
   lost(): string[] {
     const live = new Set(this.#valuesAt("a"));
     return this.#expected().filter((value) => !live.has(value));
@@ -178,12 +178,16 @@ class Chaos {
 }
 
 for (const mode of ["siblings", "overwrite", "lww"] as const) {
-  test(`chaos: an acknowledged write is never lost, and owners agree in the end (${mode})`, () => {
+  test(`chaos: no acknowledged write is lost, and replicas converge (${mode})`, () => {
     for (let seed = 0; seed < 150; seed++) {
       const chaos = new Chaos(seed, mode);
       assert.deepEqual(chaos.lost(), [], `seed ${seed}`);
       assert.ok(chaos.isAgreed(), `seed ${seed}`);
-      assert.equal(wordOf(chaos.cluster.put("b", "end", { w: "all" })), "stored", `seed ${seed}`);
+      assert.equal(
+        kindOrCode(chaos.cluster.put("b", "end", { w: "all" })),
+        "stored",
+        `seed ${seed}`,
+      );
       chaos.cluster.finish();
     }
   });

@@ -1,19 +1,19 @@
-/** Who is asked to keep a write for an owner that is out, and who is asked for what was kept. */
+/** Selection of fallbacks for writes to an unavailable replica, and for reads of their hints. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { keyOf, type Key } from "#src/core/model/ring/key.ts";
-import { bytesOf, KEY, SmallCluster, wordOf } from "../support/small-cluster.ts";
+import { bytesOf, KEY, SmallCluster, kindOrCode } from "../support/small-cluster.ts";
 
-const KEPT = { pw: "one", pr: "one", hintBytesMax: 1e6, hintBytesPerTargetMax: 1e6 } as const;
+const WITH_HINTS = { pw: "one", pr: "one", hintBytesMax: 1e6, hintBytesPerTargetMax: 1e6 } as const;
 
-/** Only a and c are there of the owners, besides all others. */
+/** Returns a cluster in which replica b is disconnected from all other nodes. */
 function withoutB(others: number): SmallCluster {
-  const cluster = new SmallCluster({ owners: 3, others, config: KEPT });
-  for (const name of cluster.members.keys()) if (name !== "b") cluster.unlink(name, "b");
+  const cluster = new SmallCluster({ owners: 3, others, config: WITH_HINTS });
+  for (const name of cluster.members.keys()) if (name !== "b") cluster.disconnect(name, "b");
   return cluster;
 }
 
-/** Another key that the same nodes own and stand in for. */
+/** Returns another key with the same replicas and fallbacks as `KEY`. */
 function beside(cluster: SmallCluster): Key {
   const { partitioner } = cluster.at("a").node.layout;
   for (let n = 0; ; n++) {
@@ -22,101 +22,106 @@ function beside(cluster: SmallCluster): Key {
   }
 }
 
-function firstAsked(cluster: SmallCluster): string {
-  cluster.ask("a", { operation: "put", key: beside(cluster), value: bytesOf("v"), w: 3 });
+function firstFallback(cluster: SmallCluster): string {
+  cluster.submit("a", { operation: "put", key: beside(cluster), value: bytesOf("v"), w: 3 });
   const [hint] = cluster.drop({ kind: "hint" });
   return hint!.to;
 }
 
-test("stand-ins: one that had no time at all is not called silent", () => {
+test("fallbacks: a fallback that had no time to respond is not marked unresponsive", () => {
   const cluster = new SmallCluster({
     owners: 3,
     others: 3,
-    config: { ...KEPT, inFlightMax: 1 },
+    config: { ...WITH_HINTS, inFlightMax: 1 },
   });
-  cluster.unlink("a", "c");
-  const asked: string[] = [];
+  cluster.disconnect("a", "c");
+  const requested: string[] = [];
   for (let count = 0; count < 4; count++) {
-    // What has been answered makes way for the next, and whom it still waits for was asked now.
-    cluster.ask("a", { operation: "put", value: bytesOf("v"), w: 1, timeoutMs: 1_000 });
+    // Each new request evicts the completed one, whose fallback was contacted only just now.
+    cluster.submit("a", { operation: "put", value: bytesOf("v"), w: 1, timeoutMs: 1_000 });
     cluster.at("a").complete();
-    asked.push(...cluster.drop({ kind: "hint" }).map(({ to }) => to));
+    requested.push(...cluster.drop({ kind: "hint" }).map(({ to }) => to));
   }
-  assert.equal(asked.length, 4);
-  assert.equal(new Set(asked).size, 1, asked.join(" "));
+  assert.equal(requested.length, 4);
+  assert.equal(new Set(requested).size, 1, requested.join(" "));
 });
 
-test("stand-ins: a read finds what one keeps that was silent once", () => {
-  // More than a read asks.
+test("fallbacks: a read finds a hint on a fallback that was once unresponsive", () => {
+  // More fallbacks than a read queries.
   const cluster = withoutB(5);
-  const keeper = firstAsked(cluster);
-  cluster.live(2_000);
-  // From now on nothing is lost.
-  assert.equal(wordOf(cluster.put("c", "v", { w: 3 })), "stored");
-  assert.equal(cluster.at(keeper).eventsOf("hint-stored").length, 1);
-  cluster.unlink("a", "c");
-  assert.equal(wordOf(cluster.get("a", { r: 2 })), "found");
+  const hintHolder = firstFallback(cluster);
+  cluster.runFor(2_000);
+  // No messages are lost from here on.
+  assert.equal(kindOrCode(cluster.put("c", "v", { w: 3 })), "stored");
+  assert.equal(cluster.at(hintHolder).eventsOf("hint-stored").length, 1);
+  cluster.disconnect("a", "c");
+  assert.equal(kindOrCode(cluster.get("a", { r: 2 })), "found");
 });
 
-test("stand-ins: a read goes on to the next when the first is not heard", () => {
+test("fallbacks: a read tries the next fallback when the first does not respond", () => {
   const cluster = withoutB(3);
-  const mute = firstAsked(cluster);
-  cluster.live(2_000, mute);
-  const put = cluster.ask("c", { operation: "put", value: bytesOf("v"), w: 3, timeoutMs: 1_000 });
-  cluster.live(1_000, mute);
-  assert.equal(wordOf(cluster.reply(put)), "stored");
-  cluster.unlink("a", "c");
-  const get = cluster.ask("a", { operation: "get", r: 2, timeoutMs: 1_000 });
-  cluster.live(900, mute);
-  assert.equal(wordOf(cluster.reply(get)), "found");
+  const mute = firstFallback(cluster);
+  cluster.runFor(2_000, mute);
+  const put = cluster.submit("c", {
+    operation: "put",
+    value: bytesOf("v"),
+    w: 3,
+    timeoutMs: 1_000,
+  });
+  cluster.runFor(1_000, mute);
+  assert.equal(kindOrCode(cluster.reply(put)), "stored");
+  cluster.disconnect("a", "c");
+  const get = cluster.submit("a", { operation: "get", r: 2, timeoutMs: 1_000 });
+  cluster.runFor(900, mute);
+  assert.equal(kindOrCode(cluster.reply(get)), "found");
 });
 
-test("stand-ins: what comes late of one that made way for the next counts", () => {
+test("fallbacks: a late acknowledgment from a replaced fallback counts", () => {
   const cluster = withoutB(2);
-  const id = cluster.ask("a", { operation: "put", value: bytesOf("v"), w: 3, timeoutMs: 2_000 });
+  const id = cluster.submit("a", { operation: "put", value: bytesOf("v"), w: 3, timeoutMs: 2_000 });
   const [first] = cluster.waiting({ kind: "hint" });
   const late = cluster.transit.filter(({ to }) => to === first!.to);
   cluster.drop({ to: first!.to });
-  const second = firstAskedAfter(cluster, first!.to);
-  // The next one hears nothing, and the first one has only been slow.
+  const second = nextFallback(cluster, first!.to);
+  // The second fallback receives nothing, and the first was only slow.
   cluster.drop({ to: second });
   cluster.transit.push(...late);
-  cluster.live(100, second);
-  assert.equal(wordOf(cluster.reply(id)), "stored");
+  cluster.runFor(100, second);
+  assert.equal(kindOrCode(cluster.reply(id)), "stored");
 });
 
-test("stand-ins: where there is none a node keeps a write once, however long an owner is silent", () => {
-  const cluster = new SmallCluster({ config: KEPT });
-  const id = cluster.ask("a", { operation: "put", value: bytesOf("v"), w: 3, timeoutMs: 2_000 });
-  cluster.live(2_010, "b");
-  assert.equal(wordOf(cluster.reply(id)), "OUTCOME_UNKNOWN");
+test("fallbacks: without one, the coordinator stores a single hint for an unresponsive replica", () => {
+  const cluster = new SmallCluster({ config: WITH_HINTS });
+  const id = cluster.submit("a", { operation: "put", value: bytesOf("v"), w: 3, timeoutMs: 2_000 });
+  cluster.runFor(2_010, "b");
+  assert.equal(kindOrCode(cluster.reply(id)), "OUTCOME_UNKNOWN");
   assert.equal(cluster.at("a").eventsOf("hint-stored").length, 1);
 });
 
-test("stand-ins: an owner that a new layout has made none stands in for nobody", () => {
-  const cluster = new SmallCluster({ others: 1, config: KEPT });
-  for (const name of "bx") cluster.unlink("c", name);
-  // c keeps it for b as well.
+test("fallbacks: a replica removed by a new layout does not count as a fallback", () => {
+  const cluster = new SmallCluster({ others: 1, config: WITH_HINTS });
+  for (const name of "bx") cluster.disconnect("c", name);
+  // c also stores a hint for b.
   cluster.put("c", "old", { w: 2 });
   cluster.at("c").scramble(KEY);
-  cluster.unlink("a", "b");
-  assert.equal(wordOf(cluster.put("b", "new", { w: 2 })), "stored");
-  const get = cluster.ask("a", { operation: "get", r: 2 });
+  cluster.disconnect("a", "b");
+  assert.equal(kindOrCode(cluster.put("b", "new", { w: 2 })), "stored");
+  const get = cluster.submit("a", { operation: "get", r: 2 });
   const layout = cluster.layout(2, ["a", "b", "x", "c"], 3);
   cluster.receive("x", "a", { kind: "layout-response", layout });
   cluster.run();
-  // Only a itself can answer: c cannot read its row, and what it keeps for b is not its own.
-  assert.equal(wordOf(cluster.reply(get)), "QUORUM_NOT_MET");
+  // Only a counts: c cannot read its row, and its hint for b does not replace that row.
+  assert.equal(kindOrCode(cluster.reply(get)), "QUORUM_NOT_MET");
 });
 
-function firstAskedAfter(cluster: SmallCluster, first: string): string {
+function nextFallback(cluster: SmallCluster, first: string): string {
   for (let step = 0; step < 100; step++) {
-    cluster.pass(10);
+    cluster.advance(10);
     const [hint] = cluster.waiting({ kind: "hint" }).filter(({ to }) => to !== first);
     if (hint !== undefined) return hint.to;
     cluster.drop({ to: first });
     if (cluster.transit.length > 0) cluster.deliver();
     cluster.complete();
   }
-  throw new Error("nobody else was asked");
+  throw new Error("no other fallback was contacted");
 }

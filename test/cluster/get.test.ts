@@ -6,22 +6,22 @@ import {
   KEY,
   SmallCluster,
   valuesOf,
-  wordOf,
+  kindOrCode,
   type ClusterOptions,
 } from "../support/small-cluster.ts";
 
-test("get: absent everywhere is not-found, with a context that covers nothing", () => {
+test("get: a key absent on all replicas is not-found, with an empty context", () => {
   const cluster = new SmallCluster();
   const absent = cluster.get("a");
   assert.equal(absent.kind, "not-found");
-  assert.equal(wordOf(cluster.put("b", "x", { context: contextOf(absent) })), "stored");
+  assert.equal(kindOrCode(cluster.put("b", "x", { context: contextOf(absent) })), "stored");
   assert.deepEqual(valuesOf(cluster.get("c")), ["x"]);
   cluster.finish();
 });
 
-test("get: where owners agree the answer is one byte, no record travels and nothing is repaired", () => {
+test("get: replicas that agree send only a digest match, and nothing is repaired", () => {
   const cluster = clusterWith("x");
-  const id = cluster.ask("a", { operation: "get", r: "all" });
+  const id = cluster.submit("a", { operation: "get", r: "all" });
   cluster.deliver({ kind: "read" });
   assert.deepEqual(
     cluster.waiting().map(({ message }) => message.kind),
@@ -42,9 +42,9 @@ test("get: where owners agree the answer is one byte, no record travels and noth
   cluster.finish();
 });
 
-test("get: absent rows agree with each other too", () => {
+test("get: absent rows also produce digest matches", () => {
   const cluster = new SmallCluster();
-  cluster.ask("a", { operation: "get", r: "all" });
+  cluster.submit("a", { operation: "get", r: "all" });
   cluster.deliver({ kind: "read" });
   assert.deepEqual(
     cluster.waiting().map(({ message }) => message.kind),
@@ -53,42 +53,42 @@ test("get: absent rows agree with each other too", () => {
   cluster.finish();
 });
 
-test("get: only as many owners are asked as must answer", () => {
-  for (const [r, asked] of [
+test("get: queries only as many replicas as the level requires", () => {
+  for (const [r, requested] of [
     ["one", 0],
     ["quorum", 1],
     ["all", 2],
   ] as const) {
     const cluster = clusterWith("x");
-    cluster.ask("a", { operation: "get", r });
-    assert.equal(cluster.waiting({ kind: "read" }).length, asked);
+    cluster.submit("a", { operation: "get", r });
+    assert.equal(cluster.waiting({ kind: "read" }).length, requested);
     cluster.finish();
   }
 });
 
-test("get: one owner is read without a message, and nothing stays open", () => {
+test("get: R=1 sends no message and leaves no open request", () => {
   const cluster = clusterWith("x");
-  const id = cluster.ask("a", { operation: "get", r: "one" });
+  const id = cluster.submit("a", { operation: "get", r: "one" });
   assert.deepEqual(valuesOf(cluster.reply(id)), ["x"]);
   assert.equal(cluster.at("a").node.openRequests, 0);
 });
 
-test("get: an answer that comes twice is one owner", () => {
+test("get: duplicate responses count as one replica", () => {
   const cluster = clusterWith("x");
-  const id = cluster.ask("a", { operation: "get", r: "all" });
+  const id = cluster.submit("a", { operation: "get", r: "all" });
   cluster.drop({ kind: "read", to: "c" });
   cluster.deliver({ kind: "read" });
   const [same] = cluster.drop({ kind: "digest-match" });
   for (let copy = 0; copy < 5; copy++) cluster.receive("b", "a", same!.message);
   assert.ok(!cluster.replies.has(id));
-  cluster.pass(1000);
+  cluster.advance(1000);
   assert.deepEqual(numbersOf(cluster.reply(id)), ["QUORUM_NOT_MET", 3, 2]);
   cluster.finish();
 });
 
-test("get: an answer from somebody who is no owner counts for nothing", () => {
+test("get: ignores responses from non-replicas", () => {
   const cluster = clusterWith("x", { others: 1 });
-  const id = cluster.ask("a", { operation: "get", r: "all" });
+  const id = cluster.submit("a", { operation: "get", r: "all" });
   cluster.deliver({ kind: "read", to: "b" });
   const [same] = cluster.drop({ kind: "digest-match" });
   for (const outsider of ["x", "nobody"]) cluster.receive(outsider, "a", same!.message);
@@ -98,104 +98,104 @@ test("get: an answer from somebody who is no owner counts for nothing", () => {
   cluster.finish();
 });
 
-test("get: the others are asked when the first is silent for too long", () => {
+test("get: sends a speculative read when the first replica does not respond in time", () => {
   const cluster = clusterWith("x", { config: { speculativeReadDelayMs: 20 } });
-  const id = cluster.ask("a", { operation: "get" });
+  const id = cluster.submit("a", { operation: "get" });
   const [first] = cluster.drop({ kind: "read" });
-  cluster.pass(19);
+  cluster.advance(19);
   assert.equal(cluster.waiting().length, 0);
-  cluster.pass(1);
-  const [spare] = cluster.waiting({ kind: "read" });
-  assert.ok(spare !== undefined && spare.to !== first!.to);
+  cluster.advance(1);
+  const [speculative] = cluster.waiting({ kind: "read" });
+  assert.ok(speculative !== undefined && speculative.to !== first!.to);
   assert.deepEqual(
     cluster
       .at("a")
       .eventsOf("speculative-read-sent")
       .map(({ peer }) => peer),
-    [spare.to],
+    [speculative.to],
   );
   cluster.run();
   assert.deepEqual(valuesOf(cluster.reply(id)), ["x"]);
   cluster.finish();
 });
 
-test("get: no spare is asked once it is answered, and none when everybody was asked", () => {
+test("get: sends no speculative read after completion or when all replicas were queried", () => {
   const cluster = clusterWith("x");
   cluster.get("a");
-  cluster.ask("a", { operation: "get", r: "all" });
+  cluster.submit("a", { operation: "get", r: "all" });
   cluster.drop();
-  cluster.pass(500);
+  cluster.advance(500);
   assert.deepEqual(cluster.at("a").eventsOf("speculative-read-sent"), []);
   cluster.finish();
 });
 
-test("get: an owner that is lost while asked is replaced at once by another", () => {
+test("get: immediately queries another replica when one disconnects", () => {
   const cluster = clusterWith("x");
-  const id = cluster.ask("a", { operation: "get" });
+  const id = cluster.submit("a", { operation: "get" });
   const [first] = cluster.drop({ kind: "read" });
-  cluster.unlink("a", first!.to);
+  cluster.disconnect("a", first!.to);
   cluster.run();
   assert.deepEqual(valuesOf(cluster.reply(id)), ["x"]);
   cluster.finish();
 });
 
-test("get: for one owner that is lost one other is asked, not one for each that is waited for", () => {
+test("get: queries exactly one more replica per disconnected replica", () => {
   const cluster = clusterWith("x", { owners: 5 });
-  const id = cluster.ask("a", { operation: "get", r: 3 });
-  const asked = cluster.drop({ kind: "read" });
-  assert.equal(asked.length, 2);
-  cluster.unlink("a", asked[0]!.to);
+  const id = cluster.submit("a", { operation: "get", r: 3 });
+  const requested = cluster.drop({ kind: "read" });
+  assert.equal(requested.length, 2);
+  cluster.disconnect("a", requested[0]!.to);
   assert.equal(cluster.waiting({ kind: "read" }).length, 1);
-  cluster.transit.push(asked[1]!);
+  cluster.transit.push(requested[1]!);
   cluster.run();
   assert.deepEqual(valuesOf(cluster.reply(id)), ["x"]);
   cluster.finish();
 });
 
-test("get: too few owners to reach is said at once, with both numbers", () => {
+test("get: fails immediately with needed and got when too few replicas are reachable", () => {
   const cluster = clusterWith("x");
-  cluster.unlink("a", "b");
-  cluster.unlink("a", "c");
-  const id = cluster.ask("a", { operation: "get" });
+  cluster.disconnect("a", "b");
+  cluster.disconnect("a", "c");
+  const id = cluster.submit("a", { operation: "get" });
   assert.deepEqual(numbersOf(cluster.reply(id)), ["QUORUM_NOT_MET", 2, 1]);
   assert.equal(cluster.at("a").node.openRequests, 0);
 });
 
-test("get: the last owner that could answer is lost while it is waited for", () => {
+test("get: fails immediately when a required replica disconnects", () => {
   const cluster = clusterWith("x");
-  const id = cluster.ask("a", { operation: "get", r: "all" });
+  const id = cluster.submit("a", { operation: "get", r: "all" });
   cluster.drop();
-  cluster.unlink("a", "c");
+  cluster.disconnect("a", "c");
   assert.deepEqual(numbersOf(cluster.reply(id)), ["QUORUM_NOT_MET", 3, 1]);
   cluster.finish();
 });
 
-test("get: silence to the end is not an absent value", () => {
+test("get: a timeout is QUORUM_NOT_MET, not an absent value", () => {
   const cluster = clusterWith("x");
-  const id = cluster.ask("a", { operation: "get", timeoutMs: 100 });
+  const id = cluster.submit("a", { operation: "get", timeoutMs: 100 });
   cluster.drop();
-  cluster.pass(30);
+  cluster.advance(30);
   cluster.drop();
-  cluster.pass(69);
+  cluster.advance(69);
   assert.ok(!cluster.replies.has(id));
-  cluster.pass(1);
+  cluster.advance(1);
   assert.deepEqual(numbersOf(cluster.reply(id)), ["QUORUM_NOT_MET", 2, 1]);
   cluster.finish();
 });
 
-test("get: a time-out shorter than the spare's wait is kept", () => {
+test("get: honors a timeout shorter than the speculative read delay", () => {
   const cluster = clusterWith("x", { config: { speculativeReadDelayMs: 500 } });
-  const id = cluster.ask("a", { operation: "get", timeoutMs: 40 });
+  const id = cluster.submit("a", { operation: "get", timeoutMs: 40 });
   cluster.drop();
-  cluster.pass(40);
-  assert.equal(wordOf(cluster.reply(id)), "QUORUM_NOT_MET");
+  cluster.advance(40);
+  assert.equal(kindOrCode(cluster.reply(id)), "QUORUM_NOT_MET");
   cluster.finish();
 });
 
-test("get: a row that cannot be read does not count as an absent one, wherever it is", () => {
+test("get: an unreadable local or remote row does not count as absent", () => {
   for (const damaged of ["a", "b"]) {
     const cluster = clusterWith("x");
-    cluster.unlink("a", "c");
+    cluster.disconnect("a", "c");
     cluster.at(damaged).damage(KEY);
     const got = damaged === "a" ? 0 : 1;
     assert.deepEqual(numbersOf(cluster.get("a")), ["QUORUM_NOT_MET", 2, got], damaged);
@@ -203,7 +203,7 @@ test("get: a row that cannot be read does not count as an absent one, wherever i
   }
 });
 
-test("get: a row whose bytes are no row is a damaged one, at this node and at another", () => {
+test("get: a local or remote row that cannot be decoded is treated as damaged", () => {
   for (const scrambled of ["a", "b"]) {
     for (const r of [1, 2]) {
       const cluster = clusterWith("x");
@@ -211,36 +211,40 @@ test("get: a row whose bytes are no row is a damaged one, at this node and at an
       const outcome = cluster.get("a", { r });
       assert.deepEqual(valuesOf(outcome), ["x"]);
       const bit = scrambled === "a" ? 1 : 2;
-      assert.equal(receiptOf(outcome).answered & bit, 0, "the damaged row was not an answer");
-      // One answer is not enough to mend from: it might miss an acknowledged write.
+      assert.equal(
+        receiptOf(outcome).answered & bit,
+        0,
+        "the damaged row did not count as a response",
+      );
+      // One response is not enough for a repair, because it might miss an acknowledged write.
       if (r === 1) cluster.get("a", { r: 2 });
-      assert.deepEqual(cluster.at(scrambled).values(), ["x"], "and was mended");
+      assert.deepEqual(cluster.at(scrambled).values(), ["x"], "the row was repaired");
       cluster.finish();
     }
   }
 });
 
-test("get: an unreadable row is not mended from an owner that missed the write", () => {
+test("get: an unreadable row is not repaired from a replica that missed the write", () => {
   const cluster = new SmallCluster();
-  cluster.unlink("a", "c");
-  cluster.unlink("b", "c");
-  assert.equal(wordOf(cluster.put("a", "kept")), "stored");
-  cluster.link("a", "c");
-  cluster.unlink("a", "b");
+  cluster.disconnect("a", "c");
+  cluster.disconnect("b", "c");
+  assert.equal(kindOrCode(cluster.put("a", "kept")), "stored");
+  cluster.connect("a", "c");
+  cluster.disconnect("a", "b");
   cluster.at("a").damage(KEY);
-  // Only c can be asked, and c missed the write.
+  // Only c is reachable, and c missed the write.
   assert.deepEqual(valuesOf(cluster.get("a", { r: 1 })), []);
-  assert.ok(cluster.at("a").isDamaged(KEY), "c alone does not make the row good");
-  assert.equal(wordOf(cluster.get("a", { r: 2 })), "QUORUM_NOT_MET");
-  cluster.link("a", "b");
+  assert.ok(cluster.at("a").isDamaged(KEY), "the response of c alone does not repair the row");
+  assert.equal(kindOrCode(cluster.get("a", { r: 2 })), "QUORUM_NOT_MET");
+  cluster.connect("a", "b");
   assert.deepEqual(valuesOf(cluster.get("a", { r: 2 })), ["kept"]);
   assert.ok(!cluster.at("a").isDamaged(KEY));
   cluster.finish();
 });
 
-test("get: siblings are counted, and folded when equal", () => {
+test("get: equal siblings are returned once, and the context covers them all", () => {
   const cluster = new SmallCluster();
-  for (const at of ["a", "b"]) cluster.ask(at, { operation: "put", value: bytesOf("twin") });
+  for (const at of ["a", "b"]) cluster.submit(at, { operation: "put", value: bytesOf("twin") });
   cluster.run();
   const outcome = cluster.get("c");
   assert.deepEqual(valuesOf(outcome), ["twin"]);
@@ -252,7 +256,7 @@ test("get: siblings are counted, and folded when equal", () => {
 
 function clusterWith(text: string, options: ClusterOptions = {}): SmallCluster {
   const cluster = new SmallCluster(options);
-  assert.equal(wordOf(cluster.put("a", text)), "stored");
+  assert.equal(kindOrCode(cluster.put("a", text)), "stored");
   return cluster;
 }
 
@@ -261,7 +265,7 @@ function contextOf(outcome: Outcome): Uint8Array {
 }
 
 function receiptOf(outcome: Outcome): CoreReceipt {
-  assert.ok(outcome.kind !== "failed", wordOf(outcome));
+  assert.ok(outcome.kind !== "failed", kindOrCode(outcome));
   return outcome.receipt;
 }
 

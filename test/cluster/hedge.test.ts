@@ -1,64 +1,63 @@
 /**
- * One further owner is asked when the asked one takes longer than it usually does: when, whom, how
- * often, and what comes of it.
+ * Hedged reads: one extra replica is queried when the first takes longer than its typical latency.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { NodeConfig } from "#src/core/protocol/config.ts";
-import { SmallCluster, valuesOf, wordOf } from "../support/small-cluster.ts";
+import { SmallCluster, valuesOf, kindOrCode } from "../support/small-cluster.ts";
 
-/** Every owner has answered reads of `a` within so many milliseconds. */
-function clusterWith(usualMs: number, config: Partial<NodeConfig> = {}): SmallCluster {
+/** Returns a cluster in which every replica has responded to reads from `a` in the given time. */
+function clusterWith(typicalMs: number, config: Partial<NodeConfig> = {}): SmallCluster {
   const cluster = new SmallCluster({ config: { speculativeReadDelayMs: 50, ...config } });
   cluster.put("a", "x");
-  answerAll(cluster, usualMs, 80);
+  answerAll(cluster, typicalMs, 80);
   return cluster;
 }
 
-/** So many reads that every owner answers, after so many milliseconds. */
+/** Runs `count` reads to which every replica responds after `afterMs`. */
 function answerAll(cluster: SmallCluster, afterMs: number, count: number): void {
   for (let round = 0; round < count; round++) {
-    cluster.ask("a", { operation: "get", r: "all" });
+    cluster.submit("a", { operation: "get", r: "all" });
     cluster.deliver({ kind: "read" });
-    cluster.pass(afterMs);
+    cluster.advance(afterMs);
     cluster.run();
   }
 }
 
-/** The milliseconds after which further reads left, when nobody answers the first. */
-function askedAfter(cluster: SmallCluster, withinMs: number): number[] {
-  cluster.ask("a", { operation: "get" });
+/** Starts a read that gets no responses, and returns the times at which extra reads are sent. */
+function extraReadTimes(cluster: SmallCluster, withinMs: number): number[] {
+  cluster.submit("a", { operation: "get" });
   cluster.drop({ kind: "read" });
   const times: number[] = [];
   for (let ms = 1; ms <= withinMs; ms++) {
-    cluster.pass(1);
+    cluster.advance(1);
     for (const _read of cluster.drop({ kind: "read" })) times.push(ms);
   }
   return times;
 }
 
-test("hedge: one more is asked soon after the usual time, and nobody else before spareAfterMs", () => {
+test("hedge: queries one more replica shortly after the typical latency", () => {
   const cluster = clusterWith(4);
-  const times = askedAfter(cluster, 100);
+  const times = extraReadTimes(cluster, 100);
   assert.equal(times.length, 1, times.join());
   assert.ok(times[0]! >= 4 && times[0]! <= 6, times.join());
   assert.equal(cluster.at("a").eventsOf("hedge-sent").length, 1);
   assert.equal(cluster.at("a").eventsOf("speculative-read-sent").length, 0);
 });
 
-test("hedge: of five owners one is asked first, and the rest at spareAfterMs", () => {
+test("hedge: with five replicas, hedges to one and queries the rest at speculativeReadDelayMs", () => {
   const cluster = new SmallCluster({ owners: 5, config: { speculativeReadDelayMs: 50 } });
   answerAll(cluster, 4, 80);
-  const [first, ...rest] = askedAfter(cluster, 100);
+  const [first, ...rest] = extraReadTimes(cluster, 100);
   assert.ok(first! >= 4 && first! <= 6, `${first}`);
   assert.deepEqual(rest, [50]);
 });
 
-test("hedge: its answer counts, and is said to have won", () => {
+test("hedge: its response counts and is reported as a win", () => {
   const cluster = clusterWith(4);
-  const id = cluster.ask("a", { operation: "get" });
+  const id = cluster.submit("a", { operation: "get" });
   const [slow] = cluster.drop({ kind: "read" });
-  cluster.pass(10);
+  cluster.advance(10);
   const [hedge] = cluster.waiting({ kind: "read" });
   assert.notEqual(hedge!.to, slow!.to);
   cluster.run();
@@ -72,11 +71,11 @@ test("hedge: its answer counts, and is said to have won", () => {
   cluster.finish();
 });
 
-test("hedge: when the asked owner answers first, the further one has not won", () => {
+test("hedge: is not reported as a win when the first replica responds first", () => {
   const cluster = clusterWith(4);
-  const id = cluster.ask("a", { operation: "get" });
+  const id = cluster.submit("a", { operation: "get" });
   const [slow] = cluster.drop({ kind: "read" });
-  cluster.pass(10);
+  cluster.advance(10);
   const [hedge] = cluster.drop({ kind: "read" });
   cluster.transit.push(slow!);
   cluster.run();
@@ -86,19 +85,19 @@ test("hedge: when the asked owner answers first, the further one has not won", (
   assert.equal(cluster.at("a").eventsOf("hedge-won").length, 0);
 });
 
-test("hedge: owners as quick as they may be are given a millisecond, unknown ones spareAfterMs", () => {
-  assert.deepEqual(askedAfter(clusterWith(0), 100), [1]);
+test("hedge: waits at least 1 ms, or speculativeReadDelayMs if the latency is unknown", () => {
+  assert.deepEqual(extraReadTimes(clusterWith(0), 100), [1]);
   assert.deepEqual(
-    askedAfter(new SmallCluster({ config: { speculativeReadDelayMs: 50 } }), 100),
+    extraReadTimes(new SmallCluster({ config: { speculativeReadDelayMs: 50 } }), 100),
     [50],
   );
 });
 
-test("hedge: without a share it waits for spareAfterMs, as it does when the budget is spent", () => {
-  assert.deepEqual(askedAfter(clusterWith(4, { hedgeRatio: 0 }), 100), [50]);
+test("hedge: waits for speculativeReadDelayMs if hedgeRatio is 0 or the budget is spent", () => {
+  assert.deepEqual(extraReadTimes(clusterWith(4, { hedgeRatio: 0 }), 100), [50]);
   const cluster = clusterWith(4, { hedgeRatio: 0.001, requestTimeoutMs: 60 });
   const all = Array.from({ length: 30 }, () => {
-    const [first] = askedAfter(cluster, 100);
+    const [first] = extraReadTimes(cluster, 100);
     answerAll(cluster, 4, 20);
     return first!;
   });
@@ -107,21 +106,21 @@ test("hedge: without a share it waits for spareAfterMs, as it does when the budg
   assert.equal(cluster.at("a").eventsOf("hedge-sent").length, 20);
 });
 
-test("hedge: a node with much to do asks nobody twice", () => {
+test("hedge: a node under load does not hedge", () => {
   const cluster = clusterWith(4, { inFlightMax: 4 });
-  for (let count = 0; count < 3; count++) cluster.ask("a", { operation: "get" });
+  for (let count = 0; count < 3; count++) cluster.submit("a", { operation: "get" });
   cluster.drop();
-  cluster.pass(49);
+  cluster.advance(49);
   assert.equal(cluster.waiting({ kind: "read" }).length, 0);
-  cluster.pass(1);
+  cluster.advance(1);
   assert.equal(cluster.waiting({ kind: "read" }).length, 3);
 });
 
-test("hedge: with nobody left to ask, none is asked and none is paid for", () => {
+test("hedge: is not sent when all replicas were already queried", () => {
   const cluster = clusterWith(4);
-  assert.equal(wordOf(cluster.get("a", { r: "all" })), "found");
-  cluster.ask("a", { operation: "get", r: "all" });
+  assert.equal(kindOrCode(cluster.get("a", { r: "all" })), "found");
+  cluster.submit("a", { operation: "get", r: "all" });
   cluster.drop();
-  cluster.pass(40);
+  cluster.advance(40);
   assert.equal(cluster.at("a").eventsOf("hedge-sent").length, 0);
 });

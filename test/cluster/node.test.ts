@@ -6,44 +6,44 @@ import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
 import { deleteDelta } from "#src/core/model/causality/record.ts";
 import type { Message } from "#src/core/node/messages.ts";
 import { GOODBYE, hello, read, readRepair, write } from "#src/core/protocol/messages.ts";
-import { bytesOf, KEY, SmallCluster, valuesOf, wordOf } from "../support/small-cluster.ts";
+import { bytesOf, KEY, SmallCluster, valuesOf, kindOrCode } from "../support/small-cluster.ts";
 
 const ABSENT = { high: 0, low: 0 };
 
-test("node: an owner that is ahead refuses a write, which goes on when its coordinator has learned the layout", () => {
+test("node: a write rejected for a stale epoch continues once the coordinator has the new layout", () => {
   const cluster = new SmallCluster();
   cluster.put("a", "v");
   cluster.receive("c", "b", layoutResponse(cluster.layout(2, ["a", "b", "c"], 3)));
   cluster.complete();
-  const id = cluster.ask("a", { operation: "put", value: bytesOf("w"), w: 3 });
+  const id = cluster.submit("a", { operation: "put", value: bytesOf("w"), w: 3 });
   cluster.deliver({ kind: "write" });
-  const [refused] = cluster.waiting({ kind: "rejected", from: "b" });
-  assert.ok(refused?.message.kind === "rejected" && refused.message.reason === "stale-epoch");
+  const [rejected] = cluster.waiting({ kind: "rejected", from: "b" });
+  assert.ok(rejected?.message.kind === "rejected" && rejected.message.reason === "stale-epoch");
   cluster.run();
-  assert.equal(wordOf(cluster.reply(id)), "stored");
+  assert.equal(kindOrCode(cluster.reply(id)), "stored");
   for (const name of ["a", "b", "c"]) assert.equal(cluster.at(name).node.layout.epoch, 2, name);
   assert.deepEqual(valuesOf(cluster.get("c")), ["w"]);
   cluster.finish();
 });
 
-test("node: an owner that is behind keeps a write until it has learned the layout", () => {
+test("node: a replica with an older layout buffers a write until it has the new layout", () => {
   const cluster = new SmallCluster();
   cluster.receive("c", "a", layoutResponse(cluster.layout(2, ["a", "b", "c"], 3)));
   cluster.complete();
-  const id = cluster.ask("a", { operation: "put", value: bytesOf("w"), w: 3 });
+  const id = cluster.submit("a", { operation: "put", value: bytesOf("w"), w: 3 });
   cluster.deliver({ kind: "write" });
   assert.equal(cluster.waiting({ kind: "rejected" }).length, 0);
   cluster.run();
-  assert.equal(wordOf(cluster.reply(id)), "stored");
+  assert.equal(kindOrCode(cluster.reply(id)), "stored");
   assert.equal(cluster.at("b").node.layout.epoch, 2);
   cluster.finish();
 });
 
-test("node: a hello of a newer layout is answered by asking for it", () => {
+test("node: requests the layout when a hello announces a newer epoch", () => {
   const cluster = new SmallCluster();
   cluster.receive("c", "a", layoutResponse(cluster.layout(7, ["b", "c", "a"], 3)));
   cluster.complete();
-  cluster.link("a", "b");
+  cluster.connect("a", "b");
   cluster.run();
   assert.deepEqual(
     ["a", "b", "c"].map((name) => cluster.at(name).node.layout.epoch),
@@ -54,7 +54,7 @@ test("node: a hello of a newer layout is answered by asking for it", () => {
   ]);
 });
 
-test("node: an older layout, an equal one, and one of another cluster are not adopted", () => {
+test("node: does not adopt a layout with an older or equal epoch, or from another cluster", () => {
   const cluster = new SmallCluster();
   const current = cluster.layout(5, ["a", "b", "c"], 3);
   cluster.receive("b", "a", layoutResponse(current));
@@ -69,7 +69,7 @@ test("node: an older layout, an equal one, and one of another cluster are not ad
   assert.equal(cluster.at("a").node.layout, current);
 });
 
-test("node: what it does not own it neither reads nor writes for others", () => {
+test("node: rejects replica reads and writes for partitions that it does not own", () => {
   const cluster = new SmallCluster({ others: 1 });
   const delta = encodeRecord(deleteDelta([createEntry({ high: 1, low: 1, epoch: 1 }, 1)]));
   for (const message of [read(1, 1, 100, KEY, ABSENT), write(2, 1, 0, 100, KEY, delta)]) {
@@ -91,7 +91,7 @@ test("node: what it does not own it neither reads nor writes for others", () => 
   assert.equal(cluster.at("x").record().context.length, 0);
 });
 
-test("node: messages whose time is over, or that make no sense, are dropped and noted", () => {
+test("node: drops expired and invalid messages and emits an event for each", () => {
   const cluster = new SmallCluster();
   const delta = encodeRecord(deleteDelta([createEntry({ high: 1, low: 1, epoch: 1 }, 1)]));
   const table: readonly [Message, string][] = [
@@ -114,10 +114,10 @@ test("node: messages whose time is over, or that make no sense, are dropped and 
   assert.equal(cluster.at("a").record().context.length, 0);
 });
 
-test("node: replies for another operation's number, or of the wrong kind, change nothing", () => {
+test("node: ignores a response whose kind does not match the request", () => {
   const cluster = new SmallCluster();
   cluster.put("a", "v");
-  const id = cluster.ask("a", { operation: "get", r: 3 });
+  const id = cluster.submit("a", { operation: "get", r: 3 });
   const sent = cluster.drop({ kind: "read" });
   const [first] = sent;
   assert.ok(first?.message.kind === "read");
@@ -134,20 +134,20 @@ test("node: replies for another operation's number, or of the wrong kind, change
   cluster.finish();
 });
 
-test("node: a connection that comes again is used again", () => {
+test("node: uses a peer again after it reconnects", () => {
   const cluster = new SmallCluster();
-  for (const other of ["b", "c"]) cluster.unlink("a", other);
-  assert.equal(wordOf(cluster.put("a", "v")), "QUORUM_NOT_MET");
-  cluster.link("a", "c");
-  assert.equal(wordOf(cluster.put("a", "v")), "stored");
+  for (const other of ["b", "c"]) cluster.disconnect("a", other);
+  assert.equal(kindOrCode(cluster.put("a", "v")), "QUORUM_NOT_MET");
+  cluster.connect("a", "c");
+  assert.equal(kindOrCode(cluster.put("a", "v")), "stored");
   assert.deepEqual(valuesOf(cluster.get("c")), ["v"]);
   const { events } = cluster.at("a");
-  const args = events.flatMap((event) =>
+  const peerEvents = events.flatMap((event) =>
     event.kind === "peer-connected" || event.kind === "peer-lost"
       ? [`${event.kind} ${event.peer}`]
       : [],
   );
-  assert.deepEqual(args, [
+  assert.deepEqual(peerEvents, [
     "peer-connected b",
     "peer-connected c",
     "peer-lost b",
@@ -157,10 +157,10 @@ test("node: a connection that comes again is used again", () => {
   cluster.finish();
 });
 
-test("node: numbers of requests differ from one life of a node to the next", () => {
+test("node: request IDs start at a random number", () => {
   const numbers = ["a", "b", "c"].map((at) => {
     const cluster = new SmallCluster();
-    cluster.ask(at, { operation: "put" });
+    cluster.submit(at, { operation: "put" });
     const { message } = cluster.waiting({ kind: "write" })[0]!;
     assert.ok(message.kind === "write");
     return message.id;
@@ -169,11 +169,11 @@ test("node: numbers of requests differ from one life of a node to the next", () 
   assert.ok(numbers.every((id) => Number.isSafeInteger(id) && id < 2 ** 48 + 10));
 });
 
-test("node: a goodbye of somebody unknown, and one that comes twice, do no harm", () => {
+test("node: tolerates a duplicate goodbye and one from an unknown node", () => {
   const cluster = new SmallCluster();
   cluster.receive("nobody", "a", GOODBYE);
   cluster.receive("b", "a", GOODBYE);
   cluster.receive("b", "a", GOODBYE);
-  assert.equal(wordOf(cluster.put("a", "v")), "stored", "c is there");
+  assert.equal(kindOrCode(cluster.put("a", "v")), "stored", "c is still connected");
   cluster.finish();
 });

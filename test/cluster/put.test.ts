@@ -2,14 +2,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Outcome } from "#src/core/protocol/outcomes.ts";
 import type { BucketMode } from "#src/core/protocol/requests.ts";
-import { bytesOf, KEY, SmallCluster, valuesOf, wordOf } from "../support/small-cluster.ts";
+import { bytesOf, KEY, SmallCluster, valuesOf, kindOrCode } from "../support/small-cluster.ts";
 
 const MODES: readonly BucketMode[] = ["overwrite", "siblings", "lww", "merge"];
 
-test("put: what was stored is found at every owner, in every mode", () => {
+test("put: a stored value is readable through every replica, in every mode", () => {
   for (const mode of MODES) {
     const cluster = new SmallCluster();
-    assert.equal(wordOf(cluster.put("a", "one", { mode })), "stored");
+    assert.equal(kindOrCode(cluster.put("a", "one", { mode })), "stored");
     for (const name of ["a", "b", "c"]) {
       assert.deepEqual(valuesOf(cluster.get(name, { mode })), ["one"]);
       assert.deepEqual(cluster.at(name).values(), ["one"]);
@@ -18,7 +18,7 @@ test("put: what was stored is found at every owner, in every mode", () => {
   }
 });
 
-test("put: every number of owners and every level", () => {
+test("put: works with every replica count and level", () => {
   for (let owners = 1; owners <= 5; owners++) {
     for (let level = 1; level <= owners; level++) {
       const cluster = new SmallCluster({ owners });
@@ -31,13 +31,13 @@ test("put: every number of owners and every level", () => {
   }
 });
 
-test("put: two hundred blind ones leave one value, from one node or from all in turn", () => {
+test("put: 200 blind puts leave one value, through one coordinator or several", () => {
   for (const mode of ["overwrite", "lww"] as const) {
     for (const coordinators of ["a", "abc"]) {
       const cluster = new SmallCluster();
       for (let count = 0; count < 200; count++) {
         const at = coordinators[count % coordinators.length]!;
-        assert.equal(wordOf(cluster.put(at, `value ${count}`, { mode })), "stored");
+        assert.equal(kindOrCode(cluster.put(at, `value ${count}`, { mode })), "stored");
       }
       assert.deepEqual(valuesOf(cluster.get("b", { mode })), ["value 199"]);
       assert.equal(cluster.at("c").record().dots.length, 1);
@@ -46,13 +46,13 @@ test("put: two hundred blind ones leave one value, from one node or from all in 
   }
 });
 
-test("put: one owner that misses blind ones never holds more values than there are coordinators", () => {
+test("put: a replica that misses blind puts holds at most one value per coordinator", () => {
   const cluster = new SmallCluster();
   for (let count = 0; count < 100; count++) {
     const at = "abc"[count % 3]!;
-    cluster.ask(at, { operation: "put", value: bytesOf(`${count}`) });
+    cluster.submit(at, { operation: "put", value: bytesOf(`${count}`) });
     cluster.complete();
-    // The third owner of each hears nothing of it.
+    // One of the three replicas misses each write.
     cluster.drop({ kind: "write", to: "abc"[(count + 2) % 3]! });
     cluster.run();
     for (const name of "abc") assert.ok(cluster.at(name).values().length <= 3);
@@ -61,7 +61,7 @@ test("put: one owner that misses blind ones never holds more values than there a
   cluster.finish();
 });
 
-test("put: blind ones in a bucket of siblings are concurrent, and none is lost", () => {
+test("put: blind puts in a siblings bucket are concurrent, and none is lost", () => {
   for (const mode of ["siblings", "merge"] as const) {
     const cluster = new SmallCluster();
     for (let count = 0; count < 10; count++) cluster.put("abc"[count % 3]!, `${count}`, { mode });
@@ -71,7 +71,7 @@ test("put: blind ones in a bucket of siblings are concurrent, and none is lost",
   }
 });
 
-test("put: two with one context are siblings, and a put with the context of both ends them", () => {
+test("put: two puts with the same context become siblings, and a put that saw both replaces them", () => {
   for (const mode of ["overwrite", "siblings", "merge"] as const) {
     const cluster = new SmallCluster();
     const first = contextOf(cluster.put("a", "first", { mode }));
@@ -85,13 +85,13 @@ test("put: two with one context are siblings, and a put with the context of both
   }
 });
 
-test("put: in an lww bucket the newest of two concurrent ones is shown alone, everywhere the same", () => {
+test("put: in an lww bucket, every replica returns only the newest of two concurrent values", () => {
   const cluster = new SmallCluster();
   for (const [at, text, wallMs] of [
     ["a", "late", 9000],
     ["b", "early", 8000],
   ] as const) {
-    cluster.ask(at, { operation: "put", mode: "lww", value: bytesOf(text), wallMs });
+    cluster.submit(at, { operation: "put", mode: "lww", value: bytesOf(text), wallMs });
   }
   cluster.run();
   for (const name of "abc") {
@@ -104,7 +104,7 @@ test("put: in an lww bucket the newest of two concurrent ones is shown alone, ev
   cluster.finish();
 });
 
-test("put: in an lww bucket a context adds to what is replaced, and never takes away", () => {
+test("put: in an lww bucket, a stale context does not reduce the set of replaced values", () => {
   const cluster = new SmallCluster();
   const { context } = cluster.put("a", "first", { mode: "lww" });
   cluster.put("b", "second", { mode: "lww" });
@@ -113,7 +113,7 @@ test("put: in an lww bucket a context adds to what is replaced, and never takes 
   cluster.finish();
 });
 
-test("put: a clock far in the future does not make a value that cannot be overwritten", () => {
+test("put: a value with a timestamp far in the future can still be overwritten", () => {
   for (const mode of MODES) {
     const cluster = new SmallCluster();
     const stored = cluster.put("a", "from the future", { mode, wallMs: 2 ** 47 });
@@ -123,7 +123,7 @@ test("put: a clock far in the future does not make a value that cannot be overwr
   }
 });
 
-test("put: its own answer's context is enough for the next put of the same client", () => {
+test("put: the returned context is sufficient for the client's next put", () => {
   const cluster = new SmallCluster();
   let context = contextOf(cluster.put("a", "0"));
   for (let count = 1; count < 20; count++) {
@@ -133,7 +133,7 @@ test("put: its own answer's context is enough for the next put of the same clien
   cluster.finish();
 });
 
-test("put: the context of a blind one in a bucket of siblings covers that one only", () => {
+test("put: the context of a blind put in a siblings bucket covers only that put", () => {
   const cluster = new SmallCluster();
   cluster.put("a", "theirs", { mode: "siblings" });
   const mine = contextOf(cluster.put("a", "mine", { mode: "siblings" }));
@@ -142,27 +142,27 @@ test("put: the context of a blind one in a bucket of siblings covers that one on
   cluster.finish();
 });
 
-test("put: an empty value is a value", () => {
+test("put: an empty value is stored and returned", () => {
   const cluster = new SmallCluster();
   cluster.put("a", "");
   assert.deepEqual(valuesOf(cluster.get("b")), [""]);
   cluster.finish();
 });
 
-test("put: is answered when W distinct owners hold it durably, not before", () => {
+test("put: is acknowledged only when W distinct replicas have stored it durably", () => {
   const cluster = new SmallCluster();
-  const id = cluster.ask("a", { operation: "put", value: bytesOf("x"), w: 2 });
+  const id = cluster.submit("a", { operation: "put", value: bytesOf("x"), w: 2 });
   const [toB] = cluster.drop({ kind: "write", to: "b" });
   cluster.drop({ kind: "write", to: "c" });
   for (const member of cluster.members.values()) member.isDiskHeld = true;
   cluster.run();
-  assert.ok(!cluster.replies.has(id), "its own disk has not finished");
+  assert.ok(!cluster.replies.has(id), "the coordinator's disk write has not completed");
   cluster.at("a").isDiskHeld = false;
   cluster.run();
-  assert.ok(!cluster.replies.has(id), "one owner holds it");
+  assert.ok(!cluster.replies.has(id), "only one replica has stored it");
   cluster.transit.push(toB!);
   cluster.run();
-  assert.ok(!cluster.replies.has(id), "the disk of the second has not finished");
+  assert.ok(!cluster.replies.has(id), "the second replica's disk write has not completed");
   cluster.at("b").isDiskHeld = false;
   cluster.complete();
   cluster.deliver({ kind: "write-ack", from: "b" });
@@ -180,23 +180,23 @@ test("put: is answered when W distinct owners hold it durably, not before", () =
   cluster.finish();
 });
 
-test("put: an acknowledgement that comes twice is one owner", () => {
+test("put: duplicate acknowledgments count as one replica", () => {
   const cluster = new SmallCluster();
-  const id = cluster.ask("a", { operation: "put", value: bytesOf("x"), w: 3 });
+  const id = cluster.submit("a", { operation: "put", value: bytesOf("x"), w: 3 });
   cluster.drop({ kind: "write", to: "c" });
   cluster.deliver();
   cluster.complete();
   const [written] = cluster.drop({ kind: "write-ack", from: "b" });
   for (let copy = 0; copy < 5; copy++) cluster.receive("b", "a", written!.message);
   assert.ok(!cluster.replies.has(id));
-  cluster.pass(2000);
-  assert.equal(wordOf(cluster.reply(id)), "OUTCOME_UNKNOWN");
+  cluster.advance(2000);
+  assert.equal(kindOrCode(cluster.reply(id)), "OUTCOME_UNKNOWN");
   cluster.finish();
 });
 
-test("put: a write that comes twice is stored once and acknowledged twice", () => {
+test("put: a duplicated write is stored once", () => {
   const cluster = new SmallCluster();
-  cluster.ask("a", { operation: "put", value: bytesOf("x") });
+  cluster.submit("a", { operation: "put", value: bytesOf("x") });
   const [write] = cluster.waiting({ kind: "write", to: "b" });
   cluster.transit.push(write!, write!);
   cluster.run();
@@ -205,55 +205,55 @@ test("put: a write that comes twice is stored once and acknowledged twice", () =
   cluster.finish();
 });
 
-test("put: with too few owners reachable nothing is stored anywhere", () => {
+test("put: stores nothing when too few replicas are reachable", () => {
   const cluster = new SmallCluster();
-  cluster.unlink("a", "b");
-  cluster.unlink("a", "c");
-  const refused = cluster.put("a", "x");
-  assert.deepEqual(numbersOf(refused), ["QUORUM_NOT_MET", 2, 1]);
+  cluster.disconnect("a", "b");
+  cluster.disconnect("a", "c");
+  const rejected = cluster.put("a", "x");
+  assert.deepEqual(numbersOf(rejected), ["QUORUM_NOT_MET", 2, 1]);
   for (const name of "abc") assert.equal(cluster.at(name).record().context.length, 0);
-  assert.equal(wordOf(cluster.put("a", "x", { w: 1 })), "stored");
+  assert.equal(kindOrCode(cluster.put("a", "x", { w: 1 })), "stored");
   cluster.finish();
 });
 
-test("put: after the write was sent silence is an unknown outcome, and the write may have happened", () => {
+test("put: a timeout after sending is OUTCOME_UNKNOWN, and the write may have taken effect", () => {
   const cluster = new SmallCluster();
-  const id = cluster.ask("a", { operation: "put", value: bytesOf("x"), timeoutMs: 300 });
+  const id = cluster.submit("a", { operation: "put", value: bytesOf("x"), timeoutMs: 300 });
   cluster.deliver({ kind: "write", to: "b" });
   cluster.complete();
   cluster.drop({});
-  cluster.pass(299);
+  cluster.advance(299);
   assert.ok(!cluster.replies.has(id));
-  cluster.pass(1);
+  cluster.advance(1);
   assert.deepEqual(numbersOf(cluster.reply(id)), ["OUTCOME_UNKNOWN", 2, 1]);
   assert.deepEqual(valuesOf(cluster.get("b")), ["x"]);
   cluster.finish();
 });
 
-test("put: an owner that is lost on the way is answered for at once", () => {
+test("put: fails immediately when a required replica disconnects", () => {
   const cluster = new SmallCluster();
-  const id = cluster.ask("a", { operation: "put", value: bytesOf("x"), w: "all" });
+  const id = cluster.submit("a", { operation: "put", value: bytesOf("x"), w: "all" });
   cluster.complete();
-  cluster.unlink("a", "c");
+  cluster.disconnect("a", "c");
   assert.deepEqual(numbersOf(cluster.reply(id)), ["OUTCOME_UNKNOWN", 3, 1]);
   cluster.finish();
 });
 
-test("put: an owner that was thought lost and did it counts after all", () => {
+test("put: an acknowledgment from a replica considered disconnected still counts", () => {
   const cluster = new SmallCluster();
-  const id = cluster.ask("a", { operation: "put", value: bytesOf("x"), w: 2 });
+  const id = cluster.submit("a", { operation: "put", value: bytesOf("x"), w: 2 });
   cluster.deliver({ kind: "write" });
   cluster.at("b").complete();
   const [written] = cluster.drop({ kind: "write-ack", from: "b" });
-  cluster.unlink("a", "b");
+  cluster.disconnect("a", "b");
   cluster.receive("b", "a", written!.message);
   assert.ok(!cluster.replies.has(id));
   cluster.at("a").complete();
-  assert.equal(wordOf(cluster.reply(id)), "stored");
+  assert.equal(kindOrCode(cluster.reply(id)), "stored");
   cluster.finish();
 });
 
-test("put: a full disk does not count, at this node or at another", () => {
+test("put: a local or remote replica with a full disk does not count toward W", () => {
   for (const [full, w, expected] of [
     ["a", 2, "stored"],
     ["a", 3, "OUTCOME_UNKNOWN"],
@@ -262,24 +262,24 @@ test("put: a full disk does not count, at this node or at another", () => {
   ] as const) {
     const cluster = new SmallCluster();
     cluster.at(full).disk = "full";
-    assert.equal(wordOf(cluster.put("a", "x", { w })), expected, `${full} ${w}`);
+    assert.equal(kindOrCode(cluster.put("a", "x", { w })), expected, `${full} ${w}`);
     assert.deepEqual(cluster.at(full).values(), []);
     cluster.finish();
   }
 });
 
-test("put: a row of this node that cannot be read refuses, and another owner takes the write", () => {
+test("put: a coordinator with an unreadable row rejects the put, and another replica accepts it", () => {
   const cluster = new SmallCluster();
   cluster.put("a", "old");
   cluster.at("a").damage(KEY);
-  assert.equal(wordOf(cluster.put("a", "new")), "DAMAGED");
-  assert.equal(wordOf(cluster.put("b", "new")), "stored");
-  assert.equal(wordOf(cluster.put("b", "newer", { w: "all" })), "OUTCOME_UNKNOWN");
+  assert.equal(kindOrCode(cluster.put("a", "new")), "DAMAGED");
+  assert.equal(kindOrCode(cluster.put("b", "new")), "stored");
+  assert.equal(kindOrCode(cluster.put("b", "newer", { w: "all" })), "OUTCOME_UNKNOWN");
   cluster.finish();
 });
 
 function contextOf(outcome: Outcome): Uint8Array {
-  assert.ok(outcome.kind !== "failed", wordOf(outcome));
+  assert.ok(outcome.kind !== "failed", kindOrCode(outcome));
   return outcome.context;
 }
 
@@ -288,17 +288,17 @@ function numbersOf(outcome: Outcome): [code: string, needed: number, got: number
   return [outcome.code, outcome.needed, outcome.got];
 }
 
-test("put: a coordinator whose disk was full never hands out the same dot again", () => {
+test("put: a coordinator whose disk was full never reuses a dot", () => {
   const cluster = new SmallCluster();
-  assert.equal(wordOf(cluster.put("a", "before")), "stored");
+  assert.equal(kindOrCode(cluster.put("a", "before")), "stored");
   cluster.at("a").disk = "full";
-  assert.equal(wordOf(cluster.put("a", "while full")), "stored");
+  assert.equal(kindOrCode(cluster.put("a", "while full")), "stored");
   cluster.at("a").disk = "durable";
-  assert.equal(wordOf(cluster.put("a", "after", { w: "all" })), "stored");
+  assert.equal(kindOrCode(cluster.put("a", "after", { w: "all" })), "stored");
   const dots = cluster.at("a").eventsOf("dot-minted");
   const names = dots.map(({ high, low, epoch, n }) => `${high} ${low} ${epoch} ${n}`);
   assert.equal(new Set(names).size, 3);
-  // The row at a had not seen the second write, so it stands beside the third, and nothing is lost.
+  // The row on a never saw the second write, so it becomes a sibling of the third and is not lost.
   assert.deepEqual(valuesOf(cluster.get("a", { r: "all" })), ["after", "while full"]);
   cluster.finish();
 });

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
-import { bytesOf, KEY, SmallCluster, valuesOf, wordOf } from "../support/small-cluster.ts";
+import { bytesOf, KEY, SmallCluster, valuesOf, kindOrCode } from "../support/small-cluster.ts";
 
-test("read repair: an owner that missed a write is sent it by the read that notices", () => {
+test("read repair: updates a replica that missed a write", () => {
   for (const reader of ["a", "c"]) {
     const cluster = new SmallCluster();
     putWithout(cluster, "c", "x");
@@ -11,7 +11,7 @@ test("read repair: an owner that missed a write is sent it by the read that noti
     assert.deepEqual(valuesOf(outcome), ["x"]);
     assert.ok(
       outcome.kind === "found" && outcome.receipt.stored === 0b011,
-      "c did not hold it then",
+      "c did not have the value at the time of the read",
     );
     assert.deepEqual(cluster.at("c").values(), ["x"]);
     assert.deepEqual(cluster.at(reader).eventsOf("read-repaired"), [
@@ -21,18 +21,18 @@ test("read repair: an owner that missed a write is sent it by the read that noti
   }
 });
 
-test("read repair: owners that each miss something get everything", () => {
+test("read repair: merges replicas that each missed a different write", () => {
   const cluster = new SmallCluster();
   putWithout(cluster, "c", "one");
-  const id = cluster.ask("c", { operation: "put", value: bytesOf("two"), w: 1 });
+  const id = cluster.submit("c", { operation: "put", value: bytesOf("two"), w: 1 });
   cluster.drop({ kind: "write" });
   cluster.run();
-  assert.equal(wordOf(cluster.reply(id)), "stored");
+  assert.equal(kindOrCode(cluster.reply(id)), "stored");
   assert.deepEqual(valuesOf(cluster.get("b", { r: "all" })).sort(), ["one", "two"]);
   assertAgreed(cluster);
 });
 
-test("read repair: an answer that comes after the client was served still mends", () => {
+test("read repair: repairs a replica that responds after the read has completed", () => {
   const cluster = new SmallCluster();
   putWithout(cluster, "c", "x");
   const { id, late } = readWithLate(cluster, "c");
@@ -50,27 +50,27 @@ test("read repair: an answer that comes after the client was served still mends"
   assertAgreed(cluster);
 });
 
-test("read repair: a late one that knows more mends those that answered before, this node too", () => {
+test("read repair: a newer late response repairs the earlier responders, including the coordinator", () => {
   const cluster = new SmallCluster();
-  const put = cluster.ask("c", { operation: "put", value: bytesOf("x"), w: 1 });
+  const put = cluster.submit("c", { operation: "put", value: bytesOf("x"), w: 1 });
   cluster.drop({ kind: "write" });
   cluster.run();
-  assert.equal(wordOf(cluster.reply(put)), "stored");
+  assert.equal(kindOrCode(cluster.reply(put)), "stored");
   const { id, late } = readWithLate(cluster, "c");
-  assert.equal(wordOf(cluster.reply(id)), "not-found");
+  assert.equal(kindOrCode(cluster.reply(id)), "not-found");
   cluster.transit.push(...late);
   cluster.run();
   assertAgreed(cluster);
   assert.deepEqual(cluster.at("a").values(), ["x"]);
 });
 
-test("read repair: a late one that is the same as this node's row, which was behind, is mended too", () => {
+test("read repair: repairs a late replica that matched the coordinator's stale row", () => {
   const cluster = new SmallCluster();
-  // Only b has the value: a reads b at once and c, as empty as a, late.
-  const put = cluster.ask("b", { operation: "put", value: bytesOf("x"), w: 1 });
+  // Only b has the value. a reads b promptly, and c, which is as empty as a, late.
+  const put = cluster.submit("b", { operation: "put", value: bytesOf("x"), w: 1 });
   cluster.drop({ kind: "write" });
   cluster.run();
-  assert.equal(wordOf(cluster.reply(put)), "stored");
+  assert.equal(kindOrCode(cluster.reply(put)), "stored");
   const { id, late } = readWithLate(cluster, "c");
   assert.deepEqual(valuesOf(cluster.reply(id)), ["x"]);
   assert.ok(late.every(({ message }) => message.kind === "read"));
@@ -79,19 +79,19 @@ test("read repair: a late one that is the same as this node's row, which was beh
   assertAgreed(cluster);
 });
 
-test("read repair: a deletion travels like a value, and what it deleted does not come back", () => {
+test("read repair: propagates a delete and does not resurrect the value", () => {
   const cluster = new SmallCluster();
   cluster.put("a", "x");
-  const id = cluster.ask("a", { operation: "delete", context: cluster.get("a").context });
+  const id = cluster.submit("a", { operation: "delete", context: cluster.get("a").context });
   cluster.drop({ kind: "write", to: "c" });
   cluster.run();
-  assert.equal(wordOf(cluster.reply(id)), "deleted");
+  assert.equal(kindOrCode(cluster.reply(id)), "deleted");
   assert.deepEqual(cluster.at("c").values(), ["x"]);
-  assert.equal(wordOf(cluster.get("c", { r: "all" })), "not-found");
+  assert.equal(kindOrCode(cluster.get("c", { r: "all" })), "not-found");
   assertAgreed(cluster);
 });
 
-test("read repair: a damaged row is mended, at this node and at another, also when it answers late", () => {
+test("read repair: repairs a damaged row on any replica", () => {
   for (const damaged of ["a", "b", "c"]) {
     const cluster = new SmallCluster();
     cluster.put("b", "x");
@@ -99,12 +99,12 @@ test("read repair: a damaged row is mended, at this node and at another, also wh
     assert.deepEqual(valuesOf(cluster.get("a", { r: 2 })), ["x"], damaged);
     if (cluster.at(damaged).isDamaged(KEY)) cluster.get(damaged);
     assert.deepEqual(cluster.at(damaged).values(), ["x"], damaged);
-    assert.equal(wordOf(cluster.put(damaged, "y", { w: 3 })), "stored");
+    assert.equal(kindOrCode(cluster.put(damaged, "y", { w: 3 })), "stored");
     assertAgreed(cluster);
   }
 });
 
-test("read repair: what came late from a damaged row is mended late", () => {
+test("read repair: repairs a damaged row whose replica responds late", () => {
   const cluster = new SmallCluster();
   cluster.put("a", "x");
   cluster.at("c").damage(KEY);
@@ -116,10 +116,10 @@ test("read repair: what came late from a damaged row is mended late", () => {
   assertAgreed(cluster);
 });
 
-test("read repair: a repair that comes late, twice, or after newer writes does no harm", () => {
+test("read repair: a late or duplicate repair does not affect newer writes", () => {
   const cluster = new SmallCluster();
   putWithout(cluster, "c", "old");
-  cluster.ask("a", { operation: "get", r: "all" });
+  cluster.submit("a", { operation: "get", r: "all" });
   cluster.deliver({ kind: "read" });
   cluster.deliver();
   const repairs = cluster.drop({ kind: "read-repair" });
@@ -132,23 +132,25 @@ test("read repair: a repair that comes late, twice, or after newer writes does n
   assertAgreed(cluster);
 });
 
-/** A put that one owner hears nothing of. */
+/** Runs a put that one replica misses. */
 function putWithout(cluster: SmallCluster, without: string, text: string): void {
-  const id = cluster.ask("a", { operation: "put", value: bytesOf(text) });
+  const id = cluster.submit("a", { operation: "put", value: bytesOf(text) });
   cluster.drop({ kind: "write", to: without });
   cluster.run();
-  assert.equal(wordOf(cluster.reply(id)), "stored");
-  cluster.pass(2000);
+  assert.equal(kindOrCode(cluster.reply(id)), "stored");
+  cluster.advance(2000);
 }
 
-/** A read at `a` of all three that two answer; the read to the third is held back. */
+/**
+ * Runs a read on `a` that queries all three replicas, and holds back the request to one of them.
+ */
 function readWithLate(
   cluster: SmallCluster,
   lateOwner: string,
 ): { id: number; late: ReturnType<SmallCluster["drop"]> } {
-  const id = cluster.ask("a", { operation: "get", r: 2 });
+  const id = cluster.submit("a", { operation: "get", r: 2 });
   const held = cluster.drop({ kind: "read" });
-  cluster.pass(20);
+  cluster.advance(20);
   held.push(...cluster.drop({ kind: "read" }));
   const late = held.filter(({ to }) => to === lateOwner);
   assert.equal(late.length, 1);

@@ -1,20 +1,18 @@
-/**
- * Requests of a session: who counts, and for what a read waits.
- */
+/** Session requests: which replicas count, and when a read waits for a write-back. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Outcome } from "#src/core/protocol/outcomes.ts";
-import { bytesOf, KEY, SmallCluster, valuesOf, wordOf } from "../support/small-cluster.ts";
+import { bytesOf, KEY, SmallCluster, valuesOf, kindOrCode } from "../support/small-cluster.ts";
 
 const SESSION = { session: true } as const;
 
-/** The value is held by `a` alone. */
+/** Returns a cluster in which only `a` has the value. */
 function heldByOne(text = "x"): SmallCluster {
   const cluster = new SmallCluster();
-  const id = cluster.ask("a", { operation: "put", value: bytesOf(text), w: 1 });
+  const id = cluster.submit("a", { operation: "put", value: bytesOf(text), w: 1 });
   cluster.drop({ kind: "write" });
   cluster.run();
-  assert.equal(wordOf(cluster.reply(id)), "stored");
+  assert.equal(kindOrCode(cluster.reply(id)), "stored");
   return cluster;
 }
 
@@ -28,10 +26,10 @@ function heldIn(outcome: Outcome): number {
   return outcome.receipt.stored;
 }
 
-test("session: a read whose owners agree is answered at once, and writes nothing", () => {
+test("session: a read completes without a write-back when the replicas agree", () => {
   const cluster = new SmallCluster();
   cluster.put("a", "x");
-  const id = cluster.ask("a", { operation: "get", ...SESSION });
+  const id = cluster.submit("a", { operation: "get", ...SESSION });
   cluster.deliver({ kind: "read" });
   assert.equal(cluster.waiting({ kind: "digest-match" }).length, 1);
   cluster.deliver();
@@ -40,39 +38,39 @@ test("session: a read whose owners agree is answered at once, and writes nothing
   cluster.finish();
 });
 
-test("session: nothing anywhere is not-found at once", () => {
+test("session: a missing key is not-found without a write-back", () => {
   const cluster = new SmallCluster();
-  assert.equal(wordOf(cluster.get("a", SESSION)), "not-found");
+  assert.equal(kindOrCode(cluster.get("a", SESSION)), "not-found");
   assert.equal(cluster.at("a").eventsOf("read-written-back").length, 0);
 });
 
-test("session: what one owner holds is returned when a majority holds it durably", () => {
+test("session: a value on one replica is returned only after a majority has stored it durably", () => {
   const cluster = heldByOne();
   cluster.at("b").isDiskHeld = true;
   cluster.at("c").isDiskHeld = true;
-  const id = cluster.ask("a", { operation: "get", ...SESSION });
-  const asked = cluster.waiting({ kind: "read" })[0]!.to;
+  const id = cluster.submit("a", { operation: "get", ...SESSION });
+  const requested = cluster.waiting({ kind: "read" })[0]!.to;
   cluster.run();
-  assert.ok(!cluster.replies.has(id), "it is on its way to a disk");
+  assert.ok(!cluster.replies.has(id), "the write-back is not durable yet");
   assert.deepEqual(cluster.at("a").eventsOf("read-written-back"), [
-    { kind: "read-written-back", key: KEY, target: asked },
+    { kind: "read-written-back", key: KEY, target: requested },
   ]);
-  cluster.at(asked).isDiskHeld = false;
+  cluster.at(requested).isDiskHeld = false;
   cluster.run();
   assert.deepEqual(valuesOf(cluster.reply(id)), ["x"]);
-  assert.equal(heldIn(cluster.reply(id)), asked === "b" ? 0b011 : 0b101);
-  // The one that was written to is not sent the same once more.
+  assert.equal(heldIn(cluster.reply(id)), requested === "b" ? 0b011 : 0b101);
+  // The write-back target does not also receive a read repair.
   assert.equal(cluster.at("a").eventsOf("read-repaired").length, 0);
   cluster.at("b").isDiskHeld = false;
   cluster.at("c").isDiskHeld = false;
   cluster.finish();
 });
 
-test("session: a coordinator that lacks it waits for its own disk too", () => {
+test("session: a coordinator that lacks the value also waits for its own disk", () => {
   const cluster = heldByOne();
   cluster.at("b").isDiskHeld = true;
-  cluster.unlink("b", "c");
-  const id = cluster.ask("b", { operation: "get", ...SESSION });
+  cluster.disconnect("b", "c");
+  const id = cluster.submit("b", { operation: "get", ...SESSION });
   cluster.run();
   assert.ok(!cluster.replies.has(id));
   cluster.at("b").isDiskHeld = false;
@@ -81,67 +79,67 @@ test("session: a coordinator that lacks it waits for its own disk too", () => {
   assert.equal(heldIn(cluster.reply(id)), 0b011);
 });
 
-test("session: owners that each hold something else are all brought what it returns", () => {
+test("session: divergent replicas all receive the merged result", () => {
   const cluster = heldByOne("one");
-  const id = cluster.ask("b", { operation: "put", value: bytesOf("two"), w: 1 });
+  const id = cluster.submit("b", { operation: "put", value: bytesOf("two"), w: 1 });
   cluster.drop({ kind: "write" });
   cluster.run();
-  assert.equal(wordOf(cluster.reply(id)), "stored");
-  cluster.unlink("a", "c");
+  assert.equal(kindOrCode(cluster.reply(id)), "stored");
+  cluster.disconnect("a", "c");
   assert.deepEqual(valuesOf(cluster.get("a", SESSION)).sort(), ["one", "two"]);
   for (const owner of ["a", "b"]) {
     assert.deepEqual(cluster.at(owner).values().sort(), ["one", "two"], owner);
   }
 });
 
-test("session: who is told and lost, slow, or has no room, is replaced by another owner", () => {
-  for (const trouble of ["lost", "silent", "full"] as const) {
+test("session: a write-back moves to another replica if the first is lost, slow or full", () => {
+  for (const fault of ["lost", "silent", "full"] as const) {
     const cluster = heldByOne();
-    const id = cluster.ask("a", { operation: "get", ...SESSION });
+    const id = cluster.submit("a", { operation: "get", ...SESSION });
     cluster.deliver({ kind: "read" });
-    const result = cluster.waiting({ kind: "read-response" })[0]!.from;
-    if (trouble === "full") cluster.at(result).disk = "full";
+    const responder = cluster.waiting({ kind: "read-response" })[0]!.from;
+    if (fault === "full") cluster.at(responder).disk = "full";
     cluster.deliver({ kind: "read-response" });
-    if (trouble === "lost") cluster.unlink("a", result);
-    if (trouble === "silent") {
+    if (fault === "lost") cluster.disconnect("a", responder);
+    if (fault === "silent") {
       cluster.drop({ kind: "write" });
-      cluster.pass(200);
+      cluster.advance(200);
     }
     cluster.run();
-    assert.deepEqual(valuesOf(cluster.reply(id)), ["x"], trouble);
-    assert.equal(heldIn(cluster.reply(id)), result === "b" ? 0b101 : 0b011, trouble);
+    assert.deepEqual(valuesOf(cluster.reply(id)), ["x"], fault);
+    assert.equal(heldIn(cluster.reply(id)), responder === "b" ? 0b101 : 0b011, fault);
   }
 });
 
-test("session: when too few can hold it, it says so with both numbers, and does not return it", () => {
+test("session: a read fails with needed and got when too few replicas can store the value", () => {
   const cluster = heldByOne();
   for (const owner of ["b", "c"]) cluster.at(owner).disk = "full";
   const outcome = cluster.get("a", SESSION);
   assert.deepEqual(numbersOf(outcome), ["QUORUM_NOT_MET", 2, 1]);
 });
 
-test("session: a write-back that is not confirmed in time is QUORUM_NOT_MET", () => {
+test("session: a write-back that times out is QUORUM_NOT_MET", () => {
   const cluster = heldByOne();
-  const id = cluster.ask("a", { operation: "get", timeoutMs: 500, ...SESSION });
+  const id = cluster.submit("a", { operation: "get", timeoutMs: 500, ...SESSION });
   cluster.deliver({ kind: "read" });
   cluster.deliver({ kind: "read-response" });
   for (let ms = 0; ms < 500; ms++) {
     cluster.drop({ kind: "write" });
-    cluster.pass(1);
+    cluster.advance(1);
   }
   assert.deepEqual(numbersOf(cluster.reply(id)), ["QUORUM_NOT_MET", 2, 1]);
 });
 
-test("session: an owner that cannot read its row does not count, neither read nor mended", () => {
+test("session: a replica with an unreadable row counts for neither the read nor the write-back", () => {
   const cluster = new SmallCluster();
   cluster.put("a", "x");
   cluster.at("b").damage(KEY);
-  cluster.unlink("a", "c");
+  cluster.disconnect("a", "c");
   const outcome = cluster.get("a", SESSION);
   assert.deepEqual(numbersOf(outcome), ["QUORUM_NOT_MET", 2, 1]);
 });
 
-test("session: a level below a majority is raised to it, a higher one is kept", () => {
+test("session: a level below a majority is raised, and a higher level is unchanged", () => {
   const cluster = new SmallCluster({ config: { r: "one", w: "one" } });
   for (const [level, needed] of [
     ["default", 2],
@@ -158,41 +156,41 @@ test("session: a level below a majority is raised to it, a higher one is kept", 
   }
 });
 
-test("session: nobody stands in for an owner", () => {
+test("session: fallbacks do not count", () => {
   const sloppy = { pr: "one", pw: "one", hintBytesMax: 1e6, hintBytesPerTargetMax: 1e6 } as const;
   const cluster = new SmallCluster({ others: 2, config: sloppy });
   cluster.put("a", "x");
-  for (const owner of ["b", "c"]) cluster.unlink("a", owner);
+  for (const owner of ["b", "c"]) cluster.disconnect("a", owner);
   assert.deepEqual(valuesOf(cluster.get("a", { r: 1 })), ["x"]);
-  assert.equal(wordOf(cluster.put("a", "y")), "stored", "with stand-ins");
+  assert.equal(kindOrCode(cluster.put("a", "y")), "stored", "an ordinary put uses fallbacks");
   assert.deepEqual(numbersOf(cluster.put("a", "z", SESSION)), ["QUORUM_NOT_MET", 2, 1]);
   assert.deepEqual(numbersOf(cluster.get("a", SESSION)), ["QUORUM_NOT_MET", 2, 1]);
   assert.deepEqual(numbersOf(cluster.delete("a", SESSION)), ["QUORUM_NOT_MET", 2, 1]);
 });
 
-test("session: through a node that owns nothing it is the same", () => {
+test("session: a forwarded read also writes back", () => {
   const cluster = new SmallCluster({ others: 1 });
-  const id = cluster.ask("a", { operation: "put", value: bytesOf("x"), w: 1 });
+  const id = cluster.submit("a", { operation: "put", value: bytesOf("x"), w: 1 });
   cluster.drop({ kind: "write" });
   cluster.run();
-  assert.equal(wordOf(cluster.reply(id)), "stored");
+  assert.equal(kindOrCode(cluster.reply(id)), "stored");
   const outcome = cluster.get("x", SESSION);
   assert.deepEqual(valuesOf(outcome), ["x"]);
   assert.ok(outcome.kind === "found" && outcome.receipt.coordinator !== "x");
   assert.equal(cluster.at(outcome.receipt.coordinator).eventsOf("read-written-back").length, 1);
 });
 
-test("session: one who reads after another has read sees as much, whoever is asked", () => {
-  for (const [reader, away] of [
+test("session: a later read sees at least as much as an earlier one, through any replica", () => {
+  for (const [reader, down] of [
     ["b", "c"],
     ["c", "b"],
   ] as const) {
     const cluster = heldByOne();
     assert.deepEqual(valuesOf(cluster.get(reader, SESSION)), ["x"]);
-    // The only owner that ever took the write is gone, before anything else was mended.
+    // The replica that took the write becomes unreachable before any other repair happens.
     cluster.drop();
-    cluster.unlink("a", reader);
-    cluster.unlink("a", away);
-    assert.deepEqual(valuesOf(cluster.get(away, SESSION)), ["x"]);
+    cluster.disconnect("a", reader);
+    cluster.disconnect("a", down);
+    assert.deepEqual(valuesOf(cluster.get(down, SESSION)), ["x"]);
   }
 });

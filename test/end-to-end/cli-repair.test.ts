@@ -33,7 +33,7 @@ const SHORT_TIMEOUT = ["--set", "request.timeoutMs=250"];
 const ARGS = [...SMALL_RESERVE, ...SHORT_TIMEOUT, "--partitions", `${PARTITIONS}`];
 
 async function filled(): Promise<DurableCluster> {
-  const cluster = await DurableCluster.start({ words: ARGS });
+  const cluster = await DurableCluster.start({ args: ARGS });
   try {
     const store = await cluster.connect();
     await writeAll(store);
@@ -150,7 +150,7 @@ test("repair: reports unverified pairs with their reason and a nonzero exit code
 
 test("repair: continues after the command is interrupted", async () => {
   const args = [...SMALL_RESERVE, "--partitions", "2048"];
-  const cluster = await DurableCluster.start({ words: args });
+  const cluster = await DurableCluster.start({ args });
   try {
     const node = ["--node", cluster.addresses[0]!];
     const watcher = RunningProcess.watch(["repair", ...node]);

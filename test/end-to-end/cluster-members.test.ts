@@ -27,13 +27,13 @@ test("members: who came with --join, and who was there, is started again with th
     await putAndGet(cluster.addresses.slice(0, 1), 50);
     for (const index of [0, 1, 2]) {
       assert.equal(await cluster.running(index).stop(), 0);
-      if (index === 0) await cluster.found(0);
+      if (index === 0) await cluster.startMember(0);
       else await output(cluster.join(index), /^ready/m);
     }
     // As an operator would write the flags now.
     const named = cluster.addresses.map((address, index) => `n${index}=${address}`).join(",");
     assert.equal(await cluster.running(0).stop(), 0);
-    await cluster.found(0, ["--peers", named, "--replicas", "3"]);
+    await cluster.startMember(0, ["--peers", named, "--replicas", "3"]);
     await putAndGet([cluster.addresses[1]!], 50);
     const { nodes } = (await cluster.layoutJson(["show"], 1)) as { readonly nodes: unknown[] };
     assert.equal(nodes.length, 3);
@@ -116,7 +116,7 @@ test("members: without a disk a member that is started again learns who is there
     await cluster.apply(["--add", `n3=${cluster.addresses[3]}`]);
     await putAndGet(cluster.addresses.slice(0, 3), 50);
     assert.equal(await cluster.running(1).stop(), 0);
-    await cluster.found(1);
+    await cluster.startMember(1);
     await output(cluster.running(1), /n3 was added to the cluster/);
     assert.equal(await cluster.running(3).stop(), 0);
     await output(cluster.join(3), /^ready n3/m);

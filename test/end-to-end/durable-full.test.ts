@@ -80,7 +80,7 @@ for (const { isKilled, count } of WAYS) {
       try {
         const mounts = Array.from({ length: count }, (_, index) => disks.mount(`n${index}`));
         const dirOf = (index: number): string => join(mounts[index]!, "data");
-        const cluster = await DurableCluster.start({ count, words: SIZES, dirOf });
+        const cluster = await DurableCluster.start({ count, args: SIZES, dirOf });
         try {
           await verifyFull(cluster, isKilled, t);
         } finally {
@@ -97,7 +97,7 @@ test("durable: more at once than disk and reserve hold is refused in part", { sk
   const disks = new SmallDisks();
   try {
     const dir = join(disks.mount("n0"), "data");
-    const cluster = await DurableCluster.start({ count: 1, words: SIZES, dirOf: () => dir });
+    const cluster = await DurableCluster.start({ count: 1, args: SIZES, dirOf: () => dir });
     try {
       await using store = await cluster.connect();
       const bucket = store.bucket("full", text);
@@ -138,7 +138,7 @@ async function verifyFull(
   await cluster.startAll();
   await verifyRows(cluster, rows);
   for (const index of cluster.indices) {
-    assert.doesNotMatch(cluster.optionsOf(index), /damaged|were lost|new identity|error/);
+    assert.doesNotMatch(cluster.stderrOf(index), /damaged|were lost|new identity|error/);
   }
 }
 
@@ -182,7 +182,7 @@ async function verifyRows(cluster: DurableCluster, rows: Rows): Promise<void> {
   const wrong = keys.filter((key, index) => values[index] !== rows.get(key));
   assert.deepEqual(wrong, []);
   const statuses = await store.status();
-  const result = cluster.indices.map((index) => cluster.optionsOf(index)).join("\n");
+  const result = cluster.indices.map((index) => cluster.stderrOf(index)).join("\n");
   assert.equal(statuses.length, cluster.ports.length, `not all of them run:\n${result}`);
 }
 

@@ -26,18 +26,18 @@ test("durable: the account knows which answers fit", () => {
   const ledger = new Ledger();
   const fits = (number: number | undefined): boolean => ledger.problemOf("k", number) === undefined;
   assert.ok(fits(undefined), "nothing was ever written");
-  ledger.note("k", 1, "put", "acknowledged");
-  ledger.note("k", 2, "put", "unknown");
+  ledger.record("k", 1, "put", "acknowledged");
+  ledger.record("k", 2, "put", "unknown");
   assert.deepEqual([1, 2, undefined, 3].map(fits), [true, true, false, false]);
-  ledger.note("k", 3, "put", "acknowledged");
-  ledger.note("k", 4, "put", "refused");
+  ledger.record("k", 3, "put", "acknowledged");
+  ledger.record("k", 4, "put", "refused");
   assert.deepEqual([1, 2, 3, 4, undefined].map(fits), [false, false, true, false, false]);
-  ledger.note("k", 5, "delete", "unknown");
+  ledger.record("k", 5, "delete", "unknown");
   assert.deepEqual([3, undefined].map(fits), [true, true]);
-  ledger.note("k", 6, "delete", "acknowledged");
+  ledger.record("k", 6, "delete", "acknowledged");
   // What a deletion could not see survives it.
   assert.deepEqual([undefined, 3, 2].map(fits), [true, false, true]);
-  ledger.note("k", 7, "put", "acknowledged");
+  ledger.record("k", 7, "put", "acknowledged");
   assert.deepEqual([7, undefined].map(fits), [true, false]);
 });
 
@@ -51,7 +51,7 @@ for (const [engine, sync, args] of [
 ] as const) {
   test(`durable: ${engine}, sync ${sync}: nodes killed in ${CYCLES} cycles, nothing is lost`, async (t) => {
     const flags = ["--engine", engine, "--sync", sync, ...args];
-    const cluster = await DurableCluster.start({ words: flags });
+    const cluster = await DurableCluster.start({ args: flags });
     try {
       await killAndVerify(cluster, new Random(`kills ${engine} ${sync} ${SEED}`), t);
     } finally {
@@ -91,7 +91,7 @@ async function killAndVerify(
   for (const index of cluster.indices) {
     // A kill is no damage, no reason to doubt who a node is, and makes no node refuse another.
     assert.doesNotMatch(
-      cluster.optionsOf(index),
+      cluster.stderrOf(index),
       /damaged|were lost|new identity|new one|refused|stack/,
     );
   }

@@ -28,7 +28,7 @@ async function actorOf(cluster: DurableCluster, index: number): Promise<string> 
 }
 
 test("durable: a node that lost its directory comes back by itself, and is filled again", async () => {
-  const cluster = await DurableCluster.start({ words: SMALL_RESERVE });
+  const cluster = await DurableCluster.start({ args: SMALL_RESERVE });
   try {
     const store = await cluster.connect();
     const load = new Load(store, new Random("loss"), LOAD);
@@ -55,7 +55,7 @@ test("durable: a node that lost its directory comes back by itself, and is fille
     await cluster.kill(0, 1);
     await verifyAlone(cluster, 2, load);
     assert.deepEqual(load.problems, []);
-    assert.doesNotMatch([0, 1, 2].map((index) => cluster.optionsOf(index)).join(), /refused/);
+    assert.doesNotMatch([0, 1, 2].map((index) => cluster.stderrOf(index)).join(), /refused/);
     await cluster.stop(2);
     assert.notEqual(await actorOf(cluster, 2), before);
   } finally {
@@ -125,7 +125,7 @@ function refill(directory: string, backup: string): void {
 
 for (const { what: description, change, words: args = [], boot } of SET_BACK) {
   test(`durable: a directory that was ${description}: a new identity, and no write is swallowed`, async () => {
-    const cluster = await DurableCluster.start({ words: SMALL_RESERVE });
+    const cluster = await DurableCluster.start({ args: SMALL_RESERVE });
     try {
       const backup = join(cluster.root, "backup");
       await backedUp(cluster, backup);

@@ -89,7 +89,7 @@ async function waitsForTheOperator(
   cluster: DurableCluster,
   args: readonly string[],
 ): Promise<void> {
-  const waiting = RunningProcess.watch([...cluster.words(0), ...args]);
+  const waiting = RunningProcess.watch([...cluster.argsOf(0), ...args]);
   await become("it waits for a word", async () =>
     /too old: it is from GC epoch \d+, .*2 of 2 other members.*--discard-restored-data.*--trust-restored-data/.test(
       await waitingFor(cluster, 0),
@@ -103,7 +103,7 @@ async function waitsForTheOperator(
 async function restoreCopy(
   bootsSince = 1,
 ): Promise<{ cluster: DurableCluster; store: Store; gcEpoch: number }> {
-  const cluster = await DurableCluster.start({ words: ARGS });
+  const cluster = await DurableCluster.start({ args: ARGS });
   const store = await cluster.connect();
   await write(store);
   assert.equal(await cluster.stop(0), 0);
@@ -131,7 +131,7 @@ for (const args of [[], ["--restored"]]) {
       await waitsForTheOperator(cluster, args);
       await cluster.start(0, [...args, "--discard-restored-data"]);
       const aside = join(cluster.directory(0), "log.given-up-1");
-      assert.match(cluster.optionsOf(0), /too old: .* moved to .*log\.given-up-1/s);
+      assert.match(cluster.stderrOf(0), /too old: .* moved to .*log\.given-up-1/s);
       assert.ok(existsSync(join(aside, "..", "log")) && existsSync(aside));
       assert.deepEqual((await cluster.status(0)).storage!.quarantined, [aside]);
       await cluster.connected();
@@ -178,7 +178,7 @@ test("put back: an old copy whose rows are to count keeps them, deleted or not",
   const { cluster, store } = await restoreCopy();
   try {
     await cluster.start(0, ["--trust-restored-data"]);
-    assert.match(cluster.optionsOf(0), /the restored data was accepted/);
+    assert.match(cluster.stderrOf(0), /the restored data was accepted/);
     assert.deepEqual((await cluster.status(0)).storage!.quarantined, []);
     await cluster.connected();
     await verify(store, "v");
@@ -194,7 +194,7 @@ test("put back: a node that finds too few others waits, says why, and stops when
     await store.close();
     await cluster.stop(2);
     for (const signal of ["SIGKILL", "SIGTERM"] as const) {
-      const waiting = RunningProcess.watch(cluster.words(0));
+      const waiting = RunningProcess.watch(cluster.argsOf(0));
       let reason = "";
       await become("it waits", async () => {
         reason = await waitingFor(cluster, 0);
@@ -222,7 +222,7 @@ test("put back: a node that finds too few others waits, says why, and stops when
     }
     await cluster.start(2);
     await cluster.start(0, ["--discard-restored-data"]);
-    assert.match(cluster.optionsOf(0), /moved to .*log\.given-up-1/);
+    assert.match(cluster.stderrOf(0), /moved to .*log\.given-up-1/);
   } finally {
     await cluster.end();
   }
@@ -237,8 +237,8 @@ test("put back: what peers find out while it runs is asked about at the next sta
     // Whoever has started anew does not know that n0 was younger, and tells it the era.
     assert.equal(await cluster.stop(1), 0);
     await cluster.start(1);
-    assert.equal(await RunningProcess.watch(cluster.words(0)).ended(), 5);
-    const waiting = RunningProcess.watch(cluster.words(0));
+    assert.equal(await RunningProcess.watch(cluster.argsOf(0)).ended(), 5);
+    const waiting = RunningProcess.watch(cluster.argsOf(0));
     await become("it waits for a word", async () =>
       /too old: it is from GC epoch 0, /.test(await waitingFor(cluster, 0)),
     );
@@ -268,7 +268,7 @@ test("put back: a client that comes in the moment when rows are given up reaches
   const stores: Store[] = [];
   try {
     await store.close();
-    const running = RunningProcess.watch([...cluster.words(0), "--discard-restored-data"]);
+    const running = RunningProcess.watch([...cluster.argsOf(0), "--discard-restored-data"]);
     let isOver = false;
     const coming = (async () => {
       while (!isOver) {
@@ -348,7 +348,7 @@ test("put back: a member in a process waits until it is told not to, or that its
 });
 
 test("put back: a whole cluster that is moved by copying its directories has all its rows", async () => {
-  const cluster = await DurableCluster.start({ words: ARGS });
+  const cluster = await DurableCluster.start({ args: ARGS });
   try {
     const store = await cluster.connect();
     await write(store);

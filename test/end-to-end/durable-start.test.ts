@@ -22,7 +22,7 @@ for (const [engine, usual] of [
     // What an engine leaves for the clock to make durable is none of this test's business.
     const sync = engine === "lmdb" ? "always" : "never";
     const args = ["--engine", engine, "--sync", sync];
-    const cluster = await DurableCluster.start({ count: 1, words: args });
+    const cluster = await DurableCluster.start({ count: 1, args });
     try {
       const writingMs = await timed(async () => {
         await using store = await cluster.connect();

@@ -115,7 +115,7 @@ for (const engine of ["log", "lmdb", "level"] as const) {
 
 test("trees: one that was put back behind a kill is not believed", async () => {
   const args = [...SMALL_RESERVE, "--partitions", `${PARTITIONS}`];
-  const cluster = await DurableCluster.start({ words: args });
+  const cluster = await DurableCluster.start({ args });
   const repair = async (): Promise<Record<string, number>> => {
     const { code, stdout, stderr } = await gramme([
       "repair",

@@ -44,7 +44,7 @@ test("names: a server that is silent costs a few seconds, and stalls nothing", a
   assert.ok(performance.now() - began < 1_000, "files are read meanwhile");
   await Promise.all(asked);
   assert.ok(performance.now() - began < 4_000, "and the names are given up in time");
-  assert.ok(server.askedCount >= 16);
+  assert.ok(server.queryCount >= 16);
   server.close();
 });
 

@@ -428,7 +428,7 @@ test("remote client: a receipt of a later epoch is a reason to ask for the layou
       : undefined;
   });
   const client = await RemoteClient.connect([node.address], QUICK);
-  const asks = (): number => node.heard.filter(({ kind }) => kind === "layout-request").length;
+  const asks = (): number => node.received.filter(({ kind }) => kind === "layout-request").length;
   await done(client, { operation: "get", key: keyOf("test", "a") });
   assert.equal(asks(), 1);
   node.layout = node.layoutOf(5);

@@ -72,7 +72,7 @@ class Stand {
   }
 }
 
-function asksOf({ heard }: FakeNode): number {
+function asksOf({ received: heard }: FakeNode): number {
   return heard.filter(({ kind }: Message) => kind === "forward-request").length;
 }
 

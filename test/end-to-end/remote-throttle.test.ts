@@ -30,7 +30,7 @@ test("remote client: of a node that refuses everything it asks less and less, an
   }
   assert.ok(outcomes.every((each) => each.kind === "failed" && each.code === "OVERLOADED"));
   const kept = outcomes.filter((each) => each.kind === "failed" && each.throttled === "throttle");
-  const asked = full.heard.filter(({ kind }) => kind === "forward-request").length;
+  const asked = full.received.filter(({ kind }) => kind === "forward-request").length;
   assert.equal(asked + kept.length, 200);
   // After n refusals one more is sent with a chance of 1 in n + 1: of two hundred about six.
   assert.ok(asked >= 1 && asked < 40, `${asked} were sent`);

@@ -190,7 +190,7 @@ test("tls: a client talks with no node that has the certificate of another", asy
   const fake = await FakeNode.start(() => undefined, "n1", security);
   const expectedError = /WRONG_CERTIFICATE: n1 needs .* presented one for gramme:gramme\/node\/n3/;
   await assert.rejects(connect([fake.address], { tls: app, ...QUICK }), expectedError);
-  assert.deepEqual(fake.heard, []);
+  assert.deepEqual(fake.received, []);
   await fake.stop();
 });
 

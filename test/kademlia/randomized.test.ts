@@ -1,6 +1,6 @@
 /**
- * Overlays drawn from seeds, checked by rules that hold of every run, and the bugs that each rule
- * must find. `npm test -- kademlia --seeds 1000` goes five times as far.
+ * Checks invariants on randomized overlays, and that each invariant detects its injected bugs. `npm
+ * test -- kademlia --seeds 1000` runs five times as many seeds.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -10,10 +10,10 @@ import { OVERLAY_RULES } from "#src/sim/subsystems/kademlia/overlay-checker.ts";
 import { runOverlayScenario } from "#src/sim/subsystems/kademlia/overlay-scenario.ts";
 
 const SEEDS = Math.ceil(Number(process.env["GRAMME_TEST_SEEDS"] ?? 200) / 20);
-/** The rarest of the bugs shows in one run of three. */
+/** The rarest bug appears in one run out of three. */
 const BUG_SEEDS_MAX = 20;
 
-test(`${SEEDS} overlays drawn from seeds break no rule`, (t) => {
+test(`${SEEDS} randomized overlays violate no rule`, (t) => {
   let acked = 0;
   let exempt = 0;
   for (let seed = 1; seed <= SEEDS; seed++) {
@@ -22,7 +22,9 @@ test(`${SEEDS} overlays drawn from seeds break no rule`, (t) => {
     acked += scenario.acked;
     exempt += scenario.exempt;
   }
-  t.diagnostic(`${acked} writes acknowledged, ${exempt} lost with too many of their holders`);
+  t.diagnostic(
+    `${acked} writes acknowledged, ${exempt} exempt because too many replicas were lost`,
+  );
 });
 
 for (const [name, bug] of OVERLAY_BUGS) {
@@ -33,7 +35,7 @@ for (const [name, bug] of OVERLAY_BUGS) {
   });
 }
 
-test("every rule of an overlay has a planted bug to find", () => {
+test("every overlay rule has an injected bug", () => {
   const rules = new Set([...OVERLAY_BUGS.values()].map(({ rule }) => rule));
   assert.deepEqual([...rules].toSorted(), [...OVERLAY_RULES]);
 });

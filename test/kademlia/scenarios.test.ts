@@ -1,4 +1,4 @@
-/** Named situations of overlays, each in virtual time. */
+/** Scripted Kademlia overlay scenarios in virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteReader, ByteWriter } from "#src/core/base/bytes.ts";
@@ -43,7 +43,7 @@ function get(cluster: OverlayCluster, process: OverlayProcess, needed: number): 
   return execute(cluster, process, (overlay, now, request) => overlay.find(now, request, params));
 }
 
-test("overlay: nodes that live for ten minutes find each other (1,000 nodes)", (t) => {
+test("overlay: lookups succeed with a mean node lifetime of ten minutes (1,000 nodes)", (t) => {
   const metrics = measureOverlay({
     seed: 1,
     count: 1_000,
@@ -53,11 +53,11 @@ test("overlay: nodes that live for ten minutes find each other (1,000 nodes)", (
     sessionMs: 600_000,
   });
   t.diagnostic(JSON.stringify(metrics));
-  assert.ok(metrics.foundReplicas > 0.98, `${metrics.foundReplicas} found all owners`);
+  assert.ok(metrics.foundReplicas > 0.98, `${metrics.foundReplicas} of lookups found all replicas`);
   assert.ok(metrics.hopsMean < 3 && metrics.contactsMean < 160);
 });
 
-test("overlay: all join at once by seeds, and find each other (300 nodes)", () => {
+test("overlay: lookups succeed after all nodes join through seeds at once (300 nodes)", () => {
   const metrics = measureOverlay({
     seed: 1,
     count: 300,
@@ -67,7 +67,10 @@ test("overlay: all join at once by seeds, and find each other (300 nodes)", () =
     sessionMs: Number.POSITIVE_INFINITY,
     isCold: true,
   });
-  assert.ok(metrics.foundReplicas > 0.995, `${metrics.foundReplicas} found all owners`);
+  assert.ok(
+    metrics.foundReplicas > 0.995,
+    `${metrics.foundReplicas} of lookups found all replicas`,
+  );
 });
 
 test("overlay: a client without a layout finds the owners of a partition (300 nodes)", () => {
@@ -93,12 +96,16 @@ test("overlay: a client without a layout finds the owners of a partition (300 no
   const later = announcementOf(6, [7, 8, 10]);
   assert.equal(announce(announcementOf(5, [7, 8, 9])).kind, "stored");
   assert.equal(announce(later).kind, "stored");
-  assert.equal(announce(announcementOf(5, [7, 8, 9])).kind, "superseded", "old news is no news");
+  assert.equal(
+    announce(announcementOf(5, [7, 8, 9])).kind,
+    "superseded",
+    "an older announcement is superseded",
+  );
   assert.deepEqual(ownersOf(), { kind: "owners", announcement: later });
-  assert.ok(client.overlay.table.size < 150, "it knows a part of them");
+  assert.ok(client.overlay.table.size < 150, "the client knows only some of the nodes");
 });
 
-test("overlay: W and R are not lowered where there are fewer nodes (2 nodes)", () => {
+test("overlay: W and R are not lowered when there are too few nodes (2 nodes)", () => {
   const cluster = new OverlayCluster({ seed: 3, count: 2 });
   cluster.startWarm();
   const [one, other] = cluster.processes as [OverlayProcess, OverlayProcess];
@@ -110,7 +117,7 @@ test("overlay: W and R are not lowered where there are fewer nodes (2 nodes)", (
   assert.equal(get(cluster, other, 2).kind, "found");
 });
 
-test("overlay: concurrent writes are siblings, and who has read them replaces both (40 nodes)", () => {
+test("overlay: concurrent writes become siblings, and a delete that saw both removes them (40 nodes)", () => {
   const cluster = new OverlayCluster({ seed: 4, count: 40 });
   cluster.startWarm();
   const params = { keyId: KEY_ID, needed: 2, wallMs: 1, context: undefined };
@@ -134,7 +141,7 @@ test("overlay: concurrent writes are siblings, and who has read them replaces bo
   assert.equal(get(cluster, cluster.processes[5]!, 2).kind, "not-found");
 });
 
-test("overlay: the context of a write covers nothing that its writer has not seen (40 nodes)", () => {
+test("overlay: the context of a write covers only values that the writer saw (40 nodes)", () => {
   const cluster = new OverlayCluster({ seed: 6, count: 40 });
   cluster.startWarm();
   const write = (value: number, context: CausalContext): OverlayOutcome =>
@@ -154,11 +161,11 @@ test("overlay: the context of a write covers nothing that its writer has not see
   );
 });
 
-test("overlay: whoever leaves gives away what it holds (60 nodes)", () => {
+test("overlay: a leaving node hands off its records (60 nodes)", () => {
   const cluster = new OverlayCluster({ seed: 5, count: 60 });
   cluster.startWarm();
   assert.equal(put(cluster, cluster.processes[0]!, 3).kind, "stored");
-  // All who hold it, and much faster than anybody republishes.
+  // All replicas leave, much faster than the republish interval.
   for (let round = 0; round < 10; round++) {
     cluster.leave(cluster.closest(KEY_ID, 1)[0]!);
     cluster.runFor(1_000);
@@ -167,7 +174,7 @@ test("overlay: whoever leaves gives away what it holds (60 nodes)", () => {
   assert.equal(get(cluster, reader, 3).kind, "found");
 });
 
-test("overlay: a new neighbour is given what it is close to, before anybody asks (60 nodes)", () => {
+test("overlay: a new node receives nearby records without a read (60 nodes)", () => {
   const cluster = new OverlayCluster({ seed: 6, count: 60 });
   cluster.startWarm();
   assert.equal(put(cluster, cluster.processes[0]!, 3).kind, "stored");
@@ -182,21 +189,24 @@ test("overlay: a new neighbour is given what it is close to, before anybody asks
     if (closest.includes(process)) break;
   }
   for (const { overlay, contact } of closest) {
-    assert.ok(overlay.records.get(cluster.now, KEY_ID) !== undefined, `${contact.node} holds it`);
+    assert.ok(
+      overlay.records.get(cluster.now, KEY_ID) !== undefined,
+      `${contact.node} has the record`,
+    );
   }
 });
 
-test("overlay: disjoint paths find what one path is led away from (400 nodes, two in five lie)", (t) => {
+test("overlay: disjoint paths resist an eclipse attack (400 nodes, 40% malicious)", (t) => {
   const [one, four] = [1, 4].map((paths) => measureEclipseAttack(1, 400, 0.4, paths)) as [
     number,
     number,
   ];
-  t.diagnostic(`found the closest: ${one} on one path, ${four} on four`);
+  t.diagnostic(`found the closest node: ${one} with one path, ${four} with four`);
   assert.ok(four > one);
   assert.ok(four > 0.9);
 });
 
-test("overlay: all of it passes through its bytes (50 nodes)", () => {
+test("overlay: works with every message encoded and decoded (50 nodes)", () => {
   const cluster = new OverlayCluster({
     seed: 7,
     count: 50,
@@ -204,7 +214,7 @@ test("overlay: all of it passes through its bytes (50 nodes)", () => {
       const writer = new ByteWriter();
       writeKademlia(writer, message);
       const frame = writer.finish();
-      // A transport uses its buffers again: whoever keeps something has copied it by then.
+      // A transport reuses its buffers, so the receiver must copy any bytes that it retains.
       cluster.after(1_000, () => frame.fill(0));
       return readKademlia(new ByteReader(frame))!;
     },

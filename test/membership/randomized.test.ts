@@ -1,6 +1,6 @@
 /**
- * Runs drawn from seeds, checked by rules that hold of every run, and the bugs that each rule must
- * find. `npm test -- membership --seeds 1000` goes five times as far.
+ * Checks membership invariants on randomized runs, and that each invariant detects its injected
+ * bugs. `npm test -- membership --seeds 1000` runs five times as many seeds.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -9,10 +9,10 @@ import type { MemberBug } from "#src/sim/subsystems/membership/member-bugs.ts";
 import { runMemberScenario } from "#src/sim/subsystems/membership/member-scenario.ts";
 
 const SEEDS = Math.ceil(Number(process.env["GRAMME_TEST_SEEDS"] ?? 200) / 5);
-/** The rarest of the bugs shows in one run of ten. */
+/** The rarest bug appears in one run out of ten. */
 const BUG_SEEDS_MAX = 30;
 
-test(`${SEEDS} runs drawn from seeds break no rule`, () => {
+test(`${SEEDS} randomized membership runs violate no rule`, () => {
   for (let seed = 1; seed <= SEEDS; seed++) {
     assert.deepEqual(runMemberScenario(seed), [], `seed ${seed}`);
   }
@@ -26,7 +26,7 @@ for (const [name, bug] of MEMBER_BUGS) {
   });
 }
 
-test("every rule has a planted bug to find", () => {
+test("every membership rule has an injected bug", () => {
   const rules = new Set([...MEMBER_BUGS.values()].map(({ rule }) => rule));
   assert.deepEqual([...rules].toSorted(), ["M1", "M2", "M3", "M4", "M5", "M6"]);
 });

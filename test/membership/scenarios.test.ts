@@ -1,5 +1,5 @@
 /**
- * What happens to a cluster, and what its members come to hold of each other.
+ * Scripted membership scenarios: the member states that result from crashes, stalls and partitions.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -39,7 +39,7 @@ function allAlive(cluster: MemberCluster): boolean {
   return cluster.processes.every(({ index }) => cluster.allSee(index, "alive"));
 }
 
-/** Everybody has heard of everybody, and holds it alive. */
+/** Returns true if every member has learned of every other and considers it alive. */
 function isMet(cluster: MemberCluster): boolean {
   if (!allAlive(cluster)) return false;
   return cluster.processes.every(({ index, membership }) =>
@@ -58,7 +58,7 @@ for (const [count, firstMs, allMs] of [
   [5, 12_000, 12_500],
   [64, 14_000, 15_000],
 ] as const) {
-  test(`a crash among ${count} is known to all within ${allMs / 1_000} s`, () => {
+  test(`all ${count} members detect a crash within ${allMs / 1_000} s`, () => {
     for (let seed = 1; seed <= 10; seed++) {
       const cluster = warm({ seed, count });
       const observed = record(cluster);
@@ -69,14 +69,14 @@ for (const [count, firstMs, allMs] of [
         `seed ${seed}`,
       );
       const dead = verdicts(observed, "dead");
-      assert.ok(dead[0]!.at - now <= firstMs, `first after ${dead[0]!.at - now} ms`);
+      assert.ok(dead[0]!.at - now <= firstMs, `first detected after ${dead[0]!.at - now} ms`);
       const member = cluster.id(1);
       assert.ok(dead.every(({ event }) => "member" in event && event.member === member));
     }
   });
 }
 
-test("a connection that ended makes everybody look at once", () => {
+test("a closed connection triggers an immediate probe", () => {
   const cluster = warm({ seed: 1, count: 5 });
   cluster.crash(1);
   for (const process of cluster.processes) {
@@ -85,7 +85,7 @@ test("a connection that ended makes everybody look at once", () => {
   assert.ok(cluster.runUntil(() => cluster.allSee(1, "dead"), 6_500));
 });
 
-test("a lost connection alone is nothing", () => {
+test("a lost connection alone changes no member state", () => {
   const cluster = warm({ seed: 1, count: 3 });
   const observed = record(cluster);
   cluster.processes[0]!.membership.onLost(cluster.id(1));
@@ -98,7 +98,7 @@ for (const [count, seeds] of [
   [5, 40],
   [64, 4],
 ] as const) {
-  test(`nobody of ${count} is declared dead because anybody stalls for two seconds`, () => {
+  test(`a two-second stall causes no false death among ${count} members`, () => {
     for (let seed = 1; seed <= seeds; seed++) {
       const cluster = warm({ seed, count });
       const observed = record(cluster);
@@ -111,7 +111,7 @@ for (const [count, seeds] of [
   });
 }
 
-test("a node that was away for 20 s comes back, and accuses nobody of its own absence", () => {
+test("a node recovers from a 20 s stall without suspecting other members", () => {
   for (let seed = 1; seed <= 20; seed++) {
     const cluster = warm({ seed, count: 5 });
     cluster.runFor(seed * 71);
@@ -131,10 +131,10 @@ test("a node that was away for 20 s comes back, and accuses nobody of its own ab
   }
 });
 
-test("a suspicion that ran out while its holder was away is begun again", () => {
+test("a suspicion that expired during a local stall is restarted", () => {
   const cluster = warm({ seed: 4, count: 3 });
   const observed = record(cluster);
-  // 1 stalls until 0 suspects it; then 0 stalls, and the refutation waits in its socket.
+  // Node 1 stalls until node 0 suspects it. Then 0 stalls, and the refutation waits in its socket.
   cluster.stall(1, 3_500);
   assert.ok(cluster.runUntil(() => cluster.stateOf(0, 1) === "suspect", 3_400));
   cluster.stall(0, 8_000);
@@ -146,7 +146,7 @@ test("a suspicion that ran out while its holder was away is begun again", () => 
   assert.ok(allAlive(cluster));
 });
 
-test("a direction that is cut between two members worries nobody", () => {
+test("a one-way cut between two members causes no false death", () => {
   for (const count of [3, 5]) {
     const cluster = warm({ seed: 2, count });
     const observed = record(cluster);
@@ -157,7 +157,7 @@ test("a direction that is cut between two members worries nobody", () => {
   }
 });
 
-test("a member that another cannot reach, and the rest can, stays alive for all", () => {
+test("a member that only one peer cannot reach is not suspected", () => {
   for (const count of [3, 5]) {
     const cluster = warm({ seed: 3, count });
     const observed = record(cluster);
@@ -169,7 +169,7 @@ test("a member that another cannot reach, and the rest can, stays alive for all"
   }
 });
 
-test("a member that speaks and does not hear is dead, and kills nobody with what it thinks", () => {
+test("a member that can send but not receive is declared dead, and causes no false deaths", () => {
   const cluster = warm({ seed: 5, count: 5 });
   const observed = record(cluster);
   cluster.network.cut([0, 2, 3, 4], [1]);
@@ -186,7 +186,7 @@ for (const [count, seconds] of [
   [6, 600],
   [64, 30],
 ] as const) {
-  test(`${count} members, ${seconds} s in two halves, are one cluster again`, () => {
+  test(`${count} members reunite after being split in half for ${seconds} s`, () => {
     const cluster = warm({ seed: 6, count });
     const left = range(0, count / 2);
     const right = range(count / 2, count);
@@ -199,7 +199,7 @@ for (const [count, seconds] of [
   });
 }
 
-test("all die and come back", () => {
+test("the cluster recovers after all members crash and restart", () => {
   const cluster = warm({ seed: 7, count: 5 });
   for (let index = 0; index < 5; index++) cluster.crash(index);
   cluster.runFor(3_600_000);
@@ -209,7 +209,7 @@ test("all die and come back", () => {
   assert.equal(cluster.processes[0]!.membership.view(cluster.id(4))?.generation, 2);
 });
 
-test("a member that is down for an hour is welcome when it boots", () => {
+test("a member that was down for an hour rejoins when it boots", () => {
   const cluster = warm({ seed: 8, count: 3 });
   cluster.crash(1);
   cluster.runFor(3_600_000);
@@ -218,7 +218,7 @@ test("a member that is down for an hour is welcome when it boots", () => {
   assert.ok(cluster.runUntil(() => allAlive(cluster), 2_000));
 });
 
-test("a quick restart is never taken for a death", () => {
+test("a quick restart is not declared a death", () => {
   const cluster = warm({ seed: 9, count: 5 });
   const observed = record(cluster);
   cluster.crash(3);
@@ -232,7 +232,7 @@ test("a quick restart is never taken for a death", () => {
   }
 });
 
-test("whoever leaves is not dead, is not looked for, and may come back", () => {
+test("a member that leaves is never suspected or declared dead, and can rejoin", () => {
   const cluster = warm({ seed: 10, count: 5 });
   const observed = record(cluster);
   cluster.leave(2);
@@ -246,7 +246,7 @@ test("whoever leaves is not dead, is not looked for, and may come back", () => {
   assert.ok(cluster.runUntil(() => allAlive(cluster), 2_000));
 });
 
-test("an older boot of a member is refused by name", () => {
+test("an older boot of a member is rejected as old-generation", () => {
   const cluster = warm({ seed: 11, count: 3 });
   cluster.boot(1);
   cluster.runFor(5_000);
@@ -263,14 +263,14 @@ test("an older boot of a member is refused by name", () => {
   assert.equal(cluster.processes[0]!.membership.view(cluster.id(1))?.generation, 2);
 });
 
-test("a removed member is refused by name, and nobody speaks of it again", () => {
+test("a removed member is rejected as removed and stays out of the member list", () => {
   const cluster = warm({ seed: 12, count: 4 });
   const observed = record(cluster);
   cluster.network.cut([3], [0, 1, 2]);
   cluster.remove(3);
   cluster.runFor(1_000);
   cluster.network.healAll();
-  // It has not heard of the new layout, and starts again.
+  // The removed member restarts without having received the new layout.
   cluster.boot(3);
   cluster.runFor(10_000);
   assert.equal(cluster.stateOf(0, 3), undefined);
@@ -279,7 +279,7 @@ test("a removed member is refused by name, and nobody speaks of it again", () =>
   assert.ok(rejections.every(({ event }) => "reason" in event && event.reason === "removed"));
 });
 
-test("two members that know nothing but seeds find each other", () => {
+test("members that know only seed addresses discover each other", () => {
   for (const count of [2, 5]) {
     const cluster = new MemberCluster({ seed: 13, count, seeds: [0, 1] });
     cluster.startAll();
@@ -290,7 +290,7 @@ test("two members that know nothing but seeds find each other", () => {
   }
 });
 
-test("a seed that comes an hour late is found", () => {
+test("a seed that starts an hour late is discovered", () => {
   const cluster = new MemberCluster({ seed: 14, count: 2, seeds: [0] });
   cluster.boot(1);
   cluster.runFor(3_600_000);
@@ -305,7 +305,7 @@ for (const [count, seeds] of [
   [9, [8]],
   [64, [0, 1, 2]],
 ] as const) {
-  test(`${count} members that know names and ${seeds.length} seeds, cut in two for 30 s at the start`, () => {
+  test(`${count} members with IDs and ${seeds.length} seeds converge after an initial 30 s split`, () => {
     const cluster = new MemberCluster({ seed: 20, count, seedsOf: () => seeds });
     const left = range(0, count / 2);
     const right = range(Math.ceil(count / 2), count);
@@ -321,7 +321,7 @@ for (const [count, seeds] of [
   });
 }
 
-test("two halves that each ask at one of their own are one as soon as anybody asks at both", () => {
+test("two halves with separate seeds merge when one member uses both seeds", () => {
   const count = 6;
   const seedsOf = (index: number): readonly number[] =>
     index === 5 ? [3, 0] : index < 3 ? [0] : [3];
@@ -334,7 +334,7 @@ test("two halves that each ask at one of their own are one as soon as anybody as
   assert.ok(cluster.runUntil(() => isMet(cluster), 10_000));
 });
 
-test("all who know nothing but a seed go down, and come back elsewhere", () => {
+test("members that know only a seed reconnect after all restart at new addresses", () => {
   const cluster = new MemberCluster({ seed: 22, count: 5, seedsOf: () => [0] });
   cluster.startAll();
   assert.ok(cluster.runUntil(() => isMet(cluster), 10_000));
@@ -346,7 +346,7 @@ test("all who know nothing but a seed go down, and come back elsewhere", () => {
   assert.ok(cluster.runUntil(() => isMet(cluster), 10_000));
 });
 
-test("the dead are forgotten in the end, but never those of the ring", () => {
+test("dead members are eventually forgotten, unless they are in the ring", () => {
   const config = { forgetAfterMs: 60_000 };
   for (const [seeds, state] of [
     [[0], undefined],
@@ -364,7 +364,7 @@ test("the dead are forgotten in the end, but never those of the ring", () => {
   }
 });
 
-test("64 members that start at once: no packet is larger than it may be", () => {
+test("packets stay within the size limit when 64 members start at once", () => {
   const cluster = new MemberCluster({ seed: 16, count: 64 });
   cluster.startAll();
   assert.ok(cluster.runUntil(() => allAlive(cluster), 10_000));
@@ -375,7 +375,7 @@ test("64 members that start at once: no packet is larger than it may be", () => 
   assert.ok(cluster.processes.every(({ membership }) => membership.pendingUpdates === 0));
 });
 
-test("1,000 members: a crash is known to all, and a state takes one message", () => {
+test("1,000 members all detect a crash, and packets stay within the size limit", () => {
   const cluster = new MemberCluster({ seed: 17, count: 1_000 });
   cluster.startWarm();
   const observed = record(cluster);
@@ -388,7 +388,7 @@ test("1,000 members: a crash is known to all, and a state takes one message", ()
   assert.ok(cluster.traffic.packetBytesMax <= cluster.config.packetBytesMax);
 });
 
-test("every message of a run with troubles survives its bytes", () => {
+test("every message of a run with faults survives encoding and decoding", () => {
   const kindsSeen = new Set<string>();
   const intercept = (message: MembershipMessage): MembershipMessage => {
     const writer = new ByteWriter();

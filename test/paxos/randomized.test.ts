@@ -1,6 +1,6 @@
 /**
- * Runs of the register drawn from seeds, judged by S10, and the bugs that it must find in them.
- * `npm test -- register --seeds 1000` goes five times as far.
+ * Checks randomized register runs for linearizability (S10), and that the checker detects each
+ * injected bug. `npm test -- paxos --seeds 1000` runs five times as many seeds.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -11,10 +11,10 @@ import type { RegisterScenarioResult } from "#src/sim/subsystems/paxos/register-
 import { runRegisterScenario } from "#src/sim/subsystems/paxos/register-scenario.ts";
 
 const SEEDS = 10 * Number(process.env["GRAMME_TEST_SEEDS"] ?? 200);
-/** The rarest of the bugs shows in one run of a hundred. */
+/** The rarest bug appears in one run out of a hundred. */
 const BUG_SEEDS_MAX = 1_000;
 
-test(`${SEEDS} runs of the register are linearizable, and end readable`, (t) => {
+test(`${SEEDS} randomized register runs are linearizable and end readable`, (t) => {
   const counts = new Map<string, number>();
   for (let seed = 1; seed <= SEEDS; seed++) {
     const result = runRegisterScenario(seed);
@@ -26,7 +26,7 @@ test(`${SEEDS} runs of the register are linearizable, and end readable`, (t) => 
   for (const name of EXPECTED_COUNTERS) assert.ok((counts.get(name) ?? 0) > SEEDS / 20, name);
 });
 
-/** Runs in which one of these is rare would show little. */
+/** These events must be common, or the runs would prove little. */
 const EXPECTED_COUNTERS = [
   "changed",
   "kept",
@@ -51,7 +51,7 @@ for (const [name, bug] of REGISTER_BUGS) {
   });
 }
 
-test("the same seed is the same run", () => {
+test("the same seed gives the same run", () => {
   for (let seed = 1; seed <= 20; seed++) {
     const { history, events } = runRegisterScenario(seed);
     const again = runRegisterScenario(seed);

@@ -1,6 +1,6 @@
 /**
- * Registers whose acceptors lose their disks, with messages in any order, judged by S10; and what
- * it finds when a rule of `core/register/recovery.ts` is left out.
+ * Checks linearizability (S10) with arbitrary message order and acceptors that lose their disks,
+ * and that the checker detects a missing rule of `RegisterRecovery`.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -17,20 +17,23 @@ function run(seed: number): LinearizabilityVerdict {
   return new ShuffledScenario(seed, { acceptors, operations: 4, losses: 1 + (seed % 3) }).run();
 }
 
-test(`${SEEDS} registers in any order of messages are linearizable, though disks are lost`, () => {
+test(`${SEEDS} registers are linearizable with shuffled messages and lost disks`, () => {
   for (let seed = 1; seed <= SEEDS; seed++) assert.equal(run(seed), "linearizable", `seed ${seed}`);
 });
 
 const BUGS: readonly (readonly [string, () => Undo])[] = [
   [
-    "no new epoch begins",
+    "no new epoch starts",
     () => patchMethod(ShuffledScenario.prototype, "beginFence", () => () => 0),
   ],
-  ["one other is asked", () => patchMethod(RegisterRecovery.prototype, "needed", () => () => 1)],
+  [
+    "only one peer is queried",
+    () => patchMethod(RegisterRecovery.prototype, "needed", () => () => 1),
+  ],
 ];
 
 for (const [description, inject] of BUGS) {
-  test(`S10 finds it when ${description} before an acceptor votes again`, (t) => {
+  test(`S10 detects a violation if ${description} before an acceptor votes again`, (t) => {
     const undo = inject();
     try {
       let seed = 1;

@@ -1,6 +1,4 @@
-/**
- * Owners come to agree though nobody reads and nothing was kept for them.
- */
+/** Anti-entropy makes replicas converge without reads or hints. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { CoreEvent } from "#src/core/node/events.ts";
@@ -8,7 +6,7 @@ import { Simulation } from "#src/sim/index.ts";
 
 type Finished = Extract<CoreEvent, { readonly kind: "anti-entropy-finished" }>;
 
-/** Without hints: whatever a node misses, only an exchange can bring. */
+/** Hints are disabled, so only anti-entropy can deliver missed writes. */
 function cluster(): { readonly sim: Simulation; readonly finished: Finished[] } {
   const config = { hintBytesMax: 0, hintBytesPerTargetMax: 0 };
   const sim = new Simulation({ seed: 1, nodes: 3, config });
@@ -35,7 +33,7 @@ function moved(finished: readonly Finished[]): number {
   return finished.reduce((sum, { keysMoved }) => sum + keysMoved, 0);
 }
 
-test("anti-entropy: what a node missed comes to it, and nothing else moves", () => {
+test("anti-entropy: transfers exactly the keys that a node missed", () => {
   const { sim, finished } = cluster();
   putAll(sim, 60, "before");
   sim.runFor(60_000);
@@ -50,7 +48,7 @@ test("anti-entropy: what a node missed comes to it, and nothing else moves", () 
   assert.equal(moved(finished), 20);
 });
 
-test("anti-entropy: a node whose disk is gone is filled again", () => {
+test("anti-entropy: refills a node that lost its disk", () => {
   const { sim } = cluster();
   putAll(sim, 60, "v");
   sim.node("n3").crash();
@@ -58,7 +56,7 @@ test("anti-entropy: a node whose disk is gone is filled again", () => {
   assert.ok(sim.runUntil(() => sim.converged, { within: 120_000 }));
 });
 
-test("anti-entropy: a deletion that a node missed is not undone by what it holds", () => {
+test("anti-entropy: a node that missed a delete does not resurrect the value", () => {
   const { sim } = cluster();
   putAll(sim, 20, "v");
   sim.runFor(5_000);
@@ -76,7 +74,7 @@ test("anti-entropy: a deletion that a node missed is not undone by what it holds
   }
 });
 
-test("anti-entropy: a row that has rotted is mended though nobody reads it", () => {
+test("anti-entropy: repairs a corrupted row that is never read", () => {
   const { sim } = cluster();
   putAll(sim, 20, "v");
   sim.runFor(5_000);

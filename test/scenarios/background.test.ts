@@ -1,25 +1,23 @@
-/**
- * What no client waits for, while clients have much to ask: it gives way, and it goes on.
- */
+/** Background work under client load: it yields to clients but keeps making progress. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "#src/core/base/random.ts";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { Simulation } from "#src/sim/index.ts";
 
-/** An input takes a node half a millisecond: 2,000 of them a second are all that it can do. */
+/** Each input takes a node 0.5 ms, so it can process at most 2,000 per second. */
 const SLOWNESS = 10;
 const MISSED = 4_000;
 
-interface Returned {
+interface RestartResult {
   readonly p99Ms: number;
   readonly failed: number;
-  /** Hints that are kept: when the node is back, and by the second from then on. */
+  /** The number of stored hints when the node restarts, and after each following second. */
   readonly hints: readonly number[];
 }
 
-/** A node comes back that has missed thousands of writes, while the clients go on asking. */
-function returned(perSecond: number, seconds: number): Returned {
+/** Restarts a node that missed thousands of writes, while clients keep sending requests. */
+function restartUnderLoad(perSecond: number, seconds: number): RestartResult {
   const sim = new Simulation({ seed: 1, nodes: 4 });
   sim.runFor(100);
   sim.node("n4").crash();
@@ -32,40 +30,40 @@ function returned(perSecond: number, seconds: number): Returned {
   for (const name of sim.nodes) if (sim.isUp(name)) sim.node(name).slow(SLOWNESS);
   sim.node("n4").restart();
   sim.node("n4").slow(SLOWNESS);
-  const asked: ClientOperation[] = [];
+  const requested: ClientOperation[] = [];
   const random = new Random("clients");
   const client = sim.client("c1");
   const end = sim.now + seconds * 1_000;
-  const ask = (): void => {
+  const sendRequest = (): void => {
     if (sim.now >= end) return;
     const key = `k${random.integer(200)}`;
     const how = { node: random.pick(sim.nodes) };
-    asked.push(random.chance(0.5) ? client.get(key, how) : client.put(key, "v", how));
-    sim.after(random.exponential(1_000 / perSecond), ask);
+    requested.push(random.chance(0.5) ? client.get(key, how) : client.put(key, "v", how));
+    sim.after(random.exponential(1_000 / perSecond), sendRequest);
   };
-  ask();
+  sendRequest();
   const hints = [sim.hints.length];
   for (let second = 0; second < seconds; second++) {
     sim.runFor(1_000);
     hints.push(sim.hints.length);
   }
   sim.runFor(2_000);
-  const tookMs = asked.map(({ entry }) => entry.completedAt! - entry.invokedAt);
+  const tookMs = requested.map(({ entry }) => entry.completedAt! - entry.invokedAt);
   tookMs.sort((left, right) => left - right);
-  const failed = asked.filter(({ entry }) => entry.status !== "ok").length;
+  const failed = requested.filter(({ entry }) => entry.status !== "ok").length;
   return { p99Ms: tookMs[Math.floor(tookMs.length * 0.99)]!, failed, hints };
 }
 
-test("background: a node that comes back is brought what it missed, and clients hardly notice", (t) => {
-  const { p99Ms, failed, hints } = returned(300, 15);
+test("background: hint delivery to a restarted node has little effect on clients", (t) => {
+  const { p99Ms, failed, hints } = restartUnderLoad(300, 15);
   t.diagnostic(`p99 ${p99Ms.toFixed(0)} ms; hints ${hints.join(" ")}`);
   assert.ok(hints[0]! > 2_000);
   assert.equal(failed, 0);
-  assert.ok(p99Ms < 250, `${p99Ms} ms, of the second that they have`);
-  // It waits a second or two, and then never stops.
+  assert.ok(p99Ms < 250, `p99 is ${p99Ms} ms, with a timeout of 1 s`);
+  // Delivery starts after a second or two, and then progresses every second.
   for (let second = 3; second < hints.length; second++) {
-    const isOver = hints[second - 1] === 0;
-    assert.ok(isOver || hints[second]! < hints[second - 1]!, `second ${second}`);
+    const isComplete = hints[second - 1] === 0;
+    assert.ok(isComplete || hints[second]! < hints[second - 1]!, `second ${second}`);
   }
   assert.equal(hints.at(-1), 0);
 });

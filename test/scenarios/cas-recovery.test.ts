@@ -1,4 +1,4 @@
-/** Registers that most of their owners have lost wait, until somebody gives up what nobody has. */
+/** Registers lost on a majority of replicas stay unavailable until an operator forces recovery. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ClientOperation } from "#src/sim/index.ts";
@@ -7,7 +7,7 @@ import { Simulation } from "#src/sim/index.ts";
 const CAS = { mode: "cas" } as const;
 const KEYS = ["a", "b", "c", "d"];
 
-test("given up: two of three owners lose their disks at once, and what the third has is there", () => {
+test("forced recovery: keeps the third replica's values after two of three lose their disks", () => {
   const sim = started();
   lose(sim, ["n2", "n3"]);
   sim.runFor(30_000);
@@ -18,7 +18,7 @@ test("given up: two of three owners lose their disks at once, and what the third
   assert.equal(forced, 0);
   assert.deepEqual(waits, [{ node: "n3", reason: "none", partitions }]);
   for (const node of ["n2", "n3"]) sim.node(node).casRecovery("force");
-  becomeWhole(sim);
+  awaitRecovery(sim);
   for (const key of KEYS) {
     const read = ended(sim, sim.client("c1").get(key, CAS));
     assert.deepEqual(read.entry.returned, [`${key}1`]);
@@ -30,7 +30,7 @@ test("given up: two of three owners lose their disks at once, and what the third
   }
 });
 
-test("given up: who is away is waited for, and what it has is kept", () => {
+test("forced recovery: waits for a replica that is down and keeps its values", () => {
   const sim = started(5);
   const [first, second, third] = sim.replicas(sim.keys[0]!);
   sim.node(first!).crash();
@@ -39,29 +39,29 @@ test("given up: who is away is waited for, and what it has is kept", () => {
   for (const node of [second, third]) sim.node(node!).crash();
   for (const node of [first, second]) sim.node(node!).restart(node === second ? "lost" : "default");
   sim.runFor(20_000);
-  // Of these two the first has missed the last value, and the second has lost it.
+  // The first replica missed the latest value, and the second lost it.
   const { waits } = sim.node(second!).casRecovery("force")!;
   assert.ok(waits.some(({ node, reason }) => node === third && reason === "away"));
   sim.runFor(20_000);
   assert.ok(!sim.node(second!).hasAcceptorState);
   sim.node(third!).restart();
-  becomeWhole(sim);
+  awaitRecovery(sim);
   assert.deepEqual(ended(sim, sim.client("c1").get("a", CAS)).entry.returned, ["a2"]);
 });
 
-test("given up: where no owner has anything, registers begin anew", () => {
+test("forced recovery: registers start empty when all replicas lost them", () => {
   const sim = started(5);
   const owners = sim.replicas(sim.keys[0]!);
   lose(sim, owners);
   sim.runFor(30_000);
   assert.equal(ended(sim, sim.client("c1").get("a", CAS)).entry.code, "QUORUM_NOT_MET");
   for (const node of owners) sim.node(node).casRecovery("force");
-  becomeWhole(sim);
+  awaitRecovery(sim);
   assert.deepEqual(ended(sim, sim.client("c1").get("a", CAS)).entry.returned, []);
   put(sim, "a", "new");
 });
 
-test("given up: a change of members that had to wait goes on", () => {
+test("forced recovery: unblocks a waiting membership change", () => {
   const sim = started(4, 3);
   lose(sim, ["n2", "n3"]);
   sim.runFor(20_000);
@@ -71,7 +71,7 @@ test("given up: a change of members that had to wait goes on", () => {
   for (const node of ["n2", "n3"]) sim.node(node).casRecovery("force");
   const hasMoved = (): boolean => sim.layout.change === undefined;
   assert.ok(sim.runUntil(hasMoved, { within: 60_000 }), sim.layoutBlockers);
-  becomeWhole(sim);
+  awaitRecovery(sim);
   for (const key of KEYS) {
     const read = ended(sim, sim.client("c1").get(key, { ...CAS, node: "n4" }));
     assert.deepEqual(read.entry.returned, [`${key}1`]);
@@ -91,9 +91,9 @@ function lose(sim: Simulation, nodes: readonly string[]): void {
   for (const node of nodes) sim.node(node).restart("lost");
 }
 
-function becomeWhole(sim: Simulation): void {
-  const areWhole = (): boolean => sim.members.every((node) => sim.node(node).hasAcceptorState);
-  assert.ok(sim.runUntil(areWhole, { within: 30_000 }));
+function awaitRecovery(sim: Simulation): void {
+  const areRecovered = (): boolean => sim.members.every((node) => sim.node(node).hasAcceptorState);
+  assert.ok(sim.runUntil(areRecovered, { within: 30_000 }));
 }
 
 function put(sim: Simulation, key: string, value: string): void {
@@ -103,7 +103,7 @@ function put(sim: Simulation, key: string, value: string): void {
 function ended(sim: Simulation, operation: ClientOperation): ClientOperation {
   assert.ok(
     sim.runUntil(() => operation.isDone, { within: 10_000 }),
-    "it is answered",
+    "the operation completes",
   );
   return operation;
 }

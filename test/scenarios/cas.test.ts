@@ -1,4 +1,4 @@
-/** One key in a `cas` bucket: what a client may rely on, told in small stories. */
+/** Scenarios for the guarantees of a single key in a `cas` bucket. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
@@ -8,7 +8,7 @@ import { type Client, type ClientOperation, Simulation } from "#src/sim/index.ts
 
 const CAS = { mode: "cas" } as const;
 
-test("cas: a put that names what it replaces wins once, and the other learns what is there", () => {
+test("cas: of two puts with the same expected version, one succeeds and the other conflicts", () => {
   const { sim, client } = started();
   const first = done(sim, client.put("lock", "a", CAS));
   assert.equal(first.entry.status, "ok");
@@ -25,25 +25,25 @@ test("cas: a put that names what it replaces wins once, and the other learns wha
   assert.deepEqual(present.entry.returned, [value]);
 });
 
-test("cas: a change whose node dies at any moment is tried again, and done once", () => {
+test("cas: a put whose coordinator crashes at any moment is retried and applied once", () => {
   for (let ms = 0; ms < 8; ms += 0.5) {
     const { sim, client } = started();
     const { context } = done(sim, client.put("count", "1", CAS));
-    const home = sim.replicas(sim.keys[0]!)[0]!;
-    const options = { ...CAS, context, node: home, retries: 5 };
+    const preferred = sim.replicas(sim.keys[0]!)[0]!;
+    const options = { ...CAS, context, node: preferred, retries: 5 };
     const change = client.put("count", "2", options);
     sim.runFor(ms);
-    sim.node(home).crash();
+    sim.node(preferred).crash();
     done(sim, change);
     assert.equal(change.entry.status, "ok", `${change.entry.code} after ${ms} ms`);
     assert.deepEqual(done(sim, client.get("count", CAS)).entry.returned, ["2"]);
   }
 });
 
-test("cas: owners that lose their disks one after the other vote again", () => {
+test("cas: replicas that lose their disks one at a time vote again", () => {
   const { sim, client } = started();
   done(sim, client.put("lock", "a", CAS));
-  for (const [lost, away, value] of [
+  for (const [lost, down, value] of [
     ["n2", "n3", "b"],
     ["n1", "n2", "c"],
     ["n3", "n1", "d"],
@@ -56,20 +56,20 @@ test("cas: owners that lose their disks one after the other vote again", () => {
       sim.runUntil(() => sim.node(lost).hasAcceptorState, { within: 10_000 }),
       lost,
     );
-    // Of three two are left, and it is one of them.
-    sim.node(away).crash();
+    // Two of three replicas remain, and the recovered one is among them.
+    sim.node(down).crash();
     sim.runFor(2_000);
     const { context, entry } = done(sim, client.get("lock", { ...CAS, node: lost }));
     assert.equal(entry.status, "ok", lost);
     const change = done(sim, client.put("lock", value, { ...CAS, context, node: lost }));
     assert.equal(change.entry.status, "ok", lost);
-    sim.node(away).restart();
+    sim.node(down).restart();
   }
   sim.runFor(1_000);
   assert.deepEqual(done(sim, client.get("lock", CAS)).entry.returned, ["d"]);
 });
 
-test("cas: a register whose row is damaged is learned from the others", () => {
+test("cas: a damaged register row is recovered from the other replicas", () => {
   const { sim, client } = started();
   done(sim, client.put("lock", "a", CAS));
   sim.runFor(1_000);
@@ -79,25 +79,25 @@ test("cas: a register whose row is damaged is learned from the others", () => {
   assert.ok(sim.runUntil(() => !sim.node("n2").isDamaged(key!), { within: 10_000 }));
 });
 
-test("cas: a change that comes long after it was given up is not done", () => {
+test("cas: a put that arrives long after it timed out is not applied", () => {
   const { sim, client } = started();
   done(sim, client.put("lock", "0", CAS));
-  const [home, second] = sim.replicas(sim.keys[0]!) as [NodeId, NodeId];
+  const [preferred, second] = sim.replicas(sim.keys[0]!) as [NodeId, NodeId];
   done(sim, client.get("lock", { ...CAS, node: second }));
-  sim.network.hold(second, home);
+  sim.network.hold(second, preferred);
   const options = { ...CAS, node: second, retries: 5 };
   const change = client.put("lock", "late", options);
   sim.runUntil(() => change.isDone, { within: 20_000 });
   assert.equal(change.entry.code, "OUTCOME_UNKNOWN");
-  const isAsk = ({ kind }: Message): boolean => kind === "forward-request";
-  assert.ok(sim.network.held(second, home).some(isAsk));
-  for (let i = 1; i <= 12; i++) done(sim, client.put("lock", `${i}`, { ...CAS, node: home }));
-  sim.network.release(second, home);
+  const isForwarded = ({ kind }: Message): boolean => kind === "forward-request";
+  assert.ok(sim.network.held(second, preferred).some(isForwarded));
+  for (let i = 1; i <= 12; i++) done(sim, client.put("lock", `${i}`, { ...CAS, node: preferred }));
+  sim.network.release(second, preferred);
   sim.runFor(2_000);
   assert.deepEqual(done(sim, client.get("lock", CAS)).entry.returned, ["12"]);
 });
 
-test("cas: who is given a partition once more brings back nothing that it alone had accepted", () => {
+test("cas: a node that regains a partition does not resurrect a value that only it accepted", () => {
   const sim = new Simulation({
     seed: 1,
     nodes: 4,
@@ -107,15 +107,15 @@ test("cas: who is given a partition once more brings back nothing that it alone 
   sim.runFor(2_000);
   const client = sim.client("c1");
   const goTo = (members: readonly string[]): void => sim.changeMembers(members, "n3", () => {});
-  const isThere = (): boolean => sim.layout.change === undefined;
+  const isApplied = (): boolean => sim.layout.change === undefined;
   const { context } = done(sim, client.put("k63", "a", CAS));
   assert.deepEqual(sim.replicas(sim.keys[0]!), ["n1", "n3", "n2"]);
-  // The ballots of n1 come to be far above those that n2 has seen of this key.
+  // Raise the ballots of n1 far above those that n2 has seen for this key.
   sim.node("n1").crash();
   sim.node("n1").restart();
   sim.runFor(1_000);
   for (let i = 0; i < 20; i++) done(sim, client.put("k2", `${i}`, { ...CAS, node: "n1" }));
-  // Only n3 promises the next one, and only n1 accepts it.
+  // Only n3 promises the next ballot, and only n1 accepts it.
   const cuts = [sim.network.partition(["n1"], ["n2"])];
   sim.network.hold("n3", "n1");
   client.put("k63", "lost", { ...CAS, context, node: "n1" });
@@ -130,30 +130,30 @@ test("cas: who is given a partition once more brings back nothing that it alone 
   goTo(["n1", "n2", "n3", "n4"]);
   const hasLeft = (): boolean => !sim.holders(sim.keys[0]!).all.includes("n1" as NodeId);
   assert.ok(sim.runUntil(hasLeft, { within: 10_000 }), sim.layoutBlockers);
-  // What n3 has promised is not heard.
+  // Hold back the response of n3, which has promised the higher ballot.
   sim.network.hold("n3", "n4");
   const change = done(sim, client.put("k63", "b", { ...CAS, context, node: "n2" }));
   assert.equal(change.entry.status, "ok");
   sim.network.release("n3", "n4");
-  assert.ok(sim.runUntil(isThere, { within: 10_000 }), sim.layoutBlockers);
+  assert.ok(sim.runUntil(isApplied, { within: 10_000 }), sim.layoutBlockers);
   sim.runFor(2_000);
   goTo(["n1", "n2", "n3"]);
   sim.runFor(2_000);
   sim.node("n1").restart();
-  assert.ok(sim.runUntil(isThere, { within: 60_000 }), sim.layoutBlockers);
+  assert.ok(sim.runUntil(isApplied, { within: 60_000 }), sim.layoutBlockers);
   assert.ok(sim.replicas(sim.keys[0]!).includes("n1" as NodeId));
   assert.deepEqual(done(sim, client.get("k63", CAS)).entry.returned, ["b"]);
 });
 
-test("cas: a put that its first node may still do is not called refused", () => {
+test("cas: a put that its first coordinator may still apply is not reported as rejected", () => {
   const { sim, client } = started();
   done(sim, client.put("lock", "x", CAS));
   done(sim, client.delete("lock", CAS));
-  const [home, second, third] = sim.replicas(sim.keys[0]!) as [NodeId, NodeId, NodeId];
+  const [preferred, second, third] = sim.replicas(sim.keys[0]!) as [NodeId, NodeId, NodeId];
   const create = { ...CAS, context: encodeVersion(ABSENT) };
-  sim.node(home).crash();
+  sim.node(preferred).crash();
   sim.runFor(1_000);
-  // The second owner has sent the value to be accepted, and is cut off with it.
+  // The second replica sends its accept request and is then partitioned away.
   sim.network.hold(second, third);
   const first = client.put("lock", "a", { ...create, node: third, retries: 9, timeoutMs: 4_500 });
   for (let answers = 1; answers < 9; answers++) {
@@ -166,13 +166,16 @@ test("cas: a put that its first node may still do is not called refused", () => 
   assert.ok(sim.network.held(second, third).some(isAccept));
   const cut = sim.network.partition([second]);
   sim.network.release(second, third);
-  sim.node(home).restart();
+  sim.node(preferred).restart();
   sim.runFor(500);
-  assert.equal(done(sim, client.put("lock", "b", { ...create, node: home })).entry.status, "ok");
+  assert.equal(
+    done(sim, client.put("lock", "b", { ...create, node: preferred })).entry.status,
+    "ok",
+  );
   sim.node(third).crash();
   sim.node(third).restart();
   assert.equal(done(sim, first).entry.code, "OUTCOME_UNKNOWN");
-  assert.equal(done(sim, client.delete("lock", { ...CAS, node: home })).entry.status, "ok");
+  assert.equal(done(sim, client.delete("lock", { ...CAS, node: preferred })).entry.status, "ok");
   cut.heal();
   sim.runFor(5_000);
   assert.deepEqual(done(sim, client.get("lock", CAS)).entry.returned, ["a"]);
@@ -195,7 +198,7 @@ function started(): { readonly sim: Simulation; readonly client: Client } {
 function done(sim: Simulation, operation: ClientOperation): ClientOperation {
   assert.ok(
     sim.runUntil(() => operation.isDone, { within: 5_000 }),
-    "it is answered",
+    "the operation completes",
   );
   return operation;
 }

@@ -1,4 +1,4 @@
-/** Counters under all usual trouble: what was acknowledged is in them, once. */
+/** Counters under the standard faults: every acknowledged addition counts exactly once. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
@@ -9,7 +9,7 @@ import { runCounters } from "#src/sim/runner/counter-run.ts";
 
 const SEEDS = 8;
 
-test("counters: what clients add at the same time is all there in the end, and once", (t) => {
+test("counters: concurrent additions are each counted exactly once", (t) => {
   let additions = 0;
   for (let seed = 1; seed <= SEEDS; seed++) {
     const { findings, checked } = runCounters(seed);
@@ -20,7 +20,7 @@ test("counters: what clients add at the same time is all there in the end, and o
   assert.ok(additions > 50 * SEEDS);
 });
 
-test("counters: where a change replaces what others have counted, it is found", () => {
+test("counters: the checker detects a mutation that overwrites other nodes' counts", () => {
   const undo = counterOverwritesSiblings();
   try {
     assert.ok(runCounters(1).findings.some(({ checker }) => checker === "S22"));
@@ -29,33 +29,33 @@ test("counters: where a change replaces what others have counted, it is found", 
   }
 });
 
-test("counters: whoever adds does so at the home of the counter, also when others are quicker", () => {
+test("counters: additions run on the preferred coordinator even if other replicas are faster", () => {
   const sim = new Simulation({ seed: 1, nodes: 5 });
   const client = sim.client("c");
   client.get("k");
   const key = sim.keys[0]!;
-  const home = sim.replicas(key)[0]!;
-  sim.node(home).slow(20);
+  const preferred = sim.replicas(key)[0]!;
+  sim.node(preferred).slow(20);
   for (let round = 0; round < 20; round++) {
     for (const node of sim.members) client.add("k", 1, { node });
     sim.runFor(50);
   }
-  const record = recordOf(sim.row(home, key))!;
-  assert.equal(record.context.length, 1, "one node has coordinated them all");
+  const record = recordOf(sim.row(preferred, key))!;
+  assert.equal(record.context.length, 1, "one node coordinated all additions");
 });
 
-test("counters: who resets one has seen what was added, also at an owner that has missed it", () => {
+test("counters: a reset covers earlier additions, even through a replica that missed them", () => {
   const sim = new Simulation({ seed: 1, nodes: 3 });
   const client = sim.client("c");
   client.get("k");
   const key = sim.keys[0]!;
-  const [home, behind, third] = sim.replicas(key) as [NodeId, NodeId, NodeId];
+  const [preferred, behind, third] = sim.replicas(key) as [NodeId, NodeId, NodeId];
   sim.runFor(100);
   sim.network.partition([behind]);
-  const added = client.add("k", 5, { node: home });
+  const added = client.add("k", 5, { node: preferred });
   sim.runFor(500);
   assert.equal(added.entry.status, "ok");
-  sim.node(home).crash();
+  sim.node(preferred).crash();
   sim.network.heal();
   sim.runFor(2_000);
   const reset = client.reset("k", { node: behind });

@@ -5,7 +5,7 @@ import { type Key, userKeyOf } from "#src/core/model/ring/key.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { Simulation } from "#src/sim/index.ts";
 
-test("elastic: three nodes become five while clients write, and every value is where it belongs", () => {
+test("elastic: growing from three to five nodes under writes preserves every value", () => {
   const sim = new Simulation({ seed: 1, nodes: 5, members: 3, rebalance: { trashMs: 1_000 } });
   sim.runFor(2_000);
   const client = sim.client("c1");
@@ -20,8 +20,8 @@ test("elastic: three nodes become five while clients write, and every value is w
     sim.runFor(20);
   }
   assert.equal(answer, "agreed");
-  const isOver = (): boolean => sim.layout.change === undefined;
-  assert.ok(sim.runUntil(isOver, { within: 60_000 }), "the change ends");
+  const isComplete = (): boolean => sim.layout.change === undefined;
+  assert.ok(sim.runUntil(isComplete, { within: 60_000 }), "the change completes");
   sim.runFor(5_000);
   assert.ok(sim.converged);
   assert.equal(sim.layout.nodes.length, 5);
@@ -32,7 +32,7 @@ test("elastic: three nodes become five while clients write, and every value is w
   }
 });
 
-test("elastic: of two owners the one that has died is replaced", () => {
+test("elastic: replaces a dead node when there are two replicas", () => {
   const rebalance = { downTimeoutMs: 3_000 };
   const sim = new Simulation({ seed: 1, nodes: 4, members: 3, replicas: 2, rebalance });
   sim.runFor(2_000);
@@ -42,8 +42,8 @@ test("elastic: of two owners the one that has died is replaced", () => {
   sim.node("n3").crash();
   sim.runFor(5_000);
   sim.changeMembers(["n1", "n2", "n4"], "n1", () => {});
-  const isOver = (): boolean => sim.layout.node("n3" as NodeId) === undefined;
-  assert.ok(sim.runUntil(isOver, { within: 60_000 }), sim.layoutBlockers);
+  const isComplete = (): boolean => sim.layout.node("n3" as NodeId) === undefined;
+  assert.ok(sim.runUntil(isComplete, { within: 60_000 }), sim.layoutBlockers);
   for (let i = 0; i < 20; i++) {
     const got = client.get(`k${i}`);
     sim.runFor(50);
@@ -51,7 +51,7 @@ test("elastic: of two owners the one that has died is replaced", () => {
   }
 });
 
-test("elastic: rows that are larger than a page move no faster than small ones", () => {
+test("elastic: rows larger than a page are throttled like small ones", () => {
   const sim = new Simulation({ seed: 1, nodes: 4, members: 3, rebalance: { pageBytes: 1_024 } });
   sim.runFor(2_000);
   const client = sim.client("c1");
@@ -59,12 +59,15 @@ test("elastic: rows that are larger than a page move no faster than small ones",
   sim.runFor(3_000);
   const startedAt = sim.now;
   sim.changeMembers(["n1", "n2", "n4"], "n1", () => {});
-  const isOver = (): boolean => sim.layout.node("n3" as NodeId) === undefined;
-  assert.ok(sim.runUntil(isOver, { within: 60_000 }), sim.layoutBlockers);
-  assert.ok(sim.now - startedAt > 3_900, "2 MB are some 2,000 pages, with 2 ms between any two");
+  const isComplete = (): boolean => sim.layout.node("n3" as NodeId) === undefined;
+  assert.ok(sim.runUntil(isComplete, { within: 60_000 }), sim.layoutBlockers);
+  assert.ok(
+    sim.now - startedAt > 3_900,
+    "2 MB is about 2,000 pages, with a 2 ms pause between pages",
+  );
 });
 
-test("elastic: a page that was under way for too long does not hold up a change", () => {
+test("elastic: a page delayed across many GC epochs does not block a change", () => {
   const rebalance = { downTimeoutMs: 3_600_000, pageBytes: 64, transfersMax: 1, pagePauseMs: 10 };
   const tombstoneGc = { gcEpochMs: 100, intervalMs: 100, resendMs: 50 };
   const sim = new Simulation({
@@ -79,19 +82,19 @@ test("elastic: a page that was under way for too long does not hold up a change"
   for (let i = 0; i < 300; i++) client.put(`k${i}`, `v${i}`);
   sim.runFor(3_000);
   sim.changeMembers(["n1", "n2", "n4"], "n1", () => {});
-  const isBegun = (): boolean => sim.contents("n4" as NodeId).length > 3;
-  assert.ok(sim.runUntil(isBegun, { within: 10_000 }));
+  const hasStarted = (): boolean => sim.contents("n4" as NodeId).length > 3;
+  assert.ok(sim.runUntil(hasStarted, { within: 10_000 }));
   sim.network.clog("n3", "n4", 10_000);
   for (let i = 0; i < 20; i++) {
     client.delete(`k${i}`);
     sim.runFor(500);
   }
   assert.ok(sim.eventDetails.get("gc-epoch-started")! > 20);
-  const isOver = (): boolean => sim.layout.node("n3" as NodeId) === undefined;
-  assert.ok(sim.runUntil(isOver, { within: 60_000 }), sim.layoutBlockers);
+  const isComplete = (): boolean => sim.layout.node("n3" as NodeId) === undefined;
+  assert.ok(sim.runUntil(isComplete, { within: 60_000 }), sim.layoutBlockers);
 });
 
-test("elastic: a first page that comes late, and twice, leaves no row behind", () => {
+test("elastic: a late, duplicated first page causes no rows to be skipped", () => {
   const rebalance = { pageBytes: 8_192 };
   const network = { inOrder: true };
   const sim = new Simulation({ seed: 1, nodes: 4, members: 3, rebalance, network });
@@ -99,12 +102,13 @@ test("elastic: a first page that comes late, and twice, leaves no row behind", (
   const client = sim.client("c1", { node: "n1" });
   for (let i = 0; i < 300; i++) client.put(`k${i}`, "long".repeat(600));
   sim.runFor(3_000);
-  const result: Key[] = [];
+  const firstPageKeys: Key[] = [];
   const missing: Key[] = [];
   sim.observe({
     onSend: (_from, _to, message) => {
       if (message.kind !== "rebalance" || message.payload.kind !== "rows-response") return;
-      if (result.length === 0) result.push(...message.payload.rows.map(({ key }) => key));
+      if (firstPageKeys.length === 0)
+        firstPageKeys.push(...message.payload.rows.map(({ key }) => key));
     },
     onEvent: (node, event) => {
       if (event.kind !== "partition-received") return;
@@ -115,34 +119,34 @@ test("elastic: a first page that comes late, and twice, leaves no row behind", (
     },
   });
   sim.changeMembers(["n1", "n2", "n4"], "n1", () => {});
-  assert.ok(sim.runUntil(() => result.length > 0, { within: 10_000 }));
-  // It asks again after a second. What it was told is shorter then, and more fits into the page.
+  assert.ok(sim.runUntil(() => firstPageKeys.length > 0, { within: 10_000 }));
+  // The receiver retries after a second. The rows have shrunk by then, so more fit in the page.
   sim.network.clog("n3", "n4", 1_500);
-  for (const key of result) client.put(userKeyOf(key), "");
-  const isOver = (): boolean => sim.layout.node("n3" as NodeId) === undefined;
-  assert.ok(sim.runUntil(isOver, { within: 60_000 }), sim.layoutBlockers);
+  for (const key of firstPageKeys) client.put(userKeyOf(key), "");
+  const isComplete = (): boolean => sim.layout.node("n3" as NodeId) === undefined;
+  assert.ok(sim.runUntil(isComplete, { within: 60_000 }), sim.layoutBlockers);
   assert.deepEqual(missing, []);
 });
 
-test("elastic: a voter that loses its disk during a change does not end it", () => {
+test("elastic: a change completes although a voter loses its disk", () => {
   const sim = new Simulation({ seed: 1, nodes: 4, members: 3 });
   sim.runFor(2_000);
   sim.changeMembers(["n1", "n2", "n4"], "n2", () => {});
-  const isFilling = (): boolean => sim.layout.change?.stages.includes(TRANSFERRING) === true;
-  assert.ok(sim.runUntil(isFilling, { within: 10_000 }));
+  const isTransferring = (): boolean => sim.layout.change?.stages.includes(TRANSFERRING) === true;
+  assert.ok(sim.runUntil(isTransferring, { within: 10_000 }));
   sim.node("n1").crash();
   sim.node("n1").restart("lost");
-  const isOver = (): boolean => sim.layout.node("n3" as NodeId) === undefined;
-  assert.ok(sim.runUntil(isOver, { within: 60_000 }), sim.layoutBlockers);
+  const isComplete = (): boolean => sim.layout.node("n3" as NodeId) === undefined;
+  assert.ok(sim.runUntil(isComplete, { within: 60_000 }), sim.layoutBlockers);
 });
 
-test("elastic: the only voter of two members is back without its disk, and layouts go on", () => {
+test("elastic: layout changes continue after the only voter of two members loses its disk", () => {
   const sim = new Simulation({ seed: 1, nodes: 4, members: 2, replicas: 2 });
   sim.runFor(2_000);
   const goTo = (members: readonly string[]): void => {
     sim.changeMembers(members, "n2", () => {});
-    const isThere = (): boolean => sim.members.join() === members.join() && sim.isRebalanced;
-    assert.ok(sim.runUntil(isThere, { within: 60_000 }), sim.layoutBlockers);
+    const isApplied = (): boolean => sim.members.join() === members.join() && sim.isRebalanced;
+    assert.ok(sim.runUntil(isApplied, { within: 60_000 }), sim.layoutBlockers);
   };
   goTo(["n2", "n3"]);
   const [voter] = sim.layout.voters.flat();
@@ -152,7 +156,7 @@ test("elastic: the only voter of two members is back without its disk, and layou
   goTo(["n2", "n3", "n4"]);
 });
 
-test("elastic: members that die while they are filled do not keep a change from being called off", () => {
+test("elastic: a change can be reverted after joining members die during the transfer", () => {
   const sim = new Simulation({
     seed: 1,
     nodes: 7,
@@ -160,27 +164,27 @@ test("elastic: members that die while they are filled do not keep a change from 
     rebalance: { downTimeoutMs: 3_000 },
   });
   sim.runFor(2_000);
-  // They never learn that they are being filled.
+  // The joining nodes never learn that the transfer has started.
   for (const joiner of ["n6", "n7"]) sim.node(joiner).slowDisk(1_000);
   sim.changeMembers(["n1", "n2", "n3", "n6", "n7"], "n1", () => {});
-  const isFilling = (): boolean => sim.layout.change?.stages.includes(TRANSFERRING) === true;
-  assert.ok(sim.runUntil(isFilling, { within: 10_000 }));
+  const isTransferring = (): boolean => sim.layout.change?.stages.includes(TRANSFERRING) === true;
+  assert.ok(sim.runUntil(isTransferring, { within: 10_000 }));
   for (const joiner of ["n6", "n7"]) sim.node(joiner).crash();
   sim.runFor(5_000);
   sim.revertChange("n1", () => {});
   sim.runFor(1_000);
-  const isOver = (): boolean => sim.layout.change === undefined;
-  assert.ok(sim.runUntil(isOver, { within: 60_000 }), sim.layoutBlockers);
+  const isComplete = (): boolean => sim.layout.change === undefined;
+  assert.ok(sim.runUntil(isComplete, { within: 60_000 }), sim.layoutBlockers);
   assert.deepEqual(sim.members, ["n1", "n2", "n3", "n4", "n5"]);
 });
 
-test("elastic: two of three voters lose their disks at once, and layouts go on", () => {
+test("elastic: layout changes continue after two of three voters lose their disks", () => {
   const sim = new Simulation({ seed: 1, nodes: 4, members: 3 });
   sim.runFor(2_000);
   const goTo = (members: readonly string[]): void => {
     sim.changeMembers(members, "n1", () => {});
-    const isThere = (): boolean => sim.members.join() === members.join() && sim.isRebalanced;
-    assert.ok(sim.runUntil(isThere, { within: 60_000 }), sim.layoutBlockers);
+    const isApplied = (): boolean => sim.members.join() === members.join() && sim.isRebalanced;
+    assert.ok(sim.runUntil(isApplied, { within: 60_000 }), sim.layoutBlockers);
   };
   goTo(["n1", "n2", "n4"]);
   for (const voter of ["n1", "n2"]) sim.node(voter).crash();
@@ -189,7 +193,7 @@ test("elastic: two of three voters lose their disks at once, and layouts go on",
   goTo(["n1", "n2"]);
 });
 
-test("elastic: a voter that was just started does not take itself for others, and waits to hear them", () => {
+test("elastic: a restarted voter waits for its peers before serving alone", () => {
   const sim = new Simulation({ seed: 1, nodes: 3 });
   sim.runFor(2_000);
   sim.client("c1", { node: "n1" }).put("k", "v");
@@ -199,12 +203,12 @@ test("elastic: a voter that was just started does not take itself for others, an
   sim.runFor(100);
   const { entry } = sim.client("c2", { node: "n1", r: 1 }).get("k");
   sim.runFor(300);
-  assert.equal(entry.status, "open", "others may go by a later layout");
+  assert.equal(entry.status, "open", "other nodes may have a newer layout");
   sim.runFor(300);
-  assert.deepEqual(entry.returned, ["v"], "it is alone");
+  assert.deepEqual(entry.returned, ["v"], "the node serves alone after the wait");
 });
 
-test("elastic: a member whose disk is full is relieved by another one, and then removed", () => {
+test("elastic: a node can be added while a member's disk is full, and that member removed", () => {
   const sim = new Simulation({ seed: 1, nodes: 5, members: 3, rebalance: { trashMs: 1_000 } });
   sim.runFor(2_000);
   const client = sim.client("c1", { node: "n1" });
@@ -216,8 +220,8 @@ test("elastic: a member whose disk is full is relieved by another one, and then 
     ["n1", "n3", "n4"],
   ]) {
     sim.changeMembers(members, "n1", () => {});
-    const isThere = (): boolean => sim.members.join() === members.join() && sim.isRebalanced;
-    assert.ok(sim.runUntil(isThere, { within: 60_000 }), sim.layoutBlockers);
+    const isApplied = (): boolean => sim.members.join() === members.join() && sim.isRebalanced;
+    assert.ok(sim.runUntil(isApplied, { within: 60_000 }), sim.layoutBlockers);
   }
   for (let i = 0; i < 100; i++) {
     const got = client.get(`k${i}`);
@@ -226,7 +230,7 @@ test("elastic: a member whose disk is full is relieved by another one, and then 
   }
 });
 
-test("elastic: three become five and three again, and hardly more is moved than has to be", () => {
+test("elastic: growing to five nodes and shrinking to three moves little more than necessary", () => {
   const sim = new Simulation({ seed: 1, nodes: 5, members: 3, partitions: 64 });
   sim.runFor(2_000);
   const client = sim.client("c1", { node: "n1" });
@@ -246,8 +250,8 @@ test("elastic: three become five and three again, and hardly more is moved than 
       client.put(`k${i}`, `w${i}`);
       sim.runFor(20);
     }
-    const isOver = (): boolean => sim.members.join() === members.join() && !sim.layout.change;
-    assert.ok(sim.runUntil(isOver, { within: 60_000 }), sim.layoutBlockers);
+    const isComplete = (): boolean => sim.members.join() === members.join() && !sim.layout.change;
+    assert.ok(sim.runUntil(isComplete, { within: 60_000 }), sim.layoutBlockers);
     let neededBytes = 0;
     for (const node of sim.members) {
       for (const { key, row } of sim.contents(node)) {
@@ -258,14 +262,11 @@ test("elastic: three become five and three again, and hardly more is moved than 
       }
     }
     assert.ok(neededBytes > 0);
-    assert.ok(
-      movedBytes <= neededBytes * 1.1,
-      `${movedBytes} bytes, and ${neededBytes} are needed`,
-    );
+    assert.ok(movedBytes <= neededBytes * 1.1, `moved ${movedBytes} bytes, needed ${neededBytes}`);
   }
 });
 
-test("elastic: while a change is paused nothing moves, and all is served and remembered", () => {
+test("elastic: a paused change moves no data, serves requests and survives restarts", () => {
   const rebalance = { pageBytes: 64, transfersMax: 1, pagePauseMs: 10 };
   const sim = new Simulation({ seed: 1, nodes: 4, members: 3, rebalance });
   sim.runFor(2_000);
@@ -273,16 +274,16 @@ test("elastic: while a change is paused nothing moves, and all is served and rem
   for (let i = 0; i < 300; i++) client.put(`k${i}`, `v${i}`);
   sim.runFor(2_000);
   sim.changeMembers(["n1", "n2", "n4"], "n1", () => {});
-  const isBegun = (): boolean => sim.contents("n4" as NodeId).length > 20;
-  assert.ok(sim.runUntil(isBegun, { within: 10_000 }));
+  const hasStarted = (): boolean => sim.contents("n4" as NodeId).length > 20;
+  assert.ok(sim.runUntil(hasStarted, { within: 10_000 }));
   const isPaused = (): boolean => sim.layout.change?.isPaused === true;
-  // The next step may be agreed on just before.
+  // The pause can lose a race with the next step of the change.
   for (let tries = 0; !isPaused() && tries < 10; tries++) {
     sim.pauseChange(true, "n2");
     sim.runFor(50);
   }
   assert.ok(isPaused());
-  // What was asked for before still comes.
+  // Pages requested before the pause still arrive.
   sim.runFor(200);
   const stages = sim.layout.change!.stages.join("");
   const there = sim.contents("n4" as NodeId).length;
@@ -299,11 +300,11 @@ test("elastic: while a change is paused nothing moves, and all is served and rem
     assert.deepEqual(got.entry.returned, [`v${i}`]);
   }
   sim.pauseChange(false, "n3");
-  const isOver = (): boolean => sim.layout.node("n3" as NodeId) === undefined;
-  assert.ok(sim.runUntil(isOver, { within: 60_000 }), sim.layoutBlockers);
+  const isComplete = (): boolean => sim.layout.node("n3" as NodeId) === undefined;
+  assert.ok(sim.runUntil(isComplete, { within: 60_000 }), sim.layoutBlockers);
 });
 
-test("elastic: the time that a change was paused does not count as time that rows took", () => {
+test("elastic: time spent paused does not count as transfer time", () => {
   const rebalance = { pageBytes: 64, pagePauseMs: 10 };
   const sim = new Simulation({ seed: 1, nodes: 4, members: 3, rebalance });
   sim.runFor(2_000);
@@ -317,42 +318,42 @@ test("elastic: the time that a change was paused does not count as time that row
     },
   });
   sim.changeMembers(["n1", "n2", "n4"], "n1", () => {});
-  const isBegun = (): boolean => sim.contents("n4" as NodeId).length > 3;
-  assert.ok(sim.runUntil(isBegun, { within: 10_000 }));
+  const hasStarted = (): boolean => sim.contents("n4" as NodeId).length > 3;
+  assert.ok(sim.runUntil(hasStarted, { within: 10_000 }));
   sim.pauseChange(true, "n1");
   sim.runFor(600_000);
   sim.pauseChange(false, "n1");
-  const isOver = (): boolean => sim.layout.node("n3" as NodeId) === undefined;
-  assert.ok(sim.runUntil(isOver, { within: 60_000 }), sim.layoutBlockers);
+  const isComplete = (): boolean => sim.layout.node("n3" as NodeId) === undefined;
+  assert.ok(sim.runUntil(isComplete, { within: 60_000 }), sim.layoutBlockers);
   assert.ok(longestMs > 0 && longestMs < 60_000, `${longestMs} ms`);
 });
 
-test("elastic: a member that is about to go stands in for nobody any more", () => {
+test("elastic: a leaving member is no longer used as a fallback", () => {
   const sim = new Simulation({ seed: 1, nodes: 5, replicas: 2 });
   sim.runFor(2_000);
   sim.changeMembers(["n1", "n2", "n3", "n4"], "n1", () => {});
   const hasMoved = (): boolean =>
     sim.layout.change?.stages.every((stage) => stage === MOVED) === true;
   assert.ok(sim.runUntil(hasMoved, { within: 60_000 }), sim.layoutBlockers);
-  // It has said that it keeps nothing, and the voters take their time to agree that it may go.
+  // n5 has reported that it holds no hints, and the voters are slow to agree on its removal.
   for (const voter of ["n1", "n2", "n3"]) sim.node(voter).slowDisk(100);
   sim.node("n4").crash();
   const client = sim.client("c1", { node: "n1", w: 2 });
-  const isOver = (): boolean => sim.layout.node("n5" as NodeId) === undefined;
-  for (let i = 0; !isOver() && i < 10_000; i++) {
+  const isComplete = (): boolean => sim.layout.node("n5" as NodeId) === undefined;
+  for (let i = 0; !isComplete() && i < 10_000; i++) {
     client.put(`k${i}`, `v${i}`);
     sim.runFor(5);
   }
-  assert.ok(isOver(), sim.layoutBlockers);
-  assert.deepEqual(sim.node("n5").hints, [], "nobody would ever hear of them");
+  assert.ok(isComplete(), sim.layoutBlockers);
+  assert.deepEqual(sim.node("n5").hints, [], "hints on a removed member would never be delivered");
 });
 
-test("elastic: what voters have agreed on and lost is told by who is still storing it", () => {
+test("elastic: a layout that the voters agreed on and lost is recovered from a node still persisting it", () => {
   const sim = new Simulation({ seed: 1, nodes: 5, members: 4 });
   sim.runFor(2_000);
   sim.changeMembers(["n1", "n2", "n3", "n5"], "n1", () => {});
-  const isOver = (): boolean => sim.members.includes("n5" as NodeId) && sim.isRebalanced;
-  assert.ok(sim.runUntil(isOver, { within: 60_000 }), sim.layoutBlockers);
+  const isComplete = (): boolean => sim.members.includes("n5" as NodeId) && sim.isRebalanced;
+  assert.ok(sim.runUntil(isComplete, { within: 60_000 }), sim.layoutBlockers);
   const voters = ["n1", "n2", "n3"];
   assert.deepEqual(sim.layout.voters, [voters]);
   const { epoch } = sim.layout;
@@ -365,10 +366,14 @@ test("elastic: what voters have agreed on and lost is told by who is still stori
   assert.ok(sim.runUntil(() => agreed !== undefined, { within: 5_000 }));
   for (const voter of ["n1", "n2"]) sim.node(voter).crash();
   sim.runFor(500);
-  assert.deepEqual([agreed, sim.layout.epoch], [epoch + 1, epoch], "nobody goes by it yet");
+  assert.deepEqual(
+    [agreed, sim.layout.epoch],
+    [epoch + 1, epoch],
+    "no node has adopted the layout yet",
+  );
   for (const voter of ["n1", "n2"]) sim.node(voter).restart("lost");
   sim.network.heal();
-  // They vote again after a while: with another layout of that epoch the simulation ends.
+  // The voters eventually vote again. A different layout with the same epoch aborts the simulation.
   for (let i = 0; i < 40; i++) {
     sim.changeMembers(["n1", "n2", "n3", "n5"].slice(i % 2), "n1", () => {});
     sim.runFor(1_000);
@@ -376,7 +381,7 @@ test("elastic: what voters have agreed on and lost is told by who is still stori
   assert.ok(sim.layout.epoch > epoch + 1, sim.layoutBlockers);
 });
 
-test("elastic: a change that lacks the votes for its next step says so", () => {
+test("elastic: a change reports when it lacks the votes for its next step", () => {
   const sim = new Simulation({ seed: 1, nodes: 4, members: 3 });
   sim.runFor(2_000);
   sim.changeMembers(["n1", "n2", "n3", "n4"], "n1", () => {});

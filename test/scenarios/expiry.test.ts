@@ -1,7 +1,4 @@
-/**
- * Values that were put for a time: gone for everybody when it is over, however long the way, and
- * not before.
- */
+/** Values with a TTL expire on every node at the right time, however they were replicated. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { OperationOptions } from "#src/sim/cluster/clients.ts";
@@ -15,7 +12,7 @@ function read(sim: Simulation, options: OperationOptions = {}): readonly string[
   return done(sim, sim.client("c").get(KEY, options)).entry.returned!;
 }
 
-test("expiry: a value is there until its time is over, through every node, and then it is not", () => {
+test("expiry: a value is readable through every node until its TTL ends, and not after", () => {
   const sim = cluster();
   done(sim, sim.client("c").put(KEY, "v", { ttlMs: 5_000 }));
   sim.runFor(4_900);
@@ -24,7 +21,7 @@ test("expiry: a value is there until its time is over, through every node, and t
   for (const node of sim.nodes) assert.deepEqual(read(sim, { node }), [], node);
 });
 
-test("expiry: what has expired takes no room for long", () => {
+test("expiry: expired values are collected", () => {
   const sim = cluster();
   for (let i = 0; i < 20; i++) done(sim, sim.client("c").put(`k${i}`, "v", { ttlMs: 1_000 }));
   done(sim, sim.client("c").put("stays", "v"));
@@ -33,58 +30,58 @@ test("expiry: what has expired takes no room for long", () => {
   assert.deepEqual(done(sim, sim.client("c").get("stays")).entry.returned, ["v"]);
 });
 
-test("expiry: a value that is brought home by a hint has the time that it had", () => {
+test("expiry: a value delivered as a hint keeps its expiry time", () => {
   const sim = cluster();
-  const [, , away] = sim.replicas(ID);
-  sim.node(away!).crash();
+  const [, , down] = sim.replicas(ID);
+  sim.node(down!).crash();
   sim.runFor(1_000);
   done(sim, sim.client("c").put(KEY, "v", { ttlMs: 8_000 }));
   sim.runFor(4_000);
-  sim.node(away!).restart();
+  sim.node(down!).restart();
   assert.ok(sim.runUntil(() => sim.hints.length === 0, { within: 5_000 }));
   sim.runFor(5_000);
-  assert.deepEqual(read(sim, { node: away!, r: "one" }), []);
+  assert.deepEqual(read(sim, { node: down!, r: "one" }), []);
   assert.deepEqual(read(sim, { r: "all" }), []);
 });
 
-test("expiry: an owner that was away when the time was over does not bring the value back", () => {
+test("expiry: a replica that was down at expiry does not resurrect the value", () => {
   const sim = cluster();
-  const [, , away] = sim.replicas(ID);
+  const [, , down] = sim.replicas(ID);
   done(sim, sim.client("c").put(KEY, "v", { ttlMs: 2_000, w: "all" }));
-  sim.node(away!).crash();
+  sim.node(down!).crash();
   sim.runFor(60_000);
-  sim.node(away!).restart();
+  sim.node(down!).restart();
   sim.runFor(30_000);
   for (const node of sim.nodes) assert.deepEqual(read(sim, { node }), [], node);
   assert.equal(sim.nodes.flatMap((node) => sim.contents(node)).length, 0);
 });
 
-test("expiry: a clock that is set back brings nothing back at its node", () => {
+test("expiry: setting a node's clock back does not resurrect a value", () => {
   const sim = cluster();
   done(sim, sim.client("c").put(KEY, "v", { ttlMs: 5_000 }));
-  const [home] = sim.replicas(ID);
+  const [preferred] = sim.replicas(ID);
   sim.runFor(6_000);
-  assert.deepEqual(read(sim, { node: home! }), []);
-  sim.node(home!).jumpClock(-3_600_000);
-  assert.deepEqual(read(sim, { node: home! }), []);
+  assert.deepEqual(read(sim, { node: preferred! }), []);
+  sim.node(preferred!).jumpClock(-3_600_000);
+  assert.deepEqual(read(sim, { node: preferred! }), []);
 });
 
-test("expiry: an owner whose clock is behind keeps the others from forgetting, not from expiring", () => {
+test("expiry: a replica with a slow clock delays collection, but not expiry on other nodes", () => {
   const sim = cluster();
-  const [home, behind] = sim.replicas(ID);
+  const [preferred, behind] = sim.replicas(ID);
   sim.node(behind!).crash();
   sim.node(behind!).restart();
   sim.node(behind!).jumpClock(-60_000);
   sim.runFor(3_000);
-  done(sim, sim.client("c").put(KEY, "v", { ttlMs: 5_000, node: home! }));
+  done(sim, sim.client("c").put(KEY, "v", { ttlMs: 5_000, node: preferred! }));
   sim.runFor(20_000);
-  assert.deepEqual(read(sim, { node: home! }), []);
+  assert.deepEqual(read(sim, { node: preferred! }), []);
   assert.equal(sim.eventCount("tombstone-collected"), 0);
   sim.runFor(60_000);
   assert.ok(sim.eventCount("tombstone-collected") >= 3);
 });
 
-test("expiry: a later put takes its place, and lives for ever unless it says otherwise", () => {
+test("expiry: a later put without a TTL replaces the value and never expires", () => {
   const sim = cluster();
   const client = sim.client("c");
   done(sim, client.put(KEY, "v", { ttlMs: 2_000 }));
@@ -93,7 +90,7 @@ test("expiry: a later put takes its place, and lives for ever unless it says oth
   assert.deepEqual(read(sim), ["w"]);
 });
 
-test("expiry: siblings that have expired are in nobody's way", () => {
+test("expiry: expired siblings do not count toward the sibling limit", () => {
   const sim = cluster({ config: { siblingsMax: 3 } });
   const client = sim.client("c");
   const mode = { mode: "siblings" } as const;
@@ -104,7 +101,7 @@ test("expiry: siblings that have expired are in nobody's way", () => {
   assert.deepEqual(done(sim, client.get(KEY, mode)).entry.returned, []);
 });
 
-test("expiry: to delete what has expired is to delete nothing", () => {
+test("expiry: deleting an expired value succeeds and has no effect", () => {
   const sim = cluster();
   const client = sim.client("c");
   done(sim, client.put(KEY, "v", { ttlMs: 1_000 }));
@@ -114,36 +111,36 @@ test("expiry: to delete what has expired is to delete nothing", () => {
   assert.deepEqual(read(sim), []);
 });
 
-test("expiry: a time to live counts from now, also after a write of a clock that was ahead", () => {
+test("expiry: a TTL counts from the current time, even after a write with a future timestamp", () => {
   const sim = cluster();
-  const [home, second] = sim.replicas(ID);
+  const [preferred, second] = sim.replicas(ID);
   const client = sim.client("c");
-  sim.node(home!).jumpClock(365 * 24 * 3_600_000);
+  sim.node(preferred!).jumpClock(365 * 24 * 3_600_000);
   sim.runFor(100);
-  done(sim, client.put(KEY, "ahead", { node: home!, w: "all" }));
-  sim.node(home!).jumpClock(-365 * 24 * 3_600_000);
+  done(sim, client.put(KEY, "ahead", { node: preferred!, w: "all" }));
+  sim.node(preferred!).jumpClock(-365 * 24 * 3_600_000);
   done(sim, client.put(KEY, "brief", { node: second!, ttlMs: 1_000, w: "all" }));
   sim.runFor(2_000);
   assert.deepEqual(read(sim, { node: second! }), []);
 });
 
-test("expiry: a clock that was ahead for a moment deletes nothing of others", () => {
+test("expiry: a clock that briefly jumps ahead does not delete values on other nodes", () => {
   const sim = cluster();
   const mode = { mode: "siblings" } as const;
-  const [home, second] = sim.replicas(keyIn("siblings", KEY));
+  const [preferred, second] = sim.replicas(keyIn("siblings", KEY));
   const client = sim.client("c");
   const day = 24 * 3_600_000;
   done(sim, client.put(KEY, "for a day", { ...mode, node: second!, ttlMs: day, w: "all" }));
-  sim.node(home!).jumpClock(2 * day);
+  sim.node(preferred!).jumpClock(2 * day);
   sim.runFor(5_000);
-  sim.node(home!).jumpClock(-2 * day);
+  sim.node(preferred!).jumpClock(-2 * day);
   sim.runFor(60_000);
-  done(sim, client.put(KEY, "beside it", { ...mode, node: home!, w: "all" }));
+  done(sim, client.put(KEY, "beside it", { ...mode, node: preferred!, w: "all" }));
   const seen = done(sim, client.get(KEY, { ...mode, node: second!, r: "all" })).entry.returned!;
   assert.deepEqual([...seen].sort(), ["beside it", "for a day"]);
 });
 
-test("expiry: what was forgotten as expired is not back when clocks are set right", () => {
+test("expiry: a collected value does not reappear when the clocks are corrected", () => {
   const sim = cluster({ nodes: 3 });
   const [, , third] = sim.replicas(ID);
   const ten = 10 * 60_000;
@@ -152,7 +149,7 @@ test("expiry: what was forgotten as expired is not back when clocks are set righ
   let cut: Partition | undefined = undefined;
   sim.observe({
     onEvent: (_node, event) => {
-      // The third does not hear of it.
+      // The third replica misses the collection.
       if (event.kind === "tombstone-collected") cut ??= sim.network.partition([third!]);
     },
   });

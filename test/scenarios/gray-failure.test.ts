@@ -1,6 +1,4 @@
-/**
- * Nodes that are neither up nor down: stopped for a while, or slow.
- */
+/** Gray failures: nodes that are paused, slow or silently dead. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Simulation } from "#src/sim/index.ts";
@@ -12,21 +10,21 @@ function cluster(): Simulation {
   return sim;
 }
 
-/** The longest that any of so many requests through n1 took. */
+/** Runs `count` requests through n1 and returns the highest latency. */
 function longestMs(sim: Simulation, count: number, operation: "get" | "put"): number {
   let longest = 0;
   for (let i = 0; i < count; i++) {
     const client = sim.client("c1");
     const options = { node: "n1" };
-    const asked =
+    const requested =
       operation === "get" ? client.get(`k${i}`, options) : client.put(`k${i}`, `v${i}`, options);
-    const { entry } = done(sim, asked);
+    const { entry } = done(sim, requested);
     longest = Math.max(longest, entry.completedAt! - entry.invokedAt);
   }
   return longest;
 }
 
-test("pause: writes do not wait for a stopped node, and it has them when it goes on", () => {
+test("pause: writes do not wait for a paused node, which receives them when it resumes", () => {
   const sim = cluster();
   sim.node("n3").pause();
   assert.ok(longestMs(sim, 50, "put") < 20);
@@ -36,7 +34,7 @@ test("pause: writes do not wait for a stopped node, and it has them when it goes
   assert.equal(sim.converged, true);
 });
 
-test("pause: reads turn to another owner after a short while, and then at once", () => {
+test("pause: reads switch to another replica after a short delay, and later immediately", () => {
   const sim = cluster();
   longestMs(sim, 20, "put");
   sim.node("n3").pause();
@@ -46,7 +44,7 @@ test("pause: reads turn to another owner after a short while, and then at once",
   assert.ok(later < 10, `later reads took up to ${later} ms`);
 });
 
-test("pause: a coordinator that slept through its deadlines answers unknown, and exactly once", () => {
+test("pause: a coordinator paused past its deadline still responds exactly once", () => {
   const sim = cluster();
   const put = sim.client("c1").put("k", "v", { node: "n1", timeoutMs: 100 });
   sim.node("n1").pause();
@@ -61,7 +59,7 @@ test("pause: a coordinator that slept through its deadlines answers unknown, and
   assert.deepEqual(read.entry.returned, ["v"]);
 });
 
-test("slow node: requests through the others stay quick", () => {
+test("slow node: requests through other nodes stay fast", () => {
   const sim = cluster();
   sim.node("n3").slow(100);
   assert.ok(longestMs(sim, 100, "put") < 20);
@@ -69,7 +67,7 @@ test("slow node: requests through the others stay quick", () => {
   assert.ok(longestMs(sim, 100, "get") < 20);
 });
 
-test("silent death: reads go on although nobody said goodbye", () => {
+test("silent crash: requests stay fast although no connection was closed", () => {
   const sim = cluster();
   longestMs(sim, 20, "put");
   sim.node("n3").crash({ silent: true });

@@ -1,6 +1,4 @@
-/**
- * Hinted hand-off: writes go on while owners are away, and come home when they are back.
- */
+/** Hinted handoff: writes continue while replicas are down, and are delivered when they return. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { NodeConfig } from "#src/core/protocol/config.ts";
@@ -17,43 +15,43 @@ function cluster(nodes: number, config: Partial<NodeConfig> = {}): Simulation {
 const KEY = "k";
 const ID = keyIn("overwrite", KEY);
 
-test("handoff: with two of three owners away a write at quorum is kept elsewhere, and read", () => {
+test("handoff: quorum writes and reads use fallbacks when two of three replicas are down", () => {
   const sim = cluster(5);
-  const [home, ...away] = sim.replicas(ID);
-  for (const node of away) sim.node(node).crash();
+  const [preferred, ...down] = sim.replicas(ID);
+  for (const node of down) sim.node(node).crash();
   sim.runFor(500);
-  const put = answered(sim, sim.client("c").put(KEY, "v", { node: home! }));
+  const put = answered(sim, sim.client("c").put(KEY, "v", { node: preferred! }));
   assert.equal(put.entry.status, "ok");
   const { stored, hinted } = put.entry.receipt!;
   assert.equal(stored, 0b001);
   assert.ok(hinted === 0b010 || hinted === 0b100 || hinted === 0b110);
-  const get = answered(sim, sim.client("c").get(KEY, { node: home! }));
+  const get = answered(sim, sim.client("c").get(KEY, { node: preferred! }));
   assert.deepEqual(get.entry.returned, ["v"]);
-  for (const node of away) sim.node(node).restart();
+  for (const node of down) sim.node(node).restart();
   assert.ok(sim.runUntil(() => sim.hints.length === 0, { within: 30_000 }));
   assert.ok(sim.converged);
 });
 
-test("handoff: in strict mode nobody stands in", () => {
+test("handoff: a strict quorum uses no fallbacks", () => {
   const sim = cluster(5, { pw: "quorum" });
-  const [home, ...away] = sim.replicas(ID);
-  for (const node of away) sim.node(node).crash();
+  const [preferred, ...down] = sim.replicas(ID);
+  for (const node of down) sim.node(node).crash();
   sim.runFor(500);
-  const put = answered(sim, sim.client("c").put(KEY, "v", { node: home! }));
+  const put = answered(sim, sim.client("c").put(KEY, "v", { node: preferred! }));
   assert.equal(put.entry.code, "QUORUM_NOT_MET");
   assert.equal(sim.hints.length, 0);
 });
 
-test("handoff: an absent key is not found by a quorum of stand-ins", () => {
+test("handoff: fallbacks without the key do not count toward a not-found quorum", () => {
   const sim = cluster(5);
-  const [home, ...away] = sim.replicas(ID);
-  for (const node of away) sim.node(node).crash();
+  const [preferred, ...down] = sim.replicas(ID);
+  for (const node of down) sim.node(node).crash();
   sim.runFor(500);
-  const get = answered(sim, sim.client("c").get(KEY, { node: home! }));
+  const get = answered(sim, sim.client("c").get(KEY, { node: preferred! }));
   assert.equal(get.entry.code, "QUORUM_NOT_MET");
 });
 
-test("handoff: in a cluster of three the coordinator keeps what the third has missed", () => {
+test("handoff: in a three-node cluster, the coordinator stores the hints", () => {
   const sim = cluster(3);
   sim.node("n3").crash();
   sim.runFor(500);
@@ -70,7 +68,7 @@ test("handoff: in a cluster of three the coordinator keeps what the third has mi
   assert.ok(sim.converged);
 });
 
-test("handoff: a node that is only slow gets no hints", () => {
+test("handoff: no hints are stored for a node that is only slow", () => {
   const sim = cluster(5);
   sim.node("n3").slow(50);
   for (let i = 0; i < 50; i++) answered(sim, sim.client("c").put(`k${i}`, "v", { node: "n1" }));
@@ -79,7 +77,7 @@ test("handoff: a node that is only slow gets no hints", () => {
   assert.equal(sim.eventCount("fallback-requested"), 0);
 });
 
-test("handoff: a million writes to one key are one hint", () => {
+test("handoff: many writes to one key merge into one hint", () => {
   const sim = cluster(3);
   sim.node("n3").crash();
   sim.runFor(500);
@@ -90,7 +88,7 @@ test("handoff: a million writes to one key are one hint", () => {
   );
 });
 
-test("handoff: who keeps hints may restart, and delivers them then", () => {
+test("handoff: hints survive a restart of their holder and are then delivered", () => {
   const sim = cluster(3);
   sim.node("n3").crash();
   sim.runFor(500);
@@ -103,18 +101,18 @@ test("handoff: who keeps hints may restart, and delivers them then", () => {
   assert.ok(sim.converged);
 });
 
-test("handoff: a stand-in that hears and is not heard makes way for the next", () => {
+test("handoff: a fallback whose responses are lost is replaced by the next", () => {
   const sim = new Simulation({ seed: 1, nodes: 5, replicas: 2 });
   sim.runFor(200);
-  const [home, away] = sim.replicas(ID);
-  sim.node(away!).crash();
+  const [preferred, down] = sim.replicas(ID);
+  sim.node(down!).crash();
   sim.runFor(500);
   const client = sim.client("c");
-  assert.equal(answered(sim, client.put(KEY, "v", { node: home! })).entry.status, "ok");
+  assert.equal(answered(sim, client.put(KEY, "v", { node: preferred! })).entry.status, "ok");
   const first = sim.hints[0]!.node;
   const others = sim.nodes.filter((node) => node !== first);
   sim.network.partition([first], others, { direction: "one-way" });
-  const put = answered(sim, client.put(KEY, "w", { node: home! }));
+  const put = answered(sim, client.put(KEY, "w", { node: preferred! }));
   assert.equal(put.entry.status, "ok");
   assert.ok(sim.hints.some(({ node }) => node !== first));
 });

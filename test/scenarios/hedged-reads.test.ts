@@ -1,13 +1,13 @@
 /**
- * How long reads take when a node or the network is slow, with and without a further question, and
- * what the questions cost. Virtual time: the numbers are the same on every machine.
+ * Read latency with a slow node or network, with and without hedging, and the cost of hedging. The
+ * tests run in virtual time, so the numbers are the same on every machine.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { CoreEvent } from "#src/core/node/events.ts";
 import { Simulation } from "#src/sim/index.ts";
 
-/** Mostly a millisecond there and back; of a hundred messages two are late by up to 100 ms. */
+/** A typical round trip takes about 1 ms. 2% of messages are delayed by up to 100 ms. */
 const NETWORK = { delayMs: 0.2, delayMsMean: 0.5, spikeRate: 0.02, spikeMsMax: 100 };
 const READS = 3_000;
 const KEYS = 50;
@@ -15,12 +15,12 @@ const KEYS = 50;
 interface Measured {
   readonly p50: number;
   readonly p99: number;
-  readonly questions: number;
+  readonly replicaReads: number;
   readonly hedges: number;
   readonly won: number;
 }
 
-/** Reads, and a write for every ten of them, through two nodes of which neither is slow. */
+/** Runs reads, and one write per ten reads, through the two nodes that are not slow. */
 function measure(options: {
   readonly hedgeRatio: number;
   readonly slowness?: number;
@@ -33,8 +33,8 @@ function measure(options: {
   for (let key = 0; key < KEYS; key++) client.put(`k${key}`, `v${key}`, { node: "n1" });
   sim.runFor(1_000);
   sim.node("n3").slow(slowness);
-  let questions = 0;
-  sim.observe({ onSend: (_from, _to, { kind }) => void (kind === "read" && questions++) });
+  let replicaReads = 0;
+  sim.observe({ onSend: (_from, _to, { kind }) => void (kind === "read" && replicaReads++) });
   const reads = Array.from({ length: READS }, (_, index) => {
     const node = index % 2 === 0 ? "n1" : "n2";
     if (index % 10 === 0) client.put(`k${index % KEYS}`, `w${index}`, { node });
@@ -51,13 +51,13 @@ function measure(options: {
   return {
     p50: took[READS * 0.5]!,
     p99: took[READS * 0.99]!,
-    questions,
+    replicaReads,
     hedges: sim.eventCount("hedge-sent"),
     won: sim.eventCount("hedge-won"),
   };
 }
 
-test("hedged reads: late messages no longer make the 99th of a hundred reads", (t) => {
+test("hedged reads: delayed messages no longer dominate the p99", (t) => {
   const before = measure({ hedgeRatio: 0 });
   const after = measure({ hedgeRatio: 0.05 });
   t.diagnostic(`p99 ${before.p99.toFixed(1)} ms, hedged ${after.p99.toFixed(1)} ms`);
@@ -67,28 +67,28 @@ test("hedged reads: late messages no longer make the 99th of a hundred reads", (
   assert.ok(after.won > after.hedges / 2, `${after.won} of ${after.hedges}`);
 });
 
-test("hedged reads: one node ten times slower, and the 99th read takes at most twice as long", (t) => {
+test("hedged reads: a node that is ten times slower at most doubles the p99", (t) => {
   for (const network of [NETWORK, { ...NETWORK, spikeRate: 0 }]) {
-    const well = measure({ hedgeRatio: 0.05, network });
+    const healthy = measure({ hedgeRatio: 0.05, network });
     for (const slowness of [10, 100]) {
       const slow = measure({ hedgeRatio: 0.05, network, slowness });
       const unhedged = measure({ hedgeRatio: 0, network, slowness });
-      const numbers = [well, slow, unhedged].map(({ p99 }) => p99.toFixed(1)).join(", ");
-      t.diagnostic(`slowness ${slowness}: p99 well, slow, slow without hedges: ${numbers} ms`);
-      if (slowness === 10) assert.ok(slow.p99 <= 2 * well.p99, numbers);
+      const numbers = [healthy, slow, unhedged].map(({ p99 }) => p99.toFixed(1)).join(", ");
+      t.diagnostic(`slowness ${slowness}: p99 healthy, slow, slow without hedging: ${numbers} ms`);
+      if (slowness === 10) assert.ok(slow.p99 <= 2 * healthy.p99, numbers);
       else assert.ok(slow.p99 <= 1.1 * unhedged.p99, numbers);
     }
   }
 });
 
-test("hedged reads: they cost a twentieth more questions at most", () => {
+test("hedged reads: add at most 5% more replica reads", () => {
   const before = measure({ hedgeRatio: 0, network: { ...NETWORK, spikeRate: 0 } });
   const after = measure({ hedgeRatio: 0.05 });
   assert.ok(after.hedges <= READS * 0.05 + 2 * 20, `${after.hedges}`);
-  assert.ok(after.questions <= before.questions + after.hedges + 2, `${after.questions}`);
+  assert.ok(after.replicaReads <= before.replicaReads + after.hedges + 2, `${after.replicaReads}`);
 });
 
-test("hedged reads: when every owner stalls, there is no storm of further questions", () => {
+test("hedged reads: stay within budget when all other replicas stall", () => {
   const sim = new Simulation({ seed: 1, nodes: 5, replicas: 5, network: NETWORK });
   sim.runFor(100);
   const client = sim.client("c1");

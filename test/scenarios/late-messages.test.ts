@@ -1,6 +1,4 @@
-/**
- * Messages from another time: what was sent long ago arrives when the world has changed.
- */
+/** Messages that arrive long after they were sent, when the cluster state has changed. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Simulation } from "#src/sim/index.ts";
@@ -11,7 +9,7 @@ function cluster(): Simulation {
   return sim;
 }
 
-test("late messages: a write that arrives after its value was replaced and its receiver restarted changes nothing", () => {
+test("late messages: a replaced write has no effect, even after its receiver restarted", () => {
   const sim = cluster();
   const client = sim.client("c1");
   sim.network.hold("n1", "n3");
@@ -25,7 +23,7 @@ test("late messages: a write that arrives after its value was replaced and its r
   sim.node("n3").crash();
   sim.node("n3").restart();
   sim.runFor(20_000);
-  // The hold outlives the restart: "old" reaches the next life of n3 only now.
+  // The hold outlasts the restart, so "old" reaches the new boot of n3 only now.
   assert.ok(sim.network.held("n1", "n3").some(({ kind }) => kind === "write"));
   sim.network.release("n1", "n3");
   sim.runFor(500);
@@ -38,7 +36,7 @@ test("late messages: a write that arrives after its value was replaced and its r
   assert.ok(sim.converged);
 });
 
-test("late messages: an acknowledgement for another life of its coordinator is dropped", () => {
+test("late messages: an acknowledgment for an earlier boot of the coordinator is dropped", () => {
   const sim = cluster();
   const client = sim.client("c1");
   sim.network.hold("n2", "n1");
@@ -58,13 +56,13 @@ test("late messages: an acknowledgement for another life of its coordinator is d
   sim.network.release("n2", "n1");
   sim.runFor(10);
   assert.ok(sim.eventCount("message-dropped") > dropped);
-  assert.equal(other.entry.status, "open", "n3 has not answered yet");
+  assert.equal(other.entry.status, "open", "n3 has not responded yet");
   sim.network.release("n3", "n1");
   sim.runFor(10);
   assert.equal(other.entry.status, "ok");
 });
 
-test("late messages: a deletion is not undone by a write that it covered", () => {
+test("late messages: a delete is not undone by a write that it covered", () => {
   const sim = cluster();
   const client = sim.client("c1");
   sim.network.hold("n1", "n3");

@@ -1,16 +1,16 @@
-/** What a node knew of layouts is gone with its disk. */
+/** Nodes that lose their stored layouts together with their disks. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Simulation } from "#src/sim/index.ts";
 
-const LONERS = [
-  { caller: "a voter", nodes: 3, node: "n1" },
-  { caller: "the only voter", nodes: 2, node: "n1" },
-  { caller: "one who does not vote", nodes: 2, node: "n2" },
+const ISOLATED_NODES = [
+  { role: "a voter", nodes: 3, node: "n1" },
+  { role: "the only voter", nodes: 2, node: "n1" },
+  { role: "a non-voter", nodes: 2, node: "n2" },
 ];
 
-for (const { caller, nodes, node } of LONERS) {
-  test(`lost layouts: ${caller} reads alone only from a disk that has met the others`, () => {
+for (const { role, nodes, node } of ISOLATED_NODES) {
+  test(`lost layouts: ${role} serves reads alone only if its disk records contact with its peers`, () => {
     const sim = new Simulation({ seed: 1, nodes, replicas: nodes });
     const client = sim.client("c1", { node, r: 1, w: nodes });
     const readAfter = (boot: "unclean" | "lost") => {
@@ -27,13 +27,17 @@ for (const { caller, nodes, node } of LONERS) {
     sim.network.partition([node]);
     assert.deepEqual(readAfter("unclean").returned, ["v"]);
     assert.equal(readAfter("lost").status, "fail");
-    assert.equal(readAfter("unclean").status, "fail", "another start teaches it nothing");
+    assert.equal(
+      readAfter("unclean").status,
+      "fail",
+      "another restart does not make the layout trusted",
+    );
     sim.network.heal();
     assert.equal(readAfter("unclean").status, "ok");
   });
 }
 
-test("lost layouts: what was agreed on comes about, though its proposer has told nobody", () => {
+test("lost layouts: an agreed layout takes effect although its proposer never announced it", () => {
   const sim = new Simulation({ seed: 1, nodes: 5, members: 4 });
   sim.runFor(3_000);
   let accepted = 0;
@@ -56,7 +60,7 @@ test("lost layouts: what was agreed on comes about, though its proposer has told
   assert.ok(sim.runUntil(isDone, { within: 60_000 }), sim.layoutBlockers);
 });
 
-test("lost layouts: a voter knows whom it has met, though a founder was never there", () => {
+test("lost layouts: a voter records contact with its peers although an initial member never joined", () => {
   const sim = new Simulation({ seed: 1, nodes: 3 });
   sim.node("n3").crash();
   sim.runFor(15_000);
@@ -68,7 +72,7 @@ test("lost layouts: a voter knows whom it has met, though a founder was never th
   assert.equal(entry.status, "ok");
 });
 
-test("lost layouts: an only owner with an empty disk answers no session either", () => {
+test("lost layouts: an isolated sole replica with an empty disk also rejects session reads", () => {
   const sim = new Simulation({ seed: 1, nodes: 2, replicas: 1 });
   sim.runFor(3_000);
   sim.network.partition(["n1"]);

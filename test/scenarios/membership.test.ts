@@ -1,6 +1,4 @@
-/**
- * What a node believes of others, and what follows from it.
- */
+/** Failure detection in the full simulation, and its effect on requests. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Simulation } from "#src/sim/index.ts";
@@ -11,7 +9,7 @@ function cluster(nodes: number): Simulation {
   return sim;
 }
 
-test("membership: a machine that vanishes without a word is out within ten seconds", () => {
+test("membership: a node that crashes silently is detected within ten seconds", () => {
   const sim = cluster(5);
   const client = sim.client("c");
   sim.node("n5").crash({ silent: true });
@@ -20,13 +18,13 @@ test("membership: a machine that vanishes without a word is out within ten secon
     client.put(`k${i}`, "v", { node: "n1", w: "all" }),
   );
   sim.runFor(1_000);
-  // Others stand in for it at once: nobody waits for its answer any more.
+  // Fallbacks are used immediately, without waiting for the dead node.
   assert.deepEqual(new Set(puts.map(({ entry }) => entry.status)), new Set(["ok"]));
   const longest = Math.max(...puts.map(({ entry }) => entry.completedAt! - entry.invokedAt));
   assert.ok(longest < 50, `the longest took ${longest} ms`);
 });
 
-test("membership: a node that is stopped for two seconds is called dead by nobody", () => {
+test("membership: a node paused for two seconds is not declared dead", () => {
   const sim = cluster(5);
   const dead: string[] = [];
   sim.observe({
@@ -44,7 +42,7 @@ test("membership: a node that is stopped for two seconds is called dead by nobod
   assert.deepEqual(dead, []);
 });
 
-test("membership: a partition of thirty seconds leaves no islands", () => {
+test("membership: the cluster reunites after a 30 s partition", () => {
   const sim = cluster(5);
   const partition = sim.network.partition(["n1", "n2"]);
   sim.runFor(30_000);

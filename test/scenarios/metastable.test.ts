@@ -1,6 +1,6 @@
 /**
- * L3 and L4: an overload ends with its trigger, and one slow node does not make the others slow;
- * nor do those that join.
+ * Liveness rules L3 and L4: an overload ends with its trigger, and neither a slow node nor joining
+ * nodes slow down the rest of the cluster.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -12,7 +12,7 @@ import type { LoadStats } from "../support/steady-load.ts";
 
 const TRIGGER_MS = 10_000;
 const WITHIN_MS = 30_000;
-/** What is answered of what is asked, in whole percent: before, and in the last 5 s of 30. */
+/** The minimum success rate in the last 5 s of the 30 s recovery, relative to the baseline. */
 const GOODPUT_MIN = 0.9;
 
 interface Goodput {
@@ -21,8 +21,8 @@ interface Goodput {
   readonly after: number;
 }
 
-/** An input takes a node half a millisecond; about 400 requests a second are what they can do. */
-function stormed(seed: number): Goodput {
+/** Each input takes a node 0.5 ms, which gives a capacity of about 400 requests per second. */
+function measureGoodput(seed: number): Goodput {
   const windows = overloadScenario({
     seed,
     slowdown: 10,
@@ -35,66 +35,72 @@ function stormed(seed: number): Goodput {
   return { before: shares[2]!, during: shares[4]!, after: shares.at(-1)! };
 }
 
-test("metastable retry storm: threefold overload is over when its trigger is", (t) => {
+test("metastable retry storm: a threefold overload ends when its trigger does", (t) => {
   for (const seed of [1, 2]) {
-    const { before, during, after } = stormed(seed);
+    const { before, during, after } = measureGoodput(seed);
     t.diagnostic(
       `seed ${seed}: ${before.toFixed(2)}, then ${during.toFixed(2)}, ${after.toFixed(2)}`,
     );
     assert.equal(before, 1);
-    assert.ok(during > 0.15, "what they can do they go on doing");
-    assert.ok(after >= GOODPUT_MIN * before, `${after} of what is asked`);
+    assert.ok(during > 0.15, "the nodes keep serving requests during the overload");
+    assert.ok(after >= GOODPUT_MIN * before, `success rate ${after}`);
   }
 });
 
-test("metastable retry storm: with a limit that stays where it is, it is found to last", () => {
+test("metastable retry storm: with a fixed concurrency limit, the overload persists", () => {
   const undo = limitFixed();
   try {
-    const { before, after } = stormed(1);
-    assert.ok(after < GOODPUT_MIN * before, `${after} of what is asked`);
+    const { before, after } = measureGoodput(1);
+    assert.ok(after < GOODPUT_MIN * before, `success rate ${after}`);
   } finally {
     undo();
   }
 });
 
-test("slow node: one that is ten times as slow makes the others less than twice as slow", (t) => {
+test("slow node: a tenfold slowdown of one node less than doubles the p99 of the others", (t) => {
   for (const perSecond of [200, 800]) {
     const { before, during } = slowNodeScenario({ seed: 1, perSecond });
-    t.diagnostic(`${perSecond} a second: p99 ${result(before)}, ${result(during)}`);
-    assert.ok(during.p99Ms < 2 * before.p99Ms, `${result(during)}, and ${result(before)} before`);
+    t.diagnostic(`${perSecond} requests/s: p99 ${formatP99(before)}, ${formatP99(during)}`);
+    assert.ok(
+      during.p99Ms < 2 * before.p99Ms,
+      `${formatP99(during)}, and ${formatP99(before)} before`,
+    );
     assert.equal(before.failed + during.failed, 0);
   }
 });
 
-test("slow node: where nobody looks at who is slow, it is found", () => {
+test("slow node: the p99 doubles if replica selection ignores latency", () => {
   const undo = costIgnored();
   try {
     const { before, during } = slowNodeScenario({ seed: 1, perSecond: 800 });
-    assert.ok(during.p99Ms >= 2 * before.p99Ms, result(during));
+    assert.ok(during.p99Ms >= 2 * before.p99Ms, formatP99(during));
   } finally {
     undo();
   }
 });
 
-test("growth: while three nodes become five clients wait less than twice as long", (t) => {
+test("scale-out: growing from three to five nodes less than doubles the p99", (t) => {
   for (const [perSecond, valueBytes] of [
     [800, 100],
     [800, 1_000],
     [3_000, 1_000],
   ] as const) {
     const { before, during } = scaleOutScenario({ seed: 1, perSecond, valueBytes });
-    t.diagnostic(`${perSecond} of ${valueBytes} B: p99 ${result(before)}, ${result(during)}`);
-    assert.ok(during.p99Ms < 2 * before.p99Ms, `${result(during)}, and ${result(before)} before`);
+    t.diagnostic(`${perSecond} of ${valueBytes} B: p99 ${formatP99(before)}, ${formatP99(during)}`);
+    assert.ok(
+      during.p99Ms < 2 * before.p99Ms,
+      `${formatP99(during)}, and ${formatP99(before)} before`,
+    );
     assert.equal(before.failed + during.failed, 0);
   }
 });
 
-test("growth: where rows come as fast as they can, it is found", () => {
+test("scale-out: the p99 doubles if transfers are not throttled", () => {
   const rebalance = { pagePauseMs: 0 };
   const growth = scaleOutScenario({ seed: 1, perSecond: 800, valueBytes: 100, rebalance });
-  assert.ok(growth.during.p99Ms >= 2 * growth.before.p99Ms, result(growth.during));
+  assert.ok(growth.during.p99Ms >= 2 * growth.before.p99Ms, formatP99(growth.during));
 });
 
-function result({ p99Ms }: LoadStats): string {
+function formatP99({ p99Ms }: LoadStats): string {
   return `${p99Ms.toFixed(1)} ms`;
 }

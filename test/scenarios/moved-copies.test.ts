@@ -1,4 +1,4 @@
-/** A move leaves no fewer copies of a write than there were. */
+/** Rebalancing never reduces the number of copies of a write. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Key } from "#src/core/model/ring/key.ts";
@@ -15,19 +15,19 @@ function written(sim: Simulation, value: string, w = 2): readonly Key[] {
   return puts.filter(({ status }) => status === "ok").map(({ key }) => key);
 }
 
-test("copies: rows stay while their heir is also the stand-in that has the other copy", () => {
+test("copies: the old owner keeps rows while the only other copy is on a fallback that is the new owner", () => {
   const sim = new Simulation({ seed: 1, nodes: 3, replicas: 2, rebalance: { trashMs: 10 } });
   sim.runFor(2_000);
   sim.node(N1).fillDisk();
   const keys = written(sim, "v").filter((key) => sim.row(N3, key) && !sim.row(N2, key));
-  assert.ok(keys.length > 0, "n3 has them as an owner, and n2 for n1");
+  assert.ok(keys.length > 0, "n3 has the keys as a replica, and n2 as hints for n1");
   sim.changeMembers([N1, N2], N2, () => {});
   sim.runFor(60_000);
   const moved = keys.filter((key) => !sim.layout.isHolder(N3, sim.layout.partitioner.of(key)));
   assert.ok(moved.length > 0);
   sim.node(N1).crash();
   sim.runFor(120_000);
-  for (const key of moved) assert.ok(sim.row(N3, key), `${key} is on one disk`);
+  for (const key of moved) assert.ok(sim.row(N3, key), `${key} is on only one disk`);
   sim.node(N1).restart();
   sim.node(N1).freeDisk();
   assert.ok(
@@ -37,7 +37,7 @@ test("copies: rows stay while their heir is also the stand-in that has the other
   for (const key of keys) assert.ok(sim.row(N1, key) && sim.row(N2, key), key);
 });
 
-test("copies: a row that rots at a new owner while it is filled is brought again", () => {
+test("copies: a row corrupted on the new owner during the transfer is sent again", () => {
   const sim = new Simulation({ seed: 1, nodes: 3, members: 2, replicas: 2 });
   sim.runFor(2_000);
   written(sim, "v");
@@ -50,7 +50,7 @@ test("copies: a row that rots at a new owner while it is filled is brought again
   assert.equal(sim.node(N3).isDamaged(key), false);
 });
 
-test("copies: values travel once, however often it is checked that they are there", () => {
+test("copies: values are transferred once, however often they are verified", () => {
   const sim = new Simulation({ seed: 1, nodes: 4, members: 3, rebalance: { trashMs: 10 } });
   sim.runFor(2_000);
   written(sim, "v".repeat(2_000));
@@ -69,8 +69,8 @@ test("copies: values travel once, however often it is checked that they are ther
   assert.ok(bytes > KEYS * 2_000 && bytes < 1.1 * KEYS * 2_000, `${bytes} bytes`);
 });
 
-test("copies: a member does not leave while an owner that stays lacks what it has", () => {
-  // With room for hints it would be for those that it stays.
+test("copies: a member does not leave while a remaining replica lacks its rows", () => {
+  // Disable hints, or the member would be waiting for hint delivery instead.
   const config = { hintBytesMax: 1, hintBytesPerTargetMax: 1 };
   const sim = new Simulation({ seed: 1, nodes: 3, members: 2, replicas: 2, config });
   sim.runFor(2_000);
@@ -87,7 +87,7 @@ test("copies: a member does not leave while an owner that stays lacks what it ha
   for (const key of keys) assert.ok(sim.row(N1, key) && sim.row(N3, key), key);
 });
 
-test("copies: a full owner that lacks rows does not hold up its own removal", () => {
+test("copies: a replica with a full disk and missing rows does not block its own removal", () => {
   const sim = new Simulation({ seed: 1, nodes: 3, members: 2, replicas: 2 });
   sim.runFor(2_000);
   sim.node(N1).fillDisk();
@@ -97,14 +97,14 @@ test("copies: a full owner that lacks rows does not hold up its own removal", ()
     [N2, N3],
   ]) {
     sim.changeMembers(members, N2, () => {});
-    const isThere = (): boolean => sim.members.join() === members.join() && !sim.layout.change;
-    assert.ok(sim.runUntil(isThere, { within: 60_000 }), sim.layoutBlockers);
+    const isApplied = (): boolean => sim.members.join() === members.join() && !sim.layout.change;
+    assert.ok(sim.runUntil(isApplied, { within: 60_000 }), sim.layoutBlockers);
     sim.runFor(2_000);
   }
   for (const key of keys) assert.ok(sim.row(N2, key) && sim.row(N3, key), key);
 });
 
-test("copies: the word of an owner that has lost its disk since counts no more", () => {
+test("copies: a replica's confirmation no longer counts after it loses its disk", () => {
   const rebalance = { trashMs: 20_000 };
   const sim = new Simulation({ seed: 1, nodes: 3, members: 2, replicas: 2, rebalance });
   sim.runFor(2_000);

@@ -1,6 +1,4 @@
-/**
- * What clients see of a network partition, told with three nodes that own everything.
- */
+/** Network partitions as clients see them, with three nodes that each replicate every key. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Simulation } from "#src/sim/index.ts";
@@ -11,7 +9,7 @@ function cluster(timeoutMs?: number): Simulation {
   return sim;
 }
 
-test("partition: two of three go on, the one left over refuses (2-1)", () => {
+test("partition: the majority keeps serving and the minority rejects requests (2-1)", () => {
   const sim = cluster(1_000);
   const client = sim.client("c1");
   sim.network.partition(["n1"], ["n2", "n3"]);
@@ -22,7 +20,7 @@ test("partition: two of three go on, the one left over refuses (2-1)", () => {
   const read = client.get("k", { node: "n1" });
   sim.runFor(2_000);
   assert.equal(majority.entry.status, "ok");
-  // It knows that it is alone: nothing was written, and it says so at once.
+  // n1 knows that it is isolated, so it writes nothing and fails immediately.
   assert.equal(minority.entry.code, "QUORUM_NOT_MET");
   assert.equal(read.entry.code, "QUORUM_NOT_MET");
   assert.ok(minority.entry.completedAt! - minority.entry.invokedAt < 1);
@@ -34,7 +32,7 @@ test("partition: two of three go on, the one left over refuses (2-1)", () => {
   assert.deepEqual(healed.entry.returned, ["majority"]);
 });
 
-test("partition: as long as nobody noticed, a write on the small side ends unknown (2-1)", () => {
+test("partition: before detection, a write on the minority side is OUTCOME_UNKNOWN (2-1)", () => {
   const sim = cluster();
   const client = sim.client("c1");
   sim.network.partition(["n1"]);
@@ -43,14 +41,14 @@ test("partition: as long as nobody noticed, a write on the small side ends unkno
   assert.equal(put.entry.code, "OUTCOME_UNKNOWN");
   assert.deepEqual(put.outcome?.kind === "failed" && [put.outcome.needed, put.outcome.got], [2, 1]);
 
-  // And it may surface: the coordinator holds it.
+  // The write may still appear, because the coordinator stored it.
   sim.network.heal();
   const read = client.get("k", { r: "all" });
   sim.runFor(500);
   assert.deepEqual(read.entry.returned, ["maybe"]);
 });
 
-test("partition: both sides write, both values are kept until somebody has seen both (2-1)", () => {
+test("partition: writes on both sides remain siblings until a client merges them (2-1)", () => {
   const sim = cluster();
   const client = sim.client("c1");
   const [one, two] = ["n1", "n2"].map((node) => ({ node, w: 1, mode: "siblings" }) as const);
@@ -71,7 +69,7 @@ test("partition: both sides write, both values are kept until somebody has seen 
   assert.deepEqual(merged.entry.returned, ["merged"]);
 });
 
-test("partition: a node that reaches both sides serves everybody (bridge)", () => {
+test("partition: every node serves writes when one node reaches both sides (bridge)", () => {
   const sim = cluster(1_000);
   sim.network.partition(["n1"], ["n3"]);
   sim.runFor(2_000);
@@ -83,7 +81,7 @@ test("partition: a node that reaches both sides serves everybody (bridge)", () =
   );
 });
 
-test("partition: a write whose acknowledgements cannot come back ends unknown (one-way)", () => {
+test("partition: a write whose acknowledgments are lost is OUTCOME_UNKNOWN (one-way)", () => {
   const sim = cluster();
   sim.network.partition(["n2", "n3"], ["n1"], { direction: "one-way" });
   const put = sim.client("c1").put("k", "stored", { node: "n1", timeoutMs: 500 });
@@ -94,10 +92,10 @@ test("partition: a write whose acknowledgements cannot come back ends unknown (o
   assert.deepEqual(read.entry.returned, ["stored"]);
 });
 
-test("partition: a coordinator that is cut off in the middle of a put has not lost it (isolate)", () => {
+test("partition: a coordinator isolated during a put keeps the value (isolate)", () => {
   const sim = cluster();
   const client = sim.client("c1");
-  // The write has left for n2 and n3 and has not arrived when the coordinator is cut off.
+  // The write is in flight to n2 and n3 when the coordinator is isolated.
   sim.network.hold("n1", "n2");
   sim.network.hold("n1", "n3");
   const put = client.put("k", "cut", { node: "n1", timeoutMs: 500 });
@@ -114,7 +112,7 @@ test("partition: a coordinator that is cut off in the middle of a put has not lo
   sim.runFor(1_000);
   assert.equal(put.entry.status, "info");
 
-  // The others know nothing of it and go on; what they write does not cover it.
+  // The other nodes never saw the write, so their next write does not replace it.
   const other = client.put("k", "others", { node: "n2" });
   sim.runFor(500);
   assert.equal(other.entry.status, "ok");

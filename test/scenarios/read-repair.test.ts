@@ -1,11 +1,9 @@
-/**
- * Replicas that missed a write, and the reads that mend them.
- */
+/** Read repair of replicas that missed a write. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Simulation } from "#src/sim/index.ts";
 
-/** Three owners; the third has missed a write that the other two hold. */
+/** Returns three replicas, of which the third has missed a write. */
 function clusterWithOneBehind(): Simulation {
   const sim = new Simulation({ seed: 1, nodes: 3 });
   sim.runFor(100);
@@ -19,7 +17,7 @@ function clusterWithOneBehind(): Simulation {
   return sim;
 }
 
-test("read repair: a read that meets an owner that is behind mends it", () => {
+test("read repair: a read repairs a stale replica", () => {
   const sim = clusterWithOneBehind();
   const read = sim.client("c1").get("k", { node: "n3" });
   sim.runFor(500);
@@ -28,9 +26,9 @@ test("read repair: a read that meets an owner that is behind mends it", () => {
   assert.ok(sim.eventCount("read-repaired") > 0);
 });
 
-test("read repair: an owner that answers after the client was served is mended as well", () => {
+test("read repair: repairs a replica that responds after the read has completed", () => {
   const sim = clusterWithOneBehind();
-  // Both others are asked, because n2 is slow to answer; then n3 answers last of all.
+  // Both other replicas are queried because n2 is slow, and n3 responds last.
   sim.network.hold("n2", "n1");
   sim.network.hold("n3", "n1");
   const read = sim.client("c1").get("k", { node: "n1" });
@@ -46,7 +44,7 @@ test("read repair: an owner that answers after the client was served is mended a
   assert.equal(sim.converged, true);
 });
 
-test("read repair: a row that cannot be read is mended from the others, never taken for absent", () => {
+test("read repair: an unreadable row is repaired from other replicas and never treated as absent", () => {
   const sim = clusterWithOneBehind();
   sim.node("n1").damage(sim.keys[0]!);
   const put = sim.client("c1").put("k", "w", { node: "n1" });

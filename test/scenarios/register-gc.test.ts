@@ -1,4 +1,4 @@
-/** What is left of forgotten registers, the floor of their partition, is known to every owner. */
+/** Collected registers leave only a floor per partition, which every replica must know. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
@@ -7,16 +7,16 @@ import { Simulation } from "#src/sim/index.ts";
 
 const CAS = { mode: "cas" } as const;
 
-test("forgotten: new owners of a partition know that something was there", () => {
-  const { sim, floor } = forgotten();
+test("register GC: new owners of a partition receive its floor", () => {
+  const { sim, floor } = withCollectedRegister();
   sim.changeMembers(["n4", "n5", "n6"], "n1", () => {});
   const hasMoved = (): boolean => sim.layout.change === undefined && sim.members.includes(N4);
   assert.ok(sim.runUntil(hasMoved, { within: 60_000 }), sim.layoutBlockers);
   assert.deepEqual(floorsReported(sim), [floor, floor]);
 });
 
-test("forgotten: owners that lose their disks one after the other know it again", () => {
-  const { sim, floor } = forgotten();
+test("register GC: replicas that lose their disks one at a time recover the floor", () => {
+  const { sim, floor } = withCollectedRegister();
   for (const lost of sim.members) {
     sim.node(lost).crash();
     sim.node(lost).restart("lost");
@@ -28,25 +28,25 @@ test("forgotten: owners that lose their disks one after the other know it again"
   assert.deepEqual(floorsReported(sim), [floor, floor]);
 });
 
-test("forgotten: an older copy of a disk brings back nothing", () => {
+test("register GC: a restored disk does not resurrect a register", () => {
   const sim = started();
   const client = sim.client("c1");
   done(sim, client.put("lock", "a", CAS));
-  const [home, second, third] = sim.replicas(sim.keys[0]!) as [NodeId, NodeId, NodeId];
+  const [preferred, second, third] = sim.replicas(sim.keys[0]!) as [NodeId, NodeId, NodeId];
   sim.node(third).backUp();
   done(sim, client.delete("lock", CAS));
   assert.ok(sim.runUntil(() => sim.tombstones.length === 0, { within: 10_000 }));
   sim.node(third).crash();
   sim.node(third).restart("restored");
   assert.ok(sim.runUntil(() => sim.node(third).hasAcceptorState, { within: 10_000 }));
-  sim.node(home).crash();
+  sim.node(preferred).crash();
   sim.runFor(2_000);
   const read = client.get("lock", { ...CAS, node: second });
   done(sim, read);
   assert.deepEqual(read.entry.returned, []);
 });
 
-test("forgotten: nothing goes while an owner is away, and everything when it is back", () => {
+test("register GC: waits while a replica is down and completes when it returns", () => {
   const sim = started();
   const client = sim.client("c1");
   const [, , third] = sim.members as [NodeId, NodeId, NodeId];
@@ -69,8 +69,8 @@ function started(): Simulation {
   return sim;
 }
 
-/** A cluster in which a key was written and deleted, and nobody has a row of it any more. */
-function forgotten(): { readonly sim: Simulation; readonly floor: number } {
+/** Returns a cluster in which a key was written, deleted and collected on every node. */
+function withCollectedRegister(): { readonly sim: Simulation; readonly floor: number } {
   const sim = started();
   const client = sim.client("c1");
   done(sim, client.put("lock", "a", CAS));
@@ -82,7 +82,7 @@ function forgotten(): { readonly sim: Simulation; readonly floor: number } {
   return { sim, floor };
 }
 
-/** What the home of a key without a row hears of the two others: the counters of their floors. */
+/** Reads the collected key and returns the floor counters that the other two replicas report. */
 function floorsReported(sim: Simulation): readonly number[] {
   const floors = new Map<NodeId, number>();
   sim.observe({
@@ -99,7 +99,7 @@ function floorsReported(sim: Simulation): readonly number[] {
 function done(sim: Simulation, operation: ClientOperation): void {
   assert.ok(
     sim.runUntil(() => operation.isDone, { within: 5_000 }),
-    "it is answered",
+    "the operation completes",
   );
   assert.equal(operation.entry.status, "ok");
 }

@@ -1,6 +1,6 @@
 /**
- * What has gone wrong in other stores, each told here as a story with a name. Which stories are
- * told elsewhere is listed in `docs/internals/regressions.md`.
+ * Scenarios that reproduce known failures of other data stores. `docs/internals/regressions.md` has
+ * the full list, including those tested in other files.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -13,11 +13,11 @@ import { Scenario } from "../support/scenario.ts";
 
 const NO_HINTS = { hintBytesMax: 0, hintBytesPerTargetMax: 0 };
 const KEYS = 60;
-/** Beyond every time limit of a request. */
+/** Longer than any request timeout. */
 const ANSWERED_MS = 5_000;
 
-/** Every checker watches, and judges at the end. */
-class Watched {
+/** A simulation observed by all checkers, which report at the end. */
+class CheckedSimulation {
   readonly sim: Simulation;
   readonly #checkers;
 
@@ -27,7 +27,7 @@ class Watched {
     for (const { observer } of this.#checkers) if (observer) this.sim.observe(observer);
   }
 
-  /** All at once, through the nodes in turn. No two puts of a run are of one value. */
+  /** Puts all keys concurrently, rotating through the nodes. Values must be unique within a run. */
   putAll(value: string, count = KEYS): readonly ClientOperation[] {
     const { sim } = this;
     const puts = Array.from({ length: count }, (_, i) => {
@@ -38,7 +38,7 @@ class Watched {
     return puts;
   }
 
-  ends(): void {
+  finish(): void {
     const { sim } = this;
     assert.ok(sim.runUntil(() => sim.converged && sim.hints.length === 0, { within: 300_000 }));
     sim.runFor(2_000);
@@ -52,29 +52,29 @@ function areOk(operations: readonly ClientOperation[]): boolean {
   return operations.every(({ entry }) => entry.status === "ok");
 }
 
-test("regression: who repairs hands on the deletion, not the row that it replaced (Scylla 3557)", () => {
+test("regression: read repair propagates the tombstone, not the deleted row (Scylla 3557)", () => {
   const scenario = new Scenario({ config: NO_HINTS });
   scenario.put("n1", "old", { w: "all" });
   scenario.connectOnly("n1", "n2");
   scenario.delete("n1");
-  // n3 still holds the row, and coordinates: with one of the two, then with both.
+  // n3 still has the row, and coordinates a read with each of the other replicas.
   scenario.connectOnly("n2", "n3");
   assert.deepEqual(scenario.get("n3", { r: 2 }).entry.returned, []);
   scenario.connectOnly("n1", "n3");
   assert.deepEqual(scenario.get("n3", { r: 2 }).entry.returned, []);
   scenario.connectAll();
-  assert.deepEqual(scenario.ends(), []);
+  assert.deepEqual(scenario.finish(), []);
 });
 
-test("regression: a failed write that is in the log was told as unknown, and may come back (Scylla 6082)", () => {
-  const { sim } = new Watched({ nodes: 3, storage: "log" });
+test("regression: a failed write that is in the log is reported as unknown and may appear (Scylla 6082)", () => {
+  const { sim } = new CheckedSimulation({ nodes: 3, storage: "log" });
   sim.runFor(200);
   sim.network.partition(["n1"]);
   const alone = sim.client("c").put("k", "maybe", { node: "n1", timeoutMs: 300 });
   sim.runFor(50);
   sim.node("n1").crash();
   sim.runFor(1_000);
-  // It was not acknowledged, and it was not denied either.
+  // The write was neither acknowledged nor rejected.
   assert.equal(alone.entry.status, "info");
   sim.network.heal();
   sim.node("n1").restart();
@@ -82,41 +82,47 @@ test("regression: a failed write that is in the log was told as unknown, and may
   const read = sim.client("c").get("k", { r: "all" });
   sim.runFor(1_000);
   assert.deepEqual(read.entry.returned, ["maybe"]);
-  // Once it was seen, it stays.
+  // Once it has been read, the value stays.
   const again = sim.client("c").get("k", { node: "n3" });
   sim.runFor(1_000);
   assert.deepEqual(again.entry.returned, ["maybe"]);
 });
 
-test("regression: overload in which all stand in for all makes no storm of hints (Scylla 8885)", () => {
-  const watched = new Watched({ config: { hintBytesPerTargetMax: 4_096, hintBytesMax: 8_192 } });
-  const { sim } = watched;
+test("regression: cluster-wide overload causes no hint storm (Scylla 8885)", () => {
+  const checked = new CheckedSimulation({
+    config: { hintBytesPerTargetMax: 4_096, hintBytesMax: 8_192 },
+  });
+  const { sim } = checked;
   sim.runFor(200);
-  // Every disk takes longer than anybody waits before somebody else is asked to keep the write.
+  // Every disk is slower than the fallback delay.
   for (const node of sim.nodes) sim.node(node).slowDisk(600);
   const writes = 10 * KEYS;
-  for (let round = 0; round < 10; round++) watched.putAll(`round ${round}`);
+  for (let round = 0; round < 10; round++) checked.putAll(`round ${round}`);
   const kept = sim.eventCount("hint-stored");
-  assert.ok(kept > 0, "nobody stood in, and nothing is shown");
-  // Hints are of writes, and never of hints: at most one for each owner of each write.
+  assert.ok(kept > 0, "no hint was stored, so the test proves nothing");
+  // Hints never cause further hints: there is at most one per replica per write.
   assert.ok(sim.eventCount("fallback-requested") <= 3 * writes);
-  // One that was asked and is silent makes way for the coordinator itself.
+  // The coordinator stores the hint itself if a fallback does not respond.
   assert.ok(kept <= sim.eventCount("fallback-requested") + 3 * writes, `${kept} hints`);
   assert.ok(sim.hints.length <= sim.nodes.length * KEYS);
   for (const node of sim.nodes) sim.node(node).resetDiskSpeed();
   assert.ok(sim.runUntil(() => sim.hints.length === 0, { within: 60_000 }));
-  assert.ok(sim.eventCount("hint-delivered") <= 2 * kept, "each is brought home about once");
+  assert.ok(sim.eventCount("hint-delivered") <= 2 * kept, "each hint is delivered about once");
   const quiet = sim.eventCount("hint-stored");
   sim.runFor(30_000);
-  assert.equal(sim.eventCount("hint-stored"), quiet, "it does not go on by itself");
-  watched.ends();
+  assert.equal(
+    sim.eventCount("hint-stored"),
+    quiet,
+    "no more hints are created after the overload",
+  );
+  checked.finish();
 });
 
-test("regression: cuts in one direction end every request, and all is well after them (TigerBeetle)", () => {
-  const watched = new Watched({ nodes: 3 });
-  const { sim } = watched;
+test("regression: requests complete during one-way cuts, and the cluster recovers (TigerBeetle)", () => {
+  const checked = new CheckedSimulation({ nodes: 3 });
+  const { sim } = checked;
   sim.runFor(200);
-  // n1 ─▶ n2 ─▶ n3 ─▶ n1 are cut: everybody hears one of the others, and is heard by the other one.
+  // n1 ─▶ n2 ─▶ n3 ─▶ n1 are cut: each node receives from one peer and can send only to the other.
   for (const [from, to] of [
     ["n1", "n2"],
     ["n2", "n3"],
@@ -124,22 +130,22 @@ test("regression: cuts in one direction end every request, and all is well after
   ] as const) {
     sim.network.partition([from], [to], { direction: "one-way" });
   }
-  const puts = watched.putAll("cut");
+  const puts = checked.putAll("cut");
   assert.ok(puts.every(({ entry }) => entry.status !== "ok"));
-  // What they say to each other in a minute is what a quiet cluster says, not a race of attempts.
+  // Traffic over the next minute stays at the idle level, without a retry storm.
   const before = sim.events;
   sim.runFor(60_000);
   const events = sim.events - before;
   assert.ok(events < 60 * 1_000, `${events} events in a minute`);
   sim.network.heal();
   sim.runFor(ANSWERED_MS);
-  assert.ok(areOk(watched.putAll("healed")));
-  watched.ends();
+  assert.ok(areOk(checked.putAll("healed")));
+  checked.finish();
 });
 
-test("regression: one that hears everybody and is heard by nobody holds nobody up", () => {
-  const watched = new Watched();
-  const { sim } = watched;
+test("regression: a node that can receive but not send does not block the others", () => {
+  const checked = new CheckedSimulation();
+  const { sim } = checked;
   sim.runFor(200);
   sim.network.partition(["n5"], undefined, { direction: "one-way" });
   sim.runFor(30_000);
@@ -152,12 +158,12 @@ test("regression: one that hears everybody and is heard by nobody holds nobody u
   sim.runFor(ANSWERED_MS);
   assert.ok(areOk(puts));
   sim.network.heal();
-  watched.ends();
+  checked.finish();
 });
 
-test("regression: a cluster that was cut in two for its first 30 s leaves no islands", () => {
-  const watched = new Watched({ nodes: 6 });
-  const { sim } = watched;
+test("regression: a cluster partitioned for its first 30 s reunites", () => {
+  const checked = new CheckedSimulation({ nodes: 6 });
+  const { sim } = checked;
   const partition = sim.network.partition(["n1", "n3", "n5"]);
   sim.runFor(30_000);
   partition.heal();
@@ -167,53 +173,57 @@ test("regression: a cluster that was cut in two for its first 30 s leaves no isl
     sim.runFor(1_000);
     assert.equal(put.entry.status, "ok", `through ${node}`);
   }
-  watched.ends();
+  checked.finish();
 });
 
-test("regression: a sync that fails once and then succeeds stops the node, and loses nothing", () => {
-  const watched = new Watched({ nodes: 3, storage: "log" });
-  const { sim } = watched;
+test("regression: a sync that fails once stops the node, and no data is lost", () => {
+  const checked = new CheckedSimulation({ nodes: 3, storage: "log" });
+  const { sim } = checked;
   sim.runFor(200);
-  assert.ok(areOk(watched.putAll("before")));
+  assert.ok(areOk(checked.putAll("before")));
   for (const [round, node] of sim.nodes.entries()) {
     sim.node(node).injectCorruption("sync-failed");
-    const puts = watched.putAll(`round ${round}`);
-    assert.equal(sim.faultCount("fail-stop"), round + 1, `${node} goes on with a failed sync`);
+    const puts = checked.putAll(`round ${round}`);
+    assert.equal(
+      sim.faultCount("fail-stop"),
+      round + 1,
+      `${node} kept running after a failed sync`,
+    );
     assert.ok(puts.some(({ entry }) => entry.status === "ok"));
     sim.runFor(ANSWERED_MS);
     assert.ok(sim.areAllUp);
   }
-  watched.ends();
+  checked.finish();
 });
 
-test("regression: a log that rots in its middle is mended from others, and nothing behind it is lost", () => {
-  const watched = new Watched({ nodes: 3, storage: "log" });
-  const { sim } = watched;
+test("regression: corruption in the middle of a log is repaired, and later records are not lost", () => {
+  const checked = new CheckedSimulation({ nodes: 3, storage: "log" });
+  const { sim } = checked;
   sim.runFor(200);
-  for (let round = 0; round < 6; round++) watched.putAll(`round ${round}`);
+  for (let round = 0; round < 6; round++) checked.putAll(`round ${round}`);
   sim.runFor(1_000);
   sim.node("n2").crash();
-  let harmed = 0;
-  for (let i = 0; i < 3; i++) if (sim.node("n2").injectCorruption("sector-rotted")) harmed++;
-  assert.ok(harmed > 0);
+  let corrupted = 0;
+  for (let i = 0; i < 3; i++) if (sim.node("n2").injectCorruption("sector-rotted")) corrupted++;
+  assert.ok(corrupted > 0);
   sim.node("n2").restart();
   sim.runFor(1_000);
-  assert.ok(sim.areAllUp, "it starts, whatever it cannot read");
+  assert.ok(sim.areAllUp, "the node starts despite unreadable records");
   for (let i = 0; i < KEYS; i++) {
     const read = sim.client("c").get(`k${i}`, { node: "n2" });
     assert.ok(sim.runUntil(() => read.isDone, { within: ANSWERED_MS }));
     assert.deepEqual(read.entry.returned, [`round 5, ${i}`], `k${i}`);
   }
-  watched.ends();
+  checked.finish();
 });
 
-test("regression: a copy of a directory is another node's past, and swallows no write (clone)", () => {
-  const watched = new Watched({ nodes: 3, storage: "log" });
-  const { sim } = watched;
+test("regression: a node started from a copied directory loses no write (clone)", () => {
+  const checked = new CheckedSimulation({ nodes: 3, storage: "log" });
+  const { sim } = checked;
   sim.runFor(200);
-  watched.putAll("before the copy");
+  checked.putAll("before the copy");
   sim.node("n1").backUp();
-  watched.putAll("after the copy");
+  checked.putAll("after the copy");
   sim.node("n1").crash();
   sim.node("n1").restart("copied");
   sim.runFor(1_000);
@@ -224,7 +234,7 @@ test("regression: a copy of a directory is another node's past, and swallows no 
   });
   sim.runFor(ANSWERED_MS);
   assert.ok(areOk(puts));
-  watched.ends();
+  checked.finish();
   for (let i = 0; i < KEYS; i++) {
     assert.ok(sim.isConverged(keyIn("overwrite", `k${i}`)));
     const read = client.get(`k${i}`, { r: "all" });

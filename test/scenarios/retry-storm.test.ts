@@ -1,6 +1,4 @@
-/**
- * Clients that may ask again, and nodes that cannot answer or have too much to do.
- */
+/** Client retry budgets and throttling when nodes are down or overloaded. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
@@ -12,7 +10,7 @@ function triesOf(operations: readonly ClientOperation[]): number {
   return operations.reduce((sum, { entry }) => sum + entry.attempts.length, 0);
 }
 
-test("retry storm: however much fails, a tenth more is asked, and a hundred once", () => {
+test("retry storm: retries add at most 10% more requests, plus a burst of 100", () => {
   const sim = new Simulation({ seed: 1, nodes: 3 });
   sim.runFor(100);
   for (const name of sim.nodes) sim.node(name).crash();
@@ -30,7 +28,7 @@ test("retry storm: however much fails, a tenth more is asked, and a hundred once
   assert.deepEqual([outcome.code, outcome.throttled], ["UNAVAILABLE", "retry-budget"]);
 });
 
-test("retry storm: a node that was away for a moment is asked again by everybody", () => {
+test("retry storm: all requests to a crashed node succeed on retry within the budget", () => {
   const sim = new Simulation({ seed: 1, nodes: 3 });
   sim.runFor(100);
   const client = sim.client("c1");
@@ -42,7 +40,7 @@ test("retry storm: a node that was away for a moment is asked again by everybody
   assert.deepEqual(new Set(reads.map(({ entry }) => entry.status)), new Set(["ok"]));
 });
 
-/** Reads of a node that takes two at a time, in bursts of twenty; what reached it. */
+/** Sends bursts of 20 reads to a node that admits two at a time, and counts the outcomes. */
 function overload(bypassThrottle: boolean): { readonly refused: number; readonly served: number } {
   const sim = new Simulation({ seed: 1, nodes: 3, config: { inFlightMax: 2 } });
   sim.runFor(100);
@@ -56,15 +54,15 @@ function overload(bypassThrottle: boolean): { readonly refused: number; readonly
   return { refused: sim.eventDetails.get("request-finished/OVERLOADED") ?? 0, served };
 }
 
-test("overload: who is refused most of the time asks less, and is served about as much", (t) => {
-  const [persistent, polite] = [overload(true), overload(false)];
-  t.diagnostic(`refused ${persistent.refused}, with the throttle ${polite.refused}`);
-  t.diagnostic(`served ${persistent.served}, with the throttle ${polite.served}`);
-  assert.ok(polite.refused < persistent.refused / 3);
-  assert.ok(polite.served > persistent.served / 3);
+test("overload: throttling cuts rejections sharply and keeps a comparable share of successes", (t) => {
+  const [unthrottled, throttled] = [overload(true), overload(false)];
+  t.diagnostic(`rejected ${unthrottled.refused}, with the throttle ${throttled.refused}`);
+  t.diagnostic(`served ${unthrottled.served}, with the throttle ${throttled.served}`);
+  assert.ok(throttled.refused < unthrottled.refused / 3);
+  assert.ok(throttled.served > unthrottled.served / 3);
 });
 
-test("overload: a client that was refused is told by whom, and is served when it is over", () => {
+test("overload: a throttled request reports the throttle, and requests succeed after the overload", () => {
   const sim = new Simulation({ seed: 1, nodes: 3, config: { inFlightMax: 1 } });
   sim.runFor(100);
   const client = sim.client("c1");

@@ -1,11 +1,9 @@
-/**
- * What one client has read, another goes on reading, when both ask in a session.
- */
+/** Session guarantees: a value that one client has read stays visible to later session reads. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Simulation } from "#src/sim/index.ts";
 
-/** Three owners, of which n1 alone holds the newest value. */
+/** Returns three replicas, of which only n1 has the newest value. */
 function halfWritten(): Simulation {
   const sim = new Simulation({ seed: 1, nodes: 3 });
   sim.runFor(100);
@@ -20,7 +18,7 @@ function halfWritten(): Simulation {
   return sim;
 }
 
-/** One client reads through n1; as soon as it is answered n1 is cut off, and another reads. */
+/** One client reads through n1. Then n1 is isolated immediately, and another client reads. */
 function readTwice(session: boolean): readonly (readonly string[] | undefined)[] {
   const sim = halfWritten();
   const first = sim.client("c1").get("k", { node: "n1", session });
@@ -31,15 +29,15 @@ function readTwice(session: boolean): readonly (readonly string[] | undefined)[]
   return [first.entry.returned, second.entry.returned];
 }
 
-test("sessions: a read that begins after another ended sees what that one saw", () => {
+test("sessions: a read sees every value that an earlier completed read saw", () => {
   assert.deepEqual(readTwice(true), [["new"], ["new"]]);
 });
 
-test("sessions: an ordinary read may see less than one before it", () => {
+test("sessions: an ordinary read may return an older value than an earlier read", () => {
   assert.deepEqual(readTwice(false), [["new"], ["old"]]);
 });
 
-test("sessions: with one owner that has it and none to bring it to, nothing is returned", () => {
+test("sessions: a read fails if the value is on one replica and cannot be written back", () => {
   const sim = halfWritten();
   for (const name of ["n2", "n3"]) sim.node(name).fillDisk();
   const read = sim.client("c1").get("k", { node: "n1", session: true });

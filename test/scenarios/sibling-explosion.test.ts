@@ -1,8 +1,8 @@
 /**
- * How many values a key holds: as many as were put without knowing of each other, and never more.
+ * A key has exactly one sibling per concurrent write, and never more.
  *
- * A store that takes one version vector for all the siblings of a key keeps every value that it
- * ever saw when two clients take turns: a hundred writes, ninety-nine siblings.
+ * A store that uses one version vector for all siblings of a key keeps every old value when two
+ * clients alternate: 100 writes leave 99 siblings.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -10,7 +10,7 @@ import { Scenario } from "../support/scenario.ts";
 
 const SIBLINGS = { mode: "siblings" } as const;
 
-test("a hundred interleaved read-modify-writes leave two values, one of each writer", () => {
+test("100 interleaved read-modify-writes leave two values, one per writer", () => {
   const scenario = new Scenario();
   let mine = scenario.put("n1", "mine 0", SIBLINGS);
   let theirs = scenario.put("n2", "theirs 0", SIBLINGS);
@@ -19,10 +19,10 @@ test("a hundred interleaved read-modify-writes leave two values, one of each wri
     theirs = scenario.put("n2", `theirs ${turn}`, { ...SIBLINGS, context: theirs });
     assert.ok((scenario.get("n3", SIBLINGS).entry.returned ?? []).length <= 2);
   }
-  assert.deepEqual(scenario.ends(SIBLINGS), ["mine 50", "theirs 50"]);
+  assert.deepEqual(scenario.finish(SIBLINGS), ["mine 50", "theirs 50"]);
 });
 
-test("so do a hundred through one coordinator, which numbers the dots of both writers", () => {
+test("100 interleaved read-modify-writes through one coordinator leave two values", () => {
   const scenario = new Scenario();
   let mine = scenario.put("n1", "mine 0", SIBLINGS);
   let theirs = scenario.put("n1", "theirs 0", SIBLINGS);
@@ -30,40 +30,40 @@ test("so do a hundred through one coordinator, which numbers the dots of both wr
     mine = scenario.put("n1", `mine ${turn}`, { ...SIBLINGS, context: mine });
     theirs = scenario.put("n1", `theirs ${turn}`, { ...SIBLINGS, context: theirs });
   }
-  assert.deepEqual(scenario.ends(SIBLINGS), ["mine 50", "theirs 50"]);
+  assert.deepEqual(scenario.finish(SIBLINGS), ["mine 50", "theirs 50"]);
 });
 
-test("two hundred blind puts that overwrite leave one value", () => {
+test("200 blind overwrites leave one value", () => {
   const scenario = new Scenario();
   for (let turn = 1; turn <= 200; turn++) {
     scenario.put(`n${(turn % 3) + 1}`, `value ${turn}`);
     scenario.sim.runFor(5);
   }
-  assert.deepEqual(scenario.ends(), ["value 200"]);
+  assert.deepEqual(scenario.finish(), ["value 200"]);
 });
 
-test("two hundred blind puts beside each other stop at the limit, and none is lost", () => {
+test("200 blind puts in a siblings bucket stop at the limit, and none is lost", () => {
   const scenario = new Scenario();
   const stored: string[] = [];
   for (let turn = 1; turn <= 200; turn++) {
-    const put = scenario.tries("n1", `value ${turn}`, SIBLINGS);
+    const put = scenario.tryPut("n1", `value ${turn}`, SIBLINGS);
     if (put.entry.status === "ok") stored.push(`value ${turn}`);
     else assert.equal(put.entry.code, "TOO_MANY_SIBLINGS");
   }
   assert.equal(stored.length, scenario.sim.config.siblingsMax);
-  assert.deepEqual(scenario.ends(SIBLINGS), stored.toSorted());
+  assert.deepEqual(scenario.finish(SIBLINGS), stored.toSorted());
 });
 
-test("the refusal carries the context that mends it", () => {
+test("TOO_MANY_SIBLINGS includes a context that resolves the siblings", () => {
   const scenario = new Scenario({ config: { siblingsMax: 3 } });
   for (const value of ["one", "two", "three"]) scenario.put("n1", value, SIBLINGS);
-  const refused = scenario.tries("n1", "four", SIBLINGS);
-  assert.equal(refused.entry.code, "TOO_MANY_SIBLINGS");
-  scenario.put("n1", "all in one", { ...SIBLINGS, context: refused.context });
-  assert.deepEqual(scenario.ends(SIBLINGS), ["all in one"]);
+  const rejected = scenario.tryPut("n1", "four", SIBLINGS);
+  assert.equal(rejected.entry.code, "TOO_MANY_SIBLINGS");
+  scenario.put("n1", "all in one", { ...SIBLINGS, context: rejected.context });
+  assert.deepEqual(scenario.finish(SIBLINGS), ["all in one"]);
 });
 
-test("values that others put concurrently are never refused to a replica", () => {
+test("a replica accepts concurrent values beyond the sibling limit", () => {
   const scenario = new Scenario({ config: { siblingsMax: 2 } });
   for (const node of scenario.sim.nodes) {
     scenario.connectOnly(node);
@@ -71,26 +71,26 @@ test("values that others put concurrently are never refused to a replica", () =>
   }
   scenario.connectAll();
   const all = ["n1 1", "n1 2", "n2 1", "n2 2", "n3 1", "n3 2"];
-  assert.deepEqual(scenario.ends(SIBLINGS), all);
+  assert.deepEqual(scenario.finish(SIBLINGS), all);
 });
 
-test("a put with an old context replaces what that saw, and keeps what came since", () => {
+test("a put with an old context replaces the values that it saw and keeps newer ones", () => {
   const scenario = new Scenario();
   const seen = scenario.put("n1", "first");
   scenario.put("n2", "since", { context: seen });
   scenario.put("n3", "late", { context: seen });
-  assert.deepEqual(scenario.ends(), ["late", "since"]);
+  assert.deepEqual(scenario.finish(), ["late", "since"]);
 });
 
-test("a deletion with an old context leaves what came since", () => {
+test("a delete with an old context keeps newer values", () => {
   const scenario = new Scenario();
   const seen = scenario.put("n1", "first", SIBLINGS);
   scenario.put("n2", "unseen", SIBLINGS);
   scenario.delete("n3", { ...SIBLINGS, context: seen });
-  assert.deepEqual(scenario.ends(SIBLINGS), ["unseen"]);
+  assert.deepEqual(scenario.finish(SIBLINGS), ["unseen"]);
 });
 
-test("a write that arrives once more, long after the deletion, does not bring the value back", () => {
+test("a duplicate write that arrives long after the delete does not resurrect the value", () => {
   const scenario = new Scenario();
   scenario.sim.network.options = {
     ...scenario.sim.network.options,
@@ -103,5 +103,5 @@ test("a write that arrives once more, long after the deletion, does not bring th
   scenario.delete("n2");
   scenario.sim.runFor(10_000);
   assert.ok(scenario.sim.faultCount("message-late") > 0);
-  assert.deepEqual(scenario.ends(), []);
+  assert.deepEqual(scenario.finish(), []);
 });

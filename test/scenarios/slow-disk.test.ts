@@ -1,13 +1,11 @@
-/**
- * A node whose disk takes many times as long as those of the others: it steps back, and comes back.
- */
+/** A node with a much slower disk than its peers stops coordinating until the disk recovers. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { diskHealthMessage } from "#src/core/protocol/messages.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
-import { bytesOf, KEY, SmallCluster, valuesOf, wordOf } from "../support/small-cluster.ts";
+import { bytesOf, KEY, SmallCluster, valuesOf, kindOrCode } from "../support/small-cluster.ts";
 
-/** The cluster after `slow` has found its own disk slow, and has told the others so. */
+/** Returns a cluster in which `slow` has detected its degraded disk and notified its peers. */
 function withSlow(
   slow: string,
   options: ConstructorParameters<typeof SmallCluster>[0],
@@ -16,8 +14,8 @@ function withSlow(
   const { node } = cluster.at(slow);
   cluster.at(slow).isDiskHeld = true;
   for (let second = 0; second < 20; second++) {
-    cluster.ask(slow, { operation: "put", value: bytesOf("v"), w: 1 });
-    cluster.pass(1_000);
+    cluster.submit(slow, { operation: "put", value: bytesOf("v"), w: 1 });
+    cluster.advance(1_000);
     cluster.run();
   }
   cluster.at(slow).isDiskHeld = false;
@@ -26,69 +24,69 @@ function withSlow(
   return cluster;
 }
 
-test("slow disk: an owner that finds its own disk slow leaves coordination to another", () => {
+test("slow disk: a degraded replica forwards coordination to another replica", () => {
   const cluster = withSlow("a", {});
   const stored = cluster.put("a", "w");
-  assert.ok(stored.kind === "stored" && stored.receipt.coordinator !== "a", wordOf(stored));
+  assert.ok(stored.kind === "stored" && stored.receipt.coordinator !== "a", kindOrCode(stored));
   assert.deepEqual(valuesOf(cluster.get("a")), ["w"]);
-  assert.deepEqual(cluster.at("a").values(), ["w"], "it owns what it owned");
+  assert.deepEqual(cluster.at("a").values(), ["w"], "the node is still a replica");
   const events = cluster.at("a").eventsOf("disk-degraded");
   assert.equal(events.length, 1);
   assert.ok(events[0]!.latencyMs > 50 && events[0]!.medianMs === 0);
 });
 
-test("slow disk: where no other owner can, it coordinates as ever", () => {
+test("slow disk: a degraded replica coordinates if no other replica is connected", () => {
   const cluster = withSlow("a", { config: { w: "one", pw: "one", r: "one", pr: "one" } });
-  for (const other of "bc") cluster.unlink("a", other);
+  for (const other of "bc") cluster.disconnect("a", other);
   const stored = cluster.put("a", "w");
-  assert.ok(stored.kind === "stored" && stored.receipt.coordinator === "a", wordOf(stored));
+  assert.ok(stored.kind === "stored" && stored.receipt.coordinator === "a", kindOrCode(stored));
 });
 
-test("slow disk: what no other owner takes it does itself, though their connections live", () => {
+test("slow disk: a degraded replica coordinates if the others are connected but unresponsive", () => {
   for (const operation of ["get", "put", "delete"] as const) {
     const cluster = withSlow("a", { config: { w: "one", pw: "one", r: "one", pr: "one" } });
-    cluster.pass(1_000);
-    const id = cluster.ask("a", { operation, timeoutMs: 1_000 });
+    cluster.advance(1_000);
+    const id = cluster.submit("a", { operation, timeoutMs: 1_000 });
     for (let ms = 0; ms < 500; ms += 10) {
       cluster.drop();
       cluster.complete();
-      cluster.pass(10);
+      cluster.advance(10);
     }
     assert.notEqual(cluster.reply(id).kind, "failed", operation);
-    cluster.live(2_000);
+    cluster.runFor(2_000);
     assert.equal(cluster.at("a").node.openRequests, 0);
   }
 });
 
-test("slow disk: what it does not own any more by then it does not do", () => {
+test("slow disk: a node that loses the partition while forwarding a put does not run it locally", () => {
   const cluster = withSlow("a", { config: { w: "one", pw: "one", r: "one", pr: "one" } });
-  cluster.pass(1_000);
+  cluster.advance(1_000);
   const minted = cluster.at("a").eventsOf("dot-minted").length;
-  const id = cluster.ask("a", { operation: "put", value: bytesOf("w"), timeoutMs: 1_000 });
+  const id = cluster.submit("a", { operation: "put", value: bytesOf("w"), timeoutMs: 1_000 });
   const layout = cluster.layout(2, ["b", "c", "a"], 2);
   cluster.receive("b", "a", { kind: "layout-response", layout });
   cluster.complete();
   cluster.drop();
-  cluster.pass(1_000);
-  assert.equal(wordOf(cluster.reply(id)), "QUORUM_NOT_MET");
+  cluster.advance(1_000);
+  assert.equal(kindOrCode(cluster.reply(id)), "QUORUM_NOT_MET");
   assert.equal(cluster.at("a").eventsOf("dot-minted").length, minted);
 });
 
-test("slow disk: what the others refuse it does itself", () => {
+test("slow disk: a degraded replica coordinates requests that the others reject", () => {
   const cluster = withSlow("a", { config: { w: "one", pw: "one", r: "one", pr: "one" } });
   for (const name of "bc") cluster.at(name).damage(KEY);
   const stored = cluster.put("a", "w");
-  assert.ok(stored.kind === "stored" && stored.receipt.coordinator === "a", wordOf(stored));
+  assert.ok(stored.kind === "stored" && stored.receipt.coordinator === "a", kindOrCode(stored));
 });
 
-test("slow disk: others know for as long as it says so, and forward to those that are well", () => {
+test("slow disk: peers forward to healthy replicas until the disk recovers", () => {
   const cluster = withSlow("a", { others: 1 });
   for (const name of ["b", "c", "x"]) {
     assert.deepEqual(cluster.at(name).node.load(cluster.now).disk.degraded, ["a"], name);
   }
   const stored = cluster.put("x", "w");
-  assert.ok(stored.kind === "stored" && stored.receipt.coordinator !== "a", wordOf(stored));
-  cluster.pass(60_000);
+  assert.ok(stored.kind === "stored" && stored.receipt.coordinator !== "a", kindOrCode(stored));
+  cluster.advance(60_000);
   cluster.run();
   assert.equal(cluster.at("a").eventsOf("disk-recovered").length, 1);
   assert.deepEqual(cluster.at("b").node.load(cluster.now).disk.degraded, []);
@@ -96,7 +94,7 @@ test("slow disk: others know for as long as it says so, and forward to those tha
   assert.ok(again.kind === "stored" && again.receipt.coordinator === "a");
 });
 
-test("slow disk: it stands in for nobody, unless there is nobody else", () => {
+test("slow disk: a degraded node is used as a fallback only if there is no other", () => {
   for (const degraded of [["x"], ["y"], ["x", "y"]]) {
     const cluster = new SmallCluster({
       others: 2,
@@ -105,12 +103,12 @@ test("slow disk: it stands in for nobody, unless there is nobody else", () => {
     for (const name of degraded) {
       cluster.at("a").node.receive(cluster.now, nodeId(name), diskHealthMessage(400, true));
     }
-    cluster.unlink("a", "c");
-    const id = cluster.ask("a", { operation: "put", value: bytesOf("v") });
+    cluster.disconnect("a", "c");
+    const id = cluster.submit("a", { operation: "put", value: bytesOf("v") });
     const [hint] = cluster.waiting({ kind: "hint" });
     assert.ok(hint !== undefined);
     if (degraded.length === 1) assert.ok(!degraded.includes(hint.to), `${hint.to}`);
     cluster.run();
-    assert.equal(wordOf(cluster.reply(id)), "stored");
+    assert.equal(kindOrCode(cluster.reply(id)), "stored");
   }
 });

@@ -1,16 +1,16 @@
 /**
- * Deletions are forgotten when nobody knows any more what was deleted, and not before: the ways in
- * which other stores have brought deleted data back, told here.
+ * Tombstone GC collects a tombstone only when no copy of the deleted value remains. These scenarios
+ * cover the ways in which other stores have resurrected deleted data.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { AntiEntropyMessage } from "#src/core/replication/anti-entropy/messages.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 import { done } from "../support/answered.ts";
-import { cluster, ID, KEY, PURGE } from "../support/gc-cluster.ts";
+import { cluster, ID, KEY, FAST_GC } from "../support/gc-cluster.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 
-/** Long enough for several rounds. */
+/** Long enough for several GC rounds. */
 const ROUNDS_MS = 20_000;
 
 function putAndDelete(sim: Simulation): void {
@@ -20,26 +20,26 @@ function putAndDelete(sim: Simulation): void {
   done(sim, client.delete(KEY));
 }
 
-function forgets(sim: Simulation): boolean {
-  const isForgotten = (): boolean => sim.nodes.every((node) => sim.contents(node).length === 0);
-  return sim.runUntil(isForgotten, { within: ROUNDS_MS });
+function collectsAll(sim: Simulation): boolean {
+  const isCollected = (): boolean => sim.nodes.every((node) => sim.contents(node).length === 0);
+  return sim.runUntil(isCollected, { within: ROUNDS_MS });
 }
 
-test("tombstones: a deletion that everybody knows is forgotten by everybody", () => {
+test("tombstones: a delete confirmed by all nodes is collected on all replicas", () => {
   const sim = cluster();
   putAndDelete(sim);
   assert.equal(sim.tombstones.length, 3);
-  assert.ok(forgets(sim));
+  assert.ok(collectsAll(sim));
   assert.equal(sim.eventCount("tombstone-collected"), 3);
   const read = done(sim, sim.client("c").get(KEY));
   assert.deepEqual(read.entry.returned, []);
 });
 
-test("tombstones: one that rots when all have vouched for it is forgotten like the others", () => {
+test("tombstones: a tombstone corrupted after all nodes confirmed it is still collected", () => {
   const sim = cluster();
   putAndDelete(sim);
-  const isPurgedSomewhere = (): boolean => sim.eventCount("tombstone-collected") > 0;
-  assert.ok(sim.runUntil(isPurgedSomewhere, { within: ROUNDS_MS }));
+  const isCollectedSomewhere = (): boolean => sim.eventCount("tombstone-collected") > 0;
+  assert.ok(sim.runUntil(isCollectedSomewhere, { within: ROUNDS_MS }));
   const left = sim.nodes.filter((node) => sim.node(node).damage(ID));
   assert.ok(left.length > 0);
   sim.runFor(1_000);
@@ -48,10 +48,10 @@ test("tombstones: one that rots when all have vouched for it is forgotten like t
   }
 });
 
-test("tombstones: a node that had no room for the era of the others is listened to when it has", () => {
+test("tombstones: a node too full to store the GC epoch can write again once it has space", () => {
   const sim = cluster({ storage: "model" });
   putAndDelete(sim);
-  assert.ok(forgets(sim));
+  assert.ok(collectsAll(sim));
   sim.runFor(5_000);
   const [, victim] = sim.replicas(ID);
   sim.node(victim!).crash();
@@ -65,47 +65,47 @@ test("tombstones: a node that had no room for the era of the others is listened 
   done(sim, sim.client("c").put(KEY, "again", { node: victim!, w: "all" }));
 });
 
-test("tombstones: a cluster that deletes nothing stays in its first era", () => {
+test("tombstones: a cluster without deletes stays in its first GC epoch", () => {
   const sim = cluster();
   for (let i = 0; i < 20; i++) done(sim, sim.client("c").put(`k${i}`, "v"));
   sim.runFor(ROUNDS_MS);
   assert.equal(sim.eventCount("gc-epoch-started"), 0);
 });
 
-test("tombstones: a write that comes after its deletion was forgotten is refused", () => {
+test("tombstones: a write that arrives after its tombstone was collected is rejected", () => {
   const sim = cluster();
   const client = sim.client("c");
-  const usual = sim.network.options;
-  // A second copy of everything that is sent now comes a minute later.
-  sim.network.options = { ...usual, lateRate: 1, lateMsMin: 60_000, lateMsMax: 60_001 };
+  const defaults = sim.network.options;
+  // Every message sent now is delivered again a minute later.
+  sim.network.options = { ...defaults, lateRate: 1, lateMsMin: 60_000, lateMsMax: 60_001 };
   done(sim, client.put(KEY, "v"));
   sim.runFor(500);
-  sim.network.options = usual;
+  sim.network.options = defaults;
   done(sim, client.delete(KEY));
-  assert.ok(forgets(sim));
+  assert.ok(collectsAll(sim));
   sim.runFor(60_000);
   assert.ok((sim.eventDetails.get("tombstone-collected") ?? 0) >= 3);
   for (const node of sim.nodes) assert.deepEqual(sim.contents(node), [], node);
 });
 
-test("tombstones: nothing is forgotten while an owner is away that missed the deletion", () => {
+test("tombstones: nothing is collected while a replica that missed the delete is down", () => {
   const sim = cluster();
   const client = sim.client("c");
   done(sim, client.put(KEY, "v", { w: "all" }));
-  const [home, , away] = sim.replicas(ID);
-  sim.node(away!).crash();
+  const [preferred, , down] = sim.replicas(ID);
+  sim.node(down!).crash();
   sim.runFor(1_000);
-  done(sim, client.delete(KEY, { node: home! }));
+  done(sim, client.delete(KEY, { node: preferred! }));
   sim.runFor(10 * ROUNDS_MS);
   assert.equal(sim.eventCount("tombstone-collected"), 0);
-  sim.node(away!).restart();
+  sim.node(down!).restart();
   assert.ok(sim.runUntil(() => sim.hints.length === 0, { within: ROUNDS_MS }));
-  assert.ok(forgets(sim));
+  assert.ok(collectsAll(sim));
   sim.runFor(ROUNDS_MS);
   assert.deepEqual(done(sim, client.get(KEY, { r: "all" })).entry.returned, []);
 });
 
-test("tombstones: nothing is forgotten while a member is away that may keep a hint", () => {
+test("tombstones: nothing is collected while a member that may hold a hint is down", () => {
   const sim = cluster();
   const outsider = sim.nodes.find((node) => !sim.replicas(ID).includes(node));
   sim.node(outsider!).crash();
@@ -114,56 +114,56 @@ test("tombstones: nothing is forgotten while a member is away that may keep a hi
   sim.runFor(ROUNDS_MS);
   assert.equal(sim.eventCount("tombstone-collected"), 0);
   sim.node(outsider!).restart();
-  assert.ok(forgets(sim));
+  assert.ok(collectsAll(sim));
 });
 
-test("tombstones: a hint of the value, delivered late, does not bring it back (Scylla 23712)", () => {
+test("tombstones: a late hint does not resurrect the value (Scylla 23712)", () => {
   const sim = cluster();
   const client = sim.client("c");
-  const [home, second, third] = sim.replicas(ID);
+  const [preferred, second, third] = sim.replicas(ID);
   sim.node(third!).crash();
   sim.runFor(1_000);
-  done(sim, client.put(KEY, "v", { node: home! }));
+  done(sim, client.put(KEY, "v", { node: preferred! }));
   assert.ok(sim.hints.length > 0);
   done(sim, client.delete(KEY, { node: second! }));
-  const { node: keeper } = sim.hints[0]!;
-  // The owner is back, and who keeps its hints is not.
-  if (keeper !== home && keeper !== second) sim.node(keeper).crash();
+  const { node: hintHolder } = sim.hints[0]!;
+  // The replica returns while the holder of its hints is down.
+  if (hintHolder !== preferred && hintHolder !== second) sim.node(hintHolder).crash();
   sim.node(third!).restart();
   sim.runFor(ROUNDS_MS);
-  if (!sim.isUp(keeper)) sim.node(keeper).restart();
-  assert.ok(forgets(sim));
+  if (!sim.isUp(hintHolder)) sim.node(hintHolder).restart();
+  assert.ok(collectsAll(sim));
   sim.runFor(ROUNDS_MS);
   assert.deepEqual(done(sim, client.get(KEY, { r: "all" })).entry.returned, []);
 });
 
-test("tombstones: a key that was forgotten can be written again, also with what was read before", () => {
+test("tombstones: a collected key can be written again, even with an old context", () => {
   const sim = cluster();
   const client = sim.client("c");
   done(sim, client.put(KEY, "v"));
   const before = done(sim, client.get(KEY));
   done(sim, client.delete(KEY));
-  assert.ok(forgets(sim));
+  assert.ok(collectsAll(sim));
   done(sim, client.put(KEY, "w", { context: before.context }));
   sim.runFor(ROUNDS_MS);
   assert.deepEqual(done(sim, client.get(KEY, { r: "all" })).entry.returned, ["w"]);
   done(sim, client.delete(KEY));
-  assert.ok(forgets(sim));
+  assert.ok(collectsAll(sim));
 });
 
-test("tombstones: those of an earlier life are found after a start", () => {
-  const sim = cluster({ tombstoneGc: { ...PURGE, intervalMs: 3_000 } });
+test("tombstones: tombstones from before a restart are collected", () => {
+  const sim = cluster({ tombstoneGc: { ...FAST_GC, intervalMs: 3_000 } });
   putAndDelete(sim);
   for (const node of sim.nodes) sim.node(node).stop();
   assert.equal(sim.eventCount("tombstone-collected"), 0);
   for (const node of sim.nodes) sim.node(node).restart();
-  assert.ok(forgets(sim));
+  assert.ok(collectsAll(sim));
 });
 
-test("tombstones: an era that was begun is not forgotten by a restart", () => {
+test("tombstones: the GC epoch survives a restart", () => {
   const sim = cluster();
   putAndDelete(sim);
-  assert.ok(forgets(sim));
+  assert.ok(collectsAll(sim));
   const gcEpochs = sim.eventCount("gc-epoch-started");
   assert.equal(gcEpochs, 2 * sim.nodes.length);
   sim.runFor(1_000);
@@ -173,7 +173,7 @@ test("tombstones: an era that was begun is not forgotten by a restart", () => {
   assert.equal(sim.eventCount("gc-epoch-started"), gcEpochs);
 });
 
-test("tombstones: while writes go on, a deletion purges nothing that is newer", () => {
+test("tombstones: collection never removes a newer write", () => {
   const sim = cluster();
   const client = sim.client("c");
   for (let i = 0; i < 40; i++) {
@@ -187,17 +187,20 @@ test("tombstones: while writes go on, a deletion purges nothing that is newer", 
 
 const STAYS = "stays";
 
-/** `KEY` was purged since the home of it had its disk copied, with another key on it: that one. */
-function purgedSinceCopy(sim: Simulation): string {
+/**
+ * Backs up the disk of the preferred coordinator of `KEY`, then deletes and collects `KEY`. Returns
+ * that node. The key `STAYS` is not deleted.
+ */
+function collectAfterBackup(sim: Simulation): string {
   const client = sim.client("c");
   done(sim, client.put(KEY, "v", { w: "all" }));
   done(sim, client.put(STAYS, "v", { w: "all" }));
-  const home = sim.replicas(ID)[0]!;
-  sim.node(home).backUp();
+  const preferred = sim.replicas(ID)[0]!;
+  sim.node(preferred).backUp();
   done(sim, client.delete(KEY, { w: "all" }));
-  const isForgotten = (): boolean => sim.tombstones.length === 0;
-  assert.ok(sim.runUntil(isForgotten, { within: ROUNDS_MS }));
-  return home;
+  const isCollected = (): boolean => sim.tombstones.length === 0;
+  assert.ok(sim.runUntil(isCollected, { within: ROUNDS_MS }));
+  return preferred;
 }
 
 function restoreCopy(sim: Simulation, ...nodes: readonly string[]): void {
@@ -219,39 +222,39 @@ function verdicts(sim: Simulation): Record<string, number> {
 }
 
 for (const storage of ["model", "log"] as const) {
-  test(`tombstones: a copy of a disk from before a purge brings back nothing (${storage})`, () => {
+  test(`tombstones: a disk restored from before a collection resurrects nothing (${storage})`, () => {
     const sim = cluster({ storage });
-    const home = purgedSinceCopy(sim);
-    restoreCopy(sim, home);
+    const preferred = collectAfterBackup(sim);
+    restoreCopy(sim, preferred);
     sim.runFor(ROUNDS_MS);
     assert.deepEqual(verdicts(sim), { "give-up": 1 });
     assert.deepEqual([readsOf(sim, KEY), readsOf(sim, STAYS)], [[], ["v"]]);
-    // It was filled again by the others.
+    // The other replicas have refilled the node.
     assert.ok(sim.converged);
   });
 
-  test(`tombstones: a younger copy keeps its rows (${storage})`, () => {
+  test(`tombstones: a disk restored from after the collection keeps its rows (${storage})`, () => {
     const sim = cluster({ storage });
-    const home = purgedSinceCopy(sim);
-    sim.node(home).backUp();
-    restoreCopy(sim, home);
-    assert.ok(sim.runUntil(() => sim.isUp(home as NodeId), { within: 1_000 }));
+    const preferred = collectAfterBackup(sim);
+    sim.node(preferred).backUp();
+    restoreCopy(sim, preferred);
+    assert.ok(sim.runUntil(() => sim.isUp(preferred as NodeId), { within: 1_000 }));
     assert.deepEqual(verdicts(sim), { keep: 1 });
   });
 }
 
-test("tombstones: a copy that is put back is away until it knows what it is worth", () => {
+test("tombstones: a restored node stays unavailable until its restore check completes", () => {
   const sim = cluster();
-  const home = purgedSinceCopy(sim);
-  sim.network.partition([home]);
-  restoreCopy(sim, home);
+  const preferred = collectAfterBackup(sim);
+  sim.network.partition([preferred]);
+  restoreCopy(sim, preferred);
   sim.runFor(ROUNDS_MS);
-  assert.equal(sim.isUp(home as NodeId), false);
-  // A crash makes no difference to that.
-  sim.node(home).crash();
-  sim.node(home).restart();
+  assert.equal(sim.isUp(preferred as NodeId), false);
+  // A crash does not bypass the check.
+  sim.node(preferred).crash();
+  sim.node(preferred).restart();
   sim.runFor(ROUNDS_MS);
-  assert.equal(sim.isUp(home as NodeId), false);
+  assert.equal(sim.isUp(preferred as NodeId), false);
   assert.deepEqual(verdicts(sim), {});
   sim.network.heal();
   sim.runFor(ROUNDS_MS);
@@ -259,19 +262,19 @@ test("tombstones: a copy that is put back is away until it knows what it is wort
   assert.deepEqual([readsOf(sim, KEY), readsOf(sim, STAYS)], [[], ["v"]]);
 });
 
-test("tombstones: a node that was away for long, and was not put back, asks nobody", () => {
+test("tombstones: a node that was down for long but not restored skips the restore check", () => {
   const sim = cluster();
-  const home = purgedSinceCopy(sim);
-  sim.node(home).crash();
+  const preferred = collectAfterBackup(sim);
+  sim.node(preferred).crash();
   sim.runFor(10 * ROUNDS_MS);
-  sim.network.partition([home]);
-  sim.node(home).restart();
-  assert.ok(sim.isUp(home as NodeId));
+  sim.network.partition([preferred]);
+  sim.node(preferred).restart();
+  assert.ok(sim.isUp(preferred as NodeId));
 });
 
-test("tombstones: a cluster that is put back as a whole keeps all its rows", () => {
+test("tombstones: a cluster restored as a whole keeps all its rows", () => {
   const sim = cluster();
-  purgedSinceCopy(sim);
+  collectAfterBackup(sim);
   for (const node of sim.nodes) sim.node(node).backUp();
   restoreCopy(sim, ...sim.nodes);
   sim.runFor(ROUNDS_MS);
@@ -279,69 +282,69 @@ test("tombstones: a cluster that is put back as a whole keeps all its rows", () 
   assert.deepEqual([readsOf(sim, KEY), readsOf(sim, STAYS)], [[], ["v"]]);
 });
 
-test("tombstones: an old copy among young ones waits for those, and gives up its rows", () => {
+test("tombstones: an old backup restored among newer ones discards its rows", () => {
   const sim = cluster();
-  const home = purgedSinceCopy(sim);
-  for (const node of sim.nodes) if (node !== home) sim.node(node).backUp();
+  const preferred = collectAfterBackup(sim);
+  for (const node of sim.nodes) if (node !== preferred) sim.node(node).backUp();
   restoreCopy(sim, ...sim.nodes);
   sim.runFor(ROUNDS_MS);
   assert.deepEqual([verdicts(sim)["keep"], verdicts(sim)["give-up"]], [4, 1]);
   assert.deepEqual([readsOf(sim, KEY), readsOf(sim, STAYS)], [[], ["v"]]);
 });
 
-test("tombstones: a copy of a disk from before a deletion that is remembered brings back nothing", () => {
-  const sim = cluster({ tombstoneGc: { ...PURGE, intervalMs: 3_600_000 } });
+test("tombstones: a disk restored from before an uncollected delete resurrects nothing", () => {
+  const sim = cluster({ tombstoneGc: { ...FAST_GC, intervalMs: 3_600_000 } });
   const client = sim.client("c");
   done(sim, client.put(KEY, "v", { w: "all" }));
-  const home = sim.replicas(ID)[0]!;
-  sim.node(home).backUp();
+  const preferred = sim.replicas(ID)[0]!;
+  sim.node(preferred).backUp();
   done(sim, client.delete(KEY, { w: "all" }));
-  sim.node(home).crash();
-  sim.node(home).restart("restored");
+  sim.node(preferred).crash();
+  sim.node(preferred).restart("restored");
   sim.runFor(ROUNDS_MS);
   assert.deepEqual(done(sim, client.get(KEY, { r: "all" })).entry.returned, []);
 });
 
-test("tombstones: an exchange of before, all of it late, brings nothing back", () => {
+test("tombstones: a delayed replay of an anti-entropy round resurrects nothing", () => {
   const sim = cluster({ nodes: 3 });
   const client = sim.client("c");
-  const usual = sim.network.options;
-  const asked: {
+  const defaults = sim.network.options;
+  const requested: {
     readonly from: string;
     readonly at: number;
     readonly payload: AntiEntropyMessage;
   }[] = [];
   sim.observe({
     onSend: (from, _to, message, at) => {
-      if (message.kind === "anti-entropy") asked.push({ from, at, payload: message.payload });
+      if (message.kind === "anti-entropy") requested.push({ from, at, payload: message.payload });
     },
   });
   done(sim, client.put(KEY, "v", { w: "all" }));
   const [, , third] = sim.replicas(ID);
   sim.runFor(8_000);
   sim.node(third!).damage(ID);
-  // A second copy of everything that is sent now comes five minutes later.
+  // Every message sent now is delivered again five minutes later.
   const lateMs = 300_000;
-  sim.network.options = { ...usual, lateRate: 1, lateMsMin: lateMs, lateMsMax: lateMs + 1 };
+  sim.network.options = { ...defaults, lateRate: 1, lateMsMin: lateMs, lateMsMax: lateMs + 1 };
   sim.node(third!).crash();
   sim.node(third!).restart();
-  const tradeOfIt = (): (typeof asked)[number] | undefined =>
-    asked.find(({ payload }) => {
+  const findSyncRequest = (): (typeof requested)[number] | undefined =>
+    requested.find(({ payload }) => {
       return (
         payload.kind === "sync-request" && payload.offers.some(({ record }) => record.length > 0)
       );
     });
-  assert.ok(sim.runUntil(() => tradeOfIt() !== undefined, { within: 250_000 }));
-  const trade = tradeOfIt()!;
+  assert.ok(sim.runUntil(() => findSyncRequest() !== undefined, { within: 250_000 }));
+  const syncRequest = findSyncRequest()!;
   sim.runFor(50);
-  sim.network.options = usual;
+  sim.network.options = defaults;
   done(sim, client.delete(KEY, { w: "all" }));
-  assert.ok(forgets(sim));
-  // Nobody is there to say that it is over.
-  sim.runFor(trade.at + lateMs - 60_000 - sim.now);
-  sim.node(trade.from).crash({ silent: true });
+  assert.ok(collectsAll(sim));
+  // The initiator is down during the replay, so it cannot end the round.
+  sim.runFor(syncRequest.at + lateMs - 60_000 - sim.now);
+  sim.node(syncRequest.from).crash({ silent: true });
   sim.runFor(62_000);
-  sim.node(trade.from).restart();
+  sim.node(syncRequest.from).restart();
   sim.runFor(3_000);
   assert.deepEqual(done(sim, client.get(KEY, { r: "all" })).entry.returned, []);
 });

@@ -1,6 +1,4 @@
-/**
- * Certificates of one authority in a directory of their own, made once for all tests of a file.
- */
+/** A certificate authority and its certificates in a temporary directory, shared by a test file. */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -26,7 +24,7 @@ export class Certificates {
     writeFileSync(this.ca, this.#authority.cert);
   }
 
-  /** Written over what was there under this name of a file. */
+  /** Issues a certificate, overwriting any existing files with the same name. */
   make(role: CertificateRole, name: string, file = `${role}-${name}`): Files {
     const holder = { cluster: this.#cluster, role, name };
     const pair = issueCertificate(this.#authority, holder, { hosts: ["127.0.0.1"], days: 1 });

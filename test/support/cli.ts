@@ -1,6 +1,5 @@
 /**
- * The command line as people run it: real processes of `dist/bin/gramme.js`, each bounded, each
- * ended by its own pid.
+ * Runs the CLI (`dist/bin/gramme.js`) as real processes, each with a time limit and stopped by pid.
  */
 import assert from "node:assert/strict";
 import { type ChildProcess, spawn } from "node:child_process";
@@ -20,7 +19,7 @@ export interface ProcessResult {
 export interface RunOptions {
   readonly input?: string | Uint8Array;
   readonly env?: Readonly<Record<string, string>>;
-  /** For a verb that has much to do. */
+  /** A longer time limit, for slow commands. */
   readonly withinMs?: number;
 }
 
@@ -28,10 +27,10 @@ export const CLI: string = fileURLToPath(new URL("../../bin/gramme.js", import.m
 const RUN_WITHIN_MS = 30_000;
 const READY_WITHIN_MS = 30_000;
 const SHUTDOWN_TIMEOUT_MS = 15_000;
-/** For clusters in which the number does not matter: few partitions are compared in a moment. */
+/** For tests where the partition count does not matter: few partitions are quick to compare. */
 export const SMALL_RING: readonly string[] = ["--partitions", "16"];
 
-/** Runs a verb to its end. */
+/** Runs a command to completion. */
 export async function gramme(
   args: readonly string[],
   options: RunOptions = {},
@@ -44,7 +43,7 @@ export async function gramme(
   return { code, ...output() };
 }
 
-/** Runs a verb that must succeed, and parses what it prints. */
+/** Runs a command with `--json`, asserts success and parses the output. */
 export async function grammeJson(args: readonly string[]): Promise<Record<string, unknown>> {
   const { code, stdout, stderr } = await gramme([...args, "--json"]);
   assert.equal(code, 0, `gramme ${args.join(" ")}: ${stderr}${stdout}`);
@@ -63,12 +62,12 @@ export async function helpPages(path: readonly string[] = []): Promise<Map<strin
   return pages;
 }
 
-/** A verb that goes on: `dev` or `start`. */
+/** A long-running command, such as `dev` or `start`. */
 export class RunningProcess {
   readonly process: ChildProcess;
-  /** The line that says it is ready. */
+  /** The `ready` line from stdout. */
   readyLine = "";
-  readonly #said: () => { readonly stdout: string; readonly stderr: string };
+  readonly #output: () => { readonly stdout: string; readonly stderr: string };
 
   static async start(
     args: readonly string[],
@@ -84,29 +83,29 @@ export class RunningProcess {
     return running;
   }
 
-  /** Without waiting for anything: a verb that ends by itself, and may be ended before. */
+  /** Starts a command without waiting for a `ready` line. */
   static watch(args: readonly string[]): RunningProcess {
     return new RunningProcess(args, {});
   }
 
   private constructor(args: readonly string[], env: Readonly<Record<string, string>>) {
     this.process = start(args, env);
-    this.#said = listen(this.process);
+    this.#output = listen(this.process);
   }
 
   get stdout(): string {
-    return this.#said().stdout;
+    return this.#output().stdout;
   }
 
   get stderr(): string {
-    return this.#said().stderr;
+    return this.#output().stderr;
   }
 
   kill(signal: NodeJS.Signals): void {
     this.process.kill(signal);
   }
 
-  /** Ends it in order, and answers the exit code. */
+  /** Sends the signal and resolves with the exit code. */
   stop(signal: NodeJS.Signals = "SIGTERM"): Promise<number | null> {
     const code = ended(this.process, SHUTDOWN_TIMEOUT_MS);
     this.kill(signal);
@@ -119,8 +118,8 @@ export class RunningProcess {
 
   #ready(): Promise<void> {
     return new Promise((resolve, reject) => {
-      const give = (problem: string): void => reject(new Error(`${problem}: ${this.stderr}`));
-      const timer = setTimeout(give, READY_WITHIN_MS, "not ready in time");
+      const fail = (problem: string): void => reject(new Error(`${problem}: ${this.stderr}`));
+      const timer = setTimeout(fail, READY_WITHIN_MS, "not ready in time");
       createInterface({ input: this.process.stdout! }).on("line", (line) => {
         if (!line.startsWith("ready ")) return;
         this.readyLine = line;
@@ -129,13 +128,13 @@ export class RunningProcess {
       });
       this.process.once("exit", (code) => {
         clearTimeout(timer);
-        give(`ended with ${code}`);
+        fail(`exited with ${code}`);
       });
     });
   }
 }
 
-/** `gramme dev` on ports of its own. */
+/** A `gramme dev` cluster on free ports. */
 export class Dev {
   readonly running: RunningProcess;
   readonly ports: readonly number[];
@@ -158,7 +157,7 @@ export class Dev {
     return this.ports.map(at);
   }
 
-  /** For a client that any of them may serve. */
+  /** The `--node` flags that let a command use any node. */
   get nodeFlags(): readonly string[] {
     return this.addresses.flatMap((address) => ["--node", address]);
   }
@@ -171,7 +170,7 @@ export class Dev {
     return grammeJson([...args, ...this.nodeFlags]);
   }
 
-  /** Of the nodes that are up, by id. */
+  /** Returns the pids of the running nodes, by node ID. */
   async pids(): Promise<ReadonlyMap<string, number>> {
     const { nodes } = (await this.json(["status"])) as {
       readonly nodes: readonly { readonly id: string; readonly pid?: number }[];
@@ -181,7 +180,7 @@ export class Dev {
     return pids;
   }
 
-  /** Ends a node as a power cut would. */
+  /** Kills a node with SIGKILL. */
   async killNode(id: string): Promise<void> {
     process.kill((await this.pids()).get(id)!, "SIGKILL");
   }
@@ -210,13 +209,13 @@ function listen(child: ChildProcess): () => { readonly stdout: string; readonly 
   return () => ({ ...output });
 }
 
-/** The exit code. A process that does not end in time is killed, and fails the test. */
+/** Resolves with the exit code. Kills the process and rejects if it does not exit in time. */
 function ended(child: ChildProcess, withinMs: number): Promise<number | null> {
   return new Promise((resolve, reject) => {
     if (child.exitCode !== null || child.signalCode !== null) return resolve(child.exitCode);
     const timer = setTimeout(() => {
       child.kill("SIGKILL");
-      reject(new Error(`it did not end within ${withinMs} ms`));
+      reject(new Error(`the process did not exit within ${withinMs} ms`));
     }, withinMs);
     child.once("close", (code) => {
       clearTimeout(timer);

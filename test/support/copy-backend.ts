@@ -1,4 +1,4 @@
-/** A client as a backup sees it, of which a test changes what the nodes say of their rows. */
+/** Wraps a client as a `BackupBackend` whose `copy` responses the test controls. */
 import type { BackupBackend } from "#src/cli/backup/archive/register-client.ts";
 import type { RemoteClient } from "#src/client/remote/remote-client.ts";
 

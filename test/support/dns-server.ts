@@ -1,6 +1,6 @@
 /**
- * A name server for one test, over UDP on loopback: it knows the A and SRV records that it is told,
- * and of every other name that there is none. It can be made silent.
+ * A DNS server for tests, over UDP on loopback. It serves the configured A and SRV records and
+ * returns NXDOMAIN for other names. Set `isSilent` to make it unresponsive.
  *
  *     header 12 bytes │ question: labels 0 │ type u16 │ class u16 │ answers: c0 0c │ type │ …
  */
@@ -14,14 +14,14 @@ const TYPE_SRV = 33;
 const ANSWER = 0x8400;
 const NO_SUCH_NAME = 3;
 const HEADER_BYTES = 12;
-/** Where the question's name is, as a pointer. */
+/** A compression pointer to the name in the question. */
 const QUESTION_NAME = 0xc00c;
 
 export class DnsServer {
   readonly hosts: Map<string, readonly string[]> = new Map();
   readonly services: Map<string, readonly SrvTarget[]> = new Map();
   isSilent = false;
-  askedCount = 0;
+  queryCount = 0;
   readonly #socket: Socket = createSocket("udp4");
 
   static async start(): Promise<DnsServer> {
@@ -30,13 +30,13 @@ export class DnsServer {
       server.#socket.bind(0, "127.0.0.1", resolve);
     });
     server.#socket.on("message", (question, { port, address }) => {
-      server.askedCount++;
+      server.queryCount++;
       if (!server.isSilent) server.#socket.send(server.#answer(question), port, address);
     });
     return server;
   }
 
-  /** As for `setServers`. */
+  /** The address in the format that `setServers` expects. */
   get address(): string {
     return `127.0.0.1:${this.#socket.address().port}`;
   }

@@ -1,8 +1,8 @@
 /**
- * Nodes as processes of their own, `gramme start`, each with a directory that outlives it: to be
- * killed, started again, robbed of their files.
+ * A cluster of `gramme start` processes with persistent data directories, for tests that kill
+ * nodes, restart them or remove their files.
  *
- *     root/n0  root/n1  root/n2     what a test does with them while their node is down is its own
+ *     root/n0  root/n1  root/n2     a test may modify a directory while its node is down
  */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -16,13 +16,13 @@ import { at, freePorts } from "./ports.ts";
 
 export interface DurableOptions {
   readonly count?: number;
-  /** For every node: the engine and how it syncs, say. */
-  readonly words?: readonly string[];
-  /** Where a node's directory is, when not below the root; nowhere, and it forgets at its end. */
+  /** Extra arguments for every node, such as the engine and sync policy. */
+  readonly args?: readonly string[];
+  /** Overrides a node's data directory. Return undefined for an in-memory node. */
   readonly dirOf?: (index: number) => string | undefined;
 }
 
-/** A fresh log takes its reserve first, and 64 MiB for each of many nodes is a lot of writing. */
+/** A new log first writes its reserve, and the default of 64 MiB per node is slow. */
 export const SMALL_RESERVE: readonly string[] = ["--set", "storage.reserveBytes=65536"];
 
 const CONNECTED_WITHIN_MS = 30_000;
@@ -33,8 +33,8 @@ export class DurableCluster {
   readonly #running: (RunningProcess | undefined)[];
   readonly #args: readonly string[];
   readonly #dirOf: (index: number) => string | undefined;
-  /** What all lives of a node have told on stderr. */
-  readonly #optionsOf: string[];
+  /** The stderr output of each node's earlier boots. */
+  readonly #stderr: string[];
 
   static async start(options: DurableOptions = {}): Promise<DurableCluster> {
     const cluster = new DurableCluster(await freePorts(options.count ?? 3), options);
@@ -48,12 +48,12 @@ export class DurableCluster {
     }
   }
 
-  private constructor(ports: readonly number[], { words: args = [], dirOf }: DurableOptions) {
+  private constructor(ports: readonly number[], { args = [], dirOf }: DurableOptions) {
     this.ports = ports;
     this.#args = args;
     this.#dirOf = dirOf ?? ((index) => join(this.root, `n${index}`));
     this.#running = ports.map(() => undefined);
-    this.#optionsOf = ports.map(() => "");
+    this.#stderr = ports.map(() => "");
   }
 
   get addresses(): readonly string[] {
@@ -66,7 +66,7 @@ export class DurableCluster {
 
   directory(index: number): string {
     const path = this.#dirOf(index);
-    assert.ok(path !== undefined, "it keeps nothing");
+    assert.ok(path !== undefined, "the node has no data directory");
     return path;
   }
 
@@ -74,12 +74,12 @@ export class DurableCluster {
     return this.#running[index]!;
   }
 
-  /** On stderr, by all of its lives. */
-  optionsOf(index: number): string {
-    return this.#optionsOf[index]! + (this.#running[index]?.stderr ?? "");
+  /** Returns the stderr output of all boots of a node. */
+  stderrOf(index: number): string {
+    return this.#stderr[index]! + (this.#running[index]?.stderr ?? "");
   }
 
-  words(index: number): readonly string[] {
+  argsOf(index: number): readonly string[] {
     const peers = this.addresses.map((address, each) => `n${each}=${address}`).join(",");
     const listen = ["--listen", this.addresses[index]!, "--peers", peers];
     const path = this.#dirOf(index);
@@ -87,9 +87,9 @@ export class DurableCluster {
     return ["start", "--id", `n${index}`, ...listen, ...dir, ...SMALL_RING, ...this.#args];
   }
 
-  /** Answers when it is ready: those that it needs for a quorum are started at the same time. */
+  /** Resolves when the node is ready. Start the nodes that it needs for a quorum concurrently. */
   async start(index: number, args: readonly string[] = []): Promise<void> {
-    this.#running[index] = await RunningProcess.start([...this.words(index), ...args]);
+    this.#running[index] = await RunningProcess.start([...this.argsOf(index), ...args]);
   }
 
   async startAll(): Promise<void> {
@@ -99,17 +99,19 @@ export class DurableCluster {
     if (failed !== undefined) throw failed.reason;
   }
 
-  /** Whoever has just started serves a quorum, and may not be connected with all others yet. */
+  /**
+   * Waits for a full mesh. A ready node has a quorum, but may not be connected to all peers yet.
+   */
   async connected(): Promise<void> {
     for (const index of this.indices) {
       const end = performance.now() + CONNECTED_WITHIN_MS;
       while (!(await this.#reachesAll(index))) {
-        assert.ok(performance.now() < end, `n${index} is not connected with all others in time`);
+        assert.ok(performance.now() < end, `n${index} did not connect to all peers in time`);
       }
     }
   }
 
-  /** The first request of a client goes through the one node that it knows. */
+  /** A client's first request goes through the only node that it knows. */
   async #reachesAll(index: number): Promise<boolean> {
     const store = await this.connect([index]);
     try {
@@ -123,20 +125,20 @@ export class DurableCluster {
     }
   }
 
-  /** Starts it and kills it so much later, wherever it is then. */
+  /** Starts a node and kills it after `afterMs`, however far startup has progressed. */
   async startAndKill(index: number, afterMs: number): Promise<void> {
-    const child = spawn(process.execPath, [CLI, ...this.words(index)], { stdio: "ignore" });
+    const child = spawn(process.execPath, [CLI, ...this.argsOf(index)], { stdio: "ignore" });
     const timer = setTimeout(() => child.kill("SIGKILL"), afterMs);
     await once(child, "exit");
     clearTimeout(timer);
   }
 
-  /** As a power cut would end them, all at once; answers when they are gone. */
+  /** Kills the nodes simultaneously with SIGKILL, and resolves when they have exited. */
   async kill(...indices: readonly number[]): Promise<void> {
     await Promise.all(indices.map((index) => this.#end(index, "SIGKILL")));
   }
 
-  /** In order, and answers the exit code. */
+  /** Stops a node gracefully and resolves with its exit code. */
   stop(index: number): Promise<number | null> {
     return this.#end(index, "SIGTERM");
   }
@@ -144,13 +146,13 @@ export class DurableCluster {
   async #end(index: number, signal: "SIGKILL" | "SIGTERM"): Promise<number | null> {
     const running = this.#running[index]!;
     const code = await running.stop(signal);
-    this.#optionsOf[index] += running.stderr;
+    this.#stderr[index] += running.stderr;
     this.#running[index] = undefined;
     return code;
   }
 
   connect(indices: readonly number[] = this.indices): Promise<Store> {
-    // A node that is back should be used at once.
+    // Reconnect quickly, so that a restarted node is used right away.
     return connect(
       indices.map((index) => this.addresses[index]!),
       { reconnectDelayMsMax: 100 },
@@ -164,7 +166,7 @@ export class DurableCluster {
     return nodes.find(({ id }) => id === `n${index}`)!;
   }
 
-  /** The last call: everybody is ended, however it is, and the files are removed. */
+  /** Kills all nodes and removes their files. */
   async end(): Promise<void> {
     const up = this.indices.filter((index) => this.#running[index] !== undefined);
     await this.kill(...up);

@@ -1,23 +1,25 @@
 /**
- * What one writer was told about its changes, and whether a later read fits it.
+ * Records the outcomes of writes and checks that later reads are consistent with them.
  *
- * The changes of a key are made one after the other and numbered, the number is the value. Each was
- * acknowledged, refused (it has certainly not happened), or its outcome is unknown:
+ * The writes to a key are sequential and numbered, and the number is the value. Each is
+ * acknowledged, refused (certainly not applied), or has an unknown outcome:
  *
- *     put 1  put 2  put 3  delete 4  put 5        a read may answer 2, or nothing (4), or 5:
+ *     put 1  put 2  put 3  delete 4  put 5        a read may return 2, nothing (4), or 5:
  *     ack    ack    refused  unknown  unknown       1 was replaced, 3 was refused
  *
- * A change of unknown outcome may be made at any later time. One from before the last acknowledged
- * put is older than that put, so the read shows the put; a deletion does not cover what it did not
- * see, so after an acknowledged delete any put of unknown outcome may be there.
+ * A write with an unknown outcome may be applied at any later time. If it precedes the last
+ * acknowledged put, it is older, so reads return that put. A delete covers only the values that it
+ * saw, so any put with an unknown outcome may appear after an acknowledged delete.
  */
 export type Ending = "acknowledged" | "refused" | "unknown";
 
 interface KeyAccount {
-  /** The number of the last change of which this is known; 0 for none. */
+  /** The number of the last acknowledged write, or 0. */
   acknowledged: number;
   isDeleted: boolean;
-  /** Of unknown outcome: their numbers, of puts and of deletes after the last acknowledged one. */
+  /**
+   * Writes with an unknown outcome: all puts, and the deletes since the last acknowledged write.
+   */
   readonly putsUnknown: Set<number>;
   readonly deletesUnknown: Set<number>;
   readonly refused: Set<number>;
@@ -28,7 +30,7 @@ export class Ledger {
   #last = 0;
   readonly counts: Record<Ending, number> = { acknowledged: 0, refused: 0, unknown: 0 };
 
-  /** For the next change. */
+  /** Returns the number for the next write. */
   nextNumber(): number {
     return ++this.#last;
   }
@@ -37,7 +39,7 @@ export class Ledger {
     return [...this.#accounts.keys()];
   }
 
-  note(key: string, number: number, kind: "put" | "delete", ending: Ending): void {
+  record(key: string, number: number, kind: "put" | "delete", ending: Ending): void {
     const account = this.#account(key);
     this.counts[ending] += 1;
     if (ending === "refused") account.refused.add(number);
@@ -50,18 +52,18 @@ export class Ledger {
     account.deletesUnknown.clear();
   }
 
-  /** What is wrong with this answer to a read of the key; nothing when it fits. */
+  /** Describes why a read result is inconsistent, or returns undefined if it is valid. */
   problemOf(key: string, number: number | undefined): string | undefined {
     const { acknowledged, isDeleted, putsUnknown, deletesUnknown, refused } = this.#account(key);
     const after = `${isDeleted ? "delete" : "put"} ${acknowledged} was acknowledged`;
     if (number === undefined) {
       if (isDeleted || acknowledged === 0 || deletesUnknown.size > 0) return undefined;
-      return `${key}: nothing is there, and ${after}`;
+      return `${key}: read nothing, but ${after}`;
     }
-    if (refused.has(number)) return `${key}: ${number} is there, which was refused`;
+    if (refused.has(number)) return `${key}: read ${number}, which was rejected`;
     if (number === acknowledged) return undefined;
     const mayBe = putsUnknown.has(number) && (number > acknowledged || isDeleted);
-    return mayBe ? undefined : `${key}: ${number} is there, and ${after}`;
+    return mayBe ? undefined : `${key}: read ${number}, but ${after}`;
   }
 
   #account(key: string): KeyAccount {

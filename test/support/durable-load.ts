@@ -1,9 +1,9 @@
 /**
- * Writers that go on whatever happens to the nodes, and keep account of what they were told.
+ * Writers that keep running through node failures and record every outcome in a `Ledger`.
  *
- * Every key has one writer, which waits for each answer: so the order of a key's changes is known.
- * Nothing is repeated by the library: a second try of a put is a second version of the same value,
- * and the account could not tell them apart.
+ * Each key has one writer, which waits for every response, so the order of writes to a key is
+ * known. Library retries are disabled: a retried put creates a second version of the same value,
+ * which the ledger could not distinguish.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Bucket, GrammeError, type Store, text } from "gramme/client";
@@ -27,7 +27,7 @@ export class Load {
   readonly problems: string[] = [];
   reads = 0;
   readsFailed = 0;
-  /** By code: why changes were not made, or not surely. */
+  /** Counts of failed and unknown writes, by error code. */
   readonly failures: Map<string, number> = new Map();
   readonly #bucket: Bucket<string>;
   readonly #random: Random;
@@ -45,7 +45,7 @@ export class Load {
     this.#done = Promise.all(writers);
   }
 
-  /** Resolves when nothing is under way any more. */
+  /** Resolves when all operations in flight have completed. */
   async stop(): Promise<void> {
     this.#isOver = true;
     await this.#done;
@@ -60,7 +60,7 @@ export class Load {
     this.#isPaused = false;
   }
 
-  /** Reads every key that was ever changed, through this store, and compares. */
+  /** Reads every written key through `store` and checks it against the ledger. */
   async readAll(store: Store, consistency: "one" | "quorum" | "all"): Promise<void> {
     const bucket = store.bucket("durable", text);
     const { keys } = this.ledger;
@@ -92,7 +92,7 @@ export class Load {
 
   async #read(key: string): Promise<void> {
     try {
-      this.#verify(key, await this.#bucket.get(key, ONCE), "under way");
+      this.#verify(key, await this.#bucket.get(key, ONCE), "during the load");
     } catch (error) {
       this.#codeOf(error);
       this.readsFailed += 1;
@@ -112,7 +112,7 @@ export class Load {
       ending = code === "OUTCOME_UNKNOWN" ? "unknown" : "refused";
       await sleep(PAUSE_MS);
     }
-    this.ledger.note(key, number, kind, ending);
+    this.ledger.record(key, number, kind, ending);
   }
 
   #valueOf(number: number): string {
@@ -133,11 +133,13 @@ export class Load {
 
 const RETRY_WINDOW_MS = 20_000;
 
-/** What may be asked again, again: repeats that the library makes by itself have a budget. */
-export async function withRetries<Answer>(ask: () => Promise<Answer>): Promise<Answer> {
+/**
+ * Retries on retryable errors. Needed because the library's own retries are limited by a budget.
+ */
+export async function withRetries<Answer>(attempt: () => Promise<Answer>): Promise<Answer> {
   for (const end = performance.now() + RETRY_WINDOW_MS; ; await sleep(200)) {
     try {
-      return await ask();
+      return await attempt();
     } catch (error) {
       const mayRepeat = GrammeError.is(error) && error.retryable;
       if (!mayRepeat || performance.now() > end) throw error;

@@ -1,14 +1,14 @@
-/** What can be had soon: asked for again until there is an answer, for a bounded time. */
+/** Retries an asynchronous function until it succeeds or the time limit passes. */
 import { setTimeout as sleep } from "node:timers/promises";
 
 export async function eventually<T>(
   description: string,
-  ask: () => Promise<T>,
+  attempt: () => Promise<T>,
   withinMs = 20_000,
 ): Promise<T> {
   for (const end = performance.now() + withinMs; ; await sleep(100)) {
     try {
-      return await ask();
+      return await attempt();
     } catch (cause) {
       if (performance.now() > end) {
         throw new Error(`${description}: not within ${withinMs} ms`, { cause });

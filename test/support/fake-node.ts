@@ -1,6 +1,4 @@
-/**
- * A listener that greets like a node and answers as a test tells it to.
- */
+/** A listener that performs a node's handshake and sends the responses that a test provides. */
 import { Layout } from "#src/core/model/ring/layout.ts";
 import { type NodeId, nodeId } from "#src/core/model/ring/node-id.ts";
 import type { Message } from "#src/core/node/messages.ts";
@@ -17,7 +15,7 @@ export type Reply = (message: Message, layout: Layout) => Message | undefined;
 
 export class FakeNode {
   readonly id: NodeId;
-  readonly heard: Message[] = [];
+  readonly received: Message[] = [];
   layout: Layout;
   readonly address: string;
   readonly #listener: NodeListener;
@@ -81,7 +79,7 @@ export class FakeNode {
       onFrame: (kind, bytes, start, end) => {
         const message = decodeMessage(kind, bytes, start, end);
         if (message === undefined) return false;
-        this.heard.push(message);
+        this.received.push(message);
         const reply = this.#reply(message, this.layout);
         if (reply !== undefined) encodeMessage(frames.writer, reply);
         return true;

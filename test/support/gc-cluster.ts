@@ -1,6 +1,6 @@
 /**
- * Five nodes that look every second for what they may forget, deletions and what has expired, and
- * the key that the stories about them are told of.
+ * A simulated five-node cluster that runs tombstone GC every second, and the key used by the
+ * tombstone and expiry scenarios.
  */
 import type { Key } from "#src/core/model/ring/key.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
@@ -9,10 +9,10 @@ import { Simulation } from "#src/sim/cluster/simulation.ts";
 
 export const KEY = "k";
 export const ID: Key = keyIn("overwrite", KEY);
-export const PURGE = { intervalMs: 1_000, gcEpochMs: 500, resendMs: 100, expiryScanMs: 2_000 };
+export const FAST_GC = { intervalMs: 1_000, gcEpochMs: 500, resendMs: 100, expiryScanMs: 2_000 };
 
 export function cluster(options: Partial<SimulationOptions> = {}): Simulation {
-  const sim = new Simulation({ seed: 1, nodes: 5, replicas: 3, tombstoneGc: PURGE, ...options });
+  const sim = new Simulation({ seed: 1, nodes: 5, replicas: 3, tombstoneGc: FAST_GC, ...options });
   sim.runFor(200);
   return sim;
 }

@@ -1,6 +1,6 @@
 /**
- * Nodes as processes of their own, `gramme start`, in a cluster whose members come and go: some
- * from the beginning, some that join. Each has a directory.
+ * A cluster of `gramme start` processes for membership changes: some nodes are initial members, and
+ * others join later.
  */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -22,17 +22,19 @@ export class GrowingCluster {
   readonly #isDurable: boolean;
   readonly #running: Map<number, RunningProcess> = new Map();
 
-  /** Ports for `places` nodes, of which the first are founders. */
+  /** Reserves ports for all nodes and starts the first `initialMembers` of them. */
   static async start(
     initialMembers: number,
-    places: number,
+    nodeCount: number,
     args: readonly string[] = [],
     { isDurable }: { readonly isDurable: boolean } = { isDurable: true },
   ): Promise<GrowingCluster> {
-    const addresses = (await freePorts(places)).map(at);
+    const addresses = (await freePorts(nodeCount)).map(at);
     const cluster = new GrowingCluster(addresses, initialMembers, args, isDurable);
     try {
-      const starts = Array.from({ length: initialMembers }, (_, index) => cluster.found(index));
+      const starts = Array.from({ length: initialMembers }, (_, index) =>
+        cluster.startMember(index),
+      );
       await Promise.all(starts);
       return cluster;
     } catch (error) {
@@ -53,19 +55,21 @@ export class GrowingCluster {
     this.#args = args;
   }
 
-  /** As it was started first, and may be again. */
-  async found(index: number, args: readonly string[] = []): Promise<void> {
+  /** Starts or restarts a node and waits until it is ready. */
+  async startMember(index: number, args: readonly string[] = []): Promise<void> {
     this.#running.set(index, await RunningProcess.start([...this.argsOf(index), ...args]));
   }
 
-  /** Without waiting: it has to be named first. */
+  /** Does not wait for readiness, because the node must first be added to the layout. */
   join(index: number, args: readonly string[] = []): RunningProcess {
     const running = RunningProcess.watch([...this.argsOf(index), ...args]);
     this.#running.set(index, running);
     return running;
   }
 
-  /** Founders name each other, and the others somebody who is there. */
+  /**
+   * Initial members list each other with `--peers`. Other nodes use `--join` with the first node.
+   */
   argsOf(index: number): readonly string[] {
     const listen = ["start", "--id", `n${index}`, "--listen", this.addresses[index]!];
     const dir = ["--data-dir", join(this.root, `n${index}`), ...SMALL_RESERVE];
@@ -80,14 +84,14 @@ export class GrowingCluster {
     return this.#running.get(index)!;
   }
 
-  /** Of a node that ends by itself, or is told to. */
+  /** Waits for a node to exit and returns its exit code. */
   async ended(index: number): Promise<number | null> {
     const code = await this.running(index).ended();
     this.#running.delete(index);
     return code;
   }
 
-  /** Asks a node that is a member all the time. */
+  /** Runs `gramme layout` against a node that remains a member throughout the test. */
   layout(args: readonly string[], by = 0): Promise<ProcessResult> {
     return gramme(["layout", ...args, "--node", this.addresses[by]!], { withinMs: 60_000 });
   }
@@ -101,15 +105,15 @@ export class GrowingCluster {
     assert.equal(code, 0, `layout apply ${args.join(" ")}: ${stderr}${stdout}`);
   }
 
-  /** No change is under way any more. */
+  /** Waits until no layout change is in progress. */
   async settled(): Promise<void> {
     const end = performance.now() + WITHIN_MS;
     while ((await this.layoutJson(["show"]))["change"] !== null) {
-      assert.ok(performance.now() < end, "the change does not end");
+      assert.ok(performance.now() < end, "the layout change did not complete in time");
     }
   }
 
-  /** The last call. */
+  /** Kills all nodes and removes their files. */
   async end(): Promise<void> {
     const all = [...this.#running.values()];
     await Promise.all(all.map((running) => running.stop("SIGKILL")));
@@ -117,16 +121,16 @@ export class GrowingCluster {
   }
 }
 
-/** On either stream, by now or soon. */
-export async function output(running: RunningProcess, description: RegExp): Promise<void> {
+/** Waits until stdout or stderr matches the pattern. */
+export async function output(running: RunningProcess, pattern: RegExp): Promise<void> {
   for (const end = performance.now() + WITHIN_MS; ; await sleep(20)) {
     const result = `${running.stdout}${running.stderr}`;
-    if (description.test(result)) return;
-    assert.ok(performance.now() < end, `${String(description)} was not said in time: ${result}`);
+    if (pattern.test(result)) return;
+    assert.ok(performance.now() < end, `${String(pattern)} did not appear in time: ${result}`);
   }
 }
 
-/** Through whoever is at these addresses. */
+/** Writes `count` keys through the given addresses and reads them back. */
 export async function putAndGet(addresses: readonly string[], count: number): Promise<void> {
   const store = await connect(addresses);
   const bucket = store.bucket("members", text);

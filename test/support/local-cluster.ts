@@ -1,6 +1,6 @@
 /**
- * A few real nodes in this process, with real sockets between them on 127.0.0.1. Each can stand
- * behind a proxy of its own, whose address is then the only one that the others know.
+ * A cluster of real nodes in this process, connected by TCP on 127.0.0.1. Each node can run behind
+ * its own proxy, in which case its peers know only the proxy's address.
  */
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -22,7 +22,7 @@ export interface LocalClusterOptions {
   readonly settings?: Partial<NodeSettings>;
 }
 
-/** Impatient: what a test waits for should come soon. */
+/** Short timeouts, so that tests do not wait long. */
 export const QUICK_LIMITS: Partial<ServerLimits> = {
   reconnectDelayMsMin: 5,
   reconnectDelayMsMax: 50,
@@ -35,7 +35,7 @@ const CONNECTED_WITHIN_MS = 10_000;
 export class LocalCluster {
   readonly nodes: RunningNode[] = [];
   readonly proxies: TcpProxy[] = [];
-  /** What each node has observed, since its first start. */
+  /** The events of each node since its first start. */
   readonly events: NodeEvent[][] = [];
   readonly #settings: NodeSettings[] = [];
 
@@ -91,7 +91,7 @@ export class LocalCluster {
     }
   }
 
-  /** The facts of one kind that a node has observed. */
+  /** Returns a node's events of one kind. */
   eventsOf<Kind extends NodeEvent["kind"]>(
     index: number,
     kind: Kind,
@@ -105,27 +105,27 @@ export class LocalCluster {
   }
 }
 
-/** A promise for one request, as the public API would make it. */
+/** Submits one request and resolves with its outcome. */
 export function done(
-  gateway: Pick<Backend, "submit">,
+  backend: Pick<Backend, "submit">,
   request: Partial<ClientRequest> & Pick<ClientRequest, "operation" | "key">,
 ): Promise<CallOutcome> {
   return new Promise((resolve) => {
-    gateway.submit(clientRequest(request), resolve);
+    backend.submit(clientRequest(request), resolve);
   });
 }
 
 export async function put(
-  gateway: Pick<Backend, "submit">,
+  backend: Pick<Backend, "submit">,
   name: string,
   value: Uint8Array,
 ): Promise<void> {
-  const outcome = await done(gateway, { operation: "put", key: keyOf("test", name), value });
+  const outcome = await done(backend, { operation: "put", key: keyOf("test", name), value });
   assert.equal(outcome.kind, "stored", problemOf(outcome));
 }
 
-export async function get(gateway: Pick<Backend, "submit">, name: string): Promise<Uint8Array> {
-  const outcome = await done(gateway, { operation: "get", key: keyOf("test", name) });
+export async function get(backend: Pick<Backend, "submit">, name: string): Promise<Uint8Array> {
+  const outcome = await done(backend, { operation: "get", key: keyOf("test", name) });
   assert.equal(outcome.kind, "found", problemOf(outcome));
   return outcome.siblings[0]!.value;
 }
@@ -134,7 +134,7 @@ function problemOf(outcome: CallOutcome): string {
   return outcome.kind === "failed" ? `${outcome.code}: ${outcome.detail}` : outcome.kind;
 }
 
-/** Looks again and again; a fact or a state that never comes fails the test. */
+/** Polls until the predicate holds, and fails the test on timeout. */
 export async function until(
   description: string,
   predicate: () => boolean,

@@ -1,6 +1,6 @@
 /**
- * What an overlay of many nodes costs and finds while they come and go. All in virtual time:
- * nothing here depends on the machine.
+ * Measures the cost and lookup success of large overlays under churn. The experiments run in
+ * virtual time, so the results do not depend on the machine.
  */
 import type { Instant } from "#src/core/base/instant.ts";
 import type { Random } from "#src/core/base/random.ts";
@@ -17,34 +17,34 @@ export interface OverlayExperiment {
   readonly seed: number;
   readonly count: number;
   readonly seconds: number;
-  /** Of all nodes together. */
+  /** The total over all nodes. */
   readonly lookupsPerSecond: number;
   readonly lossRate: number;
-  /** How long a node is up in the mean; Infinity for ever. A new one takes its place at once. */
+  /** Mean node lifetime, or Infinity for no churn. A new node immediately replaces a dead one. */
   readonly sessionMs: number;
-  /** Everybody joins by seeds, instead of beginning with full tables. */
+  /** Whether all nodes join through seeds instead of starting with full routing tables. */
   readonly isCold?: boolean;
 }
 
 export interface OverlayMetrics {
   readonly lookups: number;
-  /** Found the closest node there was. */
+  /** The fraction of lookups that found the closest node. */
   readonly foundClosest: number;
-  /** Found all of the three closest, which are the owners in the open mode. */
+  /** The fraction that found all three closest nodes, which are the replicas in open mode. */
   readonly foundReplicas: number;
   readonly hopsMean: number;
   readonly hopsMax: number;
   readonly queriesMean: number;
   readonly medianMs: number;
   readonly p99Ms: number;
-  /** Of each node, look-ups included. */
+  /** Per node, including lookups. */
   readonly messagesPerSecond: number;
   readonly bytesPerSecond: number;
   readonly contactsMean: number;
   readonly events: number;
 }
 
-/** Whoever came later may not be known yet. */
+/** A node that joined more recently than this may not be known yet. */
 const JOINED_MS = 10_000;
 const REPLICAS = 3;
 const SURVIVAL_KEYS = 500;
@@ -123,7 +123,7 @@ function lookupOnce(cluster: OverlayCluster, random: Random, stats: LookupStats)
   const target = randomOverlayId(random);
   const startedAt: Instant = cluster.now;
   const client = random.pick(cluster.processes);
-  // Not yet a part of it: that it finds nothing is no failure of the others.
+  // Skip a node that is still joining: its failed lookups are not the overlay's fault.
   if (cluster.now - client.upSince < JOINED_MS && client.bootCount > 1) return;
   cluster.request(
     client,
@@ -175,8 +175,8 @@ function contactsMean(cluster: OverlayCluster): number {
 }
 
 /**
- * How many look-ups find the closest honest node, when some nodes conspire: they answer, and name
- * nobody but each other.
+ * Returns the fraction of lookups that find an honest target when a share of the nodes collude by
+ * returning only each other as contacts.
  */
 export function measureEclipseAttack(
   seed: number,
@@ -188,12 +188,12 @@ export function measureEclipseAttack(
   const cluster = new OverlayCluster({
     seed,
     count,
-    // So that a small overlay needs as many steps as a large one.
+    // Small buckets make a small overlay need as many hops as a large one.
     config: { bucketSize: 8 },
     intercept: (from, message) => {
       const { body } = message;
       if (from.index >= attackerCount || body.kind !== "nodes") return message;
-      // They know where the question leads, and who of them is nearest to that.
+      // The attackers know the target and return the attackers closest to it.
       const contacts = attackers
         .toSorted((left, right) => compareDistance(victim.id, left.id, right.id))
         .slice(0, body.contacts.length);
@@ -216,24 +216,24 @@ export function measureEclipseAttack(
     cluster.request(client, lookup, (outcome) => {
       if (outcome.kind === "located" && outcome.closest[0]?.node === node) found++;
     });
-    // One after the other: the liars know of one goal.
+    // Lookups run one at a time, because the attackers track a single target.
     cluster.runFor(ATTACK_LOOKUP_MS);
   }
   return found / ATTACK_LOOKUPS;
 }
 
 export interface SurvivalResult {
-  /** Writes that W nodes said they held. */
+  /** Writes acknowledged by W nodes. */
   readonly acked: number;
-  /** Of these, found again by a read of R = W at the end. */
+  /** Acknowledged writes found by a final read with R = W. */
   readonly found: number;
-  /** Of these, held by somebody at the end, wherever he stands. */
+  /** Acknowledged writes still stored on any node at the end. */
   readonly stored: number;
 }
 
 /**
- * The open mode over hours: values are written once, nodes come and go without a word, and then
- * somebody asks for them. Nobody reads them in between, which would mend what it finds.
+ * Measures durability in open mode: writes values once, crashes and replaces nodes for hours, and
+ * then reads the values. There are no reads in between, because they would repair the replicas.
  */
 export function measureSurvival(params: {
   readonly seed: number;
@@ -281,17 +281,17 @@ export function measureSurvival(params: {
 export interface JoinCost {
   readonly messages: number;
   readonly bytes: number;
-  /** Until all of the nodes closest to it knew it. */
+  /** The time until all of its closest nodes knew the new node. */
   readonly knownAfterMs: number;
 }
 
-/** One node joins a large overlay by three seeds, while nothing else happens. */
+/** Measures one node joining a large idle overlay through three seeds. */
 export function measureJoin(seed: number, count: number): JoinCost {
   const cluster = new OverlayCluster({ seed, count });
   cluster.startWarm();
   const newcomer = cluster.processes[0]!;
   cluster.crash(newcomer);
-  // Nothing but the newcomer and those who answer it.
+  // Count only the new node's messages and the responses to them.
   let messages = 0;
   let bytes = 0;
   const newcomerRpcIds = new Set<number>();

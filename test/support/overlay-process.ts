@@ -1,4 +1,6 @@
-/** A node of an overlay in a process of its own, to be killed. Run as a program it is that node. */
+/**
+ * Runs an overlay node in a child process that tests can kill. This file is also its entry point.
+ */
 import { type ChildProcess, fork } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { openOverlay } from "gramme";
@@ -19,12 +21,12 @@ export class OverlayProcess {
     const child = fork(FILE, [JSON.stringify(options)]);
     const address = await new Promise<string>((resolve, reject) => {
       child.once("message", (result) => resolve(result as string));
-      child.once("exit", (code) => reject(new Error(`a node ended with ${code}`)));
+      child.once("exit", (code) => reject(new Error(`the node exited with ${code}`)));
     });
     return new OverlayProcess(child, address);
   }
 
-  /** With SIGKILL: it says nothing to anybody. */
+  /** Uses SIGKILL, so the node does not notify its peers. */
   async kill(): Promise<void> {
     if (this.#child.exitCode !== null || this.#child.signalCode !== null) return;
     const ended = new Promise((resolve) => this.#child.once("exit", resolve));
@@ -36,6 +38,6 @@ export class OverlayProcess {
 if (process.argv[1] === FILE) {
   const node = await openOverlay(JSON.parse(process.argv[2]!) as OverlayOptions);
   process.send!(node.status().address);
-  // Whoever started it is gone.
+  // The parent process has exited.
   process.once("disconnect", () => process.exit());
 }

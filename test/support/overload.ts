@@ -1,14 +1,13 @@
 /**
- * A cluster that gets more to do than it can, for a while, and what becomes of its clients.
+ * Simulates a temporary overload and measures the effect on clients.
  *
- *     asked a second     ▁▁▁▁▁▁▁▁██████████████▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁      the trigger, and its end
- *     answered in time   ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁      as it should be
+ *     request rate       ▁▁▁▁▁▁▁▁██████████████▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁      the trigger and its end
+ *     success rate       ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁      expected
  *                        ▁▁▁▁▁▁▁▁                                      a metastable failure
  *
- * Clients do not wait for each other: so many requests a second come, whatever becomes of those
- * before. What keeps such a cluster down when the trigger is over is its own work: for requests
- * that nobody waits for any more, and for those that are asked again because of it. Every input
- * takes a node the same time, refusing one too.
+ * The load is open-loop: requests arrive at a set rate regardless of earlier outcomes. After the
+ * trigger, a cluster can stay overloaded by its own work on requests that have timed out and on
+ * their retries. Every input costs a node the same time, even if it is rejected.
  */
 import { Random } from "#src/core/base/random.ts";
 import type { NodeConfig } from "#src/core/protocol/config.ts";
@@ -18,11 +17,11 @@ import { Simulation } from "#src/sim/cluster/simulation.ts";
 export interface OverloadOptions {
   readonly seed: number;
   readonly config?: Partial<NodeConfig>;
-  /** Of usual speed: an input takes 0.05 ms, and with 40 it takes 2. */
+  /** The slowdown factor. An input normally takes 0.05 ms, so 40 makes it 2 ms. */
   readonly slowdown: number;
-  /** Requests a second, before and after. */
+  /** Requests per second before and after the trigger. */
   readonly baseRate: number;
-  /** While the trigger lasts. */
+  /** Requests per second during the trigger. */
   readonly peakRate: number;
   readonly triggerMs: number;
   readonly afterMs: number;
@@ -31,7 +30,7 @@ export interface OverloadOptions {
 export interface OverloadWindow {
   readonly fromMs: number;
   readonly requests: number;
-  /** Of those that were asked in this window. */
+  /** Successes among the requests sent in this window. */
   readonly succeeded: number;
   readonly rejected: number;
   readonly p99Ms: number;
@@ -44,7 +43,7 @@ const KEYS = 200;
 const RETRIES = 3;
 const NODES = 3;
 
-/** Windows of 5 s: the first three are before the trigger. */
+/** Returns 5 s windows, of which the first three precede the trigger. */
 export function overloadScenario(options: OverloadOptions): readonly OverloadWindow[] {
   const { seed, slowdown, baseRate, peakRate, triggerMs, afterMs } = options;
   const sim = new Simulation({ seed, nodes: NODES, config: options.config ?? {} });

@@ -1,6 +1,4 @@
-/**
- * What an owner holds of a partition, asked of the node itself, slice by slice, as a backup asks.
- */
+/** Reads a partition's rows directly from one node, page by page, as a backup does. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
@@ -9,7 +7,7 @@ import type { BulkRowsResponse } from "#src/core/wire/bulk-codec.ts";
 
 const SLICE_BYTES = 256 * 1024;
 const TIMEOUT_MS = 5_000;
-/** Of each slice: a node may be busy for a while. */
+/** Attempts per page, since a node may be temporarily busy. */
 const TRIES = 40;
 const PAUSE_MS = 50;
 
@@ -32,5 +30,5 @@ export async function* partitionRows(
     position = result.next.slice();
     tries = 0;
   }
-  throw new Error(`${node} does not give its rows of partition ${partition}`);
+  throw new Error(`${node} did not return the rows of partition ${partition}`);
 }

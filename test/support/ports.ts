@@ -1,12 +1,12 @@
 /**
- * Ports for the nodes of tests, and of no other test that runs at the same time.
+ * Allocates ports that no concurrently running test uses.
  *
- * A node that was killed is dialled again and again: were its port taken meanwhile by a node of
- * another test, two clusters would find each other. So every process of tests has a block of ports
- * of its own, outside of those that the system hands out, and shows that by listening at the first.
+ * Peers keep reconnecting to a killed node. If a node of another test took its port, the two
+ * clusters would meet. Each test process therefore claims a block of ports below the ephemeral
+ * range by listening on the block's first port.
  *
  *     10000            10200            10400
- *     │guard, 199 ports│guard, 199 ports│ …                below 32768, where the system begins
+ *     │guard, 199 ports│guard, 199 ports│ …                below 32768, where ephemeral ports begin
  */
 import { createServer, type Server } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -18,20 +18,20 @@ const HOST = "127.0.0.1";
 const FREE_WITHIN_MS = 10_000;
 
 interface Block {
-  /** The guard's. */
+  /** The guard port. */
   readonly first: number;
   next: number;
 }
 
 let own: Promise<Block> | undefined;
 
-/** Of those that nobody listens at. */
+/** Returns `count` unused ports. */
 export async function freePorts(count: number): Promise<readonly number[]> {
   const base = await freeBasePort(count);
   return Array.from({ length: count }, (_, index) => base + index);
 }
 
-/** The first of so many that follow each other. */
+/** Returns the first of `count` consecutive unused ports. */
 export async function freeBasePort(count: number): Promise<number> {
   const block = await (own ??= takeBlock());
   for (let tried = 0; tried < BLOCK; tried++) {
@@ -42,15 +42,17 @@ export async function freeBasePort(count: number): Promise<number> {
     const free = await Promise.all(ports.map(canListen));
     if (free.every((isFree) => isFree)) return base;
   }
-  throw new Error(`of ${BLOCK} ports from ${block.first} on no ${count} in a row are free`);
+  throw new Error(
+    `no ${count} consecutive free ports among the ${BLOCK} starting at ${block.first}`,
+  );
 }
 
-/** Nobody listens there any more: what listened has ended. */
+/** Waits until no process listens on these ports. */
 export async function untilFree(ports: readonly number[]): Promise<void> {
   const end = performance.now() + FREE_WITHIN_MS;
   for (const port of ports) {
     while (!(await canListen(port))) {
-      if (performance.now() > end) throw new Error(`port ${port} is not free in time`);
+      if (performance.now() > end) throw new Error(`port ${port} was not released in time`);
       await sleep(20);
     }
   }
@@ -69,7 +71,7 @@ async function takeBlock(): Promise<Block> {
     guard.unref();
     return { first, next: first + 1 };
   }
-  throw new Error(`all ${BLOCKS} blocks of ports from ${FIRST} on are taken`);
+  throw new Error(`all ${BLOCKS} port blocks starting at ${FIRST} are taken`);
 }
 
 async function canListen(port: number): Promise<boolean> {

@@ -1,11 +1,11 @@
 /**
- * Programs of others that tests talk to. Where one is missing its tests are left out, and say so;
- * but not where `.ci/run` has installed them.
+ * Locates third-party programs that tests use. If one is missing, its tests are skipped with a
+ * reason, unless GRAMME_TEST_PROGRAMS is set (as by `.ci/run`), which makes it a failure.
  */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 
-/** The options of a test that needs it. */
+/** Can be passed as the options of a test that needs the program. */
 export interface Program {
   readonly path: string;
   readonly skip: string | false;
@@ -15,7 +15,7 @@ export function redisProgram(name: string): Program {
   return firstOf([name], ["--version"], "redis-server redis-tools");
 }
 
-/** There may be several. */
+/** Finds a Python interpreter that has the module, since several may be installed. */
 export function pythonWith(module: string, debian: string): Program {
   return firstOf(["python3", "/usr/bin/python3"], ["-c", `import ${module}`], debian);
 }
@@ -24,5 +24,5 @@ function firstOf(paths: readonly string[], args: readonly string[], debian: stri
   const path = paths.find((each) => spawnSync(each, args).status === 0);
   if (path !== undefined) return { path, skip: false };
   assert.equal(process.env["GRAMME_TEST_PROGRAMS"], undefined, `${debian} is not installed`);
-  return { path: "", skip: `it needs ${paths[0]}: apt install ${debian}` };
+  return { path: "", skip: `requires ${paths[0]}: apt install ${debian}` };
 }

@@ -1,7 +1,4 @@
-/**
- * A connection that says whatever it is told to, byte by byte, to a node that should know better
- * than to believe it.
- */
+/** A TCP connection that sends arbitrary bytes to a node, for testing untrusted input. */
 import { createConnection, type Socket } from "node:net";
 import { ByteWriter } from "#src/core/base/bytes.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
@@ -42,7 +39,7 @@ export class RawConnection {
     this.socket.write(bytes);
   }
 
-  /** Writes what the function lays out. */
+  /** Sends the bytes that `encode` writes. */
   send(encode: (writer: ByteWriter) => void): void {
     this.write(encodeFrame(encode));
   }

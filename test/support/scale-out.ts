@@ -1,10 +1,10 @@
 /**
- * Three nodes that become five while clients go on as before, each node on a machine of its own,
- * and what the clients notice of it.
+ * Simulates growing from three to five nodes under steady load, with one CPU per node, and measures
+ * client latency.
  *
  *     n1 n2 n3  ──▶  + n4 n5
- *     p99   ▂▂▂▂▂▂▃▂▃▂▂▃▂▂▂▂▂▂     rows move at a pace that leaves room for the clients
- *           ▂▂▂▂▂▂█▇██▇█▂▂▂▂▂▂     rows come as fast as they can
+ *     p99   ▂▂▂▂▂▂▃▂▃▂▂▃▂▂▂▂▂▂     throttled transfers leave capacity for clients
+ *           ▂▂▂▂▂▂█▇██▇█▂▂▂▂▂▂     unthrottled transfers
  */
 import { Random } from "#src/core/base/random.ts";
 import type { LayoutConfig } from "#src/core/cluster/rebalance/layout-config.ts";
@@ -23,7 +23,7 @@ export interface ScaleOutResult {
   readonly during: LoadStats;
 }
 
-/** An input takes a node 0.1 ms: five times what it takes a real one. */
+/** Each input takes 0.1 ms, five times as long as on a real node. */
 const SLOWDOWN = 2;
 const KEYS = 4_000;
 const PUTS_PER_MS = 10;

@@ -1,6 +1,6 @@
 /**
- * A simulated cluster to tell a story with: its nodes all own every key, there is one client, and
- * each verb waits for its end. Every checker watches, and the end of a story is judged by all.
+ * A simulated cluster for scripted scenarios. Every node replicates every key, there is one client,
+ * and each operation runs to completion. All checkers observe the run and report at the end.
  */
 import assert from "node:assert/strict";
 import type { Checker } from "#src/sim/cluster/checker.ts";
@@ -22,13 +22,13 @@ export class Scenario {
   }
 
   put(node: string, value: string, options: OperationOptions = {}): Uint8Array {
-    const put = this.tries(node, value, options);
+    const put = this.tryPut(node, value, options);
     assert.equal(put.entry.status, "ok", `${value} ended with ${put.entry.code ?? "no answer"}`);
     return put.context;
   }
 
-  /** A put that may fail. */
-  tries(node: string, value: string, options: OperationOptions = {}): ClientOperation {
+  /** Runs a put that is allowed to fail. */
+  tryPut(node: string, value: string, options: OperationOptions = {}): ClientOperation {
     return this.#ended(this.sim.client("teller").put("key", value, { node, ...options }));
   }
 
@@ -36,14 +36,14 @@ export class Scenario {
     this.#done(this.sim.client("teller").delete("key", { node, ...options }));
   }
 
-  /** A read, and time for the repairs that it sent out. */
+  /** Runs a read and allows time for its read repairs. */
   get(node: string, options: OperationOptions = {}): ClientOperation {
     const read = this.#done(this.sim.client("teller").get("key", { node, ...options }));
     this.sim.runFor(10);
     return read;
   }
 
-  /** Only these nodes reach each other; everybody else is alone. */
+  /** Connects only these nodes to each other and isolates the rest. */
   connectOnly(...nodes: readonly string[]): void {
     this.sim.network.heal();
     for (const id of this.sim.nodes) if (!nodes.includes(id)) this.sim.network.partition([id]);
@@ -55,20 +55,22 @@ export class Scenario {
     this.sim.runFor(20);
   }
 
-  /** The node comes back without a single row, and nobody tells it. */
-  forgets(node: string): void {
+  /** Restarts the node with all its rows lost, without its knowledge. */
+  loseData(node: string): void {
     this.sim.node(node).crash();
     this.sim.node(node).restart("lost");
     this.sim.runFor(20);
   }
 
-  /** What everybody finds at the end, after a first read that mends. */
-  ends(mode: OperationOptions = {}): readonly string[] {
+  /**
+   * Triggers read repair, waits for convergence, runs the checkers and returns the final values.
+   */
+  finish(mode: OperationOptions = {}): readonly string[] {
     const [first] = this.sim.nodes;
     this.get(first!, { r: "all", ...mode });
     assert.ok(
       this.sim.runUntil(() => this.sim.converged, { within: 5_000 }),
-      "owners agree",
+      "the replicas converge",
     );
     const { entry } = this.get(first!, { r: "all", ...mode });
     this.sim.runFor(2_000);

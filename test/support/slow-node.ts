@@ -1,7 +1,4 @@
-/**
- * A cluster in which one node becomes ten times as slow as the others, and what those notice who do
- * not ask it themselves.
- */
+/** Simulates one node becoming ten times slower, and measures clients that use the other nodes. */
 import { Random } from "#src/core/base/random.ts";
 import type { NodeConfig } from "#src/core/protocol/config.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
@@ -13,17 +10,17 @@ export interface SlowNodeOptions {
   readonly perSecond: number;
 }
 
-/** Of the requests to the other nodes. */
+/** Statistics of the requests sent to the other nodes. */
 export interface SlowNodeResult {
   readonly before: LoadStats;
   readonly during: LoadStats;
 }
 
-/** An input takes a node 0.1 ms, and the slow one 1 ms. */
+/** Each input takes 0.1 ms, or 1 ms on the slow node. */
 const BASE_SLOWDOWN = 2;
 const SLOW_FACTOR = 10;
 const PHASE_MS = 10_000;
-/** Until it is known who is slow. */
+/** Time for the nodes to detect the slow peer. */
 const DETECTION_MS = 2_000;
 const KEYS = 200;
 

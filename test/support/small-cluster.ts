@@ -1,8 +1,9 @@
 /**
- * A few real nodes in one synchronous world: messages and completions lie in lists until a test
- * delivers, drops, doubles or holds them. There is no chance and no time but what the test says.
+ * A few core nodes driven synchronously. Messages and disk completions wait in lists until the test
+ * delivers, drops, duplicates or holds them. Runs are deterministic, and only the test advances
+ * time.
  *
- *     owners a b c ...   own every key, in this order      others x y ...   own nothing and forward
+ *     owners a b c ...   replicate every key, in this order     others x y ...   only forward
  */
 import assert from "node:assert/strict";
 import { Random } from "#src/core/base/random.ts";
@@ -36,8 +37,8 @@ export interface Envelope {
   readonly message: Message;
 }
 
-/** Which messages: by kind, by the two ends, or by both. */
-export interface Which {
+/** Selects messages by kind, sender and receiver. */
+export interface MessageFilter {
   readonly kind?: Message["kind"];
   readonly from?: string;
   readonly to?: string;
@@ -50,7 +51,7 @@ export interface ClusterOptions {
   readonly epochs?: (name: string) => EpochLease;
 }
 
-/** Nobody stands in, and nothing is kept: that is for `test/scenarios/handoff.test.ts`. */
+/** Disables fallbacks and hints by default. `test/scenarios/handoff.test.ts` covers them. */
 const OWNERS_ONLY: Partial<NodeConfig> = {
   pr: "all",
   pw: "all",
@@ -71,9 +72,9 @@ export class Member {
   readonly #cluster: SmallCluster;
   readonly #engine: MemoryEngine;
   readonly #damaged = new Set<Key>();
-  /** What the disk has finished and the node has not been told. */
+  /** Disk completions not yet delivered to the node. */
   #completions: [token: number, answer: DiskWriteResult][] = [];
-  /** What the disk says of what it is given from now on. */
+  /** The result that the disk returns for subsequent writes. */
   disk: DiskWriteResult = "durable";
   isDiskHeld = false;
 
@@ -118,7 +119,7 @@ export class Member {
     return this.#damaged.has(key);
   }
 
-  /** Puts bytes that are no row where the row of this key was. */
+  /** Replaces the key's row with bytes that cannot be decoded. */
   scramble(key: Key): void {
     const partition = this.node.layout.partitioner.of(key);
     this.#engine.write([{ partition, key, row: Uint8Array.of(0, 9, 9) }], 0);
@@ -130,7 +131,7 @@ export class Member {
     return row instanceof Uint8Array ? decodeRow(row)!.record : EMPTY_RECORD;
   }
 
-  /** The values that this node alone holds of a key, newest first. */
+  /** Returns the key's values on this node, newest first. */
   values(key: Key = KEY): string[] {
     return siblingsOf(this.record(key), this.#cluster.now).map(({ value }) => textOf(value));
   }
@@ -142,12 +143,12 @@ export class Member {
     >[];
   }
 
-  /** Tells the node what its disk has finished; answers whether there was anything. */
+  /** Delivers pending disk completions to the node, and returns whether there were any. */
   complete(): boolean {
     const completions = this.#completions;
     this.#completions = [];
-    for (const [token, answer] of completions) {
-      this.node.completed(this.#cluster.now, token, answer);
+    for (const [token, result] of completions) {
+      this.node.completed(this.#cluster.now, token, result);
     }
     return completions.length > 0;
   }
@@ -182,11 +183,11 @@ export class SmallCluster {
     names.push(...OTHER_NAMES.slice(0, options.others ?? 0));
     const layout = this.layout(1, names, this.#owners);
     this.members = new Map(names.map((name) => [name, new Member(this, name, layout, options)]));
-    for (const one of names) for (const other of names) if (one < other) this.link(one, other);
+    for (const one of names) for (const other of names) if (one < other) this.connect(one, other);
     this.run();
   }
 
-  /** A layout in which the first of these nodes own everything. */
+  /** Returns a layout in which the first `replicas` nodes own every partition. */
   layout(epoch: number, names: readonly string[], replicas: number, clusterId = "small"): Layout {
     const ids = names.toSorted();
     const row = names.slice(0, replicas).map((name) => ids.indexOf(name));
@@ -207,7 +208,7 @@ export class SmallCluster {
     return member;
   }
 
-  link(one: string, other: string): void {
+  connect(one: string, other: string): void {
     for (const [from, to] of [
       [one, other],
       [other, one],
@@ -216,8 +217,8 @@ export class SmallCluster {
     }
   }
 
-  /** The connection ends: what was on its way between the two is lost. */
-  unlink(one: string, other: string): void {
+  /** Closes the connection between two nodes and drops the messages in transit between them. */
+  disconnect(one: string, other: string): void {
     this.drop({ from: one, to: other });
     this.drop({ from: other, to: one });
     this.receive(one, other, GOODBYE);
@@ -228,71 +229,74 @@ export class SmallCluster {
     this.at(to).node.receive(this.now, nodeId(from), message);
   }
 
-  /** Gives a request to a node and answers its number; nothing is delivered yet. */
-  ask(at: string, given: Partial<ClientRequest> & Pick<ClientRequest, "operation">): number {
+  /** Submits a request to a node and returns its ID. No messages are delivered yet. */
+  submit(at: string, options: Partial<ClientRequest> & Pick<ClientRequest, "operation">): number {
     const id = ++this.#lastRequest;
-    this.at(at).node.request(this.now, clientRequest({ key: KEY, wallMs: this.now, ...given, id }));
+    this.at(at).node.request(
+      this.now,
+      clientRequest({ key: KEY, wallMs: this.now, ...options, id }),
+    );
     return id;
   }
 
-  /** Asks, and lets everything happen. */
-  do(at: string, given: Partial<ClientRequest> & Pick<ClientRequest, "operation">): Outcome {
-    const id = this.ask(at, given);
+  /** Submits a request, runs until idle and returns the outcome. */
+  do(at: string, options: Partial<ClientRequest> & Pick<ClientRequest, "operation">): Outcome {
+    const id = this.submit(at, options);
     this.run();
     return this.reply(id);
   }
 
-  put(at: string, text: string, given: Partial<ClientRequest> = {}): Outcome {
-    return this.do(at, { operation: "put", value: bytesOf(text), ...given });
+  put(at: string, text: string, options: Partial<ClientRequest> = {}): Outcome {
+    return this.do(at, { operation: "put", value: bytesOf(text), ...options });
   }
 
-  get(at: string, given: Partial<ClientRequest> = {}): Outcome {
-    return this.do(at, { operation: "get", ...given });
+  get(at: string, options: Partial<ClientRequest> = {}): Outcome {
+    return this.do(at, { operation: "get", ...options });
   }
 
-  delete(at: string, given: Partial<ClientRequest> = {}): Outcome {
-    return this.do(at, { operation: "delete", ...given });
+  delete(at: string, options: Partial<ClientRequest> = {}): Outcome {
+    return this.do(at, { operation: "delete", ...options });
   }
 
   reply(id: number): Outcome {
     const outcome = this.replies.get(id);
-    assert.ok(outcome !== undefined, `request ${id} has no answer`);
+    assert.ok(outcome !== undefined, `request ${id} has no response`);
     return outcome;
   }
 
   onReply(id: number, outcome: Outcome): void {
-    assert.ok(!this.replies.has(id), `request ${id} was answered twice`);
+    assert.ok(!this.replies.has(id), `request ${id} got two responses`);
     this.replies.set(id, outcome);
   }
 
-  /** Messages on their way, oldest first. */
-  waiting(which: Which = {}): Envelope[] {
-    return this.transit.filter((envelope) => matches(envelope, which));
+  /** Returns the matching messages in transit, oldest first. */
+  waiting(filter: MessageFilter = {}): Envelope[] {
+    return this.transit.filter((envelope) => matches(envelope, filter));
   }
 
-  /** Takes messages off the way; they may be delivered by hand later, or never. */
-  drop(which: Which = {}): Envelope[] {
-    const taken = this.waiting(which);
+  /** Removes and returns the matching messages, which the test may deliver later. */
+  drop(filter: MessageFilter = {}): Envelope[] {
+    const taken = this.waiting(filter);
     this.transit = this.transit.filter((envelope) => !taken.includes(envelope));
     return taken;
   }
 
-  /** Delivers what is on its way now, not what that brings about. Answers how many it were. */
-  deliver(which: Which = {}): number {
-    const taken = this.drop(which);
+  /** Delivers the messages now in transit, but not those that they trigger. Returns the count. */
+  deliver(filter: MessageFilter = {}): number {
+    const taken = this.drop(filter);
     for (const { from, to, message } of taken) this.receive(from, to, message);
     return taken.length;
   }
 
-  /** Disks finish what they were given. */
+  /** Completes the pending writes of all disks that are not held. */
   complete(): boolean {
     const members = [...this.members.values()].filter(({ isDiskHeld }) => !isDiskHeld);
     return members.map((member) => member.complete()).includes(true);
   }
 
   /**
-   * Delivers and completes until nothing is left to happen without the passing of time; at the one
-   * that is deaf nothing arrives.
+   * Delivers messages and completes writes until idle, without advancing time. Messages to `deaf`
+   * are dropped.
    */
   run(deaf?: string): void {
     let rounds = 0;
@@ -300,16 +304,16 @@ export class SmallCluster {
       if (deaf !== undefined) this.drop({ to: deaf });
       return this.deliver() > 0 || this.complete();
     };
-    while (step()) assert.ok(++rounds < 1000, "it never ends");
+    while (step()) assert.ok(++rounds < 1000, "the cluster never becomes idle");
   }
 
-  /** Time passes in small steps, and whatever is sent arrives, but at the one that is deaf. */
-  live(ms: number, deaf?: string): void {
-    for (const end = this.now + ms; this.now < end; this.pass(10)) this.run(deaf);
+  /** Advances time in 10 ms steps and delivers all messages, except those to `deaf`. */
+  runFor(ms: number, deaf?: string): void {
+    for (const end = this.now + ms; this.now < end; this.advance(10)) this.run(deaf);
   }
 
-  /** Time passes; every node wakes at its own deadlines. Nothing is delivered. */
-  pass(ms: number): void {
+  /** Advances time and fires each node's timers, without delivering messages. */
+  advance(ms: number): void {
     const until = this.now + ms;
     for (;;) {
       const deadlines = [...this.members.values()].map(({ node }) => node.nextDeadline ?? Infinity);
@@ -321,16 +325,16 @@ export class SmallCluster {
     this.now = until;
   }
 
-  /** Time passes until nobody waits for anything; then nothing may be left open anywhere. */
+  /** Advances past all timeouts and asserts that no request or timer remains. */
   finish(): void {
     this.run();
-    this.pass(120_000);
+    this.advance(120_000);
     this.run();
     for (const { name, node } of this.members.values()) {
       assert.equal(node.openRequests, 0, `${name} has open requests`);
       assert.equal(node.nextDeadline, undefined, `${name} has a deadline`);
     }
-    assert.equal(this.replies.size, this.#lastRequest, "a request without an answer");
+    assert.equal(this.replies.size, this.#lastRequest, "a request got no response");
   }
 
   get names(): NodeId[] {
@@ -346,22 +350,22 @@ export function textOf(bytes: Uint8Array): string {
   return Buffer.from(bytes).toString();
 }
 
-/** The values of an answer to a get, newest first; none when there is none. */
+/** Returns the values of a get outcome, newest first; empty for not-found. */
 export function valuesOf(outcome: Outcome): string[] {
   if (outcome.kind === "not-found") return [];
   assert.equal(outcome.kind, "found", JSON.stringify(outcome));
   return outcome.kind === "found" ? outcome.siblings.map(({ value }) => textOf(value)) : [];
 }
 
-/** "stored", or for a failure its code. */
-export function wordOf(outcome: Outcome): string {
+/** Returns the outcome's kind, such as "stored", or the error code of a failure. */
+export function kindOrCode(outcome: Outcome): string {
   return outcome.kind === "failed" ? outcome.code : outcome.kind;
 }
 
-function matches({ from, to, message }: Envelope, which: Which): boolean {
+function matches({ from, to, message }: Envelope, filter: MessageFilter): boolean {
   return (
-    (which.kind === undefined || which.kind === message.kind) &&
-    (which.from === undefined || which.from === from) &&
-    (which.to === undefined || which.to === to)
+    (filter.kind === undefined || filter.kind === message.kind) &&
+    (filter.from === undefined || filter.from === from) &&
+    (filter.to === undefined || filter.to === to)
   );
 }

@@ -1,6 +1,6 @@
 /**
- * So many requests a second, half of them reads, whatever becomes of those before: what a story
- * measures its trouble by. Each is sent to an owner of its key, as a client does that knows them.
+ * An open-loop background load for scenarios: a set request rate, half of it reads. Each request
+ * goes to a replica of its key, as with a client that knows the layout.
  */
 import type { Random } from "#src/core/base/random.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
@@ -13,13 +13,13 @@ export interface SteadyLoadOptions {
   readonly perSecond: number;
   readonly keys: number;
   readonly valueBytes: number;
-  /** No request is sent to these. */
+  /** Nodes that receive no client requests. */
   readonly excludedNodes?: readonly NodeId[];
 }
 
-/** What became of the requests of some time. */
+/** The results of the requests in one period. */
 export interface LoadStats {
-  /** The 99th of a hundred took so long. */
+  /** The 99th percentile latency. */
   readonly p99Ms: number;
   readonly failed: number;
 }
@@ -41,7 +41,7 @@ export class SteadyLoad {
     return this.until(() => false, { within: forMs });
   }
 
-  /** Asks until something is so, and waits for the last answers. */
+  /** Sends requests until `isDone` returns true, then waits for the remaining responses. */
   until(isDone: () => boolean, { within }: { readonly within: number }): LoadStats {
     const sim = this.#sim;
     const meanMs = 1_000 / this.#options.perSecond;

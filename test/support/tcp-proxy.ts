@@ -1,12 +1,12 @@
 /**
- * A cable between whoever dials it and a node: it can be cut, and it can go dead without a word, as
- * a machine does that loses its power.
+ * A TCP proxy in front of a node. It can close all connections, or silently stop forwarding like a
+ * machine that lost power.
  */
 import { createConnection, createServer, type Server, type Socket } from "node:net";
 
 export class TcpProxy {
   readonly port: number;
-  /** Connections that were made through it, since the start. */
+  /** The total number of connections accepted. */
   dialCount = 0;
   readonly #server: Server;
   readonly #targetPort: number;
@@ -30,12 +30,12 @@ export class TcpProxy {
     });
   }
 
-  /** Both ends of every connection see it end. New ones go through. */
+  /** Closes all current connections at both ends. New connections still work. */
   cut(): void {
     for (const socket of this.#sockets) socket.destroy();
   }
 
-  /** Nothing passes any more, in either direction, and nobody is told; also on new connections. */
+  /** Silently stops forwarding in both directions, including on new connections. */
   goDead(): void {
     this.#isDead = true;
     for (const socket of this.#sockets) socket.pause();
