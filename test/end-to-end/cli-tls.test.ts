@@ -1,5 +1,5 @@
 /**
- * Runs the commands in docs/reference/security.md and checks the TLS flags.
+ * Runs the commands in docs/how-to/secure-a-cluster.md and checks the TLS flags.
  */
 import assert from "node:assert/strict";
 import { mkdtempSync, readFileSync, rmSync, statSync } from "node:fs";
@@ -16,7 +16,7 @@ function typed(doc: string): readonly string[] {
   return blocks.flatMap((block) => block.trimEnd().split("\n"));
 }
 
-test("tls: the commands of docs/reference/security.md do what it says", async () => {
+test("tls: the commands of docs/how-to/secure-a-cluster.md work as described", async () => {
   const root = mkdtempSync(join(tmpdir(), "gramme-security-"));
   const certs = join(root, "certs");
   const here = (path: string): string => path.replace(/^certs(?=\/|$)/, certs);
@@ -25,7 +25,7 @@ test("tls: the commands of docs/reference/security.md do what it says", async ()
   const answers: string[] = [];
   let node: RunningProcess | undefined = undefined;
   try {
-    for (const line of typed(readFileSync("docs/reference/security.md", "utf8"))) {
+    for (const line of typed(readFileSync("docs/how-to/secure-a-cluster.md", "utf8"))) {
       const [program, command = "", ...args] = line.split(/[ =]/);
       if (program === "export") {
         env[command] = here(args[0]!);
