@@ -10,10 +10,10 @@ import { gramme, RunningProcess } from "../support/cli.ts";
 import { until } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
 
-/** What stands in shell blocks, line by line. */
+/** Returns the lines of all `sh` blocks, including blocks that are indented in a list. */
 function typed(doc: string): readonly string[] {
-  const blocks = [...doc.matchAll(/^```sh\n([^]*?)^```/gm)].map(([, block]) => block!);
-  return blocks.flatMap((block) => block.trimEnd().split("\n"));
+  const blocks = [...doc.matchAll(/^ *```sh\n([^]*?)^ *```/gm)].map(([, block]) => block!);
+  return blocks.flatMap((block) => block.trim().split(/\n */));
 }
 
 test("tls: the commands of docs/how-to/secure-a-cluster.md work as described", async () => {
