@@ -802,9 +802,9 @@ test("B5: allows retries for 10% of a client's requests plus a burst of 100", ()
       const attempts = [...lost, ...again, last];
       run.end(run.begin({ operation: "get", attempts }), { context: EMPTY_CONTEXT });
     }
-    if (exceedsBudget)
+    if (exceedsBudget) {
       fails(run, /client-1: 111 retries for 100 requests exceed the budget of 110/);
-    else passes(run, 110);
+    } else passes(run, 110);
   }
 });
 
@@ -825,9 +825,9 @@ test("B5: allows one extra retry per call after a connection loss", () => {
       const attempts = [...Array.from({ length: retries }, () => lost), last];
       run.end(run.begin({ operation: "get", attempts }), { context: EMPTY_CONTEXT });
     }
-    if (exceedsBudget)
+    if (exceedsBudget) {
       fails(run, /client-1: 200 retries for 200 requests exceed the budget of 120/);
-    else passes(run, 0);
+    } else passes(run, 0);
   }
 });
 

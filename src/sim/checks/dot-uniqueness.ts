@@ -52,10 +52,11 @@ class DotUniquenessChecker extends BaseChecker {
         const name = `${formatActor(event)}#${event.n}`;
         const minter = this.#minters.get(name);
         if (minter === undefined) this.#minters.set(name, node);
-        else
+        else {
           this.violations.push(
             `${event.key}: ${node} minted ${name}, which ${minter} had already minted`,
           );
+        }
       },
       onSend: (_from, _to, message) => {
         if (message.kind !== "write" && message.kind !== "hint") return;

@@ -3,7 +3,7 @@
  * messages.
  *
  *     both up, link not cut ──connectMs──▶ hello to both
- *     one stops ──disconnectMs──▶ goodbye to the survivor, unless the crash is silent or the link cut
+ *     one stops ──disconnectMs──▶ goodbye to the peer, unless the crash is silent or the link cut
  *     link cut or silent crash ──▶ nothing, or a goodbye after `timeoutMs` if that is set
  *     heal or restart ──▶ reconnect; a goodbye that was blocked is delivered now
  *

@@ -278,7 +278,7 @@ class Run {
     if (sim.isRebalanced || !this.#isHealthy) return;
     const { epoch, change } = sim.layout;
     const stages = change === undefined ? "no change is in progress" : change.stages.join("");
-    const detail = `layout ${epoch} did not finish rebalancing in ${REBALANCE_WITHIN_MS} ms: ${stages}`;
+    const detail = `layout ${epoch} did not finish in ${REBALANCE_WITHIN_MS} ms: ${stages}`;
     this.#report("liveness", "L1", `${detail}; ${sim.layoutBlockers}`);
   }
 

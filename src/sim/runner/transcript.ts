@@ -89,8 +89,10 @@ function describeMessage(message: Message): string {
       return `rejected ${message.id} ${message.reason}`;
     case "read-repair":
       return `read-repair ${message.key} ${describeBytes(message.record)}`;
-    case "forward-request":
-      return `forward-request ${message.request.id} ${message.request.operation} ${message.request.key}`;
+    case "forward-request": {
+      const { id, operation, key } = message.request;
+      return `forward-request ${id} ${operation} ${key}`;
+    }
     case "forward-response":
       return `forward-response ${message.id} ${describeOutcome(message.outcome)}`;
     case "write-ack":

@@ -186,8 +186,9 @@ export class LogStorage implements SimulatedStorage {
       const decision = this.#decide(file.stored, freshActor, log);
       if ("problem" in decision) return this.#fail(decision.problem);
       file.write(decision.identity, (answer) => {
-        if (answer !== "done")
+        if (answer !== "done") {
           return this.#fail(answer === "full" ? "the disk is full" : answer.problem);
+        }
         this.#startEngine({ disk, options, log, file, decision });
       });
     });

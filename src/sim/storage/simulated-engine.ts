@@ -2,7 +2,7 @@
  * An in-memory storage engine whose writes become durable after a delay, unless it crashes first.
  *
  *     write a   write b   write c            visible immediately: get returns c
- *     ├ durable ┤├── uncompleted ──┤         a crash keeps a random prefix of the uncompleted writes:
+ *     ├ durable ┤├── uncompleted ──┤         a crash keeps a random prefix of these:
  *                                            nothing · b · b and c
  *
  * This models a log engine with group commit: writes complete in order, and a crash keeps the log

@@ -80,8 +80,9 @@ export class OverlayChecker {
     const { now } = this.#cluster;
     const write: AckedWrite = { keyId, context, at: now, failures: [] };
     const count = this.#cluster.processes.filter((process) => this.#holds(process, write)).length;
-    if (count < this.needed)
+    if (count < this.needed) {
       this.#report("K1", `a write is held by ${count} of the ${this.needed} required nodes`);
+    }
     this.#writes.push(write);
     this.counts.acked++;
   }
@@ -133,8 +134,9 @@ export class OverlayChecker {
       if (!isUp) continue;
       for (const { contact: known } of overlay.table.entries()) {
         const name = `${known.node}@${known.address}`;
-        if (!this.#realContacts.has(name))
+        if (!this.#realContacts.has(name)) {
           this.#report("K6", `${contact.node} has the nonexistent contact ${name}`);
+        }
         const { length } = overlay.table.bucketOf(known.id).entries;
         if (length > bucketSize) this.#report("K5", `a bucket has ${length} contacts`);
       }
@@ -160,8 +162,9 @@ export class OverlayChecker {
     if (event.queries > lookupQueriesMax) {
       this.#report("K3", `a lookup sent ${event.queries} queries`);
     }
-    if (event.elapsedMs > lookupTimeoutMs + 1)
+    if (event.elapsedMs > lookupTimeoutMs + 1) {
       this.#report("K3", `a lookup took ${event.elapsedMs} ms`);
+    }
   }
 
   #holds(process: OverlayProcess, { keyId, context }: AckedWrite): boolean {
