@@ -291,16 +291,19 @@ test("manifest: the lock file lists the optional packages of every platform", ()
   assert.deepEqual(findMissingPlatforms({}), []);
 });
 
-test("links: relative links must point to existing files", () => {
+test("links: relative links must point to existing files and headings", () => {
   const files = new Set(["README.md", "docs/wire.md", "docs", "docs/a b.md"]);
   const dead = (path: string, text: string): number[] =>
-    findDeadLinks(path, text, (file) => files.has(file)).map(({ line }) => line);
-  assert.deepEqual(dead("README.md", "[a](docs/wire.md#frames) [b](docs/) [c](#here)"), []);
+    findDeadLinks(path, text, (file) =>
+      files.has(file) ? "# Frames\n## Right `here`!" : undefined,
+    ).map(({ line }) => line);
+  assert.deepEqual(dead("README.md", "[a](docs/wire.md#frames) [b](docs/) [c](#right-here)"), []);
   assert.deepEqual(dead("docs/wire.md", "[a](../README.md) [b](wire.md) [c](/docs)"), []);
   assert.deepEqual(dead("README.md", "[a](https://a.example/b) [b](mailto:c@d)"), []);
   assert.deepEqual(dead("README.md", "[a](<docs/a%20b.md>)"), []);
   assert.deepEqual(dead("README.md", "```\n[a](gone.md)\n```\n`[a](gone.md)`"), []);
   assert.deepEqual(dead("README.md", "a\n[b](gone.md)\n\n[c]: docs/gone.md"), [2, 4]);
   assert.deepEqual(dead("README.md", '<img src="gone.png"> <a href="docs/wire.md">'), [1]);
+  assert.deepEqual(dead("README.md", "[a](docs/wire.md#gone)\n[b](#gone)"), [1, 2]);
   assert.deepEqual(dead("docs/wire.md", "[out](../../README.md)"), [1]);
 });

@@ -67,8 +67,13 @@ export function tidy(): Finding[] {
     ...findMissingPlatforms(lock),
     ...paths
       .filter((path) => path.endsWith(".md"))
-      .flatMap((path) => findDeadLinks(path, readFileSync(path, "utf8"), existsSync)),
+      .flatMap((path) => findDeadLinks(path, readFileSync(path, "utf8"), readPage)),
   ];
+}
+
+function readPage(path: string): string | undefined {
+  if (!existsSync(path)) return undefined;
+  return path.endsWith(".md") ? readFileSync(path, "utf8") : "";
 }
 
 function listFiles(folder: string): string[] {

@@ -1,26 +1,39 @@
 /**
- * Checks that relative links in Markdown pages point to existing files. External links are not
- * checked, because that would make the result depend on the network.
+ * Checks that relative links in Markdown pages point to existing files and headings. External links
+ * are not checked, because that would make the result depend on the network.
  */
 import type { Finding } from "./finding.ts";
 import { lineOf } from "./source-text.ts";
 
+/** `read` returns the text of a page, "" for any other path, or undefined if it is missing. */
 export function findDeadLinks(
   path: string,
   text: string,
-  exists: (path: string) => boolean,
+  read: (path: string) => string | undefined,
 ): Finding[] {
-  const prose = text.replace(/^(```|~~~)[^]*?^\1|`[^`\n]+`/gm, (code) =>
+  const prose = text.replace(/^ *(```|~~~)[^]*?^ *\1|`[^`\n]+`/gm, (code) =>
     code.replace(/[^\n]/g, " "),
   );
   const links = /\]\(\s*<?([^)\s>]+)|\b(?:href|src)="([^"]+)"|^\[[^\]]+\]:\s*(\S+)/gm;
   return [...prose.matchAll(links)].flatMap((match) => {
     const target = match[1] ?? match[2] ?? match[3] ?? "";
-    if (/^([a-z][a-z0-9+.-]*:|#)/i.test(target)) return [];
-    const file = resolve(path, decodeURIComponent(target.replace(/[?#].*$/, "")));
-    if (file !== undefined && exists(file)) return [];
+    if (/^[a-z][a-z0-9+.-]*:/i.test(target)) return [];
+    const [name = "", anchor] = target.split("#");
+    const file = name === "" ? path : resolve(path, decodeURIComponent(name));
+    const page = file === undefined ? undefined : read(file);
+    if (page !== undefined && (anchor === undefined || anchorsOf(page).includes(anchor))) return [];
     return [{ path, line: lineOf(text, match.index), message: `"${target}" does not exist` }];
   });
+}
+
+/** Returns the anchors that GitHub generates for the headings of a page. */
+function anchorsOf(page: string): string[] {
+  return [...page.matchAll(/^#+ (.*)$/gm)].map(([, heading]) =>
+    heading!
+      .toLowerCase()
+      .replace(/[^\w -]/g, "")
+      .replaceAll(" ", "-"),
+  );
 }
 
 function resolve(from: string, target: string): string | undefined {
