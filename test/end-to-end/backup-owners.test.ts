@@ -56,8 +56,12 @@ test("backup: includes a record that only one replica has, unless it reads a sin
   const dot = { high: 9, low: 9, epoch: 1, n: 1, kind: REGISTER, path: "" };
   const record = encodeRecord(putDelta(EMPTY_CONTEXT, { ...dot, payload: Uint8Array.of(0, 5) }));
   const records = [{ key, record }];
-  const answer = await client.copy(last, { kind: "merge-request", epoch: 1, records }, TIMEOUT_MS);
-  assert.equal(answer.kind, "merge-response");
+  const response = await client.copy(
+    last,
+    { kind: "merge-request", epoch: 1, records },
+    TIMEOUT_MS,
+  );
+  assert.equal(response.kind, "merge-response");
   assert.equal(keysIn((await backUp(client, "one")).manifest), 0);
   const { dir, manifest } = await backUp(client);
   assert.equal(keysIn(manifest), 1);
@@ -100,14 +104,14 @@ test("backup: rereads a partition from the start if its node restarts midway", a
   for (let i = 0; i < 30; i++) await put(host, `{same}${i}`, new Uint8Array(30_000));
   const client = await RemoteClient.connect(cluster.addresses);
   let restarts = 0;
-  const gateway = copyBackend(client, async (node, question, timeoutMs) => {
-    const isMidway = question.kind === "rows-request" && question.position.length > 0;
+  const gateway = copyBackend(client, async (node, request, timeoutMs) => {
+    const isMidway = request.kind === "rows-request" && request.position.length > 0;
     if (isMidway && restarts === 0) {
       restarts++;
       await cluster.nodes[0]!.stop();
       await cluster.startNode(0);
     }
-    return client.copy(node, question, timeoutMs);
+    return client.copy(node, request, timeoutMs);
   });
   const { manifest } = await backUp(gateway);
   assert.equal(restarts, 1);
@@ -150,12 +154,12 @@ test("backup: lost rows are listed even when the list of unreadable rows is full
   for (let i = 0; i < keys.length; i++) await put(client, `key ${i}`, Uint8Array.of(1));
   // Partitions are read in order, so the list is full before this key is reached.
   const lost = keys.find((key) => layout.partitioner.of(key) === 15)!;
-  const gateway = copyBackend(client, async (node, question, timeoutMs) => {
-    const answer = await client.copy(node, question, timeoutMs);
-    if (answer.kind !== "rows-response") return answer;
+  const gateway = copyBackend(client, async (node, request, timeoutMs) => {
+    const response = await client.copy(node, request, timeoutMs);
+    if (response.kind !== "rows-response") return response;
     const isBad = ({ key }: { readonly key: Key }): boolean => node === "n1" || key === lost;
-    const damaged = answer.records.filter(isBad).map(({ key }) => key);
-    return { ...answer, damaged, records: answer.records.filter((each) => !isBad(each)) };
+    const damaged = response.records.filter(isBad).map(({ key }) => key);
+    return { ...response, damaged, records: response.records.filter((each) => !isBad(each)) };
   });
   const { manifest } = await backUp(gateway);
   const { count, rows } = manifest.damaged;
@@ -179,11 +183,11 @@ test("backup: a value too large for the target cluster does not affect other rec
   const record = encodeRecord(putDelta(EMPTY_CONTEXT, { ...dot, payload }));
   const long = { key: keyOf("test", "{same}long"), record };
   // Simulate a source node with a larger `request.valueBytesMax`.
-  const gateway = copyBackend(source, async (node, question, timeoutMs) => {
-    const answer = await source.copy(node, question, timeoutMs);
-    if (answer.kind !== "rows-response" || answer.records.length === 0) return answer;
-    const isFirst = question.kind === "rows-request" && question.position.length === 0;
-    return isFirst ? { ...answer, records: [long, ...answer.records] } : answer;
+  const gateway = copyBackend(source, async (node, request, timeoutMs) => {
+    const response = await source.copy(node, request, timeoutMs);
+    if (response.kind !== "rows-response" || response.records.length === 0) return response;
+    const isFirst = request.kind === "rows-request" && request.position.length === 0;
+    return isFirst ? { ...response, records: [long, ...response.records] } : response;
   });
   const calls = new RetryingCalls(gateway, { timeoutMs: TIMEOUT_MS });
   await takeBackup(calls, writer, { ...PLAN, owners: "one" });
@@ -214,8 +218,8 @@ test("backup: no key is lost when partitions move during backup and restore", as
   const added: RunningNode[] = [];
   const add = async (id: string): Promise<void> => {
     const [port = 0] = await freePorts(1);
-    const asked = { join: [cluster.addresses[0]!], autoJoin: true, limits: QUICK_LIMITS };
-    added.push(await startNode({ id, listen: at(port), ...asked }));
+    const joinSettings = { join: [cluster.addresses[0]!], autoJoin: true, limits: QUICK_LIMITS };
+    added.push(await startNode({ id, listen: at(port), ...joinSettings }));
   };
   const isSettled = (): boolean => gateway.layout().change === undefined;
   try {

@@ -80,22 +80,22 @@ function restore(client: RemoteClient, dir: string): Promise<RestoreReport> {
   return restoreBackup(calls, dir, { onVerified: () => {}, onSent: () => {} });
 }
 
-type Asked = Pick<Backend, "submit">;
+type Submitter = Pick<Backend, "submit">;
 
 const LOCK = { mode: "cas", timeoutMs: 10_000 } as const;
 
-async function lock(gateway: Asked, name: string, owner: string): Promise<void> {
+async function lock(gateway: Submitter, name: string, owner: string): Promise<void> {
   const request = { ...LOCK, key: keyOf("locks", name), value: Buffer.from(owner) };
   const outcome = await done(gateway, { operation: "put", ...request });
   assert.equal(outcome.kind, "stored", JSON.stringify(outcome));
 }
 
-async function unlock(gateway: Asked, name: string): Promise<void> {
+async function unlock(gateway: Submitter, name: string): Promise<void> {
   const request = { ...LOCK, key: keyOf("locks", name) };
   assert.equal((await done(gateway, { operation: "delete", ...request })).kind, "deleted");
 }
 
-async function ownerOf(gateway: Asked, name: string): Promise<string | undefined> {
+async function ownerOf(gateway: Submitter, name: string): Promise<string | undefined> {
   const request = { ...LOCK, key: keyOf("locks", name) };
   const outcome = await done(gateway, { operation: "get", ...request });
   if (outcome.kind === "not-found") return undefined;
@@ -103,7 +103,7 @@ async function ownerOf(gateway: Asked, name: string): Promise<string | undefined
   return Buffer.from(outcome.siblings[0]!.value).toString();
 }
 
-async function lockMany(gateway: Asked, count: number): Promise<readonly string[]> {
+async function lockMany(gateway: Submitter, count: number): Promise<readonly string[]> {
   const names = Array.from({ length: count }, (_, number) => `lock ${number}`);
   for (let from = 0; from < count; from += 50) {
     const some = names.slice(from, from + 50);
@@ -166,13 +166,13 @@ test("backup: includes every register with one replica down, and reports a missi
       [nodeId("n2"), 0],
       [nodeId("n3"), 1],
     ]);
-    const gateway = copyBackend(client, async (node, question, timeoutMs) => {
-      const answer = await client.copy(node, question, timeoutMs);
-      if (answer.kind !== "register-keys-response") return answer;
-      const keys = answer.keys.filter(
+    const gateway = copyBackend(client, async (node, request, timeoutMs) => {
+      const response = await client.copy(node, request, timeoutMs);
+      if (response.kind !== "register-keys-response") return response;
+      const keys = response.keys.filter(
         (key) => key.charCodeAt(key.length - 1) % 2 === half.get(node),
       );
-      return { ...answer, keys };
+      return { ...response, keys };
     });
     assert.equal((await backUp(gateway)).registers, 200);
     await cluster.nodes[1]!.stop();
@@ -222,8 +222,8 @@ test("backup: no register is lost when partitions move", async () => {
     const { host } = cluster.nodes[0]!;
     const isSettled = (): boolean => host.layout().change === undefined;
     const [port = 0] = await freePorts(1);
-    const asked = { join: [cluster.addresses[0]!], autoJoin: true, limits: QUICK_LIMITS };
-    const added = await startNode({ id: "n4", listen: at(port), ...asked });
+    const joinSettings = { join: [cluster.addresses[0]!], autoJoin: true, limits: QUICK_LIMITS };
+    const added = await startNode({ id: "n4", listen: at(port), ...joinSettings });
     try {
       await until("the layout change has started", () => !isSettled());
       const during: Taken[] = [];
@@ -287,16 +287,16 @@ test("backup: an interrupted restore of registers can be repeated", async () => 
 test("backup: without registers, it writes version 1 and does not list keys for every partition", async () => {
   await withCluster({ settings: { partitions: 256 } }, async (client) => {
     await put(client, "ordinary", Uint8Array.of(1));
-    let questions = 0;
-    const gateway = copyBackend(client, (node, question, timeoutMs) => {
-      if (question.kind === "register-keys-request") questions++;
-      return client.copy(node, question, timeoutMs);
+    let requests = 0;
+    const gateway = copyBackend(client, (node, request, timeoutMs) => {
+      if (request.kind === "register-keys-request") requests++;
+      return client.copy(node, request, timeoutMs);
     });
     const { manifest } = await backUp(gateway);
     assert.equal(manifest.version, 1);
     assert.ok(manifest.partitions.every((partition) => !("registers" in partition)));
     // Four partitions are read concurrently.
-    assert.ok(questions <= 4 * 3, `${questions} questions`);
+    assert.ok(requests <= 4 * 3, `${requests} requests`);
   });
 });
 
@@ -306,9 +306,9 @@ test("backup: a register whose key also has a non-cas value is listed, and the r
     const key = keyOf("locks", "lock 7");
     const dot = { high: 9, low: 9, epoch: 1, n: 1, kind: REGISTER, path: "" };
     const record = encodeRecord(putDelta(EMPTY_CONTEXT, { ...dot, payload: Uint8Array.of(0, 5) }));
-    const question = { kind: "merge-request", epoch: 1, records: [{ key, record }] } as const;
+    const request = { kind: "merge-request", epoch: 1, records: [{ key, record }] } as const;
     for (const owner of client.layout().ownersOf(key)) {
-      assert.equal((await client.copy(owner, question, TIMEOUT_MS)).kind, "merge-response");
+      assert.equal((await client.copy(owner, request, TIMEOUT_MS)).kind, "merge-response");
     }
     const { manifest, registers } = await backUp(client);
     assert.deepEqual([registers, manifest.complete, manifest.damaged.count], [19, true, 1]);

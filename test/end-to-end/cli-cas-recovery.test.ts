@@ -8,7 +8,7 @@ import { connect, text } from "gramme/client";
 import { gramme } from "../support/cli.ts";
 import { LocalCluster } from "../support/local-cluster.ts";
 
-interface VotesDocument {
+interface RecoveryDocument {
   readonly id: string;
   readonly state: "up" | "down";
   readonly isRecovering: boolean;
@@ -25,9 +25,9 @@ test("cas-recovery: force requires --yes and keeps the surviving values", async 
   const cluster = await LocalCluster.start({ count: 5 });
   const store = await connect(cluster.addresses);
   const at = ["--node", cluster.addresses[0]!, "--timeout", "2000"];
-  const nodes = async (): Promise<readonly VotesDocument[]> => {
+  const nodes = async (): Promise<readonly RecoveryDocument[]> => {
     const { stdout } = await gramme(["cas-recovery", "status", "--json", ...at]);
-    return (JSON.parse(stdout) as { nodes: readonly VotesDocument[] }).nodes;
+    return (JSON.parse(stdout) as { nodes: readonly RecoveryDocument[] }).nodes;
   };
   try {
     const locks = store.bucket("locks", text, { mode: "cas" });
@@ -39,7 +39,7 @@ test("cas-recovery: force requires --yes and keeps the surviving values", async 
     for (const index of LOST) await cluster.nodes[index]!.stop();
     for (const index of LOST) await cluster.startNode(index);
     await cluster.connected();
-    let result: readonly VotesDocument[] = [];
+    let result: readonly RecoveryDocument[] = [];
     const areWaiting = (): boolean =>
       ["n4", "n5"].every((id) => {
         const { waits = [] } = result.find((node) => node.id === id) ?? {};

@@ -7,7 +7,7 @@ import { until } from "../support/local-cluster.ts";
 import { at, untilFree } from "../support/ports.ts";
 
 const WORKERS = 8;
-const ANSWER_WITHIN_MS = 1_000;
+const LATENCY_MS_MAX = 1_000;
 
 for (const victim of ["n0", "n1", "n2"]) {
   test(`cli: kill -9 of ${victim} under load: every read and write succeeds within a second`, async () => {
@@ -24,17 +24,14 @@ for (const victim of ["n0", "n1", "n2"]) {
         "the load continues",
         () => load.done > before + 2_000 || load.failures.length > 0,
       );
-      load.isOver = true;
+      load.isDone = true;
       await done;
       assert.deepEqual(load.failures, []);
-      assert.ok(
-        load.slowestMs <= ANSWER_WITHIN_MS,
-        `the slowest request took ${load.slowestMs} ms`,
-      );
+      assert.ok(load.slowestMs <= LATENCY_MS_MAX, `the slowest request took ${load.slowestMs} ms`);
       assert.match(dev.running.stderr, new RegExp(`gramme start --id ${victim} --listen`));
     } finally {
       // Stop the load on failure too, or it would run forever.
-      load.isOver = true;
+      load.isDone = true;
       await store.close();
       await dev.stop();
     }
@@ -43,7 +40,7 @@ for (const victim of ["n0", "n1", "n2"]) {
 
 /** Each worker writes its own keys and checks that it reads back every acknowledged write. */
 class Load {
-  isOver = false;
+  isDone = false;
   done = 0;
   slowestMs = 0;
   readonly failures: string[] = [];
@@ -55,12 +52,12 @@ class Load {
 
   async run(worker: number): Promise<void> {
     const bucket = this.#store.bucket("load", text);
-    for (let count = 1; !this.isOver; count++) {
+    for (let count = 1; !this.isDone; count++) {
       const key = `worker ${worker} key ${count % 50}`;
       await this.#timed(`put ${key}`, () => bucket.put(key, `${count}`));
       const read = await this.#timed(`get ${key}`, () => bucket.get(key));
-      if (read !== undefined && read.answer !== `${count}`) {
-        this.failures.push(`${key}: read ${read.answer} after ${count} was acknowledged`);
+      if (read !== undefined && read.result !== `${count}`) {
+        this.failures.push(`${key}: read ${read.result} after ${count} was acknowledged`);
       }
     }
   }
@@ -69,10 +66,10 @@ class Load {
   async #timed<T>(
     description: string,
     call: () => Promise<T>,
-  ): Promise<{ readonly answer: T } | undefined> {
+  ): Promise<{ readonly result: T } | undefined> {
     const startedAt = performance.now();
     try {
-      return { answer: await call() };
+      return { result: await call() };
     } catch (error) {
       this.failures.push(`${description}: ${String(error)}`);
       return undefined;

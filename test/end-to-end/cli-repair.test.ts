@@ -126,13 +126,13 @@ test("repair: reports unverified pairs with their reason and a nonzero exit code
 
     await cluster.stop(0);
     await cluster.stop(1);
-    for (const index of cluster.indices) harm(cluster.directory(index), valueOf(7));
+    for (const index of cluster.indices) corrupt(cluster.directory(index), valueOf(7));
     await cluster.startAll();
     const stuck = await run(cluster, ["repair", "--json"]);
     assert.equal(stuck.code, 6, `${stuck.stderr}${stuck.stdout}`);
-    const unproven = documentOf(stuck).pairsRemaining;
-    assert.equal(new Set(unproven.map(({ partition }) => partition)).size, 1);
-    assert.ok(unproven.length > 0 && unproven.every(({ state }) => state === "stuck"));
+    const unverified = documentOf(stuck).pairsRemaining;
+    assert.equal(new Set(unverified.map(({ partition }) => partition)).size, 1);
+    assert.ok(unverified.length > 0 && unverified.every(({ state }) => state === "stuck"));
     const read = await run(cluster, ["get", "k8", "--bucket", "load"]);
     assert.equal(read.stdout, `${valueOf(8)}\n`);
 
@@ -154,13 +154,13 @@ test("repair: continues after the command is interrupted", async () => {
   try {
     const node = ["--node", cluster.addresses[0]!];
     const watcher = RunningProcess.watch(["repair", ...node]);
-    const provenCount = async (): Promise<number> => (await cluster.status(0)).repair.verified;
-    const before = await provenCount();
+    const verifiedCount = async (): Promise<number> => (await cluster.status(0)).repair.verified;
+    const before = await verifiedCount();
     await new Promise((resolve) => setTimeout(resolve, 1_000));
     assert.equal(await watcher.stop("SIGINT"), 0, watcher.stderr);
     assert.match(watcher.stderr, /the repair continues in the background/);
     const end = performance.now() + 20_000;
-    while ((await provenCount()) <= before)
+    while ((await verifiedCount()) <= before)
       assert.ok(performance.now() < end, "the repair made no progress");
     const begun = await grammeJson(["repair", "--no-wait", ...node]);
     assert.equal(begun["requested"], 2048 * 6);
@@ -173,7 +173,7 @@ test("repair: continues after the command is interrupted", async () => {
 });
 
 /** Corrupts one byte of every occurrence of the value in the log. */
-function harm(directory: string, value: string): void {
+function corrupt(directory: string, value: string): void {
   let found = 0;
   for (const name of readdirSync(join(directory, "log"))) {
     const path = join(directory, "log", name);

@@ -72,7 +72,7 @@ test("members: a change is turned back, and what cannot be is refused by name", 
     );
     const plan = await cluster.layout(["plan", ...add]);
     assert.match(plan.stdout, /n3 +0 +12 +12 +0/);
-    assert.match(plan.stdout, /with --epoch 1$/m);
+    assert.match(plan.stdout, /with the same flags and --epoch 1$/m);
     // Nobody is there yet, so it waits.
     const begun = await cluster.layout(["apply", ...add, "--epoch", "1", "--no-wait"]);
     assert.match(begun.stdout, /changing to 4 nodes/);

@@ -12,14 +12,14 @@ import {
 } from "../../core/consensus/cas/admin.ts";
 import { CasRecoveryView } from "./cas-recovery-view.ts";
 
-const SILENCE = unavailable("it does not answer");
+const NO_RESPONSE = unavailable("it does not answer");
 const LOST: CasRecoveryReport = { ...EMPTY_CAS_RECOVERY_REPORT, isRecovering: true, partitions: 3 };
 
 /** Builds a view from the responses of n1, n2 and n3, in that order. */
 async function viewOf(
-  ...answers: readonly (CasRecoveryReport | CallFailure)[]
+  ...responses: readonly (CasRecoveryReport | CallFailure)[]
 ): Promise<CasRecoveryView> {
-  const ids = answers.map((_, index) => nodeId(`n${index + 1}`));
+  const ids = responses.map((_, index) => nodeId(`n${index + 1}`));
   const layout = planLayout(balancedPlacement, {
     epoch: 1,
     clusterId: "test",
@@ -29,7 +29,7 @@ async function viewOf(
   });
   assert.ok(layout instanceof Layout);
   const admin = (id: NodeId): Promise<CasRecoveryReport | CallFailure> => {
-    return Promise.resolve(answers[ids.indexOf(id)]!);
+    return Promise.resolve(responses[ids.indexOf(id)]!);
   };
   return CasRecoveryView.fetch(
     { layout: () => layout, admin: admin as RemoteClient["admin"] },
@@ -40,13 +40,25 @@ async function viewOf(
 
 test("cas recovery view: a node counts as recovered only when it reports so", async () => {
   const recovering = new Set(["n2"]);
-  const whole = async (
-    ...answers: readonly (CasRecoveryReport | CallFailure)[]
+  const hasRecovered = async (
+    ...responses: readonly (CasRecoveryReport | CallFailure)[]
   ): Promise<boolean> => {
-    return (await viewOf(...answers)).haveRecovered(recovering);
+    return (await viewOf(...responses)).haveRecovered(recovering);
   };
-  assert.equal(await whole(EMPTY_CAS_RECOVERY_REPORT, LOST, EMPTY_CAS_RECOVERY_REPORT), false);
-  assert.equal(await whole(EMPTY_CAS_RECOVERY_REPORT, SILENCE, EMPTY_CAS_RECOVERY_REPORT), false);
-  assert.equal(await whole(EMPTY_CAS_RECOVERY_REPORT, EMPTY_CAS_RECOVERY_REPORT, SILENCE), true);
-  assert.equal(await whole(EMPTY_CAS_RECOVERY_REPORT, EMPTY_CAS_RECOVERY_REPORT, LOST), false);
+  assert.equal(
+    await hasRecovered(EMPTY_CAS_RECOVERY_REPORT, LOST, EMPTY_CAS_RECOVERY_REPORT),
+    false,
+  );
+  assert.equal(
+    await hasRecovered(EMPTY_CAS_RECOVERY_REPORT, NO_RESPONSE, EMPTY_CAS_RECOVERY_REPORT),
+    false,
+  );
+  assert.equal(
+    await hasRecovered(EMPTY_CAS_RECOVERY_REPORT, EMPTY_CAS_RECOVERY_REPORT, NO_RESPONSE),
+    true,
+  );
+  assert.equal(
+    await hasRecovered(EMPTY_CAS_RECOVERY_REPORT, EMPTY_CAS_RECOVERY_REPORT, LOST),
+    false,
+  );
 });

@@ -202,7 +202,7 @@ function staleEpochError(expected: number, epoch: number): CommandError {
 function failureOf(
   response: Exclude<LayoutCommandResult, { kind: "agreed" }> | CallFailure,
 ): CommandError {
-  const view =
+  const hint =
     "check gramme layout 15 seconds after all voters are reachable; repeating the " +
     "command is safe";
   switch (response.kind) {
@@ -217,13 +217,13 @@ function failureOf(
       return new CommandError(
         EXIT.unknownOutcome,
         `${response.detail}; the change may have been committed`,
-        view,
+        hint,
       );
     default:
       return new CommandError(
         EXIT.unknownOutcome,
         "it is unknown whether the change was committed",
-        view,
+        hint,
       );
   }
 }

@@ -88,7 +88,7 @@ export class RepairRun {
     let progressedAt = performance.now();
     while (!this.#watch.isDone() && !this.#isEnded) {
       await sleep(POLL_INTERVAL_MS);
-      await this.#view();
+      await this.#poll();
       for (; done < this.requested - this.remaining; done++) progress.step(this.#extra);
       progress.update(this.#extra);
       const state = `${this.remaining} ${this.keysMoved} ${this.#isBuilding}`;
@@ -116,7 +116,7 @@ export class RepairRun {
     return this.nodes.some(({ remaining }) => "building" in remaining);
   }
 
-  async #view(): Promise<void> {
+  async #poll(): Promise<void> {
     const requested = this.#watch.nodes.filter(({ id }) => this.#runs.get(id)!.isStarted);
     const restarted: LayoutNode[] = [];
     for (const response of await this.#send("status", requested)) {

@@ -90,13 +90,13 @@ function activityBetween(
   if (now === undefined || before?.generation !== now.generation) return null;
   const { requests, residentBytes, keys, hints, openRequests } = now;
   const elapsedMs = now.uptimeMs - before.uptimeMs;
-  const formatRate = (counter: "reads" | "writes" | "failed"): number =>
+  const ratePerSecond = (counter: "reads" | "writes" | "failed"): number =>
     Math.round(((requests[counter] - before.requests[counter]) * 1_000) / elapsedMs);
   const durations = requests.durations.map((count, at) => count - before.requests.durations[at]!);
   return {
-    readsPerSecond: formatRate("reads"),
-    writesPerSecond: formatRate("writes"),
-    failedPerSecond: formatRate("failed"),
+    readsPerSecond: ratePerSecond("reads"),
+    writesPerSecond: ratePerSecond("writes"),
+    failedPerSecond: ratePerSecond("failed"),
     p50Ms: quantileMs(durations, 0.5),
     p99Ms: quantileMs(durations, 0.99),
     cpuShare: (now.cpuMs - before.cpuMs) / elapsedMs,

@@ -26,13 +26,13 @@ export async function withCluster<T>(
 }
 
 export async function connectToCluster(
-  parseAddresses: readonly string[],
+  addresses: readonly string[],
   timeoutMs: number | undefined,
   tls?: TlsFiles,
 ): Promise<RemoteClient> {
   try {
     const options = timeoutMs === undefined ? {} : { connectTimeoutMs: timeoutMs };
-    return await RemoteClient.connect(parseAddresses, { ...options, ...(tls && { tls }) });
+    return await RemoteClient.connect(addresses, { ...options, ...(tls && { tls }) });
   } catch (error) {
     if (!(error instanceof ConnectError)) throw error;
     const hint = "Check that the nodes are running (gramme dev), or set --node or GRAMME_NODE";

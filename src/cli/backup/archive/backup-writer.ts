@@ -198,10 +198,10 @@ async function syncDirectory(path: string): Promise<void> {
 function notEmptyError(path: string, names: readonly string[]): BackupError {
   const isBackup = names.includes(MANIFEST_NAME);
   const isIncomplete = !isBackup && names.some((name) => name.endsWith(UNFINISHED_SUFFIX));
-  const incomplete = isIncomplete
+  const otherProblem = isIncomplete
     ? "the directory contains an unfinished backup"
     : "the directory is not empty";
-  const problem = isBackup ? "the directory already contains a backup" : incomplete;
+  const problem = isBackup ? "the directory already contains a backup" : otherProblem;
   const hint = isIncomplete
     ? "remove it if no backup is running, or choose another directory"
     : "choose a new or empty directory";

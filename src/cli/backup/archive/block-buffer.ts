@@ -71,8 +71,6 @@ export class PartitionDigest {
 
   /** Returns 16 hexadecimal digits. */
   digest(): string {
-    return [this.#high, this.#low]
-      .map((incomplete) => incomplete.toString(16).padStart(8, "0"))
-      .join("");
+    return [this.#high, this.#low].map((word) => word.toString(16).padStart(8, "0")).join("");
   }
 }

@@ -58,8 +58,8 @@ export async function restoreBackup(
   const backup = await verifyBackup(dir, options.onVerified);
   const [first] = backup.damage;
   if (first !== undefined) {
-    const block = first.file === null ? `partition ${first.partition}` : first.file;
-    const cause = `${block}: ${first.problem}`;
+    const location = first.file === null ? `partition ${first.partition}` : first.file;
+    const cause = `${location}: ${first.problem}`;
     const message = `${dir}: the backup is corrupt, so nothing was restored: ${cause}`;
     throw new BackupError("damaged", message, "run gramme verify to list all corruption");
   }
