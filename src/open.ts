@@ -255,7 +255,7 @@ function rejectUnknownOptions(options: object, known: ReadonlySet<string>): void
 /**
  * Converts a startup error to a GrammeError. Any other error is a bug and is returned unchanged.
  */
-export function toOpenError(error: unknown): unknown {
+function toOpenError(error: unknown): unknown {
   if (error instanceof SettingsError) {
     const { message, hint, cause = error } = error;
     return new GrammeError("INVALID_ARGUMENT", message, { hint: capitalize(hint), cause });

@@ -2,7 +2,7 @@
 import { isTest, type Finding } from "./finding.ts";
 import { lineOf, type SourceText } from "./source-text.ts";
 
-export const COLUMNS_MAX = 100;
+const COLUMNS_MAX = 100;
 
 const VAGUE_NAMES = new Set("util utils helper helpers types manager common misc".split(" "));
 

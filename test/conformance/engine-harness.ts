@@ -61,7 +61,7 @@ export async function openHarness(
   };
 }
 
-export async function closed(instance: EngineUnderTest): Promise<void> {
+async function closed(instance: EngineUnderTest): Promise<void> {
   let isClosed = false;
   instance.engine.close(() => (isClosed = true));
   while (!isClosed) {

@@ -65,7 +65,7 @@ const PARTITIONS = 16;
 const OWNER_NAMES = ["a", "b", "c", "d", "e", "f", "g"];
 const OTHER_NAMES = ["x", "y", "z", "u", "v"];
 
-export class Member {
+class Member {
   readonly name: string;
   readonly node: Node;
   readonly events: CoreEvent[] = [];

@@ -103,13 +103,13 @@ export class ClusterLayoutView {
 }
 
 /** Counts partitions by stage: waiting, transferring, draining and moved. */
-export function countStages({ change }: Layout): readonly number[] {
+function countStages({ change }: Layout): readonly number[] {
   const stages = [0, 0, 0, 0];
   for (const stage of change?.stages ?? []) stages[stage]! += 1;
   return stages;
 }
 
-export function remainingPartitions(layout: Layout): number {
+function remainingPartitions(layout: Layout): number {
   const [waiting = 0, transferring = 0, draining = 0] = countStages(layout);
   return waiting + transferring + draining;
 }

@@ -155,7 +155,7 @@ export function toUserKey(key: Key): UserKey {
   return toBinary(text) === binary ? text : binaryToBytes(binary);
 }
 
-export function scanError({ failure }: ScanFailure): GrammeError {
+function scanError({ failure }: ScanFailure): GrammeError {
   const { code, detail, needed, got } = failure;
   const problem = `scan failed, needed ${needed}, got ${got}: ${detail}`;
   const hint = "Resume from the scan's cursor when those nodes are available";

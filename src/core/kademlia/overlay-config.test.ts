@@ -1,16 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RttEstimator } from "./rpc-table.ts";
-import {
-  type OverlayConfig,
-  CLUSTER_OVERLAY,
-  OPEN_OVERLAY,
-  overlayConfig,
-} from "./overlay-config.ts";
+import { type OverlayConfig, CLUSTER_OVERLAY, overlayConfig } from "./overlay-config.ts";
 
 test("overlay config: an error names the invalid field", () => {
   assert.deepEqual(overlayConfig({}), CLUSTER_OVERLAY);
-  assert.deepEqual(overlayConfig({}, OPEN_OVERLAY), OPEN_OVERLAY);
+  const defaults = { ...CLUSTER_OVERLAY, subnetContactsMax: 2 };
+  assert.deepEqual(overlayConfig({}, defaults), defaults);
   const cases = [
     [{ bucketSize: 0 }, /bucketSize must be an integer from 1 to 32, got 0/],
     [{ bucketSize: 2.5 }, /bucketSize/],

@@ -63,9 +63,6 @@ export const CLUSTER_OVERLAY: OverlayConfig = {
   recordBytesMax: 65_536,
 };
 
-/** Defaults for an overlay with untrusted nodes. */
-export const OPEN_OVERLAY: OverlayConfig = { ...CLUSTER_OVERLAY, subnetContactsMax: 2 };
-
 const BOUNDS: { readonly [Field in keyof OverlayConfig]: readonly [min: number, max: number] } = {
   bucketSize: [1, CONTACTS_MAX],
   subnetContactsMax: [1, CONTACTS_MAX],

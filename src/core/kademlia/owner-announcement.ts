@@ -52,7 +52,7 @@ export function encodeAnnouncement({ epoch, partitions, owners }: OwnerAnnouncem
   return writer.finish();
 }
 
-export function decodeAnnouncement(bytes: Uint8Array): OwnerAnnouncement | undefined {
+function decodeAnnouncement(bytes: Uint8Array): OwnerAnnouncement | undefined {
   const reader = new ByteReader(bytes);
   const epoch = reader.varint();
   const partitions = reader.varint();

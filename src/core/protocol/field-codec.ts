@@ -15,7 +15,7 @@ import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { decodeBinaryString, EMPTY_BYTES } from "../base/bytes.ts";
 import { utf8Decode, utf8Encode } from "../base/utf8.ts";
 
-export const NAME_BYTES_MAX = 64;
+const NAME_BYTES_MAX = 64;
 
 /** A lookup table with 1 for each byte that is allowed in a name. */
 const NAME_ALPHABET: Uint8Array = alphabetOf(

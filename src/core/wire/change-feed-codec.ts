@@ -36,7 +36,7 @@ export interface ChangeFeedResponse {
 
 export const FROM_NOW = 0;
 /** Larger than the longest key. */
-export const TOPIC_BYTES_MAX: number = 8 * 1024;
+const TOPIC_BYTES_MAX: number = 8 * 1024;
 
 export const CHANGE_FEED_REQUEST: MessageSchema<ChangeFeedRequest, FrameKind> = {
   code: FRAME_KIND.changeFeedRequest,

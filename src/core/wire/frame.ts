@@ -85,7 +85,7 @@ export const HANDSHAKE_FRAME_BYTES_MAX = 1024;
  * The highest allowed frame limit. The length is a u32, and engines cannot allocate much larger
  * arrays.
  */
-export const FRAME_BYTES_MAX: number = 2 ** 31 - 1;
+const FRAME_BYTES_MAX: number = 2 ** 31 - 1;
 /**
  * The space that the frame limit allows beyond the largest value. It fits a key and context, a
  * whole layout, or a status.

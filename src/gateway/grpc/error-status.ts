@@ -14,7 +14,7 @@ import { type ErrorCode, GrammeError } from "../../client/request/gramme-error.t
 import { WrongNodeKindError } from "../backend/gateway-backend.ts";
 import { type Failure, FailureSchema } from "./generated/gramme/v1/call_pb.ts";
 
-export const STATUS_OF: { readonly [Name in ErrorCode]: Code } = {
+const STATUS_OF: { readonly [Name in ErrorCode]: Code } = {
   INVALID_REQUEST: Code.InvalidArgument,
   INVALID_ARGUMENT: Code.InvalidArgument,
   CONTEXT_INVALID: Code.InvalidArgument,

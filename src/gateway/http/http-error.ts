@@ -20,7 +20,6 @@ export type HttpErrorCode =
   | "METHOD_NOT_ALLOWED"
   | "NOT_JSON"
   | "MALFORMED"
-  | "TOO_SLOW"
   | "WRONG_HOST"
   | "INTERNAL";
 
@@ -34,7 +33,6 @@ export const STATUS_OF: { readonly [Code in HttpErrorCode]: number } = {
   NOT_FOUND: 404,
   NO_SUCH_ROUTE: 404,
   METHOD_NOT_ALLOWED: 405,
-  TOO_SLOW: 408,
   TOO_MANY_SIBLINGS: 409,
   WRONG_TYPE: 409,
   NOT_A_NUMBER: 409,

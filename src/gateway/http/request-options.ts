@@ -14,8 +14,8 @@ import type { WireMode } from "../backend/gateway-backend.ts";
 import { HttpError } from "./http-error.ts";
 import type { RouteRequest, RouteParameter } from "./route.ts";
 
-export const CONTEXT_HEADER = "gramme-context";
-export const RECEIPT_HEADER = "gramme-receipt";
+const CONTEXT_HEADER = "gramme-context";
+const RECEIPT_HEADER = "gramme-receipt";
 
 const MODES: readonly WireMode[] = ["overwrite", "siblings", "lww", "cas"];
 const LEVELS = ["one", "quorum", "all"];

@@ -29,7 +29,7 @@ export interface ReplySink {
  * The placeholder for one command's reply. It receives the store's result directly, which avoids a
  * promise per command.
  */
-export class ReplySlot implements ResultHandler<RespReply> {
+class ReplySlot implements ResultHandler<RespReply> {
   readonly isSuppressed: boolean;
   /** The start time of an asynchronous command that counts toward the concurrency limit. */
   readonly startedAt: number | undefined;

@@ -86,7 +86,7 @@ export function valueOf(dot: Dot): string {
   return utf8Decode(registerValue(dot)) ?? "(not text)";
 }
 
-export function isLive(record: CausalRecord, dot: Dot): boolean {
+function isLive(record: CausalRecord, dot: Dot): boolean {
   return record.dots.some((live) => sameDot(live, dot));
 }
 

@@ -15,7 +15,7 @@ export interface WallClockOptions {
   readonly driftPpm: number;
 }
 
-export const EXACT_WALL_CLOCK: WallClockOptions = { offsetMs: 0, driftPpm: 0 };
+const EXACT_WALL_CLOCK: WallClockOptions = { offsetMs: 0, driftPpm: 0 };
 
 export class WallClock {
   #offsetMs: number;

@@ -27,7 +27,7 @@ interface SessionInternals {
 }
 
 /** A duplicated acknowledgement counts as two replicas. */
-export function duplicateAcksCounted(): Undo {
+function duplicateAcksCounted(): Undo {
   const counts = new WeakMap<QuorumTracker, number>();
   const accept = patchMethod(
     QuorumTracker.prototype,

@@ -10,8 +10,6 @@
  */
 import type { RunResult } from "./run.ts";
 
-export const DETERMINISM_RULE = "the same seed gives the same trace, event for event";
-
 /** Describes the differences between two runs of one seed. The list is empty if they match. */
 export function differencesBetween(first: RunResult, second: RunResult): readonly string[] {
   if (first.traceHash === second.traceHash && first.events === second.events) return [];

@@ -92,9 +92,9 @@ export const REQUIRED_EVENTS: readonly EventName[] = [
 ];
 
 /** The number of seeds from which a sweep also requires events that need several faults at once. */
-export const RARE_COVERAGE_SEEDS_MIN = 2_000;
+const RARE_COVERAGE_SEEDS_MIN = 2_000;
 
-export const RARE_EVENTS: readonly EventName[] = [
+const RARE_EVENTS: readonly EventName[] = [
   "epoch-allocated/context-ahead",
   "message-dropped/expired",
   "log-torn",

@@ -55,7 +55,7 @@ export function transcript(sink: (line: string) => void, filter = ""): Observer 
   };
 }
 
-export function describeRecord(record: CausalRecord): string {
+function describeRecord(record: CausalRecord): string {
   const dots = record.dots.map((dot) => {
     const value = utf8Decode(registerValue(dot)) ?? "(bytes)";
     return `${formatActor(dot)}#${dot.n} ${value}`;

@@ -20,7 +20,7 @@ import type { Key } from "../../../core/model/ring/key.ts";
 import type { KeyRecord } from "../../../core/wire/bulk-codec.ts";
 import { type BlockSink, BlockBuffer, type PartitionDigest } from "./block-buffer.ts";
 
-export const BUFFERED_BYTES_MAX: number = 64 * 1024 * 1024;
+const BUFFERED_BYTES_MAX: number = 64 * 1024 * 1024;
 
 export class PartitionCopy {
   readonly partition: number;

@@ -32,7 +32,7 @@ import { EPOCH_MAX } from "../../model/causality/actor.ts";
 import { STORE_ID_BYTES, type StoreMark } from "../../storage/store-mark.ts";
 import type { NodeIdentity } from "./identity.ts";
 
-export const IDENTITY_VERSION = 3;
+const IDENTITY_VERSION = 3;
 /** An upper bound on the size of a copy. A longer file is invalid. */
 export const IDENTITY_BYTES_MAX: number = 4096;
 

@@ -25,7 +25,7 @@ import {
 import { PartitionCursor } from "../../storage/partition-cursor.ts";
 import type { RowStore } from "./row-store.ts";
 
-export const LAYOUT_PARTITION: number = 2 * PARTITION_COUNT_MAX + 1;
+const LAYOUT_PARTITION: number = 2 * PARTITION_COUNT_MAX + 1;
 /** The first write token of this module. Tombstone GC uses the range below it. */
 export const LAYOUT_TOKENS_MIN: number = 2 ** 52 + 2 ** 51;
 const SCAN_BATCH_ROWS = 256;

@@ -36,7 +36,7 @@ import {
 } from "../paxos/acceptor-state.ts";
 
 export const ACCEPTOR_PARTITION_BASE: number = 3 * PARTITION_COUNT_MAX;
-export const VOTER_REGISTRY_PARTITION: number = 2 * PARTITION_COUNT_MAX + 2;
+const VOTER_REGISTRY_PARTITION: number = 2 * PARTITION_COUNT_MAX + 2;
 /** The first write token of this module. Layout rows use the range below it. */
 export const CAS_TOKENS_MIN: number = 2 ** 52 + 2 ** 51 + 2 ** 50;
 

@@ -80,7 +80,7 @@ export const REPLICAS_MAX = 16;
 /** The limit on old plus new owners of a moving partition (see `checkHolders`). */
 const HOLDERS_MAX = 31;
 export const WEIGHT_MAX = 1_000_000;
-export const REMOVED_MAX = 16_384;
+const REMOVED_MAX = 16_384;
 
 export class Layout implements LayoutData {
   readonly epoch: number;

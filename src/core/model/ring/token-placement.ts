@@ -30,7 +30,7 @@ const NODES = 0x400;
 export type TokenWalk = (tokens: Float64Array, position: number) => Iterable<number>;
 
 /** Returns the index of the first token at or after the position, or `high` if there is none. */
-export function firstTokenFrom(
+function firstTokenFrom(
   tokens: Float64Array,
   position: number,
   low: number = 0,
@@ -49,11 +49,7 @@ export function firstTokenFrom(
  * tokens each. A non-default count becomes part of the strategy name and thus of the layout, so
  * that later changes use the same count.
  */
-export function tokenPlacement(
-  kind: string,
-  walk: TokenWalk,
-  tokensPerNode: number,
-): PlacementStrategy {
+function tokenPlacement(kind: string, walk: TokenWalk, tokensPerNode: number): PlacementStrategy {
   assert(
     Number.isInteger(tokensPerNode) && tokensPerNode > 0,
     "a node must have at least one token",

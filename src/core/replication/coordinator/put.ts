@@ -258,7 +258,7 @@ export class PutOperation extends CoordinatorOperation {
 }
 
 /** Returns the context that a put replaces, both in `current` and on other replicas. */
-export function coveredBy(
+function coveredBy(
   mode: BucketMode,
   current: CausalRecord,
   context: CausalContext | undefined,

@@ -18,7 +18,7 @@ export interface MemberNetworkOptions {
   readonly duplicateRate: number;
 }
 
-export const HEALTHY_NETWORK: MemberNetworkOptions = {
+const HEALTHY_NETWORK: MemberNetworkOptions = {
   delayMs: 0.25,
   delayMsMean: 0.5,
   lossRate: 0,
