@@ -33,8 +33,9 @@ export class ChaosCluster {
   static skipReason(): string | undefined {
     const { platform } = process;
     if (platform !== "linux") return `network namespaces require Linux, not ${platform}`;
-    if (process.getuid?.() !== 0)
+    if (process.getuid?.() !== 0) {
       return "creating network namespaces and mounting disks requires root";
+    }
     try {
       new ChaosCluster().close();
       return undefined;

@@ -148,8 +148,9 @@ class ChaosRun {
     this.#cluster.startAll();
     const healedAt = this.#now();
     const disconnected = await this.#untilConnected(HEAL_WITHIN_MS);
-    if (disconnected !== undefined)
+    if (disconnected !== undefined) {
       this.#problems.push(`L1: the cluster did not heal in time: ${disconnected}`);
+    }
     this.#log.record("healed", { afterMs: Math.round(this.#now() - healedAt) });
     // Earlier requests may still fail, and this machine may not sustain the full load.
     await this.#pace(WORKERS_MEASURED, THINK_MS);
@@ -185,8 +186,9 @@ class ChaosRun {
       return client.command({ kind: "read-all", keys, withinMs: READ_WITHIN_MS });
     });
     for (const { unread = [] } of await Promise.all(shares)) {
-      for (const { key, reason } of unread)
+      for (const { key, reason } of unread) {
         this.#problems.push(`L1: ${key} cannot be read: ${reason}`);
+      }
     }
   }
 

@@ -15,8 +15,9 @@ const SEED = Number(process.env["CHAOS_SEED"] ?? process.pid);
 /** Few enough packets to fit in the socket buffer of a receiver that gets no CPU time. */
 const SENT = 150;
 
-for (const name of ChaosCluster.removeStale())
+for (const name of ChaosCluster.removeStale()) {
   console.log(`removed ${name}, left behind by an earlier run`);
+}
 const skip = ChaosCluster.skipReason() ?? false;
 
 test("chaos network: cuts, degrades and restores one direction of a link", { skip }, async () => {

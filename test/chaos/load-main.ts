@@ -132,8 +132,8 @@ async function readKey(key: Key, until: number): Promise<string | undefined> {
   const levels = { r: all, pr: all, w: 1, pw: 1 };
   const request = clientRequest({ operation: "get", key, mode, ...levels });
   for (;;) {
-    const pending = { key, request, value: undefined, mayRetry: false };
-    const outcome = await load.execute(`${settings.client}.reader`, pending);
+    const read = { key, request, value: undefined, mayRetry: false };
+    const outcome = await load.execute(`${settings.client}.reader`, read);
     if (outcome.kind !== "failed") return undefined;
     if (now() > until) return `${outcome.code}: ${outcome.detail}`;
     await sleep(50);

@@ -8,7 +8,7 @@ const PROGRAM = fileURLToPath(new URL("load-main.js", import.meta.url));
 
 export class LoadProcess {
   readonly #child: ChildProcess;
-  readonly #awaited: ((pending: LoadResponse) => void)[] = [];
+  readonly #awaited: ((response: LoadResponse) => void)[] = [];
   #stderr = "";
   #ended: LoadResponse | undefined = undefined;
 
@@ -26,7 +26,7 @@ export class LoadProcess {
       env: childEnvironment(),
     });
     this.#child.stderr!.setEncoding("utf8").on("data", (text: string) => (this.#stderr += text));
-    this.#child.on("message", (pending: LoadResponse) => this.#awaited.shift()?.(pending));
+    this.#child.on("message", (response: LoadResponse) => this.#awaited.shift()?.(response));
     this.#child.once("exit", (code) => {
       this.#ended = { problem: `a client process exited with ${code}: ${this.#stderr}` };
       for (const response of this.#awaited.splice(0)) response(this.#ended);

@@ -11,8 +11,8 @@
  * A write that did not fail is entitled to replace a value in two cases:
  *
  *     with a context     the context was returned together with that value, by a get or its put
- *     blind              it is not a put in a bucket that keeps siblings, it did not complete before
- *                        the value's put began, and its returned context, if known, covers the value
+ *     blind              it is not a put in a siblings bucket, it did not complete before the
+ *                        value's put began, and its returned context, if known, covers the value
  *
  * The dot of a value is not known here, but the context returned by its put covers that dot. Any
  * context that includes that context has therefore seen the value.

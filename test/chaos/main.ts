@@ -18,8 +18,9 @@ const { values } = parseArgs({
   },
 });
 
-for (const name of ChaosCluster.removeStale())
+for (const name of ChaosCluster.removeStale()) {
   console.log(`removed ${name}, left behind by an earlier run`);
+}
 const reason = ChaosCluster.skipReason();
 if (reason === undefined) await main();
 else console.log(`skipped: ${reason}`);

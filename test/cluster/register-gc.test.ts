@@ -39,8 +39,9 @@ test("register GC: a retried put is recognized during the grace period and never
   assert.equal(kindOrCode(put(cluster, 1, { since })), "stored");
   cluster.runFor(graceMs + SOON_MS);
   assert.deepEqual(holders(cluster), []);
-  for (const at of OWNERS)
+  for (const at of OWNERS) {
     assert.equal(kindOrCode(put(cluster, 1, { since, at })), "OUTCOME_UNKNOWN");
+  }
   // Any other put that started before the collected deletion is also reported as unknown.
   assert.equal(kindOrCode(put(cluster, 9, { since: 1 })), "OUTCOME_UNKNOWN");
   assert.deepEqual(valuesOf(cluster.get("b", { mode: "cas" })), []);

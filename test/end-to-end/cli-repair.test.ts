@@ -160,8 +160,9 @@ test("repair: continues after the command is interrupted", async () => {
     assert.equal(await watcher.stop("SIGINT"), 0, watcher.stderr);
     assert.match(watcher.stderr, /the repair continues in the background/);
     const end = performance.now() + 20_000;
-    while ((await verifiedCount()) <= before)
+    while ((await verifiedCount()) <= before) {
       assert.ok(performance.now() < end, "the repair made no progress");
+    }
     const begun = await grammeJson(["repair", "--no-wait", ...node]);
     assert.equal(begun["requested"], 2048 * 6);
     const short = await gramme(["repair", "--wait", "300", ...node]);

@@ -107,8 +107,9 @@ test("elastic: a late, duplicated first page causes no rows to be skipped", () =
   sim.observe({
     onSend: (_from, _to, message) => {
       if (message.kind !== "rebalance" || message.payload.kind !== "rows-response") return;
-      if (firstPageKeys.length === 0)
+      if (firstPageKeys.length === 0) {
         firstPageKeys.push(...message.payload.rows.map(({ key }) => key));
+      }
     },
     onEvent: (node, event) => {
       if (event.kind !== "partition-received") return;

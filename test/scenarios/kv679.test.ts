@@ -118,8 +118,9 @@ for (const [bug, names] of Object.entries({
   test(`kv679 scenarios fail with the injected bug ${bug}`, () => {
     const undo = INJECTED_BUGS.get(bug)!.apply();
     try {
-      for (const name of names)
+      for (const name of names) {
         assert.throws(SCENARIOS[name], `kv679_${name} passed despite the bug`);
+      }
     } finally {
       undo();
     }
