@@ -1,15 +1,15 @@
 /**
- * What a cluster reaches of what it could: three nodes and a client on this machine, N=3, R=W=2,
- * memory engine, against the same fan-out of the same messages without any logic (`fan-out.ts`),
- * and against the bare sockets under that.
+ * Measures cluster throughput: three nodes and a client on this machine, N=3, R=W=2, memory engine.
+ * It is compared with the ceiling, which is the same message fan-out without database logic
+ * (`fan-out.ts`), and with the raw sockets.
  *
  *     for every cell    round 1   cluster, ceiling, sockets
  *                       round 2   sockets, ceiling, cluster      …
  *
- * They are measured in turns, so that whatever else the machine does meets all; the ratio is the
- * result, the operations a second are those of this machine and hour. A cell without failures only:
- * an operation that failed is not fast. For the mixed load the ceiling is computed from those of
- * its halves: half the operations take a put's time, half a get's.
+ * The measurements alternate so that other load on the machine affects all of them. The ratio is
+ * the result; absolute rates depend on the machine and its load. A failed operation aborts the run,
+ * because it must not count as throughput. The ceiling of the mixed load is computed: half of the
+ * operations take as long as a put, and half as long as a get.
  */
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
@@ -28,11 +28,11 @@ export interface ClusterCell {
   readonly valueBytes: number;
   readonly inFlight: number;
   readonly operationsPerSecond: Measured;
-  /** The same messages, decoded and encoded, and nothing else. */
+  /** Rate when the same messages are only decoded and encoded. */
   readonly ceilingPerSecond: Measured;
-  /** The same bytes, moved and not looked at. */
+  /** Rate when the same bytes are moved without decoding. */
   readonly socketsPerSecond: Measured;
-  /** Of the ceiling: median over median. */
+  /** Median cluster rate divided by median ceiling rate. */
   readonly ratio: number;
   readonly p50Ms: number;
   readonly p99Ms: number;
@@ -46,9 +46,9 @@ export interface Load {
 
 const VALUE_BYTES = [100, 1_024];
 const IN_FLIGHT = [1, 64, 256];
-/** As long for the cluster as for the fan-out. */
+/** The cluster and the fan-out warm up for the same time. */
 const WARM_UP_SECONDS = 1;
-/** Nodes live through all cells; the first ones shall not pay for the compiling of their code. */
+/** All cells use the same nodes, so the first cells must not pay for JIT compilation. */
 const FIRST_WARM_UP_SECONDS = 4;
 const KEYS = 5_000;
 const CHILD_TIMEOUT_MS = 120_000;
@@ -107,7 +107,7 @@ function summary(cell: ClusterCell): string {
   return `${description}: ${rate} ops/s, ${ratio.toFixed(2)} of the ceiling`;
 }
 
-/** The three operations at one size and one number in flight. */
+/** Measures put, get and mixed loads at one value size and concurrency. */
 async function measureCells(
   addresses: readonly string[],
   cell: ClusterPlan & { readonly valueBytes: number; readonly inFlight: number },

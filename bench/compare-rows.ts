@@ -1,6 +1,6 @@
 /**
- * Whether all owners of every key hold the same bytes, read from the nodes themselves, partition by
- * partition, as a backup reads them.
+ * Checks that all replicas of every key store the same bytes. It reads each partition directly from
+ * the nodes, as a backup does.
  */
 import type { RemoteClient } from "#src/client/remote/remote-client.ts";
 import type { Key } from "#src/core/model/ring/key.ts";
@@ -9,7 +9,7 @@ import { partitionRows } from "../test/support/partition-rows.ts";
 
 export interface RowComparison {
   readonly keys: number;
-  /** Keys that an owner lacks, cannot read, or holds otherwise than another. */
+  /** Keys that are missing, unreadable or different on some replica. */
   readonly differing: number;
 }
 
@@ -30,7 +30,7 @@ export async function compareRows(client: RemoteClient): Promise<RowComparison> 
   return { keys, differing };
 }
 
-/** The records of a node, as text that can be compared; of a row that it cannot read, nothing. */
+/** Returns a node's records as comparable strings. A damaged row maps to `undefined`. */
 async function copyOf(
   client: RemoteClient,
   node: NodeId,

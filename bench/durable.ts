@@ -1,8 +1,8 @@
 /**
- * What durability costs a cluster: quorum puts of three nodes that sync every write to the log
- * engine before it counts, against the same three nodes in memory, in turns.
+ * Measures the cost of durability. It alternates quorum puts between three nodes that sync every
+ * write to the log engine before acknowledging it, and three in-memory nodes.
  *
- * All three share one device and two cores here; in a real cluster each has its own.
+ * The nodes share one device and this machine's cores. In production each node has its own.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -16,7 +16,7 @@ export interface DurableCell {
   readonly inFlight: number;
   readonly durablePerSecond: Measured;
   readonly memoryPerSecond: Measured;
-  /** Of the rate in memory: median over median. */
+  /** Median durable rate divided by median in-memory rate. */
   readonly ratio: number;
   readonly p50Ms: number;
   readonly p99Ms: number;

@@ -1,6 +1,6 @@
 /**
- * What the doors are measured against, as a process: `node:http` and `@grpc/grpc-js`, answering the
- * same requests with messages of the same kind, and with no store behind them.
+ * The baseline process for the gateway benchmark. Plain `node:http` and `@grpc/grpc-js` servers
+ * respond to the same requests with the same message types, without a store.
  */
 import { createServer } from "node:http";
 import { create, type DescMethodUnary, fromBinary, toBinary } from "@bufbuild/protobuf";
@@ -20,8 +20,8 @@ createServer((request, response) => {
 }).listen(httpPort, "127.0.0.1");
 
 const grpc = new Server();
-answer(KV.method.get, { values: [value], context, receipt });
-answer(KV.method.put, { context, receipt });
+registerMethod(KV.method.get, { values: [value], context, receipt });
+registerMethod(KV.method.put, { context, receipt });
 grpc.bindAsync(`127.0.0.1:${grpcPort}`, ServerCredentials.createInsecure(), () => process.send!(0));
 process.on("message", () => {
   const { user, system } = process.cpuUsage();
@@ -29,7 +29,10 @@ process.on("message", () => {
 });
 process.once("disconnect", () => process.exit());
 
-function answer({ name, input, output }: DescMethodUnary, result: Record<string, unknown>): void {
+function registerMethod(
+  { name, input, output }: DescMethodUnary,
+  result: Record<string, unknown>,
+): void {
   grpc.register(
     `/${KV.typeName}/${name}`,
     (_call: unknown, done: sendUnaryData<typeof result>) => done(null, result),

@@ -1,7 +1,7 @@
 /**
- * The frames of the two ceilings: those of real messages with a real record in them. *Coded* ones
- * are decoded where they arrive and encoded where they leave, by the codec of the product. *Copied*
- * ones were encoded once: only their number is written anew, and read.
+ * Frames for the two ceilings: real messages that contain a real record. `coded` frames are encoded
+ * and decoded with the production codec. `copied` frames are encoded once, and only their request
+ * id is rewritten and read.
  */
 import { createConnection, type Socket } from "node:net";
 import { assert } from "#src/core/base/assert.ts";
@@ -30,25 +30,25 @@ import type { FrameSocket } from "#src/net/tcp/frame-socket.ts";
 
 export type FanOutOperation = "put" | "get";
 
-/** Of the client, where nodes say their own index. */
+/** The index that the client sends in its handshake. Nodes send their own index. */
 export const CLIENT_INDEX = 255;
 export const NODE_COUNT = 3;
 export const FRAME_LIMIT: number = 64 * 1024 * 1024;
 
-/** Where every frame here carries its number: behind length and kind. */
+/** Offset of the request id in every frame used here, after the length and kind. */
 const ID_OFFSET = 5;
 const WRITTEN_MS = 1_700_000_000_000;
 
 export type Coding = "copied" | "coded";
 
-/** What is said at each of the four places of a fan-out, by number. */
+/** Builds the message for one of the four hops of a fan-out, given a request id. */
 type FrameSpec = (id: number) => Message;
 
 export class FanOutFrames {
-  readonly ask: Frame;
-  readonly toOwner: Frame;
-  readonly fromOwner: Frame;
-  readonly answer: Frame;
+  readonly request: Frame;
+  readonly toReplica: Frame;
+  readonly fromReplica: Frame;
+  readonly response: Frame;
   readonly #coding: Coding;
 
   constructor(operation: FanOutOperation, valueBytes: number, coding: Coding) {
@@ -79,12 +79,12 @@ export class FanOutFrames {
     const request = clientRequest(
       isPut ? { operation, key, timeoutMs, value } : { operation, key, timeoutMs },
     );
-    this.ask = new Frame((id) => forwardRequest({ ...request, id }));
-    this.toOwner = new Frame((id) =>
+    this.request = new Frame((id) => forwardRequest({ ...request, id }));
+    this.toReplica = new Frame((id) =>
       isPut ? write(id, 1, 0, timeoutMs, key, delta) : read(id, 1, timeoutMs, key, digest),
     );
-    this.fromOwner = new Frame((id) => (isPut ? writeAck(id) : digestMatch(id)));
-    this.answer = new Frame((id) => forwardResponse(id, isPut ? stored : found));
+    this.fromReplica = new Frame((id) => (isPut ? writeAck(id) : digestMatch(id)));
+    this.response = new Frame((id) => forwardResponse(id, isPut ? stored : found));
   }
 
   send(frames: FrameSocket, frame: Frame, id: number): void {
@@ -95,12 +95,12 @@ export class FanOutFrames {
     writer.patchU32(start + ID_OFFSET + 4, id);
   }
 
-  /** The number in the body of a frame. It is small: its upper half is zero. */
+  /** Returns the request id in a frame body. Ids are small, so the upper 32 bits are zero. */
   idOf(kind: number, bytes: Uint8Array, start: number, end: number): number {
     if (this.#coding === "copied") return new ByteReader(bytes, start + 4, start + 8).i32();
     const message = decodeMessage(kind, bytes, start, end);
     if (message?.kind === "forward-request") return message.request.id;
-    assert(message !== undefined && "id" in message, `a strange frame of kind ${kind}`);
+    assert(message !== undefined && "id" in message, `unexpected frame of kind ${kind}`);
     return message.id;
   }
 }
@@ -124,7 +124,7 @@ export function connected(port: number): Promise<Socket> {
   });
 }
 
-/** The first frame of a connection says who dialled it. */
-export function introduce(frames: FrameSocket, index: number): void {
+/** Sends the first frame of a connection, which identifies the side that dialed. */
+export function sendHandshake(frames: FrameSocket, index: number): void {
   frames.writer.raw(new Uint8Array([0, 0, 0, 2, FRAME_KIND.handshake, index]));
 }

@@ -1,6 +1,6 @@
 /**
- * A node of the ceiling, in a process of its own: it passes frames on and answers, and knows
- * nothing. The process that forked it tells it the ports of all three, and asks for its CPU time.
+ * One node of the ceiling, run as a child process. It forwards frames and responds, but stores
+ * nothing. The parent sends it the ports of all three nodes and queries its CPU time.
  */
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { FRAME_KIND } from "#src/core/wire/frame.ts";
@@ -15,30 +15,30 @@ import {
   NODE_COUNT,
   connected,
   FanOutFrames,
-  introduce,
+  sendHandshake,
 } from "./fan-out-frames.ts";
 
-/** What stands at the coordinator for an operation: who asked, and how many answers are to come. */
+/** Coordinator state of one operation: the client and the number of outstanding responses. */
 class Slot {
   client: FrameSocket | undefined = undefined;
-  askId = 0;
+  requestId = 0;
   expected = 0;
   isAnswered = false;
 }
 
 class FanOutNode {
   readonly #frames: FanOutFrames;
-  readonly #ownersAsked: number;
+  readonly #replicaCount: number;
   readonly #socketEnv: SocketEnv = { tick: new Tick(), pool: new WriterPool() };
   readonly #peers: FrameSocket[] = [];
   readonly #slots: Slot[] = [];
   readonly #free: number[] = [];
-  /** Which peer a read asks: one and the other in turn. */
+  /** The peer that receives the next read. Reads alternate between the two peers. */
   #next = 0;
 
   constructor(operation: FanOutOperation, valueBytes: number, coding: Coding) {
     this.#frames = new FanOutFrames(operation, valueBytes, coding);
-    this.#ownersAsked = operation === "put" ? NODE_COUNT - 1 : 1;
+    this.#replicaCount = operation === "put" ? NODE_COUNT - 1 : 1;
   }
 
   get peerCount(): number {
@@ -61,7 +61,7 @@ class FanOutNode {
   async dial(port: number, index: number): Promise<void> {
     const frames = new FrameSocket(await connected(port), IGNORING, this.#socketEnv);
     frames.reader.limit = FRAME_LIMIT;
-    introduce(frames, index);
+    sendHandshake(frames, index);
     this.#join(frames);
   }
 
@@ -72,8 +72,8 @@ class FanOutNode {
       onFrame: (kind, bytes, start, end) => {
         const id = this.#frames.idOf(kind, bytes, start, end);
         if (kind === FRAME_KIND.writeAck || kind === FRAME_KIND.digestMatch) {
-          this.#onOwnerAnswered(id);
-        } else this.#frames.send(peer, this.#frames.fromOwner, id);
+          this.#onReplicaResponse(id);
+        } else this.#frames.send(peer, this.#frames.fromReplica, id);
         return true;
       },
     };
@@ -83,30 +83,30 @@ class FanOutNode {
     return {
       ...IGNORING,
       onFrame: (kind, bytes, start, end) => {
-        this.#onAsk(client, this.#frames.idOf(kind, bytes, start, end));
+        this.#onRequest(client, this.#frames.idOf(kind, bytes, start, end));
         return true;
       },
     };
   }
 
-  #onAsk(client: FrameSocket, askId: number): void {
+  #onRequest(client: FrameSocket, requestId: number): void {
     const id = this.#free.pop() ?? this.#slots.push(new Slot()) - 1;
     const slot = this.#slots[id]!;
     slot.client = client;
-    slot.askId = askId;
-    slot.expected = this.#ownersAsked;
+    slot.requestId = requestId;
+    slot.expected = this.#replicaCount;
     slot.isAnswered = false;
-    for (let count = 0; count < this.#ownersAsked; count++) {
+    for (let count = 0; count < this.#replicaCount; count++) {
       this.#next = 1 - this.#next;
-      this.#frames.send(this.#peers[this.#next]!, this.#frames.toOwner, id);
+      this.#frames.send(this.#peers[this.#next]!, this.#frames.toReplica, id);
     }
   }
 
-  #onOwnerAnswered(id: number): void {
+  #onReplicaResponse(id: number): void {
     const slot = this.#slots[id]!;
     if (!slot.isAnswered) {
       slot.isAnswered = true;
-      this.#frames.send(slot.client!, this.#frames.answer, slot.askId);
+      this.#frames.send(slot.client!, this.#frames.response, slot.requestId);
     }
     if (--slot.expected === 0) this.#free.push(id);
   }

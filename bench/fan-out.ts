@@ -1,15 +1,15 @@
 /**
- * The ceilings: what a quorum operation costs when nodes neither think nor store.
+ * The ceilings: the cost of a quorum operation without database logic or storage.
  *
- *     put   client ─ ask ─▶ coordinator ─ write ─▶ two others ─ written ─▶ coordinator
- *     get   client ─ ask ─▶ coordinator ─ read ──▶ one other ── same ────▶ coordinator
- *                  client ◀─ answer, with the first of these ─────────────┘
+ *     put   client ─ request ─▶ coordinator ─ write ─▶ two replicas ─ write-ack ───▶ coordinator
+ *     get   client ─ request ─▶ coordinator ─ read ──▶ one replica ── digest-match ▶ coordinator
+ *           client ◀─ response, after the first reply ──────────────────────────────────┘
  *
- * Three processes and a client, over the same frame sockets with one write a turn, and frames of
- * the same kinds and lengths as real ones. Each node coordinates a third, as when a client knows
- * the layout. *Coded*, every message is decoded and encoded, and nothing else: the share of this
- * that a cluster reaches is what its logic and its engine leave. *Copied*, not even that happens:
- * what Node.js and the kernel need to move so many bytes.
+ * Three processes and a client use the production frame sockets, with one write per tick, and
+ * frames of realistic kinds and lengths. Each node coordinates a third of the requests, as with a
+ * client that knows the layout. In `coded` mode every message is decoded and encoded, so the gap to
+ * a real cluster is the cost of its logic and engine. `copied` mode skips the codec too, and
+ * measures the cost of moving the bytes through Node.js and the kernel.
  */
 import { type ChildProcess, fork } from "node:child_process";
 import { fileURLToPath } from "node:url";
@@ -19,7 +19,7 @@ import { Tick } from "#src/net/tcp/tick.ts";
 import { WriterPool } from "#src/net/tcp/writer-pool.ts";
 import type { Coding, FanOutOperation } from "./fan-out-frames.ts";
 import { CLIENT_INDEX, FRAME_LIMIT, NODE_COUNT } from "./fan-out-frames.ts";
-import { connected, FanOutFrames, introduce } from "./fan-out-frames.ts";
+import { connected, FanOutFrames, sendHandshake } from "./fan-out-frames.ts";
 
 export interface CeilingOptions {
   readonly operation: FanOutOperation;
@@ -31,7 +31,7 @@ export interface CeilingOptions {
 
 export interface CeilingResult extends CeilingOptions {
   readonly operationsPerSecond: number;
-  /** Of all four processes together. */
+  /** Total over all four processes. */
   readonly cpuMicrosPerOperation: number;
   readonly meanLatencyMs: number;
 }
@@ -81,15 +81,18 @@ function startChild(index: number, options: CeilingOptions): ChildProcess {
 function nextMessage<T>(node: ChildProcess): Promise<T> {
   return new Promise((resolve, reject) => {
     node.once("message", (message) => resolve(message as T));
-    node.once("exit", (code) => reject(new Error(`a node of the ceiling ended with ${code}`)));
+    node.once("exit", (code) => reject(new Error(`a fan-out node exited with code ${code}`)));
   });
 }
 
 async function cpuMicros(nodes: readonly ChildProcess[]): Promise<number> {
-  const answers = nodes.map((node) => nextMessage<number>(node));
+  const responses = nodes.map((node) => nextMessage<number>(node));
   for (const node of nodes) node.send("cpu");
   const own = process.cpuUsage();
-  return (await Promise.all(answers)).reduce((sum, micros) => sum + micros, own.user + own.system);
+  return (await Promise.all(responses)).reduce(
+    (sum, micros) => sum + micros,
+    own.user + own.system,
+  );
 }
 
 class CeilingClient implements FrameHandler {
@@ -112,16 +115,19 @@ class CeilingClient implements FrameHandler {
     for (const port of ports) {
       const frames = new FrameSocket(await connected(port), this, this.#socketEnv);
       frames.reader.limit = FRAME_LIMIT;
-      introduce(frames, CLIENT_INDEX);
+      sendHandshake(frames, CLIENT_INDEX);
       this.#connections.push(frames);
     }
   }
 
-  /** Keeps so many in flight for so long, waits for the last; answers how many were done. */
+  /**
+   * Keeps requests in flight for `seconds`, waits for the last one, and returns the number
+   * completed.
+   */
   run(seconds: number): Promise<number> {
     this.#doneCount = 0;
     this.#isRunning = true;
-    for (let count = 0; count < this.#inFlight; count++) this.#ask();
+    for (let count = 0; count < this.#inFlight; count++) this.#request();
     setTimeout(() => (this.#isRunning = false), seconds * 1_000);
     return new Promise((resolve) => {
       this.#onIdle = () => resolve(this.#doneCount);
@@ -136,7 +142,7 @@ class CeilingClient implements FrameHandler {
     this.#frames.idOf(kind, bytes, start, end);
     this.#doneCount++;
     this.#openCount--;
-    if (this.#isRunning) this.#ask();
+    if (this.#isRunning) this.#request();
     else if (this.#openCount === 0) this.#onIdle();
     return true;
   }
@@ -145,9 +151,9 @@ class CeilingClient implements FrameHandler {
 
   onClose(): void {}
 
-  #ask(): void {
+  #request(): void {
     this.#openCount++;
     this.#next = (this.#next + 1) % NODE_COUNT;
-    this.#frames.send(this.#connections[this.#next]!, this.#frames.ask, this.#openCount);
+    this.#frames.send(this.#connections[this.#next]!, this.#frames.request, this.#openCount);
   }
 }

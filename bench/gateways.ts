@@ -1,10 +1,11 @@
 /**
- * What each door costs, by the load of `gramme bench`: half puts and half gets of 100 B, in memory.
+ * Measures the overhead of each gateway with the `gramme bench` load: half puts and half gets of
+ * 100 B, in memory.
  *
- *     http, grpc    one node, against a server that only answers (`echo.ts`)
- *     redis         three nodes, against the native client there; one connection to each
+ *     http, grpc    one node, compared with a server that has no store (`echo.ts`)
+ *     redis         three nodes, compared with the native client; one connection per node
  *
- * Processor time is that of the servers. What sends the load shares the cores with them.
+ * CPU time covers only the servers. The load generator shares the cores with them.
  */
 import { fork } from "node:child_process";
 import { once } from "node:events";
@@ -30,7 +31,7 @@ export interface GatewayCell {
   readonly name: string;
   readonly perSecond: Measured;
   readonly microseconds: Measured;
-  /** Of each round, to what it is measured against. */
+  /** Ratio to the baseline, computed per round. */
   readonly rateRatio: Measured;
   readonly timeRatio: Measured;
 }
@@ -57,7 +58,7 @@ export function formatGateways(cells: readonly GatewayCell[]): string {
       median.toFixed(at % 2 === 0 ? 0 : 2),
     ),
   ]);
-  return columns([["", "ops/s", "ratio", "µs of processor", "ratio"], ...rows]);
+  return columns([["", "ops/s", "ratio", "CPU µs", "ratio"], ...rows]);
 }
 
 async function againstEchoes(plan: Plan): Promise<readonly GatewayCell[]> {
@@ -76,11 +77,11 @@ async function againstEchoes(plan: Plan): Promise<readonly GatewayCell[]> {
   };
   try {
     return [
-      await compared("http, to node:http", plan, [
+      await compared("http vs node:http", plan, [
         [httpTarget(endpointOf([http], 50), REQUEST), () => cpuMsOf(client)],
         [httpTarget(endpointOf([httpEcho], 50), REQUEST), ofEcho],
       ]),
-      await compared("grpc, to grpc-js", plan, [
+      await compared("grpc vs grpc-js", plan, [
         [grpcTarget(endpointOf([grpc], 2), REQUEST), () => cpuMsOf(client)],
         [grpcTarget(endpointOf([grpcEcho], 2), REQUEST), ofEcho],
       ]),
@@ -95,7 +96,7 @@ async function againstNative(plan: Plan): Promise<GatewayCell> {
   const nodes = await startNodes(undefined, ["--redis", "127.0.0.1:0"]);
   try {
     const client = await RemoteClient.connect(nodes.addresses);
-    return await compared("redis, to native", plan, [
+    return await compared("redis vs native", plan, [
       [redisTarget(endpointOf(await redisPortsOf(nodes), 3), REQUEST), () => cpuMsOf(client)],
       [nativeTarget(client, REQUEST), () => cpuMsOf(client)],
     ]);

@@ -1,13 +1,13 @@
 /**
- * What an overlay finds and what it costs, in virtual time: nothing here depends on the machine but
- * how long it takes.
+ * Measures the lookup accuracy and cost of the Kademlia overlay in virtual time. The results do not
+ * depend on the machine.
  *
- *     node dist/bench/kademlia.js                  everything: some minutes
- *     node dist/bench/kademlia.js sizes            100 to 10,000 nodes that stay, or come and go
- *     node dist/bench/kademlia.js join             what it costs to join
- *     node dist/bench/kademlia.js open             how many writes are found hours later
- *     node dist/bench/kademlia.js liars            disjoint paths against a conspiracy
- *     node dist/bench/kademlia.js one 10000 60     so many nodes for so many seconds
+ *     node dist/bench/kademlia.js                  all experiments (several minutes)
+ *     node dist/bench/kademlia.js sizes            100 to 10,000 nodes, with and without churn
+ *     node dist/bench/kademlia.js join             cost of joining
+ *     node dist/bench/kademlia.js open             writes still found hours later
+ *     node dist/bench/kademlia.js liars            disjoint paths under an eclipse attack
+ *     node dist/bench/kademlia.js one 10000 60     one run: node count and seconds
  */
 import type { OverlayExperiment } from "../test/support/overlay-experiments.ts";
 import {
@@ -61,8 +61,8 @@ function caseOf(nodes: number, forSeconds: number): OverlayExperiment {
 
 function header(): void {
   console.log(
-    "| nodes | sessions | closest found | 3 closest | hops | most | asked | median | 99 % " +
-      "| messages/s | bytes/s | contacts |",
+    "| nodes | sessions | closest found | 3 closest | hops | max | queries | median | " +
+      "99 % | messages/s | bytes/s | contacts |",
   );
   console.log(`|${"---|".repeat(12)}`);
 }
@@ -104,7 +104,7 @@ function join(): void {
 }
 
 function open(): void {
-  console.log("| N | W, R | republished | sessions | written | found | held by anybody |");
+  console.log("| N | W, R | republished | sessions | written | found | stored on any node |");
   console.log(`|${"---|".repeat(7)}`);
   for (const [replicas, interval, republishIntervalMs] of REPUBLISHING) {
     for (const [sessions, sessionMs] of [

@@ -1,14 +1,12 @@
 /**
- * `npm run bench`: a whole cluster against its ceiling. `npm run bench -- durable` what durability
- * costs it, `-- failures` what clients notice when a node fails, `-- changes` while members come
- * and go, `-- storage` the log engine against LMDB and Redis, `-- redis` Redis clients at three
- * nodes against a Redis with two replicas, `-- micro` and `-- simulation` for the parts.
+ * Entry point of `npm run bench`. By default it compares a cluster with its ceiling. The first
+ * argument selects another benchmark; bench/README.md describes them all.
  *
- *     npm run bench -- --rounds 5 --seconds 3      longer, for numbers to be quoted
- *     npm run bench -- --no-record                 shown, not written to bench/results.jsonl
- *     npm run bench -- failures --away 600         as long as the figure is meant
- *     npm run bench -- failures --load 30          less than 70 % of what the cluster can do
- *     npm run bench -- failures killed durable     of failures and engines only these
+ *     npm run bench -- --rounds 5 --seconds 3      longer run, for numbers that you publish
+ *     npm run bench -- --no-record                 do not append to bench/results.jsonl
+ *     npm run bench -- failures --outage 600       full-length outage
+ *     npm run bench -- failures --load 30          30 % of peak throughput instead of 70 %
+ *     npm run bench -- failures killed durable     only this failure and engine
  */
 import { spawnSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
@@ -30,7 +28,7 @@ const { values, positionals } = parseArgs({
     rounds: { type: "string", default: "2" },
     seconds: { type: "string", default: "1" },
     load: { type: "string", default: "70" },
-    away: { type: "string", default: "60" },
+    outage: { type: "string", default: "60" },
     "no-record": { type: "boolean", default: false },
   },
   allowPositionals: true,
@@ -59,16 +57,16 @@ switch (name) {
   case "redis":
     await redis();
     break;
-  case "doors":
-    await listeners();
+  case "gateways":
+    await gateways();
     break;
   case "storage":
     await storage();
     break;
   default:
     console.error(
-      `there is no bench ${name}: ` +
-        `cluster, durable, failures, changes, storage, redis, doors, micro or simulation`,
+      `unknown benchmark ${name}; use cluster, durable, failures, changes, storage, ` +
+        "redis, gateways, micro or simulation",
     );
     process.exitCode = 2;
 }
@@ -87,15 +85,15 @@ async function durable(): Promise<void> {
 }
 
 async function failures(args: readonly string[]): Promise<void> {
-  const only = <Word extends string>(all: readonly Word[]): readonly Word[] => {
-    const chosen = all.filter((word) => args.includes(word));
+  const only = <Name extends string>(all: readonly Name[]): readonly Name[] => {
+    const chosen = all.filter((option) => args.includes(option));
     return chosen.length === 0 ? all : chosen;
   };
   const cells = await benchFailures({
-    failures: only<FailureName>(["killed", "slowed", "away"]),
+    failures: only<FailureName>(["killed", "slowed", "outage"]),
     engines: only<FailureEngine>(["memory", "durable"]),
     loadShare: positive("load", values.load) / 100,
-    awaySeconds: positive("away", values.away),
+    outageSeconds: positive("outage", values.outage),
   });
   record("failures", cells);
 }
@@ -112,10 +110,10 @@ async function redis(): Promise<void> {
   record("redis", cells);
 }
 
-async function listeners(): Promise<void> {
+async function gateways(): Promise<void> {
   const cells = await benchGateways(rounds());
   console.log(formatGateways(cells));
-  record("doors", cells);
+  record("gateways", cells);
 }
 
 async function storage(): Promise<void> {
@@ -134,7 +132,7 @@ function micro(): void {
   record("micro", results);
 }
 
-/** In a process of its own: it measures as it loads. */
+/** Runs in a child process because the module starts measuring when it is loaded. */
 function simulation(): void {
   const path = fileURLToPath(new URL("./simulation.js", import.meta.url));
   const options = { stdio: "inherit", timeout: SIMULATION_TIMEOUT_MS } as const;
@@ -156,6 +154,6 @@ function rounds(): { readonly rounds: number; readonly seconds: number } {
 function positive(flag: string, text: string): number {
   const value = Number(text);
   if (value > 0 && value <= 600) return value;
-  console.error(`--${flag} is a number above 0 and at most 600, got ${JSON.stringify(text)}`);
+  console.error(`--${flag} must be a number above 0 and at most 600, got ${JSON.stringify(text)}`);
   process.exit(2);
 }

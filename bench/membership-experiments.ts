@@ -1,10 +1,10 @@
 /**
- * Measurements of membership, for docs/internals/membership.md: how soon a crash is known, how
- * many are wrongly declared dead while some members are slow, and what it costs in bytes.
+ * Membership experiments for docs/internals/membership.md: crash detection time, false positives
+ * while some members are slow, and traffic.
  *
- * The experiment with slow members is shaped after those of the Lifeguard paper: what such a member
- * sends and receives waits for a while, and its timers go on. A process that is absent does not run
- * at all, and its timers are late as well: that is what happens to an event loop.
+ * The slow-member experiment follows the Lifeguard paper: a slow member's incoming and outgoing
+ * messages are delayed while its timers keep running. A stalled process does not run at all, so its
+ * timers are late too, as with a blocked event loop.
  */
 import type { Instant } from "#src/core/base/instant.ts";
 import { Random } from "#src/core/base/random.ts";
@@ -19,7 +19,7 @@ import {
   MemberCluster,
 } from "#src/sim/subsystems/membership/member-cluster.ts";
 
-/** Parts of the detector that can be left out, to see what they are worth. */
+/** A failure detector with some features disabled, to measure their benefit. */
 export interface DetectorVariant {
   readonly name: string;
   readonly config: Partial<MembershipConfig>;
@@ -36,13 +36,16 @@ export const VARIANTS: readonly DetectorVariant[] = [
 ];
 
 export interface DetectionTimes {
-  /** From the crash to the first member that holds it dead. */
+  /** Time from the crash until the first member marks the node dead. */
   readonly firstMs: number;
-  /** To the last. */
+  /** Time until the last member marks it dead. */
   readonly allMs: number;
 }
 
-/** One crash in a quiet cluster; with `isTold`, the transport notices that connections end. */
+/**
+ * Crashes one member of an idle cluster. With `reportsDisconnect`, the transport reports the closed
+ * connections.
+ */
 export function measureDetection(
   seed: number,
   count: number,
@@ -75,7 +78,7 @@ export interface TrafficRate {
   readonly bytesPerSecond: number;
 }
 
-/** What a member of a quiet cluster sends. */
+/** Measures the traffic that one member of an idle cluster sends. */
 export function measureIdleTraffic(count: number, seconds: number): TrafficRate {
   const cluster = new MemberCluster({ seed: 1, count });
   cluster.startWarm();
@@ -90,23 +93,23 @@ export function measureIdleTraffic(count: number, seconds: number): TrafficRate 
 }
 
 export interface SlowMemberParams {
-  /** Members that are slow. */
+  /** Number of slow members. */
   readonly concurrent: number;
-  /** How long each is away, and how long it runs between two absences. */
+  /** Duration of each delay. The next field is the healthy time between two delays. */
   readonly stalledMs: number;
   readonly runningMs: number;
 }
 
 export interface FalsePositives {
-  /** Deaths of members that were never slow, counted at every member that came to hold one. */
+  /** Times that a healthy member was marked dead, counted once per observer. */
   readonly all: number;
-  /** Those of them at members that were never slow either. */
+  /** The subset in which the observer was also healthy. */
   readonly atHealthy: number;
   readonly messagesPerSecond: number;
   readonly bytesPerSecond: number;
 }
 
-/** Two minutes in which the same members are slow again and again. */
+/** Runs for two minutes, during which the same members are repeatedly slow. */
 export function measureFalsePositives(
   seed: number,
   count: number,
@@ -155,16 +158,16 @@ function slowRun(seed: number, cluster: MemberCluster, slowness: SlowMemberParam
 }
 
 export interface StallResult {
-  /** Verdicts: a suspicion that ran out. */
+  /** Number of suspicions that timed out. */
   readonly verdicts: number;
-  /** Those about members that had been awake for longer than a refutation takes. */
+  /** Verdicts on members that had been running for long enough to refute them. */
   readonly wrong: number;
 }
 
 const STALL_RUN_MS = 600_000;
 const RUNNING_MS_MIN = 5_000;
 
-/** Ten minutes in which every process stalls now and then, each for itself. */
+/** Runs for ten minutes, during which every process stalls at independent random times. */
 export function measureStalls(
   seed: number,
   count: number,

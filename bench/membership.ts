@@ -1,11 +1,11 @@
 /**
- * How good the failure detector is, in virtual time: nothing here depends on the machine.
+ * Measures the failure detector in virtual time. The results do not depend on the machine.
  *
- *     node dist/bench/membership.js                everything: some minutes
- *     node dist/bench/membership.js detection      how soon a crash is known
- *     node dist/bench/membership.js rest           what it costs when nothing happens
- *     node dist/bench/membership.js slow           who is wrongly declared dead, and at what cost
- *     node dist/bench/membership.js absent         the same for processes that stall
+ *     node dist/bench/membership.js                all experiments (several minutes)
+ *     node dist/bench/membership.js detection      time to detect a crash
+ *     node dist/bench/membership.js idle           traffic of an idle cluster
+ *     node dist/bench/membership.js slow           false positives and traffic with slow members
+ *     node dist/bench/membership.js stalls         false positives with stalled processes
  */
 import type { DetectionTimes, FalsePositives, SlowMemberParams } from "./membership-experiments.ts";
 import {
@@ -25,19 +25,19 @@ const SIZES: readonly (readonly [count: number, seeds: number])[] = [
 ];
 const SLOW_COUNT = 128;
 const SLOW_SEEDS = 1;
-const ABSENT_COUNT = 5;
-const ABSENT_SEEDS = 20;
+const STALL_COUNT = 5;
+const STALL_SEEDS = 20;
 const CONCURRENT = [4, 16, 32];
-const AWAY_MS = [2_048, 16_384];
-const AWAKE_MS = [512, 4_096];
+const STALLED_MS = [2_048, 16_384];
+const RUNNING_MS = [512, 4_096];
 
 const [only] = process.argv.slice(2);
-if (only === undefined || only === "rest") rest();
+if (only === undefined || only === "idle") idle();
 if (only === undefined || only === "detection") detection();
 if (only === undefined || only === "slow") slow();
-if (only === undefined || only === "absent") absent();
+if (only === undefined || only === "stalls") stalls();
 
-function rest(): void {
+function idle(): void {
   console.log("| members | messages/s | bytes/s |\n|---|---|---|");
   for (const [count] of SIZES) {
     const { messagesPerSecond, bytesPerSecond } = measureIdleTraffic(count, 120);
@@ -73,12 +73,14 @@ function quantile(
 }
 
 function slow(): void {
-  console.log("| slow members | how | variant | wrong | at healthy | messages/s | bytes/s |");
+  console.log(
+    "| slow members | pattern | variant | false positives | at healthy | messages/s | bytes/s |",
+  );
   console.log("|---|---|---|---|---|---|---|");
   const totals = new Map<string, FalsePositives[]>();
   for (const concurrent of CONCURRENT) {
-    for (const stalledMs of AWAY_MS) {
-      for (const runningMs of AWAKE_MS) slowCase({ concurrent, stalledMs, runningMs }, totals);
+    for (const stalledMs of STALLED_MS) {
+      for (const runningMs of RUNNING_MS) slowCase({ concurrent, stalledMs, runningMs }, totals);
     }
   }
   for (const [name, runs] of totals) show(`all | | ${name}`, runs);
@@ -91,17 +93,20 @@ function slowCase(slowness: SlowMemberParams, totals: Map<string, FalsePositives
       measureFalsePositives(index + 1, SLOW_COUNT, slowness, variant),
     );
     totals.set(variant.name, [...(totals.get(variant.name) ?? []), ...runs]);
-    show(`${concurrent} | held ${stalledMs} ms, then well ${runningMs} ms | ${variant.name}`, runs);
+    show(
+      `${concurrent} | delayed ${stalledMs} ms, then healthy ${runningMs} ms | ${variant.name}`,
+      runs,
+    );
   }
 }
 
-function absent(): void {
+function stalls(): void {
   console.log("| variant | verdicts | wrong |\n|---|---|---|");
   for (const variant of VARIANTS) {
     let verdicts = 0;
     let wrong = 0;
-    for (let seed = 1; seed <= ABSENT_SEEDS; seed++) {
-      const run = measureStalls(seed, ABSENT_COUNT, variant);
+    for (let seed = 1; seed <= STALL_SEEDS; seed++) {
+      const run = measureStalls(seed, STALL_COUNT, variant);
       verdicts += run.verdicts;
       wrong += run.wrong;
     }

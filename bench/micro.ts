@@ -1,6 +1,6 @@
 /**
- * What the smallest steps of a request cost, without sockets: join, codec, digest, tally, look-up,
- * seal. These are the numbers to look at first when `cluster.ts` has become slower.
+ * Microbenchmarks for the steps of a request, without sockets: record join, codec, digest, quorum
+ * tracking, replica lookup and context sealing. Check these first when `cluster.ts` regresses.
  */
 import { assert } from "#src/core/base/assert.ts";
 import { parseSipKey } from "#src/core/base/siphash.ts";
@@ -23,7 +23,7 @@ export interface MicroResult {
 }
 
 const OPERATIONS = 200_000;
-/** The best of some trials: what else runs on the machine only ever makes it slower. */
+/** The best trial counts, because other load on the machine can only slow a trial down. */
 const TRIALS = 7;
 
 export function benchMicro(): readonly MicroResult[] {
@@ -50,7 +50,7 @@ function benchRecords(): readonly MicroResult[] {
   return [
     measured("join: a newer write", () => held.join(newer)),
     measured("join: a concurrent write", () => held.join(concurrent)),
-    measured("join: nothing new", () => held.join(held)),
+    measured("join: no change", () => held.join(held)),
     measured("record: encode", () => encodeRecord(held)),
     measured("record: decode", () => decodeRecord(bytes)),
     measured("record: digest of its bytes", () => digestOf(bytes)),
@@ -59,7 +59,7 @@ function benchRecords(): readonly MicroResult[] {
 
 function benchQuorum(): readonly MicroResult[] {
   return [
-    measured("quorum: a tally of 3, two yes", () => {
+    measured("quorum: 2 of 3 accept", () => {
       const tally = new QuorumTracker(3, 2);
       tally.accept(0);
       tally.accept(2);
@@ -75,9 +75,9 @@ function benchLayout(): readonly MicroResult[] {
     weight: 1,
     zone: "",
   }));
-  const wish = { epoch: 1, clusterId: "bench", replicas: 3, partitionCount: 256, nodes };
-  const layout = planLayout(balancedPlacement, wish);
-  assert(!("problem" in layout), "five nodes make a layout");
+  const spec = { epoch: 1, clusterId: "bench", replicas: 3, partitionCount: 256, nodes };
+  const layout = planLayout(balancedPlacement, spec);
+  assert(!("problem" in layout), "five nodes form a valid layout");
   const keys = Array.from({ length: 64 }, (_, index) => keyOf("carts", `user:${index * 7_919}`));
   let next = 0;
   return [measured("layout: owners of a key", () => layout.ownersOf(keys[next++ & 63]!))];
@@ -103,7 +103,7 @@ function dotOf(of: ReturnType<typeof actor>, n: number): Dot {
   return { ...of, n, kind: REGISTER, path: "", payload };
 }
 
-/** What an operation answers is kept where the compiler cannot prove that nobody looks. */
+/** Results are stored here so that the compiler cannot eliminate the operation. */
 let sink: unknown = undefined;
 
 function measured(name: string, operation: () => unknown): MicroResult {
@@ -113,6 +113,6 @@ function measured(name: string, operation: () => unknown): MicroResult {
     for (let count = 0; count < OPERATIONS; count++) sink = operation();
     best = Math.min(best, performance.now() - startedAt);
   }
-  if (sink === measured) throw new Error("no operation answers this");
+  if (sink === measured) throw new Error("unreachable: no operation returns this function");
   return { name, nanosecondsPerOperation: (best * 1e6) / OPERATIONS };
 }

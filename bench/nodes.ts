@@ -1,8 +1,8 @@
 /**
- * Three nodes of a cluster on this machine, each a process of `gramme start`, which can be killed
- * and started again where it was.
+ * Runs a three-node cluster on this machine. Each node is a `gramme start` process that can be
+ * killed and restarted at the same address.
  *
- * Each has a channel to this process, which ends it when this one ends, however it does.
+ * Each node has an IPC channel to this process, so it exits when this process ends for any reason.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { createServer } from "node:net";
@@ -22,14 +22,14 @@ const NODE_COUNT = 3;
 const READY_WITHIN_MS = 20_000;
 const SHUTDOWN_TIMEOUT_MS = 10_000;
 
-/** In memory, or each in a directory of its own below this one. */
+/** Starts the nodes in memory, or each in its own subdirectory of `dir`. */
 export async function startNodes(dir?: string, more: readonly string[] = []): Promise<Nodes> {
   const ports = await freePorts(NODE_COUNT);
   const members = ports.map((port, index) => ({ id: `n${index}`, address: `127.0.0.1:${port}` }));
   const peers = members.map(({ id, address }) => `${id}=${address}`).join(",");
   const processes = members.map(({ id, address }) => {
-    const kept = dir === undefined ? more : ["--data-dir", join(dir, id), ...more];
-    return new NodeProcess(id, ["--id", id, "--listen", address, "--peers", peers, ...kept]);
+    const extraArgs = dir === undefined ? more : ["--data-dir", join(dir, id), ...more];
+    return new NodeProcess(id, ["--id", id, "--listen", address, "--peers", peers, ...extraArgs]);
   });
   const stop = async (): Promise<void> => {
     await Promise.all(processes.map((node) => node.stop()));
@@ -43,7 +43,7 @@ export async function startNodes(dir?: string, more: readonly string[] = []): Pr
   return { addresses: members.map(({ address }) => address), processes, stop };
 }
 
-/** Of nodes that were started with `--redis 127.0.0.1:0`. */
+/** Returns the Redis ports of nodes that were started with `--redis 127.0.0.1:0`. */
 export async function redisPortsOf({ addresses }: Nodes): Promise<readonly number[]> {
   await using store = await connect(addresses);
   return (await store.status()).map(({ listeners }) => Number(listeners["redis"]!.split(":")[1]));
@@ -61,18 +61,18 @@ export class NodeProcess {
 
   get pid(): number {
     const pid = this.#child?.pid;
-    if (pid === undefined) throw new Error(`${this.id} does not run`);
+    if (pid === undefined) throw new Error(`${this.id} is not running`);
     return pid;
   }
 
-  /** Resolves when it has said that it is ready. */
+  /** Resolves when the node prints its ready line. */
   start(): Promise<void> {
     const child = spawn(process.execPath, [CLI, "start", ...this.#args], {
       stdio: ["ignore", "pipe", "inherit", "ipc"],
     });
     this.#child = child;
     return new Promise((resolve, reject) => {
-      const late = (): void => reject(new Error(`${this.id} is not ready`));
+      const late = (): void => reject(new Error(`${this.id} did not become ready in time`));
       const timer = setTimeout(late, READY_WITHIN_MS);
       createInterface({ input: child.stdout! }).on("line", (line) => {
         if (!line.startsWith("ready ")) return;
@@ -81,12 +81,12 @@ export class NodeProcess {
       });
       child.once("exit", (code) => {
         clearTimeout(timer);
-        reject(new Error(`${this.id} ended with ${code}`));
+        reject(new Error(`${this.id} exited with code ${code}`));
       });
     });
   }
 
-  /** As a machine dies: nothing is said any more. */
+  /** Kills the node without a graceful shutdown. */
   async kill(): Promise<void> {
     await this.#end("SIGKILL");
   }

@@ -1,14 +1,14 @@
 /**
- * The process of a client that asks at a steady pace, whatever becomes of what it asked: half gets,
- * half puts, through the public client library with the settings that it has when nobody sets any.
+ * An open-loop load generator in a child process. It sends half gets and half puts at a fixed rate,
+ * through the public client with default settings.
  *
- *     { kind: "race", … }    as fast as so many in flight go: what 100 % of the load is
- *     { kind: "pace", … }    so many a second from now on; 0 for none
- *     { kind: "cut" }        what was since the last cut
+ *     { kind: "peak", … }    measure peak throughput at a given concurrency
+ *     { kind: "pace", … }    set the request rate; 0 stops the load
+ *     { kind: "sample" }     return the statistics since the previous sample
  *
- * The pace is kept by the time, not by the answers: a cluster that answers late is asked no less.
- * And an operation takes from the moment when it was due, not from when this process came to it.
- * An operation has failed when its promise is rejected, and is counted by the code.
+ * The clock sets the rate, so a slow cluster receives no fewer requests. Latency is measured from
+ * the time an operation was due, not from the time it was sent. An operation fails when its promise
+ * rejects, and failures are counted by error code.
  */
 import { fileURLToPath } from "node:url";
 import { type ChildProcess, fork } from "node:child_process";
@@ -21,8 +21,8 @@ export interface PacedLoadPlan {
   readonly valueBytes: number;
 }
 
-/** From one cut to the next. */
-export interface Cut {
+/** Statistics for the period between two samples. */
+export interface LoadSample {
   readonly ms: number;
   readonly done: number;
   readonly failures: Readonly<Record<string, number>>;
@@ -30,29 +30,29 @@ export interface Cut {
   readonly putP99Ms: number;
   readonly getP50Ms: number;
   readonly putP50Ms: number;
-  /** Operations that were done, in each twentieth of a second. */
+  /** Operations completed in each 50 ms window. */
   readonly doneIn: readonly number[];
 }
 
-type Order =
-  | { readonly kind: "race"; readonly inFlight: number; readonly seconds: number }
+type LoadCommand =
+  | { readonly kind: "peak"; readonly inFlight: number; readonly seconds: number }
   | { readonly kind: "pace"; readonly perSecond: number }
-  | { readonly kind: "cut" };
+  | { readonly kind: "sample" };
 
 export const WINDOW_MS = 50;
 const TICK_MS = 1;
 const BUCKET = "gramme.bench";
-/** A stride without a factor in common with the usual numbers of keys. */
+/** A stride that is coprime with typical key counts. */
 const STRIDE = 7_919;
 const PROGRAM = fileURLToPath(import.meta.url);
 
-/** The process as seen from outside: orders go one after the other. */
+/** The parent's handle on the load process. Send one command at a time. */
 export class PacedLoad {
   readonly #child: ChildProcess;
 
   static async start(plan: PacedLoadPlan): Promise<PacedLoad> {
     const load = new PacedLoad(fork(PROGRAM, [JSON.stringify(plan)]));
-    await load.#answer();
+    await load.#nextResponse();
     return load;
   }
 
@@ -60,32 +60,32 @@ export class PacedLoad {
     this.#child = child;
   }
 
-  /** Operations a second. */
-  async race(inFlight: number, seconds: number): Promise<number> {
-    return (await this.#ask({ kind: "race", inFlight, seconds })) as number;
+  /** Returns peak throughput in operations per second. */
+  async peak(inFlight: number, seconds: number): Promise<number> {
+    return (await this.#request({ kind: "peak", inFlight, seconds })) as number;
   }
 
   async pace(perSecond: number): Promise<void> {
-    await this.#ask({ kind: "pace", perSecond });
+    await this.#request({ kind: "pace", perSecond });
   }
 
-  async cut(): Promise<Cut> {
-    return (await this.#ask({ kind: "cut" })) as Cut;
+  async sample(): Promise<LoadSample> {
+    return (await this.#request({ kind: "sample" })) as LoadSample;
   }
 
   stop(): void {
     this.#child.kill("SIGKILL");
   }
 
-  #ask(order: Order): Promise<unknown> {
-    const answer = this.#answer();
-    this.#child.send(order);
-    return answer;
+  #request(command: LoadCommand): Promise<unknown> {
+    const response = this.#nextResponse();
+    this.#child.send(command);
+    return response;
   }
 
-  #answer(): Promise<unknown> {
+  #nextResponse(): Promise<unknown> {
     return new Promise((resolve, reject) => {
-      const onExit = (): void => reject(new Error("the client has ended"));
+      const onExit = (): void => reject(new Error("the load process exited"));
       this.#child.once("exit", onExit);
       this.#child.once("message", (message) => {
         this.#child.off("exit", onExit);
@@ -120,16 +120,16 @@ class PacedClient {
     await Promise.all(Array.from({ length: 64 }, work));
   }
 
-  async execute(order: Order): Promise<Cut | number | true> {
-    switch (order.kind) {
-      case "race":
-        return this.#race(order.inFlight, order.seconds);
+  async execute(command: LoadCommand): Promise<LoadSample | number | true> {
+    switch (command.kind) {
+      case "peak":
+        return this.#peak(command.inFlight, command.seconds);
       case "pace":
-        this.#perSecond = order.perSecond;
+        this.#perSecond = command.perSecond;
         this.#dueAt = performance.now();
         return true;
-      case "cut":
-        return this.#cut();
+      case "sample":
+        return this.#sample();
     }
   }
 
@@ -144,14 +144,14 @@ class PacedClient {
     }
   }
 
-  async #race(inFlight: number, seconds: number): Promise<number> {
-    this.#cut();
+  async #peak(inFlight: number, seconds: number): Promise<number> {
+    this.#sample();
     const until = performance.now() + seconds * 1_000;
     const work = async (): Promise<void> => {
       while (performance.now() < until) await this.#one(performance.now());
     };
     await Promise.all(Array.from({ length: inFlight }, work));
-    const { done, ms } = this.#cut();
+    const { done, ms } = this.#sample();
     return (done * 1_000) / ms;
   }
 
@@ -168,10 +168,10 @@ class PacedClient {
     }
   }
 
-  #cut(): Cut {
+  #sample(): LoadSample {
     const tally = this.#tally;
     this.#tally = new Tally();
-    return tally.told();
+    return tally.toSample();
   }
 }
 
@@ -195,7 +195,7 @@ class Tally {
     this.#failures.set(error.code, (this.#failures.get(error.code) ?? 0) + 1);
   }
 
-  told(): Cut {
+  toSample(): LoadSample {
     const [gets, puts] = [this.#gets, this.#puts];
     return {
       ms: performance.now() - this.#startedAt,
@@ -214,8 +214,8 @@ async function main(plan: PacedLoadPlan, channel: NodeJS.Process): Promise<void>
   const client = new PacedClient(await connect(plan.addresses), plan);
   await client.fill();
   setInterval(() => client.onTick(), TICK_MS);
-  channel.on("message", (order: Order) => {
-    void client.execute(order).then((answer) => channel.send!(answer));
+  channel.on("message", (command: LoadCommand) => {
+    void client.execute(command).then((response) => channel.send!(response));
   });
   channel.once("disconnect", () => channel.exit(1));
   channel.send!(true);

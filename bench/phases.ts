@@ -1,7 +1,5 @@
-/**
- * What a load has met in stretches of time, each beside the first one, when nothing was wrong.
- */
-import type { Cut } from "./paced-load.ts";
+/** Collects load statistics per phase, and compares each phase with the first, healthy one. */
+import type { LoadSample } from "./paced-load.ts";
 import { columns } from "./record.ts";
 
 export interface Phase {
@@ -13,7 +11,7 @@ export interface Phase {
   readonly getP99Ms: number;
   readonly putP50Ms: number;
   readonly putP99Ms: number;
-  /** To the p99 of the first stretch. */
+  /** Ratio to the p99 of the first phase. */
   readonly getP99Ratio: number;
   readonly putP99Ratio: number;
 }
@@ -29,13 +27,13 @@ export class Phases {
     return this.#all[0]!;
   }
 
-  add(name: string, cut: Cut): void {
-    const { getP50Ms, getP99Ms, putP50Ms, putP99Ms, failures } = cut;
-    const before = this.#all[0] ?? cut;
+  add(name: string, sample: LoadSample): void {
+    const { getP50Ms, getP99Ms, putP50Ms, putP99Ms, failures } = sample;
+    const before = this.#all[0] ?? sample;
     this.#all.push({
       name,
-      seconds: cut.ms / 1_000,
-      perSecond: (cut.done * 1_000) / cut.ms,
+      seconds: sample.ms / 1_000,
+      perSecond: (sample.done * 1_000) / sample.ms,
       failures,
       getP50Ms,
       getP99Ms,
@@ -47,7 +45,7 @@ export class Phases {
   }
 }
 
-/** A table, and below it what else there is to say. */
+/** Formats a table of the phases, followed by the additional measurements. */
 export function formatPhases(
   phases: readonly Phase[],
   findings: Readonly<Record<string, number>>,

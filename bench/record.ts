@@ -1,14 +1,14 @@
 /**
- * Results on file: `bench/results.jsonl`, one line for each run that was recorded, so that a claim
- * about speed can be looked up and a slow change can be found. A number without its machine, its
- * commit and its spread says nothing; all three stand beside it.
+ * Appends one line per run to `bench/results.jsonl`, so that performance claims can be checked and
+ * regressions found. Each line includes the machine, commit and spread, which are needed to
+ * interpret its numbers.
  */
 import { execFileSync } from "node:child_process";
 import { appendFileSync } from "node:fs";
 import { cpus } from "node:os";
 
 export interface Measured {
-  /** Of all rounds. */
+  /** Median over all rounds. */
   readonly median: number;
   readonly lowest: number;
   readonly highest: number;
@@ -38,7 +38,7 @@ export function measuredOf(values: readonly number[]): Measured {
   return { median, lowest: sorted[0] ?? 0, highest: sorted.at(-1) ?? 0 };
 }
 
-/** Columns of equal width; the first is text, the others are numbers. */
+/** Aligns a table. The first column is text, and the others are numbers. */
 export function columns(rows: readonly (readonly string[])[]): string {
   const widths = (rows[0] ?? []).map((_, column) =>
     Math.max(...rows.map((row) => (row[column] ?? "").length)),
@@ -52,7 +52,7 @@ export function columns(rows: readonly (readonly string[])[]): string {
   return rows.map(lineOf).join("\n");
 }
 
-/** With a plus when the tree has changes that the commit does not know. */
+/** Returns the current commit, with a `+` if the working tree has uncommitted changes. */
 function commit(): string {
   try {
     const git = (...args: string[]): string => execFileSync("git", args, { encoding: "utf8" });

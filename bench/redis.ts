@@ -1,11 +1,11 @@
 /**
- * A Redis client's requests to three nodes, and to a Redis with two replicas, in one run.
+ * Sends the same Redis commands to three Gramme nodes and to a Redis primary with two replicas.
  *
- *     gramme   SET ─▶ n0, its own or handed on ─▶ two of three owners hold it ─▶ OK
- *     redis    SET, WAIT 1 ─▶ the master and one replica hold it              ─▶ OK, 1
+ *     gramme   SET ─▶ coordinated or forwarded ─▶ two of three replicas store it ─▶ OK
+ *     redis    SET, WAIT 1 ─▶ the primary and one replica store it               ─▶ OK, 1
  *
- * Both keep all in memory. Fifty connections, each of which waits for its answers before it asks
- * again, alone or for sixteen commands at a time. What sends them shares the cores with all others.
+ * Both run in memory. Each of 50 connections sends one command or a pipeline of 16, and waits for
+ * the replies before it sends more. The load generator shares the cores with the servers.
  */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -24,8 +24,8 @@ export interface RedisPlan {
 
 export interface RedisCell {
   readonly command: string;
-  /** Commands sent together. */
-  readonly together: number;
+  /** Number of commands per pipeline. */
+  readonly pipelineDepth: number;
   readonly grammePerSecond: Measured;
   readonly redisPerSecond: Measured;
   readonly ratio: number;
@@ -33,10 +33,15 @@ export interface RedisCell {
 
 interface Contender {
   readonly ports: readonly number[];
-  /** What follows a SET, so that two hold it; and how many bytes answer that. */
+  /**
+   * The command that follows a SET to wait for a second copy. The next field is its reply length.
+   */
   readonly wait: string;
   readonly waitBytes: number;
-  /** Of Redis a replica: without its master it takes no write until another one is made that. */
+  /**
+   * For Redis this kills a replica, because without its primary it accepts no writes until a
+   * failover.
+   */
   killOne(): Promise<void>;
   stop(): Promise<void>;
 }
@@ -52,16 +57,16 @@ export async function benchRedis(plan: RedisPlan): Promise<readonly RedisCell[]>
   const contenders: Contender[] = [];
   const cells: RedisCell[] = [];
   const compare = async (command: string, how: string, rateOf: typeof load): Promise<void> => {
-    for (const together of [1, 16]) {
+    for (const pipelineDepth of [1, 16]) {
       const rates: readonly number[][] = [[], []];
       for (let round = 0; round < plan.rounds; round++) {
         for (const [index, contender] of contenders.entries()) {
-          rates[index]!.push(await rateOf(contender, command, together, plan.seconds));
+          rates[index]!.push(await rateOf(contender, command, pipelineDepth, plan.seconds));
         }
       }
       const [grammePerSecond, redisPerSecond] = rates.map(measuredOf) as [Measured, Measured];
       const ratio = grammePerSecond.median / redisPerSecond.median;
-      cells.push({ command: how + command, together, grammePerSecond, redisPerSecond, ratio });
+      cells.push({ command: how + command, pipelineDepth, grammePerSecond, redisPerSecond, ratio });
     }
   };
   try {
@@ -72,9 +77,10 @@ export async function benchRedis(plan: RedisPlan): Promise<readonly RedisCell[]>
       for (const command of COMMANDS) await load(contender, command, 4, WARM_UP_SECONDS);
     }
     for (const command of COMMANDS) await compare(command, "", load);
-    for (const command of COMMANDS) await compare(command, "redis-benchmark, no WAIT: ", byTool);
+    for (const command of COMMANDS)
+      await compare(command, "redis-benchmark, no WAIT: ", runRedisBenchmark);
     for (const contender of contenders) await contender.killOne();
-    await compare("SET", "one is dead: ", load);
+    await compare("SET", "one node down: ", load);
     return cells;
   } finally {
     await Promise.all(contenders.map((contender) => contender.stop()));
@@ -83,8 +89,8 @@ export async function benchRedis(plan: RedisPlan): Promise<readonly RedisCell[]>
 
 export function formatRedis(cells: readonly RedisCell[]): string {
   const head = ["commands", "gramme/s", "redis/s", "ratio"];
-  const rows = cells.map(({ command, together, grammePerSecond, redisPerSecond, ratio }) => [
-    together === 1 ? command : `${command} × ${together}`,
+  const rows = cells.map(({ command, pipelineDepth, grammePerSecond, redisPerSecond, ratio }) => [
+    pipelineDepth === 1 ? command : `${command} × ${pipelineDepth}`,
     grammePerSecond.median.toFixed(0),
     redisPerSecond.median.toFixed(0),
     ratio.toFixed(2),
@@ -136,7 +142,7 @@ async function redis(): Promise<Contender> {
 function started(server: ChildProcess): Promise<void> {
   return new Promise((resolve, reject) => {
     server.once("spawn", resolve);
-    server.once("error", () => reject(new Error("this bench needs redis-server")));
+    server.once("error", () => reject(new Error("this benchmark requires redis-server")));
   });
 }
 
@@ -147,17 +153,20 @@ async function storeAll({ ports }: Contender): Promise<void> {
   for await (const chunk of socket) if ((missing -= (chunk as Buffer).length) <= 0) break;
 }
 
-/** It asks one server, and cannot wait for replicas: Redis answers before another one holds it. */
-async function byTool(
+/**
+ * Runs `redis-benchmark`. It uses one server and cannot wait for replicas, so Redis replies before
+ * the write is replicated.
+ */
+async function runRedisBenchmark(
   { ports }: Contender,
   command: string,
-  together: number,
+  pipelineDepth: number,
   seconds: number,
 ): Promise<number> {
   const flags = {
     p: ports[0],
     t: command,
-    P: together,
+    P: pipelineDepth,
     c: CONNECTIONS,
     d: VALUE.length,
     r: KEYS,
@@ -168,41 +177,43 @@ async function byTool(
   return Number(/([\d.]+) requests per second/.exec(stdout)?.[1]);
 }
 
-/** Commands a second. */
+/** Returns commands per second. */
 async function load(
   { ports, wait, waitBytes }: Contender,
   command: string,
-  together: number,
+  pipelineDepth: number,
   seconds: number,
 ): Promise<number> {
   const isSet = command === "SET";
-  const answer = isSet ? "+OK\r\n" : `$${VALUE.length}\r\n${VALUE}\r\n`;
-  const answerBytes = answer.length * together + (isSet ? waitBytes : 0);
-  const ask = (): string => {
-    let asked = "";
-    for (let i = 0; i < together; i++) asked += frameOf(command, Math.floor(Math.random() * KEYS));
-    return isSet ? asked + wait : asked;
+  const reply = isSet ? "+OK\r\n" : `$${VALUE.length}\r\n${VALUE}\r\n`;
+  const replyBytes = reply.length * pipelineDepth + (isSet ? waitBytes : 0);
+  const nextPipeline = (): string => {
+    let commands = "";
+    for (let i = 0; i < pipelineDepth; i++)
+      commands += frameOf(command, Math.floor(Math.random() * KEYS));
+    return isSet ? commands + wait : commands;
   };
   const sockets = await Promise.all(
     Array.from({ length: CONNECTIONS }, (_, index) => opened(ports[index % ports.length]!)),
   );
   let count = 0;
-  let isOver = false;
+  let isDone = false;
   const startedAt = performance.now();
   for (const socket of sockets) {
-    let missing = answerBytes;
+    let missing = replyBytes;
     socket.on("data", (chunk) => {
       missing -= chunk.length;
-      if (missing < 0) throw new Error(`not the answer to ${command}: ${chunk.toString("latin1")}`);
+      if (missing < 0)
+        throw new Error(`unexpected reply to ${command}: ${chunk.toString("latin1")}`);
       if (missing > 0) return;
-      count += together;
-      missing = answerBytes;
-      if (!isOver) socket.write(ask());
+      count += pipelineDepth;
+      missing = replyBytes;
+      if (!isDone) socket.write(nextPipeline());
     });
-    socket.write(ask());
+    socket.write(nextPipeline());
   }
   await sleep(seconds * 1_000);
-  isOver = true;
+  isDone = true;
   const rate = (count * 1_000) / (performance.now() - startedAt);
   for (const socket of sockets) socket.destroy();
   return rate;
@@ -211,7 +222,7 @@ async function load(
 function frameOf(command: string, number: number): string {
   const key = `key:${`${number}`.padStart(8, "0")}`;
   const args = command === "SET" ? [command, key, VALUE] : [command, key];
-  return `*${args.length}\r\n${args.map((word) => `$${word.length}\r\n${word}\r\n`).join("")}`;
+  return `*${args.length}\r\n${args.map((arg) => `$${arg.length}\r\n${arg}\r\n`).join("")}`;
 }
 
 function opened(port: number): Promise<Socket> {

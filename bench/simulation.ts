@@ -1,5 +1,5 @@
 /**
- * How fast the simulator is: five nodes, 200 operations per virtual second, no faults and no
+ * Measures simulator speed with five nodes, 200 operations per virtual second, no faults and no
  * checkers.
  *
  *     node dist/bench/simulation.js [virtual seconds, default 300]
@@ -58,7 +58,7 @@ for (let round = 1; round <= ROUNDS; round++) {
   );
 }
 
-/** On a busy machine the processor's time says more than the wall's. */
+/** Also reports CPU time, which is more reliable than wall time on a busy machine. */
 function report(
   round: number,
   spent: { readonly seconds: number; readonly cpuSeconds: number; readonly events: number },
@@ -71,7 +71,7 @@ function report(
   const perOperation = `${(events / operations).toFixed(1)} events`;
   const cost = `${((cpuSeconds * 1e6) / operations).toFixed(1)} µs`;
   console.log(
-    `round ${round}: ${pace(seconds)} per second, ${pace(cpuSeconds)} per second of processor ` +
-      `time; ${perOperation} and ${cost} per operation`,
+    `round ${round}: ${pace(seconds)} per second, ${pace(cpuSeconds)} per CPU second; ` +
+      `${perOperation} and ${cost} per operation`,
   );
 }

@@ -1,42 +1,42 @@
 /**
- * A process that slows another one: it lets it run for a moment and stops it for a while, again and
- * again, so that it has one tenth of the time, or whatever share it is told.
+ * Throttles another process by alternating SIGSTOP and SIGCONT, so that the target runs for only a
+ * given fraction of the time.
  *
- *     node slow-process.js PID 0.1      says "share=0.098" on the channel when it is told to end
+ *     node slow-process.js PID 0.1      sends { share: 0.098 } over IPC when it is stopped
  *
  *     run  ██__________________██__________________██___      2 ms of 20
  *
- * So everything the other one does takes ten times as long, as on a machine that is ten times
- * slower. A process that wakes up late pays it back: how long the other one is stopped follows from
- * how long it really ran. It sleeps without an event loop, whose timers know whole milliseconds
- * only, and is slow to hear: it looks for the end between two rounds.
+ * At 0.1 the target behaves as on a machine that is ten times slower. The length of each pause
+ * follows from how long the target actually ran, which compensates for late wakeups. This process
+ * sleeps with `Atomics.wait` because timers have only millisecond resolution, so it sees a stop
+ * message only between batches of rounds.
  */
 const RUN_MS = 2;
 const LISTEN_EVERY = 5;
 
 const pid = Number(process.argv[2]);
-const wanted = Number(process.argv[3]);
+const targetShare = Number(process.argv[3]);
 const sleeper = new Int32Array(new SharedArrayBuffer(4));
 let ranMs = 0;
 let stoppedMs = 0;
-let isOver = false;
+let isDone = false;
 
-// Whoever ends, the other one goes on.
+// Resume the target however this process exits.
 process.once("exit", resume);
-process.once("disconnect", () => (isOver = true));
-process.once("message", () => (isOver = true));
+process.once("disconnect", () => (isDone = true));
+process.once("message", () => (isDone = true));
 rounds();
 
 function rounds(): void {
   for (let round = 0; round < LISTEN_EVERY; round++) {
     ranMs += sleepMs(RUN_MS);
     process.kill(pid, "SIGSTOP");
-    // Over all of the time it has its share: what it had too much it lacks now.
-    stoppedMs += sleepMs(Math.max(0, ranMs / wanted - ranMs - stoppedMs));
+    // Pause for long enough to restore the requested share over the whole run.
+    stoppedMs += sleepMs(Math.max(0, ranMs / targetShare - ranMs - stoppedMs));
     resume();
   }
-  if (!isOver) return void setImmediate(rounds);
-  // An open channel would keep both ends of it alive.
+  if (!isDone) return void setImmediate(rounds);
+  // Disconnect afterwards, because an open IPC channel keeps both processes alive.
   const share = ranMs / (ranMs + stoppedMs);
   if (process.connected) process.send!({ share }, () => process.disconnect());
 }

@@ -1,6 +1,6 @@
 /**
- * Fills a store with a million rows of 100 bytes and ends itself by SIGKILL, as a process that is
- * killed: `storage.ts` measures how long the next start takes.
+ * Writes a million 100-byte rows and then kills itself with SIGKILL. `storage.ts` measures the
+ * startup time that follows.
  */
 import { keyOf } from "#src/core/model/ring/key.ts";
 import { openEngine } from "#src/server/disk/open-engine.ts";
@@ -8,8 +8,8 @@ import { STORAGE_DEFAULTS } from "#src/server/disk/storage-settings.ts";
 
 const KEYS = 1_000_000;
 const PARTITIONS = 256;
-const WRITES_OF_A_TURN = 2_000;
-/** Hint files are written meanwhile, as in a node that has run for a while. */
+const WRITES_PER_TICK = 2_000;
+/** Time for the engine to write hint files, as on a node that has run for a while. */
 const REST_MS = 3_000;
 
 const path = process.argv[2]!;
@@ -27,7 +27,7 @@ const engine = opened.start({
 const row = new Uint8Array(100).fill(65);
 
 function turn(): void {
-  for (let i = 0; i < WRITES_OF_A_TURN && written < KEYS; i++) {
+  for (let i = 0; i < WRITES_PER_TICK && written < KEYS; i++) {
     const key = keyOf("bench", `key:${String(written).padStart(12, "0")}`);
     engine.write([{ partition: written % PARTITIONS, key, row }], written++);
   }

@@ -1,12 +1,12 @@
 /**
- * The log engine against LMDB used directly, and against Redis with `appendfsync always`: durable
- * writes, many writers at once, every answer after a sync that covers it.
+ * Compares the log engine with plain LMDB and with Redis using `appendfsync always`. Many
+ * concurrent writers make durable writes, each acknowledged only after a sync.
  *
- * All three write rows of one size over the same keys, in turns, on one file system. The engine and
- * LMDB are libraries, called from this process; Redis is a server of its own, reached by
- * `redis-benchmark` over loopback, which both costs it the network and gives it a second core. So
- * the ratio to LMDB is the result, and that to Redis says where a store that many know stands.
- * Without a Redis server on this machine its column is empty, and says so.
+ * The three take turns writing equally sized rows to the same keys on one file system. The log
+ * engine and LMDB run in this process. Redis is a separate server that `redis-benchmark` drives
+ * over loopback, so it pays for the network but gains a second core. The ratio to LMDB is therefore
+ * the result, and Redis is only a familiar reference. The Redis column is skipped if `redis-server`
+ * is not installed.
  */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync } from "node:fs";
@@ -30,7 +30,7 @@ export interface StorageCell {
   readonly logPerSecond: Measured;
   readonly lmdbPerSecond: Measured;
   readonly redisPerSecond: Measured | undefined;
-  /** Written to the device for each byte of rows and keys. */
+  /** Bytes written to the device per byte of rows and keys. */
   readonly logWritten: number;
   readonly lmdbWritten: number;
 }
@@ -41,11 +41,11 @@ export interface StorageReads {
   readonly lmdbHitNanoseconds: number;
 }
 
-/** After the end of a process that did not close its store of a million rows. */
+/** Startup with a million rows after an unclean shutdown. */
 export interface StorageStart {
   readonly keys: number;
   readonly seconds: number;
-  /** In memory, beside the bytes of the key itself. */
+  /** Memory per key, excluding the key's own bytes. */
   readonly bytesPerKey: number;
 }
 
@@ -53,14 +53,16 @@ export interface StorageResults {
   readonly cells: readonly StorageCell[];
   readonly reads: StorageReads;
   readonly start: StorageStart;
-  /** Of the loop of the process, while it overwrites and compacts. */
+  /** Event loop delay during overwrites and compaction. */
   readonly stallMs: { readonly p99: number; readonly max: number };
 }
 
-/** Of a line in /proc/diskstats. */
+/** Field index in a line of /proc/diskstats. */
 const SECTORS_WRITTEN = 9;
 const SECTOR_BYTES = 512;
-/** The reserve is written once in the life of a store: not while something is measured. */
+/**
+ * The reserve is written only once per store. Keep it small so that it does not affect the results.
+ */
 const SETTINGS = { ...STORAGE_DEFAULTS, reserveBytes: 64 * 1024 };
 const KEYS = 100_000;
 const PARTITIONS = 256;
@@ -119,11 +121,11 @@ export function formatStorage({ cells, reads, start, stallMs }: StorageResults):
   return [
     columns([head, ...rows]),
     "",
-    `bytes written for a byte stored   ${written.join(", ")}`,
+    `bytes written per byte stored   ${written.join(", ")}`,
     `get: hit ${hitNanoseconds} ns (lmdb ${lmdbHitNanoseconds}), miss ${missNanoseconds} ns`,
     `start after a kill: ${start.keys} rows in ${start.seconds.toFixed(2)} s`,
-    `memory: ${bytesPerKey} bytes for each key beside the key`,
-    `stalls of the loop while compacting: p99 ${stallMs.p99.toFixed(1)} ms`,
+    `memory: ${bytesPerKey} bytes per key, excluding the key`,
+    `event loop stalls during compaction: p99 ${stallMs.p99.toFixed(1)} ms`,
     `longest stall: ${stallMs.max.toFixed(1)} ms`,
   ].join("\n");
 }
@@ -177,7 +179,7 @@ interface Done {
   readonly written: number;
 }
 
-/** Each writer writes again when its last write is durable, as coordinators of a node do. */
+/** Each writer starts its next write when the previous one is durable, as coordinators do. */
 async function writes(
   { seconds, valueBytes, writers }: Load,
   write: (index: number, row: Uint8Array, done: () => void) => void,
@@ -194,7 +196,7 @@ async function writes(
           if (--running === 0) finished();
           return;
         }
-        // A stride over all keys that meets each before it meets one again.
+        // This stride visits every key once before it repeats.
         write((count++ * 7919) % KEYS, row, next);
       };
       for (let writer = 0; writer < writers; writer++) next();
@@ -303,10 +305,10 @@ async function measureReads(
   };
 }
 
-/** In a process of its own, which is ended by SIGKILL: nothing is closed in order. */
+/** Fills the store in a child process that ends with SIGKILL, and then times opening it. */
 async function measureStart(path: string): Promise<StorageStart> {
-  const receiver = fileURLToPath(new URL("./storage-fill.js", import.meta.url));
-  const { signal } = await ended(spawn(process.execPath, [receiver, path], { stdio: "inherit" }));
+  const fillScript = fileURLToPath(new URL("./storage-fill.js", import.meta.url));
+  const { signal } = await ended(spawn(process.execPath, [fillScript, path], { stdio: "inherit" }));
   if (signal !== "SIGKILL") throw new Error("the store was not filled");
   const before = process.memoryUsage();
   const startedAt = performance.now();
@@ -339,7 +341,7 @@ class Redis {
   readonly #port: number;
   readonly #stop: () => void;
 
-  /** Nothing when there is no server on this machine. */
+  /** Returns `undefined` if `redis-server` is not installed. */
   static async start(path: string): Promise<Redis | undefined> {
     try {
       await promisify(execFile)("redis-server", ["--version"]);
@@ -363,7 +365,7 @@ class Redis {
       }
     }
     redis.stop();
-    throw new Error("redis-server does not answer");
+    throw new Error("redis-server is not responding");
   }
 
   private constructor(port: number, stop: () => void) {
@@ -399,8 +401,9 @@ async function freePort(): Promise<number> {
 }
 
 /**
- * To the device of temporary files, by everybody: what the system counts for a process is whole
- * pages of its cache, and those can be a thousand times as long as what was written to them.
+ * Returns the bytes that all processes wrote to the device of the temporary directory. The
+ * per-process counter is unsuitable: it counts whole cache pages, which can be a thousand times
+ * larger than the write.
  */
 function writtenBytes(): number {
   const { dev } = statSync(tmpdir());

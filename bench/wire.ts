@@ -1,7 +1,7 @@
 /**
- * What it costs to turn the hot messages into frames and back: a 24 byte key, a 100 byte value, one
- * send buffer that is reset when it is full, one chunk of frames that is read over and over. No
- * sockets.
+ * Measures encoding and decoding of the most frequent messages, without sockets. It uses a 24-byte
+ * key, a 100-byte value, one reused send buffer, and one chunk of frames that is decoded
+ * repeatedly.
  */
 import { performance } from "node:perf_hooks";
 import { ByteWriter } from "#src/core/base/bytes.ts";
@@ -28,7 +28,7 @@ export interface WireResult {
 
 const FRAMES = 400;
 const ROUNDS = 500;
-/** The best of some trials: what else runs on the machine only ever makes it slower. */
+/** The best trial counts, because other load on the machine can only slow a trial down. */
 const TRIALS = 7;
 
 export function benchWire(): WireResult[] {
@@ -69,12 +69,15 @@ function subjects(): readonly (readonly [name: string, message: Message])[] {
     ["digest-match", digestMatch(id)],
     ["read-response", readResponse(id, record)],
     [
-      "ask (put)",
+      "forward-request (put)",
       forwardRequest(clientRequest({ id, operation: "put", key, value, timeoutMs: 987 })),
     ],
-    ["ask (get)", forwardRequest(clientRequest({ id, operation: "get", key, timeoutMs: 987 }))],
-    ["answer (stored)", forwardResponse(id, { kind: "stored", context, receipt })],
-    ["answer (found)", forwardResponse(id, found)],
+    [
+      "forward-request (get)",
+      forwardRequest(clientRequest({ id, operation: "get", key, timeoutMs: 987 })),
+    ],
+    ["forward-response (stored)", forwardResponse(id, { kind: "stored", context, receipt })],
+    ["forward-response (found)", forwardResponse(id, found)],
   ];
 }
 

@@ -1,7 +1,6 @@
 /**
- * Everything that can be set, every flag of every verb and every field of the status has an effect
- * that a test shows. The tables are in `effects-shown.ts` and `status-shown.ts`; here they are held
- * against what there is.
+ * Checks that every setting, CLI flag and status field is covered by a test. It compares the tables
+ * in `setting-coverage.ts`, `flag-coverage.ts` and `status-coverage.ts` with the actual product.
  */
 import assert from "node:assert/strict";
 import { existsSync, readFileSync } from "node:fs";
@@ -15,14 +14,14 @@ import type { CoveringTest } from "./covering-test.ts";
 import { SETTINGS } from "./setting-coverage.ts";
 import { STATUS_FIELDS } from "./status-coverage.ts";
 
-/** The named test is there, and its file speaks of the name in question. */
-function assertShown(name: string, word: string, [file, title]: CoveringTest): void {
+/** Asserts that the covering test exists and that its file mentions the name. */
+function assertCovered(name: string, word: string, [file, title]: CoveringTest): void {
   const path = `dist/${file}.test.js`;
-  assert.ok(existsSync(path), `${name}: there is no ${path}`);
+  assert.ok(existsSync(path), `${name}: ${path} does not exist`);
   const text = readFileSync(path, "utf8");
   assert.ok(text.includes(title), `${name}: ${file} has no test "${title}"`);
-  const spoken = new RegExp(`(?<![\\w-])${word}(?![\\w-])`);
-  assert.ok(spoken.test(text), `${name}: ${file} says nothing of ${word}`);
+  const pattern = new RegExp(`(?<![\\w-])${word}(?![\\w-])`);
+  assert.ok(pattern.test(text), `${name}: ${file} does not mention ${word}`);
 }
 
 function assertAll(
@@ -33,7 +32,7 @@ function assertAll(
   assert.deepEqual(names.toSorted(), Object.keys(table).toSorted(), description);
 }
 
-test("acceptance 13: every setting has an effect that a test shows", () => {
+test("coverage: every setting has a test", () => {
   const settings = SHARED_SETTINGS.filter(({ section }) => section !== "");
   assertAll(
     "settings",
@@ -42,11 +41,11 @@ test("acceptance 13: every setting has an effect that a test shows", () => {
   );
   for (const { name, field, configField } of settings) {
     // Simulator tests use the name of the core's field.
-    assertShown(name, `(${field}|${configField ?? field})`, SETTINGS[name]!);
+    assertCovered(name, `(${field}|${configField ?? field})`, SETTINGS[name]!);
   }
 });
 
-test("acceptance 13: every flag of every verb has an effect that a test shows", async () => {
+test("coverage: every flag of every command has a test", async () => {
   const flags = new Map<string, readonly string[]>();
   for (const [command, page] of await helpPages()) {
     const listed = [...page.matchAll(/^ {2}(?:-\w, )?(--[a-z-]+)/gm)].map(([, flag]) => flag!);
@@ -62,25 +61,25 @@ test("acceptance 13: every flag of every verb has an effect that a test shows", 
   });
   assert.ok(names.length > 100, `only ${names.length} flags were found`);
   assertAll("flags", names, FLAGS);
-  for (const [name, shown] of Object.entries(FLAGS)) {
+  for (const [name, covering] of Object.entries(FLAGS)) {
     const flag = name.slice(name.lastIndexOf(" ") + 1);
-    // -r and -w have a short form that is as good.
+    // The short forms -r and -w also count.
     const word = flag.length === 3 ? `--?${flag.slice(2)}` : flag;
-    assertShown(name, word, shown);
+    assertCovered(name, word, covering);
   }
 });
 
-test("acceptance 13: every field of the status says what is so", async () => {
+test("coverage: every status field is accurate and has a test", async () => {
   const cluster = await DurableCluster.start({ args: [...SMALL_RESERVE, "--partitions", "16"] });
-  const ask = async (): Promise<StatusDocument> => {
+  const fetchStatus = async (): Promise<StatusDocument> => {
     const args = ["status", "--partitions", "--json", "--node", cluster.addresses[0]!];
     return JSON.parse((await gramme(args)).stdout) as StatusDocument;
   };
   try {
     const store = await cluster.connect();
-    const before = await ask();
+    const before = await fetchStatus();
     for (let i = 0; i < 20; i++) await store.put(`${i}`, "x".repeat(1_000), { w: 2 });
-    const after = await ask();
+    const after = await fetchStatus();
     const { clusterId, epoch, strategy, virtualNodes, replicas, partitions, nodes } = after;
     assert.deepEqual(
       [clusterId, epoch, strategy, virtualNodes, replicas, partitions],
@@ -128,7 +127,7 @@ test("acceptance 13: every field of the status says what is so", async () => {
 
     await cluster.kill(2);
     for (let i = 0; i < 20; i++) await store.put(`${i}`, "y", { w: 2 });
-    const { nodes: left } = await ask();
+    const { nodes: left } = await fetchStatus();
     const { reason, ...down } = left[2] as object as { readonly reason: string };
     assert.deepEqual(down, { id: "n2", address: cluster.addresses[2], state: "down" });
     assert.match(reason, /127\.0\.0\.1/);
@@ -139,14 +138,14 @@ test("acceptance 13: every field of the status says what is so", async () => {
     assert.equal(lost.address, cluster.addresses[2]);
     await store.close();
     await cluster.start(2);
-    const again = (await ask()).nodes[2]!;
+    const again = (await fetchStatus()).nodes[2]!;
     assert.equal(again.storage!.boot, "unclean");
     assert.ok(again.generation > nodes[2]!.generation);
 
     const paths = [...pathsOf(before), ...pathsOf(after), ...pathsOf(left[2], "nodes[]")];
-    assertAll("fields of the status", [...new Set(paths)], STATUS_FIELDS);
-    for (const [name, shown] of Object.entries(STATUS_FIELDS)) {
-      assertShown(name, name.slice(name.lastIndexOf(".") + 1).replaceAll("[]", ""), shown);
+    assertAll("status fields", [...new Set(paths)], STATUS_FIELDS);
+    for (const [name, covering] of Object.entries(STATUS_FIELDS)) {
+      assertCovered(name, name.slice(name.lastIndexOf(".") + 1).replaceAll("[]", ""), covering);
     }
   } finally {
     await cluster.end();
@@ -163,10 +162,12 @@ interface StatusDocument {
   readonly nodes: readonly NodeStatus[];
 }
 
-/** What is nothing or empty at times, and counts as one. */
+/** Fields that can be null or empty. Each counts as a single leaf. */
 const WHOLE = /\.(?:scrub|queuedBytes|degraded|log)$/;
 
-/** The names of all leaves: `nodes[].storage.dir`. What is empty or nothing is a leaf as well. */
+/**
+ * Returns the paths of all leaves, such as `nodes[].storage.dir`. Empty and null values are leaves.
+ */
 function pathsOf(value: unknown, path = ""): readonly string[] {
   if (WHOLE.test(path)) return [path];
   if (Array.isArray(value) && value.length > 0) {

@@ -1,17 +1,19 @@
-/** A test that shows the effect of something: its file, and its name or the beginning of it. */
+/**
+ * The test that covers a setting, flag or field: its file, and its title or a prefix of the title.
+ */
 export type CoveringTest = readonly [file: string, title: string];
 
 type Row = readonly [file: string, title: string, names: readonly string[]];
 
 /** Expands a name such as "layout plan|apply --add --remove" into every subcommand and flag. */
 export function byName(rows: readonly Row[]): Readonly<Record<string, CoveringTest>> {
-  const shown: Record<string, CoveringTest> = {};
+  const covering: Record<string, CoveringTest> = {};
   for (const [file, title, names] of rows) {
     for (const name of names) {
-      for (const each of expand(name)) shown[each] = [file, title];
+      for (const each of expand(name)) covering[each] = [file, title];
     }
   }
-  return shown;
+  return covering;
 }
 
 function expand(name: string): readonly string[] {

@@ -1,10 +1,9 @@
 /**
- * What users may count on whatever engine keeps their rows: three real processes, their sockets and
- * their files, and the library that a program would use. Each engine has a file that calls this, so
- * that they run beside each other.
+ * Guarantees that hold on every storage engine, tested through the public client against three real
+ * processes. Each engine has its own test file so that the engines run in parallel.
  *
- *     n0  n1  n2      N = 3, R = W = 2; the tests share the cluster, in this order,
- *             ✝       and the last ones kill what they need to
+ *     n0  n1  n2      N = 3, R = W = 2; the tests share the cluster and run in order,
+ *             ✝       and the last ones kill nodes
  */
 import assert from "node:assert/strict";
 import { appendFileSync, readdirSync } from "node:fs";
@@ -19,28 +18,28 @@ import { until } from "../support/local-cluster.ts";
 export type EngineName = "memory" | "log" | "lmdb" | "level";
 
 const LEVELS = ["one", "quorum", "all"] as const;
-/** What all owners hold, whoever coordinates next has seen. */
+/** Writing to all replicas ensures that the next coordinator has seen the write. */
 const ALL = { w: "all" } as const;
 const KEYS = 60;
-/** Of many tries the quickest: a busy machine delays some, a wait for a time limit all. */
+/** The fastest attempt counts: a busy machine delays some attempts, but a timeout delays all. */
 const TRIES = 10;
-/** Half the time limit of a request. */
+/** Half of the request timeout. */
 const QUICK_MS = 500;
 
 export function acceptEngine(engine: EngineName): void {
-  const stand = new EngineStand(engine);
-  before(() => stand.start());
-  after(() => stand.end());
-  testAnswers(engine, stand);
-  testContexts(engine, stand);
-  testEmptyAndDeleted(engine, stand);
-  if (engine !== "memory") testKilled(engine, stand);
-  if (engine === "log") testTornTail(engine, stand);
-  testOneDown(engine, stand);
-  testDistinct(engine, stand);
+  const fixture = new EngineFixture(engine);
+  before(() => fixture.start());
+  after(() => fixture.end());
+  testMissingKey(engine, fixture);
+  testContexts(engine, fixture);
+  testEmptyAndDeleted(engine, fixture);
+  if (engine !== "memory") testKilled(engine, fixture);
+  if (engine === "log") testTornTail(engine, fixture);
+  testOneDown(engine, fixture);
+  testDistinct(engine, fixture);
 }
 
-class EngineStand {
+class EngineFixture {
   readonly #engine: EngineName;
   #cluster: DurableCluster | undefined;
   #store: Store | undefined;
@@ -68,12 +67,12 @@ class EngineStand {
     this.#store = await this.cluster.connect();
   }
 
-  /** All that have a node to ask through, one for each. */
+  /** Returns one client per node, each with that node as its seed. */
   async through(): Promise<readonly Store[]> {
     return Promise.all(this.cluster.indices.map((index) => this.cluster.connect([index])));
   }
 
-  /** As a power cut in the room of all of them would. */
+  /** Kills all nodes at once and restarts them. */
   async killAll(): Promise<void> {
     await this.cluster.kill(...this.cluster.indices);
     await this.cluster.startAll();
@@ -85,21 +84,21 @@ class EngineStand {
   }
 }
 
-function testAnswers(engine: EngineName, stand: EngineStand): void {
-  void test(`acceptance 3: ${engine}: a missing key is not found, at once`, async () => {
+function testMissingKey(engine: EngineName, fixture: EngineFixture): void {
+  void test(`engine ${engine}: a read of a missing key returns immediately`, async () => {
     let quickestMs = Infinity;
     for (let i = 0; i < TRIES; i++) {
       const began = performance.now();
-      assert.equal(await stand.store.get(`never written ${i}`, { retries: 0 }), undefined);
+      assert.equal(await fixture.store.get(`never written ${i}`, { retries: 0 }), undefined);
       quickestMs = Math.min(quickestMs, performance.now() - began);
     }
     assert.ok(quickestMs < QUICK_MS, `${quickestMs} ms`);
   });
 }
 
-function testContexts(engine: EngineName, stand: EngineStand): void {
-  void test(`acceptance 2: ${engine}: blind overwrites neither lose nor multiply`, async () => {
-    const stores = await stand.through();
+function testContexts(engine: EngineName, fixture: EngineFixture): void {
+  void test(`engine ${engine}: overwrites without a context neither lose writes nor accumulate siblings`, async () => {
+    const stores = await fixture.through();
     const buckets = stores.map((store) => store.bucket("blind", text));
     for (let i = 0; i < KEYS; i++) await buckets[i % 3]!.put("in turn", `value ${i}`, ALL);
     const inTurn = await buckets[0]!.getSiblings("in turn", { r: "all" });
@@ -108,7 +107,7 @@ function testContexts(engine: EngineName, stand: EngineStand): void {
     for (let i = 0; i < KEYS; i++) {
       await Promise.all(buckets.map((bucket, at) => bucket.put("at once", `${i} by ${at}`, ALL)));
       const { values } = await buckets[0]!.getSiblings("at once", { r: "all" });
-      // What was written at the same time may stay side by side, and nothing from before it.
+      // Concurrent writes may remain as siblings, but no earlier value may.
       assert.ok(values.length >= 1 && values.length <= 3, values.join());
       for (const value of values) assert.ok(value.startsWith(`${i} by `), values.join());
     }
@@ -119,9 +118,9 @@ function testContexts(engine: EngineName, stand: EngineStand): void {
   });
 }
 
-function testEmptyAndDeleted(engine: EngineName, stand: EngineStand): void {
-  void test(`acceptance 12: ${engine}: empty is not deleted, deleted is not found`, async () => {
-    const bucket = stand.store.bucket("empty", text);
+function testEmptyAndDeleted(engine: EngineName, fixture: EngineFixture): void {
+  void test(`engine ${engine}: an empty value is distinct from a deleted key`, async () => {
+    const bucket = fixture.store.bucket("empty", text);
     for (const w of LEVELS) {
       await bucket.put(`empty ${w}`, "", { w });
       await bucket.put(`deleted ${w}`, "something", { w: "all" });
@@ -131,13 +130,13 @@ function testEmptyAndDeleted(engine: EngineName, stand: EngineStand): void {
     }
     for (const w of LEVELS) {
       for (const r of LEVELS) {
-        // Where R + W is not above N, owners are told a moment after the answer.
+        // If R + W <= N, the replica that is read may receive the write after the response.
         const isSure = w === "all" || r === "all" || (w === "quorum" && r === "quorum");
-        const look = async (key: string, expected: string[]): Promise<void> => {
+        const check = async (key: string, expected: string[]): Promise<void> => {
           const { values } = await bucket.getSiblings(`${key} ${w}`, { r });
           assert.deepEqual(values, expected, `${key}, W = ${w}, R = ${r}`);
         };
-        const verify = isSure ? look : eventually(look);
+        const verify = isSure ? check : eventually(check);
         await verify("empty", [""]);
         await verify("deleted", []);
         await verify("empty, then deleted", []);
@@ -146,34 +145,34 @@ function testEmptyAndDeleted(engine: EngineName, stand: EngineStand): void {
   });
 }
 
-function testKilled(engine: EngineName, stand: EngineStand): void {
-  void test(`acceptance 4: ${engine}: kill -9 of all loses nothing acknowledged`, async () => {
-    const bucket = stand.store.bucket("killed", text);
+function testKilled(engine: EngineName, fixture: EngineFixture): void {
+  void test(`engine ${engine}: acknowledged writes survive kill -9 of all nodes`, async () => {
+    const bucket = fixture.store.bucket("killed", text);
     const acknowledged = new Map<string, string>();
-    let isOver = false;
+    let isDone = false;
     const writers = Array.from({ length: 4 }, async (_, writer) => {
-      for (let i = 0; !isOver; i++) {
+      for (let i = 0; !isDone; i++) {
         const [key, value] = [`${writer} ${i % 50}`, `${i}`];
-        // What fails may have happened: the key is not judged any more.
+        // A failed write may still have been applied, so its key is no longer checked.
         acknowledged.delete(key);
         await bucket.put(key, value, { retries: 0 }).then(
           () => acknowledged.set(key, value),
-          () => (isOver = true),
+          () => (isDone = true),
         );
       }
     });
-    await until("enough was written", () => acknowledged.size > KEYS);
-    await stand.cluster.kill(...stand.cluster.indices);
-    isOver = true;
+    await until("enough keys are written", () => acknowledged.size > KEYS);
+    await fixture.cluster.kill(...fixture.cluster.indices);
+    isDone = true;
     await Promise.all(writers);
-    await stand.cluster.startAll();
+    await fixture.cluster.startAll();
     assert.ok(acknowledged.size > 0);
     await assertStored(bucket, acknowledged);
   });
 
-  void test(`acceptance 5: ${engine}: siblings survive, what was replaced does not`, async () => {
-    const siblings = stand.store.bucket("siblings", text, { mode: "siblings" });
-    // Right after a restart the nodes may not all have met again: nothing is written then.
+  void test(`engine ${engine}: siblings survive a restart, and replaced values do not return`, async () => {
+    const siblings = fixture.store.bucket("siblings", text, { mode: "siblings" });
+    // Right after a restart the nodes may not all be connected, and the put then writes nothing.
     const put = (key: string, value: string, context?: Context): Promise<unknown> =>
       withRetries(() => siblings.put(key, value, { w: "all", context }));
     await put("both", "one");
@@ -182,26 +181,26 @@ function testKilled(engine: EngineName, stand: EngineStand): void {
     await put("merged", "old");
     const { context } = await siblings.getSiblings("merged");
     await put("merged", "new", context);
-    await stand.killAll();
+    await fixture.killAll();
     const both = await withRetries(() => siblings.getSiblings("both", { r: "all" }));
     assert.deepEqual([...both.values].sort(), ["one", "two"]);
     assert.deepEqual((await siblings.getSiblings("merged", { r: "all" })).values, ["new"]);
-    // A context from before the restart still covers what it saw, and only that.
+    // A context from before the restart still covers exactly the values that it saw.
     await put("both", "three", first.context);
-    await stand.killAll();
+    await fixture.killAll();
     const again = await withRetries(() => siblings.getSiblings("both", { r: "all" }));
     assert.deepEqual([...again.values].sort(), ["three", "two"]);
   });
 }
 
-function testTornTail(engine: EngineName, stand: EngineStand): void {
-  void test(`acceptance 4: ${engine}: a torn tail is cut off before writes go on`, async () => {
-    const bucket = stand.store.bucket("torn", text);
-    const { cluster } = stand;
+function testTornTail(engine: EngineName, fixture: EngineFixture): void {
+  void test(`engine ${engine}: a torn tail is truncated before new writes`, async () => {
+    const bucket = fixture.store.bucket("torn", text);
+    const { cluster } = fixture;
     const expected = new Map<string, string>();
-    for (let life = 0; life < 3; life++) {
+    for (let boot = 0; boot < 3; boot++) {
       for (let i = 0; i < KEYS; i++) {
-        const [key, value] = [`${life} ${i}`, `${life} and ${i}`];
+        const [key, value] = [`${boot} ${i}`, `${boot} and ${i}`];
         await withRetries(() => bucket.put(key, value, { w: "all" }));
         expected.set(key, value);
       }
@@ -213,11 +212,11 @@ function testTornTail(engine: EngineName, stand: EngineStand): void {
   });
 }
 
-function testOneDown(engine: EngineName, stand: EngineStand): void {
-  void test(`acceptance 7: ${engine}: one of three down, all succeeds, quickly`, async () => {
-    const bucket = stand.store.bucket("one-down", text);
+function testOneDown(engine: EngineName, fixture: EngineFixture): void {
+  void test(`engine ${engine}: requests succeed quickly with one of three nodes down`, async () => {
+    const bucket = fixture.store.bucket("one-down", text);
     for (let i = 0; i < KEYS; i++) await withRetries(() => bucket.put(`${i}`, "before"));
-    await stand.cluster.kill(2);
+    await fixture.cluster.kill(2);
     const took: number[] = [];
     for (let i = 0; i < KEYS; i++) {
       const began = performance.now();
@@ -232,18 +231,18 @@ function testOneDown(engine: EngineName, stand: EngineStand): void {
   });
 }
 
-/** After the one before it: n2 is down. */
-function testDistinct(engine: EngineName, stand: EngineStand): void {
-  void test(`acceptance 1: ${engine}: an acknowledged write is on W machines`, async () => {
-    const { cluster } = stand;
-    const refused = await failureOf(stand.store.put("k", "v", { w: "all", retries: 0 }));
-    assert.deepEqual([refused.code, refused.needed, refused.got], ["QUORUM_NOT_MET", 3, 2]);
+/** Depends on the previous test, which leaves n2 down. */
+function testDistinct(engine: EngineName, fixture: EngineFixture): void {
+  void test(`engine ${engine}: an acknowledged write is stored on W distinct nodes`, async () => {
+    const { cluster } = fixture;
+    const rejected = await failureOf(fixture.store.put("k", "v", { w: "all", retries: 0 }));
+    assert.deepEqual([rejected.code, rejected.needed, rejected.got], ["QUORUM_NOT_MET", 3, 2]);
 
     const one = await cluster.connect([0]);
     const bucket = one.bucket("distinct", text);
     for (let i = 0; i < KEYS; i++) {
       const { receipt } = await withRetries(() => bucket.put(`${i}`, `value ${i}`, { w: 2 }));
-      // It keeps the write for n2 as well, and that is no second machine.
+      // A hint for n2 is stored too, but it does not count as another node.
       assert.deepEqual([receipt.stored, receipt.hinted], [2, 0]);
     }
     await one.close();
@@ -257,8 +256,8 @@ function testDistinct(engine: EngineName, stand: EngineStand): void {
     await other.close();
   });
 
-  void test(`acceptance 3: ${engine}: no quorum is told as that, not as not found`, async () => {
-    const store = await stand.cluster.connect([1]);
+  void test(`engine ${engine}: a read without a quorum fails instead of reporting a missing key`, async () => {
+    const store = await fixture.cluster.connect([1]);
     let quickestMs = Infinity;
     for (let i = 0; i < TRIES; i++) {
       const began = performance.now();
@@ -278,37 +277,37 @@ async function assertStored(
 ): Promise<void> {
   for (const [key, value] of expected) {
     const stored = await withRetries(() => bucket.get(key, { r: "all" }));
-    assert.equal(stored, value, `${key}: ${stored}, and ${value} was acknowledged`);
+    assert.equal(stored, value, `${key}: read ${stored}, but ${value} was acknowledged`);
   }
 }
 
-/** The same, which may need some time to become true. */
-function eventually<Words extends unknown[]>(
-  look: (...args: Words) => Promise<void>,
-): (...args: Words) => Promise<void> {
+/** Wraps an assertion so that it is retried for about two seconds. */
+function eventually<Args extends unknown[]>(
+  check: (...args: Args) => Promise<void>,
+): (...args: Args) => Promise<void> {
   return async (...args) => {
     for (let i = 0; i < 100; i++) {
-      const predicate = await look(...args).then(
+      const isSatisfied = await check(...args).then(
         () => true,
         () => false,
       );
-      if (predicate) return;
+      if (isSatisfied) return;
       await sleep(20);
     }
-    await look(...args);
+    await check(...args);
   };
 }
 
 async function failureOf(call: Promise<unknown>): Promise<GrammeError> {
   const failure = await call.then(
-    () => assert.fail("it was done"),
+    () => assert.fail("expected the call to fail"),
     (error: unknown) => error,
   );
   assert.ok(GrammeError.is(failure), String(failure));
   return failure;
 }
 
-/** Half of a record behind the last one, as a machine leaves it that stops while it writes. */
+/** Appends a partial record, as a crash during a write would. */
 function tear(directory: string): void {
   const newest = readdirSync(directory, { recursive: true, encoding: "utf8" })
     .filter((file) => /segment-\d+\.log$/.test(file))

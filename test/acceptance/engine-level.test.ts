@@ -1,4 +1,4 @@
-/** What users may count on, with the engine `level`. */
+/** Runs the engine acceptance tests on the `level` engine. */
 import { acceptEngine } from "./engine-acceptance.ts";
 
 acceptEngine("level");

@@ -1,4 +1,4 @@
-/** What users may count on, with the engine `lmdb`. */
+/** Runs the engine acceptance tests on the `lmdb` engine. */
 import { acceptEngine } from "./engine-acceptance.ts";
 
 acceptEngine("lmdb");

@@ -1,4 +1,4 @@
-/** What users may count on, with the engine `log`. */
+/** Runs the engine acceptance tests on the `log` engine. */
 import { acceptEngine } from "./engine-acceptance.ts";
 
 acceptEngine("log");

@@ -1,4 +1,4 @@
-/** What users may count on, with the engine `memory`. */
+/** Runs the engine acceptance tests on the `memory` engine. */
 import { acceptEngine } from "./engine-acceptance.ts";
 
 acceptEngine("memory");

@@ -1,6 +1,6 @@
 /**
- * What users may count on while nodes fail and come back: real processes that are killed and
- * stopped, and what `gramme` tells of it.
+ * Tests guarantees during node failure and recovery. Real processes are killed or suspended, and
+ * the results are checked through the CLI.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -28,33 +28,33 @@ interface RepairDocument {
 }
 
 const BUCKET = "failures";
-/** More than what is told at once, before the pace holds. */
+/** More than the initial burst of hint delivery, so that the rate limit applies. */
 const KEYS = 200;
 const SOON_MS = 30_000;
 
-function ask(cluster: DurableCluster, args: readonly string[]): Promise<unknown> {
+function runJson(cluster: DurableCluster, args: readonly string[]): Promise<unknown> {
   return grammeJson([...args, ...cluster.addresses.flatMap((address) => ["--node", address])]);
 }
 
-/** Ready is a node when it has a quorum; here all are to be there. */
+/** Starts a cluster and waits for a full mesh. A node reports ready with only a quorum. */
 async function started(args: readonly string[]): Promise<DurableCluster> {
   const cluster = await DurableCluster.start({ args: [...SMALL_RESERVE, ...args] });
   let isConnected = false;
-  const look = async (): Promise<void> => {
+  const check = async (): Promise<void> => {
     const nodes = await Promise.all(cluster.indices.map((index) => cluster.status(index)));
     isConnected = nodes.every(({ peers }) => peers.every(({ state }) => state === "connected"));
   };
-  for (const end = performance.now() + SOON_MS; !isConnected; await look()) {
-    assert.ok(performance.now() < end, "they are not connected");
+  for (const end = performance.now() + SOON_MS; !isConnected; await check()) {
+    assert.ok(performance.now() < end, "the nodes did not connect");
   }
   return cluster;
 }
 
-/** Of nodes that have counted what they keep. */
+/** Returns the hints report once every running node has counted its hints. */
 async function hintsOf(cluster: DurableCluster): Promise<HintsDocument> {
   const end = performance.now() + SOON_MS;
   for (;;) {
-    const hints = (await ask(cluster, ["hints"])) as HintsDocument;
+    const hints = (await runJson(cluster, ["hints"])) as HintsDocument;
     if (hints.nodes.every(({ state, counted }) => counted || state === "down")) return hints;
     assert.ok(performance.now() < end, JSON.stringify(hints));
   }
@@ -62,11 +62,11 @@ async function hintsOf(cluster: DurableCluster): Promise<HintsDocument> {
 
 async function hintsBecome(
   cluster: DurableCluster,
-  predicate: (keys: number) => boolean,
+  isSatisfied: (keys: number) => boolean,
 ): Promise<number> {
   for (const end = performance.now() + SOON_MS; ;) {
     const { keys } = await hintsOf(cluster);
-    if (predicate(keys)) return keys;
+    if (isSatisfied(keys)) return keys;
     assert.ok(performance.now() < end, `${keys} hints`);
   }
 }
@@ -77,7 +77,7 @@ async function putAll(store: Store, value: string, count: number, w: 2 | "all"):
   await Promise.all(keys.map((key) => bucket.put(key, value, { w, timeoutMs: 10_000 })));
 }
 
-/** Every owner holds it. */
+/** Asserts that every replica stores the value. */
 async function assertEverywhere(store: Store, value: string, count: number): Promise<void> {
   const bucket = store.bucket(BUCKET, text);
   for (let key = 0; key < count; key++) {
@@ -86,32 +86,39 @@ async function assertEverywhere(store: Store, value: string, count: number): Pro
   }
 }
 
-test("acceptance 8: hints are for the node that failed, survive a restart, and go one by one", async () => {
-  // Who is silent for so long that a write may fail counts as failed: here nobody is to be.
-  const withRetries = ["--set", "request.fallbackDelayMs=30000"];
-  const cluster = await started([...withRetries, "--set", "hints.rowsPerSecond=5"]);
+test("hinted handoff: hints target the failed node, survive a restart, and are removed as delivered", async () => {
+  // A replica that is slower than this gets a hint. The long delay prevents that on a busy machine.
+  const longFallbackDelay = ["--set", "request.fallbackDelayMs=30000"];
+  const cluster = await started([...longFallbackDelay, "--set", "hints.rowsPerSecond=5"]);
   const store = await cluster.connect();
   try {
     await putAll(store, "before", KEYS, "all");
-    assert.equal((await hintsOf(cluster)).keys, 0, "nothing has failed");
+    assert.equal((await hintsOf(cluster)).keys, 0, "no node has failed yet");
 
     await cluster.kill(2);
     await putAll(store, "while it was away", KEYS, 2);
-    const kept = await hintsOf(cluster);
-    assert.ok(kept.keys >= KEYS, `${kept.keys} hints`);
-    const targets = kept.nodes.flatMap((node) => node.targets);
+    const stored = await hintsOf(cluster);
+    assert.ok(stored.keys >= KEYS, `${stored.keys} hints`);
+    const targets = stored.nodes.flatMap((node) => node.targets);
     assert.deepEqual(new Set(targets.map(({ target }) => target)), new Set(["n2"]));
 
     await cluster.kill(0, 1);
     await Promise.all([cluster.start(0), cluster.start(1)]);
-    assert.equal((await hintsOf(cluster)).keys, kept.keys, "after the end of who keeps them");
+    assert.equal(
+      (await hintsOf(cluster)).keys,
+      stored.keys,
+      "hints survive a kill of the nodes that store them",
+    );
 
-    // It fails again while it is told: what it has taken is gone, the rest is kept.
+    // The target fails again during delivery. Delivered hints are gone, and the rest remain.
     await cluster.start(2);
-    const some = await hintsBecome(cluster, (keys) => keys < kept.keys);
+    const some = await hintsBecome(cluster, (keys) => keys < stored.keys);
     await cluster.kill(2);
     const rest = (await hintsOf(cluster)).keys;
-    assert.ok(rest > 0 && rest <= some, `${rest} of ${some}, of ${kept.keys}`);
+    assert.ok(
+      rest > 0 && rest <= some,
+      `${rest} hints remain, ${some} before the kill, ${stored.keys} at first`,
+    );
     await cluster.kill(0, 1);
     const quickly = ["--set", "hints.rowsPerSecond=1000"];
     await Promise.all(cluster.indices.map((index) => cluster.start(index, quickly)));
@@ -123,35 +130,36 @@ test("acceptance 8: hints are for the node that failed, survive a restart, and g
   }
 });
 
-test("acceptance 9: who stands still is suspected, dead after seconds, and alive when it goes on", async () => {
+test("membership: a suspended node becomes suspect, then dead, and alive again when it resumes", async () => {
   const ports = await freePorts(3);
   const peers = ports.map((port, index) => ({ id: `n${index}`, address: at(port) }));
   const args = ["--peers", peers.map(({ id, address }) => `${id}=${address}`).join(",")];
   const start = (index: number): Promise<RunningProcess> =>
     RunningProcess.start(["start", "--id", `n${index}`, "--listen", at(ports[index]!), ...args]);
-  const result: { readonly state: string; readonly atMs: number }[] = [];
+  const transitions: { readonly state: string; readonly atMs: number }[] = [];
   const store = await open({
     node: { id: "n0", listen: at(ports[0]!), peers },
     connectTimeoutMs: 0,
     onEvent: (event) => {
       if (event.kind !== "member-changed" || event.member !== "n2") return;
-      result.push({ state: event.state, atMs: performance.now() });
+      transitions.push({ state: event.state, atMs: performance.now() });
     },
   });
   const nodes = await Promise.all([start(1), start(2)]);
   const becomes = async (state: string): Promise<number> => {
-    await until(`n2 is ${state}`, () => result.at(-1)?.state === state, SOON_MS);
-    return result.at(-1)!.atMs;
+    await until(`n2 is ${state}`, () => transitions.at(-1)?.state === state, SOON_MS);
+    return transitions.at(-1)!.atMs;
   };
   try {
     await becomes("alive");
-    // Stated is: suspected within two probes, then four seconds of patience. A busy machine adds.
+    // Documented timing: suspect within two probes, and dead four seconds later. A busy machine
+    // takes longer.
     const stoppedAt = performance.now();
     nodes[1].kill("SIGSTOP");
     const deadAt = await becomes("dead");
-    const suspect = result.findLast(({ state }) => state === "suspect");
+    const suspect = transitions.findLast(({ state }) => state === "suspect");
     assert.ok(suspect !== undefined && suspect.atMs > stoppedAt);
-    assert.ok(deadAt - suspect.atMs > 2_000, "it was given no time to object");
+    assert.ok(deadAt - suspect.atMs > 2_000, "the node had no time to refute the suspicion");
     nodes[1].kill("SIGCONT");
     await becomes("alive");
 
@@ -166,15 +174,15 @@ test("acceptance 9: who stands still is suspected, dead after seconds, and alive
   }
 });
 
-test("acceptance 10: one round moves nothing between replicas that agree, and k keys where k differ", async () => {
+test("anti-entropy: a round moves no keys between equal replicas, and only the keys that differ", async () => {
   const differing = 15;
   const none = ["bytesMax", "bytesPerTargetMax"].flatMap((name) => ["--set", `hints.${name}=0`]);
-  // A comparison waits for twice the time that a write may take.
+  // A comparison waits for twice the request timeout.
   const shortTimeout = ["--set", "request.timeoutMs=250", "--partitions", "16"];
   const cluster = await started([...none, ...shortTimeout]);
   const store = await cluster.connect();
   const repair = async (): Promise<RepairDocument> =>
-    (await ask(cluster, ["repair"])) as RepairDocument;
+    (await runJson(cluster, ["repair"])) as RepairDocument;
   try {
     await putAll(store, "before", 300, "all");
     const agreed = await repair();
@@ -185,7 +193,7 @@ test("acceptance 10: one round moves nothing between replicas that agree, and k 
     await cluster.start(2);
     const moved = await repair();
     assert.equal(moved.left, 0);
-    // Each of the other two owners may be the one that finds a key.
+    // Either of the other two replicas may find a given key.
     assert.ok(moved.keysMoved <= 2 * differing, `${moved.keysMoved} keys moved`);
     await assertEverywhere(store, "while it was away", differing);
     assert.equal((await repair()).keysMoved, 0);

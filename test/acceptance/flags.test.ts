@@ -1,4 +1,4 @@
-/** Effects of settings and flags that no other test shows. */
+/** Tests the settings and flags that no other test covers. */
 import assert from "node:assert/strict";
 import fs, { mkdtempSync, rmSync } from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
@@ -14,7 +14,7 @@ import { at, freePorts } from "../support/ports.ts";
 
 const MIB = 1024 * 1024;
 
-test("acceptance 13: flags of requests do what they say, with one of three owners left", async () => {
+test("flags: request flags take effect with one of three replicas left", async () => {
   const dev = await Dev.start(["--memory"]);
   try {
     const run = async (args: string): Promise<string> => {
@@ -25,22 +25,26 @@ test("acceptance 13: flags of requests do what they say, with one of three owner
     await run("put key other --bucket two -w all");
     await Promise.all([dev.killNode("n1"), dev.killNode("n2")]);
     const { stderr } = dev.running;
-    await until("both are missed", () => dev.running.stderr.length > stderr.length);
-    const alone: readonly (readonly [verb: string, done: RegExp, refused: readonly string[]])[] = [
+    await until("the failures are reported", () => dev.running.stderr.length > stderr.length);
+    const alone: readonly (readonly [
+      command: string,
+      done: RegExp,
+      rejected: readonly string[],
+    ])[] = [
       ["put new value -w 1", /^0/, ["-w 2", "--pw 2", "--session"]],
       ["batch new value -w 1", /^0/, ["-w 2", "--pw 2", "--session"]],
       ["get key -r 1", /^0 value/, ["-r 2", "--pr 2", "--session"]],
       ["delete new -r 1 -w 1", /^0/, ["-r 2", "-w 2", "--pr 2", "--session"]],
     ];
-    for (const [command, done, refused] of alone) {
+    for (const [command, done, rejected] of alone) {
       assert.match(await run(command), done, command);
-      const answers = await Promise.all(refused.map((flag) => run(`${command} ${flag}`)));
+      const answers = await Promise.all(rejected.map((flag) => run(`${command} ${flag}`)));
       for (const [each, answer] of answers.entries()) {
-        assert.match(answer, /^3/, `${command} ${refused[each]!}`);
+        assert.match(answer, /^3/, `${command} ${rejected[each]!}`);
       }
-      const usual = command.replaceAll(/ -[rw] 1/g, "");
-      assert.match(await run(usual), /^3/, usual);
-      assert.match(await run(`${usual} --consistency one`), done, usual);
+      const withDefaults = command.replaceAll(/ -[rw] 1/g, "");
+      assert.match(await run(withDefaults), /^3/, withDefaults);
+      assert.match(await run(`${withDefaults} --consistency one`), done, withDefaults);
     }
     assert.match(await run("get key --bucket two -r 1"), /^0 other/);
     assert.match(await run("delete key --bucket two -r 1 -w 1"), /^0/);
@@ -49,7 +53,8 @@ test("acceptance 13: flags of requests do what they say, with one of three owner
     assert.match(await run("get key --bucket two -r 1"), /^0 third/);
     assert.match(await run("get key -r 1"), /^0 value/);
 
-    // Each of two blind puts beside each other; a deletion by the one's context leaves the other.
+    // Two puts without a context create siblings. A delete with the context of the first leaves the
+    // second.
     await run("batch side one --mode siblings -w 1");
     const seen = JSON.parse((await run("get side -r 1 --json")).slice(2)) as { context: string };
     await run("batch side two --mode siblings -w 1");
@@ -62,7 +67,7 @@ test("acceptance 13: flags of requests do what they say, with one of three owner
   }
 });
 
-test("acceptance 13: flags of bench choose what is done, how, and to whom", async () => {
+test("flags: bench flags select the operation, quorums and target", async () => {
   const dev = await Dev.start(["--memory"]);
   const short = ["--seconds", "1", "--warm-up", "0", "--keys", "10"];
   const failures = async (args: string): Promise<number> => {
@@ -87,7 +92,7 @@ test("acceptance 13: flags of bench choose what is done, how, and to whom", asyn
   assert.ok((JSON.parse(own.stdout) as { operationsPerSecond: number }).operationsPerSecond > 0);
 });
 
-test("acceptance 13: --timeout bounds the waiting for who is silent, whatever the verb", async () => {
+test("flags: --timeout limits the wait for an unresponsive node in every command", async () => {
   const silent = createServer(() => {});
   const [port = 0] = await freePorts(1);
   await new Promise<void>((resolve) => silent.listen({ host: "127.0.0.1", port }, resolve));
@@ -117,7 +122,7 @@ test("acceptance 13: --timeout bounds the waiting for who is silent, whatever th
   }
 });
 
-test("acceptance 13: flags of sim choose how large and how long a run is", async () => {
+test("flags: sim flags set the cluster size and run length", async () => {
   const sim = async (args: string): Promise<string> =>
     (await gramme(["sim", "--seed", "3", ...args.split(" ")])).stdout;
   assert.match(await sim("--nodes 4 --virtual-seconds 1 --trace"), /\bn4\b/);
@@ -129,7 +134,7 @@ test("acceptance 13: flags of sim choose how large and how long a run is", async
   assert.ok((await operations(1)) < (await operations(4)));
 });
 
-test("acceptance 13: recordBytesMax bounds all siblings of a key together", async () => {
+test("settings: recordBytesMax limits the total size of a key's siblings", async () => {
   await using store = await open({ memory: true, request: { recordBytesMax: 2_000 } });
   const bucket = store.bucket("siblings", text, { mode: "siblings" });
   for (let i = 0; i < 2; i++) await bucket.put("key", "x".repeat(900));
@@ -139,7 +144,7 @@ test("acceptance 13: recordBytesMax bounds all siblings of a key together", asyn
   await bucket.put("key", "x");
 });
 
-test("acceptance 13: standInAfterMs is how long a silent owner is waited for", () => {
+test("settings: fallbackDelayMs sets the wait for an unresponsive replica", () => {
   for (const [fallbackDelayMs, asked] of [
     [100, true],
     [900, false],
@@ -153,7 +158,7 @@ test("acceptance 13: standInAfterMs is how long a silent owner is waited for", (
   }
 });
 
-test("acceptance 13: recentBytes of the log are read without the disk", async (t) => {
+test("settings: reads within tailCacheBytes do not touch the disk", async (t) => {
   const read = t.mock.method(fs, "readSync");
   syncBuiltinESMExports();
   try {
@@ -181,7 +186,7 @@ test("acceptance 13: recentBytes of the log are read without the disk", async (t
   }
 });
 
-test("acceptance 13: redialMsMin and redialMsMax are how often a lost peer is dialled", async () => {
+test("settings: reconnectDelayMsMin and reconnectDelayMsMax set the reconnect rate", async () => {
   for (const [reconnectDelayMsMin, reconnectDelayMsMax] of [
     [5, 10],
     [5, 600_000],
@@ -189,17 +194,18 @@ test("acceptance 13: redialMsMin and redialMsMax are how often a lost peer is di
   ] as const) {
     const [own = 0, port = 0] = await freePorts(2);
     let dials = 0;
-    const refusing = createServer((socket) => {
+    const rejecting = createServer((socket) => {
       dials += 1;
       socket.destroy();
     });
-    await new Promise<void>((resolve) => refusing.listen({ host: "127.0.0.1", port }, resolve));
+    await new Promise<void>((resolve) => rejecting.listen({ host: "127.0.0.1", port }, resolve));
     const peers = [{ id: "n2", address: at(port) }];
     const limits = { reconnectDelayMsMin, reconnectDelayMsMax };
     const node = { id: "n1", listen: at(own), peers, limits };
     const store = await open({ node, connectTimeoutMs: 500 });
-    if (reconnectDelayMsMax === 10) await until("it dials again and again", () => dials >= 40);
-    // Each wait is from a range twice as wide: half a second holds a few of them.
+    if (reconnectDelayMsMax === 10)
+      await until("the node reconnects repeatedly", () => dials >= 40);
+    // The backoff range doubles each time, so only a few attempts fit in half a second.
     else {
       assert.ok(
         reconnectDelayMsMin === 5 ? dials >= 2 && dials < 40 : dials <= 2,
@@ -207,6 +213,6 @@ test("acceptance 13: redialMsMin and redialMsMax are how often a lost peer is di
       );
     }
     await store.close();
-    refusing.close();
+    rejecting.close();
   }
 });

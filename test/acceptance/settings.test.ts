@@ -1,7 +1,4 @@
-/**
- * What users may count on of who a node is and what it is told: identity, addresses, and settings
- * that cannot be.
- */
+/** Tests node identity, advertised addresses, and the rejection of invalid settings. */
 import assert from "node:assert/strict";
 import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { createConnection } from "node:net";
@@ -38,10 +35,10 @@ async function identityIn(dir: string): Promise<Inspected["identity"]> {
   return ((await grammeJson(["inspect", dir])) as unknown as Inspected).identity;
 }
 
-test("acceptance 11: a node is the same after a restart, advertises what it is told, finds seeds by name", async () => {
+test("settings: a node keeps its identity across restarts, advertises its address and resolves seeds", async () => {
   const root = mkdtempSync(join(tmpdir(), "gramme-acceptance-"));
   const [outside = 0, first = 0, second = 0, third = 0] = await freePorts(4);
-  // Nobody can dial n0 where it listens, as far as anybody is told: a proxy stands before it.
+  // n0 advertises the address of a proxy, so no other node learns its listen address.
   const proxy = await TcpProxy.start(outside, first);
   const args = (id: string, listen: number, advertise: number): string[] => {
     const members = ["--peers", "n0,n1,n2", "--seeds", `localhost:${outside}`];
@@ -62,7 +59,7 @@ test("acceptance 11: a node is the same after a restart, advertises what it is t
       before.nodes.map(({ id, address, state }) => [id, address, state]),
       [outside, second, third].map((port, index) => [`n${index}`, `localhost:${port}`, "running"]),
     );
-    assert.ok(proxy.dialCount > 0, "who dials n0 comes through its advertised address");
+    assert.ok(proxy.dialCount > 0, "peers connect to n0 through its advertised address");
 
     await nodes[2].stop();
     const known = await identityIn(join(root, "n2"));
@@ -81,10 +78,10 @@ test("acceptance 11: a node is the same after a restart, advertises what it is t
   }
 });
 
-test("acceptance 14: a setting that cannot be stops the process, by name, before it did anything", async () => {
+test("settings: an invalid setting is named and stops the process before any side effect", async () => {
   const root = mkdtempSync(join(tmpdir(), "gramme-acceptance-"));
   const [port = 0] = await freePorts(1);
-  const wrong: readonly (readonly [words: string, complaint: RegExp])[] = [
+  const wrong: readonly (readonly [args: string, expectedError: RegExp])[] = [
     ["--set request.inFlightMax=0", /request\.inFlightMax.*\(got 0\)/],
     ["--set limits.drainMs=-1", /limits\.drainMs.*\(got -1\)/],
     ["--set storage.segmentBytes=1", /storage\.segmentBytes.*\(got 1\)/],
@@ -102,7 +99,7 @@ test("acceptance 14: a setting that cannot be stops the process, by name, before
       const { code, stdout, stderr } = await gramme([...where, ...args.split(" ")]);
       assert.match(stderr, expectedError);
       assert.deepEqual([code, stdout], [2, ""], args);
-      assert.equal(existsSync(dir), false, `${args}: it made its directory`);
+      assert.equal(existsSync(dir), false, `${args}: the data directory was created`);
       assert.equal(await isListening(port), false, args);
     }
   } finally {
@@ -110,7 +107,7 @@ test("acceptance 14: a setting that cannot be stops the process, by name, before
   }
 });
 
-test("acceptance 14: every setting has values that cannot be, and is refused with its name", async () => {
+test("settings: every setting rejects an invalid value and is named in the error", async () => {
   const dir = join(tmpdir(), `gramme-acceptance-${process.pid}-never-made`);
   const node = { id: "n0", listen: "127.0.0.1:0" };
   const optionsWith = (section: string, fields: object): OpenOptions => {
@@ -127,15 +124,15 @@ test("acceptance 14: every setting has values that cannot be, and is refused wit
   for (const { section, field } of [...known, ...unknown]) {
     const name = section === "" ? field : `${section}.${field}`;
     const options = optionsWith(section, { [field]: "perhaps" });
-    const refused: unknown = await open(options).then(
+    const rejected: unknown = await open(options).then(
       async (store) => {
         await store.close();
         return undefined;
       },
       (error: unknown) => error,
     );
-    assert.ok(GrammeError.is(refused, "INVALID_ARGUMENT"), `${name}: ${String(refused)}`);
-    assert.ok(refused.message.includes(name), refused.message);
+    assert.ok(GrammeError.is(rejected, "INVALID_ARGUMENT"), `${name}: ${String(rejected)}`);
+    assert.ok(rejected.message.includes(name), rejected.message);
   }
   assert.equal(existsSync(dir), false);
 });

@@ -1,6 +1,6 @@
 /**
- * What users may count on of one node and its disk: compactions lose nothing, and each sync policy
- * syncs when it says.
+ * Tests the storage guarantees of one node: compaction loses no data, and each sync policy syncs as
+ * documented.
  */
 import assert from "node:assert/strict";
 import fs, { mkdtempSync, readdirSync, rmSync } from "node:fs";
@@ -16,7 +16,7 @@ const KEYS = 200;
 const WRITERS = 4;
 const STEPS = 400;
 const ROUNDS_MAX = 50;
-/** So small that thousands of writes are many segments. */
+/** Small enough that a few thousand writes fill many segments. */
 const LOG_SIZES = { segmentBytes: 65_536, reserveBytes: 65_536, tailCacheBytes: 65_536 };
 const QUIET_MS = 300;
 const REST_MS = 200;
@@ -27,7 +27,7 @@ function directory(t: TestContext): string {
   return dir;
 }
 
-/** Several writers at once; each has keys of its own, so the order of their changes is known. */
+/** Runs concurrent writers on disjoint keys, so the order of each key's changes is known. */
 async function work(store: Store, expected: Map<string, string>): Promise<void> {
   const bucket = store.bucket("map", text);
   const writer = async (own: number): Promise<void> => {
@@ -54,7 +54,7 @@ async function check(store: Store, expected: ReadonlyMap<string, string>): Promi
   for (const [at, key] of keys.entries()) assert.equal(values[at], expected.get(key), key);
 }
 
-/** Whatever was written first is somewhere else by now. */
+/** Returns whether the first segment has been compacted away. */
 function isCompacted(dir: string): boolean {
   return !readdirSync(join(dir, "log")).includes("segment-0000000001.log");
 }
@@ -67,7 +67,7 @@ const ENGINES: readonly (readonly [string, (dir: string) => OpenOptions])[] = [
 ];
 
 for (const [engine, optionsIn] of ENGINES) {
-  test(`acceptance 6: ${engine}: writes, reads and compactions at once keep every key, as a map does`, async (t) => {
+  test(`storage ${engine}: concurrent writes, reads and compaction match a reference map`, async (t) => {
     const dir = directory(t);
     const expected = new Map<string, string>();
     const store = await open(optionsIn(dir));
@@ -75,7 +75,8 @@ for (const [engine, optionsIn] of ENGINES) {
       assert.ok(round < ROUNDS_MAX, "no segment was ever compacted");
       await work(store, expected);
       await check(store, expected);
-      // Compaction gives way to all of that: it goes on into the next round when it has begun.
+      // Compaction yields to requests. The pause lets it start, and it continues into the next
+      // round.
       if (engine === "log") await new Promise((rested) => setTimeout(rested, REST_MS));
     }
     await store.close();
@@ -86,7 +87,7 @@ for (const [engine, optionsIn] of ENGINES) {
   });
 }
 
-/** Counts what this process has synced: by a call of its own, or with the write itself. */
+/** Counts this process's syncs: explicit calls, and writes to files opened with O_DSYNC. */
 function countSyncs(t: TestContext): () => number {
   const { O_DSYNC } = fs.constants;
   const syncing = new Set<number>();
@@ -121,7 +122,7 @@ function countSyncs(t: TestContext): () => number {
   return () => count;
 }
 
-test("acceptance 4: sync always syncs before it answers, interval soon after, never not at all", async (t) => {
+test("storage: sync always syncs before responding, interval soon after, and never only on close", async (t) => {
   const syncs = countSyncs(t);
   const opened = async (options: object): Promise<Store> => {
     const store = await open({ dataDir: directory(t), ...LOG_SIZES, ...options });
@@ -133,7 +134,7 @@ test("acceptance 4: sync always syncs before it answers, interval soon after, ne
   for (let i = 0; i < 10; i++) {
     const before = syncs();
     await always.put("key", i);
-    assert.ok(syncs() > before, "answered, and not synced");
+    assert.ok(syncs() > before, "the put was acknowledged without a sync");
   }
   await always.close();
 
@@ -141,7 +142,7 @@ test("acceptance 4: sync always syncs before it answers, interval soon after, ne
   for (let i = 0; i < 5; i++) {
     const before = syncs();
     await interval.put("key", i);
-    await until("the interval is over, and it is synced", () => syncs() > before);
+    await until("the write is synced after the interval", () => syncs() > before);
   }
   await interval.close();
 
@@ -152,6 +153,6 @@ test("acceptance 4: sync always syncs before it answers, interval soon after, ne
     await sleep(QUIET_MS);
     assert.equal(syncs(), before, JSON.stringify(lazy));
     await store.close();
-    assert.ok(syncs() > before, "a clean stop syncs in any case");
+    assert.ok(syncs() > before, "a clean shutdown always syncs");
   }
 });

@@ -1,6 +1,4 @@
-/**
- * Three nodes in this process, for the tests of the API: on ports that were free a moment ago.
- */
+/** Starts three nodes in this process, on free ports, for the API tests. */
 import { open } from "gramme";
 import type { NodeSettings, Store } from "gramme";
 import { freeBasePort } from "../support/ports.ts";

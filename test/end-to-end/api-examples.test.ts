@@ -1,6 +1,4 @@
-/**
- * The examples run as their readers would run them, and print what they promise.
- */
+/** Runs each example as a separate process and checks its output. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { test } from "node:test";

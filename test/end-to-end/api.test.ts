@@ -1,6 +1,6 @@
 /**
- * The same calls by all three ways in: a store in memory, a member of a cluster, a client of it.
- * What holds for one holds for all.
+ * Runs the same API tests against an in-memory store, an embedded cluster member and a remote
+ * client.
  */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
@@ -17,15 +17,15 @@ before(async () => {
 });
 after(() => cluster.close());
 
-interface Way {
+interface AccessMode {
   readonly name: string;
   readonly open: () => Promise<Store>;
   readonly close: (store: Store) => Promise<void>;
 }
 
-const WAYS: readonly Way[] = [
+const ACCESS_MODES: readonly AccessMode[] = [
   { name: "memory", open: () => open({ memory: true }), close: (store) => store.close() },
-  // It belongs to the cluster and ends with it.
+  // The cluster owns this store and closes it.
   { name: "a member", open: async () => cluster.stores[0]!, close: async () => undefined },
   {
     name: "a client",
@@ -34,19 +34,19 @@ const WAYS: readonly Way[] = [
   },
 ];
 
-for (const way of WAYS) {
-  describe(way.name, () => {
+for (const access of ACCESS_MODES) {
+  describe(access.name, () => {
     let db: Store;
     before(async () => {
-      db = await way.open();
+      db = await access.open();
     });
-    after(() => way.close(db));
+    after(() => access.close(db));
 
-    // The tests share the store, so each has keys of its own.
+    // The tests share the store, so each uses its own keys.
     let count = 0;
-    const newKey = (): string => `${way.name} né ${++count}`;
+    const newKey = (): string => `${access.name} né ${++count}`;
 
-    test("a value that is put for a time is gone when it is over", async () => {
+    test("a value with a TTL expires", async () => {
       const texts = db.bucket("texts", text);
       const [brief, long, changed, inBatch] = [newKey(), newKey(), newKey(), newKey()];
       await texts.put(brief, "v", { ttlMs: 1 });
@@ -64,8 +64,8 @@ for (const way of WAYS) {
       }
     });
 
-    test("a scan hands out what is there, and goes on where another has stopped", async () => {
-      const texts = db.bucket(`scanned-by-${way.name.replace(" ", "-")}`, text);
+    test("a scan returns the existing keys and resumes from a cursor", async () => {
+      const texts = db.bucket(`scanned-by-${access.name.replace(" ", "-")}`, text);
       const names = Array.from({ length: 20 }, (_, index) => `né ${index}`);
       const binary = Uint8Array.of(0xff, 0x00);
       await texts.batch(names.map((key) => ({ type: "put", key, value: `of ${key}` })));
@@ -98,8 +98,8 @@ for (const way of WAYS) {
       assert.throws(() => texts.keys({ cursor: "there" }), { code: "INVALID_ARGUMENT" });
     });
 
-    test("a scan of a cas bucket hands out what a majority has agreed on", async () => {
-      const name = `agreed-by-${way.name.replace(" ", "-")}`;
+    test("a scan of a cas bucket returns the committed values", async () => {
+      const name = `agreed-by-${access.name.replace(" ", "-")}`;
       const agreed = db.bucket(name, text, { mode: "cas" });
       await agreed.put("one", "1");
       await agreed.put("gone", "2");
@@ -122,7 +122,7 @@ for (const way of WAYS) {
       assert.equal(await texts.get(key), undefined);
     });
 
-    test("binary keys and values of every byte", async () => {
+    test("keys and values can contain any byte", async () => {
       const blobs = db.bucket("blobs", bytes);
       const all = Uint8Array.from({ length: 256 }, (_, index) => index);
       await blobs.put(all, all);
@@ -132,7 +132,7 @@ for (const way of WAYS) {
       assert.deepEqual(await blobs.get(all), all);
     });
 
-    test("values that are larger than a packet", async () => {
+    test("values larger than a packet are stored intact", async () => {
       const blobs = db.bucket("blobs", bytes);
       const key = newKey();
       const large = new Uint8Array(3_000_000).fill(7);
@@ -141,7 +141,7 @@ for (const way of WAYS) {
       assert.deepEqual(await blobs.get(key, { timeoutMs: 10_000 }), large);
     });
 
-    test("two writes from one context both survive, until a third has seen them", async () => {
+    test("two writes with the same context are siblings until a third replaces both", async () => {
       const texts = db.bucket("texts", text);
       const key = newKey();
       const { context } = await texts.put(key, "old");
@@ -154,7 +154,7 @@ for (const way of WAYS) {
       assert.deepEqual((await texts.getSiblings(key)).values, ["both"]);
     });
 
-    test("a deletion spares what it has not seen", async () => {
+    test("a delete keeps values that its context does not cover", async () => {
       const texts = db.bucket("texts", text);
       const key = newKey();
       const { context } = await texts.put(key, "old");
@@ -163,7 +163,7 @@ for (const way of WAYS) {
       assert.equal(await texts.get(key, { consistency: "all" }), "unseen");
     });
 
-    test("each mode shows concurrent puts by its rule", async () => {
+    test("each mode resolves concurrent puts by its own rule", async () => {
       const key = newKey();
       const union = resolver<string>("letters", (siblings) =>
         [...new Set(siblings.join(""))].toSorted().join(""),
@@ -189,7 +189,7 @@ for (const way of WAYS) {
       });
     });
 
-    test("updates of one key through one store do not overtake each other", async () => {
+    test("updates of one key through one store run in order", async () => {
       const counts = db.bucket("counts", json<number>());
       const key = newKey();
       const options = { consistency: "all", timeoutMs: 20_000 } as const;
@@ -206,7 +206,7 @@ for (const way of WAYS) {
       assert.equal(await counts.get(key), undefined);
     });
 
-    test("getMany and batch take more than they have lanes", async () => {
+    test("getMany and batch accept more items than their concurrency limit", async () => {
       const counts = db.bucket("counts", json<number>());
       const keys = Array.from({ length: 300 }, newKey);
       const items = keys.map((key, value) => ({ type: "put", key, value }) as const);
@@ -218,7 +218,7 @@ for (const way of WAYS) {
       assert.ok(more.every((result) => result.ok && result.type === "delete" && result.existed));
     });
 
-    test("what the cluster refuses has a code, both numbers, and the key", async () => {
+    test("a rejection includes the code, the needed and actual counts, and the key", async () => {
       const key = newKey();
       await assert.rejects(db.put(key, 1, { w: 16 }), (error) => {
         assert.ok(GrammeError.is(error, "INVALID_REQUEST"), String(error));
@@ -231,7 +231,7 @@ for (const way of WAYS) {
       await assert.rejects(db.put(newKey(), 1, { context }), { code: "CONTEXT_INVALID" });
     });
 
-    test("an abort ends the waiting at once", async () => {
+    test("an abort rejects the call immediately", async () => {
       const controller = new AbortController();
       const reading = db.get(newKey(), { signal: controller.signal });
       controller.abort(new Error("changed my mind"));
@@ -242,7 +242,7 @@ for (const way of WAYS) {
       });
     });
 
-    test("layout and status say who is there", async () => {
+    test("layout and status list the members", async () => {
       const { nodes, owners, partitionCount, replicas } = db.layout();
       assert.equal(owners.length, partitionCount);
       assert.equal(nodes.length, replicas);
@@ -259,13 +259,13 @@ for (const way of WAYS) {
   });
 }
 
-test("a client is told the status of every member", async () => {
+test("a client receives the status of every member", async () => {
   await using db = await connect(cluster.addresses.slice(0, 1));
   const ids = (await db.status()).map(({ id }) => id);
   assert.deepEqual(ids.toSorted(), ["n1", "n2", "n3"]);
 });
 
-test("what one member stores, all members and clients read", async () => {
+test("a write through any member or client is readable through all of them", async () => {
   await using client = await connect(cluster.addresses);
   const stores = [...cluster.stores, client];
   for (const [index, writer] of stores.entries()) {
@@ -275,7 +275,7 @@ test("what one member stores, all members and clients read", async () => {
   }
 });
 
-test("a merge bucket loses nothing that several members add at the same time", async () => {
+test("a merge bucket keeps concurrent additions from several members", async () => {
   const rule = resolver<readonly number[]>("union", (siblings) => [
     ...new Set(siblings.flat().toSorted((one, other) => one - other)),
   ]);
@@ -296,7 +296,7 @@ test("a merge bucket loses nothing that several members add at the same time", a
   );
 });
 
-test("a member that is lost costs nobody an answer, and none of them lies", async () => {
+test("requests succeed after a member is lost, except writes to all replicas", async () => {
   const lost = await startCluster();
   try {
     const client = await connect(lost.addresses);
@@ -320,7 +320,7 @@ test("a member that is lost costs nobody an answer, and none of them lies", asyn
   }
 });
 
-test("nobody left: a read is UNAVAILABLE, and soon", async () => {
+test("a read fails quickly with UNAVAILABLE when all nodes are down", async () => {
   const lost = await startCluster();
   const client = await connect(lost.addresses);
   await lost.close();

@@ -1,4 +1,4 @@
-/** Compare-and-set as programs and people meet it: a member, a client, and the command line. */
+/** Tests compare-and-set through an embedded member, a remote client and the CLI. */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
@@ -31,14 +31,14 @@ function jobsOf(store: Store): Bucket<Job> {
 
 async function conflictOf(attempt: Promise<unknown>): Promise<GrammeError> {
   const error: unknown = await attempt.then(
-    () => assert.fail("there is no conflict"),
+    () => assert.fail("expected a conflict"),
     (reason: unknown) => reason,
   );
   assert.ok(GrammeError.is(error, "CONFLICT"), String(error));
   return error;
 }
 
-test("cas: of many that create a key one has it, and the others learn who was faster", async () => {
+test("cas: one concurrent create wins, and a conflict reports the winning version", async () => {
   const stores = [client, ...cluster.stores];
   const puts = stores.map((store, count) =>
     jobsOf(store).put("first", { owner: `s${count}`, count }, { ifAbsent: true }),
@@ -51,7 +51,7 @@ test("cas: of many that create a key one has it, and the others learn who was fa
   assert.deepEqual([late.version, late.retryable], [version, false]);
 });
 
-test("cas: a version is good for one change", async () => {
+test("cas: a version is valid for only one change", async () => {
   const jobs = jobsOf(client);
   const { version } = await jobs.put("second", { owner: "a", count: 1 });
   const next = await jobs.put("second", { owner: "b", count: 2 }, { ifVersion: version! });
@@ -65,7 +65,7 @@ test("cas: a version is good for one change", async () => {
   assert.equal(await jobs.delete("second"), false);
 });
 
-test("cas: updates of several stores follow one another", async () => {
+test("cas: updates from several stores are serialized", async () => {
   const stores = [client, ...cluster.stores];
   const add = (job: Job | undefined): Job => ({ owner: "all", count: (job?.count ?? 0) + 1 });
   const updates = stores.flatMap((store) =>
@@ -75,7 +75,7 @@ test("cas: updates of several stores follow one another", async () => {
   assert.equal((await jobsOf(client).get("sum"))?.count, updates.length);
 });
 
-test("cas: what such a bucket does not know is refused by name, and so is another mode", async () => {
+test("cas: unsupported options and access in another mode are rejected", async () => {
   const jobs = jobsOf(client);
   const job = { owner: "a", count: 1 };
   await jobs.put("third", job);
@@ -94,7 +94,7 @@ test("cas: what such a bucket does not know is refused by name, and so is anothe
   await other.close();
 });
 
-test("cas: from the command line", async () => {
+test("cas: the CLI supports conditional puts and deletes", async () => {
   const at = ["--node", cluster.addresses[0]!, "-b", "locks", "--mode", "cas"];
   const won = await gramme(["put", "lock", "alice", "--if-absent", ...at]);
   assert.equal(won.code, 0, won.stderr);
@@ -108,29 +108,37 @@ test("cas: from the command line", async () => {
   assert.equal((await gramme(["delete", "lock", "--if-version", version, ...at])).code, 7);
 });
 
-test("cas: by value, one of several wins", async () => {
-  const at = ["--node", cluster.addresses[0]!, "--bucket", "seats", "--timeout", "9000", "--json"];
+test("cas: one of several concurrent compares by value wins", async () => {
+  const at = [
+    "--node",
+    cluster.addresses[0]!,
+    "--bucket",
+    "bookings",
+    "--timeout",
+    "9000",
+    "--json",
+  ];
   const cas = async (...args: string[]): Promise<unknown> =>
     (await gramme(["cas", "4a", ...args, ...at])).code;
-  assert.equal(await cas("0", "--expect", ""), 7, "nothing is no empty value");
+  assert.equal(await cas("0", "--expect", ""), 7, "an absent key does not match an empty value");
   assert.equal(await cas("0"), 0);
   const codes = await Promise.all(["1", "2"].map((value) => cas(value, "--expect", "0")));
   assert.deepEqual(new Set(codes), new Set([0, 7]));
   assert.equal(
-    await client.bucket("seats", json(), { mode: "cas" }).get("4a"),
+    await client.bucket("bookings", json(), { mode: "cas" }).get("4a"),
     codes.indexOf(0) + 1,
   );
   assert.equal(await cas("3"), 7);
 });
 
-test("cas: the simulator judges registers", async () => {
+test("cas: the simulator checks registers", async () => {
   const { code, stdout } = await gramme(["sim", "--cas", "--seed", "1", "--json"]);
   assert.equal(code, 0);
   const { checked } = JSON.parse(stdout) as { checked: Record<string, number> };
   assert.ok(checked["S10"]! > 0);
 });
 
-test("cas: a node that has lost its disk votes again", async () => {
+test("cas: a node that lost its disk votes again after recovery", async () => {
   const locks = client.bucket("locks", json<string>(), { mode: "cas" });
   await locks.put("kept", "a");
   const peers = cluster.addresses.map((address, index) => ({ id: `n${index + 1}`, address }));
@@ -142,7 +150,7 @@ test("cas: a node that has lost its disk votes again", async () => {
     return status!.layoutEpoch > 1 && !status!.casRecovering;
   };
   while (!(await hasLearned())) await setTimeout(20);
-  // Of three only two are left, and it is one of them.
+  // Only two of three nodes remain, so the recovered node must vote.
   await cluster.stores[1]!.close();
   const left = again.bucket("locks", json<string>(), { mode: "cas" });
   assert.equal(await left.get("kept"), "a");

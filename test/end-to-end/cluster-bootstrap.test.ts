@@ -1,6 +1,6 @@
 /**
- * Nodes that are all started with the same words but their names, as the pods of a StatefulSet are:
- * they found a cluster when enough have met, and who comes later joins it.
+ * Tests nodes that differ only in their id and address, like StatefulSet pods. They bootstrap a
+ * cluster once enough have connected, and later nodes join it.
  */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -56,7 +56,7 @@ class Pods {
   }
 }
 
-test("founding: three that are started alike become one cluster, and a fourth joins it", async () => {
+test("bootstrap: three identically configured nodes form a cluster, and a fourth joins it", async () => {
   const pods = await Pods.of(4);
   try {
     const late = pods.start(3);
@@ -67,7 +67,8 @@ test("founding: three that are started alike become one cluster, and a fourth jo
     assert.equal(status.code, 3, "there is no cluster yet");
     for (const pod of [...two, pods.start(1), late]) await output(pod, /^ready db-\d/m);
     await putAndGet(pods.addresses.slice(3), 50);
-    // With its directory it waits for nobody, without one it finds the cluster that there is.
+    // A node with a data directory starts without waiting. A node without one finds the existing
+    // cluster.
     await Promise.all([0, 1, 2, 3].map((number) => pods.kill(number)));
     for (const pod of [1, 2, 3].map((number) => pods.start(number))) {
       await output(pod, /^ready db-\d/m);
@@ -82,7 +83,7 @@ test("founding: three that are started alike become one cluster, and a fourth jo
   }
 });
 
-test("founding: who was told something else founds nothing, and it is said what", async () => {
+test("bootstrap: mismatched settings block the bootstrap and are reported", async () => {
   const pods = await Pods.of(3);
   try {
     const first = pods.start(0);
@@ -97,7 +98,7 @@ test("founding: who was told something else founds nothing, and it is said what"
   }
 });
 
-test("founding: a cluster whose members were named is found, and not founded again", async () => {
+test("bootstrap: a cluster created from a peer list is joined, not bootstrapped again", async () => {
   const args = ["--partitions", "16"];
   const cluster = await GrowingCluster.start(3, 3, args, { isDurable: false });
   let again: RunningProcess | undefined;
@@ -114,7 +115,7 @@ test("founding: a cluster whose members were named is found, and not founded aga
   }
 });
 
-test("founding: a member that has no time for questions is one all the same", async () => {
+test("bootstrap: a busy member still counts as an existing cluster", async () => {
   const pods = await Pods.of(2);
   const alone = ["--bootstrap-expect", "1"];
   try {

@@ -1,6 +1,6 @@
 /**
- * A cluster of processes that grows, loses a member and shrinks, while clients read and write all
- * the time and notice nothing.
+ * Grows and shrinks a cluster of real processes under continuous reads and writes, none of which
+ * may fail.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -19,15 +19,15 @@ const LISTED_EVERY_MS = 300;
 const QUORUM = { r: 2, w: 2 } as const;
 const VALUE = "x".repeat(300);
 
-/** Each key has one writer, which reads what it was told is stored before it writes again. */
+/** Each key has one writer, which verifies its last acknowledged value before it writes again. */
 class SteadyLoad {
   readonly last: Map<string, string> = new Map();
-  /** What a client was told after all retries of the library. */
+  /** Errors that remained after the client's own retries. */
   readonly failures: string[] = [];
   operations = 0;
   readonly #bucket: Bucket<string>;
   readonly #done: Promise<unknown>;
-  #isOver = false;
+  #isDone = false;
 
   constructor(store: Store) {
     this.#bucket = store.bucket("steady", text);
@@ -36,21 +36,21 @@ class SteadyLoad {
   }
 
   async stop(): Promise<void> {
-    this.#isOver = true;
+    this.#isDone = true;
     await this.#done;
   }
 
   async #run(writer: number): Promise<void> {
-    for (let round = 0; !this.#isOver; round++) {
-      for (let number = writer; number < KEYS && !this.#isOver; number += WRITERS) {
+    for (let round = 0; !this.#isDone; round++) {
+      for (let number = writer; number < KEYS && !this.#isDone; number += WRITERS) {
         await this.#change(`key ${number}`, `${round} ${VALUE}`);
       }
     }
   }
 
-  /** What was there before is listed, once, however often it is written meanwhile. */
+  /** Checks that a scan lists every existing key exactly once, despite concurrent writes. */
   async #list(): Promise<void> {
-    for (; !this.#isOver; await sleep(LISTED_EVERY_MS)) {
+    for (; !this.#isDone; await sleep(LISTED_EVERY_MS)) {
       const known = [...this.last.keys()];
       try {
         const listed = await this.#bucket.keys().toArray();
@@ -68,7 +68,7 @@ class SteadyLoad {
       const before = this.last.get(key);
       if (before !== undefined) {
         const found = await this.#bucket.get(key, { r: QUORUM.r });
-        assert.equal(found, before, `${key} is not as it was written`);
+        assert.equal(found, before, `${key} does not have its last written value`);
       }
       await this.#bucket.put(key, value, { w: QUORUM.w });
       this.last.set(key, value);
@@ -82,7 +82,7 @@ class SteadyLoad {
 }
 
 test(
-  "cluster grows: three become five, one leaves, and then there are three",
+  "cluster resize: growing from three nodes to five and back fails no request",
   { timeout: 100_000 },
   async (t) => {
     const startedAt = performance.now();
@@ -108,8 +108,8 @@ test(
       await sleep(500);
       await load.stop();
       assert.deepEqual(load.failures, []);
-      await allHold(cluster.addresses[0]!, load.last);
-      stage("all is where it belongs");
+      await assertReplicated(cluster.addresses[0]!, load.last);
+      stage("all replicas verified");
     } finally {
       await load.stop();
       await store.close();
@@ -118,8 +118,11 @@ test(
   },
 );
 
-/** Each value is read from all of its owners, and each owner has a row of it. */
-async function allHold(address: string, values: ReadonlyMap<string, string>): Promise<void> {
+/** Reads each value from all replicas, and checks that each replica stores a row for it. */
+async function assertReplicated(
+  address: string,
+  values: ReadonlyMap<string, string>,
+): Promise<void> {
   const store = await connect([address]);
   const bucket = store.bucket("steady", text);
   for (const [key, value] of values) assert.equal(await bucket.get(key, { r: "all" }), value);
@@ -141,7 +144,7 @@ async function allHold(address: string, values: ReadonlyMap<string, string>): Pr
   for (const name of values.keys()) {
     const key = keyOf("steady", name);
     const owners = layout.ownersOf(key).toSorted();
-    assert.deepEqual(held.get(key)?.toSorted(), owners, `the owners of ${name} hold it`);
+    assert.deepEqual(held.get(key)?.toSorted(), owners, `the replicas of ${name} store it`);
   }
   await client.close();
 }

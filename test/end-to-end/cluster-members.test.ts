@@ -1,4 +1,4 @@
-/** Members that come and are started again, and changes that are turned back. */
+/** Tests joining and restarting members, and reverting layout changes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { NodeStatus } from "#src/core/node/status.ts";
@@ -7,7 +7,7 @@ import { GrowingCluster, putAndGet, output } from "../support/growing-cluster.ts
 
 const FEW: readonly string[] = ["--partitions", "16"];
 
-test("members: who came with --join, and who was there, is started again with the same flags", async () => {
+test("members: initial and joined members restart with their original flags", async () => {
   const cluster = await GrowingCluster.start(1, 3, FEW);
   try {
     await putAndGet(cluster.addresses.slice(0, 1), 50);
@@ -30,7 +30,7 @@ test("members: who came with --join, and who was there, is started again with th
       if (index === 0) await cluster.startMember(0);
       else await output(cluster.join(index), /^ready/m);
     }
-    // As an operator would write the flags now.
+    // Restart with flags that describe the current cluster.
     const named = cluster.addresses.map((address, index) => `n${index}=${address}`).join(",");
     assert.equal(await cluster.running(0).stop(), 0);
     await cluster.startMember(0, ["--peers", named, "--replicas", "3"]);
@@ -42,7 +42,7 @@ test("members: who came with --join, and who was there, is started again with th
   }
 });
 
-test("members: a change is turned back, and what cannot be is refused by name", async () => {
+test("members: a change can be reverted, and invalid changes are rejected with a reason", async () => {
   const cluster = await GrowingCluster.start(3, 5, FEW);
   try {
     const refused = async (
@@ -60,8 +60,8 @@ test("members: a change is turned back, and what cannot be is refused by name", 
     await refused(["show", "--force"], 2, /unknown option '--force'/);
     const forced = await cluster.layoutJson(["plan", "--remove", "n1", "--force"]);
     assert.match(String(forced["risks"]), /2 replicas instead of 3/);
-    for (const order of ["revert", "pause", "resume"]) {
-      await refused([order], 2, /no layout change is in progress/);
+    for (const subcommand of ["revert", "pause", "resume"]) {
+      await refused([subcommand], 2, /no layout change is in progress/);
     }
     await refused(["revert", "--replicas", "2"], 2, /unknown option '--replicas'/);
     const add = ["--add", `n3=${cluster.addresses[3]}`];
@@ -73,7 +73,7 @@ test("members: a change is turned back, and what cannot be is refused by name", 
     const plan = await cluster.layout(["plan", ...add]);
     assert.match(plan.stdout, /n3 +0 +12 +12 +0/);
     assert.match(plan.stdout, /with the same flags and --epoch 1$/m);
-    // Nobody is there yet, so it waits.
+    // n3 is not running, so the change cannot finish.
     const begun = await cluster.layout(["apply", ...add, "--epoch", "1", "--no-wait"]);
     assert.match(begun.stdout, /changing to 4 nodes/);
     await refused(["apply", "--replicas", "2"], 3, /a layout change is in progress/);
@@ -85,7 +85,7 @@ test("members: a change is turned back, and what cannot be is refused by name", 
     const paused = await cluster.layout(["pause"]);
     assert.match(paused.stdout, /is paused while changing to 4 nodes/);
     await output(watching, /no data moves until you run gramme layout resume/);
-    assert.equal((await cluster.layout(["pause"])).code, 0, "it is so already");
+    assert.equal((await cluster.layout(["pause"])).code, 0, "pausing twice succeeds");
     const shown = await gramme(["status", "--node", cluster.addresses[1]!]);
     assert.match(shown.stderr, /paused while changing to 4 nodes/);
     const resumed = await cluster.layout(["resume", "--no-wait"]);
@@ -93,7 +93,7 @@ test("members: a change is turned back, and what cannot be is refused by name", 
     await cluster.layout(["pause"]);
     const back = await cluster.layout(["revert"]);
     assert.match(back.stderr, /n3 will be removed, and ids cannot be reused/);
-    assert.equal(await watching.ended(), 3, "what was wished for is not so");
+    assert.equal(await watching.ended(), 3, "the requested change was not applied");
     assert.match(watching.stderr, /the change was reverted.* has members n0 n1 n2 at/);
     const { nodes, removed } = await cluster.layoutJson(["show"]);
     assert.equal((nodes as unknown[]).length, 3);
@@ -109,7 +109,7 @@ test("members: a change is turned back, and what cannot be is refused by name", 
   }
 });
 
-test("members: without a disk a member that is started again learns who is there by now", async () => {
+test("members: an in-memory member learns the current members after a restart", async () => {
   const cluster = await GrowingCluster.start(3, 4, [...FEW], { isDurable: false });
   try {
     void cluster.join(3);
@@ -126,7 +126,7 @@ test("members: without a disk a member that is started again learns who is there
   }
 });
 
-test("members: who watches a change of which all nodes are gone does not watch for ever", async () => {
+test("members: layout apply stops waiting when all nodes are down", async () => {
   const cluster = await GrowingCluster.start(1, 2, FEW);
   try {
     const add = ["--add", `n1=${cluster.addresses[1]!}`];

@@ -1,4 +1,4 @@
-/** A member that is dead is replaced, and learns of it when it is back. */
+/** Replaces a dead member, which learns of its removal when it restarts. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RunningProcess } from "../support/cli.ts";
@@ -6,7 +6,7 @@ import { GrowingCluster, putAndGet } from "../support/growing-cluster.ts";
 
 const FEW: readonly string[] = ["--partitions", "16"];
 
-test("members: who was removed while it was away is told, and ends; so does the next start", async () => {
+test("members: a node removed while down exits when it returns, and cannot start again", async () => {
   const cluster = await GrowingCluster.start(3, 4, FEW);
   try {
     await putAndGet(cluster.addresses.slice(0, 3), 50);

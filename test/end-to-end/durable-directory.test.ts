@@ -1,6 +1,6 @@
 /**
- * A data directory from the outside: what a node says about how it was stopped, and whom it lets
- * in.
+ * Tests data directories through the CLI: how the last shutdown is reported, and which starts are
+ * rejected.
  */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
@@ -21,7 +21,7 @@ import { SMALL_RESERVE } from "../support/durable-cluster.ts";
 import { at, freeBasePort, freePorts } from "../support/ports.ts";
 
 const root = mkdtempSync(join(tmpdir(), "gramme-directory-"));
-/** A test that fails leaves its nodes behind, and they would keep this process alive. */
+/** A failed test leaves its nodes running, and they would keep this process alive. */
 const started: RunningProcess[] = [];
 after(() => {
   for (const running of started) running.kill("SIGKILL");
@@ -34,7 +34,7 @@ async function start(args: readonly string[]): Promise<RunningProcess> {
   return running;
 }
 
-/** A cluster of one. */
+/** A single-node cluster. */
 class Solo {
   readonly dir: string;
   readonly port: number;
@@ -49,19 +49,19 @@ class Solo {
     this.port = port;
   }
 
-  words(...more: readonly string[]): readonly string[] {
+  startArgs(...more: readonly string[]): readonly string[] {
     const id = more.includes("--id") ? [] : ["--id", "solo"];
     const reserve = more.includes("--engine") ? [] : SMALL_RESERVE;
     return ["start", ...id, "--listen", at(this.port), "--data-dir", this.dir, ...reserve, ...more];
   }
 
   start(...more: readonly string[]): Promise<RunningProcess> {
-    return start(this.words(...more));
+    return start(this.startArgs(...more));
   }
 
-  /** A start that must fail. */
-  refused(...more: readonly string[]): Promise<ProcessResult> {
-    return gramme(this.words(...more));
+  /** Runs a start that is expected to fail. */
+  failToStart(...more: readonly string[]): Promise<ProcessResult> {
+    return gramme(this.startArgs(...more));
   }
 
   run(...args: readonly string[]): Promise<ProcessResult> {
@@ -75,7 +75,7 @@ class Solo {
 }
 
 for (const engine of ["log", "lmdb", "level"]) {
-  test(`durable: ${engine}: status tells how the node was stopped before`, async () => {
+  test(`durable: ${engine}: status reports how the previous run ended`, async () => {
     const solo = await Solo.of(`boots-${engine}`);
     const first = await solo.start("--engine", engine);
     const { dir, sync, boot, findings } = await solo.storage();
@@ -106,7 +106,7 @@ async function startDev(
   return { dev, node: at(basePort) };
 }
 
-test("durable: dev keeps its rows over a stop, and over a kill", async () => {
+test("durable: dev keeps its data across a stop and a kill", async () => {
   const dir = join(root, "dev");
   const args = ["--data-dir", dir, ...SMALL_RESERVE];
   const first = await startDev(...args);
@@ -114,7 +114,7 @@ test("durable: dev keeps its rows over a stop, and over a kill", async () => {
   assert.equal(await first.dev.stop(), 0);
   assert.deepEqual(readdirSync(dir), ["n0", "n1", "n2"]);
 
-  // Other ports are other addresses, and the same members.
+  // The members stay the same although their ports change.
   const second = await startDev(...args);
   assert.equal((await gramme(["get", "key", "--node", second.node])).stdout, "value\n");
   assert.equal((await gramme(["put", "key", "newer", "--node", second.node])).code, 0);
@@ -128,7 +128,7 @@ test("durable: dev keeps its rows over a stop, and over a kill", async () => {
   assert.equal(await third.dev.stop(), 0);
 });
 
-test("durable: dev --memory keeps nothing, and makes nothing", async () => {
+test("durable: dev --memory keeps no data and creates no directory", async () => {
   const dir = join(root, "never");
   const first = await startDev("--memory", "--data-dir", dir);
   assert.equal((await gramme(["put", "key", "value", "--node", first.node])).code, 0);
@@ -140,13 +140,13 @@ test("durable: dev --memory keeps nothing, and makes nothing", async () => {
   assert.equal(readdirSync(root).includes("never"), false);
 });
 
-test("durable: a second process on a directory is told who has it, and disturbs nobody", async () => {
+test("durable: a second process on a directory reports the lock holder and leaves it running", async () => {
   const solo = await Solo.of("held");
   const holder = await solo.start();
   const [port = 0] = await freePorts(1);
   const elsewhere = ["--listen", at(port)];
   for (const args of [elsewhere, [...elsewhere, "--restored"]]) {
-    const second = await solo.refused(...args);
+    const second = await solo.failToStart(...args);
     assert.equal(second.code, 5);
     const { pid } = holder.process;
     assert.match(second.stderr, new RegExp(`held: it is in use by process ${pid}; stop that`));
@@ -155,13 +155,13 @@ test("durable: a second process on a directory is told who has it, and disturbs 
   assert.equal(inspected.code, 5);
   assert.equal((await solo.run("put", "key", "value")).code, 0);
   await holder.stop("SIGKILL");
-  // The lock of a process that was killed holds nobody up.
+  // The lock of a killed process does not block the next start.
   const next = await solo.start();
   assert.equal((await solo.run("get", "key")).stdout, "value\n");
   assert.equal(await next.stop(), 0);
 });
 
-test("durable: another node, cluster, layout or engine is refused by name, and changes nothing", async () => {
+test("durable: a mismatched node, cluster, layout or engine is rejected without changes", async () => {
   const solo = await Solo.of("owned");
   const owner = await solo.start();
   assert.equal((await solo.run("put", "key", "value")).code, 0);
@@ -177,10 +177,10 @@ test("durable: another node, cluster, layout or engine is refused by name, and c
     [["--engine", "lmdb"], /was written by the log engine, but the settings specify lmdb/],
     [["--engine", "level"], /was written by the log engine, but the settings specify level/],
   ];
-  for (const [args, result] of cases) {
-    const { code, stdout, stderr } = await solo.refused(...args);
+  for (const [args, expectedError] of cases) {
+    const { code, stdout, stderr } = await solo.failToStart(...args);
     assert.equal(code, 5, `${args.join(" ")}: ${stderr}`);
-    assert.match(stderr, result, args.join(" "));
+    assert.match(stderr, expectedError, args.join(" "));
     assert.ok(stderr.includes(solo.dir), "the directory is named");
     assert.equal(stdout, "");
   }
@@ -191,7 +191,7 @@ test("durable: another node, cluster, layout or engine is refused by name, and c
   assert.equal(await again.stop(), 0);
 });
 
-test("durable: one of the same members on the directory of another is refused", async () => {
+test("durable: a member cannot start on another member's directory", async () => {
   const [first = 0, second = 0] = await freePorts(2);
   const dir = join(root, "swapped");
   const args = (id: string, port: number): readonly string[] => {
@@ -205,7 +205,7 @@ test("durable: one of the same members on the directory of another is refused", 
   assert.match(stderr, /belongs to the node "n0", but the configuration names the node "n1"/);
 });
 
-test("durable: a path that is a file, or lies below one, is refused", async () => {
+test("durable: a path that is a file or is below a file is rejected", async () => {
   const file = join(root, "file");
   writeFileSync(file, "not a directory");
   const [port = 0] = await freePorts(1);
@@ -227,30 +227,38 @@ test("durable: a path that is a file, or lies below one, is refused", async () =
   }
 });
 
-/** Whom permissions hold: root would be let in everywhere. */
-const UNKNOWN_ID = { uid: 65_534, gid: 65_534 };
+/** An unprivileged user, because root bypasses permissions. */
+const UNPRIVILEGED_USER = { uid: 65_534, gid: 65_534 };
 
 function skipReason(): string | false {
-  if (process.platform === "win32") return "Windows has other permissions";
+  if (process.platform === "win32") return "Windows has a different permission model";
   if (process.getuid?.() !== 0) return false;
-  const { status } = spawnSync(process.execPath, [CLI, "--version"], UNKNOWN_ID);
-  return status === 0 ? false : "nobody but root can read the program here";
+  const { status } = spawnSync(process.execPath, [CLI, "--version"], UNPRIVILEGED_USER);
+  return status === 0 ? false : "only root can read the program on this machine";
 }
 
-test("durable: a directory without permission is refused", { skip: skipReason() }, async () => {
-  chmodSync(root, 0o755);
-  const [port = 0] = await freePorts(1);
-  const closed = join(root, "closed");
-  mkdirSync(closed, { mode: 0o500 });
-  const isRoot = process.getuid?.() === 0;
-  if (isRoot) chownSync(closed, UNKNOWN_ID.uid, UNKNOWN_ID.gid);
-  for (const dir of [closed, join(closed, "below")]) {
-    const args = ["start", "--id", "n0", "--listen", at(port), "--data-dir", dir];
-    const options = { ...(isRoot ? UNKNOWN_ID : {}), encoding: "utf8", timeout: 15_000 } as const;
-    const { status, stderr } = spawnSync(process.execPath, [CLI, ...args], options);
-    assert.equal(status, 5, stderr);
-    assert.match(stderr, /EACCES/);
-    assert.ok(stderr.includes(dir), stderr);
-  }
-  assert.deepEqual(readdirSync(closed), []);
-});
+test(
+  "durable: a directory without write permission is rejected",
+  { skip: skipReason() },
+  async () => {
+    chmodSync(root, 0o755);
+    const [port = 0] = await freePorts(1);
+    const closed = join(root, "closed");
+    mkdirSync(closed, { mode: 0o500 });
+    const isRoot = process.getuid?.() === 0;
+    if (isRoot) chownSync(closed, UNPRIVILEGED_USER.uid, UNPRIVILEGED_USER.gid);
+    for (const dir of [closed, join(closed, "below")]) {
+      const args = ["start", "--id", "n0", "--listen", at(port), "--data-dir", dir];
+      const options = {
+        ...(isRoot ? UNPRIVILEGED_USER : {}),
+        encoding: "utf8",
+        timeout: 15_000,
+      } as const;
+      const { status, stderr } = spawnSync(process.execPath, [CLI, ...args], options);
+      assert.equal(status, 5, stderr);
+      assert.match(stderr, /EACCES/);
+      assert.ok(stderr.includes(dir), stderr);
+    }
+    assert.deepEqual(readdirSync(closed), []);
+  },
+);

@@ -1,8 +1,8 @@
 /**
- * A disk of a few MiB that fills up: what no longer fits is refused in words, everything that was
- * acknowledged stays, deletes go through, and what they free is room again.
+ * Fills a disk of a few MiB. Writes that do not fit are rejected with an error, acknowledged writes
+ * remain, and deletes succeed and free space.
  *
- * The disk is a tmpfs, which only root may mount.
+ * The disk is a tmpfs, which only root can mount.
  */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
@@ -24,11 +24,11 @@ const SIZES = [
 ];
 const VALUE = "x".repeat(20_000);
 const DELETED_OF_TEN = 8;
-const ROOM_WITHIN_MS = 100_000;
+const FREE_SPACE_WITHIN_MS = 100_000;
 const REJECTIONS = 10;
 const AGAIN = 50;
 
-/** Small disks, mounted for the length of a test; undefined where that is not allowed. */
+/** Small disks that are mounted for the duration of a test. */
 class SmallDisks {
   readonly root: string = mkdtempSync(join(tmpdir(), "gramme-full-"));
   readonly #mounted: string[] = [];
@@ -63,17 +63,17 @@ function skipReason(): string | false {
 
 const skip = skipReason();
 
-/** What happens to the nodes while their disks are full. */
-const WAYS: readonly { readonly isKilled: boolean; readonly count: number }[] = [
+/** The number of nodes, and whether they are killed while their disks are full. */
+const CASES: readonly { readonly isKilled: boolean; readonly count: number }[] = [
   { isKilled: true, count: 1 },
   { isKilled: true, count: 3 },
   { isKilled: false, count: 1 },
 ];
 
-for (const { isKilled, count } of WAYS) {
-  const how = isKilled ? "killed and started again" : "running on";
+for (const { isKilled, count } of CASES) {
+  const how = isKilled ? "killed and restarted" : "left running";
   test(
-    `durable: ${count} full disks, ${how}: nothing is lost, and deletes make room`,
+    `durable: ${count} full disks, ${how}: no data is lost, and deletes free space`,
     { skip },
     async (t) => {
       const disks = new SmallDisks();
@@ -93,7 +93,7 @@ for (const { isKilled, count } of WAYS) {
   );
 }
 
-test("durable: more at once than disk and reserve hold is refused in part", { skip }, async () => {
+test("durable: a burst larger than the disk and reserve is partly rejected", { skip }, async () => {
   const disks = new SmallDisks();
   try {
     const dir = join(disks.mount("n0"), "data");
@@ -132,7 +132,7 @@ async function verifyFull(
     await cluster.startAll();
     await verifyRows(cluster, rows);
   }
-  t.diagnostic(`room again after ${await writeAgain(cluster, rows)} ms`);
+  t.diagnostic(`space was available again after ${await writeAgain(cluster, rows)} ms`);
   await verifyRows(cluster, rows);
   for (const index of cluster.indices) assert.equal(await cluster.stop(index), 0);
   await cluster.startAll();
@@ -142,10 +142,10 @@ async function verifyFull(
   }
 }
 
-/** What must be read under each key; nothing where it was deleted. */
+/** The expected value of each key, or `undefined` for a deleted key. */
 type Rows = Map<string, string | undefined>;
 
-/** Writes until there is no room: ten refusals in a row, each in a short time. */
+/** Writes until the disk is full and ten puts have been rejected. */
 async function fill(cluster: DurableCluster, t: TestContext): Promise<Rows> {
   await using store = await cluster.connect();
   const bucket = store.bucket("full", text);
@@ -161,10 +161,10 @@ async function fill(cluster: DurableCluster, t: TestContext): Promise<Rows> {
       rejections.push(error);
     }
   }
-  assert.ok(rows.size * VALUE.length > DISK_BYTES / 2, `only ${rows.size} values found room`);
+  assert.ok(rows.size * VALUE.length > DISK_BYTES / 2, `only ${rows.size} values fit`);
   assert.ok(
     rejections.every(({ code }) => code !== "UNAVAILABLE"),
-    "a full node is no node that is away",
+    "a full node must not be reported as unavailable",
   );
   t.diagnostic(`${rows.size} values of ${VALUE.length} bytes fit; then ${rejections[0]!.message}`);
   const args = ["put", "key", VALUE, "--node", cluster.addresses[0]!];
@@ -182,8 +182,8 @@ async function verifyRows(cluster: DurableCluster, rows: Rows): Promise<void> {
   const wrong = keys.filter((key, index) => values[index] !== rows.get(key));
   assert.deepEqual(wrong, []);
   const statuses = await store.status();
-  const result = cluster.indices.map((index) => cluster.stderrOf(index)).join("\n");
-  assert.equal(statuses.length, cluster.ports.length, `not all of them run:\n${result}`);
+  const stderr = cluster.indices.map((index) => cluster.stderrOf(index)).join("\n");
+  assert.equal(statuses.length, cluster.ports.length, `some nodes are not running:\n${stderr}`);
 }
 
 async function deleteMost(cluster: DurableCluster, rows: Rows): Promise<void> {
@@ -196,7 +196,7 @@ async function deleteMost(cluster: DurableCluster, rows: Rows): Promise<void> {
   }
 }
 
-/** Answers how long there was no room. */
+/** Returns how long writes kept failing, in milliseconds. */
 async function writeAgain(cluster: DurableCluster, rows: Rows): Promise<number> {
   await using store = await cluster.connect();
   const bucket = store.bucket("full", text);
@@ -209,7 +209,7 @@ async function writeAgain(cluster: DurableCluster, rows: Rows): Promise<number> 
         break;
       } catch (error) {
         waitedMs = Math.round(performance.now() - startedAt);
-        if (waitedMs > ROOM_WITHIN_MS) throw error;
+        if (waitedMs > FREE_SPACE_WITHIN_MS) throw error;
         await sleep(50);
       }
     }

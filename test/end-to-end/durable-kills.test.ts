@@ -1,7 +1,7 @@
 /**
- * Three nodes that are killed over and over while a client writes: one at a time, two, all at once,
- * and while they start. Whatever was acknowledged is there at the end, under every engine and every
- * sync policy: what a killed process gave to its system is kept by the system.
+ * Repeatedly kills one, two or all three nodes while a client writes, including during startup.
+ * Every acknowledged write must survive with every engine and sync policy, because the operating
+ * system keeps the writes of a killed process.
  */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
@@ -11,7 +11,7 @@ import { DurableCluster, SMALL_RESERVE } from "../support/durable-cluster.ts";
 import { Ledger } from "../support/durable-ledger.ts";
 import { Load } from "../support/durable-load.ts";
 
-/** CRASH_CYCLES in the environment asks for more of them, CRASH_SEED for the same again. */
+/** Set CRASH_CYCLES for more cycles, and CRASH_SEED to repeat a run. */
 const CYCLES = Number(process.env["CRASH_CYCLES"] ?? 3);
 const SEED = process.env["CRASH_SEED"] ?? `${process.pid}`;
 const LOAD = { keys: 300, writers: 16, valueBytesMax: 2_000 };
@@ -19,10 +19,10 @@ const UP_MS_MAX = 400;
 const DOWN_MS_MAX = 100;
 const STARTING_MS_MAX = 400;
 
-/** Small segments, so that some are sealed and compacted all the time. */
+/** Small segments, so that sealing and compaction run constantly. */
 const LOG = [...SMALL_RESERVE, "--set", "storage.segmentBytes=262144"];
 
-test("durable: the account knows which answers fit", () => {
+test("durable: the ledger accepts exactly the possible read results", () => {
   const ledger = new Ledger();
   const fits = (number: number | undefined): boolean => ledger.problemOf("k", number) === undefined;
   assert.ok(fits(undefined), "nothing was ever written");
@@ -35,7 +35,7 @@ test("durable: the account knows which answers fit", () => {
   ledger.record("k", 5, "delete", "unknown");
   assert.deepEqual([3, undefined].map(fits), [true, true]);
   ledger.record("k", 6, "delete", "acknowledged");
-  // What a deletion could not see survives it.
+  // A write that the delete could not see survives it.
   assert.deepEqual([undefined, 3, 2].map(fits), [true, false, true]);
   ledger.record("k", 7, "put", "acknowledged");
   assert.deepEqual([7, undefined].map(fits), [true, false]);
@@ -49,7 +49,7 @@ for (const [engine, sync, args] of [
   ["level", "always", []],
   ["level", "never", []],
 ] as const) {
-  test(`durable: ${engine}, sync ${sync}: nodes killed in ${CYCLES} cycles, nothing is lost`, async (t) => {
+  test(`durable: ${engine}, sync ${sync}: no data is lost in ${CYCLES} kill cycles`, async (t) => {
     const flags = ["--engine", engine, "--sync", sync, ...args];
     const cluster = await DurableCluster.start({ args: flags });
     try {
@@ -69,7 +69,7 @@ async function killAndVerify(
   const load = new Load(store, random, LOAD);
   const nemesis = new Nemesis(cluster, random);
   for (let cycle = 0; cycle < CYCLES; cycle++) {
-    await nemesis.strike();
+    await nemesis.injectFault();
     if (load.problems.length > 0) break;
   }
   await load.stop();
@@ -81,15 +81,16 @@ async function killAndVerify(
   const { counts } = load.ledger;
   const failures = [...load.failures].map(([code, count]) => `${code} ${count}`).join(", ");
   t.diagnostic(
-    `seed ${SEED}: ${nemesis.kills} kills, ${nemesis.killsOfAll} times all, ` +
-      `${nemesis.killsStarting} while starting; ${counts.acknowledged} changes acknowledged, ` +
-      `${counts.unknown} unknown, ${counts.refused} refused (${failures}); ${load.reads} reads ` +
-      `judged, ${load.readsFailed} failed; slowest start ${Math.round(nemesis.slowestStartMs)} ms`,
+    `seed ${SEED}: ${nemesis.kills} kills, ${nemesis.killsOfAll} of all nodes, ` +
+      `${nemesis.killsStarting} during startup; ${counts.acknowledged} changes ` +
+      `acknowledged, ${counts.unknown} unknown, ${counts.refused} rejected ` +
+      `(${failures}); ${load.reads} reads checked, ${load.readsFailed} failed; slowest ` +
+      `start ${Math.round(nemesis.slowestStartMs)} ms`,
   );
   assert.deepEqual(load.problems, []);
   assert.ok(counts.acknowledged > CYCLES, `only ${counts.acknowledged} changes`);
   for (const index of cluster.indices) {
-    // A kill is no damage, no reason to doubt who a node is, and makes no node refuse another.
+    // A kill must not cause corruption, a new identity or a rejected connection.
     assert.doesNotMatch(
       cluster.stderrOf(index),
       /damaged|were lost|new identity|new one|refused|stack/,
@@ -110,8 +111,8 @@ class Nemesis {
     this.#random = random;
   }
 
-  /** Lets them work, kills some, and starts those again. */
-  async strike(): Promise<void> {
+  /** Lets the nodes run, kills some, and restarts them. */
+  async injectFault(): Promise<void> {
     await sleep(this.#random.integer(UP_MS_MAX));
     const victims = this.#victims();
     await this.#cluster.kill(...victims);

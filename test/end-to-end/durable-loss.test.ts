@@ -1,7 +1,6 @@
 /**
- * Directories that are lost, copied, and set back to an older state under a node: it goes on as
- * somebody new, or not at all, and nothing that it acknowledges afterwards is taken for something
- * old by the others.
+ * Tests data directories that are lost, copied or rolled back. The node must continue under a new
+ * identity or not at all, so that other replicas never discard its new writes as outdated.
  */
 import assert from "node:assert/strict";
 import { cpSync, readdirSync, rmSync } from "node:fs";
@@ -17,41 +16,44 @@ import { until } from "../support/local-cluster.ts";
 
 const LOAD = { keys: 200, writers: 16, valueBytesMax: 300 };
 const ROUNDS = 6;
-/** A node is ready as soon as it has a quorum; the last link may come a little later. */
+/** A node is ready once it has a quorum, so the last connection may come slightly later. */
 const LONG_TIMEOUT = { retries: 50, timeoutMs: 10_000 } as const;
 const ALL = { ...LONG_TIMEOUT, r: "all" } as const;
 
-/** Of a node that is not running. */
+/** Returns the actor of a stopped node. */
 async function actorOf(cluster: DurableCluster, index: number): Promise<string> {
   const { identity } = await grammeJson(["inspect", cluster.directory(index)]);
   return (identity as { readonly actor: string }).actor;
 }
 
-test("durable: a node that lost its directory comes back by itself, and is filled again", async () => {
+test("durable: a node that lost its directory rejoins and recovers its data", async () => {
   const cluster = await DurableCluster.start({ args: SMALL_RESERVE });
   try {
     const store = await cluster.connect();
     const load = new Load(store, new Random("loss"), LOAD);
-    await until("there is something to lose", () => load.ledger.counts.acknowledged > 1_000);
-    // A write that is only on its way to the others would be lost with the node that had it.
+    await until("enough writes are acknowledged", () => load.ledger.counts.acknowledged > 1_000);
+    // A write that has not yet reached the other replicas would be lost with this node.
     await load.pause();
-    await untilAlike(cluster);
+    await untilKeyCountsMatch(cluster);
     await cluster.kill(2);
     const before = await actorOf(cluster, 2);
     rmSync(cluster.directory(2), { recursive: true });
     const readsBefore = load.reads;
     load.resume();
-    await until("reads and writes go on", () => load.reads > readsBefore + 100);
+    await until("reads and writes continue", () => load.reads > readsBefore + 100);
     await cluster.start(2);
     const { boot } = (await cluster.status(2)).storage!;
     assert.equal(boot, "first");
-    await until("and with the new one", () => load.reads > readsBefore + 300);
+    await until(
+      "reads and writes continue after the restart",
+      () => load.reads > readsBefore + 300,
+    );
     await load.stop();
 
     await load.readAll(store, "all");
-    await untilAlike(cluster);
+    await untilKeyCountsMatch(cluster);
     await store.close();
-    // What the new directory holds by itself:
+    // Check that the new directory alone has all the data.
     await cluster.kill(0, 1);
     await verifyAlone(cluster, 2, load);
     assert.deepEqual(load.problems, []);
@@ -63,11 +65,11 @@ test("durable: a node that lost its directory comes back by itself, and is fille
   }
 });
 
-/** What is kept for a node that was away is among the keys of another for a moment. */
-async function untilAlike(cluster: DurableCluster): Promise<void> {
+/** Waits for equal key counts. Hints count as keys until they are delivered. */
+async function untilKeyCountsMatch(cluster: DurableCluster): Promise<void> {
   const end = performance.now() + 20_000;
   for (let keys = await keysOf(cluster); new Set(keys).size > 1; keys = await keysOf(cluster)) {
-    assert.ok(performance.now() < end, `they still differ: ${keys.join()}`);
+    assert.ok(performance.now() < end, `key counts still differ: ${keys.join()}`);
     await sleep(100);
   }
 }
@@ -83,15 +85,15 @@ async function verifyAlone(cluster: DurableCluster, index: number, load: Load): 
   await store.close();
 }
 
-/** What happens to the directory of n0 while it is down; its backup is older than its rows. */
-const SET_BACK: readonly {
-  readonly what: string;
+/** Changes made to the directory of n0 while it is down. The backup is older than its rows. */
+const ROLLBACKS: readonly {
+  readonly description: string;
   readonly change: (directory: string, backup: string) => void;
-  readonly words?: readonly string[];
+  readonly args?: readonly string[];
   readonly boot: string;
 }[] = [
   {
-    what: "replaced by a copy of itself",
+    description: "replaced by a copy of itself",
     change: (directory, backup) => {
       cpSync(directory, `${backup}-now`, { recursive: true });
       rmSync(directory, { recursive: true });
@@ -100,7 +102,7 @@ const SET_BACK: readonly {
     boot: "copied",
   },
   {
-    what: "replaced by its backup",
+    description: "replaced by its backup",
     change: (directory, backup) => {
       rmSync(directory, { recursive: true });
       cpSync(backup, directory, { recursive: true });
@@ -108,14 +110,14 @@ const SET_BACK: readonly {
     boot: "copied",
   },
   {
-    what: "filled with its backup, and said to be restored",
+    description: "overwritten with its backup and started with --restored",
     change: refill,
-    words: ["--restored"],
+    args: ["--restored"],
     boot: "restored",
   },
 ];
 
-/** As `rsync --delete` does: the directory itself stays the same one. */
+/** Replaces the contents but keeps the directory itself, as `rsync --delete` does. */
 function refill(directory: string, backup: string): void {
   for (const name of readdirSync(directory)) {
     rmSync(join(directory, name), { recursive: true });
@@ -123,8 +125,8 @@ function refill(directory: string, backup: string): void {
   cpSync(backup, directory, { recursive: true });
 }
 
-for (const { what: description, change, words: args = [], boot } of SET_BACK) {
-  test(`durable: a directory that was ${description}: a new identity, and no write is swallowed`, async () => {
+for (const { description, change, args = [], boot } of ROLLBACKS) {
+  test(`durable: a directory ${description} gets a new identity and loses no write`, async () => {
     const cluster = await DurableCluster.start({ args: SMALL_RESERVE });
     try {
       const backup = join(cluster.root, "backup");
@@ -144,8 +146,8 @@ for (const { what: description, change, words: args = [], boot } of SET_BACK) {
 }
 
 /**
- * The keys that n0 coordinates, written before the backup and many times after it: the owners have
- * seen dots of n0 that its backup does not know.
+ * Writes keys through n0 before the backup and many times after it. The replicas have then seen
+ * dots of n0 that the backup lacks.
  */
 async function backedUp(cluster: DurableCluster, backup: string): Promise<void> {
   await writeThrough(cluster, ["before the backup"]);
@@ -160,10 +162,10 @@ async function backedUp(cluster: DurableCluster, backup: string): Promise<void> 
 
 const LAST = `after the backup ${ROUNDS - 1}`;
 
-/** Long enough for a client that has left n0 alone for a while, because it was slow. */
+/** Long enough for a client that temporarily avoids n0 because it was slow. */
 const THROUGH_WITHIN_MS = 30_000;
 
-/** Every write is acknowledged by n0, and whoever reads it from now on finds it. */
+/** Writes each value with n0 as the coordinator, and checks that a read returns it. */
 async function writeThrough(cluster: DurableCluster, values: readonly string[]): Promise<void> {
   await using store = await cluster.connect();
   const bucket = store.bucket("durable", text);
@@ -175,7 +177,7 @@ async function writeThrough(cluster: DurableCluster, values: readonly string[]):
   }
 }
 
-/** Again, when the client took it elsewhere. */
+/** Repeats the put until the given node coordinates it. */
 async function putThrough(
   id: string,
   bucket: Bucket<string>,
@@ -191,10 +193,13 @@ async function putThrough(
   assert.fail(`${key} was not written through ${id} within ${THROUGH_WITHIN_MS} ms`);
 }
 
-/** Its home is asked first, but only when the client is connected with it. */
+/**
+ * Returns keys that `id` coordinates. The client uses the preferred coordinator only once it is
+ * connected to it.
+ */
 async function keysServedBy(id: string, bucket: Bucket<string>): Promise<readonly string[]> {
   const names = Array.from({ length: 100 }, (_, index) => `key ${index}`);
-  // A read mends the row of its key: the first of them is for this question alone.
+  // A read repairs its key, so the first key is used only as a probe.
   const [probe = "", ...keys] = names.filter((name) => bucket.ownersOf(name)[0] === id).slice(0, 6);
   for (;;) {
     const { receipt } = await bucket.getSiblings(probe, LONG_TIMEOUT);
@@ -204,18 +209,14 @@ async function keysServedBy(id: string, bucket: Bucket<string>): Promise<readonl
 }
 
 /**
- * What was acknowledged before the node was set back is there, and so is what it writes now, also
- * over rows that it has not seen as they are by now.
+ * Checks that writes from before the rollback remain and that new writes take effect, even on keys
+ * for which n0 has stale rows.
  */
 async function verifyWrites(cluster: DurableCluster): Promise<void> {
   await using store = await cluster.connect();
   const bucket = store.bucket("durable", text);
   const [read = ""] = await keysServedBy("n0", bucket);
-  assert.equal(
-    await bucket.get(read, LONG_TIMEOUT),
-    LAST,
-    `${read} at quorum, with a node that was set back`,
-  );
+  assert.equal(await bucket.get(read, LONG_TIMEOUT), LAST, `${read} at quorum after the rollback`);
   await writeThrough(
     cluster,
     ["1", "2", "3"].map((round) => `after it was set back ${round}`),

@@ -1,6 +1,6 @@
 /**
- * Directories that are put back after deletions were forgotten: what was deleted stays deleted, and
- * nothing is destroyed. A cluster whose directories are copied as a whole has all its rows.
+ * Tests directories that are restored after tombstone GC. Deleted keys must stay deleted, and no
+ * data may be destroyed. A cluster whose directories are all copied keeps all its rows.
  */
 import assert from "node:assert/strict";
 import {
@@ -33,7 +33,7 @@ const KEYS = 20;
 const WITHIN_MS = 30_000;
 const LONG_TIMEOUT = { retries: 50, timeoutMs: 10_000 } as const;
 
-async function become(description: string, predicate: () => Promise<boolean>): Promise<void> {
+async function waitUntil(description: string, predicate: () => Promise<boolean>): Promise<void> {
   const end = performance.now() + WITHIN_MS;
   while (!(await predicate())) {
     assert.ok(performance.now() < end, `${description}: not within ${WITHIN_MS} ms`);
@@ -50,7 +50,7 @@ async function write(store: Store): Promise<void> {
 async function deleteAndCollect(cluster: DurableCluster, store: Store): Promise<void> {
   const texts = store.bucket("texts", text);
   for (let n = 0; n < KEYS; n++) await texts.delete(`gone${n}`, { ...LONG_TIMEOUT, w: "all" });
-  await become("deletions are forgotten", async () => {
+  await waitUntil("tombstones are collected", async () => {
     const nodes = await Promise.all(cluster.indices.map((index) => cluster.status(index)));
     const areGone = nodes.every(({ keys }) => keys <= KEYS + 64 + 1);
     return (
@@ -68,7 +68,7 @@ async function verify(store: Store, gone: string | undefined): Promise<void> {
   }
 }
 
-/** Why a node waits, as `gramme status` says; empty when it does not. */
+/** Returns the reason for waiting from `gramme status`, or "" if the node is not waiting. */
 async function waitingFor(cluster: DurableCluster, index: number): Promise<string> {
   const args = ["status", "--json", "--node", cluster.addresses[index]!];
   const { code, stdout } = await gramme(args);
@@ -84,13 +84,13 @@ async function waitingFor(cluster: DurableCluster, index: number): Promise<strin
   return state === "waiting" ? restoreCheck : "";
 }
 
-/** That the others hold what it has, it does not know: it gives up nothing by itself. */
+/** The node cannot know that other replicas have its data, so it discards nothing on its own. */
 async function waitsForTheOperator(
   cluster: DurableCluster,
   args: readonly string[],
 ): Promise<void> {
   const waiting = RunningProcess.watch([...cluster.argsOf(0), ...args]);
-  await become("it waits for a word", async () =>
+  await waitUntil("the node waits for the operator", async () =>
     /too old: it is from GC epoch \d+, .*2 of 2 other members.*--discard-restored-data.*--trust-restored-data/.test(
       await waitingFor(cluster, 0),
     ),
@@ -99,7 +99,7 @@ async function waitsForTheOperator(
   assert.ok(!existsSync(join(cluster.directory(0), "log.given-up-1")));
 }
 
-/** n0 is down, and has a directory from before the deletions. */
+/** Leaves n0 stopped, with a directory from before the deletes. */
 async function restoreCopy(
   bootsSince = 1,
 ): Promise<{ cluster: DurableCluster; store: Store; gcEpoch: number }> {
@@ -124,8 +124,8 @@ async function restoreCopy(
 }
 
 for (const args of [[], ["--restored"]]) {
-  const how = args.length === 0 ? "and nobody said so" : "and said to be restored";
-  test(`put back: an old copy of a directory, ${how}: what was deleted stays so`, async () => {
+  const how = args.length === 0 ? "without --restored" : "with --restored";
+  test(`restored disk: deleted keys stay deleted with an old copy ${how}`, async () => {
     const { cluster, store } = await restoreCopy();
     try {
       await waitsForTheOperator(cluster, args);
@@ -136,8 +136,11 @@ for (const args of [[], ["--restored"]]) {
       assert.deepEqual((await cluster.status(0)).storage!.quarantined, [aside]);
       await cluster.connected();
       await verify(store, undefined);
-      await become("it is filled again", async () => (await cluster.status(0)).keys >= KEYS);
-      // It is asked once: the next start knows.
+      await waitUntil(
+        "the node has recovered its data",
+        async () => (await cluster.status(0)).keys >= KEYS,
+      );
+      // The check runs only once. The next start is a normal one.
       assert.equal(await cluster.stop(0), 0);
       await cluster.start(0);
       assert.equal((await cluster.status(0)).storage!.boot, "clean");
@@ -150,7 +153,7 @@ for (const args of [[], ["--restored"]]) {
   });
 }
 
-test("put back: members are found at seeds, and where those say that they are", async () => {
+test("restored disk: the check finds members through seeds and the addresses they report", async () => {
   const { cluster, store } = await restoreCopy();
   try {
     await store.close();
@@ -174,7 +177,7 @@ test("put back: members are found at seeds, and where those say that they are", 
   }
 });
 
-test("put back: an old copy whose rows are to count keeps them, deleted or not", async () => {
+test("restored disk: --trust-restored-data keeps all rows, including deleted ones", async () => {
   const { cluster, store } = await restoreCopy();
   try {
     await cluster.start(0, ["--trust-restored-data"]);
@@ -188,7 +191,7 @@ test("put back: an old copy whose rows are to count keeps them, deleted or not",
   }
 });
 
-test("put back: a node that finds too few others waits, says why, and stops when it is told to", async () => {
+test("restored disk: a node that reaches too few members waits, reports why, and can be stopped", async () => {
   const { cluster, store } = await restoreCopy();
   try {
     await store.close();
@@ -196,7 +199,7 @@ test("put back: a node that finds too few others waits, says why, and stops when
     for (const signal of ["SIGKILL", "SIGTERM"] as const) {
       const waiting = RunningProcess.watch(cluster.argsOf(0));
       let reason = "";
-      await become("it waits", async () => {
+      await waitUntil("the node waits", async () => {
         reason = await waitingFor(cluster, 0);
         return reason.includes("no response from n2");
       });
@@ -228,18 +231,18 @@ test("put back: a node that finds too few others waits, says why, and stops when
   }
 });
 
-test("put back: what peers find out while it runs is asked about at the next start", async () => {
-  // With one boot since, nobody can tell the next one from it.
+test("restored disk: a rollback that peers detect triggers the check at the next start", async () => {
+  // With only one boot since the copy, the next boot would be indistinguishable from it.
   const { cluster, store } = await restoreCopy(2);
   try {
     await store.close();
-    await takesTheDirectoryForItsOwn(cluster.directory(0));
-    // Whoever has started anew does not know that n0 was younger, and tells it the era.
+    await matchIdentityToDirectory(cluster.directory(0));
+    // A restarted peer has forgotten the later boot of n0, and sends it the GC epoch.
     assert.equal(await cluster.stop(1), 0);
     await cluster.start(1);
     assert.equal(await RunningProcess.watch(cluster.argsOf(0)).ended(), 5);
     const waiting = RunningProcess.watch(cluster.argsOf(0));
-    await become("it waits for a word", async () =>
+    await waitUntil("the node waits for the operator", async () =>
       /too old: it is from GC epoch 0, /.test(await waitingFor(cluster, 0)),
     );
     assert.equal(await waiting.stop("SIGTERM"), 0);
@@ -248,8 +251,8 @@ test("put back: what peers find out while it runs is asked about at the next sta
   }
 });
 
-/** As after a whole disk was set back: the directory is where its identity says. */
-async function takesTheDirectoryForItsOwn(path: string): Promise<void> {
+/** Simulates a rollback of the whole disk: the identity files match the directory's fingerprint. */
+async function matchIdentityToDirectory(path: string): Promise<void> {
   const directory = openDataDirectory(path);
   const { fingerprint: dirFingerprint } = new BootMarker(directory);
   await new Promise<void>((done) => directory.close(() => done()));
@@ -263,15 +266,15 @@ async function takesTheDirectoryForItsOwn(path: string): Promise<void> {
   }
 }
 
-test("put back: a client that comes in the moment when rows are given up reaches the node", async () => {
+test("restored disk: a client that connects while the data is discarded reaches the node", async () => {
   const { cluster, store } = await restoreCopy();
   const stores: Store[] = [];
   try {
     await store.close();
     const running = RunningProcess.watch([...cluster.argsOf(0), "--discard-restored-data"]);
-    let isOver = false;
+    let isDone = false;
     const coming = (async () => {
-      while (!isOver) {
+      while (!isDone) {
         const connected = connect([cluster.addresses[0]!], { reconnectDelayMsMax: 100 });
         void connected.then(
           (each) => stores.push(each),
@@ -280,10 +283,10 @@ test("put back: a client that comes in the moment when rows are given up reaches
         await sleep(10);
       }
     })();
-    await become("it is ready", async () => running.stdout.includes("ready"));
-    isOver = true;
+    await waitUntil("the node is ready", async () => running.stdout.includes("ready"));
+    isDone = true;
     await coming;
-    await become("all are served by the node", async () => {
+    await waitUntil("the node serves all clients", async () => {
       const seen = await Promise.all(stores.map((each) => each.status()));
       return seen.every((nodes) => nodes.find(({ id }) => id === "n0")!.state === "running");
     });
@@ -294,8 +297,8 @@ test("put back: a client that comes in the moment when rows are given up reaches
   }
 });
 
-test("put back: a member in a process waits until it is told not to, or that its rows count", async () => {
-  const root = mkdtempSync(join(tmpdir(), "gramme-put-back-"));
+test("restored disk: an embedded member waits until it is aborted or its data is trusted", async () => {
+  const root = mkdtempSync(join(tmpdir(), "gramme-restored-"));
   const dir = join(root, "n1");
   const [own, other] = (await freePorts(2)).map(at);
   const peers = [{ id: "n2", address: other! }];
@@ -319,7 +322,7 @@ test("put back: a member in a process waits until it is told not to, or that its
         if (event.kind === "restore-check-waiting") events.push(event.reason);
       },
     });
-    await become("it waits", async () => events.length > 0);
+    await waitUntil("the node waits", async () => events.length > 0);
     assert.match(
       events[0]!,
       /1 of 1 other members that have .*: 0 verified responded; no response from n2 \(.*ECONNREFUSED/,
@@ -338,7 +341,7 @@ test("put back: a member in a process waits until it is told not to, or that its
     const contradiction = open({ node: { ...copied, storage: both } });
     await assert.rejects(contradiction, /conflicts with trustRestoredData/);
     await kept.close();
-    // It was said once.
+    // The option is needed only once.
     const again = await open({ node: copied, connectTimeoutMs: 0 });
     assert.equal(await again.bucket("texts", text).get(name), "v");
     await again.close();
@@ -347,7 +350,7 @@ test("put back: a member in a process waits until it is told not to, or that its
   }
 });
 
-test("put back: a whole cluster that is moved by copying its directories has all its rows", async () => {
+test("restored disk: a cluster that is moved by copying all directories keeps all rows", async () => {
   const cluster = await DurableCluster.start({ args: ARGS });
   try {
     const store = await cluster.connect();

@@ -1,6 +1,6 @@
 /**
- * The sums of a node's rows over a stop: kept when it was in order, on every engine, and made from
- * the rows after any other.
+ * Tests Merkle trees across restarts. Every engine saves them on a clean shutdown, and rebuilds
+ * them from the rows otherwise.
  */
 import assert from "node:assert/strict";
 import { copyFileSync, existsSync, mkdtempSync, rmSync } from "node:fs";
@@ -48,7 +48,7 @@ class Trio {
         { onEvent: (event) => this.events[index]!.push(event) },
       );
     }
-    await until("all are linked", () =>
+    await until("all nodes are connected", () =>
       this.nodes.every((node) => node.status().peers.every(({ state }) => state === "connected")),
     );
   }
@@ -63,13 +63,13 @@ class Trio {
 
   async proven(): Promise<void> {
     await until(
-      "all is proven in sync",
+      "all pairs are verified in sync",
       () => this.nodes.every((node) => node.status().repair.verified === 2 * PARTITIONS),
       30_000,
     );
   }
 
-  /** Of all exchanges of this life: also of those that moved something for nothing. */
+  /** Returns the keys moved by all anti-entropy rounds since startup, including needless moves. */
   moved(): number {
     let keys = 0;
     for (const events of this.events) {
@@ -86,7 +86,7 @@ class Trio {
 }
 
 for (const engine of ["log", "lmdb", "level"] as const) {
-  test(`trees: kept over a clean stop, they are those of the rows (${engine})`, async () => {
+  test(`trees: trees saved on a clean shutdown match the rows (${engine})`, async () => {
     const trio = new Trio(engine, await freePorts(3));
     try {
       await trio.start();
@@ -95,7 +95,7 @@ for (const engine of ["log", "lmdb", "level"] as const) {
       await trio.stop();
       for (const index of [0, 1, 2]) assert.ok(existsSync(join(trio.directory(index), "trees")));
 
-      // Two that go on with what they kept against one that makes its sums from its rows.
+      // Two nodes load their saved trees, and the third rebuilds them from its rows.
       rmSync(join(trio.directory(2), "trees"));
       await trio.start();
       await trio.proven();
@@ -113,7 +113,7 @@ for (const engine of ["log", "lmdb", "level"] as const) {
   });
 }
 
-test("trees: one that was put back behind a kill is not believed", async () => {
+test("trees: a stale trees file that is restored after a kill is ignored", async () => {
   const args = [...SMALL_RESERVE, "--partitions", `${PARTITIONS}`];
   const cluster = await DurableCluster.start({ args });
   const repair = async (): Promise<Record<string, number>> => {

@@ -1,4 +1,4 @@
-/** Tokens and TLS at the doors for HTTP and gRPC: who comes in, and how far. */
+/** Tests token authentication, grants and TLS on the HTTP, gRPC and Redis gateways. */
 import { Code, type CallOptions, ConnectError, createClient } from "@connectrpc/connect";
 import { createConnectTransport, createGrpcTransport } from "@connectrpc/connect-node";
 import assert from "node:assert/strict";
@@ -36,31 +36,31 @@ type Caller = keyof typeof GRANTS;
 
 const certificates = new Certificates();
 const tokens = join(certificates.dir, "tokens");
-const args = Object.fromEntries(
+const secrets = Object.fromEntries(
   Object.keys(GRANTS).map((name) => [name, generateToken(name)]),
 ) as Record<Caller, string>;
 writeTokens(
   tokens,
   Object.entries(GRANTS).map(([name, lines]) => {
     const grants = lines.map((line) => parseGrant(line) as Grant);
-    return { name, hash: hashToken(args[name as Caller]), grants, expiresMs: undefined };
+    return { name, hash: hashToken(secrets[name as Caller]), grants, expiresMs: undefined };
   }),
 );
 after(() => certificates.remove());
 
-function shownBy(caller: Caller | undefined): { readonly headers: Record<string, string> } {
-  return { headers: caller === undefined ? {} : { authorization: `Bearer ${args[caller]}` } };
+function authHeaders(caller: Caller | undefined): { readonly headers: Record<string, string> } {
+  return { headers: caller === undefined ? {} : { authorization: `Bearer ${secrets[caller]}` } };
 }
 
-test("doors: over HTTP a token lets in to what it allows, and nobody comes without", async () => {
+test("gateways: HTTP requires a token and enforces its grants", async () => {
   const gateway = await HttpGateway.listen({ listen: "0.0.0.0:0", tokens });
   const { host, ...node } = await startStandaloneNode();
   gateway.serve({ host, ...node });
   const base = `http://127.0.0.1:${gateway.address.split(":")[1]}`;
   const status = async (caller: Caller | undefined, path: string, init = {}): Promise<number> => {
-    const answer = await fetch(`${base}${path}`, { ...init, ...shownBy(caller) });
-    await answer.arrayBuffer();
-    return answer.status;
+    const response = await fetch(`${base}${path}`, { ...init, ...authHeaders(caller) });
+    await response.arrayBuffer();
+    return response.status;
   };
   try {
     const put = { method: "PUT", body: "book" };
@@ -91,13 +91,13 @@ test("doors: over HTTP a token lets in to what it allows, and nobody comes witho
   }
 });
 
-test("doors: over gRPC a token lets in to what it allows, and nobody comes without", async () => {
+test("gateways: gRPC requires a token and enforces its grants", async () => {
   const gateway = await GrpcGateway.listen({ listen: "0.0.0.0:0", tokens });
   const node = await startStandaloneNode();
   gateway.serve(node);
   const baseUrl = `http://127.0.0.1:${gateway.address.split(":")[1]}`;
   const codeOf = async (call: (options: CallOptions) => Promise<unknown>, caller?: Caller) => {
-    const failed = await call(shownBy(caller)).then(
+    const failed = await call(authHeaders(caller)).then(
       () => undefined,
       (error: unknown) => ConnectError.from(error).code,
     );
@@ -105,16 +105,16 @@ test("doors: over gRPC a token lets in to what it allows, and nobody comes witho
   };
   try {
     const key = Buffer.from("user:ada");
-    const place = { bucket: "carts", key };
-    // The first is served by the short way, the other is not.
+    const rowId = { bucket: "carts", key };
+    // The first transport uses the fast path, and the second does not.
     const transports = [
       createGrpcTransport({ baseUrl }),
       createConnectTransport({ baseUrl, httpVersion: "1.1" }),
     ];
     for (const transport of transports) {
       const kv = createClient(KV, transport);
-      const put = (options: CallOptions): Promise<unknown> => kv.put(place, options);
-      const read = (options: CallOptions): Promise<unknown> => kv.get(place, options);
+      const put = (options: CallOptions): Promise<unknown> => kv.put(rowId, options);
+      const read = (options: CallOptions): Promise<unknown> => kv.get(rowId, options);
       assert.equal(await codeOf(put, "writer"), undefined);
       assert.equal(await codeOf(put, "reader"), Code.PermissionDenied);
       assert.equal(await codeOf(read, "reader"), undefined);
@@ -122,13 +122,17 @@ test("doors: over gRPC a token lets in to what it allows, and nobody comes witho
       assert.equal(await codeOf(read), Code.Unauthenticated);
       const counters = createClient(Counters, transport);
       const count = (options: CallOptions): Promise<unknown> =>
-        counters.add({ location: { ...place, key: Buffer.from("user:visits") } }, options);
-      assert.equal(await codeOf(count, "writer"), Code.PermissionDenied, "it tells what was there");
+        counters.add({ location: { ...rowId, key: Buffer.from("user:visits") } }, options);
+      assert.equal(
+        await codeOf(count, "writer"),
+        Code.PermissionDenied,
+        "the response reveals the stored value",
+      );
       assert.equal(await codeOf(count, "shop"), undefined);
       const admin = createClient(Admin, transport);
-      const look = (options: CallOptions): Promise<unknown> => admin.getStats({}, options);
-      assert.equal(await codeOf(look, "shop"), Code.PermissionDenied);
-      assert.equal(await codeOf(look, "root"), undefined);
+      const getStats = (options: CallOptions): Promise<unknown> => admin.getStats({}, options);
+      assert.equal(await codeOf(getStats, "shop"), Code.PermissionDenied);
+      assert.equal(await codeOf(getStats, "root"), undefined);
       assert.equal(await codeOf(() => createClient(Health, transport).check({})), undefined);
     }
   } finally {
@@ -137,7 +141,7 @@ test("doors: over gRPC a token lets in to what it allows, and nobody comes witho
   }
 });
 
-test("doors: with the node's certificate they speak TLS, and others may reach them", async () => {
+test("gateways: they serve TLS with the node's certificate and accept public addresses", async () => {
   const [port = 0, http, grpc, redis = 0] = await freePorts(4);
   const { cert, key, ca: authority } = certificates.make("node", "n0");
   const node = await RunningProcess.start([
@@ -148,45 +152,45 @@ test("doors: with the node's certificate they speak TLS, and others may reach th
   try {
     assert.match(node.stdout, /^http n0 at https:/m);
     const ca = readFileSync(authority);
-    const asking = get(`https://127.0.0.1:${http}/v1/status`, { ca, ...shownBy("root") });
-    const [answer] = (await once(asking, "response")) as [IncomingMessage];
-    answer.resume();
-    assert.equal(answer.statusCode, 200);
+    const request = get(`https://127.0.0.1:${http}/v1/status`, { ca, ...authHeaders("root") });
+    const [response] = (await once(request, "response")) as [IncomingMessage];
+    response.resume();
+    assert.equal(response.statusCode, 200);
     const baseUrl = `https://127.0.0.1:${grpc}`;
     for (const transport of [
       createGrpcTransport({ baseUrl, nodeOptions: { ca } }),
       createConnectTransport({ baseUrl, httpVersion: "1.1", nodeOptions: { ca } }),
     ]) {
       const kv = createClient(KV, transport);
-      await kv.put({ key: Buffer.from("a"), value: Buffer.from("1") }, shownBy("root"));
-      const { values } = await kv.get({ key: Buffer.from("a") }, shownBy("root"));
+      await kv.put({ key: Buffer.from("a"), value: Buffer.from("1") }, authHeaders("root"));
+      const { values } = await kv.get({ key: Buffer.from("a") }, authHeaders("root"));
       assert.deepEqual(values.map(String), ["49"]);
     }
     await assert.rejects(fetch(`http://127.0.0.1:${http}/readyz`));
-    const client = new Redis(redis, "127.0.0.1", { tls: { ca }, password: args.root });
+    const client = new Redis(redis, "127.0.0.1", { tls: { ca }, password: secrets.root });
     assert.equal(await client.get("a").finally(() => client.disconnect()), "1");
   } finally {
     assert.equal(await node.stop(), 0);
   }
 });
 
-test("doors: a token has its rate, and its channels", async () => {
+test("gateways: a token's rate limit and channel grants are enforced", async () => {
   const file = join(certificates.dir, "limited");
   const allowed = ["--allow", "read default/*", "read channels/shop.*", "--rate", "5"];
   const { stdout } = await gramme(["tokens", "create", "shop", ...allowed, "--file", file]);
   await using node = await redisNode({ tokens: file });
-  using payload = new RawRedisClient(node.port);
-  await payload.send(`HELLO 3 AUTH shop ${stdout.trim()}`);
-  assert.match(await payload.send("PSUBSCRIBE shop.*"), /^>3/);
-  const output = await payload.send(...Array<string>(100).fill("GET a"));
+  using redisClient = new RawRedisClient(node.port);
+  await redisClient.send(`HELLO 3 AUTH shop ${stdout.trim()}`);
+  assert.match(await redisClient.send("PSUBSCRIBE shop.*"), /^>3/);
+  const output = await redisClient.send(...Array<string>(100).fill("GET a"));
   assert.match(output, /^(?:_\r\n){4}[^]*-OVERLOADED .*is limited to 5 requests per second/);
-  assert.match(await payload.send(...Array<string>(30).fill("KEYS a*")), /-OVERLOADED/);
+  assert.match(await redisClient.send(...Array<string>(30).fill("KEYS a*")), /-OVERLOADED/);
   for (const line of ["PSUBSCRIBE *", "SUBSCRIBE other", "PUBLISH shop.a x"]) {
-    assert.match(await payload.send(line), /^-NOPERM/, line);
+    assert.match(await redisClient.send(line), /^-NOPERM/, line);
   }
 });
 
-test("doors: a grant is for the bytes of its text", () => {
+test("gateways: a grant matches the UTF-8 bytes of its pattern", () => {
   const grant = parseGrant("write a/é*") as Grant;
   assert.deepEqual(
     ["é1", "香"].map((key) => allows([grant], "write", toFullKey("a", key))),
@@ -195,11 +199,11 @@ test("doors: a grant is for the bytes of its text", () => {
   assert.equal(formatGrant(grant), "write a/é*");
 });
 
-test("doors: of a stranger gRPC reads a few bytes, and no more", async (t) => {
+test("gateways: gRPC reads only a few bytes from an unauthenticated client", async (t) => {
   const gateway = await GrpcGateway.listen({ listen: "127.0.0.1:0", tokens });
   t.after(() => gateway.close());
   const headers = { "content-type": "application/proto", "content-encoding": "gzip" };
   const call = { method: "POST", headers, body: gzipSync(Buffer.alloc(1_000_000, "1200", "hex")) };
-  const answer = await fetch(`http://${gateway.address}/gramme.v1.KV/Batch`, call);
-  assert.match(await answer.text(), /resource_exhausted/);
+  const response = await fetch(`http://${gateway.address}/gramme.v1.KV/Batch`, call);
+  assert.match(await response.text(), /resource_exhausted/);
 });

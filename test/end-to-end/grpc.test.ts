@@ -1,4 +1,4 @@
-/** The gRPC door of real processes, as a program in another language meets it. */
+/** Tests the gRPC gateway of real processes, including from a client in another language. */
 import { create, fromBinary, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
 import { FileDescriptorProtoSchema, FileDescriptorSetSchema } from "@bufbuild/protobuf/wkt";
 import { createClient } from "@connectrpc/connect";
@@ -17,7 +17,7 @@ import { eventually } from "../support/eventually.ts";
 import { pythonWith } from "../support/programs.ts";
 import { Replica } from "#src/gateway/grpc/generated/gramme/v1/replica_pb.ts";
 
-type Asked = MessageInitShape<typeof ServerReflectionRequestSchema>;
+type ReflectionRequest = MessageInitShape<typeof ServerReflectionRequestSchema>;
 
 const CLIENT = "test/support/grpc-client.py";
 
@@ -26,19 +26,19 @@ const { path: python, skip } = pythonWith(
   "python3-grpcio python3-protobuf",
 );
 
-/** What the node says of itself, in the order in which it can be read. */
+/** Fetches the schemas through server reflection, in dependency order. */
 async function schemasOf(address: string): Promise<Uint8Array> {
   const reflection = createClient(
     ServerReflection,
     createGrpcTransport({ baseUrl: `http://${address}` }),
   );
   const files = new Map<string, Uint8Array>();
-  const asked = async function* (): AsyncGenerator<Asked> {
+  const requests = async function* (): AsyncGenerator<ReflectionRequest> {
     for (const value of ["gramme.v1.KV", "gramme.v1.Counters.Add", "grpc.health.v1.Health"]) {
       yield { messageRequest: { case: "fileContainingSymbol", value } };
     }
   };
-  for await (const { messageResponse } of reflection.serverReflectionInfo(asked())) {
+  for await (const { messageResponse } of reflection.serverReflectionInfo(requests())) {
     assert.equal(messageResponse.case, "fileDescriptorResponse");
     for (const bytes of messageResponse.value.fileDescriptorProto.toReversed()) {
       files.set(fromBinary(FileDescriptorProtoSchema, bytes).name, bytes);
@@ -48,7 +48,7 @@ async function schemasOf(address: string): Promise<Uint8Array> {
   return toBinary(FileDescriptorSetSchema, create(FileDescriptorSetSchema, { file }));
 }
 
-async function ask(
+async function callFromPython(
   schemas: Uint8Array,
   address: string,
   calls: readonly (readonly [string, object])[],
@@ -60,7 +60,7 @@ async function ask(
   return lines.map((line) => JSON.parse(line) as unknown);
 }
 
-test("grpc: a program in Python is served, and told what fails", { skip }, async () => {
+test("grpc: a Python client receives results and errors", { skip }, async () => {
   const port = await freeBasePort(3);
   const dev = await Dev.start(["--memory", "--grpc-port", `${port}`]);
   try {
@@ -68,7 +68,7 @@ test("grpc: a program in Python is served, and told what fails", { skip }, async
     const schemas = await schemasOf(address);
     const key = Buffer.from("greeting").toString("base64");
     const value = Buffer.from("hello").toString("base64");
-    const [health, put, get, count] = (await ask(schemas, address, [
+    const [health, put, get, count] = (await callFromPython(schemas, address, [
       ["grpc.health.v1.Health/Check", {}],
       ["gramme.v1.KV/Put", { key, value, options: { w: { level: "LEVEL_ALL" } } }],
       ["gramme.v1.KV/Get", { key }],
@@ -78,15 +78,15 @@ test("grpc: a program in Python is served, and told what fails", { skip }, async
     assert.deepEqual([put![0], put![1].receipt?.stored], ["OK", 3]);
     assert.deepEqual([get![0], get![1].values], ["OK", [value]]);
     assert.deepEqual(count, ["OK", { value: 2 }]);
-    const [scan] = await ask(schemas, other, [["gramme.v1.KV/Scan", { prefix: key }]]);
+    const [scan] = await callFromPython(schemas, other, [["gramme.v1.KV/Scan", { prefix: key }]]);
     assert.deepEqual(scan, ["OK", { entries: [{ key, value }] }]);
     assert.equal((await dev.run(["get", "greeting"])).stdout, "hello\n");
 
     const pids = await dev.pids();
     for (const id of ["n1", "n2"]) process.kill(pids.get(id)!, "SIGKILL");
-    // What was on its way when they died has another answer.
-    await eventually("too few owners", async () => {
-      const alone = await ask(schemas, address, [
+    // Requests that were in flight during the kill fail with a different error.
+    await eventually("too few replicas", async () => {
+      const alone = await callFromPython(schemas, address, [
         ["gramme.v1.KV/Put", { key, value, options: { timeoutMs: 500 } }],
         ["gramme.v1.KV/Get", { key, options: { consistency: "LEVEL_ONE" } }],
       ]);
@@ -99,15 +99,15 @@ test("grpc: a program in Python is served, and told what fails", { skip }, async
   }
 });
 
-test("grpc: it is open to this machine alone, unless somebody says otherwise", async () => {
+test("grpc: a public address requires --grpc-allow-anonymous", async () => {
   const args = ["start", "--id", "n0", "--listen", "127.0.0.1:0"];
-  const refused = await gramme([...args, "--grpc", "0.0.0.0:0"]);
-  assert.equal(refused.code, 2);
-  assert.match(refused.stderr, /could read and write all data.*\n.*--grpc-allow-anonymous/);
+  const rejected = await gramme([...args, "--grpc", "0.0.0.0:0"]);
+  assert.equal(rejected.code, 2);
+  assert.match(rejected.stderr, /could read and write all data.*\n.*--grpc-allow-anonymous/);
   assert.equal((await gramme([...args, "--grpc-allow-anonymous"])).code, 2);
 });
 
-test("grpc: owners that hold the same have the same tree, and a write moves one branch", async (t) => {
+test("grpc: equal replicas have equal trees, and a write changes one branch", async (t) => {
   const port = await freeBasePort(2);
   const dev = await Dev.start(["--memory", "--grpc-port", `${port}`], 2);
   t.after(() => dev.stop());
@@ -117,7 +117,7 @@ test("grpc: owners that hold the same have the same tree, and a write moves one 
   const { partition } = await replicas[0]!.get({ key: Buffer.from("a") });
   const trees = (): Promise<{ root: bigint; branches: bigint[] }[]> =>
     Promise.all(replicas.map((replica) => replica.getTree({ partition })));
-  await eventually("the trees are made", async () => void (await trees()));
+  await eventually("the trees are built", async () => void (await trees()));
   const [before] = await trees();
   await dev.run(["put", "a", "1"]);
   const [one, other] = await trees();

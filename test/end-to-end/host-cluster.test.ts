@@ -1,7 +1,4 @@
-/**
- * Three hosts with real sockets: they find each other, lose each other, refuse whom they must, and
- * stop.
- */
+/** Tests hosts over real sockets: connecting, reconnecting, rejecting peers and shutting down. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { keyOf } from "#src/core/model/ring/key.ts";
@@ -17,7 +14,7 @@ import { NODE, RawConnection } from "../support/raw-connection.ts";
 
 const BYTES = new Uint8Array([1, 2, 3]);
 
-test("host: what one node stored another node reads", async () => {
+test("host: a value stored through one node is readable through the others", async () => {
   const cluster = await LocalCluster.start();
   const [first, second, third] = cluster.nodes;
   await put(first!.host, "a", BYTES);
@@ -33,7 +30,7 @@ test("host: what one node stored another node reads", async () => {
   await cluster.stop();
 });
 
-test("host: a node that is closed answers what was on its way to it", async () => {
+test("host: a stopping node responds to a request that is already in transit", async () => {
   const cluster = await LocalCluster.start({ count: 4 });
   const { host } = cluster.nodes[3]!;
   const keys = Array.from({ length: 64 }, (_, number) => keyOf("test", `k${number}`));
@@ -50,18 +47,18 @@ test("host: a node that is closed answers what was on its way to it", async () =
   await cluster.stop();
 });
 
-test("host: a put on one of two nodes waits for the other's disk, not for its own turn", async () => {
+test("host: a put with w=all on two nodes waits until the other node has stored it", async () => {
   const cluster = await LocalCluster.start({ count: 2, settings: { request: { w: "all" } } });
   await put(cluster.nodes[0]!.host, "a", BYTES);
   assert.equal(cluster.nodes[1]!.status().keys, 1);
   await cluster.stop();
 });
 
-test("host: a connection that was cut is made again, and goodbye and hello alternate", async () => {
+test("host: a cut connection is reestablished, and connect and loss events alternate", async () => {
   const cluster = await LocalCluster.start({ proxied: true });
   for (let round = 1; round <= 3; round++) {
     for (const proxy of cluster.proxies) proxy.cut();
-    await until("all see a loss", () =>
+    await until("all nodes report the loss", () =>
       [0, 1, 2].every((index) => cluster.eventsOf(index, "peer-lost").length >= 2 * round),
     );
     await cluster.connected();
@@ -82,15 +79,15 @@ test("host: a connection that was cut is made again, and goodbye and hello alter
   await cluster.stop();
 });
 
-test("host: a peer that goes dead without a word is given up, and found again", async () => {
+test("host: an unresponsive peer is disconnected and later reconnected", async () => {
   const cluster = await LocalCluster.start({
     proxied: true,
     settings: { limits: { peerTimeoutMs: 100 } },
   });
   cluster.proxies[2]!.goDead();
-  // Something must be owed: silence alone proves nothing.
+  // A response must be outstanding, because an idle connection does not indicate a failure.
   await done(cluster.nodes[0]!.host, { operation: "put", key: keyOf("test", "a"), value: BYTES });
-  await until("n1 gives n3 up", () =>
+  await until("n1 disconnects n3", () =>
     cluster
       .eventsOf(0, "peer-connection-closed")
       .some(({ peer, reason }) => peer === "n3" && /unresponsive/.test(reason)),
@@ -101,7 +98,7 @@ test("host: a peer that goes dead without a word is given up, and found again", 
   await cluster.stop();
 });
 
-test("host: an idle peer is left in peace", async () => {
+test("host: an idle peer stays connected", async () => {
   const cluster = await LocalCluster.start({ settings: { limits: { peerTimeoutMs: 100 } } });
   await new Promise((resolve) => setTimeout(resolve, 500));
   for (const index of [0, 1, 2]) {
@@ -110,7 +107,7 @@ test("host: an idle peer is left in peace", async () => {
   await cluster.stop();
 });
 
-test("host: a node of another cluster is refused by name, on both sides", async () => {
+test("host: a node of another cluster is rejected, and both sides report it", async () => {
   const cluster = await LocalCluster.start({ count: 2 });
   const [port] = await freePorts(1);
   const outsider = { id: "n0", address: at(port!) };
@@ -120,8 +117,11 @@ test("host: a node of another cluster is refused by name, on both sides", async 
     { id: "n0", listen: outsider.address, peers, clusterId: "elsewhere" },
     { onEvent: (event) => events.push(JSON.stringify(event)) },
   );
-  await until("a refusal", () => events.some((event) => event.includes("WRONG_CLUSTER")));
-  await until("a refusal there", () => cluster.eventsOf(0, "connection-rejected").length > 0);
+  await until("a rejection", () => events.some((event) => event.includes("WRONG_CLUSTER")));
+  await until(
+    "a rejection on the other side",
+    () => cluster.eventsOf(0, "connection-rejected").length > 0,
+  );
   const [rejection] = cluster.eventsOf(0, "connection-rejected");
   assert.equal(rejection!.code, "WRONG_CLUSTER");
   assert.match(rejection!.message, /elsewhere/);
@@ -131,7 +131,7 @@ test("host: a node of another cluster is refused by name, on both sides", async 
   await cluster.stop();
 });
 
-test("host: nodes that were told different members refuse each other", async () => {
+test("host: nodes with different layouts reject each other", async () => {
   const [first, second] = await freePorts(2);
   const peers = [
     { id: "n1", address: at(first!) },
@@ -143,11 +143,11 @@ test("host: nodes that were told different members refuse each other", async () 
     { onEvent: (event) => events.push(JSON.stringify(event)) },
   );
   const other = await startNode({ id: "n2", listen: at(second!), peers, replicas: 1 });
-  await until("a refusal", () => events.some((event) => event.includes("LAYOUT_DIFFERS")));
+  await until("a rejection", () => events.some((event) => event.includes("LAYOUT_DIFFERS")));
   await Promise.all([one.stop(), other.stop()]);
 });
 
-test("host: the younger boot of a node takes the place of the older, never the reverse", async () => {
+test("host: a newer boot of a node replaces an older one, never the reverse", async () => {
   const cluster = await LocalCluster.start({ count: 2 });
   const { host } = cluster.nodes[1]!;
   const layout = host.layout();
@@ -164,7 +164,7 @@ test("host: the younger boot of a node takes the place of the older, never the r
     return raw;
   };
   const older = as(1);
-  await until("the older is refused", () => older.isClosed);
+  await until("the older boot is rejected", () => older.isClosed);
   const output = older.frames.find(({ kind }) => kind === FRAME_KIND.rejection);
   const rejection = decodeRejection(output!.body, 0, output!.body.length)!;
   assert.equal(rejection.code, "OLDER_BOOT");
@@ -172,26 +172,29 @@ test("host: the younger boot of a node takes the place of the older, never the r
   assert.equal(cluster.eventsOf(1, "peer-lost").length, 0);
 
   const younger = as(Date.now() + 1_000_000);
-  await until("the younger is taken", () => cluster.eventsOf(1, "peer-connected").length === 2);
+  await until(
+    "the newer boot is accepted",
+    () => cluster.eventsOf(1, "peer-connected").length === 2,
+  );
   assert.equal(cluster.eventsOf(1, "peer-lost").length, 1);
   assert.equal(younger.isClosed, false);
-  await until("the older boot is told", () =>
+  await until("the replaced boot receives OLDER_BOOT", () =>
     cluster.eventsOf(0, "connection-rejected").some(({ code }) => code === "OLDER_BOOT"),
   );
   younger.close();
   await cluster.stop();
 });
 
-test("host: a node that no layout names is refused", async () => {
+test("host: a node that is not in the layout is rejected", async () => {
   const cluster = await LocalCluster.start({ count: 1 });
   const raw = new RawConnection(cluster.addresses[0]!);
   raw.sendHandshake({ ...NODE, layoutEpoch: 0 });
-  await until("refused", () => raw.isClosed);
+  await until("rejected", () => raw.isClosed);
   assert.equal(cluster.eventsOf(0, "connection-rejected")[0]!.code, "NOT_MEMBER");
   await cluster.stop();
 });
 
-test("host: values of megabytes travel whole", async () => {
+test("host: values of several megabytes arrive intact", async () => {
   const cluster = await LocalCluster.start();
   const value = new Uint8Array(5 * 1024 * 1024);
   for (let at4k = 0; at4k < value.length; at4k += 4_093) value[at4k] = at4k % 251;
@@ -202,7 +205,7 @@ test("host: values of megabytes travel whole", async () => {
   await cluster.stop();
 });
 
-test("host: what finds no room on its way to a peer is dropped, and counted", async () => {
+test("host: messages beyond a peer's outbound limit are dropped and counted", async () => {
   const cluster = await LocalCluster.start({
     proxied: true,
     settings: { limits: { outboundBytesMax: 64 * 1024, peerTimeoutMs: 60_000 } },
@@ -212,12 +215,12 @@ test("host: what finds no room on its way to a peer is dropped, and counted", as
   for (let round = 0; round < 40; round++) await put(cluster.nodes[0]!.host, `k${round}`, value);
   const n3 = cluster.nodes[0]!.status().peers.find(({ id }) => id === "n3")!;
   assert.ok(n3.droppedCount > 0, `${n3.droppedCount} dropped`);
-  assert.ok(n3.outboundBytes < 1024 * 1024, `${n3.outboundBytes} bytes wait`);
+  assert.ok(n3.outboundBytes < 1024 * 1024, `${n3.outboundBytes} bytes are queued`);
   assert.ok(cluster.eventsOf(0, "sends-dropped").length > 0);
   await cluster.stop();
 });
 
-test("host: stopping answers what is open, and everything afterwards", async () => {
+test("host: stopping completes open requests and fails later ones", async () => {
   const cluster = await LocalCluster.start();
   const { host } = cluster.nodes[0]!;
   const outcomes: Outcome[] = [];
@@ -240,7 +243,7 @@ test("host: stopping answers what is open, and everything afterwards", async () 
   await cluster.stop();
 });
 
-test("host: a node that restarts on its address is found again", async () => {
+test("host: peers reconnect to a node that restarts at the same address", async () => {
   const cluster = await LocalCluster.start();
   await put(cluster.nodes[0]!.host, "a", BYTES);
   await cluster.nodes[1]!.stop();
@@ -251,14 +254,14 @@ test("host: a node that restarts on its address is found again", async () => {
   await cluster.stop();
 });
 
-test("host: the port of another program is an error of the system, and nothing keeps running", async () => {
+test("host: a port in use fails with EADDRINUSE and leaves nothing running", async () => {
   const cluster = await LocalCluster.start({ count: 1 });
   const listen = cluster.addresses[0]!;
   await assert.rejects(startNode({ id: "n2", listen }), { code: "EADDRINUSE" });
   await cluster.stop();
 });
 
-test("host: a node alone finds a free port and says which", async () => {
+test("host: a standalone node picks a free port and reports it", async () => {
   const node = await startNode({ id: "alone", listen: "127.0.0.1:0" });
   assert.notEqual(node.address, "127.0.0.1:0");
   assert.equal(node.host.layout().nodes[0]!.address, node.address);

@@ -1,4 +1,4 @@
-/** What a node answers a backup and a restore with: through real sockets, asked by hand. */
+/** Tests the bulk requests that backup and restore use, sent directly over real sockets. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
@@ -29,14 +29,14 @@ async function started(
   return { cluster, client: await RemoteClient.connect(cluster.addresses) };
 }
 
-async function ask(
+async function sendBulk(
   client: RemoteClient,
   node: NodeId,
-  question: BulkRequestBody,
+  request: BulkRequestBody,
 ): Promise<BulkResponse> {
-  const answer = await client.copy(node, question, TIMEOUT_MS);
-  assert.notEqual(answer.kind, "failed");
-  return answer as BulkResponse;
+  const response = await client.copy(node, request, TIMEOUT_MS);
+  assert.notEqual(response.kind, "failed");
+  return response as BulkResponse;
 }
 
 interface Range {
@@ -48,13 +48,17 @@ interface Range {
 
 function rows(client: RemoteClient, node: NodeId, range: Range): Promise<BulkResponse> {
   const defaults = { epoch: 1, bytesMax: 1_000, position: EMPTY_BYTES };
-  return ask(client, node, { kind: "rows-request", ...defaults, ...range });
+  return sendBulk(client, node, { kind: "rows-request", ...defaults, ...range });
 }
 
-async function result(client: RemoteClient, node: NodeId, range: Range): Promise<BulkRowsResponse> {
-  const answer = await rows(client, node, range);
-  assert.equal(answer.kind, "rows-response");
-  return answer;
+async function readSlice(
+  client: RemoteClient,
+  node: NodeId,
+  range: Range,
+): Promise<BulkRowsResponse> {
+  const response = await rows(client, node, range);
+  assert.equal(response.kind, "rows-response");
+  return response;
 }
 
 function value(low: number, n: number): CausalRecord {
@@ -67,10 +71,10 @@ function join(
   records: readonly KeyRecord[],
   epoch = 1,
 ): Promise<BulkResponse> {
-  return ask(client, N1, { kind: "merge-request", epoch, records });
+  return sendBulk(client, N1, { kind: "merge-request", epoch, records });
 }
 
-test("copying: a partition is told in slices, each key once, as it is stored", async () => {
+test("bulk: a partition is returned in slices, with each stored key once", async () => {
   const { cluster, client } = await started({ count: 1, settings: { partitions: 16 } });
   const { host } = cluster.nodes[0]!;
   for (let i = 0; i < 200; i++) await put(host, `key ${i}`, new Uint8Array(100));
@@ -79,7 +83,7 @@ test("copying: a partition is told in slices, each key once, as it is stored", a
   for (let partition = 0; partition < 16; partition++) {
     let position = EMPTY_BYTES;
     do {
-      const { records, next } = await result(client, N1, { partition, bytesMax: 500, position });
+      const { records, next } = await readSlice(client, N1, { partition, bytesMax: 500, position });
       slices++;
       position = next;
       assert.ok(records.length <= 10, `${records.length} records`);
@@ -97,14 +101,14 @@ test("copying: a partition is told in slices, each key once, as it is stored", a
   await cluster.stop();
 });
 
-test("copying: a row that is longer than a slice comes alone", async () => {
+test("bulk: a row larger than a slice is returned alone", async () => {
   const { cluster, client } = await started({ count: 1, settings: { partitions: 16 } });
   const { host } = cluster.nodes[0]!;
   for (const name of ["{a}1", "{a}2", "{a}3"]) await put(host, name, new Uint8Array(2_000_000));
   const partition = host.layout().partitioner.of(keyOf("test", "{a}1"));
   let position = EMPTY_BYTES;
   for (let i = 0; i < 3; i++) {
-    const slice = await result(client, N1, { partition, bytesMax: 1e9, position });
+    const slice = await readSlice(client, N1, { partition, bytesMax: 1e9, position });
     assert.equal(slice.records.length, 1);
     position = slice.next;
   }
@@ -113,7 +117,7 @@ test("copying: a row that is longer than a slice comes alone", async () => {
   await cluster.stop();
 });
 
-test("copying: what is read is little more than what is told, however long the rows are", async () => {
+test("bulk: the node reads few more rows than it returns, at any row size", async () => {
   for (const valueBytes of [0, 4_000, 50_000]) {
     const { cluster, client } = await started({ count: 1, settings: { partitions: 16 } });
     const { host } = cluster.nodes[0]!;
@@ -129,7 +133,7 @@ test("copying: what is read is little more than what is told, however long the r
     let responseCount = 0;
     let position = EMPTY_BYTES;
     do {
-      const slice = await result(client, N1, { partition, bytesMax: 128 * 1024, position });
+      const slice = await readSlice(client, N1, { partition, bytesMax: 128 * 1024, position });
       responseCount += slice.records.length;
       position = slice.next;
     } while (position.length > 0);
@@ -143,29 +147,29 @@ test("copying: what is read is little more than what is told, however long the r
   }
 });
 
-test("copying: who asks for much at once does not keep others waiting", async () => {
+test("bulk: a client that sends many requests at once does not block others", async () => {
   const { cluster, client } = await started({ count: 1, settings: { partitions: 16 } });
   const { host } = cluster.nodes[0]!;
   await put(host, "a", new Uint8Array(1_000));
   const partition = host.layout().partitioner.of(keyOf("test", "a"));
   const greedy = new RawConnection(cluster.addresses[0]!);
   greedy.sendHandshake();
-  const question = { kind: "rows-request", epoch: 1, partition, bytesMax: 10 } as const;
+  const request = { kind: "rows-request", epoch: 1, partition, bytesMax: 10 } as const;
   greedy.send((writer) => {
     const position = EMPTY_BYTES;
-    for (let id = 1; id <= 300; id++) encodeBulk(writer, { ...question, id, position });
+    for (let id = 1; id <= 300; id++) encodeBulk(writer, { ...request, id, position });
   });
-  const answers = (): number => greedy.frames.filter(({ kind }) => kind !== 0).length;
-  await until("most are told to come again", () => answers() > 280);
-  const refused = greedy.frames.filter(({ kind }) => kind === FRAME_KIND.bulkRejected);
-  assert.ok(refused.length > 280, `${refused.length} refusals`);
+  const responses = (): number => greedy.frames.filter(({ kind }) => kind !== 0).length;
+  await until("most requests are rejected as busy", () => responses() > 280);
+  const rejected = greedy.frames.filter(({ kind }) => kind === FRAME_KIND.bulkRejected);
+  assert.ok(rejected.length > 280, `${rejected.length} rejections`);
   assert.equal((await rows(client, N1, { partition })).kind, "rows-response");
   greedy.close();
   await client.close();
   await cluster.stop();
 });
 
-test("copying: what is not owned, of another layout, or goes on from nowhere is refused", async () => {
+test("bulk: an unowned partition, a stale epoch or an unknown position is rejected", async () => {
   const settings = { partitions: 16, replicas: 2 };
   const { cluster, client } = await started({ count: 3, settings });
   const layout = client.layout();
@@ -173,9 +177,9 @@ test("copying: what is not owned, of another layout, or goes on from nowhere is 
     (partition) => !layout.isOwner(N1, partition),
   )!;
   const own = layout.owners(0)[0]!;
-  const reasonOf = async (answer: Promise<BulkResponse>): Promise<string> => {
-    const refused = await answer;
-    return refused.kind === "bulk-rejected" ? refused.reason : refused.kind;
+  const reasonOf = async (response: Promise<BulkResponse>): Promise<string> => {
+    const rejected = await response;
+    return rejected.kind === "bulk-rejected" ? rejected.reason : rejected.kind;
   };
   assert.equal(await reasonOf(rows(client, N1, { partition: foreign })), "not-owner");
   assert.equal(await reasonOf(rows(client, own, { partition: 16 })), "not-owner");
@@ -183,13 +187,13 @@ test("copying: what is not owned, of another layout, or goes on from nowhere is 
   const position = new Uint8Array(20);
   assert.equal(await reasonOf(rows(client, own, { partition: 0, position })), "unknown-position");
   const records = [{ key: keyOf("b", "k"), record: encodeRecord(value(1, 1)) }];
-  const answer = await join(client, records, 0);
-  assert.deepEqual(answer.kind === "merge-response" && answer.results, ["stale-epoch"]);
+  const response = await join(client, records, 0);
+  assert.deepEqual(response.kind === "merge-response" && response.results, ["stale-epoch"]);
   await client.close();
   await cluster.stop();
 });
 
-test("copying: records are joined, each with a result of its own", async () => {
+test("bulk: records are merged, each with its own result", async () => {
   const settings = { partitions: 16, replicas: 2 };
   const { cluster, client } = await started({ count: 3, settings });
   const layout = client.layout();
@@ -197,39 +201,39 @@ test("copying: records are joined, each with a result of its own", async () => {
   const own = names.find((key) => layout.ownersOf(key).includes(N1))!;
   const foreign = names.find((key) => !layout.ownersOf(key).includes(N1))!;
   const record = encodeRecord(value(1, 1));
-  const answer = await join(client, [
+  const response = await join(client, [
     { key: own, record },
     { key: foreign, record },
     { key: own, record: Uint8Array.of(1, 2, 3) },
     { key: own, record: encodeRecord(value(2, 1)) },
   ]);
-  assert.equal(answer.kind, "merge-response");
-  const results = answer.kind === "merge-response" ? answer.results : [];
+  assert.equal(response.kind, "merge-response");
+  const results = response.kind === "merge-response" ? response.results : [];
   assert.deepEqual(results, ["held", "not-owner", "malformed", "held"]);
   const partition = layout.partitioner.of(own);
-  const { records } = await result(client, N1, { partition, bytesMax: 100_000 });
+  const { records } = await readSlice(client, N1, { partition, bytesMax: 100_000 });
   const held = records.find(({ key }) => key === own)!;
   assert.deepEqual(decodeRecord(held.record), value(1, 1).join(value(2, 1)));
   await client.close();
   await cluster.stop();
 });
 
-test("copying: a node that gets a dot of its own from elsewhere goes on under a new epoch", async () => {
+test("bulk: a node that receives an unknown dot of its own allocates a new epoch", async () => {
   const { cluster, client } = await started({ count: 1 });
   const { host } = cluster.nodes[0]!;
   await put(host, "a", Uint8Array.of(1));
   const key = keyOf("test", "a");
   const partition = host.layout().partitioner.of(key);
-  const { records } = await result(client, N1, { partition });
+  const { records } = await readSlice(client, N1, { partition });
   const before = decodeRecord(records[0]!.record)!;
   const { high, low, epoch, n, payload } = before.dots[0]!;
-  // As a backup of a time when this node had handed out more for the key.
+  // Simulates a backup from a time when this node had issued more dots for the key.
   const ahead = putDelta(before.context, { ...before.dots[0]!, n: n + 1, payload });
   await join(client, [{ key, record: encodeRecord(ahead) }]);
   assert.equal(cluster.eventsOf(0, "epoch-allocated").at(-1)!.reason, "replica-ahead");
   await put(host, "a", Uint8Array.of(2));
   assert.deepEqual(await get(host, "a"), Uint8Array.of(2));
-  const after = decodeRecord((await result(client, N1, { partition })).records[0]!.record)!;
+  const after = decodeRecord((await readSlice(client, N1, { partition })).records[0]!.record)!;
   const dot = after.dots.at(-1)!;
   assert.deepEqual([dot.high, dot.low], [high, low]);
   assert.ok(dot.epoch > epoch);
@@ -237,15 +241,15 @@ test("copying: a node that gets a dot of its own from elsewhere goes on under a 
   await cluster.stop();
 });
 
-test("copying: a deletion that is given again deletes what it saw and nothing newer", async () => {
+test("bulk: a replayed tombstone deletes only the values that it covers", async () => {
   const { cluster, client } = await started({ count: 1 });
   const { host } = cluster.nodes[0]!;
   const key = keyOf("test", "a");
   const partition = host.layout().partitioner.of(key);
   await put(host, "a", Uint8Array.of(1));
-  const alive = (await result(client, N1, { partition })).records;
+  const alive = (await readSlice(client, N1, { partition })).records;
   await done(host, { operation: "delete", key });
-  const dead = (await result(client, N1, { partition })).records;
+  const dead = (await readSlice(client, N1, { partition })).records;
   await join(client, alive);
   assert.equal((await done(host, { operation: "get", key })).kind, "not-found");
   await put(host, "a", Uint8Array.of(2));
@@ -255,16 +259,18 @@ test("copying: a deletion that is given again deletes what it saw and nothing ne
   await cluster.stop();
 });
 
-test("copying: many questions at once are all answered, or told to come again", async () => {
+test("bulk: every concurrent request is served or rejected as busy", async () => {
   const { cluster, client } = await started({ count: 1, settings: { partitions: 16 } });
   const { host } = cluster.nodes[0]!;
   await put(host, "a", new Uint8Array(1_000));
   const partition = host.layout().partitioner.of(keyOf("test", "a"));
-  const answers = await Promise.all(
+  const responses = await Promise.all(
     Array.from({ length: 600 }, () => rows(client, N1, { partition })),
   );
   const kinds = new Set(
-    answers.map((answer) => (answer.kind === "bulk-rejected" ? answer.reason : answer.kind)),
+    responses.map((response) =>
+      response.kind === "bulk-rejected" ? response.reason : response.kind,
+    ),
   );
   assert.deepEqual([...kinds].toSorted(), ["busy", "rows-response"]);
   assert.equal((await rows(client, N1, { partition })).kind, "rows-response");
@@ -272,27 +278,27 @@ test("copying: many questions at once are all answered, or told to come again", 
   await cluster.stop();
 });
 
-test("copying: nobody is served who has not greeted, and malformed questions end the connection", async () => {
+test("bulk: a request before the handshake or a malformed request closes the connection", async () => {
   const cluster = await LocalCluster.start({ count: 1 });
   const address = cluster.addresses[0]!;
-  const question = { kind: "rows-request", id: 1, epoch: 1, partition: 0, bytesMax: 10 } as const;
+  const request = { kind: "rows-request", id: 1, epoch: 1, partition: 0, bytesMax: 10 } as const;
   const outsider = new RawConnection(address);
-  outsider.send((writer) => encodeBulk(writer, { ...question, position: EMPTY_BYTES }));
+  outsider.send((writer) => encodeBulk(writer, { ...request, position: EMPTY_BYTES }));
   await until("closed", () => outsider.isClosed);
   assert.ok(!outsider.frames.some(({ kind }) => kind === FRAME_KIND.rowsResponse));
   const wrong: readonly BulkResponse[] = [
     { kind: "merge-response", id: 1, results: [] },
     { kind: "bulk-rejected", id: 1, reason: "busy", epoch: 1 },
   ];
-  for (const answer of wrong) {
+  for (const response of wrong) {
     const raw = new RawConnection(address);
     raw.sendHandshake();
-    raw.send((writer) => encodeBulk(writer, answer));
+    raw.send((writer) => encodeBulk(writer, response));
     await until("closed", () => raw.isClosed);
   }
   const raw = new RawConnection(address);
   raw.sendHandshake();
-  raw.send((writer) => encodeBulk(writer, { ...question, position: new Uint8Array(9_000) }));
+  raw.send((writer) => encodeBulk(writer, { ...request, position: new Uint8Array(9_000) }));
   await until("closed", () => raw.isClosed);
   await cluster.stop();
 });

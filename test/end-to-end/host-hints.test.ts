@@ -1,4 +1,4 @@
-/** What a node tells of its hints over a client's connection, and what it does not put up with. */
+/** Tests the hints admin methods over a client connection, including invalid requests. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
@@ -12,17 +12,17 @@ const BYTES = new Uint8Array(100);
 const LIST = { method: "hints.list", json: "{}" };
 const TIMEOUT_MS = 5_000;
 
-test("host: hints of each node, of one that is down, and of one that nobody knows", async () => {
+test("host: hints.list reports a node's hints, and fails for a down or unknown node", async () => {
   const cluster = await LocalCluster.start({ settings: { hints: { deliveryDelayMs: 1 } } });
   const client = await RemoteClient.connect(cluster.addresses);
   try {
     await cluster.nodes[2]!.stop();
-    await until("n3 is missed", () => cluster.eventsOf(0, "peer-lost").length > 0);
+    await until("n3 is reported lost", () => cluster.eventsOf(0, "peer-lost").length > 0);
     for (let i = 0; i < 20; i++) await put(cluster.nodes[0]!.host, `k${i}`, BYTES);
     const list = await client.admin(nodeId("n1"), "hints.list", {}, TIMEOUT_MS);
     assert.ok(!("kind" in list));
-    const kept = list.targets.find(({ target }) => target === nodeId("n3"));
-    assert.ok(kept?.keys === 20 && kept.downMs !== undefined, JSON.stringify(list));
+    const hints = list.targets.find(({ target }) => target === nodeId("n3"));
+    assert.ok(hints?.keys === 20 && hints.downMs !== undefined, JSON.stringify(list));
     assert.ok(cluster.nodes[0]!.status().hints >= 20);
     const down = await client.admin(nodeId("n3"), "hints.list", {}, TIMEOUT_MS);
     assert.ok("kind" in down && down.code === "UNAVAILABLE");
@@ -31,7 +31,7 @@ test("host: hints of each node, of one that is down, and of one that nobody know
       "kind" in unreachable && /no known address or connection for n9/.test(unreachable.detail),
     );
     await cluster.startNode(2);
-    await until("all is told", () => cluster.nodes[0]!.status().hints === 0);
+    await until("all hints are delivered", () => cluster.nodes[0]!.status().hints === 0);
   } finally {
     await client.close();
     await cluster.stop();
@@ -55,12 +55,12 @@ test("host: an invalid admin request closes the connection without a response", 
   await cluster.stop();
 });
 
-test("host: who asks and does not read is not told for ever, and is told again later", async () => {
+test("host: a client that stops reading admin responses is served again when it resumes", async () => {
   const limits = { clientOutboundBytesMax: 64 * 1024 };
   const cluster = await LocalCluster.start({ count: 1, settings: { limits } });
   const raw = new RawConnection(cluster.addresses[0]!);
   raw.sendHandshake();
-  await until("greeted", () => raw.frames.length > 0);
+  await until("handshake", () => raw.frames.length > 0);
   raw.socket.pause();
   const asked = 200_000;
   raw.send((writer) => {
@@ -68,13 +68,13 @@ test("host: who asks and does not read is not told for ever, and is told again l
   });
   await put(cluster.nodes[0]!.host, "a", BYTES);
   raw.socket.resume();
-  const isNotified = (id: number): boolean => {
+  const hasResponse = (id: number): boolean => {
     const last = raw.frames.findLast(({ kind }) => kind === FRAME_KIND.adminResponse);
     return (
       last !== undefined && decodeAdmin("adminResponse", last.body, 0, last.body.length)?.id === id
     );
   };
-  for (let id = asked + 1; !isNotified(id - 1); id++) {
+  for (let id = asked + 1; !hasResponse(id - 1); id++) {
     raw.send((writer) => encodeAdmin(writer, "adminRequest", { ...LIST, id }));
     await new Promise((resolve) => setTimeout(resolve, 50));
     assert.ok(id < asked + 200, "the node has not recovered");

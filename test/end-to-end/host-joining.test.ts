@@ -1,4 +1,4 @@
-/** Members in a process that come by `join`, and what they hear when they are removed. */
+/** Tests embedded members that join with `join` and are later removed. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:net";
@@ -28,7 +28,7 @@ async function joiner(cluster: LocalCluster): Promise<NodeSettings> {
   return { id: "n4", listen: at(port), join, limits: QUICK_LIMITS };
 }
 
-test("joining: a member asks to be added, serves, and hears when it is one no more", async () => {
+test("joining: a node adds itself, serves requests, and is notified of its removal", async () => {
   const cluster = await LocalCluster.start({ settings: FEW });
   const client = await RemoteClient.connect(cluster.addresses.slice(0, 1));
   const events: NodeEvent[] = [];
@@ -36,28 +36,28 @@ test("joining: a member asks to be added, serves, and hears when it is one no mo
   const node = await startNode({ ...(await joiner(cluster)), autoJoin: true }, { onEvent });
   try {
     const isSettled = (): boolean => cluster.nodes[0]!.host.layout().change === undefined;
-    await until("it has its share", isSettled, 30_000);
+    await until("the new node owns its partitions", isSettled, 30_000);
     assert.equal(balanceOf(node.host.layout()).perNode.get(nodeId("n4"))!.partitions, 12);
     await put(node.host, "a", BYTES);
     assert.deepEqual(await get(cluster.nodes[1]!.host, "a"), BYTES);
-    const order = async (): Promise<LayoutCommandResult | { readonly kind: "failed" }> => {
+    const removeNode = async (): Promise<LayoutCommandResult | { readonly kind: "failed" }> => {
       const layout = cluster.nodes[0]!.host.layout();
       const goal = targetLayoutOf(layout);
       const nodes = goal.nodes.filter(({ id }) => id !== nodeId("n4"));
       const change = { baseEpoch: layout.epoch, goal: { ...goal, nodes } };
       return client.admin(nodeId("n1"), "layout.change", change, TIMEOUT_MS);
     };
-    const answers = await Promise.all([order(), order()]);
+    const responses = await Promise.all([removeNode(), removeNode()]);
     assert.ok(
-      answers.every(({ kind }) => kind === "agreed" || kind === "outdated"),
-      JSON.stringify(answers),
+      responses.every(({ kind }) => kind === "agreed" || kind === "outdated"),
+      JSON.stringify(responses),
     );
     assert.ok(
-      answers.some(({ kind }) => kind === "agreed"),
-      "of two who want the same, one at least",
+      responses.some(({ kind }) => kind === "agreed"),
+      "at least one of two identical changes is accepted",
     );
     const isRemoved = (): boolean => events.some(({ kind }) => kind === "removed");
-    await until("it hears of it", isRemoved, 30_000);
+    await until("the node learns of its removal", isRemoved, 30_000);
     assert.deepEqual(await get(cluster.nodes[1]!.host, "a"), BYTES);
   } finally {
     await node.stop();
@@ -66,7 +66,7 @@ test("joining: a member asks to be added, serves, and hears when it is one no mo
   }
 });
 
-test("joining: who waits to be named can be stopped, and leaves nothing open", async () => {
+test("joining: a node that waits to be added can be aborted and leaves nothing open", async () => {
   const cluster = await LocalCluster.start({ settings: FEW });
   const stop = new AbortController();
   const waits: string[] = [];
@@ -76,14 +76,14 @@ test("joining: who waits to be named can be stopped, and leaves nothing open", a
   };
   const starting = startNode(settings, { onEvent, signal: stop.signal });
   const rejected = assert.rejects(starting, StartupAbortedError);
-  await until("it waits", () => waits.length > 0);
+  await until("the node waits", () => waits.length > 0);
   assert.match(waits[0]!, /^n4 is not a member of cluster gramme yet; .* --add n4=127/);
   stop.abort();
   await rejected;
   await cluster.stop();
 });
 
-test("joining: under the id of a member that runs nobody comes, and the member stays", async () => {
+test("joining: the id of a running member is rejected, and that member keeps running", async () => {
   const cluster = await LocalCluster.start({ settings: FEW });
   try {
     const twin = startNode({ ...(await joiner(cluster)), id: "n2" });
@@ -94,7 +94,7 @@ test("joining: under the id of a member that runs nobody comes, and the member s
   }
 });
 
-test("joining: who waits for an answer that does not come can be stopped at once", async () => {
+test("joining: a node that waits for an unresponsive member can be aborted immediately", async () => {
   const silent = createServer(() => {});
   const [port = 0] = await freePorts(1);
   await new Promise<void>((resolve) => {
@@ -110,7 +110,7 @@ test("joining: who waits for an answer that does not come can be stopped at once
   const stoppedAt = performance.now();
   stop.abort();
   await rejected;
-  assert.ok(performance.now() < stoppedAt + 1_000, "the answer is not waited for");
+  assert.ok(performance.now() < stoppedAt + 1_000, "the abort does not wait for the response");
   silent.close();
 });
 
@@ -123,17 +123,17 @@ test("joining: a client that was idle while all members were replaced finds the 
   try {
     await put(idle, "a", BYTES);
     const isSettled = (): boolean => cluster.nodes[0]!.host.layout().change === undefined;
-    await until("it has its share", isSettled, 30_000);
+    await until("the new node owns its partitions", isSettled, 30_000);
     const layout = cluster.nodes[0]!.host.layout();
     const goal = targetLayoutOf(layout);
     const nodes = goal.nodes.filter(({ id }) => id === nodeId("n4"));
     const change = { baseEpoch: layout.epoch, goal: { ...goal, nodes } };
-    const answer = await client.admin(undefined, "layout.change", change, TIMEOUT_MS);
-    assert.equal(answer.kind, "agreed", JSON.stringify(answer));
-    // The first has to know it itself: it is the one that tells its clients.
+    const response = await client.admin(undefined, "layout.change", change, TIMEOUT_MS);
+    assert.equal(response.kind, "agreed", JSON.stringify(response));
+    // The first node must learn the new layout, because it sends the layout to its clients.
     const isAlone = ({ host }: RunningNode): boolean => host.layout().nodes.length === 1;
     const isKnown = (): boolean => [node, cluster.nodes[0]!].every(isAlone);
-    await until("the first is removed", isKnown, 30_000);
+    await until("the first node is removed", isKnown, 30_000);
     await cluster.nodes[0]!.stop();
     assert.deepEqual(await get(idle, "a"), BYTES);
   } finally {

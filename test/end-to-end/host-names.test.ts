@@ -1,4 +1,4 @@
-/** What names mean, by a name server that is really asked. */
+/** Tests name resolution against a real DNS server. */
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
@@ -10,7 +10,7 @@ import { at, freePorts } from "../support/ports.ts";
 
 const SERVICE = "_gramme._tcp.example.test";
 
-test("names: addresses and services of a real name server, asked anew each time", async () => {
+test("dns: address and SRV records are resolved without caching", async () => {
   const server = await DnsServer.start();
   const names = new DnsResolver([server.address]);
   server.hosts.set("db.example.test", ["10.0.0.1", "10.0.0.2"]);
@@ -31,7 +31,7 @@ test("names: addresses and services of a real name server, asked anew each time"
   server.close();
 });
 
-test("names: a server that is silent costs a few seconds, and stalls nothing", async () => {
+test("dns: an unresponsive server times out in seconds and does not block file I/O", async () => {
   const server = await DnsServer.start();
   server.isSilent = true;
   const names = new DnsResolver([server.address]);
@@ -39,16 +39,16 @@ test("names: a server that is silent costs a few seconds, and stalls nothing", a
   const asked = Array.from({ length: 16 }, (_, index) =>
     assert.rejects(names.addresses(`db${index}.example.test`), { code: "ETIMEOUT" }),
   );
-  // Four threads read files for the whole process: none of them may wait for a name.
+  // The process has four threads for file I/O, and none may be blocked by a DNS lookup.
   await Promise.all(Array.from({ length: 8 }, () => readFile(import.meta.filename)));
-  assert.ok(performance.now() - began < 1_000, "files are read meanwhile");
+  assert.ok(performance.now() - began < 1_000, "files are read during the lookups");
   await Promise.all(asked);
-  assert.ok(performance.now() - began < 4_000, "and the names are given up in time");
+  assert.ok(performance.now() - began < 4_000, "the lookups time out promptly");
   assert.ok(server.queryCount >= 16);
   server.close();
 });
 
-test("names: three nodes that know one service find each other", async () => {
+test("dns: three nodes find each other through one SRV record set", async () => {
   const server = await DnsServer.start();
   const ports = await freePorts(3);
   const ids = ["n1", "n2", "n3"];

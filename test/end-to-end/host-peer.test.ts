@@ -1,5 +1,6 @@
 /**
- * One peer at the other end of a real connection: what it is sent, what not, and what it may send.
+ * Tests one peer over a real connection: which messages are sent or dropped, and how its input is
+ * handled.
  */
 import assert from "node:assert/strict";
 import { createServer, type Socket } from "node:net";
@@ -45,9 +46,9 @@ const KIB = 1024;
 
 interface Wire {
   readonly peer: Peer;
-  readonly heard: Message[];
+  readonly received: Message[];
   readonly events: NodeEvent[];
-  /** The other end, which has greeted and then reads nothing. */
+  /** The remote end, which sends its handshake and then stops reading. */
   readonly far: Socket;
   readonly close: () => void;
 }
@@ -65,7 +66,7 @@ async function wire(changes: Partial<ServerLimits>): Promise<Wire> {
   });
   const bound = server.address();
   assert.ok(typeof bound === "object" && bound !== null);
-  const heard: Message[] = [];
+  const received: Message[] = [];
   const events: NodeEvent[] = [];
   const peer = new Peer(nodeId("n9"), {
     id: nodeId("n1"),
@@ -76,7 +77,7 @@ async function wire(changes: Partial<ServerLimits>): Promise<Wire> {
     onPeerAddress: () => {},
     localHandshake: () => ({ ...NODE, nodeId: nodeId("n1") }),
     connectedAt: () => undefined,
-    receive: (_from, message) => heard.push(message),
+    receive: (_from, message) => received.push(message),
     emit: (event) => events.push(event),
   });
   peer.addAsMember(`127.0.0.1:${bound.port}`);
@@ -86,18 +87,18 @@ async function wire(changes: Partial<ServerLimits>): Promise<Wire> {
     server.close();
     for (const socket of sockets) socket.destroy();
   };
-  return { peer, heard, events, far: sockets[0]!, close };
+  return { peer, received, events, far: sockets[0]!, close };
 }
 
-const endOfTurn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+const endOfTick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-test("peer: of what waits for a slow peer repairs are dropped first, then everything", async () => {
+test("peer: read repairs to a slow peer are dropped first, then all messages", async () => {
   const outboundBytesMax = 256 * KIB;
   const { peer, events, close } = await wire({ outboundBytesMax });
   const bytes = new Uint8Array(16 * KIB);
   while (peer.outboundBytes < outboundBytesMax / 2) {
     peer.send(write(1, 1, 0, 100, KEY, bytes));
-    await endOfTurn();
+    await endOfTick();
   }
   assert.equal(peer.droppedCount, 0);
   peer.send(readRepair(1, 0, KEY, bytes));
@@ -107,12 +108,12 @@ test("peer: of what waits for a slow peer repairs are dropped first, then everyt
   for (let count = 0; count < 100; count++) peer.send(write(1, 1, 0, 100, KEY, bytes));
   assert.ok(peer.droppedCount > 80, "droppedCount");
   assert.ok(peer.outboundBytes < outboundBytesMax + 2 * bytes.length);
-  // One fact for a row of drops: not one each.
+  // A run of drops emits one event, not one per message.
   assert.equal(events.filter(({ kind }) => kind === "sends-dropped").length, 1);
   close();
 });
 
-test("peer: to one that reads slowly membership goes before megabytes that wait", async () => {
+test("peer: membership messages overtake megabytes queued for a slow reader", async () => {
   const { peer, far, close } = await wire({});
   const bytes = new Uint8Array(256 * KIB);
   const offers = [{ key: KEY, record: bytes }];
@@ -120,7 +121,7 @@ test("peer: to one that reads slowly membership goes before megabytes that wait"
     peer.send(
       antiEntropyEnvelope({ kind: "sync-request", id: count, gcEpoch: 0, step: 1, offers }),
     );
-    await endOfTurn();
+    await endOfTick();
   }
   assert.ok(
     (peer.queuedBytes["anti-entropy"] ?? 0) > 4 * 1024 * KIB,
@@ -141,19 +142,19 @@ test("peer: to one that reads slowly membership goes before megabytes that wait"
   });
   far.resume();
   await until("everything", () => kinds.length >= 61);
-  // What the kernel has is on its way already; of what waited here nothing is in front of it.
-  assert.ok(before > 0 && before < 61, `the probe is number ${before}`);
+  // Bytes already in the kernel go first, but the probe overtakes the messages still queued here.
+  assert.ok(before > 0 && before < 61, `the probe arrived at position ${before}`);
   assert.equal(peer.outboundBytes, 0);
   assert.equal(peer.droppedCount, 0);
   close();
 });
 
-test("peer: a message that no frame can hold is dropped, and the connection goes on", async () => {
+test("peer: a message too large for a frame is dropped, and the connection stays open", async () => {
   const { peer, far, close } = await wire({ frameBytesMax: 128 * KIB });
   let arrived = 0;
   far.on("data", (chunk: Uint8Array) => (arrived += chunk.length));
   far.resume();
-  await until("the greeting", () => arrived > 0);
+  await until("the handshake", () => arrived > 0);
   const before = arrived;
   peer.send(readResponse(1, new Uint8Array(200 * KIB)));
   assert.equal(peer.droppedCount, 1);
@@ -164,28 +165,31 @@ test("peer: a message that no frame can hold is dropped, and the connection goes
   close();
 });
 
-test("peer: what is sent in one turn leaves in one piece, in order", async () => {
+test("peer: messages sent in one tick are written together and in order", async () => {
   const { peer, far, close } = await wire({});
   const chunks: Uint8Array[] = [];
   far.on("data", (chunk: Uint8Array) => chunks.push(chunk));
   far.resume();
-  await until("the greeting", () => chunks.length === 1);
+  await until("the handshake", () => chunks.length === 1);
   for (let id = 1; id <= 1_000; id++) peer.send(writeAck(id));
   assert.equal(chunks.length, 1);
   const expected = new ByteWriter();
   for (let id = 1; id <= 1_000; id++) encodeMessage(expected, writeAck(id));
-  await until("the rest", () => Buffer.concat(chunks.slice(1)).length >= expected.length);
+  await until(
+    "the remaining frames",
+    () => Buffer.concat(chunks.slice(1)).length >= expected.length,
+  );
   assert.deepEqual(new Uint8Array(Buffer.concat(chunks.slice(1))), expected.finish());
   assert.ok(chunks.length <= 3, `${chunks.length} pieces`);
   close();
 });
 
-test("peer: hello when it is linked, goodbye when it is not, and nothing is sent to nobody", async () => {
-  const { peer, heard, far, close } = await wire({});
-  assert.deepEqual(heard, [{ kind: "hello", generation: 1, layoutEpoch: 0, gcEpoch: 0 }]);
+test("peer: delivers hello on connect and goodbye on loss, and drops sends while disconnected", async () => {
+  const { peer, received, far, close } = await wire({});
+  assert.deepEqual(received, [{ kind: "hello", generation: 1, layoutEpoch: 0, gcEpoch: 0 }]);
   far.destroy();
-  await until("lost", () => heard.length >= 2);
-  assert.equal(heard[1]!.kind, "goodbye");
+  await until("lost", () => received.length >= 2);
+  assert.equal(received[1]!.kind, "goodbye");
   const { droppedCount } = peer;
   if (peer.state !== "connected") {
     peer.send(writeAck(1));
@@ -194,7 +198,7 @@ test("peer: hello when it is linked, goodbye when it is not, and nothing is sent
   close();
 });
 
-test("peer: nothing that a peer can send stops a node", async () => {
+test("peer: no message from a peer can crash a node", async () => {
   const cluster = await LocalCluster.start({ count: 2 });
   await cluster.nodes[0]!.stop();
   const { host } = cluster.nodes[1]!;
@@ -222,8 +226,8 @@ test("peer: nothing that a peer can send stops a node", async () => {
       const forwarded = random.chance(0.5);
       const levels = { r: number(), w: number(), pr: number(), pw: number() };
       const timeoutMs = number();
-      const given = { operation, key: KEY, forwarded, timeoutMs, ...levels, id: number() };
-      return forwardRequest(clientRequest({ ...given, value: bytes(), context: bytes() }));
+      const fields = { operation, key: KEY, forwarded, timeoutMs, ...levels, id: number() };
+      return forwardRequest(clientRequest({ ...fields, value: bytes(), context: bytes() }));
     },
     () => forwardResponse(number(), failed("DAMAGED", "so it says")),
     () => LAYOUT_REQUEST,
@@ -246,14 +250,14 @@ test("peer: nothing that a peer can send stops a node", async () => {
     const frames = encodeFrame((writer) => {
       for (let count = 0; count < 50; count++) encodeMessage(writer, random.pick(kinds)());
     });
-    // Half of the rounds are well formed; in the others one byte is not what it was.
+    // Half of the rounds are well formed, and the others have one corrupted byte.
     if (round % 2 === 0) frames[random.integer(frames.length)] = random.integer(256);
     raw.write(frames);
     raw.socket.end();
     await until("closed", () => raw.isClosed);
   }
   const connectedCount = cluster.eventsOf(1, "peer-connected").length;
-  assert.ok(connectedCount >= 200, `${connectedCount} times linked`);
+  assert.ok(connectedCount >= 200, `connected ${connectedCount} times`);
   assert.deepEqual(fatal, []);
   assert.equal(host.state, "running");
   const own = {
@@ -264,7 +268,7 @@ test("peer: nothing that a peer can send stops a node", async () => {
   await cluster.stop();
 });
 
-test("peer: nobody looks for it where another member is, whose connection that would end", async () => {
+test("peer: an address where another member is connected is not dialed", async () => {
   const events: NodeEvent[] = [];
   const peer = new Peer(nodeId("n9"), {
     id: nodeId("n1"),

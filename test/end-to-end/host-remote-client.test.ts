@@ -1,6 +1,6 @@
 /**
- * The remote client against real nodes: where it sends what, and what it says when a connection or
- * a node is lost.
+ * Tests the remote client against real nodes: request routing, and errors after a connection or
+ * node is lost.
  */
 import assert from "node:assert/strict";
 import { createServer } from "node:net";
@@ -27,8 +27,8 @@ const QUICK = {
   drainMs: 100,
 };
 
-/** A key whose home is this node. */
-function keyAtHomeOf(client: RemoteClient, node: string): Key {
+/** Returns a key whose preferred coordinator is the given node. */
+function keyCoordinatedBy(client: RemoteClient, node: string): Key {
   for (let number = 0; ; number++) {
     const key = keyOf("test", `k${number}`);
     if (client.layout().ownersOf(key)[0] === nodeId(node)) return key;
@@ -54,23 +54,23 @@ test("remote client: one seed is enough to learn the layout and reach every node
   await cluster.stop();
 });
 
-test("remote client: once connected, a request goes to the home of its key", async () => {
+test("remote client: once connected, a request goes to the key's preferred coordinator", async () => {
   const cluster = await LocalCluster.start();
   const client = await RemoteClient.connect(cluster.addresses, QUICK);
-  for (const home of ["n1", "n2", "n3"]) {
-    const key = keyAtHomeOf(client, home);
+  for (const preferred of ["n1", "n2", "n3"]) {
+    const key = keyCoordinatedBy(client, preferred);
     const outcome = await done(client, { operation: "put", key, value: BYTES });
     assert.ok(outcome.kind === "stored");
-    await client.status(nodeId(home));
+    await client.status(nodeId(preferred));
     const again = await done(client, { operation: "get", key });
     assert.ok(again.kind === "found");
-    assert.equal(again.receipt.coordinator, home);
+    assert.equal(again.receipt.coordinator, preferred);
   }
   await client.close();
   await cluster.stop();
 });
 
-test("remote client: a seed that is down does not matter while another is up", async () => {
+test("remote client: connects if at least one seed is up", async () => {
   const cluster = await LocalCluster.start();
   const [unreachable] = await freePorts(1);
   const seeds = [at(unreachable!), cluster.addresses[0]!];
@@ -80,7 +80,7 @@ test("remote client: a seed that is down does not matter while another is up", a
   await cluster.stop();
 });
 
-test("remote client: without any node it says so at once, and why", async () => {
+test("remote client: fails immediately with the reasons when no node is reachable", async () => {
   const [first, second] = await freePorts(2);
   const startedAt = performance.now();
   await assert.rejects(RemoteClient.connect([at(first!), at(second!)]), (error) => {
@@ -94,7 +94,7 @@ test("remote client: without any node it says so at once, and why", async () => 
   await assert.rejects(RemoteClient.connect(["no address"]), { code: "INVALID_ADDRESS" });
 });
 
-test("remote client: a listener that says nothing is not waited for beyond the limit", async () => {
+test("remote client: connecting to an unresponsive listener times out", async () => {
   const server = createServer(() => {});
   await new Promise<void>((resolve) => {
     server.listen({ port: 0, host: "127.0.0.1" }, resolve);
@@ -114,7 +114,7 @@ test("remote client: a listener that says nothing is not waited for beyond the l
   server.close();
 });
 
-test("remote client: the wrong cluster is refused by name", async () => {
+test("remote client: a different cluster is rejected with WRONG_CLUSTER", async () => {
   const cluster = await LocalCluster.start({ count: 1 });
   await assert.rejects(RemoteClient.connect(cluster.addresses, { clusterId: "elsewhere" }), {
     code: "WRONG_CLUSTER",
@@ -131,9 +131,9 @@ test("remote client: with one node down every key is still read and written", as
   for (let number = 0; number < 100; number++) await get(client, `k${number}`);
   await cluster.startNode(2);
   await cluster.connected();
-  const key = keyAtHomeOf(client, "n3");
+  const key = keyCoordinatedBy(client, "n3");
   let coordinator = "";
-  await until("its keys are asked there again", () => {
+  await until("requests go to n3 again", () => {
     client.submit(clientRequest({ operation: "get", key }), (outcome) => {
       if (outcome.kind !== "failed") coordinator = outcome.receipt.coordinator;
     });
@@ -143,11 +143,11 @@ test("remote client: with one node down every key is still read and written", as
   await cluster.stop();
 });
 
-test("remote client: when a connection is lost, a read is asked elsewhere, a write is unknown", async () => {
+test("remote client: after a lost connection a read is retried elsewhere and a write is unknown", async () => {
   const cluster = await LocalCluster.start({ proxied: true });
   const client = await RemoteClient.connect(cluster.addresses, QUICK);
   for (const { id } of client.layout().nodes) await client.status(id);
-  const key = keyAtHomeOf(client, "n1");
+  const key = keyCoordinatedBy(client, "n1");
   assert.equal((await done(client, { operation: "put", key, value: BYTES })).kind, "stored");
   cluster.proxies[0]!.goDead();
   const read = done(client, { operation: "get", key, timeoutMs: 5_000 });
@@ -163,12 +163,12 @@ test("remote client: when a connection is lost, a read is asked elsewhere, a wri
   await cluster.stop();
 });
 
-test("remote client: a write that comes too late to a node that is closed is asked again", async () => {
+test("remote client: a write that reaches a node after its shutdown is resent", async () => {
   const cluster = await LocalCluster.start({ count: 1 });
   const client = await RemoteClient.connect(cluster.addresses, QUICK);
   const key = keyOf("test", "a");
   const write = done(client, { operation: "put", key, value: BYTES, timeoutMs: 5_000 });
-  // Nothing is open there, so it ends in this turn: the write has not even left.
+  // The node has no open requests, so it stops in this tick, before the write is sent.
   await cluster.nodes[0]!.stop();
   await cluster.startNode(0);
   const outcome = await write;
@@ -177,15 +177,15 @@ test("remote client: a write that comes too late to a node that is closed is ask
   await cluster.stop();
 });
 
-test("remote client: a write that a node has begun when it is closed is unknown", async () => {
+test("remote client: a write in progress when the node stops has an unknown outcome", async () => {
   const settings = { request: { w: "all" }, limits: { drainMs: 20 } } as const;
   const cluster = await LocalCluster.start({ count: 2, proxied: true, settings });
   const client = await RemoteClient.connect(cluster.addresses, QUICK);
   for (const { id } of client.layout().nodes) await client.status(id);
-  const key = keyAtHomeOf(client, "n1");
+  const key = keyCoordinatedBy(client, "n1");
   cluster.proxies[1]!.goDead();
   const write = done(client, { operation: "put", key, value: BYTES, timeoutMs: 5_000 });
-  await until("it has begun", () => cluster.nodes[0]!.host.openRequests > 0);
+  await until("the write has started", () => cluster.nodes[0]!.host.openRequests > 0);
   await cluster.nodes[0]!.stop();
   const outcome = await write;
   assert.equal(outcome.kind === "failed" && outcome.code, "OUTCOME_UNKNOWN");
@@ -193,11 +193,11 @@ test("remote client: a write that a node has begun when it is closed is unknown"
   await cluster.stop();
 });
 
-test("remote client: a node that went dead costs one deadline, then its keys are asked elsewhere", async () => {
+test("remote client: an unresponsive node costs one timeout, then its keys are routed elsewhere", async () => {
   const cluster = await LocalCluster.start({ proxied: true });
   const client = await RemoteClient.connect(cluster.addresses, QUICK);
   for (const { id } of client.layout().nodes) await client.status(id);
-  const key = keyAtHomeOf(client, "n1");
+  const key = keyCoordinatedBy(client, "n1");
   cluster.proxies[0]!.goDead();
   const startedAt = performance.now();
   const [read, write] = await Promise.all([
@@ -213,7 +213,7 @@ test("remote client: a node that went dead costs one deadline, then its keys are
   await cluster.stop();
 });
 
-test("remote client: with all nodes gone a request ends in time, and succeeds when one is back", async () => {
+test("remote client: a request times out with all nodes down, and succeeds when one returns", async () => {
   const cluster = await LocalCluster.start({ count: 1 });
   const client = await RemoteClient.connect(cluster.addresses, QUICK);
   await cluster.nodes[0]!.stop();
@@ -228,7 +228,7 @@ test("remote client: with all nodes gone a request ends in time, and succeeds wh
   await cluster.stop();
 });
 
-test("remote client: cancelled is never settled, and closing settles the rest", async () => {
+test("remote client: a canceled request never settles, and closing settles the others", async () => {
   const cluster = await LocalCluster.start({ count: 1, proxied: true });
   const client = await RemoteClient.connect(cluster.addresses, QUICK);
   cluster.proxies[0]!.goDead();
@@ -256,7 +256,7 @@ test("remote client: cancelled is never settled, and closing settles the rest", 
   await cluster.stop();
 });
 
-test("remote client: too many or too large requests are refused here, and never inside the call", async () => {
+test("remote client: excess or oversized requests are rejected locally and asynchronously", async () => {
   const cluster = await LocalCluster.start({ count: 1 });
   const client = await RemoteClient.connect(cluster.addresses, {
     ...QUICK,
@@ -286,7 +286,7 @@ test("remote client: too many or too large requests are refused here, and never 
   await cluster.stop();
 });
 
-test("remote client: the bytes of open requests are bounded, but one is always let in", async () => {
+test("remote client: in-flight bytes are limited, but a single request is always admitted", async () => {
   const cluster = await LocalCluster.start({ count: 1 });
   const client = await RemoteClient.connect(cluster.addresses, {
     ...QUICK,
@@ -305,7 +305,7 @@ test("remote client: the bytes of open requests are bounded, but one is always l
   await cluster.stop();
 });
 
-test("remote client: an answer longer than it takes ends the connection, not the client", async () => {
+test("remote client: an oversized response closes the connection, and the client keeps working", async () => {
   const cluster = await LocalCluster.start({ count: 1 });
   await put(cluster.nodes[0]!.host, "large", new Uint8Array(300_000));
   const client = await RemoteClient.connect(cluster.addresses, {
@@ -319,7 +319,7 @@ test("remote client: an answer longer than it takes ends the connection, not the
   await cluster.stop();
 });
 
-test("remote client: a value beyond the node's own bound is refused by name, and the connection stays", async () => {
+test("remote client: a value above the node's limit is rejected, and the connection stays open", async () => {
   const cluster = await LocalCluster.start({
     count: 1,
     settings: { request: { valueBytesMax: 1_000 } },
@@ -333,7 +333,7 @@ test("remote client: a value beyond the node's own bound is refused by name, and
   await cluster.stop();
 });
 
-test("remote client: what one callback throws is the process's to handle, not the next one's", async () => {
+test("remote client: an exception in a callback is uncaught and does not affect other requests", async () => {
   const cluster = await LocalCluster.start({ count: 1 });
   const client = await RemoteClient.connect(cluster.addresses, QUICK);
   const thrown: unknown[] = [];
@@ -352,7 +352,7 @@ test("remote client: what one callback throws is the process's to handle, not th
   await cluster.stop();
 });
 
-test("remote client: refused for its layout, it asks for the new one and tries again, not for ever", async () => {
+test("remote client: STALE_EPOCH triggers a layout refresh and a limited number of retries", async () => {
   let rejections = 1;
   const node = await FakeNode.start((message, layout) => {
     if (message.kind === "layout-request") return layoutResponse(layout);
@@ -371,17 +371,17 @@ test("remote client: refused for its layout, it asks for the new one and tries a
   assert.equal(client.layout().epoch, 2);
 
   rejections = 100;
-  const refused = await done(client, { operation: "put", key });
-  assert.equal(refused.kind === "failed" && refused.code, "STALE_EPOCH");
+  const rejected = await done(client, { operation: "put", key });
+  assert.equal(rejected.kind === "failed" && rejected.code, "STALE_EPOCH");
   assert.equal(rejections, 97);
   await client.close();
   await node.stop();
 });
 
-test("remote client: a home that reaches too few of its peers is left alone for a while", async () => {
-  const asked = [0, 0];
+test("remote client: a coordinator that cannot reach a quorum is avoided for a while", async () => {
+  const requestCounts = [0, 0];
   const { client, stop } = await connectToTwo((index, epoch) => {
-    asked[index]!++;
+    requestCounts[index]!++;
     return index === 0 ? failed("QUORUM_NOT_MET", "alone") : notFound(epoch);
   });
   const key = keyOf("test", "a");
@@ -389,38 +389,42 @@ test("remote client: a home that reaches too few of its peers is left alone for 
   const first = await done(client, { operation: "get", key });
   for (let i = 0; i < 20; i++) await done(client, { operation: "get", key });
   assert.equal(first.kind === "failed" && first.code, "QUORUM_NOT_MET");
-  assert.deepEqual(asked, [1, 20]);
+  assert.deepEqual(requestCounts, [1, 20]);
   await stop();
 });
 
-test("remote client: a home that stands still is left alone, and its keys go to another owner", async () => {
-  const asked = [0, 0];
+test("remote client: a stalled coordinator is avoided, and its keys go to another replica", async () => {
+  const requestCounts = [0, 0];
   const { client, stop } = await connectToTwo((index, epoch) => {
-    const isStill = asked[index]!++ >= 10 && index === 0;
+    const isStill = requestCounts[index]!++ >= 10 && index === 0;
     return isStill ? undefined : notFound(epoch);
   });
   const key = keyOf("test", "a");
   const read = (): ReturnType<typeof done> =>
     done(client, { operation: "get", key, timeoutMs: 5_000 });
   for (let i = 0; i < 10; i++) await read();
-  assert.deepEqual(asked, [10, 0]);
+  assert.deepEqual(requestCounts, [10, 0]);
   const write = done(client, { operation: "put", key, timeoutMs: 300 });
   const waiting = read();
   let isAnswered = false;
-  await until("another is asked", () => {
+  await until("another replica responds", () => {
     void read().then(() => (isAnswered = true));
     return isAnswered;
   });
-  assert.equal((await waiting).kind, "not-found", "a read that waited is asked elsewhere");
+  assert.equal((await waiting).kind, "not-found", "a pending read is retried elsewhere");
   const written = await write;
-  assert.equal(written.kind === "failed" && written.code, "OUTCOME_UNKNOWN", "a write is not");
-  const [homeAsked] = asked;
+  assert.equal(
+    written.kind === "failed" && written.code,
+    "OUTCOME_UNKNOWN",
+    "a pending write is not retried",
+  );
+  const [preferredCount] = requestCounts;
   for (let i = 0; i < 20; i++) await read();
-  assert.equal(asked[0], homeAsked);
+  assert.equal(requestCounts[0], preferredCount);
   await stop();
 });
 
-test("remote client: a receipt of a later epoch is a reason to ask for the layout", async () => {
+test("remote client: a receipt with a later epoch triggers a layout refresh", async () => {
   const node = await FakeNode.start((message, layout) => {
     if (message.kind === "layout-request") return layoutResponse(layout);
     return message.kind === "forward-request"
@@ -428,19 +432,23 @@ test("remote client: a receipt of a later epoch is a reason to ask for the layou
       : undefined;
   });
   const client = await RemoteClient.connect([node.address], QUICK);
-  const asks = (): number => node.received.filter(({ kind }) => kind === "layout-request").length;
+  const layoutRequests = (): number =>
+    node.received.filter(({ kind }) => kind === "layout-request").length;
   await done(client, { operation: "get", key: keyOf("test", "a") });
-  assert.equal(asks(), 1);
+  assert.equal(layoutRequests(), 1);
   node.layout = node.layoutOf(5);
   await done(client, { operation: "get", key: keyOf("test", "a") });
   await until("the new layout", () => client.layout().epoch === 5);
   await done(client, { operation: "get", key: keyOf("test", "a") });
-  assert.equal(asks(), 2);
+  assert.equal(layoutRequests(), 2);
   await client.close();
   await node.stop();
 });
 
-/** A client of two nodes that own every key, the first as its home, and answer as they are told. */
+/**
+ * Connects to two fake nodes that own every key and respond with `outcomeOf`. The first is the
+ * preferred coordinator.
+ */
 async function connectToTwo(
   outcomeOf: (index: number, epoch: number) => Outcome | undefined,
 ): Promise<{ readonly client: RemoteClient; readonly stop: () => Promise<void> }> {
@@ -451,18 +459,18 @@ async function connectToTwo(
       const outcome = outcomeOf(index, layout.epoch);
       return outcome === undefined ? undefined : forwardResponse(message.request.id, outcome);
     }, `fake${index}`);
-  const [home, other] = await Promise.all([startOne(0), startOne(1)]);
-  const nodes = [home, other].map(({ id, address }) => ({ id, address, weight: 1, zone: "" }));
+  const [preferred, other] = await Promise.all([startOne(0), startOne(1)]);
+  const nodes = [preferred, other].map(({ id, address }) => ({ id, address, weight: 1, zone: "" }));
   const ownerIndexes = new Uint16Array(32).map((_, entry) => entry % 2);
-  const { epoch, clusterId, strategy, partitionCount } = home.layout;
+  const { epoch, clusterId, strategy, partitionCount } = preferred.layout;
   const head = { epoch, clusterId, strategy, partitionCount, replicas: 2 };
   const layout = new Layout({ ...head, nodes, ownerIndexes });
-  home.layout = layout;
+  preferred.layout = layout;
   other.layout = layout;
-  const client = await RemoteClient.connect([home.address, other.address], QUICK);
+  const client = await RemoteClient.connect([preferred.address, other.address], QUICK);
   const stop = async (): Promise<void> => {
     await client.close();
-    await home.stop();
+    await preferred.stop();
     await other.stop();
   };
   return { client, stop };

@@ -1,4 +1,4 @@
-/** What a node tells of anti-entropy over a client's connection, and what it refuses. */
+/** Tests the repair admin methods over a client connection, including invalid requests. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
@@ -14,7 +14,7 @@ type RepairMethod = "repair.status" | "repair.compare" | "repair.list";
 
 const TIMEOUT_MS = 5_000;
 
-test("host: pairs are compared when somebody asks, and the status tells of their proofs", async () => {
+test("host: pairs are compared on request, and the status reports their verification", async () => {
   const cluster = await LocalCluster.start({ settings: { partitions: 16 } });
   const client = await RemoteClient.connect(cluster.addresses);
   const repair = async (
@@ -28,13 +28,15 @@ test("host: pairs are compared when somebody asks, and the status tells of their
   try {
     for (let i = 0; i < 20; i++) await put(cluster.nodes[0]!.host, `k${i}`, new Uint8Array(9));
     const proven = (index: number): number => cluster.nodes[index]!.status().repair.verified;
-    await until("all is proven once", () => [0, 1, 2].every((index) => proven(index) === 32));
+    await until("all pairs are verified once", () =>
+      [0, 1, 2].every((index) => proven(index) === 32),
+    );
     const asked = await repair("repair.compare");
     assert.deepEqual([asked.pairs, asked.generation], [32, cluster.nodes[0]!.host.generation]);
     assert.equal(pendingPairCount(asked), 32);
     const end = performance.now() + 20_000;
     while (pendingPairCount(await repair("repair.status")) > 0) {
-      assert.ok(performance.now() < end, "it does not end");
+      assert.ok(performance.now() < end, "the comparison did not finish");
     }
     const { oldestVerifiedMs, pairs } = cluster.nodes[0]!.status().repair;
     assert.ok(pairs === 32 && oldestVerifiedMs !== null && oldestVerifiedMs < 20_000);
@@ -53,9 +55,9 @@ test("host: pairs are compared when somebody asks, and the status tells of their
     );
 
     await cluster.nodes[2]!.stop();
-    await until("n3 is missed", () => cluster.eventsOf(0, "peer-lost").length > 0);
-    const away = await repair("repair.compare", { partition: 3 });
-    assert.deepEqual([pendingPairCount(away), away.pending.down], [2, 1]);
+    await until("n3 is reported lost", () => cluster.eventsOf(0, "peer-lost").length > 0);
+    const whileDown = await repair("repair.compare", { partition: 3 });
+    assert.deepEqual([pendingPairCount(whileDown), whileDown.pending.down], [2, 1]);
     const down = await client.admin(nodeId("n3"), "repair.status", {}, TIMEOUT_MS);
     assert.ok("kind" in down && down.code === "UNAVAILABLE");
   } finally {
@@ -64,14 +66,14 @@ test("host: pairs are compared when somebody asks, and the status tells of their
   }
 });
 
-test("host: a malformed repair-ask ends the connection, a stopped node tells nothing", async () => {
+test("host: an unknown repair method closes the connection, and a stopped node reports no pairs", async () => {
   const cluster = await LocalCluster.start({ count: 1 });
   const raw = new RawConnection(cluster.addresses[0]!);
   raw.sendHandshake();
   raw.send((writer) =>
     encodeAdmin(writer, "adminRequest", { id: 7, method: "repair.status", json: "{}" }),
   );
-  await until("told", () => raw.frames.some(({ kind }) => kind === FRAME_KIND.adminResponse));
+  await until("response", () => raw.frames.some(({ kind }) => kind === FRAME_KIND.adminResponse));
   raw.send((writer) =>
     encodeAdmin(writer, "adminRequest", { id: 8, method: "repair.other", json: "{}" }),
   );

@@ -1,4 +1,7 @@
-/** What strangers send to a node's port: each gets as much as it is owed, and the node lives on. */
+/**
+ * Sends malformed and abusive input to a node's port. The node must limit the resources it spends
+ * and keep running.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ByteWriter } from "#src/core/base/bytes.ts";
@@ -27,7 +30,7 @@ async function lone(
   return { cluster, address: cluster.addresses[0]! };
 }
 
-test("strangers: noise ends the connection and nothing else", async () => {
+test("untrusted input: random bytes close only their connection", async () => {
   const { cluster, address } = await lone();
   const random = new Random(7);
   for (let round = 0; round < 100; round++) {
@@ -44,7 +47,7 @@ test("strangers: noise ends the connection and nothing else", async () => {
   await cluster.stop();
 });
 
-test("strangers: frames that only a node or nobody sends end a client's connection", async () => {
+test("untrusted input: peer-only or invalid frames close a client connection", async () => {
   const { cluster, address } = await lone();
   const bodies: ((writer: ByteWriter) => void)[] = [
     (writer) => encodeMessage(writer, { kind: "write-ack", id: 1 }),
@@ -62,11 +65,11 @@ test("strangers: frames that only a node or nobody sends end a client's connecti
     raw.send(body);
     await until("closed", () => raw.isClosed);
   }
-  await until("facts", () => cluster.eventsOf(0, "client-closed").length === bodies.length);
+  await until("events", () => cluster.eventsOf(0, "client-closed").length === bodies.length);
   await cluster.stop();
 });
 
-test("strangers: a malformed message of a peer ends its connection, and the node says goodbye to it", async () => {
+test("untrusted input: a malformed peer message closes the connection and emits peer-lost", async () => {
   const cluster = await LocalCluster.start({ count: 2 });
   await cluster.nodes[0]!.stop();
   const layout = cluster.nodes[1]!.host.layout();
@@ -93,7 +96,7 @@ test("strangers: a malformed message of a peer ends its connection, and the node
   await cluster.stop();
 });
 
-test("strangers: whoever does not greet in time is cut off", async () => {
+test("untrusted input: a connection without a timely handshake is closed", async () => {
   const { cluster, address } = await lone({ settings: { limits: { handshakeTimeoutMs: 50 } } });
   const silent = new RawConnection(address);
   const slow = new RawConnection(address);
@@ -103,7 +106,7 @@ test("strangers: whoever does not greet in time is cut off", async () => {
   await cluster.stop();
 });
 
-test("strangers: before the greeting a frame of more than a kilobyte is not waited for", async () => {
+test("untrusted input: a frame above 1 KiB before the handshake closes the connection", async () => {
   const { cluster, address } = await lone();
   const raw = new RawConnection(address);
   raw.write(new Uint8Array([0, 0x10, 0, 0, FRAME_KIND.handshake]));
@@ -112,7 +115,7 @@ test("strangers: before the greeting a frame of more than a kilobyte is not wait
   await cluster.stop();
 });
 
-test("strangers: another protocol is refused by name, with both ranges", async () => {
+test("untrusted input: an unsupported protocol version is rejected with both ranges", async () => {
   const { cluster, address } = await lone();
   const raw = new RawConnection(address);
   raw.sendHandshake({ protocolMin: 7, protocolMax: 9 });
@@ -125,14 +128,14 @@ test("strangers: another protocol is refused by name, with both ranges", async (
   await cluster.stop();
 });
 
-test("strangers: one client too many is refused by name, and let in when another leaves", async () => {
+test("untrusted input: a client over the connection limit is rejected until another leaves", async () => {
   const { cluster, address } = await lone({ settings: { limits: { clientConnectionsMax: 2 } } });
   const clients = [new RawConnection(address), new RawConnection(address)];
   for (const client of clients) client.sendHandshake();
-  await until("greeted", () => clients.every(({ frames }) => frames.length === 1));
+  await until("handshake", () => clients.every(({ frames }) => frames.length === 1));
   const third = new RawConnection(address);
   third.sendHandshake();
-  await until("refused", () => third.isClosed);
+  await until("rejected", () => third.isClosed);
   const { body } = third.frames.at(-1)!;
   assert.equal(decodeRejection(body, 0, body.length)!.code, "BUSY");
   clients[0]!.close();
@@ -146,7 +149,7 @@ test("strangers: one client too many is refused by name, and let in when another
   await cluster.stop();
 });
 
-test("strangers: a client that says nothing for long is disconnected", async () => {
+test("untrusted input: an idle client is disconnected", async () => {
   const { cluster, address } = await lone({ settings: { limits: { clientIdleMs: 50 } } });
   const raw = new RawConnection(address);
   raw.sendHandshake();
@@ -155,7 +158,7 @@ test("strangers: a client that says nothing for long is disconnected", async () 
   await cluster.stop();
 });
 
-test("strangers: many asks for the layout in one packet are told once", async () => {
+test("untrusted input: layout requests in one packet are coalesced", async () => {
   const { cluster, address } = await lone({ settings: { partitions: 16_384 } });
   const raw = new RawConnection(address);
   raw.sendHandshake();
@@ -163,10 +166,13 @@ test("strangers: many asks for the layout in one packet are told once", async ()
     for (let count = 0; count < 1_000; count++) encodeMessage(writer, LAYOUT_REQUEST);
     encodeStatusRequest(writer);
   });
-  await until("told", () => raw.frames.some(({ kind }) => kind === FRAME_KIND.statusResponse));
-  const result = raw.frames.filter(({ kind }) => kind === FRAME_KIND.layoutResponse);
-  assert.ok(result.length >= 1 && result.length <= 2, `told ${result.length} times`);
-  const { kind, body } = result[0]!;
+  await until("response", () => raw.frames.some(({ kind }) => kind === FRAME_KIND.statusResponse));
+  const responses = raw.frames.filter(({ kind }) => kind === FRAME_KIND.layoutResponse);
+  assert.ok(
+    responses.length >= 1 && responses.length <= 2,
+    `received ${responses.length} responses`,
+  );
+  const { kind, body } = responses[0]!;
   const message = decodeMessage(kind, body, 0, body.length);
   assert.ok(message?.kind === "layout-response");
   assert.equal(message.layout.fingerprint(), cluster.nodes[0]!.host.layout().fingerprint());
@@ -174,14 +180,14 @@ test("strangers: many asks for the layout in one packet are told once", async ()
   await cluster.stop();
 });
 
-test("strangers: a client that does not read its answers is not read from either", async () => {
+test("untrusted input: the node stops reading from a client that does not read its responses", async () => {
   const { cluster, address } = await lone({
     settings: { limits: { clientOutboundBytesMax: 1024 * 1024 } },
   });
   await put(cluster.nodes[0]!.host, "large", new Uint8Array(512 * 1024));
   const raw = new RawConnection(address);
   raw.sendHandshake();
-  await until("greeted", () => raw.frames.length === 1);
+  await until("handshake", () => raw.frames.length === 1);
   raw.socket.pause();
   const before = process.memoryUsage().arrayBuffers;
   for (let round = 0; round < 10; round++) {
@@ -190,32 +196,32 @@ test("strangers: a client that does not read its answers is not read from either
     });
     await new Promise((resolve) => setTimeout(resolve, 5));
     const held = process.memoryUsage().arrayBuffers - before;
-    // All answers at once would be 50 MiB.
+    // Buffering all responses would take 50 MiB.
     assert.ok(held < 20 * 1024 * 1024, `${held} bytes`);
   }
   raw.socket.resume();
-  await until("every request is answered, in the end", () => outcomesOf(raw).length === 100);
+  await until("every request eventually gets a response", () => outcomesOf(raw).length === 100);
   assert.deepEqual(new Set(outcomesOf(raw)), new Set(["found"]));
   raw.close();
   await cluster.stop();
 });
 
-test("strangers: answers that come when there is no more room are short ones", async () => {
+test("untrusted input: responses beyond the outbound limit are replaced by OVERLOADED", async () => {
   const cluster = await LocalCluster.start({
     settings: { limits: { clientOutboundBytesMax: 1024 * 1024 } },
   });
   await put(cluster.nodes[0]!.host, "large", new Uint8Array(256 * 1024));
   const raw = new RawConnection(cluster.addresses[0]!);
   raw.sendHandshake();
-  await until("greeted", () => raw.frames.length === 1);
+  await until("handshake", () => raw.frames.length === 1);
   raw.socket.pause();
   raw.send((writer) => {
     for (let id = 0; id < 200; id++) encodeMessage(writer, getOf("large", id));
   });
-  await until("asked", () => cluster.nodes[0]!.host.openRequests > 0);
-  await until("answered", () => cluster.nodes[0]!.host.openRequests === 0);
+  await until("request sent", () => cluster.nodes[0]!.host.openRequests > 0);
+  await until("response", () => cluster.nodes[0]!.host.openRequests === 0);
   raw.socket.resume();
-  await until("every request is answered", () => outcomesOf(raw).length === 200);
+  await until("every request gets a response", () => outcomesOf(raw).length === 200);
   assert.deepEqual(new Set(outcomesOf(raw)), new Set(["found", "OVERLOADED"]));
   raw.close();
   await cluster.stop();
@@ -225,7 +231,7 @@ function getOf(name: string, id: number): Message {
   return forwardRequest(clientRequest({ operation: "get", key: keyOf("test", name), id }));
 }
 
-/** How each answer that has arrived ends, by kind or code. */
+/** Returns the outcome kind or error code of each response received. */
 function outcomesOf(raw: RawConnection): readonly string[] {
   return raw.frames.flatMap(({ kind, body }) => {
     const message = decodeMessage(kind, body, 0, body.length);
@@ -235,7 +241,7 @@ function outcomesOf(raw: RawConnection): readonly string[] {
   });
 }
 
-test("strangers: of a client with too many open requests nothing more is read", async () => {
+test("untrusted input: the node stops reading from a client with too many open requests", async () => {
   const cluster = await LocalCluster.start({
     count: 2,
     proxied: true,
@@ -247,7 +253,7 @@ test("strangers: of a client with too many open requests nothing more is read", 
   cluster.proxies[1]!.goDead();
   const raw = new RawConnection(cluster.nodes[0]!.address);
   raw.sendHandshake();
-  await until("greeted", () => raw.frames.length === 1);
+  await until("handshake", () => raw.frames.length === 1);
   const { host } = cluster.nodes[0]!;
   let highest = 0;
   for (let id = 0; id < 50; id++) {
@@ -258,30 +264,30 @@ test("strangers: of a client with too many open requests nothing more is read", 
     highest = Math.max(highest, host.openRequests);
   }
   assert.equal(highest, 10);
-  await until("all are answered, in the end", () => outcomesOf(raw).length === 50);
+  await until("every request eventually gets a response", () => outcomesOf(raw).length === 50);
   raw.close();
   await cluster.stop();
 });
 
-test("strangers: what a client that is gone has asked makes room for others", async () => {
+test("untrusted input: the requests of a disconnected client release their slots", async () => {
   const { cluster, host } = await stuck({ r: "all", timeoutMs: 30_000 }, 5);
   const raw = new RawConnection(cluster.nodes[0]!.address);
   raw.sendHandshake();
-  await until("greeted", () => raw.frames.length === 1);
+  await until("handshake", () => raw.frames.length === 1);
   raw.send((writer) => {
     for (let id = 0; id < 20; id++) encodeMessage(writer, getOf("a", id));
   });
-  await until("as many as one client may", () => host.load().inFlight === 5);
+  await until("the client reaches its in-flight limit", () => host.load().inFlight === 5);
   raw.close();
-  await until("given up", () => host.load().inFlight === 0);
+  await until("the requests are canceled", () => host.load().inFlight === 0);
   await cluster.stop();
 });
 
-test("strangers: what was held back for too long is refused, and what has time left is begun", async () => {
+test("untrusted input: queued requests are rejected if expired and started otherwise", async () => {
   const { cluster } = await stuck({ r: "all", timeoutMs: 50 }, 5);
   const raw = new RawConnection(cluster.nodes[0]!.address);
   raw.sendHandshake();
-  await until("greeted", () => raw.frames.length === 1);
+  await until("handshake", () => raw.frames.length === 1);
   raw.send((writer) => {
     for (let id = 0; id < 20; id++) {
       const timeoutMs = id < 5 ? 400 : id < 15 ? 0 : 1_500;
@@ -292,7 +298,7 @@ test("strangers: what was held back for too long is refused, and what has time l
       );
     }
   });
-  await until("all are answered", () => outcomesOf(raw).length === 20);
+  await until("every request gets a response", () => outcomesOf(raw).length === 20);
   const outcomes = outcomesOf(raw);
   const count = (code: string): number => outcomes.filter((each) => each === code).length;
   assert.deepEqual([count("QUORUM_NOT_MET"), count("OVERLOADED")], [10, 10]);
@@ -300,7 +306,9 @@ test("strangers: what was held back for too long is refused, and what has time l
   await cluster.stop();
 });
 
-/** The first of two nodes, which never hears from the other and takes so many of one client. */
+/**
+ * Starts two nodes with a per-client request limit. The first gets no responses from the second.
+ */
 async function stuck(
   request: Partial<RequestSettings>,
   clientInFlightMax: number,
@@ -314,7 +322,7 @@ async function stuck(
   return { cluster, host: cluster.nodes[0]!.host };
 }
 
-test("strangers: a frame in many pieces, and many frames in one, are the same frames", async () => {
+test("untrusted input: frames are decoded regardless of packet boundaries", async () => {
   const { cluster, address } = await lone();
   const raw = new RawConnection(address);
   raw.socket.setNoDelay(true);
@@ -331,7 +339,7 @@ test("strangers: a frame in many pieces, and many frames in one, are the same fr
     raw.write(new Uint8Array([byte]));
     await new Promise((resolve) => setImmediate(resolve));
   }
-  await until("answered", () => raw.frames.length === 3);
+  await until("response", () => raw.frames.length === 3);
   raw.close();
   await cluster.stop();
 });

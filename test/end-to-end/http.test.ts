@@ -1,4 +1,7 @@
-/** The HTTP door of real processes: what docs/reference/http.md shows, and the way out. */
+/**
+ * Tests the HTTP gateway of real processes: the examples in docs/reference/http.md, and graceful
+ * shutdown.
+ */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
@@ -9,7 +12,7 @@ import { at, freePorts } from "../support/ports.ts";
 const DOC = readFileSync("docs/reference/http.md", "utf8");
 const HERE = "127.0.0.1:7480";
 
-/** The commands of the page, in its order. */
+/** The commands on the page, in order. */
 const COMMANDS = [...DOC.matchAll(/```sh\n(.*?)```/gs)].flatMap(([, example]) => {
   return example!.split(/^(?=curl )/m).filter((command) => command !== "");
 });
@@ -24,7 +27,7 @@ async function started(
   return { node, http: http! };
 }
 
-/** As much of curl as the page needs: not every machine has it. */
+/** Implements the subset of curl that the page uses, because curl may not be installed. */
 async function curl(command: string, http: string, before: Headers): Promise<Response> {
   const headers = new Headers({ "content-type": "application/x-www-form-urlencoded" });
   const init: RequestInit = { headers };
@@ -32,28 +35,28 @@ async function curl(command: string, http: string, before: Headers): Promise<Res
   const args = [...command.matchAll(/'([^']*)'|"([^"]*)"|(\S+)/g)].slice(1);
   const next = (): string => {
     const [, quoted, filled, plain] = args.shift()!;
-    const result = filled?.replace("$CONTEXT", before.get("gramme-context") ?? "");
-    return quoted ?? result?.replace("$ETAG", before.get("etag") ?? "") ?? plain!;
+    const expanded = filled?.replace("$CONTEXT", before.get("gramme-context") ?? "");
+    return quoted ?? expanded?.replace("$ETAG", before.get("etag") ?? "") ?? plain!;
   };
   while (args.length > 0) {
-    const word = next();
-    if (word === "-X") init.method = next();
-    else if (word === "-d" || word === "--data-binary") init.body = next();
-    else if (word === "-H") headers.set(...(next().split(/: (.*)/, 2) as [string, string]));
-    else if (word !== "-i") url = word.replace(HERE, http);
+    const arg = next();
+    if (arg === "-X") init.method = next();
+    else if (arg === "-d" || arg === "--data-binary") init.body = next();
+    else if (arg === "-H") headers.set(...(next().split(/: (.*)/, 2) as [string, string]));
+    else if (arg !== "-i") url = arg.replace(HERE, http);
   }
   if (init.body !== undefined) init.method ??= "POST";
   return fetch(url, init);
 }
 
-test("http: the commands of docs/reference/http.md do what the page says", async () => {
+test("http: the commands in docs/reference/http.md work as documented", async () => {
   const { node, http } = await started();
   const output: string[] = [];
   let headers = new Headers();
   for (const command of COMMANDS) {
-    const answer = await curl(command, http, headers);
-    ({ headers } = answer);
-    output.push(`${answer.status} ${await answer.text()}`.trim());
+    const response = await curl(command, http, headers);
+    ({ headers } = response);
+    output.push(`${response.status} ${await response.text()}`.trim());
   }
   const batch = output.splice(-2, 1)[0]!;
   assert.deepEqual(output, [
@@ -70,7 +73,7 @@ test("http: the commands of docs/reference/http.md do what the page says", async
   assert.equal(await node.stop(), 0);
 });
 
-test("http: docs/reference/http.md has every route", () => {
+test("http: docs/reference/http.md lists every route", () => {
   for (const { method, path } of ROUTES) {
     const row = DOC.split("\n").find(
       (line) => line.startsWith("|") && line.includes(`\`${path}\``),
@@ -79,7 +82,7 @@ test("http: docs/reference/http.md has every route", () => {
   }
 });
 
-test("http: a node that is told to stop says so first, serves meanwhile, and ends with 0", async () => {
+test("http: a stopping node fails /readyz first, keeps serving, and exits with 0", async () => {
   const { node, http } = await started(["--shutdown-delay", "1500ms"]);
   const stopped = node.stop();
   let ready = 200;
@@ -90,11 +93,11 @@ test("http: a node that is told to stop says so first, serves meanwhile, and end
   assert.equal(await stopped, 0);
 });
 
-test("http: an address that others can reach is refused, unless that is meant", async () => {
-  const refused = await gramme(["start", "--id", "n0", "--http", "0.0.0.0:7480"]);
-  assert.equal(refused.code, 2);
-  assert.match(refused.stderr, /could read and write all data/);
-  assert.match(refused.stderr, /--http-allow-anonymous/);
-  const homeless = await gramme(["start", "--id", "n0", "--http-allow-anonymous"]);
-  assert.equal(homeless.code, 2);
+test("http: a public address requires --http-allow-anonymous", async () => {
+  const rejected = await gramme(["start", "--id", "n0", "--http", "0.0.0.0:7480"]);
+  assert.equal(rejected.code, 2);
+  assert.match(rejected.stderr, /could read and write all data/);
+  assert.match(rejected.stderr, /--http-allow-anonymous/);
+  const withoutListener = await gramme(["start", "--id", "n0", "--http-allow-anonymous"]);
+  assert.equal(withoutListener.code, 2);
 });

@@ -1,6 +1,6 @@
 /**
- * A cluster whose members say in an overlay who owns what, and a client that was told nothing but
- * one node of the overlay.
+ * Tests a cluster that announces its partition owners in an overlay, and a client that knows only
+ * one overlay node.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -12,7 +12,7 @@ import { eventually } from "../support/eventually.ts";
 
 const KEYS = Array.from({ length: 200 }, (_, index) => `key ${index}`);
 
-test("overlay: who knows one node of it finds the owners of a cluster, also later ones", async (context) => {
+test("overlay: a client with one overlay seed finds a cluster's owners, including new ones", async (context) => {
   const ports = await freePorts(4);
   const peers = ports.slice(0, 3).map((port, index) => ({ id: `n${index}`, address: at(port) }));
   await using first = await openOverlay({ listen: at(0) });
@@ -29,30 +29,36 @@ test("overlay: who knows one node of it finds the owners of a cluster, also late
   await assert.rejects(client.cluster("elsewhere"), /OPEN_FAILED: no member of cluster elsewhere/);
 
   for (const result of await shop.batch(putsOf(0))) assert.ok(result.ok);
-  assert.deepEqual(await members[1]!.getMany(KEYS), valuesOf(0), "it is the cluster's own store");
-  assert.equal(await client.get(KEYS[0]!), undefined, "and not that of the overlay");
+  assert.deepEqual(
+    await members[1]!.getMany(KEYS),
+    valuesOf(0),
+    "the values are stored in the cluster",
+  );
+  assert.equal(await client.get(KEYS[0]!), undefined, "the values are not stored in the overlay");
   assert.deepEqual(await shop.update(KEYS[0]!, () => "new"), "new");
   await untilKnown(shop, members[0]!);
 
-  // Another member takes over some partitions: what the client knows of them is old.
+  // A new member takes over some partitions, so the client's cached owners become stale.
   const join = peers.map(({ address }) => address);
   const node = { id: "n3", listen: at(ports[3]!), join, autoJoin: true, clusterId };
   members.push(await open({ node, overlay: { seeds } }));
   const joined = members[3]!;
-  await until("n3 owns something", () => KEYS.some((key) => joined.ownersOf(key).includes("n3")));
+  await until("n3 owns a key", () => KEYS.some((key) => joined.ownersOf(key).includes("n3")));
   for (const result of await shop.batch(putsOf(1))) assert.ok(result.ok);
   assert.deepEqual(await joined.getMany(KEYS), valuesOf(1));
-  await until("the change is over", () => joined.layout().change === null, 60_000);
+  await until("the layout change is complete", () => joined.layout().change === null, 60_000);
   await untilKnown(shop, joined);
 
-  // And without one of those that it knows.
+  // Reads still succeed after a known member stops.
   await members[0]!.close();
   assert.deepEqual(await shop.getMany(KEYS, { retries: 5 }), valuesOf(1));
   await shop.close();
   await assert.rejects(shop.get("k"), (error) => GrammeError.is(error, "CLOSED"));
 });
 
-/** Old notices are found out by using them. */
+/**
+ * Sends reads until the client is up to date, because it detects a stale notice only by using it.
+ */
 async function untilKnown(shop: Buckets, member: Store): Promise<void> {
   for (let round = 0; round < 100; round++) {
     await shop.getMany(KEYS, { retries: 5 });

@@ -1,10 +1,9 @@
 /**
- * Twenty nodes of an overlay, of which six are killed, two at a time: everything that was
- * acknowledged is found by everybody.
+ * Kills six of twenty overlay nodes, two at a time. Every acknowledged write must remain readable.
  *
- * The promise (docs/internals/kademlia.md) is that a write held by W nodes outlives the loss of W - 1 of them
- * within one republish interval. Here W is 3, two are killed together, and an interval and the
- * quarter more that it may take pass before the next two.
+ * The guarantee in docs/internals/kademlia.md is that a write stored on W nodes survives the loss
+ * of W - 1 of them within one republish interval. Here W is 3. Between kills the test waits for
+ * longer than an interval plus its possible extra quarter.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -22,7 +21,7 @@ const INTERVAL_MS = 4_000;
 
 const config = { replicas: 5, republishIntervalMs: INTERVAL_MS };
 
-test("overlay: what was acknowledged outlives the nodes that held it", async (context) => {
+test("overlay: acknowledged writes survive the loss of the nodes that stored them", async (context) => {
   const staying: OverlayStore[] = [];
   const doomed: OverlayProcess[] = [];
   context.after(async () => {
@@ -65,5 +64,5 @@ test("overlay: what was acknowledged outlives the nodes that held it", async (co
     if (killed === AT_A_TIME) await put("second");
   }
   await using client = await openOverlay({ seeds, config });
-  await check(client, "for somebody who comes later");
+  await check(client, "for a client that connects later");
 });

@@ -1,6 +1,6 @@
 /**
- * What a client without a layout makes of notices that are old, and of owners that go: the cluster
- * is played by listeners that answer as they are told.
+ * Tests how a client without a layout handles stale notices and failed owners. Fake nodes with
+ * scripted responses stand in for the cluster.
  */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
@@ -25,14 +25,14 @@ function answering(outcome: (epoch: number) => Outcome): Reply {
       : undefined;
 }
 
-const refusing: Reply = answering(() => failed("NOT_OWNER", "not here any more"));
+const rejecting: Reply = answering(() => failed("NOT_OWNER", "not here any more"));
 
 const storing: Reply = answering((epoch) => {
   const receipt = { coordinator: nodeId("fake"), epoch, needed: 1, answered: 1, stored: 1 };
   return { kind: "stored", context: EMPTY, receipt: { ...receipt, hinted: 0, siblings: 1 } };
 });
 
-class Stand {
+class OverlayFixture {
   readonly overlay: OverlayHost;
   readonly #context: TestContext;
 
@@ -41,10 +41,10 @@ class Stand {
     this.overlay = overlay;
   }
 
-  static async start(context: TestContext): Promise<Stand> {
+  static async start(context: TestContext): Promise<OverlayFixture> {
     const overlay = await startOverlay({ listen: at(0) });
     context.after(() => overlay.close());
-    return new Stand(context, overlay);
+    return new OverlayFixture(context, overlay);
   }
 
   async owner(name: string, reply: Reply): Promise<FakeNode> {
@@ -53,7 +53,7 @@ class Stand {
     return node;
   }
 
-  /** These own everything. */
+  /** Announces the given nodes as the owners of every partition. */
   async announce(
     epoch: number,
     ...nodes: readonly Pick<FakeNode, "id" | "address">[]
@@ -72,61 +72,61 @@ class Stand {
   }
 }
 
-function asksOf({ received: heard }: FakeNode): number {
-  return heard.filter(({ kind }: Message) => kind === "forward-request").length;
+function requestCount({ received }: FakeNode): number {
+  return received.filter(({ kind }: Message) => kind === "forward-request").length;
 }
 
-test("routing: whoever follows an old notice is refused by name, and looks again", async (context) => {
-  const stand = await Stand.start(context);
+test("routing: a request that follows a stale notice is rejected and triggers a new lookup", async (context) => {
+  const fixture = await OverlayFixture.start(context);
   let isOwner = true;
-  const before = await stand.owner("n1", (message, layout) =>
-    (isOwner ? storing : refusing)(message, layout),
+  const before = await fixture.owner("n1", (message, layout) =>
+    (isOwner ? storing : rejecting)(message, layout),
   );
-  const now = await stand.owner("n2", storing);
-  await stand.announce(1, before);
-  const cluster = await stand.cluster();
+  const now = await fixture.owner("n2", storing);
+  await fixture.announce(1, before);
+  const cluster = await fixture.cluster();
   await cluster.put("k", 1);
-  await stand.announce(2, now);
+  await fixture.announce(2, now);
   isOwner = false;
   await cluster.put("k", 1);
-  assert.deepEqual([asksOf(before), asksOf(now)], [2, 1]);
+  assert.deepEqual([requestCount(before), requestCount(now)], [2, 1]);
 });
 
-test("routing: an answer of a later epoch says that there is news", async (context) => {
-  const stand = await Stand.start(context);
-  const [one, other] = [await stand.owner("n1", storing), await stand.owner("n2", storing)];
-  await stand.announce(1, one);
-  const cluster = await stand.cluster();
+test("routing: a response with a later epoch triggers a new lookup", async (context) => {
+  const fixture = await OverlayFixture.start(context);
+  const [one, other] = [await fixture.owner("n1", storing), await fixture.owner("n2", storing)];
+  await fixture.announce(1, one);
+  const cluster = await fixture.cluster();
   await cluster.put("k", 1);
   assert.deepEqual(cluster.ownersOf("k"), ["n1"]);
-  await stand.announce(2, other);
+  await fixture.announce(2, other);
   one.layout = one.layoutOf(2);
   await cluster.put("k", 1);
   await cluster.put("k", 1);
   assert.deepEqual(cluster.ownersOf("k"), ["n2"]);
-  assert.deepEqual([asksOf(one), asksOf(other)], [2, 1]);
+  assert.deepEqual([requestCount(one), requestCount(other)], [2, 1]);
 });
 
-test("routing: of an owner that is gone a read is asked elsewhere, and a write is unknown", async (context) => {
-  const stand = await Stand.start(context);
-  const leaving = await stand.owner("n1", () => {
+test("routing: after an owner fails a read is retried elsewhere and a write is unknown", async (context) => {
+  const fixture = await OverlayFixture.start(context);
+  const leaving = await fixture.owner("n1", () => {
     setImmediate(() => void leaving.stop());
     return undefined;
   });
   const [port] = await freePorts(1);
   const gone = { id: nodeId("n0"), address: at(port!) };
-  await stand.announce(1, gone, leaving);
-  const cluster = await stand.cluster();
+  await fixture.announce(1, gone, leaving);
+  const cluster = await fixture.cluster();
   await assert.rejects(cluster.put("k", 1, { retries: 0 }), (error) =>
     GrammeError.is(error, "OUTCOME_UNKNOWN"),
   );
   await assert.rejects(cluster.get("k", { retries: 0 }), (error) =>
     GrammeError.is(error, "UNAVAILABLE"),
   );
-  const staying = await stand.owner(
+  const staying = await fixture.owner(
     "n2",
     answering(() => failed("QUORUM_NOT_MET", "it was asked")),
   );
-  await stand.announce(2, gone, leaving, staying);
+  await fixture.announce(2, gone, leaving, staying);
   await assert.rejects(cluster.get("k", { retries: 0 }), /it was asked/);
 });

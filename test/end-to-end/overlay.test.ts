@@ -1,6 +1,6 @@
 /**
- * An overlay over real sockets: what its store promises, and what it makes of strangers. All nodes
- * are in this process.
+ * Tests the overlay store's guarantees and its handling of untrusted input. All nodes run in this
+ * process and use real sockets.
  */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
@@ -35,7 +35,7 @@ async function openNodes(
   return nodes;
 }
 
-test("overlay: every node and every client finds what another one wrote", async (context) => {
+test("overlay: every node and client reads the writes of the others", async (context) => {
   const nodes = await openNodes(context, 8);
   const [first, second, third] = nodes as [OverlayStore, OverlayStore, OverlayStore];
   await using client = await openOverlay({ seeds: [first.status().address] });
@@ -52,11 +52,11 @@ test("overlay: every node and every client finds what another one wrote", async 
   assert.equal(client.status().records, 0);
   assert.ok(
     nodes.every((node) => node.status().contacts <= 7),
-    "nobody knows the client",
+    "the client is not a contact of any node",
   );
 });
 
-test("overlay: concurrent values stay until somebody has seen them", async (context) => {
+test("overlay: siblings remain until a write's context covers them", async (context) => {
   const nodes = await openNodes(context, 5);
   const carts = nodes.map((node) => node.bucket("carts", text, { mode: "siblings" }));
   await carts[0]!.put("alice", "book");
@@ -74,9 +74,9 @@ test("overlay: concurrent values stay until somebody has seen them", async (cont
   );
 });
 
-test("overlay: what cannot be promised is refused by name", async (context) => {
+test("overlay: unsupported or unsatisfiable requests are rejected with a reason", async (context) => {
   const [only] = (await openNodes(context, 1)) as [OverlayStore];
-  const refused: readonly [string, () => Promise<unknown>, RegExp][] = [
+  const rejected: readonly [string, () => Promise<unknown>, RegExp][] = [
     ["QUORUM_NOT_MET", () => only.put("k", 1), /needed 2, got 1/],
     ["QUORUM_NOT_MET", () => only.get("k"), /needed 2, got 1/],
     ["INVALID_REQUEST", () => only.get("k", { r: 4 }), /needed 3, got 4/],
@@ -87,7 +87,7 @@ test("overlay: what cannot be promised is refused by name", async (context) => {
     ["INVALID_REQUEST", () => only.counter("k").add(), /counters, sets and maps require/],
     ["VALUE_TOO_LARGE", () => only.put("k", "x".repeat(65_536), { w: 1 }), /needed 65536, got 655/],
   ];
-  for (const [code, call, message] of refused) {
+  for (const [code, call, message] of rejected) {
     await assert.rejects(call(), (error) => {
       assert.ok(GrammeError.is(error), String(error));
       assert.equal(error.code, code);
@@ -100,7 +100,7 @@ test("overlay: what cannot be promised is refused by name", async (context) => {
   assert.equal(await only.get("k", { r: 1 }), 1);
 });
 
-test("overlay: whoever closes gives away what it holds", async (context) => {
+test("overlay: a closing node hands off its records", async (context) => {
   const nodes = await openNodes(context, 9);
   const keys = Array.from({ length: 100 }, (_, index) => `key ${index}`);
   await Promise.all(keys.map((key, index) => nodes[index % 9]!.put(key, index)));
@@ -108,7 +108,7 @@ test("overlay: whoever closes gives away what it holds", async (context) => {
   for (const [index, key] of keys.entries()) assert.equal(await nodes[8]!.get(key), index, key);
 });
 
-test("overlay: an address at which nobody answers is no contact", async (context) => {
+test("overlay: an unreachable address does not become a contact", async (context) => {
   const [first] = (await openNodes(context, 1)) as [OverlayStore];
   const [silent] = await freePorts(1);
   const { address, id } = first.status();
@@ -120,7 +120,7 @@ test("overlay: an address at which nobody answers is no contact", async (context
   assert.equal(second.status().contacts, 1);
 });
 
-test("overlay: another overlay, and a client of clusters, are refused by name", async (context) => {
+test("overlay: nodes of another overlay and cluster clients are rejected", async (context) => {
   const [node] = (await openNodes(context, 1)) as [OverlayStore];
   const { address } = node.status();
   const rejections: string[] = [];
@@ -137,7 +137,7 @@ test("overlay: another overlay, and a client of clusters, are refused by name", 
   assert.ok(rejections.includes("WRONG_CLUSTER"));
   const client = new RawConnection(address);
   client.sendHandshake({ clusterId: "" });
-  await until("it is refused", () => client.isClosed);
+  await until("the client is rejected", () => client.isClosed);
   const { kind, body } = client.frames.at(-1)!;
   assert.equal(kind, FRAME_KIND.rejection);
   assert.match(
@@ -146,20 +146,20 @@ test("overlay: another overlay, and a client of clusters, are refused by name", 
   );
 });
 
-test("overlay: one connection too many is refused by name", async (context) => {
+test("overlay: a connection over the limit is rejected with BUSY", async (context) => {
   const [node] = (await openNodes(context, 1)) as [OverlayStore];
   const { address } = node.status();
   const crowd = Array.from({ length: 513 }, () => new RawConnection(address));
   context.after(() => crowd.forEach((connection) => connection.close()));
   for (const connection of crowd) connection.sendHandshake(OVERLAY);
-  await until("one is refused", () => crowd.some(({ isClosed }) => isClosed));
-  const refused = crowd.filter(({ isClosed }) => isClosed);
-  assert.equal(refused.length, 1);
-  const { body } = refused[0]!.frames.at(-1)!;
+  await until("one connection is rejected", () => crowd.some(({ isClosed }) => isClosed));
+  const rejected = crowd.filter(({ isClosed }) => isClosed);
+  assert.equal(rejected.length, 1);
+  const { body } = rejected[0]!.frames.at(-1)!;
   assert.equal(decodeRejection(body, 0, body.length)?.code, "BUSY");
 });
 
-test("overlay: noise ends a connection and nothing else", async (context) => {
+test("overlay: malformed input closes only its connection", async (context) => {
   const [node] = (await openNodes(context, 2)) as [OverlayStore];
   const { address } = node.status();
   const payload = (body: readonly number[]) => (connection: RawConnection) =>
@@ -174,17 +174,17 @@ test("overlay: noise ends a connection and nothing else", async (context) => {
     (connection) => connection.write(Uint8Array.of(0, 0, 0, 1, FRAME_KIND.layoutRequest)),
     payload([]),
     payload([99, 0, 0, 0, 1, 1, 0x61, 0]),
-    // A client that says where it can be reached.
+    // A client must not advertise an address.
     payload([1, 0, 0, 0, 1, 1, 0x61, 3, 0x62, 0x3a, 0x31]),
   ];
-  const asNode = { role: "node", nodeId: nodeId("stranger"), address: "nowhere:1" } as const;
-  for (const [index, say] of noises.entries()) {
+  const asNode = { role: "node", nodeId: nodeId("outsider"), address: "nowhere:1" } as const;
+  for (const [index, sendInput] of noises.entries()) {
     for (const handshake of index < 5 ? [OVERLAY, { ...OVERLAY, ...asNode }] : [OVERLAY]) {
       const connection = new RawConnection(address);
       connection.sendHandshake(handshake);
-      await until("it greets", () => connection.frames.length > 0);
-      say(connection);
-      await until(`noise ${index} is cut off`, () => connection.isClosed);
+      await until("the node sends its handshake", () => connection.frames.length > 0);
+      sendInput(connection);
+      await until(`input ${index} closes the connection`, () => connection.isClosed);
     }
   }
   await node.put("k", 1);

@@ -1,6 +1,4 @@
-/**
- * The remote client and a node that has too much to do.
- */
+/** Tests client-side throttling against an overloaded node. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
@@ -14,7 +12,7 @@ import { FakeNode } from "../support/fake-node.ts";
 
 const GET = clientRequest({ operation: "get", key: keyOf("test", "a") });
 
-test("remote client: of a node that refuses everything it asks less and less, and says so", async () => {
+test("remote client: throttles requests to a node that rejects them all, and reports it", async () => {
   const full = await FakeNode.start((message, layout) => {
     if (message.kind === "layout-request") return layoutResponse(layout);
     if (message.kind !== "forward-request") return undefined;
@@ -32,7 +30,7 @@ test("remote client: of a node that refuses everything it asks less and less, an
   const kept = outcomes.filter((each) => each.kind === "failed" && each.throttled === "throttle");
   const asked = full.received.filter(({ kind }) => kind === "forward-request").length;
   assert.equal(asked + kept.length, 200);
-  // After n refusals one more is sent with a chance of 1 in n + 1: of two hundred about six.
+  // After n rejections a request is sent with probability 1 / (n + 1): about six of 200.
   assert.ok(asked >= 1 && asked < 40, `${asked} were sent`);
   await client.close();
   await full.stop();

@@ -1,4 +1,4 @@
-/** Every node is restarted, one as soon as the one before is ready, under a constant load. */
+/** Restarts every node under constant load, each as soon as the previous one is ready. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -10,7 +10,7 @@ import { at, freePorts } from "../support/ports.ts";
 
 const EVERY_MS = 5;
 
-test("cluster: all nodes are restarted one after the other, and no operation fails", async (t) => {
+test("cluster: no operation fails during a rolling restart", async (t) => {
   const directory = mkdtempSync(join(tmpdir(), "gramme-rolling-"));
   const ports = await freePorts(3);
   const peers = ports.map((port, index) => `n${index}=${at(port)}`).join(",");

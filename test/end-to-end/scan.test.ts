@@ -1,4 +1,6 @@
-/** Scans of a cluster whose nodes come and go: what was acknowledged is found, once. */
+/**
+ * Tests scans while nodes stop and restart. Every acknowledged key must be returned exactly once.
+ */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { open, text, type Store } from "gramme";
@@ -18,7 +20,7 @@ async function started(
   return { cluster, db };
 }
 
-/** Puts keys that begin so, deletes some of them, and answers those that are left. */
+/** Writes keys with the prefix, deletes some, and returns the remaining keys. */
 async function fill(db: Store, prefix: string): Promise<readonly string[]> {
   const texts = db.bucket("texts", text);
   const keys = Array.from({ length: COUNT }, (_, index) => `${prefix} ${index}`);
@@ -29,7 +31,7 @@ async function fill(db: Store, prefix: string): Promise<readonly string[]> {
   return keys.slice(DELETED);
 }
 
-test("scan: writes that others keep for an owner are found when another one goes", async (t) => {
+test("scan: writes that a restarted replica missed are found when another replica stops", async (t) => {
   const { cluster, db } = await started(t, 4);
   const texts = db.bucket("texts", text);
   const before = await fill(db, "before");
@@ -37,7 +39,7 @@ test("scan: writes that others keep for an owner are found when another one goes
   const during = await fill(db, "during");
   const keys = [...before, ...during].toSorted();
   assert.deepEqual((await texts.keys().toArray()).map(String).toSorted(), keys);
-  // It comes back without anything: what it has missed is on its way.
+  // The node restarts empty, and the writes it missed are still in transit.
   await cluster.startNode(3);
   await cluster.nodes[0]!.stop();
   const entries = await texts.scan().toArray();
@@ -45,7 +47,7 @@ test("scan: writes that others keep for an owner are found when another one goes
   for (const { key, value } of entries) assert.equal(value, `of ${String(key)}`);
 });
 
-test("scan: a node that goes in the middle of it costs no key, and two of three end it", async (t) => {
+test("scan: losing one node mid-scan loses no key, and losing two of three fails a quorum scan", async (t) => {
   const { cluster, db } = await started(t, 3);
   const keys = await fill(db, "key");
   const found: string[] = [];

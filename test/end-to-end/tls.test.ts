@@ -1,5 +1,6 @@
 /**
- * TLS between nodes and from clients: who gets in, who does not, and what both sides are told.
+ * Tests TLS for peers and clients: which connections are accepted, and which errors each side
+ * reports.
  */
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
@@ -39,12 +40,12 @@ const QUICK = { connectTimeoutMs: 2_000 };
 
 after(() => ours.remove());
 
-interface Seen {
+interface ObservedNode {
   readonly node: RunningNode;
   readonly events: readonly NodeEvent[];
 }
 
-async function started(settings: NodeSettings): Promise<Seen> {
+async function started(settings: NodeSettings): Promise<ObservedNode> {
   const events: NodeEvent[] = [];
   const node = await startNode(
     { limits: QUICK_LIMITS, ...settings },
@@ -53,8 +54,10 @@ async function started(settings: NodeSettings): Promise<Seen> {
   return { node, events };
 }
 
-/** n1 and n2, of which n1 dials. */
-async function pair(tls: readonly (TlsSettings | undefined)[]): Promise<readonly [Seen, Seen]> {
+/** Starts n1 and n2. n1 dials n2. */
+async function pair(
+  tls: readonly (TlsSettings | undefined)[],
+): Promise<readonly [ObservedNode, ObservedNode]> {
   const [one = 0, two = 0] = await freePorts(2);
   const peers = [
     { id: "n1", address: at(one) },
@@ -67,7 +70,7 @@ async function pair(tls: readonly (TlsSettings | undefined)[]): Promise<readonly
   ];
 }
 
-test("tls: nodes and clients with certificates of one authority talk", async () => {
+test("tls: nodes and clients with certificates from the same CA can connect", async () => {
   const [one, two] = await pair([nodeFiles["n1"], nodeFiles["n2"]]);
   assert.equal(await one.node.connected(5_000), true);
   const store = await connect([one.node.address], { tls: app, ...QUICK });
@@ -79,7 +82,7 @@ test("tls: nodes and clients with certificates of one authority talk", async () 
   await Promise.all([one.node.stop(), two.node.stop()]);
 });
 
-test("tls: where it is optional, a node talks with those that have gone over and with the others", async () => {
+test("tls: a node with optional TLS connects to both TLS and plaintext peers", async () => {
   const optional = [1, 2].map((id) => ({ ...nodeFiles[`n${id}`]!, optional: true }));
   const steps = [
     [undefined, optional[1]],
@@ -94,22 +97,22 @@ test("tls: where it is optional, a node talks with those that have gone over and
   }
 });
 
-async function alone(tls: Partial<TlsSettings> | undefined): Promise<Seen> {
+async function alone(tls: Partial<TlsSettings> | undefined): Promise<ObservedNode> {
   const all = { ...nodeFiles["n1"]!, ...tls };
   return started({ id: "n1", listen: "127.0.0.1:0", ...(tls && { tls: all }) });
 }
 
-test("tls: who has no certificate of the authority is told so, and so is the node", async () => {
+test("tls: a missing or untrusted certificate is rejected, and both sides report it", async () => {
   const { node, events } = await alone({});
   const outsiders = new Certificates();
   const theirs = { ...outsiders.make("client", "app"), ca: ours.ca };
-  const refused = [
+  const rejected = [
     [{ ca: ours.ca }, /NO_CERTIFICATE.*none was presented/],
     [theirs, /NO_CERTIFICATE.*signed by an unknown authority/],
     [{ ...app, ca: outsiders.ca }, /its certificate is signed by an unknown authority/],
     [undefined, /NOT_SECURE: this node requires TLS/],
   ] as const;
-  for (const [tls, expectedError] of refused) {
+  for (const [tls, expectedError] of rejected) {
     await assert.rejects(connect([node.address], { ...QUICK, ...(tls && { tls }) }), expectedError);
   }
   const reasons = events.flatMap((event) =>
@@ -120,7 +123,7 @@ test("tls: who has no certificate of the authority is told so, and so is the nod
   outsiders.remove();
 });
 
-test("tls: who says nothing is turned away, in time and when the node is closed", async () => {
+test("tls: an idle connection is closed on timeout and on shutdown", async () => {
   const { node } = await alone({});
   const { port } = parseAddress(node.address) as Address;
   const silent = async (): Promise<Socket> => {
@@ -134,7 +137,7 @@ test("tls: who says nothing is turned away, in time and when the node is closed"
   await last;
 });
 
-test("tls: a connection that is resumed is no way around the certificate", async () => {
+test("tls: session resumption does not bypass the certificate check", async () => {
   const { node } = await alone({});
   const { port } = parseAddress(node.address) as Address;
   const ca = readFileSync(ours.ca);
@@ -151,32 +154,35 @@ test("tls: a connection that is resumed is no way around the certificate", async
   await node.stop();
 });
 
-test("tls: a plain port tells a TLS client what it is, and hears what came", async () => {
+test("tls: both sides report a TLS client on a plaintext port", async () => {
   const { node, events } = await alone(undefined);
   await assert.rejects(
     connect([node.address], { tls: app, ...QUICK }),
     /the other side does not use TLS/,
   );
-  const isNotified = (event: NodeEvent): boolean =>
+  const isTlsMismatch = (event: NodeEvent): boolean =>
     event.kind === "handshake-failed" && /the other side uses TLS/.test(event.reason);
-  await until("the node has noticed", () => events.some(isNotified));
+  await until("the node reports the failed handshake", () => events.some(isTlsMismatch));
   await node.stop();
 });
 
-test("tls: clients: any lets in clients without a certificate, and no node", async () => {
+test("tls: clients: any accepts clients without a certificate, but not nodes", async () => {
   const { node } = await alone({ clients: "any" });
   const store = await connect([node.address], { tls: { ca: ours.ca }, ...QUICK });
   await store.bucket("default", text).put("key", "value");
   await store.close();
-  const rejection = await greeted(node, { ca: ours.ca }, "n2");
+  const rejection = await handshakeAs(node, { ca: ours.ca }, "n2");
   assert.match(rejection, /WRONG_CERTIFICATE: n2 needs a certificate for gramme:gramme\/node\/n2/);
   await node.stop();
 });
 
-test("tls: a node that says it is another is refused, and a fact says so", async () => {
+test("tls: a node that claims another id is rejected, and an event is emitted", async () => {
   const { node, events } = await alone({});
   for (const files of [ours.make("node", "n3"), app]) {
-    assert.match(await greeted(node, files, "n2"), /WRONG_CERTIFICATE.*presented one for gramme:/);
+    assert.match(
+      await handshakeAs(node, files, "n2"),
+      /WRONG_CERTIFICATE.*presented one for gramme:/,
+    );
   }
   const codes = events.flatMap((event) =>
     event.kind === "connection-rejected" ? [event.code] : [],
@@ -185,7 +191,7 @@ test("tls: a node that says it is another is refused, and a fact says so", async
   await node.stop();
 });
 
-test("tls: a client talks with no node that has the certificate of another", async () => {
+test("tls: a client rejects a node that presents another node's certificate", async () => {
   const security = new TlsSecurity(new Credentials(ours.make("node", "n3")), {});
   const fake = await FakeNode.start(() => undefined, "n1", security);
   const expectedError = /WRONG_CERTIFICATE: n1 needs .* presented one for gramme:gramme\/node\/n3/;
@@ -194,7 +200,7 @@ test("tls: a client talks with no node that has the certificate of another", asy
   await fake.stop();
 });
 
-test("tls: a client's certificate is good for no server", async () => {
+test("tls: a client certificate is not valid for a server", async () => {
   const server = createServer({ cert: readFileSync(app.cert), key: readFileSync(app.key) });
   await once(server.listen(0, "127.0.0.1"), "listening");
   const { port } = server.address() as AddressInfo;
@@ -202,7 +208,7 @@ test("tls: a client's certificate is good for no server", async () => {
   server.close();
 });
 
-test("tls: a renewed certificate is used from the next connection on", async () => {
+test("tls: a renewed certificate is used for new connections", async () => {
   const tls = ours.make("node", "n1", "renewed");
   const { node, events } = await alone(tls);
   const shown = async (): Promise<string> => {
@@ -227,7 +233,7 @@ test("tls: a renewed certificate is used from the next connection on", async () 
   await node.stop();
 });
 
-test("tls: while the authority changes, both are believed", async () => {
+test("tls: both CAs are trusted during a CA rotation", async () => {
   const others = new Certificates();
   const ca = join(others.dir, "both.crt");
   writeFileSync(ca, readFileSync(ours.ca, "utf8") + readFileSync(others.ca, "utf8"));
@@ -240,7 +246,7 @@ test("tls: while the authority changes, both are believed", async () => {
   others.remove();
 });
 
-test("tls: files that do not fit are refused by name before anything is open", async () => {
+test("tls: invalid or mismatched files are rejected at startup with the setting's name", async () => {
   const wrong = [
     [{ cert: "/nowhere" }, /^tls\.cert: the file cannot be read: ENOENT/],
     [{ key: app.key }, /^tls\.key: the key does not belong to /],
@@ -255,8 +261,8 @@ test("tls: files that do not fit are refused by name before anything is open", a
   }
 });
 
-/** Says that it is this node, and answers how that ended. */
-async function greeted(node: RunningNode, files: TlsFiles, id: string): Promise<string> {
+/** Sends a handshake as node `id` and returns the result. */
+async function handshakeAs(node: RunningNode, files: TlsFiles, id: string): Promise<string> {
   const security = new TlsSecurity(new Credentials(files), {});
   const socketEnv = { tick: new Tick(), pool: new WriterPool(), security };
   const layout = node.layout();
@@ -270,13 +276,13 @@ async function greeted(node: RunningNode, files: TlsFiles, id: string): Promise<
     address: "127.0.0.1:1",
   };
   return new Promise((resolve) => {
-    const result = (kind: number, bytes: Uint8Array, start: number, end: number): boolean => {
+    const onRejection = (kind: number, bytes: Uint8Array, start: number, end: number): boolean => {
       const rejection = decodeRejection(bytes, start, end);
       resolve(`${rejection?.code}: ${rejection?.message}`);
-      frames.destroy("told");
+      frames.destroy("done");
       return kind < 0;
     };
-    const handler = { onFrame: result, onWritten: () => {}, onClose: resolve };
+    const handler = { onFrame: onRejection, onWritten: () => {}, onClose: resolve };
     const frames = dialNode(
       socketEnv,
       parseAddress(node.address) as Address,

@@ -1,5 +1,6 @@
 /**
- * A span of the program has those of the nodes below it, with the SDK of OpenTelemetry as it is.
+ * Checks with the unmodified OpenTelemetry SDK that node spans are children of the application's
+ * span.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -13,7 +14,7 @@ import {
 import { connect } from "gramme";
 import { startCluster } from "./api-cluster.ts";
 
-test("tracing: the active span travels to the node that is asked, and on to the owner", async (t) => {
+test("tracing: the active span propagates to the receiving node and on to the owner", async (t) => {
   const spans = new InMemorySpanExporter();
   const spanProcessors = [new SimpleSpanProcessor(spans)];
   trace.setGlobalTracerProvider(new BasicTracerProvider({ spanProcessors }));
@@ -29,14 +30,16 @@ test("tracing: the active span travels to the node that is asked, and on to the 
     await assert.rejects(client.get("cart", { r: 3 }));
     return span.spanContext();
   });
-  const result = spans.getFinishedSpans().map(({ name, attributes, status, parentSpanContext }) => {
-    assert.deepEqual(
-      [parentSpanContext?.traceId, parentSpanContext?.spanId],
-      [checkout.traceId, checkout.spanId],
-    );
-    return [name, attributes["gramme.node"], attributes["gramme.sent_on"], status.code];
-  });
-  assert.deepEqual(result, [
+  const finished = spans
+    .getFinishedSpans()
+    .map(({ name, attributes, status, parentSpanContext }) => {
+      assert.deepEqual(
+        [parentSpanContext?.traceId, parentSpanContext?.spanId],
+        [checkout.traceId, checkout.spanId],
+      );
+      return [name, attributes["gramme.node"], attributes["gramme.sent_on"], status.code];
+    });
+  assert.deepEqual(finished, [
     ["gramme put", owner, false, SpanStatusCode.UNSET],
     ["gramme put", `n${other + 1}`, true, SpanStatusCode.UNSET],
     ["gramme get", owner, false, SpanStatusCode.ERROR],

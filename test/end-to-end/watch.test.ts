@@ -1,4 +1,7 @@
-/** Whoever watches hears of every key that is written, or that he may have missed some. */
+/**
+ * Tests watches. A watcher receives an event for every written key, or a gap event if it may have
+ * missed some.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, json, open, type Watch } from "gramme";
@@ -7,7 +10,7 @@ import { until } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
 import { startCluster } from "./api-cluster.ts";
 
-/** What a program knows that goes by the events alone. */
+/** A copy of the data that is built from watch events alone. */
 class Mirror {
   readonly values: Map<unknown, unknown> = new Map();
   readonly ended: Promise<void>;
@@ -18,7 +21,10 @@ class Mirror {
   }
 
   shows(key: string, value: unknown): Promise<void> {
-    return until(`${key} is told`, () => this.values.has(key) && this.values.get(key) === value);
+    return until(
+      `an event for ${key}`,
+      () => this.values.has(key) && this.values.get(key) === value,
+    );
   }
 
   async #follow(watch: Watch<unknown>): Promise<void> {
@@ -29,7 +35,7 @@ class Mirror {
   }
 }
 
-test("watch: writes through every node are told, and a node that is gone is a gap", async (t) => {
+test("watch: reports writes through every node, and a gap when a node stops", async (t) => {
   const cluster = await startCluster({ partitions: 16 });
   t.after(() => cluster.close());
   const { stores } = cluster;
@@ -51,14 +57,14 @@ test("watch: writes through every node are told, and a node that is gone is a ga
   await ofLocks.shows("job", "alice");
 
   await stores[2]!.close();
-  await until("the gap is told", () => mirror.gaps > 0);
+  await until("a gap event", () => mirror.gaps > 0);
   await client.put("k1", "after");
   await mirror.shows("k1", "after");
   await client.close();
   await Promise.all([mirror.ended, ofLocks.ended]);
 });
 
-test("watch: who does not take its events is told of a gap, and a signal ends it", async () => {
+test("watch: a slow consumer receives a gap, and a signal ends the watch", async () => {
   await using db = await open({ memory: true });
   const stop = new AbortController();
   const watch = await db.watch({ signal: stop.signal });
@@ -73,7 +79,7 @@ test("watch: who does not take its events is told of a gap, and a signal ends it
   await assert.rejects(db.watch({ signal: stop.signal }), { code: "ABORTED" });
 });
 
-test("watch: members that speak TLS watch and list each other's keys", async (t) => {
+test("watch: members that use TLS can watch and list each other's keys", async (t) => {
   const certificates = new Certificates();
   t.after(() => certificates.remove());
   const peers = (await freePorts(2)).map((port, index) => ({ id: `n${index}`, address: at(port) }));
