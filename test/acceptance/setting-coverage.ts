@@ -4,57 +4,57 @@ import { byName, type CoveringTest } from "./covering-test.ts";
 export const SETTINGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/cluster/admission",
-    "admission: pr and pw raise what r and w ask for, and never lower it",
+    "admission: pr and pw can raise r and w, but never lower them",
     ["request.r", "request.w", "request.pr", "request.pw"],
   ],
   [
     "test/cluster/admission",
-    "admission: a time-out is kept within its bounds",
+    "admission: an out-of-range timeout is rejected, and a valid one is honored",
     ["request.timeoutMs", "request.timeoutMsMax"],
   ],
   [
     "test/cluster/get",
-    "get: the others are asked when the first is silent for too long",
+    "get: sends a speculative read when the first replica does not respond in time",
     ["request.speculativeReadDelayMs"],
   ],
   [
     "test/cluster/hedge",
-    "hedge: without a share it waits for spareAfterMs, as it does when the budget is spent",
+    "hedge: waits for speculativeReadDelayMs if hedgeRatio is 0 or the budget is spent",
     ["request.hedgeRatio"],
   ],
   [
     "test/acceptance/flags",
-    "acceptance 13: standInAfterMs is how long a silent owner is waited for",
+    "settings: fallbackDelayMs sets the wait for an unresponsive replica",
     ["request.fallbackDelayMs"],
   ],
   [
     "test/cluster/admission",
-    "admission: more requests than allowed are refused at once, and only until some are answered",
+    "admission: requests above the in-flight limit are rejected until others complete",
     ["request.inFlightMax"],
   ],
   [
     "test/cluster/admission",
-    "admission: more bytes than allowed are refused, but one request alone never is",
+    "admission: requests above the in-flight byte limit are rejected, but a lone request never is",
     ["request.inFlightBytesMax"],
   ],
   [
     "test/end-to-end/cli-start",
-    "cli: r, w and the other settings of a node have an effect",
+    "cli: settings passed with --set take effect",
     ["request.valueBytesMax"],
   ],
   [
     "test/acceptance/flags",
-    "acceptance 13: recordBytesMax bounds all siblings of a key together",
+    "settings: recordBytesMax limits the total size of a key's siblings",
     ["request.recordBytesMax"],
   ],
   [
     "test/cluster/admission",
-    "admission: siblings beyond the limit are refused, with a context that mends it",
+    "admission: a put above the sibling limit is rejected with a context that resolves the siblings",
     ["request.siblingsMax"],
   ],
   [
     "test/cluster/admission",
-    "admission: a context with more entries than allowed is refused",
+    "admission: a context with too many entries is rejected",
     ["request.vectorEntriesMax"],
   ],
   [
@@ -74,7 +74,7 @@ export const SETTINGS: Readonly<Record<string, CoveringTest>> = byName([
   ],
   [
     "test/end-to-end/cli-hints",
-    "hints: deliver spares the patience, and says what it waits for",
+    "hints: deliver skips the delivery delay and reports unreachable targets",
     ["hints.deliveryDelayMs"],
   ],
   [
@@ -84,88 +84,88 @@ export const SETTINGS: Readonly<Record<string, CoveringTest>> = byName([
   ],
   [
     "test/end-to-end/cli-tombstones",
-    "tombstones: what is deleted is forgotten by all nodes, and does not come back",
+    "tombstones: are collected on all nodes, and deleted keys do not reappear",
     ["tombstones.gcIntervalMs", "tombstones.gcEpochMs"],
   ],
   [
     "test/end-to-end/host-cluster",
-    "host: what finds no room on its way to a peer is dropped, and counted",
+    "host: messages beyond a peer's outbound limit are dropped and counted",
     ["limits.outboundBytesMax"],
   ],
   [
     "test/end-to-end/host-peer",
-    "peer: a message that no frame can hold is dropped, and the connection goes on",
+    "peer: a message too large for a frame is dropped, and the connection stays open",
     ["limits.frameBytesMax"],
   ],
   [
     "test/end-to-end/host-untrusted-input",
-    "strangers: one client too many is refused by name, and let in when another leaves",
+    "untrusted input: a client over the connection limit is rejected until another leaves",
     ["limits.clientConnectionsMax"],
   ],
   [
     "test/end-to-end/host-untrusted-input",
-    "strangers: of a client with too many open requests nothing more is read",
+    "untrusted input: the node stops reading from a client with too many open requests",
     ["limits.clientInFlightMax"],
   ],
   [
     "test/end-to-end/host-untrusted-input",
-    "strangers: a client that does not read its answers is not read from either",
+    "untrusted input: the node stops reading from a client that does not read its responses",
     ["limits.clientOutboundBytesMax"],
   ],
   [
     "test/end-to-end/host-untrusted-input",
-    "strangers: a client that says nothing for long is disconnected",
+    "untrusted input: an idle client is disconnected",
     ["limits.clientIdleMs"],
   ],
   [
     "test/end-to-end/host-untrusted-input",
-    "strangers: whoever does not greet in time is cut off",
+    "untrusted input: a connection without a timely handshake is closed",
     ["limits.handshakeTimeoutMs"],
   ],
   [
     "test/end-to-end/host-cluster",
-    "host: a peer that goes dead without a word is given up, and found again",
+    "host: an unresponsive peer is disconnected and later reconnected",
     ["limits.peerTimeoutMs"],
   ],
   [
     "test/acceptance/flags",
-    "acceptance 13: redialMsMin and redialMsMax are how often a lost peer is dialled",
+    "settings: reconnectDelayMsMin and reconnectDelayMsMax set the reconnect rate",
     ["limits.reconnectDelayMsMin", "limits.reconnectDelayMsMax"],
   ],
   [
     "server/runtime/host",
-    "host: closing waits a bounded time for what is open, then says what is known of it",
+    "host: close waits a bounded time for open requests, then fails them",
     ["limits.drainMs"],
   ],
   [
     "test/acceptance/storage",
-    "writes, reads and compactions at once keep every key, as a map does",
+    ": concurrent writes, reads and compaction match a reference map",
     ["storage.engine", "storage.segmentBytes"],
   ],
   ["test/end-to-end/durable-full", "durable", ["storage.reserveBytes"]],
   [
     "test/acceptance/storage",
-    "acceptance 4: sync always syncs before it answers, interval soon after, never not at all",
+    "storage: sync always syncs before responding, interval soon after, and never only on close",
     ["storage.sync", "storage.syncIntervalMs"],
   ],
   [
     "test/acceptance/flags",
-    "acceptance 13: recentBytes of the log are read without the disk",
+    "settings: reads within tailCacheBytes do not touch the disk",
     ["storage.tailCacheBytes"],
   ],
   [
     "test/end-to-end/durable-loss",
-    "durable: a node that lost its directory comes back by itself, and is filled again",
+    "durable: a node that lost its directory rejoins and recovers its data",
     ["storage.restored"],
   ],
   [
     "test/end-to-end/durable-restored-disk",
-    "put back: a member in a process waits until it is told not to, or that its rows count",
+    "restored disk: an embedded member waits until it is aborted or its data is trusted",
     ["storage.trustRestoredData"],
   ],
   [
     "test/end-to-end/durable-restored-disk",
-    "put back: a node that finds too few others waits, says why, and stops when it is told to",
+    "restored disk: a node that reaches too few members waits, reports why, and can be stopped",
     ["storage.discardRestoredData"],
   ],
 ]);

@@ -4,7 +4,7 @@ import { byName, type CoveringTest } from "./covering-test.ts";
 export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/acceptance/coverage",
-    "acceptance 13: every field of the status says what is so",
+    "coverage: every status field is accurate and has a test",
     [
       "clusterId",
       "epoch",
@@ -48,23 +48,27 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
   ],
   [
     "test/end-to-end/tls",
-    "tls: a renewed certificate is used from the next connection on",
+    "tls: a renewed certificate is used for new connections",
     ["nodes[].certificateExpiresAt"],
   ],
   [
     "test/end-to-end/cluster-members",
-    "members: a change is turned back, and what cannot be is refused by name",
+    "members: a change can be reverted, and invalid changes are rejected with a reason",
     ["change"],
   ],
   [
     "test/end-to-end/cluster-members",
-    "members: who came with --join, and who was there, is started again with the same flags",
+    "members: initial and joined members restart with their original flags",
     ["nodes[].lastTransfer"],
   ],
-  ["test/end-to-end/cli-process", "bench: every door is loaded at a rate", ["nodes[].listeners"]],
+  [
+    "test/end-to-end/cli-process",
+    "bench: loads every gateway at a fixed rate, and top shows the load",
+    ["nodes[].listeners"],
+  ],
   [
     "test/end-to-end/durable-restored-disk",
-    "put back: an old copy of a directory",
+    "restored disk: deleted keys stay deleted with an old copy ",
     ["nodes[].storage.quarantined"],
   ],
   [
@@ -74,7 +78,7 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
   ],
   [
     "test/end-to-end/cli-repair",
-    "repair: a node whose disk was lost holds everything again when it ends",
+    "repair: a node that lost its disk has all keys when the command returns",
     [
       "nodes[].repair.verified",
       "nodes[].repair.oldestVerifiedMs",
@@ -87,17 +91,17 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
   ],
   [
     "test/end-to-end/host-untrusted-input",
-    "strangers: answers that come when there is no more room are short ones",
+    "untrusted input: responses beyond the outbound limit are replaced by OVERLOADED",
     ["nodes[].openRequests"],
   ],
   [
     "test/end-to-end/cas",
-    "cas: a node that has lost its disk votes again",
+    "cas: a node that lost its disk votes again after recovery",
     ["nodes[].casRecovering"],
   ],
   [
     "test/end-to-end/cli-tombstones",
-    "tombstones: they stay while a member is away, and status says for whom",
+    "tombstones: stay while a member is down, and status names that member",
     [
       "nodes[].tombstones.gcEpoch",
       "nodes[].tombstones.isScanned",
@@ -137,22 +141,22 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
   ],
   [
     "test/end-to-end/host-cluster",
-    "host: what finds no room on its way to a peer is dropped, and counted",
+    "host: messages beyond a peer's outbound limit are dropped and counted",
     ["nodes[].peers[].droppedCount", "nodes[].peers[].outboundBytes"],
   ],
   [
     "server/transport/outbound-lanes",
-    "lanes: a request whose time passed while it waited is not sent, and counted",
+    "lanes: drops and counts a request that timed out in the queue",
     ["nodes[].peers[].expiredCount"],
   ],
   [
     "server/transport/outbound-lanes",
-    "lanes: what clients do not wait for has less room",
+    "lanes: background traffic has less capacity and is evicted by requests",
     ["nodes[].peers[].queuedBytes"],
   ],
   [
     "test/storage/log-scrub",
-    "scrub: a whole store is read to its last sealed byte",
+    "scrub: reads all sealed segments of a healthy store and finds no damage",
     ["nodes[].storage.scrub"],
   ],
 ]);
