@@ -31,3 +31,20 @@ test("scan: flags select the bucket, prefix, limit and output format", async () 
     await dev.stop();
   }
 });
+
+test("batch: the output of scan --json is copied byte for byte", async () => {
+  const dev = await Dev.start(["--memory"], 1);
+  try {
+    const line = { key: "/wA=", keyEncoding: "base64", value: "//4=", encoding: "base64" };
+    await dev.run(["batch", "-b", "copy", "-"], { input: JSON.stringify(line) });
+    assert.deepEqual(JSON.parse((await dev.run(["scan", "-b", "copy", "--json"])).stdout), line);
+    for (const invalid of [{ encoding: "hex" }, { value: "not base64" }]) {
+      const input = JSON.stringify({ ...line, ...invalid });
+      const { code, stderr } = await dev.run(["batch", "-"], { input });
+      assert.equal(code, 2);
+      assert.match(stderr, /line 1: .*base64/);
+    }
+  } finally {
+    await dev.stop();
+  }
+});

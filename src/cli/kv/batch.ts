@@ -19,8 +19,10 @@ import { print, printJson, printError } from "../shared/output.ts";
 import { requestFlags, buildRequest, type RequestFlags } from "./request-flags.ts";
 
 interface Pair {
-  readonly key: string;
-  readonly value: string;
+  /** The key as it was written in the input, for error messages. */
+  readonly name: string;
+  readonly key: Uint8Array;
+  readonly value: Uint8Array;
 }
 
 interface PairFailure {
@@ -42,9 +44,9 @@ export function defineBatch(command: Command): void {
   command.action(async (args: readonly string[], flags: RequestFlags) => {
     const pairs =
       args.length === 1 && args[0] === "-" ? await readPairsFromStdin() : pairsFromArgs(args);
-    const requests = pairs.map(({ key, value }) => ({
-      key,
-      request: buildRequest("put", flags, { key, value: utf8Encode(value) }),
+    const requests = pairs.map(({ name, key, value }) => ({
+      key: name,
+      request: buildRequest("put", flags, { key, value }),
     }));
     await withCluster(flags, async (client) => {
       const startedAt = performance.now();
@@ -113,7 +115,7 @@ function pairsFromArgs(args: readonly string[]): readonly Pair[] {
   }
   const pairs: Pair[] = [];
   for (let at = 0; at < args.length; at += 2) {
-    pairs.push({ key: args[at]!, value: args[at + 1]! });
+    pairs.push({ name: args[at]!, key: utf8Encode(args[at]!), value: utf8Encode(args[at + 1]!) });
   }
   return pairs;
 }
@@ -126,11 +128,26 @@ async function readPairsFromStdin(): Promise<readonly Pair[]> {
     .flatMap((line, index) => (line.trim() === "" ? [] : [parsePair(line, index)]));
 }
 
+/** Parses one input line. It accepts the lines that `gramme scan --json` prints. */
 function parsePair(line: string, index: number): Pair {
-  const { key, value } = tryParseJson(line) as { readonly key?: unknown; readonly value?: unknown };
-  if (typeof key === "string" && typeof value === "string") return { key, value };
-  const message = `line ${index + 1}: expected {"key": string, "value": string}`;
-  throw new CommandError(EXIT.usage, `${message}, got ${line.slice(0, 80)}`);
+  const invalid = (problem: string): CommandError =>
+    new CommandError(EXIT.usage, `line ${index + 1}: ${problem}, got ${line.slice(0, 80)}`);
+  const decode = (text: string, field: string, encoding: unknown = "utf8"): Uint8Array => {
+    if (encoding === "utf8") return utf8Encode(text);
+    if (encoding !== "base64") throw invalid(`${field} must be "utf8" or "base64"`);
+    const bytes = Buffer.from(text, "base64");
+    if (bytes.toString("base64") !== text) throw invalid("expected valid base64");
+    return bytes;
+  };
+  const { key, keyEncoding, value, encoding } = tryParseJson(line) as Record<string, unknown>;
+  if (typeof key !== "string" || typeof value !== "string") {
+    throw invalid('expected {"key": string, "value": string}');
+  }
+  return {
+    name: key,
+    key: decode(key, "keyEncoding", keyEncoding),
+    value: decode(value, "encoding", encoding),
+  };
 }
 
 function tryParseJson(line: string): object {

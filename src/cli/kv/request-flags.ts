@@ -126,7 +126,7 @@ export function parseDuration(text: string): number {
 export function buildRequest(
   operation: OperationKind,
   flags: RequestFlags,
-  target: { readonly key: string; readonly value?: Uint8Array },
+  target: { readonly key: string | Uint8Array; readonly value?: Uint8Array },
 ): ClientRequest {
   const { consistency = "default", r = consistency, w = consistency } = flags;
   return clientRequest({
