@@ -145,8 +145,8 @@ test("backup: registers are restored into clusters with different node and parti
 });
 
 test("backup: registers are backed up and restored when nodes have a low timeout limit", async () => {
-  const request = { timeoutMs: 500, timeoutMsMax: 2_000 };
-  await withCluster({ settings: { partitions: 16, request } }, async (client) => {
+  const limits = { timeoutMs: 500, timeoutMsMax: 2_000 };
+  await withCluster({ settings: { partitions: 16, request: limits } }, async (client) => {
     const request = { mode: "cas", key: keyOf("locks", "a"), value: Buffer.from("x") } as const;
     const outcome = await done(client, { operation: "put", ...request, timeoutMs: 2_000 });
     assert.equal(outcome.kind, "stored", JSON.stringify(outcome));

@@ -156,8 +156,9 @@ function formatRegisterCount(count: number): string {
 function warn(manifest: Manifest): void {
   const { missing, belowQuorum, damaged, lost, nodes, ...summary } = summarize(manifest);
   for (const { id, reached, findings } of nodes) {
-    if (!reached)
+    if (!reached) {
       printStderr(`${id} was unreachable at times: data stored only on it may be missing`);
+    }
     if (findings !== "") printStderr(`${id} reported at startup: ${findings}`);
   }
   if (missing.length > 0) printStderr(`unreadable partitions: ${missing.join(" ")}`);

@@ -118,8 +118,9 @@ async function bench(flags: BenchFlags): Promise<void> {
     r,
     w,
   });
-  if (!flags.json)
+  if (!flags.json) {
     printStderr(`preloading ${keys} keys, then running ${operation} for ${warmUp + seconds} s`);
+  }
   await preload(target, plan);
   const progress = new Progress(Math.ceil(warmUp + seconds), "seconds");
   const ticks = setInterval(() => progress.step(), 1_000);

@@ -135,8 +135,9 @@ async function forceRecovery(
   const isDone = view.haveRecovered(recovering);
   if (!isDone) process.exitCode = EXIT.unavailable;
   if (json) return printJson({ ...view.document, remaining: view.partitions });
-  if (isDone)
+  if (isDone) {
     return print(`recovered the cas state of ${partitions} partitions; all nodes are voting again`);
+  }
   printRecovery(view);
   printStderr("recovery still waits for replicas that are down or have part of the state");
 }

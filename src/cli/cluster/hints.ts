@@ -209,8 +209,9 @@ async function deliverHints(
   const elapsedMs = Math.round(performance.now() - startedAt);
   if (remaining > 0 && !isStopped()) process.exitCode = EXIT.unavailable;
   if (flags.json) printJson({ ...last.document, delivered, remaining, elapsedMs });
-  else
+  else {
     print(`delivered ${delivered} hints in ${formatDuration(elapsedMs)}, ${remaining} remaining`);
+  }
   last.warnUnreachable(target);
   if (pending > 0) {
     const prefix = isStopped() ? "" : `no progress for ${formatDuration(STALLED_MS)}; `;

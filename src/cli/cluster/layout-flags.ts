@@ -167,8 +167,9 @@ function requireMember(node: LayoutNode | undefined, id: string): LayoutNode {
 
 /** An unreachable new member blocks the change, and reverting the change uses up its id. */
 function assertMemberAddress(id: string, address: string | undefined): void {
-  if (address === undefined)
+  if (address === undefined) {
     throw new InvalidArgumentError(`Missing address: use ${id}=host:port.`);
+  }
   assertDialable(address);
   if (!/^(?:0\.0\.0\.0|\[::\]):/.test(address)) return;
   throw new InvalidArgumentError(

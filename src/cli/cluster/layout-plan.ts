@@ -46,10 +46,11 @@ export async function planLayoutChange(
   const estimate = estimateMove(report, moves);
   const { epoch, clusterId } = layout;
   if (flags.json) return printJson({ clusterId, epoch, isNoop, ...report, ...estimate });
-  if (isNoop)
+  if (isNoop) {
     return print(
       `nothing to change: cluster ${clusterId} already has this layout at epoch ${epoch}`,
     );
+  }
   printReport(report, estimate);
   print("");
   print(`nothing was changed; run gramme layout apply with the same flags and --epoch ${epoch}`);

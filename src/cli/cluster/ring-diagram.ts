@@ -43,8 +43,9 @@ export function renderRing(layout: Layout, marked: number | undefined): string {
     const column = Math.floor((marked - from) / each);
     lines.push(`${" ".repeat("slot   ".length + SLOT_WIDTH + column)}^`);
   }
-  if (each > 1)
+  if (each > 1) {
     lines.push(`one letter per ${each} partitions, showing the coordinator of the first`);
+  }
   return lines.join("\n");
 }
 
