@@ -24,7 +24,13 @@ type Sample = readonly [kind: FrameKind, method: AdminMethod, value: unknown];
 const NAME = "n".repeat(64);
 const BIG = Number.MAX_SAFE_INTEGER;
 const NODE = { id: NAME, address: "a".repeat(255), weight: WEIGHT_MAX, zone: NAME };
-const GOAL = { replicas: 3, strategy: "ring", virtualNodes: 5, nodes: [NODE], isForced: true };
+const TARGET_LAYOUT = {
+  replicas: 3,
+  strategy: "ring",
+  virtualNodes: 5,
+  nodes: [NODE],
+  isForced: true,
+};
 const HINTS = {
   target: NAME,
   keys: BIG,
@@ -47,8 +53,12 @@ function repeat<Item>(item: Item, length: number): Item[] {
   return Array.from({ length }, () => item);
 }
 
-function change(goal: object): Sample {
-  return ["adminRequest", "layout.change", { baseEpoch: 7, goal: { ...GOAL, ...goal } }];
+function change(target: object): Sample {
+  return [
+    "adminRequest",
+    "layout.change",
+    { baseEpoch: 7, target: { ...TARGET_LAYOUT, ...target } },
+  ];
 }
 
 /** One sample per bounded list. `lengthOf` maps the list's limit to its length. */
@@ -56,7 +66,7 @@ function listSamples(lengthOf: (limit: number) => number): readonly Sample[] {
   const length = lengthOf(RESULT_ITEMS_MAX);
   const pairStatuses = repeat(PAIR, lengthOf(PAIRS_PER_PAGE_MAX));
   const lists = { waits: repeat(WAIT, length), transfers: repeat(TRANSFER, length) };
-  const waits = repeat({ ...WAIT, reason: "some" }, length);
+  const waits = repeat({ ...WAIT, reason: "partial-state" }, length);
   const problem = "é".repeat(lengthOf(PROBLEM_LENGTH_MAX));
   return [
     change({ nodes: repeat(NODE, lengthOf(LAYOUT_NODES_MAX)) }),
@@ -68,7 +78,7 @@ function listSamples(lengthOf: (limit: number) => number): readonly Sample[] {
     ],
     ["adminResponse", "cas-recovery.list", { isRecovering: true, partitions: 3, forced: 1, waits }],
     ["adminResponse", "layout.status", { ...emptyReport(7), ...lists }],
-    ["adminResponse", "layout.change", { kind: "refused", problem }],
+    ["adminResponse", "layout.change", { kind: "rejected", problem }],
   ];
 }
 

@@ -83,7 +83,7 @@ const PARTITION_FILTER = v.strictObject({ partition: v.optional(COUNT) });
 
 const LAYOUT_CHANGE = v.strictObject({
   baseEpoch: COUNT,
-  goal: v.strictObject({
+  target: v.strictObject({
     replicas: v.pipe(COUNT, v.maxValue(REPLICAS_MAX)),
     strategy: v.picklist(STRATEGIES),
     virtualNodes: orUndefined(v.pipe(COUNT, v.minValue(1), v.maxValue(VIRTUAL_NODES_MAX))),
@@ -156,7 +156,7 @@ const LAYOUT_REPORT = v.object({
 });
 
 const LAYOUT_REJECTION = v.object({
-  kind: v.literal("refused"),
+  kind: v.literal("rejected"),
   problem: v.pipe(v.string(), v.maxLength(PROBLEM_LENGTH_MAX)),
 });
 

@@ -45,7 +45,7 @@ export function recordSpan(node: string, finished: RequestFinished): void {
     "gramme.node": node,
     "gramme.outcome": outcome,
     "gramme.needed": needed,
-    "gramme.sent_on": isForwarded,
+    "gramme.forwarded": isForwarded,
   };
   const endedAt = performance.now();
   const options = { kind: api.SpanKind.SERVER, startTime: endedAt - elapsedMs, attributes };

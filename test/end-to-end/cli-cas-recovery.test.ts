@@ -43,7 +43,7 @@ test("cas-recovery: force requires --yes and keeps the surviving values", async 
     const areWaiting = (): boolean =>
       ["n4", "n5"].every((id) => {
         const { waits = [] } = result.find((node) => node.id === id) ?? {};
-        return waits.length === 1 && waits[0]!.reason === "none";
+        return waits.length === 1 && waits[0]!.reason === "no-state";
       });
     const end = performance.now() + WAITS_WITHIN_MS;
     while (!areWaiting()) {

@@ -42,9 +42,9 @@ test("joining: a node adds itself, serves requests, and is notified of its remov
     assert.deepEqual(await get(cluster.nodes[1]!.host, "a"), BYTES);
     const removeNode = async (): Promise<LayoutCommandResult | { readonly kind: "failed" }> => {
       const layout = cluster.nodes[0]!.host.layout();
-      const goal = targetLayoutOf(layout);
-      const nodes = goal.nodes.filter(({ id }) => id !== nodeId("n4"));
-      const change = { baseEpoch: layout.epoch, goal: { ...goal, nodes } };
+      const target = targetLayoutOf(layout);
+      const nodes = target.nodes.filter(({ id }) => id !== nodeId("n4"));
+      const change = { baseEpoch: layout.epoch, target: { ...target, nodes } };
       return client.admin(nodeId("n1"), "layout.change", change, TIMEOUT_MS);
     };
     const responses = await Promise.all([removeNode(), removeNode()]);
@@ -125,9 +125,9 @@ test("joining: a client that was idle while all members were replaced finds the 
     const isSettled = (): boolean => cluster.nodes[0]!.host.layout().change === undefined;
     await until("the new node owns its partitions", isSettled, 30_000);
     const layout = cluster.nodes[0]!.host.layout();
-    const goal = targetLayoutOf(layout);
-    const nodes = goal.nodes.filter(({ id }) => id === nodeId("n4"));
-    const change = { baseEpoch: layout.epoch, goal: { ...goal, nodes } };
+    const target = targetLayoutOf(layout);
+    const nodes = target.nodes.filter(({ id }) => id === nodeId("n4"));
+    const change = { baseEpoch: layout.epoch, target: { ...target, nodes } };
     const response = await client.admin(undefined, "layout.change", change, TIMEOUT_MS);
     assert.equal(response.kind, "agreed", JSON.stringify(response));
     // The first node must learn the new layout, because it sends the layout to its clients.

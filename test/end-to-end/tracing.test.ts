@@ -37,7 +37,7 @@ test("tracing: the active span propagates to the receiving node and on to the ow
         [parentSpanContext?.traceId, parentSpanContext?.spanId],
         [checkout.traceId, checkout.spanId],
       );
-      return [name, attributes["gramme.node"], attributes["gramme.sent_on"], status.code];
+      return [name, attributes["gramme.node"], attributes["gramme.forwarded"], status.code];
     });
   assert.deepEqual(finished, [
     ["gramme put", owner, false, SpanStatusCode.UNSET],

@@ -16,7 +16,7 @@ test("forced recovery: keeps the third replica's values after two of three lose 
   const { partitions, forced, waits } = sim.node("n2").casRecovery("list")!;
   assert.ok(partitions > 0);
   assert.equal(forced, 0);
-  assert.deepEqual(waits, [{ node: "n3", reason: "none", partitions }]);
+  assert.deepEqual(waits, [{ node: "n3", reason: "no-state", partitions }]);
   for (const node of ["n2", "n3"]) sim.node(node).casRecovery("force");
   awaitRecovery(sim);
   for (const key of KEYS) {
@@ -41,7 +41,7 @@ test("forced recovery: waits for a replica that is down and keeps its values", (
   sim.runFor(20_000);
   // The first replica missed the latest value, and the second lost it.
   const { waits } = sim.node(second!).casRecovery("force")!;
-  assert.ok(waits.some(({ node, reason }) => node === third && reason === "away"));
+  assert.ok(waits.some(({ node, reason }) => node === third && reason === "down"));
   sim.runFor(20_000);
   assert.ok(!sim.node(second!).hasAcceptorState);
   sim.node(third!).restart();

@@ -227,7 +227,7 @@ for (const storage of ["model", "log"] as const) {
     const preferred = collectAfterBackup(sim);
     restoreCopy(sim, preferred);
     sim.runFor(ROUNDS_MS);
-    assert.deepEqual(verdicts(sim), { "give-up": 1 });
+    assert.deepEqual(verdicts(sim), { discard: 1 });
     assert.deepEqual([readsOf(sim, KEY), readsOf(sim, STAYS)], [[], ["v"]]);
     // The other replicas have refilled the node.
     assert.ok(sim.converged);
@@ -258,7 +258,7 @@ test("tombstones: a restored node stays unavailable until its restore check comp
   assert.deepEqual(verdicts(sim), {});
   sim.network.heal();
   sim.runFor(ROUNDS_MS);
-  assert.deepEqual(verdicts(sim), { "give-up": 1 });
+  assert.deepEqual(verdicts(sim), { discard: 1 });
   assert.deepEqual([readsOf(sim, KEY), readsOf(sim, STAYS)], [[], ["v"]]);
 });
 
@@ -288,7 +288,7 @@ test("tombstones: an old backup restored among newer ones discards its rows", ()
   for (const node of sim.nodes) if (node !== preferred) sim.node(node).backUp();
   restoreCopy(sim, ...sim.nodes);
   sim.runFor(ROUNDS_MS);
-  assert.deepEqual([verdicts(sim)["keep"], verdicts(sim)["give-up"]], [4, 1]);
+  assert.deepEqual([verdicts(sim)["keep"], verdicts(sim)["discard"]], [4, 1]);
   assert.deepEqual([readsOf(sim, KEY), readsOf(sim, STAYS)], [[], ["v"]]);
 });
 

@@ -100,8 +100,7 @@ function tableRow({ id, partitions, forced, waits }: CasRecoveryDocument): reado
 }
 
 function formatWait({ node, reason, partitions }: CasRecoveryWait): string {
-  const summary = { away: "down", some: "partial state", none: "no state" }[reason];
-  return `${node} (${summary}, ${partitions} partitions)`;
+  return `${node} (${reason.replace("-", " ")}, ${partitions} partitions)`;
 }
 
 function rejectUnconfirmed(view: CasRecoveryView, isJson: boolean): void {

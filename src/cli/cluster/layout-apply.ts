@@ -67,7 +67,7 @@ export async function applyLayout(
     }
     // Reject an invalid change locally, without submitting it.
     planOrThrow(layout, desired);
-    const change = { baseEpoch, goal: desired };
+    const change = { baseEpoch, target: desired };
     const response = await client.admin(undefined, "layout.change", change, COMMAND_TIMEOUT_MS);
     if (response.kind === "agreed") {
       return watchChange(client, flags, response.epoch, timeoutMs, isApplied);
@@ -206,7 +206,7 @@ function failureOf(
     "check gramme layout 15 seconds after all voters are reachable; repeating the " +
     "command is safe";
   switch (response.kind) {
-    case "refused":
+    case "rejected":
       return new CommandError(EXIT.usage, response.problem);
     case "unavailable": {
       const { needed, got } = response;

@@ -96,7 +96,7 @@ export interface KeyDocument {
   /** Null if the row is unreadable. */
   readonly rowBytes: number | null;
   readonly segment: number;
-  readonly state: "good" | "damaged" | "doubtful";
+  readonly state: "good" | "damaged" | "possibly-stale";
 }
 
 export function storeDocument(store: InspectedStore, keysMax: number | undefined): StoreDocument {
@@ -259,14 +259,14 @@ function keyDocument(
   const segment = index.segmentOf(number);
   const length = index.lengthOf(number);
   const isDamaged = length === DAMAGED_LENGTH;
-  const isDoubtful = segments.isBeforeLoss(segment, index.offsetOf(number));
+  const isPossiblyStale = segments.isBeforeLoss(segment, index.offsetOf(number));
   return {
     bucket: bucketOf(key),
     ...userKeyText(key),
     partition,
     rowBytes: isDamaged ? null : length - RECORD_HEADER_BYTES - key.length,
     segment,
-    state: isDamaged ? "damaged" : isDoubtful ? "doubtful" : "good",
+    state: isDamaged ? "damaged" : isPossiblyStale ? "possibly-stale" : "good",
   };
 }
 

@@ -419,7 +419,7 @@ const ADMIN_FRAMES = [
   [
     "admin-response-utf8",
     "adminResponse",
-    { id: 7, method: "layout.change", json: '{"kind":"refused","problem":"é"}' },
+    { id: 7, method: "layout.change", json: '{"kind":"rejected","problem":"é"}' },
   ],
 ] as const;
 

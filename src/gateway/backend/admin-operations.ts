@@ -64,9 +64,9 @@ export async function callAdmin<Method extends AdminMethod>(
 export function planLayout(node: ServedNode, desired: DesiredLayoutInput | undefined): LayoutPlan {
   const layout = node.layout();
   const { epoch } = layout;
-  const goal = toGoal(layout, desired);
-  const isNoop = matchesTarget(layout, goal);
-  const planned = isNoop ? layout : planChange(layout, goal);
+  const target = toTargetLayout(layout, desired);
+  const isNoop = matchesTarget(layout, target);
+  const planned = isNoop ? layout : planChange(layout, target);
   if ("problem" in planned) throw invalidRequest(planned.problem);
   const report = planReport(layout, planned, () => undefined);
   const { nodes, moved, movedMin, risks } = report;
@@ -81,8 +81,8 @@ export async function applyLayout(
   desired: DesiredLayoutInput | undefined,
   baseEpoch: number,
 ): Promise<CommittedEpoch> {
-  const goal = toGoal(node.layout(), desired);
-  return committedEpoch(await callAdmin(node, "layout.change", { baseEpoch, goal }));
+  const target = toTargetLayout(node.layout(), desired);
+  return committedEpoch(await callAdmin(node, "layout.change", { baseEpoch, target }));
 }
 
 /** Pauses, resumes or reverts the layout change in progress. */
@@ -110,7 +110,7 @@ function toError(response: Exclude<LayoutCommandResult, { kind: "agreed" }>): Gr
   const hint =
     "Check the layout to see whether it was committed, and repeat the request if it was not";
   switch (response.kind) {
-    case "refused":
+    case "rejected":
       return invalidRequest(response.problem);
     case "outdated": {
       const problem = `the layout is now at epoch ${response.epoch}, so the change was not applied`;
@@ -130,8 +130,8 @@ function toError(response: Exclude<LayoutCommandResult, { kind: "agreed" }>): Gr
   }
 }
 
-/** Builds the goal from the input. Omitted member fields keep their current values. */
-function toGoal(layout: Layout, desired: DesiredLayoutInput | undefined): Goal {
+/** Builds the target from the input. Omitted member fields keep their current values. */
+function toTargetLayout(layout: Layout, desired: DesiredLayoutInput | undefined): Goal {
   if (desired === undefined || desired.members.length === 0) {
     throw invalidRequest("desired.members must list every member of the new layout");
   }

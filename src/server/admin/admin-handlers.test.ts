@@ -40,5 +40,5 @@ test("admin handlers: long layout reports and rejection messages are truncated",
   });
   const problem = "é".repeat(PROBLEM_LENGTH_MAX);
   const suspended = createSuspendedAdminHandlers(1, `${problem}é`);
-  assert.deepEqual(await suspended["layout.pause"]({}), { kind: "refused", problem });
+  assert.deepEqual(await suspended["layout.pause"]({}), { kind: "rejected", problem });
 });

@@ -89,19 +89,19 @@ function truncateLayoutReport(report: LayoutReport): LayoutReport {
 }
 
 function rejection(problem: string): LayoutRejection {
-  return { kind: "refused", problem: problem.slice(0, PROBLEM_LENGTH_MAX) };
+  return { kind: "rejected", problem: problem.slice(0, PROBLEM_LENGTH_MAX) };
 }
 
 /** Plans the change from this node's layout and proposes it. Repeating the call is safe. */
 async function changeLayout(
   host: Host,
-  { baseEpoch, goal }: LayoutChangeRequest,
+  { baseEpoch, target }: LayoutChangeRequest,
 ): Promise<LayoutCommandResult> {
   const layout = host.layout();
   const { epoch } = layout;
-  if (matchesTarget(layout, goal)) return { kind: "agreed", epoch };
+  if (matchesTarget(layout, target)) return { kind: "agreed", epoch };
   if (epoch !== baseEpoch) return { kind: "outdated", epoch };
-  const planned = planChange(layout, goal);
+  const planned = planChange(layout, target);
   if ("problem" in planned) return rejection(planned.problem);
   return propose(host, startChange(layout, planned));
 }

@@ -172,13 +172,13 @@ async function requestJoin(
   endpoint: Address,
   layout: Layout,
 ): Promise<string> {
-  const goal = targetLayoutOf(layout);
-  const nodes = [...goal.nodes, localMember(context)];
+  const target = targetLayoutOf(layout);
+  const nodes = [...target.nodes, localMember(context)];
   const { epoch: baseEpoch, clusterId } = layout;
   // Forcing is safe: adding a node reduces neither the replicas of a key nor their zone spread.
   const query = adminQuery("layout.change", {
     baseEpoch,
-    goal: { ...goal, nodes, isForced: true },
+    target: { ...target, nodes, isForced: true },
   });
   if (layout.change !== undefined) {
     return `cluster ${clusterId} has a layout change in progress; this node will join after it`;
@@ -193,7 +193,7 @@ function formatProblem(response: LayoutCommandResult): string {
   switch (response.kind) {
     case "agreed":
       return "";
-    case "refused":
+    case "rejected":
       return response.problem;
     case "unavailable":
       return `${response.needed} voters are required, but only ${response.got} can be reached`;

@@ -29,7 +29,7 @@ export async function runRestoreCheck(
   host: Host,
   storage: NodeStorage,
   members: readonly LayoutNode[],
-): Promise<"keep" | "give-up"> {
+): Promise<"keep" | "discard"> {
   const { settings, address } = context;
   const others = members.map(({ id }) => id).filter((id) => id !== settings.id);
   if (others.length === 0 || storage.settings.trustRestoredData) return "keep";
@@ -54,8 +54,8 @@ export async function runRestoreCheck(
       const found = check.verdict([...result.responses.values()]);
       // The data may be the only copy of some keys, so only an operator may decide to discard it.
       const verdict =
-        found === "give-up" && !storage.settings.discardRestoredData ? "operator" : found;
-      if (verdict === "keep" || verdict === "give-up") return verdict;
+        found === "discard" && !storage.settings.discardRestoredData ? "operator" : found;
+      if (verdict === "keep" || verdict === "discard") return verdict;
       const newReason = formatWaitReason(verdict, check, others, result);
       if (newReason !== reason) {
         host.emit({ kind: "restore-check-waiting", gcEpoch: host.gcEpoch, reason: newReason });
@@ -97,7 +97,7 @@ function disconnectedPeers(members: readonly LayoutNode[], id: NodeId): readonly
 
 /** Explains to the operator why the node is waiting and how to proceed. */
 function formatWaitReason(
-  verdict: Exclude<RestoreVerdict, "keep" | "give-up">,
+  verdict: Exclude<RestoreVerdict, "keep" | "discard">,
   { needed, staleFromGcEpoch }: RestoreCheck,
   others: readonly NodeId[],
   { responses: answers, problem }: GcEpochPollResult,

@@ -3,7 +3,7 @@
  * host polls its peers until `RestoreCheck` decides whether the data is safe to use.
  *
  *     opened ──▶ poll ──responses──▶ keep       mark the data as verified, then start the node
- *                 ▲                  give-up    discard the data, as if the disk were lost
+ *                 ▲                  discard    discard the data, as if the disk were lost
  *                 └── wait           operator   keep polling, then escalate to the operator
  */
 import { type GcEpochReport, RestoreCheck } from "../../core/cluster/identity/restore-check.ts";
@@ -70,7 +70,7 @@ export class SimulatedRestoreCheck {
     this.#failedPolls = verdict === "operator" ? this.#failedPolls + 1 : 0;
     if (verdict !== "wait") deps.count(`restore-check/${verdict}`);
     if (verdict === "keep") this.#markVerified(opened);
-    else if (verdict === "give-up") deps.discardData();
+    else if (verdict === "discard") deps.discardData();
     else if (this.#failedPolls > FAILED_POLLS_MAX) deps.escalate();
     else this.#schedulePoll();
   }

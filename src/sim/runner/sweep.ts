@@ -105,7 +105,7 @@ const RARE_EVENTS: readonly EventName[] = [
   "boot/damaged",
   "boot/superseded",
   "restore-check/keep",
-  "restore-check/give-up",
+  "restore-check/discard",
 ];
 
 /** Faults that only occur in runs with membership changes. */

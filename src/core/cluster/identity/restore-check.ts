@@ -4,7 +4,7 @@
  * value as a write that they missed, and the deleted key would reappear.
  *
  *     unverified boot ─▶ poll GC epochs ─▶ keep      join normally with the rows
- *                           ▲      │    ─▶ give-up   set the rows aside and start empty
+ *                           ▲      │    ─▶ discard   set the rows aside and start empty
  *                           └ wait ┘    ─▶ operator  an operator must decide
  *
  * A tombstone is collected only after all members have durably started two GC epochs since they
@@ -37,7 +37,7 @@ export interface GcEpochReport {
   readonly isVerified: boolean;
 }
 
-export type RestoreVerdict = "keep" | "give-up" | "operator" | "wait";
+export type RestoreVerdict = "keep" | "discard" | "operator" | "wait";
 
 /** The number of GC epochs that start between confirming a tombstone and collecting it. */
 const TOMBSTONE_GC_EPOCHS = 2;
@@ -69,7 +69,7 @@ export class RestoreCheck {
   verdict(reports: readonly GcEpochReport[]): RestoreVerdict {
     const isRecent = reports.every(({ gcEpoch }) => gcEpoch < this.staleFromGcEpoch);
     const verified = reports.filter(({ isVerified }) => isVerified).length;
-    if (verified >= this.needed) return isRecent ? "keep" : "give-up";
+    if (verified >= this.needed) return isRecent ? "keep" : "discard";
     if (reports.length < this.#others) return "wait";
     return isRecent ? "keep" : "operator";
   }

@@ -16,7 +16,7 @@ import type { TargetLayout } from "../../model/ring/desired-layout.ts";
 export interface LayoutChangeRequest {
   /** The epoch that the change was planned against. At any other epoch, nothing is changed. */
   readonly baseEpoch: number;
-  readonly goal: TargetLayout;
+  readonly target: TargetLayout;
 }
 
 /** The reasons why a layout change may be waiting for a node. */
@@ -54,7 +54,7 @@ export interface LayoutReport {
 }
 
 export interface LayoutRejection {
-  readonly kind: "refused";
+  readonly kind: "rejected";
   readonly problem: string;
 }
 

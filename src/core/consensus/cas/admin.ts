@@ -13,11 +13,11 @@ export type CasRecoveryCommand = "list" | "force";
 /**
  * The reasons why recovery waits for an owner:
  *
- *     away   it has not listed its keys yet, because it is down or has only just returned
- *     some   it lost state too, and the registers that it still has may be outdated
- *     none   it lost state too, and has no registers in these partitions
+ *     down            it has not listed its keys yet, because it is down or has only just returned
+ *     partial-state   it lost state too, and the registers that it still has may be outdated
+ *     no-state        it lost state too, and has no registers in these partitions
  */
-export const CAS_RECOVERY_WAIT_REASONS = ["away", "some", "none"] as const;
+export const CAS_RECOVERY_WAIT_REASONS = ["down", "partial-state", "no-state"] as const;
 
 /** An owner that blocks the recovery of some partitions for one reason. */
 export interface CasRecoveryWait {

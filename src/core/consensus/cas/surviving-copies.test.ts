@@ -49,7 +49,7 @@ test("surviving copies: waits until an operator forces recovery", () => {
     [C, INTACT],
   ]);
   assert.equal(copies.survivors(7, OWNERS, all), undefined);
-  const waits = [{ node: B, reason: "none", partitions: 1 }];
+  const waits = [{ node: B, reason: "no-state", partitions: 1 }];
   assert.deepEqual(copies.report(new Set([7])), { partitions: 1, forced: 0, waits });
   copies.force([7]);
   assert.deepEqual(copies.survivors(7, OWNERS, all), new Set([C]));

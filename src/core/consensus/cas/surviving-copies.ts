@@ -70,7 +70,7 @@ export class SurvivingCopies {
     const isStarted = (owner: NodeId): boolean =>
       owner === this.#self && hasStarted && intact.length > 0;
     const others = owners.filter((owner) => !intact.includes(owner) && !isStarted(owner));
-    if (others.some((owner) => this.#waitReason(owner, responses) !== "none")) return undefined;
+    if (others.some((owner) => this.#waitReason(owner, responses) !== "no-state")) return undefined;
     this.#forced.set(partition, true);
     return new Set(intact);
   }
@@ -86,7 +86,7 @@ export class SurvivingCopies {
         if (responses.get(node)?.isIntact === true) continue;
         const reason = this.#waitReason(node, responses);
         // Report this node itself only if its own partial state blocks a forced recovery.
-        if (node === this.#self && reason !== "some") continue;
+        if (node === this.#self && reason !== "partial-state") continue;
         const name = `${node} ${reason}`;
         const partitions = (waits.get(name)?.partitions ?? 0) + 1;
         waits.set(name, { node, reason, partitions });
@@ -103,7 +103,7 @@ export class SurvivingCopies {
   /** Classifies an owner that is not intact. */
   #waitReason(owner: NodeId, responses: ListResponses): CasRecoveryWait["reason"] {
     const last = responses.get(owner);
-    if (last === undefined || !this.#isUp(owner)) return "away";
-    return last.page === 0 && last.keys.length === 0 ? "none" : "some";
+    if (last === undefined || !this.#isUp(owner)) return "down";
+    return last.page === 0 && last.keys.length === 0 ? "no-state" : "partial-state";
   }
 }
