@@ -1,7 +1,9 @@
 /**
- * The tunable values of the core and their defaults. The core does not validate them: the bounds
- * are declared in `server/config/replication-settings.ts`.
+ * The tunable values of the core, with their defaults and bounds. The server derives its settings
+ * from them in `server/config/replication-settings.ts`, and the simulator checks them directly.
  */
+import { REPLICAS_MAX } from "../model/ring/layout.ts";
+
 export interface NodeConfig {
   /** Default number of replicas that must respond to a read (`r`) or store a write (`w`). */
   readonly r: number | "one" | "quorum" | "all";
@@ -82,3 +84,68 @@ export const DEFAULT_CONFIG: NodeConfig = {
   gcIntervalMs: 30_000,
   gcEpochMs: 5_000,
 };
+
+const KIB = 1024;
+const MIB = 1024 * KIB;
+const GIB = 1024 * MIB;
+const MINUTE = 60_000;
+const DAY = 24 * 60 * MINUTE;
+
+type IntegerField = Exclude<keyof NodeConfig, "r" | "w" | "pr" | "pw" | "hedgeRatio">;
+
+/** The inclusive range of each integer field. */
+export const CONFIG_BOUNDS: Readonly<Record<IntegerField, readonly [min: number, max: number]>> = {
+  requestTimeoutMs: [1, 10 * MINUTE],
+  requestTimeoutMsMax: [1, 10 * MINUTE],
+  speculativeReadDelayMs: [1, MINUTE],
+  fallbackDelayMs: [1, MINUTE],
+  inFlightMax: [1, 1_000_000],
+  inFlightBytesMax: [KIB, 16 * GIB],
+  valueBytesMax: [1, 64 * MIB],
+  recordBytesMax: [KIB, 64 * MIB],
+  siblingsMax: [1, 1_000],
+  vectorEntriesMax: [1, 65_536],
+  hintBytesPerTargetMax: [0, 1024 * GIB],
+  hintBytesMax: [0, 1024 * GIB],
+  hintWindowMs: [1_000, 30 * DAY],
+  hintDeliveryDelayMs: [1, 10 * MINUTE],
+  handoffRowsPerSecond: [1, 1_000_000],
+  gcIntervalMs: [10, DAY],
+  gcEpochMs: [10, 10 * MINUTE],
+};
+
+/** Describes the first unknown key or invalid value. Returns undefined if there is none. */
+export function findConfigProblem(config: NodeConfig): string | undefined {
+  for (const [key, value] of Object.entries(config)) {
+    if (!Object.hasOwn(DEFAULT_CONFIG, key)) return `${key} is not a setting`;
+    const expected = unmetExpectation(key as keyof NodeConfig, value);
+    if (expected !== undefined) return `${key} must be ${expected}, got ${String(value)}`;
+  }
+  return config.requestTimeoutMs > config.requestTimeoutMsMax
+    ? "requestTimeoutMs must not exceed requestTimeoutMsMax"
+    : undefined;
+}
+
+/** Returns the allowed values of the field if `value` is not one of them. */
+function unmetExpectation(field: keyof NodeConfig, value: unknown): string | undefined {
+  switch (field) {
+    case "r":
+    case "w":
+    case "pr":
+    case "pw":
+      if (value === "one" || value === "quorum" || value === "all") return undefined;
+      if (isIntegerIn(value, 1, REPLICAS_MAX)) return undefined;
+      return `one, quorum, all, or an integer from 1 to ${REPLICAS_MAX}`;
+    case "hedgeRatio":
+      if (typeof value === "number" && value >= 0 && value <= 1) return undefined;
+      return "a number from 0 to 1";
+    default: {
+      const [min, max] = CONFIG_BOUNDS[field];
+      return isIntegerIn(value, min, max) ? undefined : `an integer from ${min} to ${max}`;
+    }
+  }
+}
+
+function isIntegerIn(value: unknown, min: number, max: number): boolean {
+  return typeof value === "number" && Number.isInteger(value) && value >= min && value <= max;
+}

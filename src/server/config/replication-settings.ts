@@ -1,7 +1,7 @@
 /** The sections `request`, `hints` and `tombstones`. Together they form the core's `NodeConfig`. */
 import * as v from "valibot";
 import { REPLICAS_MAX } from "../../core/model/ring/layout.ts";
-import { DEFAULT_CONFIG, type NodeConfig } from "../../core/protocol/config.ts";
+import { CONFIG_BOUNDS, DEFAULT_CONFIG, type NodeConfig } from "../../core/protocol/config.ts";
 import {
   listSettings,
   section,
@@ -12,13 +12,8 @@ import {
 import { SettingsError } from "./settings-error.ts";
 import {
   consistencyLevel,
-  DAY,
   duration,
-  GIB,
   integer,
-  KIB,
-  MIB,
-  MINUTE,
   RATIO,
   type SettingSchema,
   size,
@@ -148,19 +143,19 @@ const REQUEST = section<RequestSettings>({
     "Number of copies of a write that must be on primary replicas, not fallbacks",
     CLUSTER_WIDE,
   ),
-  timeoutMs: coreSetting(
+  timeoutMs: boundedSetting(
     "requestTimeoutMs",
-    duration(1, 10 * MINUTE),
+    duration,
     "Timeout for requests that do not set their own",
   ),
-  timeoutMsMax: coreSetting(
+  timeoutMsMax: boundedSetting(
     "requestTimeoutMsMax",
-    duration(1, 10 * MINUTE),
+    duration,
     "Longest timeout that a request may set",
   ),
-  speculativeReadDelayMs: coreSetting(
+  speculativeReadDelayMs: boundedSetting(
     "speculativeReadDelayMs",
-    duration(1, MINUTE),
+    duration,
     "Time to wait for the first replicas before a read also queries the others",
   ),
   hedgeRatio: coreSetting(
@@ -168,84 +163,79 @@ const REQUEST = section<RequestSettings>({
     RATIO,
     "Fraction of reads that may query one extra replica early when a replica is slower than normal",
   ),
-  fallbackDelayMs: coreSetting(
+  fallbackDelayMs: boundedSetting(
     "fallbackDelayMs",
-    duration(1, MINUTE),
+    duration,
     "Time to wait for an unresponsive replica before a write goes to a fallback node",
   ),
-  inFlightMax: coreSetting(
+  inFlightMax: boundedSetting(
     "inFlightMax",
-    integer(1, 1_000_000),
+    integer,
     "Maximum number of concurrent requests on a node; further requests fail with OVERLOADED",
   ),
-  inFlightBytesMax: coreSetting(
+  inFlightBytesMax: boundedSetting(
     "inFlightBytesMax",
-    size(KIB, 16 * GIB),
+    size,
     "Maximum total size of the concurrent requests on a node",
   ),
-  valueBytesMax: coreSetting(
-    "valueBytesMax",
-    size(1, 64 * MIB),
-    "Maximum size of one value",
-    CLUSTER_WIDE,
-  ),
-  recordBytesMax: coreSetting(
+  valueBytesMax: boundedSetting("valueBytesMax", size, "Maximum size of one value", CLUSTER_WIDE),
+  recordBytesMax: boundedSetting(
     "recordBytesMax",
-    size(KIB, 64 * MIB),
+    size,
     "Maximum total size of a key's siblings after a put",
     CLUSTER_WIDE,
   ),
-  siblingsMax: coreSetting(
+  siblingsMax: boundedSetting(
     "siblingsMax",
-    integer(1, 1_000),
+    integer,
     "Maximum number of siblings of a key after a put",
     CLUSTER_WIDE,
   ),
-  vectorEntriesMax: coreSetting(
+  vectorEntriesMax: boundedSetting(
     "vectorEntriesMax",
-    integer(1, 65_536),
+    integer,
     "Maximum number of entries in the context that a client sends",
     CLUSTER_WIDE,
   ),
 });
 
 const HINTS = section<HintSettings>({
-  bytesPerTargetMax: coreSetting(
+  bytesPerTargetMax: boundedSetting(
     "hintBytesPerTargetMax",
-    size(0, 1024 * GIB),
+    size,
     "Maximum size of the hints stored for one unavailable replica",
   ),
-  bytesMax: coreSetting(
+  bytesMax: boundedSetting(
     "hintBytesMax",
-    size(0, 1024 * GIB),
+    size,
     "Maximum total size of the hints stored on a node",
   ),
-  windowMs: coreSetting(
+  windowMs: boundedSetting(
     "hintWindowMs",
-    duration(1_000, 30 * DAY),
+    duration,
     "Stop storing hints for a replica that has been down this long; anti-entropy repairs it",
   ),
-  deliveryDelayMs: coreSetting(
+  deliveryDelayMs: boundedSetting(
     "hintDeliveryDelayMs",
-    duration(1, 10 * MINUTE),
+    duration,
     "Delay between a replica reconnecting and the start of hint delivery",
   ),
-  rowsPerSecond: coreSetting(
+  rowsPerSecond: boundedSetting(
     "handoffRowsPerSecond",
-    integer(1, 1_000_000),
+    integer,
     "Maximum number of hints delivered to one replica per second",
   ),
 });
 
 const TOMBSTONES = section<TombstoneSettings>({
-  gcIntervalMs: coreSetting(
+  gcIntervalMs: boundedSetting(
     "gcIntervalMs",
-    duration(10, DAY),
+    duration,
     "Interval between checks for tombstones that can be collected",
   ),
-  gcEpochMs: coreSetting(
+  gcEpochMs: boundedSetting(
     "gcEpochMs",
-    duration(10, 10 * MINUTE),
+    duration,
     "Minimum length of a GC epoch; collecting a tombstone takes two epochs",
   ),
 });
@@ -278,4 +268,14 @@ function coreSetting<Field extends keyof NodeConfig>(
   details?: SettingDetails,
 ): SettingSchema<NodeConfig[Field]> {
   return setting(type, DEFAULT_CONFIG[configField], description, { configField, ...details });
+}
+
+/** Declares an integer setting of the core, with the bounds that the simulator also enforces. */
+function boundedSetting(
+  configField: keyof typeof CONFIG_BOUNDS,
+  type: (min: number, max: number) => SettingSchema<number>,
+  description: string,
+  details?: SettingDetails,
+): SettingSchema<number> {
+  return coreSetting(configField, type(...CONFIG_BOUNDS[configField]), description, details);
 }

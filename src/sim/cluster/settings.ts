@@ -17,7 +17,7 @@ import { type NodeId, nodeId } from "../../core/model/ring/node-id.ts";
 import { planLayout } from "../../core/model/ring/placement.ts";
 import { PARTITION_COUNT_MIN } from "../../core/model/ring/slot.ts";
 import { createStrategy, type StrategyName } from "../../core/model/ring/strategies.ts";
-import { type NodeConfig, DEFAULT_CONFIG } from "../../core/protocol/config.ts";
+import { type NodeConfig, DEFAULT_CONFIG, findConfigProblem } from "../../core/protocol/config.ts";
 import {
   type TombstoneGcConfig,
   DEFAULT_TOMBSTONE_GC_CONFIG,
@@ -93,7 +93,7 @@ export interface SimulationOptions extends Partial<
 > {
   /** The seed of all randomness in the run. */
   readonly seed: number;
-  /** Overrides the replication settings of every node. */
+  /** Overrides the replication settings of every node. Unknown keys and invalid values throw. */
   readonly config?: Partial<NodeConfig>;
   /** Overrides the settings of tombstone GC. */
   readonly tombstoneGc?: Partial<TombstoneGcConfig>;
@@ -123,6 +123,8 @@ const TINY_LOG: LogSizes = {
 
 export function resolveSettings(options: SimulationOptions): SimulationSettings {
   const config = { ...DEFAULT_CONFIG, ...options.config };
+  const problem = findConfigProblem(config);
+  assert(problem === undefined, "invalid config: {}", problem);
   const nodes = options.nodes ?? 5;
   assert(nodes >= 1 && nodes <= 100, "a simulation has 1 to 100 nodes, got {}", nodes);
   return {

@@ -379,3 +379,17 @@ test("simulation: a node stops after a failed sync and the supervisor restarts i
   sim.runFor(1_000);
   assert.ok(sim.areAllUp);
 });
+
+test("simulation: rejects unknown keys and invalid values in config", () => {
+  for (const [config, message] of [
+    [{ siblingMax: 3 }, /siblingMax is not a setting/],
+    [{ siblingsMax: 0 }, /siblingsMax must be an integer from 1 to 1000, got 0/],
+    [{ inFlightMax: 1.5 }, /inFlightMax must be an integer/],
+    [{ w: "most" }, /w must be one, quorum, all/],
+    [{ hedgeRatio: 2 }, /hedgeRatio must be a number from 0 to 1/],
+    [{ requestTimeoutMsMax: 10 }, /requestTimeoutMs must not exceed requestTimeoutMsMax/],
+  ] as const) {
+    assert.throws(() => cluster({ config: config as never }), message);
+  }
+  assert.equal(cluster({ config: { hintBytesMax: 0 } }).config.hintBytesMax, 0);
+});
