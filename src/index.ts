@@ -14,7 +14,13 @@
  * ```
  */
 export { open } from "./open.ts";
-export type { ClusterOptions, MemoryOptions, NodeOptions, OpenOptions } from "./open.ts";
+export type {
+  ClusterOptions,
+  DataDirOptions,
+  MemoryOptions,
+  NodeOptions,
+  OpenOptions,
+} from "./open.ts";
 export { openOverlay } from "./open.ts";
 export type { OverlayOptions } from "./open.ts";
 export type { OverlaySettings } from "./overlay/overlay-settings.ts";

@@ -9,6 +9,7 @@ import type { Backend } from "./client/request/backend.ts";
 import { GrammeError } from "./client/request/gramme-error.ts";
 import { MemberRows } from "./client/remote/member-rows.ts";
 import { type GatewaySettings, gatewayTls } from "./gateway/backend/gateway-settings.ts";
+import { announceListener } from "./gateway/backend/listening.ts";
 import type { HttpGateway } from "./gateway/http/http-gateway.ts";
 import type { RespSettings } from "./gateway/redis/resp-settings.ts";
 import { AnnouncedMember } from "./overlay/announced-member.ts";
@@ -43,7 +44,7 @@ export interface MemoryOptions extends ReplicationOptions {
 }
 
 /** Options for a single durable node in this process, without sockets. */
-export interface DirOptions extends StorageOptions, ReplicationOptions {
+export interface DataDirOptions extends StorageOptions, ReplicationOptions {
   /** The directory that holds the data. Only one store can use it at a time. */
   readonly dataDir: string;
   /** Receives every event of the node. It should only record them and must not call the store. */
@@ -83,7 +84,7 @@ export interface ClusterOptions extends Partial<RemoteOptions> {
 /** The options of {@link open}. Set exactly one of `memory`, `dataDir`, `node` and `cluster`. */
 export type OpenOptions =
   | (MemoryOptions & { readonly dataDir?: never; readonly node?: never; readonly cluster?: never })
-  | (DirOptions & { readonly memory?: never; readonly node?: never; readonly cluster?: never })
+  | (DataDirOptions & { readonly memory?: never; readonly node?: never; readonly cluster?: never })
   | (NodeOptions & { readonly memory?: never; readonly dataDir?: never; readonly cluster?: never })
   | (ClusterOptions & { readonly memory?: never; readonly dataDir?: never; readonly node?: never });
 
@@ -139,7 +140,7 @@ export async function open(options: OpenOptions): Promise<Store> {
   return options.dataDir === undefined ? openMemory(options) : openDir(options);
 }
 
-function openDir(options: DirOptions): Promise<Store> {
+function openDir(options: DataDirOptions): Promise<Store> {
   const { dataDir, request = {}, hints = {}, tombstones = {}, onEvent, ...storage } = options;
   return openStandalone({
     dataDir,
@@ -197,6 +198,7 @@ async function openNode(options: NodeOptions): Promise<Store> {
       ...(signal && { signal }),
     });
     http?.serve(running);
+    if (http !== undefined) announceListener(running, "http", http.address);
     if (connectTimeoutMs > 0) await running.connected(connectTimeoutMs);
     const inner = overlay === undefined ? running.host : await announceOnOverlay(running, overlay);
     const served = redis === undefined ? inner : await withRedis(running, inner, redis);

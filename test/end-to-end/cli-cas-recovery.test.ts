@@ -57,7 +57,7 @@ test("cas-recovery: force requires --yes and keeps the surviving values", async 
 
     const refused = await gramme(["cas-recovery", "force", ...at]);
     assert.equal(refused.code, 2);
-    assert.match(refused.stdout, /^n4 .* n5 \(no state, \d+ partitions\)/m);
+    assert.match(refused.stdout, /^n4 .* n5 \(no state, \d+ partitions?\)/m);
     assert.match(refused.stderr, /nothing was changed/);
     assert.ok((await nodes()).every(({ forced }) => forced === 0));
 

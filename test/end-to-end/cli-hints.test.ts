@@ -153,7 +153,7 @@ test("hints: deliver skips the delivery delay and reports unreachable targets", 
     assert.equal(away.code, 3, away.stderr);
     const { remaining, delivered } = JSON.parse(away.stdout) as Record<string, number>;
     assert.ok(remaining! >= KEYS && delivered === 0, away.stdout);
-    assert.match(away.stderr, /n2 is unreachable: \d+ hints will be delivered/);
+    assert.match(away.stderr, /n2 is unreachable: \d+ hints? will be delivered/);
 
     again = await startAgain(dev, "n2");
     await hintsBecome(dev, ({ nodes }) =>
@@ -161,7 +161,7 @@ test("hints: deliver skips the delivery delay and reports unreachable targets", 
     );
     const other = await dev.run(["hints", "deliver", "--target", "n1"]);
     assert.deepEqual(
-      [other.code, /^delivered \d+ hints .*, 0 remaining$/m.test(other.stdout)],
+      [other.code, /^delivered \d+ hints? .*, 0 remaining$/m.test(other.stdout)],
       [0, true],
     );
     assert.ok(keysForN2(await hintsOf(dev)) >= KEYS, "the hints for n2 are not delivered");
@@ -217,7 +217,7 @@ test("hints: drop requires a known target and --yes, and discards that target's 
     );
     const unsure = await dev.run(["hints", "drop", "--target", "n2"]);
     assert.equal(unsure.code, 2);
-    assert.match(unsure.stdout, /^n0 stores hints for n2: \d+ keys, .*\nn1 stores hints for n2: /);
+    assert.match(unsure.stdout, /^n0 stores hints for n2: \d+ keys?, .*\nn1 stores hints for n2: /);
     assert.match(unsure.stderr, new RegExp(`${keys} hints .* nothing was changed.*\n.*--yes`));
     assert.equal(keysForN2(await hintsOf(dev)), keys);
 

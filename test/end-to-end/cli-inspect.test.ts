@@ -234,7 +234,7 @@ test("inspect: reports corruption in the text output and the exit code", async (
   corrupt(segmentPath(dir, 2), HEAD_BYTES + RECORD_BYTES - 1);
   const damaged = await gramme(["inspect", dir, "--keys"]);
   assert.equal(damaged.code, 6);
-  assert.match(damaged.stdout, /damaged: the rows of 1 keys cannot be read/);
+  assert.match(damaged.stdout, /damaged: the rows of 1 key cannot be read/);
   assert.match(damaged.stdout, /b\/"key \d+" +- +2 +damaged/);
 });
 

@@ -87,7 +87,7 @@ test("stop: notifies systemd, and exits with an error after the shutdown timeout
 
 test("start: listening on all interfaces without TLS requires --allow-insecure", async () => {
   const args = ["--listen", `0.0.0.0:${port}`, "--advertise", at(port)];
-  await assert.rejects(start(args), /ended with 2/);
+  await assert.rejects(start(args), /exited with 2/);
   await (await start([...args, "--allow-insecure"])).stop();
 });
 
@@ -120,7 +120,11 @@ test("bench: loads every gateway at a fixed rate, and top shows the load", async
   await top.stop();
   const { nodes } = await grammeJson(["status", "--node", at(port)]);
   const [{ listeners }] = nodes as [{ readonly listeners: object }];
-  assert.deepEqual(listeners, { redis: at(GATEWAYS.redis) });
+  assert.deepEqual(listeners, {
+    http: at(GATEWAYS.http),
+    grpc: at(GATEWAYS.grpc),
+    redis: at(GATEWAYS.redis),
+  });
   assert.match(top.stdout, /"writesPerSecond":[1-9]\d*,"failedPerSecond":[1-9]/);
   const once = await gramme(["top", "--node", at(port), "--timeout", "5000", "--count", "1"]);
   assert.match(once.stdout, /^NODE +READS.*\nn0 +0 +0 +0 +- +- +0 +\d+ % +[\d.]+ MB +20 +0\n\n$/);

@@ -137,6 +137,6 @@ test("cli: settings passed with --set take effect", async () => {
   ]);
   const large = await gramme(["put", "key", "eleven bytes", "--node", at(port)]);
   assert.equal(large.code, 2);
-  assert.match(large.stderr, /VALUE_TOO_LARGE.*needed 12, got 10|VALUE_TOO_LARGE.*10/);
+  assert.match(large.stderr, /VALUE_TOO_LARGE.*needed 10, got 12/);
   assert.equal(await node.stop(), 0);
 });

@@ -51,7 +51,7 @@ test("tls: the commands of docs/how-to/secure-a-cluster.md work as described", a
     assert.match(status.stderr, /n0 has a certificate that expires at 20.*: renew it/);
     const plain = await gramme(["get", "greeting", "--node", at(port)]);
     assert.equal(plain.code, 3);
-    assert.match(plain.stderr, /NOT_SECURE/);
+    assert.match(plain.stderr, /NOT_SECURE.*--tls-ca/s);
   } finally {
     await node?.stop();
     rmSync(root, { recursive: true });

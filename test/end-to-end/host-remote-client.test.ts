@@ -279,7 +279,8 @@ test("remote client: excess or oversized requests are rejected locally and async
   ]);
   const key = keyOf("test", "a");
   const large = await done(client, { operation: "put", key, value: new Uint8Array(1_001) });
-  assert.equal(large.kind === "failed" && large.code, "VALUE_TOO_LARGE");
+  assert.ok(large.kind === "failed");
+  assert.deepEqual([large.code, large.needed, large.got], ["VALUE_TOO_LARGE", 1_000, 1_001]);
   const odd = await done(client, { operation: "get", key, r: -1 });
   assert.equal(odd.kind === "failed" && odd.code, "INVALID_REQUEST");
   await client.close();

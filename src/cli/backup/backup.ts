@@ -9,7 +9,14 @@ import { VERSION } from "../../server/version.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { EXIT } from "../shared/exit-codes.ts";
 import { adminFlags, addExamples, type AdminFlags } from "../shared/flags.ts";
-import { print, printJson, printStderr, formatBytes, formatDuration } from "../shared/output.ts";
+import {
+  formatCount,
+  print,
+  printJson,
+  printStderr,
+  formatBytes,
+  formatDuration,
+} from "../shared/output.ts";
 import { BackupWriter } from "./archive/backup-writer.ts";
 import { type BackedUpNode, missingRegisters, type Manifest } from "./archive/manifest.ts";
 import { takeBackup } from "./archive/take-backup.ts";
@@ -141,7 +148,8 @@ function summarize(manifest: Manifest): Summary {
 
 function printSummary(dir: string, manifest: Manifest, elapsedMs: number): void {
   const { keys, registers, bytes, partitions, missing } = summarize(manifest);
-  const totals = `${keys} keys, ${formatRegisterCount(registers)}${formatBytes(bytes)}`;
+  const size = `${formatRegisterCount(registers)}${formatBytes(bytes)}`;
+  const totals = `${formatCount(keys, "key")}, ${size}`;
   const coverage = `${partitions - missing.length} of ${partitions} partitions`;
   const label = manifest.complete ? "backup" : "partial backup";
   print(`${label} of cluster ${manifest.cluster.id} in ${dir}: ${totals} in ${coverage}`);
@@ -150,7 +158,7 @@ function printSummary(dir: string, manifest: Manifest, elapsedMs: number): void 
 
 /** Omits a count of zero, because most clusters have no `cas` buckets. */
 function formatRegisterCount(count: number): string {
-  return count === 0 ? "" : `${count} cas keys, `;
+  return count === 0 ? "" : `${formatCount(count, "cas key")}, `;
 }
 
 function warn(manifest: Manifest): void {

@@ -9,6 +9,7 @@ import { EXIT } from "../shared/exit-codes.ts";
 import { adminFlags, addExamples, type AdminFlags } from "../shared/flags.ts";
 import {
   colorize,
+  formatCount,
   print,
   printJson,
   printStderr,
@@ -123,17 +124,19 @@ function toDocument(
 
 function printReport(clusterId: string, report: RestoreReport, elapsedMs: number): void {
   const { backup, records, byReplicaCount, replicas } = report;
-  const keys = `${records} keys (${backup.tombstones} deleted), ${formatBytes(backup.bytes)}`;
+  const keys =
+    `${formatCount(records, "key")} (${backup.tombstones} deleted), ` +
+    `${formatBytes(backup.bytes)}`;
   print(`restored into cluster ${clusterId}: ${keys} in ${formatDuration(elapsedMs)}`);
   for (let count = replicas; count >= 0; count--) {
     if (byReplicaCount[count]! > 0) {
-      print(`  ${byReplicaCount[count]} stored on ${count} of ${replicas} replicas`);
+      print(`  ${byReplicaCount[count]} stored on ${count} of ${formatCount(replicas, "replica")}`);
     }
   }
   if (backup.registers === 0) return;
   const { created, unchanged, skipped } = report.registers;
   const others = `${unchanged} unchanged, ${skipped.count} skipped`;
-  print(`  ${backup.registers} cas keys: ${created} created, ${others}`);
+  print(`  ${formatCount(backup.registers, "cas key")}: ${created} created, ${others}`);
 }
 
 function warn({ backup, records, byReplicaCount, replicas, ...report }: RestoreReport): void {
@@ -155,7 +158,8 @@ function warn({ backup, records, byReplicaCount, replicas, ...report }: RestoreR
     );
   } else {
     printStderr(
-      `${warning} ${belowQuorum} keys reached fewer than ${quorum} of ${replicas} replicas`,
+      `${warning} ${formatCount(belowQuorum, "key")} reached fewer than ` +
+        `${quorum} of ${formatCount(replicas, "replica")}`,
     );
   }
   printStderr("run the restore again when all nodes are up; repeating it is safe");
@@ -180,7 +184,7 @@ function warnAboutRegisters({ backup, registers }: RestoreReport, clusterId: str
   if (skipped.count > LISTED_MAX) printStderr("  and more: --json lists up to 1000");
   for (const [code, count] of failures) {
     printStderr(
-      `${count} cas keys may not be restored (${code}): retry when a majority of ` +
+      `${formatCount(count, "cas key")} may not be restored (${code}): retry when a majority of ` +
         "replicas is up",
     );
   }

@@ -2,7 +2,14 @@
 import type { Command } from "commander";
 import { EXIT } from "../shared/exit-codes.ts";
 import { addExamples, jsonFlag } from "../shared/flags.ts";
-import { colorize, print, printJson, printStderr, formatBytes } from "../shared/output.ts";
+import {
+  colorize,
+  formatCount,
+  print,
+  printJson,
+  printStderr,
+  formatBytes,
+} from "../shared/output.ts";
 import { verifyBackup, type VerifiedBackup } from "./archive/verify-backup.ts";
 import { missingRegisters } from "./archive/manifest.ts";
 import { withBackupErrors, ByteProgress } from "./reporting.ts";
@@ -62,12 +69,15 @@ function toDocument(dir: string, verified: VerifiedBackup): object {
 function printVerification(dir: string, verified: VerifiedBackup): void {
   const { manifest, tombstones, registers, bytes, damage, missing } = verified;
   const { cluster, startedAt, damaged } = manifest;
-  const registerCount = registers === 0 ? "" : `${registers} cas keys, `;
+  const registerCount = registers === 0 ? "" : `${formatCount(registers, "cas key")}, `;
   const size = `${registerCount}${formatBytes(bytes)}`;
-  const keys = `${countKeys(verified)} keys (${tombstones} deleted), ${size}`;
+  const keys = `${formatCount(countKeys(verified), "key")} (${tombstones} deleted), ${size}`;
   const incomplete = missingRegisters(manifest);
   print(`backup ${manifest.id} of cluster ${colorize("bold", cluster.id)}, started ${startedAt}`);
-  print(`${keys}, ${cluster.partitions} partitions, ${manifest.files.length} files`);
+  print(
+    `${keys}, ${formatCount(cluster.partitions, "partition")}, ` +
+      `${formatCount(manifest.files.length, "file")}`,
+  );
   if (missing.length > 0) print(`partial: missing partitions ${missing.join(" ")}`);
   if (incomplete.length > 0) print(`partial: missing cas keys in ${incomplete.join(" ")}`);
   if (damaged.count > 0) print(`${damaged.count} rows were unreadable during the backup`);

@@ -22,7 +22,7 @@ import {
   type ClusterFlags,
   tlsOf,
 } from "../shared/flags.ts";
-import { print, printJson, printStderr, formatTable } from "../shared/output.ts";
+import { formatCount, print, printJson, printStderr, formatTable } from "../shared/output.ts";
 import { Progress } from "../shared/progress.ts";
 import { waitForStopSignal } from "../shared/stop-signal.ts";
 import { preload, runLoad, type LoadOperation, type LoadPlan, type LoadResult } from "./load.ts";
@@ -119,7 +119,10 @@ async function bench(flags: BenchFlags): Promise<void> {
     w,
   });
   if (!flags.json) {
-    printStderr(`preloading ${keys} keys, then running ${operation} for ${warmUp + seconds} s`);
+    printStderr(
+      `preloading ${formatCount(keys, "key")}, ` +
+        `then running ${operation} for ${warmUp + seconds} s`,
+    );
   }
   await preload(target, plan);
   const progress = new Progress(Math.ceil(warmUp + seconds), "seconds");

@@ -9,7 +9,14 @@ import type { CasRecoveryWait } from "../../core/consensus/cas/admin.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { adminFlags, addExamples, type AdminFlags } from "../shared/flags.ts";
-import { colorize, print, printJson, printStderr, formatTable } from "../shared/output.ts";
+import {
+  colorize,
+  formatCount,
+  print,
+  printJson,
+  printStderr,
+  formatTable,
+} from "../shared/output.ts";
 import { addDefaultSubcommand, addSubcommand } from "../shared/subcommands.ts";
 import { CasRecoveryView, type CasRecoveryDocument } from "./cas-recovery-view.ts";
 
@@ -100,14 +107,14 @@ function tableRow({ id, partitions, forced, waits }: CasRecoveryDocument): reado
 }
 
 function formatWait({ node, reason, partitions }: CasRecoveryWait): string {
-  return `${node} (${reason.replace("-", " ")}, ${partitions} partitions)`;
+  return `${node} (${reason.replace("-", " ")}, ${formatCount(partitions, "partition")})`;
 }
 
 function rejectUnconfirmed(view: CasRecoveryView, isJson: boolean): void {
   if (!isJson) printRecovery(view);
   throw new CommandError(
     EXIT.usage,
-    `this would recover ${view.partitions} partitions from the surviving replicas ` +
+    `this would recover ${formatCount(view.partitions, "partition")} from the surviving replicas ` +
       "only; nothing was changed",
     "writes that existed only on the lost disks will be gone: values may be older, " +
       "deleted keys may reappear, and two clients may hold the same lock; add --yes to " +
@@ -135,7 +142,10 @@ async function forceRecovery(
   if (!isDone) process.exitCode = EXIT.unavailable;
   if (json) return printJson({ ...view.document, remaining: view.partitions });
   if (isDone) {
-    return print(`recovered the cas state of ${partitions} partitions; all nodes are voting again`);
+    return print(
+      `recovered the cas state of ${formatCount(partitions, "partition")}; ` +
+        "all nodes are voting again",
+    );
   }
   printRecovery(view);
   printStderr("recovery still waits for replicas that are down or have part of the state");

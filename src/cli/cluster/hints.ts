@@ -7,6 +7,7 @@ import { withCluster } from "../shared/cluster.ts";
 import { EXIT, CommandError } from "../shared/exit-codes.ts";
 import { adminFlags, addExamples, type AdminFlags } from "../shared/flags.ts";
 import {
+  formatCount,
   print,
   printJson,
   printStderr,
@@ -93,7 +94,7 @@ function printHints(view: HintsView): void {
   const summary =
     keys === 0
       ? "no hints"
-      : `${keys} hints, ${formatBytes(bytes)}, for ${targets} ${targets === 1 ? "node" : "nodes"}`;
+      : `${formatCount(keys, "hint")}, ${formatBytes(bytes)}, for ${formatCount(targets, "node")}`;
   print(`cluster ${colorize("bold", clusterId)}, epoch ${epoch}: ${summary}`);
   if (view.backlogs.length > 0) {
     const right = ["KEYS", "BYTES", "RATE"];
@@ -137,13 +138,13 @@ function rejectUnconfirmed(view: HintsView, target: NodeId, isJson: boolean): vo
   const { keys, bytes } = totalsOf(view.forTarget(target));
   if (!isJson) {
     for (const backlog of view.forTarget(target)) {
-      const summary = `${backlog.keys} keys, ${formatBytes(backlog.bytes)}`;
+      const summary = `${formatCount(backlog.keys, "key")}, ${formatBytes(backlog.bytes)}`;
       print(`${backlog.holder} stores hints for ${target}: ${summary}`);
     }
     view.warnUnreachable(target);
   }
   const size = formatBytes(bytes);
-  const summary = `this would drop ${keys} hints (${size}) for ${target}`;
+  const summary = `this would drop ${formatCount(keys, "hint")} (${size}) for ${target}`;
   throw new CommandError(
     EXIT.usage,
     `${summary}; nothing was changed`,
@@ -170,10 +171,12 @@ function printDropResult(first: HintsView, last: HintsView, target: NodeId, isJs
   const remaining = totalsOf(last.forTarget(target)).keys;
   if (first.unreachable(target).length > 0) process.exitCode = EXIT.unavailable;
   if (isJson) printJson({ target, keys, bytes, remaining, ...last.document });
-  else print(`dropped ${keys} hints (${formatBytes(bytes)}) for ${target}`);
+  else print(`dropped ${formatCount(keys, "hint")} (${formatBytes(bytes)}) for ${target}`);
   first.warnUnreachable(target);
   if (remaining > 0) {
-    printStderr(`${remaining} hints remain: they are from later writes, or a disk is full`);
+    printStderr(
+      `${formatCount(remaining, "hint")} left: later writes added more, or a disk is full`,
+    );
   }
 }
 
@@ -210,7 +213,10 @@ async function deliverHints(
   if (remaining > 0 && !isStopped()) process.exitCode = EXIT.unavailable;
   if (flags.json) printJson({ ...last.document, delivered, remaining, elapsedMs });
   else {
-    print(`delivered ${delivered} hints in ${formatDuration(elapsedMs)}, ${remaining} remaining`);
+    print(
+      `delivered ${formatCount(delivered, "hint")} in ${formatDuration(elapsedMs)}, ` +
+        `${remaining} remaining`,
+    );
   }
   last.warnUnreachable(target);
   if (pending > 0) {
@@ -218,7 +224,9 @@ async function deliverHints(
     return printStderr(`${prefix}delivery continues in the background`);
   }
   for (const [node, keys] of pendingByTarget(last, target)) {
-    printStderr(`${node} is unreachable: ${keys} hints will be delivered when it returns`);
+    printStderr(
+      `${node} is unreachable: ${formatCount(keys, "hint")} will be delivered when it returns`,
+    );
   }
 }
 

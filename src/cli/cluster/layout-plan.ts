@@ -15,6 +15,7 @@ import { planReport, type PlanReport } from "../../core/model/ring/plan-report.t
 import type { NodeStatus } from "../../core/node/status.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import {
+  formatCount,
   print,
   printJson,
   printStderr,
@@ -87,7 +88,7 @@ function printReport(report: PlanReport, estimate: MoveEstimate): void {
   print("");
   const { moved, movedMin, movedBytes, maxOverMeanBefore, maxOverMeanAfter } = report;
   print(
-    `moves     ${moved} partitions, ${formatBytes(movedBytes)} (minimum possible: ` +
+    `moves     ${formatCount(moved, "partition")}, ${formatBytes(movedBytes)} (minimum possible: ` +
       `${movedMin})`,
   );
   const { etaMs, bytesPerSecond, isMeasured } = estimate;

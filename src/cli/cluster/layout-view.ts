@@ -19,7 +19,14 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { resolveStrategy } from "../../core/model/ring/strategies.ts";
 import { unavailable } from "../../core/retry/call-outcome.ts";
-import { colorize, print, printJson, printStderr, formatTable } from "../shared/output.ts";
+import {
+  colorize,
+  formatCount,
+  print,
+  printJson,
+  printStderr,
+  formatTable,
+} from "../shared/output.ts";
 
 const LAYOUT_TIMEOUT_MS = 1_000;
 const POLL_INTERVAL_MS = 10;
@@ -120,7 +127,7 @@ export function formatChange(layout: Layout): string {
   const leaving = change?.leaving ?? [];
   const members = nodes.length - leaving.length;
   const phase = change?.isPaused === true ? "paused while changing" : "changing";
-  const end = `${phase} to ${members} ${members === 1 ? "node" : "nodes"}`;
+  const end = `${phase} to ${formatCount(members, "node")}`;
   const remaining = remainingPartitions(layout);
   const out = leaving.length === 0 ? "" : `, removing ${leaving.join(", ")}`;
   if (remaining === 0) return `${end}${out}: all partitions are in place`;
@@ -128,7 +135,7 @@ export function formatChange(layout: Layout): string {
 }
 
 function formatWait({ node, reason, partitions }: LayoutWait): string {
-  const count = `${partitions} ${partitions === 1 ? "partition" : "partitions"}`;
+  const count = formatCount(partitions, "partition");
   switch (reason) {
     case "down":
       return `${node} is unreachable, which blocks ${count}`;
@@ -157,8 +164,9 @@ export async function printLayout(
   const { layout } = view;
   const { clusterId, epoch, replicas, partitionCount, strategy, nodes, change } = layout;
   print(
-    `cluster ${colorize("bold", clusterId)}, epoch ${epoch}: ${nodes.length} nodes, ` +
-      `${replicas} replicas, ${partitionCount} partitions (${strategy})`,
+    `cluster ${colorize("bold", clusterId)}, epoch ${epoch}: ` +
+      `${formatCount(nodes.length, "node")}, ${formatCount(replicas, "replica")}, ` +
+      `${formatCount(partitionCount, "partition")} (${strategy})`,
   );
   print("");
   print(membersTable(view));

@@ -12,6 +12,7 @@ import type { PairCounts, RepairReport } from "../../core/replication/anti-entro
 import { pendingPairCount } from "../../core/replication/anti-entropy/admin.ts";
 import type { LayoutNode } from "../../core/model/ring/layout.ts";
 import { Progress } from "../shared/progress.ts";
+import { formatCount } from "../shared/output.ts";
 
 export interface RepairWatchOptions {
   readonly nodes: readonly LayoutNode[];
@@ -101,7 +102,7 @@ export class RepairRun {
   }
 
   get #extra(): string {
-    return `${this.keysMoved} keys transferred`;
+    return `${formatCount(this.keysMoved, "key")} transferred`;
   }
 
   get #isEnded(): boolean {

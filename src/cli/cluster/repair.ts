@@ -11,7 +11,7 @@ import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT, type ExitCode } from "../shared/exit-codes.ts";
 import { adminFlags, addExamples, integerIn, type AdminFlags } from "../shared/flags.ts";
-import { print, printJson, printStderr, formatDuration } from "../shared/output.ts";
+import { formatCount, print, printJson, printStderr, formatDuration } from "../shared/output.ts";
 import { listPairs, type NodePair, pairDocument } from "./repair-view.ts";
 import { RepairRun } from "./repair-watch.ts";
 import { waitForStopSignal } from "../shared/stop-signal.ts";
@@ -139,7 +139,7 @@ function toDocument(
 function formatSummary(run: RepairRun, elapsedMs: number, isWatched: boolean): string {
   const { requested, remaining, keysMoved, keysUnchanged } = run;
   if (!isWatched) return `started repairing ${requested} pairs in the background`;
-  const keys = `${keysMoved} keys transferred, ${keysUnchanged} of them unchanged`;
+  const keys = `${formatCount(keysMoved, "key")} transferred, ${keysUnchanged} of them unchanged`;
   const proven = `${requested - remaining} of ${requested} pairs verified in sync`;
   return `${proven} after ${formatDuration(elapsedMs)}: ${keys}`;
 }

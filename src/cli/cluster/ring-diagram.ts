@@ -9,7 +9,7 @@
  */
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import { colorize, type TextStyle } from "../shared/output.ts";
+import { colorize, formatCount, type TextStyle } from "../shared/output.ts";
 
 const LETTERS = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789";
 const COLORS: readonly TextStyle[] = [
@@ -44,7 +44,9 @@ export function renderRing(layout: Layout, marked: number | undefined): string {
     lines.push(`${" ".repeat("slot   ".length + SLOT_WIDTH + column)}^`);
   }
   if (each > 1) {
-    lines.push(`one letter per ${each} partitions, showing the coordinator of the first`);
+    lines.push(
+      `one letter per ${formatCount(each, "partition")}, showing the coordinator of the first`,
+    );
   }
   return lines.join("\n");
 }

@@ -15,7 +15,7 @@ import { slotOf } from "../../core/model/ring/slot.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { clusterFlags, addExamples, type ClusterFlags } from "../shared/flags.ts";
 import { formatChange } from "./layout-view.ts";
-import { colorize, print, printJson, formatTable } from "../shared/output.ts";
+import { colorize, formatCount, print, printJson, formatTable } from "../shared/output.ts";
 import { BUCKET_DEFAULT } from "../kv/request-flags.ts";
 import { letterOf, renderRing } from "./ring-diagram.ts";
 
@@ -75,7 +75,8 @@ function printRing(layout: Layout, location: KeyLocation | undefined): void {
   const { clusterId, epoch, strategy, replicas, partitionCount } = layout;
   print(
     `cluster ${colorize("bold", clusterId)}, epoch ${epoch}: ` +
-      `${partitionCount} partitions, ${replicas} replicas, placement ${strategy}`,
+      `${formatCount(partitionCount, "partition")}, ${formatCount(replicas, "replica")}, ` +
+      `placement ${strategy}`,
   );
   if (layout.change !== undefined) print(`  ${formatChange(layout)}`);
   print("");

@@ -16,6 +16,7 @@ import { withCluster } from "../shared/cluster.ts";
 import { adminFlags, addExamples, type AdminFlags } from "../shared/flags.ts";
 import {
   colorize,
+  formatCount,
   print,
   printJson,
   printStderr,
@@ -94,7 +95,8 @@ function printCluster(layout: Layout, nodes: readonly NodeEntry[]): void {
   const up = nodes.filter(isRunning).length;
   print(
     `cluster ${colorize("bold", clusterId)}, epoch ${epoch}: ${up} of ${nodes.length} nodes up, ` +
-      `${replicas} replicas, ${partitionCount} partitions (${strategy})`,
+      `${formatCount(replicas, "replica")}, ` +
+      `${formatCount(partitionCount, "partition")} (${strategy})`,
   );
   print("");
   const right = ["PID", "KEYS", "BYTES", "IN FLIGHT", "HINTS"];

@@ -9,7 +9,7 @@ import type {
   SegmentDocument,
   StoreDocument,
 } from "./inspect-document.ts";
-import { colorize, print, formatBytes, formatTable } from "../shared/output.ts";
+import { colorize, formatCount, print, formatBytes, formatTable } from "../shared/output.ts";
 
 export function printReport(store: StoreDocument): void {
   print(`data directory ${colorize("bold", store.directory)}`);
@@ -71,9 +71,9 @@ function printLog(log: LogDocument): void {
   print(formatTable({ head, right, rows: log.segments.map(tableRow) }));
   print("");
   const { keys, keyAndRowBytes, segments, bytes, liveShare } = log.totals;
-  print(`totals     ${keys} keys, ${formatBytes(keyAndRowBytes)} of keys and rows`);
+  print(`totals     ${formatCount(keys, "key")}, ${formatBytes(keyAndRowBytes)} of keys and rows`);
   const size = `${formatBytes(bytes)}, ${formatPercent(liveShare)} of it live`;
-  print(`           ${segments} segments, ${size}`);
+  print(`           ${formatCount(segments, "segment")}, ${size}`);
   printFindings(log);
 }
 
@@ -99,7 +99,12 @@ function printFindings({ findings, totals, loss, check }: LogDocument): void {
     lines.push(`${torn}: the next start truncates them`);
   }
   if (totals.damagedKeys > 0) {
-    lines.push(colorize("red", `damaged: the rows of ${totals.damagedKeys} keys cannot be read`));
+    lines.push(
+      colorize(
+        "red",
+        `damaged: the rows of ${formatCount(totals.damagedKeys, "key")} cannot be read`,
+      ),
+    );
     lines.push("to fix such a key, overwrite it or let another replica repair it");
   }
   if (loss !== null) {
@@ -112,7 +117,7 @@ function printFindings({ findings, totals, loss, check }: LogDocument): void {
     lines.push("segments with hint files were not read: use --check to read every record");
   } else {
     const { records, bytes, damagedRows, corruptRegions } = check;
-    lines.push(`every record was read: ${records} records, ${formatBytes(bytes)}`);
+    lines.push(`every record was read: ${formatCount(records, "record")}, ${formatBytes(bytes)}`);
     lines.push(`${damagedRows} damaged rows that startup does not detect`);
     if (corruptRegions > 0) lines.push(`${corruptRegions} corrupt regions without a valid record`);
   }

@@ -10,7 +10,7 @@ import { Option, type Command } from "commander";
 import { SHARED_SETTINGS } from "../../server/config/process-settings.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { BASE_PORT_DEFAULT, addExamples, integerIn, NODE_DEFAULT } from "../shared/flags.ts";
-import { colorize, print, printStderr } from "../shared/output.ts";
+import { colorize, formatCount, print, printStderr } from "../shared/output.ts";
 import { waitForStopSignal } from "../shared/stop-signal.ts";
 import {
   httpPortFlag,
@@ -130,7 +130,7 @@ async function dev(
 function membersOf(flags: DevFlags): readonly LocalClusterMember[] {
   const { nodes, basePort } = flags;
   if (basePort + nodes - 1 > PORT_MAX) {
-    const message = `--base-port ${basePort} is too high for ${nodes} nodes`;
+    const message = `--base-port ${basePort} is too high for ${formatCount(nodes, "node")}`;
     throw new CommandError(EXIT.usage, message, `use a port of at most ${PORT_MAX - nodes + 1}`);
   }
   return localMembers(Array.from({ length: nodes }, (_, index) => basePort + index));
@@ -141,7 +141,7 @@ function printReady(
   dir: string | undefined,
   { httpPorts, redisPorts }: GatewayPorts,
 ): void {
-  print(`ready ${addresses.length} nodes at ${addresses.join(" ")}`);
+  print(`ready ${formatCount(addresses.length, "node")} at ${addresses.join(" ")}`);
   const [first = ""] = addresses;
   const node = first === NODE_DEFAULT ? "" : ` --node ${first}`;
   const hints = [

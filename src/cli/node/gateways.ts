@@ -8,6 +8,7 @@
  */
 import { Option, type Command } from "commander";
 import { type GatewaySettings, gatewayTls } from "../../gateway/backend/gateway-settings.ts";
+import { announceListener } from "../../gateway/backend/listening.ts";
 import type { GrpcGateway } from "../../gateway/grpc/grpc-gateway.ts";
 import type { HttpGateway } from "../../gateway/http/http-gateway.ts";
 import type { RespServer } from "../../gateway/redis/resp-server.ts";
@@ -162,6 +163,8 @@ export class Gateways {
   async serve(node: RunningNode): Promise<void> {
     this.#http?.serve(node);
     this.#grpc?.serve(node);
+    if (this.#http !== undefined) announceListener(node, "http", this.#http.address);
+    if (this.#grpc !== undefined) announceListener(node, "grpc", this.#grpc.address);
     // The Redis protocol has no readiness probe, so this gateway opens only once the node runs.
     for (const settings of this.#redisSettings) this.#redis.push(await openRedis(node, settings));
   }

@@ -10,7 +10,7 @@ import { EXIT } from "../shared/exit-codes.ts";
 import { addExamples, parseLevel, omitUndefined } from "../shared/flags.ts";
 import { readInput } from "../shared/input.ts";
 import { getDocument, printValues, type OperationResult } from "../kv/key-commands.ts";
-import { print, printJson, printStderr } from "../shared/output.ts";
+import { formatCount, print, printJson, printStderr } from "../shared/output.ts";
 import { type OverlayNodeFlags, overlayNodeFlags, sendOverlayRequest } from "./overlay-node.ts";
 import {
   bucketFlag,
@@ -113,5 +113,5 @@ function assertValueFits(bytes: number): void {
 }
 
 function formatAcks({ stored, needed }: OverlayReceiptDocument): string {
-  return `acknowledged by ${stored} nodes (needed ${needed})`;
+  return `acknowledged by ${formatCount(stored, "node")} (needed ${needed})`;
 }

@@ -16,7 +16,7 @@ import { PROCESS_SETTINGS, type ProcessSettings } from "../../server/config/proc
 import { listenFailure, openGrpc } from "../node/gateways.ts";
 import { addSettingFlags, readSettings, toProcessSettings } from "../node/resolved-config.ts";
 import { parseAddresses, addExamples, integerIn, omitUndefined } from "../shared/flags.ts";
-import { print, printStderr } from "../shared/output.ts";
+import { formatCount, print, printStderr } from "../shared/output.ts";
 import { waitForParentExit, waitForStopSignal } from "../shared/stop-signal.ts";
 import { nameFlag, OVERLAY_NODE_DEFAULT } from "./overlay-node.ts";
 
@@ -87,7 +87,7 @@ async function run(
     });
     grpc?.serveOverlay(host);
     const { id, address, contacts } = host.status();
-    print(`ready ${id} at ${address}, knows ${contacts} nodes`);
+    print(`ready ${id} at ${address}, knows ${formatCount(contacts, "node")}`);
     if (contacts === 0 && settings.seeds !== undefined) {
       printStderr(
         `no seed has responded yet: ${settings.seeds.join(" ")}. Retrying in the background.`,

@@ -3,7 +3,7 @@ import type { Command } from "commander";
 import type { OverlayStatus } from "../../overlay/overlay-host.ts";
 import { STATUS_QUERY } from "../../server/transport/one-shot-request.ts";
 import { addExamples } from "../shared/flags.ts";
-import { print, printJson, formatDuration } from "../shared/output.ts";
+import { formatCount, print, printJson, formatDuration } from "../shared/output.ts";
 import { addSubcommand } from "../shared/subcommands.ts";
 import { defineOverlayDelete, defineOverlayGet, defineOverlayPut } from "./overlay-keys.ts";
 import { queryOverlayNode, type OverlayNodeFlags, overlayNodeFlags } from "./overlay-node.ts";
@@ -40,6 +40,9 @@ function defineOverlayStatus(command: Command): void {
     if (flags.json) return printJson(status);
     const { name, id, address, contacts, records, uptimeMs } = status;
     print(`overlay ${name}: ${id} at ${address}`);
-    print(`knows ${contacts} nodes, holds ${records} records, up ${formatDuration(uptimeMs)}`);
+    print(
+      `knows ${formatCount(contacts, "node")}, holds ${formatCount(records, "record")}, ` +
+        `up ${formatDuration(uptimeMs)}`,
+    );
   });
 }

@@ -35,7 +35,11 @@ export async function connectToCluster(
     return await RemoteClient.connect(addresses, { ...options, ...(tls && { tls }) });
   } catch (error) {
     if (!(error instanceof ConnectError)) throw error;
-    const hint = "Check that the nodes are running (gramme dev), or set --node or GRAMME_NODE";
+    const hint =
+      error.code === "NOT_SECURE"
+        ? "Pass the cluster's CA certificate with --tls-ca, and a client certificate with " +
+          "--tls-cert and --tls-key if the nodes require one"
+        : "Check that the nodes are running (gramme dev), or set --node or GRAMME_NODE";
     throw new GrammeError("UNAVAILABLE", error.message, { hint, retryable: true, cause: error });
   }
 }

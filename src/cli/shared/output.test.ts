@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { formatBytes, formatDuration, formatTable } from "./output.ts";
+import { formatBytes, formatCount, formatDuration, formatTable } from "./output.ts";
 
 // Compare plain text, even if the test terminal supports color.
 process.env["NO_COLOR"] = "1";
@@ -49,4 +49,9 @@ test("output: sizes and durations use readable units", () => {
     "2 h 5 min",
     "4 d 1 h",
   ]);
+});
+
+test("output: only a count of one takes the singular", () => {
+  const counts = [0, 1, 2].map((count) => formatCount(count, "hint"));
+  assert.deepEqual(counts, ["0 hints", "1 hint", "2 hints"]);
 });

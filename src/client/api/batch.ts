@@ -62,9 +62,8 @@ async function runItem<V>(
     const existed = await bucket.delete(key, { ...deleteOptions, context });
     return { ok: true, type: "delete", existed };
   }
-  const { signal, timeoutMs, retries, consistency, session, w, pw, ttlMs } = options;
-  const putOptions = { signal, timeoutMs, retries, consistency, session, w, pw, ttlMs, context };
-  const stored = await bucket.put(key, item.value, putOptions);
+  const { r: _r, pr: _pr, ...putOptions } = options;
+  const stored = await bucket.put(key, item.value, { ...putOptions, context });
   return { ok: true, type: "put", context: stored.context, receipt: stored.receipt };
 }
 

@@ -336,3 +336,19 @@ test("batch: rejects a duplicate key before sending any request", async () => {
   });
   assert.equal(backend.requests.length, 0);
 });
+
+test("update and batch: pass traceparent to every request", async () => {
+  const { bucket, backend } = createBucket(({ operation }) => {
+    if (operation === "get") return NOT_FOUND;
+    return operation === "put" ? STORED : deleted(false);
+  });
+  const traceparent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
+  await bucket.update("a", () => "1", { traceparent });
+  const items = [
+    { type: "put", key: "b", value: "2" },
+    { type: "delete", key: "c" },
+  ] as const;
+  await bucket.batch(items, { traceparent, r: 1 });
+  const sent = backend.requests.map((request) => request.traceparent);
+  assert.deepEqual(sent, [traceparent, traceparent, traceparent, traceparent]);
+});

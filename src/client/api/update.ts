@@ -78,11 +78,12 @@ async function updateOnce<V>(
   options: UpdateOptions,
   budget: TimeBudget,
 ): Promise<V | undefined> {
-  const { signal, retries, consistency, session, r, pr, w, pw } = options;
-  const getOptions: GetOptions = { signal, retries, consistency, session, r, pr };
+  const { signal, retries, consistency, session, traceparent, r, pr, w, pw } = options;
+  const shared = { signal, retries, consistency, session, traceparent };
+  const getOptions: GetOptions = { ...shared, r, pr };
   const { values, context } = await bucket.getSiblings(key, budget.withRemaining(getOptions));
   const value = change(fold(values), values);
-  const writeOptions = { signal, retries, consistency, session, w, pw, context };
+  const writeOptions = { ...shared, w, pw, context };
   const putOptions: PutOptions = budget.withRemaining(writeOptions);
   if (value instanceof Promise) throw asyncUpdaterError(value);
   const write = writeKindFor(value !== undefined, values.length);

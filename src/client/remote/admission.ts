@@ -29,11 +29,11 @@ export class ClientAdmission {
     const { length } = request.value;
     if (length > valueBytesMax) {
       const detail = `the value has ${length} bytes, but valueBytesMax is ${valueBytesMax}`;
-      return failed("VALUE_TOO_LARGE", detail, { needed: length, got: valueBytesMax });
+      return failed("VALUE_TOO_LARGE", detail, { needed: valueBytesMax, got: length });
     }
     const retryAfterMs = OVERLOADED_RETRY_MS;
     if (this.#count >= inFlightMax) {
-      const numbers = { needed: this.#count + 1, got: inFlightMax, retryAfterMs };
+      const numbers = { needed: inFlightMax, got: this.#count + 1, retryAfterMs };
       return failed(
         "OVERLOADED",
         `this client has ${inFlightMax} pending requests (inFlightMax)`,
@@ -42,7 +42,7 @@ export class ClientAdmission {
     }
     const bytes = this.#bytes + sizeOf(request);
     if (bytes <= inFlightBytesMax || this.#count === 0) return undefined;
-    const numbers = { needed: bytes, got: inFlightBytesMax, retryAfterMs };
+    const numbers = { needed: inFlightBytesMax, got: bytes, retryAfterMs };
     return failed(
       "OVERLOADED",
       "this client's pending requests would exceed inFlightBytesMax",

@@ -244,3 +244,8 @@ test("status: both sides enforce the size limit, which fits within the frame ove
   assert.equal(decodeStatusRequest(5, 5), true);
   assert.equal(decodeStatusRequest(5, 6), false);
 });
+
+test("rejection: OLDER_BOOT without a generation is malformed", () => {
+  const body = bodyOf((writer) => encodeRejection(writer, { code: "OLDER_BOOT", message: "" }));
+  assert.equal(decodeRejection(body, 0, body.length), undefined);
+});

@@ -56,6 +56,5 @@ export function decodeRejection(
   if (reader.failed) return undefined;
   if (code !== OLDER_BOOT) return { code, message };
   const knownGeneration = reader.varint();
-  // The generation is optional.
-  return reader.failed ? { code, message } : { code, message, knownGeneration };
+  return reader.failed ? undefined : { code, message, knownGeneration };
 }

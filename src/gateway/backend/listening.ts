@@ -1,6 +1,8 @@
 /** Opens a gateway's listening socket, and closes it within a time limit. */
 import type { Server } from "node:net";
-import type { Address } from "../../net/tcp/address.ts";
+import { assert } from "../../core/base/assert.ts";
+import { type Address, formatAddress, parseAddress } from "../../net/tcp/address.ts";
+import type { RunningNode } from "../../server/lifecycle/start-node.ts";
 
 /** Returns the bound address, with the actual port. Rejects with the system error. */
 export async function listenAt(server: Server, { host, port }: Address): Promise<Address> {
@@ -12,6 +14,16 @@ export async function listenAt(server: Server, { host, port }: Address): Promise
   server.removeAllListeners("error").on("error", () => {});
   const bound = server.address();
   return { host, port: typeof bound === "object" && bound !== null ? bound.port : port };
+}
+
+/** Adds a listener to the node's status. A wildcard address is replaced by the node's host. */
+export function announceListener(node: RunningNode, name: string, address: string): void {
+  const bound = parseAddress(address);
+  assert("host" in bound, "a listener has a valid address, got {}", address);
+  const own = parseAddress(node.address);
+  const isWildcard = bound.host === "0.0.0.0" || bound.host === "::";
+  const host = isWildcard && "host" in own ? own.host : bound.host;
+  node.listeners.set(name, formatAddress({ host, port: bound.port }));
 }
 
 /** Stops accepting connections. Calls `forceClose` if any are still open after `drainMs`. */

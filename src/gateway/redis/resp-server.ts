@@ -15,10 +15,10 @@ import { retryBudget } from "../../core/retry/retries.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { GatewayOptions } from "../backend/gateway-settings.ts";
-import { closeWithin, listenAt } from "../backend/listening.ts";
+import { announceListener, closeWithin, listenAt } from "../backend/listening.ts";
 import type { RunningNode } from "../../server/lifecycle/start-node.ts";
 import { KeyPages } from "../../client/scan/key-pages.ts";
-import { type Address, formatAddress, parseAddress } from "../../net/tcp/address.ts";
+import { type Address, formatAddress } from "../../net/tcp/address.ts";
 import { PubSub, type Subscriber } from "./session/pubsub.ts";
 import type { CommandLimits } from "./resp/command-reader.ts";
 import { CommandTable } from "./commands/command-table.ts";
@@ -148,18 +148,8 @@ export class RespServer implements RespServerState {
     const bound = await listenAt(this.#server, address);
     this.port = bound.port;
     this.address = formatAddress(bound);
-    this.#announce(bound.host);
-  }
-
-  /**
-   * Publishes the listener in the node's status. A wildcard address is replaced by the node's host.
-   */
-  #announce(host: string): void {
-    const own = parseAddress(this.#node.address);
-    const isAnywhere = host === "0.0.0.0" || host === "::";
-    const shown = isAnywhere && "host" in own ? own.host : host;
     const name = this.slots === undefined ? "redis" : CLUSTER_LISTENER;
-    this.#node.listeners.set(name, formatAddress({ host: shown, port: this.port }));
+    announceListener(this.#node, name, this.address);
   }
 
   #onConnection(socket: Socket): void {

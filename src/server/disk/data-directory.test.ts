@@ -5,7 +5,7 @@ import { test } from "node:test";
 import type { BootInput } from "../../core/cluster/identity/boot.ts";
 import { decideBoot } from "../../core/cluster/identity/boot.ts";
 import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";
-import { type DataDirectory, openDataDirectory } from "./data-directory.ts";
+import { awaitDiskWrite, type DataDirectory, openDataDirectory } from "./data-directory.ts";
 import { DirectoryLockedError } from "./directory-error.ts";
 import { temporaryDirectory } from "./temporary-directory.test.ts";
 
@@ -110,4 +110,11 @@ test("data directory: cannot be opened twice, and can be reopened after a failed
   assert.throws(() => openDataDirectory(path), /in use by this process/);
   await close(directory);
   await close(openDataDirectory(path));
+});
+
+test("data directory: a failed write advises freeing space only if the disk is full", async () => {
+  const full = awaitDiskWrite("data", "the layout", (done) => done("full"));
+  await assert.rejects(full, { hint: /free some disk space/ });
+  const broken = awaitDiskWrite("data", "the layout", (done) => done({ problem: "EIO" }));
+  await assert.rejects(broken, { message: /EIO/, hint: /check the disk/ });
 });

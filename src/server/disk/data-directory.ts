@@ -80,12 +80,11 @@ export async function awaitDiskWrite(
 ): Promise<void> {
   const result = await new Promise<AppendResult>(start);
   if (result === "done") return;
-  const problem = result === "full" ? "the disk is full" : result.problem;
-  throw new DirectoryError(
-    path,
-    `${description} cannot be written: ${problem}`,
-    "free some disk space",
-  );
+  const [problem, hint] =
+    result === "full"
+      ? ["the disk is full", "free some disk space"]
+      : [result.problem, "check the disk, the file system and the permissions of the directory"];
+  throw new DirectoryError(path, `${description} cannot be written: ${problem}`, hint);
 }
 
 /** Longer than the timestamp granularity of the file system. */

@@ -259,8 +259,8 @@ function oversizedOutcome(length: number, limit: number): Outcome {
     "TOO_MANY_SIBLINGS",
     `the response has ${length} bytes, which exceeds the frame limit of ${limit}`,
     {
-      needed: length,
-      got: limit,
+      needed: limit,
+      got: length,
     },
   );
 }

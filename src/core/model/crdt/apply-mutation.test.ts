@@ -9,7 +9,7 @@ import { EMPTY_RECORD, type CausalRecord } from "../causality/record.ts";
 import { isDead } from "../causality/register.ts";
 import { applyMutation } from "./apply-mutation.ts";
 import type { DataType } from "./data-type.ts";
-import type { MutationStep } from "./mutation.ts";
+import { decodeMutation, encodeMutation, type MutationStep } from "./mutation.ts";
 import { effectiveExpiryOf, visibleParts, visibleText } from "./query.ts";
 
 const NOW = 1_000_000;
@@ -279,4 +279,15 @@ test("crdt: a condition on the key applies to all following steps", () => {
   copies.wallMs += 5;
   copies.change(0, undefined, ...lock("c"));
   assert.equal(copies.text(), "c");
+});
+
+test("mutation: an integer flag other than 0 or 1 is malformed", () => {
+  const step = { kind: "add", path: "", amount: 1, isInteger: true } as const;
+  const bytes = encodeMutation({ dataType: undefined, steps: [step] });
+  assert.deepEqual(decodeMutation(bytes)?.steps, [step]);
+  // The flag follows the data type, the step count and the step kind.
+  bytes[3] = 0;
+  assert.deepEqual(decodeMutation(bytes)?.steps, [{ ...step, isInteger: false }]);
+  bytes[3] = 2;
+  assert.equal(decodeMutation(bytes), undefined);
 });

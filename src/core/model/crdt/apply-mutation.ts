@@ -63,6 +63,10 @@ export interface MutationResult {
   readonly before: CausalRecord;
 }
 
+/** The detail of NOT_A_NUMBER for an integer increment. The Redis gateway matches on it. */
+export const NOT_AN_INTEGER_DETAIL =
+  "the value is not an integer, or the result is outside ±9007199254740991";
+
 export interface MutationError {
   readonly code: "WRONG_TYPE" | "NOT_A_NUMBER";
   readonly detail: string;
@@ -195,7 +199,7 @@ class DeltaBuilder {
       (isInteger && !isSafe(before!, after))
     ) {
       const detail = isInteger
-        ? "the value is not an integer, or the result is outside ±9007199254740991"
+        ? NOT_AN_INTEGER_DETAIL
         : "the value is not a number, or the result is not finite";
       return { code: "NOT_A_NUMBER", detail };
     }

@@ -121,10 +121,11 @@ function readStep(reader: ByteReader): MutationStep | undefined {
       return when === undefined ? undefined : { kind: "put", path, value, when };
     }
     case "add": {
-      const isInteger = reader.u8() === 1;
+      const integerFlag = reader.u8();
       const amount = reader.f64();
       const path = reader.binary();
-      return Number.isFinite(amount) ? { kind: "add", path, amount, isInteger } : undefined;
+      if (integerFlag > 1 || !Number.isFinite(amount)) return undefined;
+      return { kind: "add", path, amount, isInteger: integerFlag === 1 };
     }
     case "remove":
       return { kind: "remove", path: reader.binary() };

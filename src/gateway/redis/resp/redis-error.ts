@@ -6,6 +6,7 @@
  */
 import { GrammeError } from "../../../client/request/gramme-error.ts";
 import { ScanFailure } from "../../../client/scan/scan-failure.ts";
+import { NOT_AN_INTEGER_DETAIL } from "../../../core/model/crdt/apply-mutation.ts";
 import { throwLater } from "../../../net/tcp/throw-later.ts";
 import { ErrorReply } from "./reply.ts";
 
@@ -28,7 +29,7 @@ export function toErrorReply(error: unknown): ErrorReply {
     if (code === "FORBIDDEN") return new ErrorReply(`NOPERM${message.slice(code.length + 1)}`);
     if (code === "WRONG_TYPE") return WRONG_TYPE;
     if (code === "NOT_A_NUMBER") {
-      return new ErrorReply(message.includes("integer") ? NOT_AN_INTEGER : NOT_A_FLOAT);
+      return new ErrorReply(message.includes(NOT_AN_INTEGER_DETAIL) ? NOT_AN_INTEGER : NOT_A_FLOAT);
     }
     const prefix = code === "INVALID_ARGUMENT" || code === "INVALID_REQUEST" ? "ERR" : code;
     return new ErrorReply(`${prefix}${message.slice(code.length + 1)}`);

@@ -19,13 +19,6 @@ test("engine totals: round-trip and detect corruption", () => {
   assert.equal(decodeTotals(undefined), undefined);
 });
 
-test("engine totals: the earlier format without a mark gets a new store ID", () => {
-  const old = new DataView(new ArrayBuffer(16));
-  old.setFloat64(0, TOTALS.keys);
-  old.setFloat64(8, TOTALS.bytes);
-  const totals = decodeTotals(withChecksum(new Uint8Array(old.buffer)));
-  assert.ok(totals !== undefined && totals !== DAMAGED);
-  const { keys, bytes, mark } = totals;
-  assert.deepEqual([keys, bytes, mark.writes], [TOTALS.keys, TOTALS.bytes, 0]);
-  assert.ok(mark.store.some((byte) => byte !== 0));
+test("engine totals: a row without a store mark is damaged", () => {
+  assert.equal(decodeTotals(withChecksum(new Uint8Array(16))), DAMAGED);
 });

@@ -4,8 +4,6 @@
  * store mark: the store ID and the number of commits.
  *
  *     stored   [CRC-32C u32 | keys f64 | bytes f64 | commits f64 | store ID u8 x 8]
- *
- * Earlier releases wrote the row without the commit count and store ID.
  */
 import { randomBytes } from "node:crypto";
 import { DAMAGED, type EngineStats, type RowRead } from "../../../core/storage/engine.ts";
@@ -37,10 +35,9 @@ export function encodeTotals({ keys, bytes, mark }: EngineTotals): Uint8Array {
 export function decodeTotals(stored: RowRead): EngineTotals | undefined | typeof DAMAGED {
   const totals = verifyChecksum(stored);
   if (totals === undefined || totals === DAMAGED) return totals;
-  if (totals.length !== STATS_BYTES && totals.length !== TOTALS_BYTES) return DAMAGED;
+  if (totals.length !== TOTALS_BYTES) return DAMAGED;
   const view = new DataView(totals.buffer, totals.byteOffset, totals.length);
   const stats = { keys: view.getFloat64(0), bytes: view.getFloat64(8) };
-  if (totals.length === STATS_BYTES) return { ...stats, mark: newMark() };
   const store = totals.slice(NAME_OFFSET);
   return { ...stats, mark: { store, writes: view.getFloat64(STATS_BYTES) } };
 }

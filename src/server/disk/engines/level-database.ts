@@ -13,8 +13,8 @@ import {
   parseListEntryKey,
   isRowKey,
   parseIndexEntryKey,
-  partitionPrefix,
 } from "./level-keys.ts";
+import { partitionPrefix } from "./partition-prefix.ts";
 import { type NativeDatabase, type CommitBatch, REMOVED } from "./group-committer.ts";
 import type { EngineDirectory } from "./engine-directory.ts";
 import { rowLength, verifyChecksum } from "./row-checksum.ts";

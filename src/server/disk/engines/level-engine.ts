@@ -30,13 +30,8 @@ import { GroupCommitter } from "./group-committer.ts";
 import { EngineDirectory } from "./engine-directory.ts";
 import { importOptional } from "./optional-package.ts";
 import { rowLength, withChecksum, verifyChecksum } from "./row-checksum.ts";
-import {
-  encodeIndex,
-  decodeIndex,
-  indexEntryKey,
-  listEntryKey,
-  partitionPrefix,
-} from "./level-keys.ts";
+import { encodeIndex, decodeIndex, indexEntryKey, listEntryKey } from "./level-keys.ts";
+import { partitionPrefix } from "./partition-prefix.ts";
 import { LevelDatabase } from "./level-database.ts";
 import { type NativeEngine, type OpenedNativeEngine, closeOnError } from "./native-engine.ts";
 

@@ -9,16 +9,13 @@
  * comes first, then the index entries, then the rows.
  */
 import type { Key } from "../../../core/model/ring/key.ts";
+import { partitionPrefix } from "./partition-prefix.ts";
 
 const LIST = "\0";
 const INDEX = "\x01";
 const ROWS = "\x02";
 const LIST_ENTRY_KEY_BYTES = 7;
 const INDEX_BYTES = 4;
-
-export function partitionPrefix(partition: number): string {
-  return String.fromCharCode(partition >>> 8, partition & 0xff);
-}
 
 /** Returns the database key of the list entry at this index. */
 export function listEntryKey(partition: number, index: number): string {

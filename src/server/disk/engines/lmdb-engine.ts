@@ -37,13 +37,13 @@ import {
   storedKey,
   longKeyPrefix,
   nextSlot,
-  partitionPrefix,
   storedRow,
   shortDbKey,
   slotDbKey,
   withKey,
   type KeyDigest,
 } from "./lmdb-keys.ts";
+import { partitionPrefix } from "./partition-prefix.ts";
 import { LmdbDatabase } from "./lmdb-database.ts";
 import { type NativeEngine, type OpenedNativeEngine, closeOnError } from "./native-engine.ts";
 

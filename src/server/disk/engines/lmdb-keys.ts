@@ -18,6 +18,7 @@ import { hash } from "node:crypto";
 import { decodeBinaryString } from "../../../core/base/bytes.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import { DAMAGED, type RowEntry } from "../../../core/storage/engine.ts";
+import { partitionPrefix } from "./partition-prefix.ts";
 import { CHECKSUM_BYTES, verifyChecksum } from "./row-checksum.ts";
 
 export const DB_KEY_BYTES_MAX = 1978;
@@ -66,11 +67,6 @@ export function isVacant(dbKey: string, stored: Uint8Array): boolean {
 
 export function isLongDbKey(dbKey: string): boolean {
   return dbKey.length === DB_KEY_BYTES_MAX;
-}
-
-/** Returns the prefix of all database keys of a partition. */
-export function partitionPrefix(partition: number): string {
-  return String.fromCharCode(partition >>> 8, partition & 0xff);
 }
 
 /** Decodes a stored entry. Returns undefined if it is missing, damaged or vacant. */
