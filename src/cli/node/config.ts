@@ -96,7 +96,7 @@ function defineSchema(command: Command): void {
 /** Returns no line for a setting that has no value, is unused, or comes from the joined cluster. */
 function effectiveSetting(
   setting: Setting,
-  { configured, resolved }: ResolvedConfig,
+  { configured, node, resolved }: ResolvedConfig,
 ): readonly EffectiveSetting[] {
   const { name } = setting;
   const entry = configured.get(name);
@@ -108,6 +108,10 @@ function effectiveSetting(
   const isFromCluster =
     resolved.join.length > 0 && CLUSTER_DEFINED_FIELDS.some((field) => field === name);
   if (isUnused || isFromCluster || setting.isFlagOnly) return [];
+  if (name === "zone" || name === "weight") {
+    const listed = node.peers?.find(({ id }) => id === node.id)?.[name];
+    if (listed !== undefined) return [{ name, value: listed, from: "peers" }];
+  }
   // These two defaults depend on other settings.
   const value = name === "replicas" || name === "autoJoin" ? resolved[name] : setting.default;
   return value === undefined ? [] : [{ name, value, from: "default" }];

@@ -46,6 +46,20 @@ test("settings: all nodes compute the same layout, regardless of the order of me
   }
 });
 
+test("settings: a node takes its zone and weight from its own entry in peers", () => {
+  const peers = [
+    { id: "n0", address: "127.0.0.1:7400", zone: "rack-a" },
+    { id: "n1", address: "127.0.0.1:7401", zone: "rack-b", weight: 2 },
+  ];
+  for (const { id, address } of peers) {
+    const { members } = resolveSettings({ id, listen: address, peers });
+    assert.deepEqual(
+      members.map((member) => `${member.id} ${member.weight} ${member.zone}`),
+      ["n0 1 rack-a", "n1 2 rack-b"],
+    );
+  }
+});
+
 test("settings: weight, zone, placement and virtual nodes reach the layout", () => {
   const zoned = resolveSettings({
     ...GOOD,

@@ -98,11 +98,14 @@ export interface LocalSettings {
   readonly bootstrapExpect?: number;
   /** Directory in which the node stores its data. Default: in memory only. */
   readonly dataDir?: string;
-  /** Failure domain of this node, such as a rack or an availability zone. Default: none. */
+  /**
+   * Failure domain of this node, such as a rack or an availability zone. Default: its zone in
+   * `peers`, or none.
+   */
   readonly zone?: string;
   /**
    * Capacity of this node relative to the others; twice the weight gets twice the partitions.
-   * Default: 1.
+   * Default: its weight in `peers`, or 1.
    */
   readonly weight?: number;
   /**
@@ -366,7 +369,7 @@ export function resolveSettings(input: NodeSettings): ResolvedSettings {
   if (!isBootstrap) checkJoin(input, join);
   const seeds = normalizeSeeds([...(values.seeds ?? []), ...join]);
   const advertise = advertisedAddress({ ...values, peers, seeds });
-  const members = validateMembers({ ...values, address: formatAddress(advertise) }, peers, seeds);
+  const members = validateMembers(ownMember(input, peers, advertise), peers, seeds);
   const replicas = resolveReplicas(values.replicas, initialMembers.length || members.length);
   const config = toNodeConfig(values);
   if (join.length === 0 || isBootstrap) checkConsistencyLevels(config, replicas);
@@ -410,6 +413,21 @@ export function initialLayout(settings: ResolvedSettings): Layout {
   if (!("problem" in layout)) return layout;
   const names = members.map(({ id }) => id);
   throw new SettingsError("peers", names, layout.problem, "change the members, or the replicas");
+}
+
+/** The zone and weight default to this node's entry in `peers`, which the other nodes also use. */
+function ownMember(
+  input: NodeSettings,
+  peers: readonly MemberSettings[],
+  advertise: Address,
+): MemberSettings {
+  const listed = peers.find(({ id }) => id === input.id);
+  return {
+    id: input.id,
+    address: formatAddress(advertise),
+    weight: input.weight ?? listed?.weight ?? 1,
+    zone: input.zone ?? listed?.zone ?? "",
+  };
 }
 
 /** Returns an empty list unless `bootstrapExpect` is set. */
