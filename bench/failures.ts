@@ -144,8 +144,9 @@ class FailureRun {
     await this.#load.peak(PEAK_IN_FLIGHT, WARM_UP_SECONDS);
     for (let tries = 0; tries < BEFORE_TRIES; tries++) {
       const peaks: number[] = [];
-      for (let peak = 0; peak < PEAK_TRIALS; peak++)
+      for (let peak = 0; peak < PEAK_TRIALS; peak++) {
         peaks.push(await this.#load.peak(PEAK_IN_FLIGHT, 1));
+      }
       this.#peakPerSecond = measuredOf(peaks).median;
       await this.#load.pace(this.#pacePerSecond);
       await sleep(SETTLE_SECONDS * 1_000);
@@ -237,8 +238,9 @@ class FailureRun {
       await sleep(WARM_AGAIN_SECONDS * 1_000);
       await this.#end("recovery, first seconds");
       while ((await countHints(client, others)) > 0) {
-        if (performance.now() - startedAt > HEAL_WITHIN_MS)
+        if (performance.now() - startedAt > HEAL_WITHIN_MS) {
           throw new Error("hint delivery did not finish in time");
+        }
         await sleep(POLL_INTERVAL_MS);
       }
       this.#findings["ms to recover"] = performance.now() - startedAt;

@@ -77,8 +77,9 @@ export async function benchRedis(plan: RedisPlan): Promise<readonly RedisCell[]>
       for (const command of COMMANDS) await load(contender, command, 4, WARM_UP_SECONDS);
     }
     for (const command of COMMANDS) await compare(command, "", load);
-    for (const command of COMMANDS)
+    for (const command of COMMANDS) {
       await compare(command, "redis-benchmark, no WAIT: ", runRedisBenchmark);
+    }
     for (const contender of contenders) await contender.killOne();
     await compare("SET", "one node down: ", load);
     return cells;
@@ -189,8 +190,9 @@ async function load(
   const replyBytes = reply.length * pipelineDepth + (isSet ? waitBytes : 0);
   const nextPipeline = (): string => {
     let commands = "";
-    for (let i = 0; i < pipelineDepth; i++)
+    for (let i = 0; i < pipelineDepth; i++) {
       commands += frameOf(command, Math.floor(Math.random() * KEYS));
+    }
     return isSet ? commands + wait : commands;
   };
   const sockets = await Promise.all(
@@ -203,8 +205,9 @@ async function load(
     let missing = replyBytes;
     socket.on("data", (chunk) => {
       missing -= chunk.length;
-      if (missing < 0)
+      if (missing < 0) {
         throw new Error(`unexpected reply to ${command}: ${chunk.toString("latin1")}`);
+      }
       if (missing > 0) return;
       count += pipelineDepth;
       missing = replyBytes;

@@ -97,7 +97,7 @@ function testMissingKey(engine: EngineName, fixture: EngineFixture): void {
 }
 
 function testContexts(engine: EngineName, fixture: EngineFixture): void {
-  void test(`engine ${engine}: overwrites without a context neither lose writes nor accumulate siblings`, async () => {
+  void test(`engine ${engine}: blind overwrites leave only the latest values`, async () => {
     const stores = await fixture.through();
     const buckets = stores.map((store) => store.bucket("blind", text));
     for (let i = 0; i < KEYS; i++) await buckets[i % 3]!.put("in turn", `value ${i}`, ALL);
@@ -170,7 +170,7 @@ function testKilled(engine: EngineName, fixture: EngineFixture): void {
     await assertStored(bucket, acknowledged);
   });
 
-  void test(`engine ${engine}: siblings survive a restart, and replaced values do not return`, async () => {
+  void test(`engine ${engine}: siblings survive a restart, replaced values do not`, async () => {
     const siblings = fixture.store.bucket("siblings", text, { mode: "siblings" });
     // Right after a restart the nodes may not all be connected, and the put then writes nothing.
     const put = (key: string, value: string, context?: Context): Promise<unknown> =>
@@ -256,7 +256,7 @@ function testDistinct(engine: EngineName, fixture: EngineFixture): void {
     await other.close();
   });
 
-  void test(`engine ${engine}: a read without a quorum fails instead of reporting a missing key`, async () => {
+  void test(`engine ${engine}: a read without a quorum fails with QUORUM_NOT_MET`, async () => {
     const store = await fixture.cluster.connect([1]);
     let quickestMs = Infinity;
     for (let i = 0; i < TRIES; i++) {

@@ -1,6 +1,6 @@
 /**
- * For every flag, the test that shows its effect: its file, its name or the beginning of it, and
- * what it shows. What is added needs a line here; settings have theirs in `settings-shown.ts`.
+ * Maps every CLI flag to the test that covers it. Each row has the test file, the test title or a
+ * prefix of it, and the flags. Add new flags here, and new settings to `setting-coverage.ts`.
  */
 import { byName, type CoveringTest } from "./covering-test.ts";
 
@@ -101,12 +101,12 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   ],
   [
     "test/acceptance/settings",
-    "settings: a node keeps its identity across restarts, advertises its address and resolves seeds",
+    "settings: a node keeps its identity across restarts, advertises its address and resolves",
     ["start --listen --advertise --seeds --peers --data-dir"],
   ],
   [
     "test/end-to-end/cluster-members",
-    "members: initial and joined members restart with their original flags",
+    "members: initial and --join members restart with their original flags",
     ["start --join --auto-join"],
   ],
   [

@@ -203,8 +203,9 @@ test("settings: reconnectDelayMsMin and reconnectDelayMsMax set the reconnect ra
     const limits = { reconnectDelayMsMin, reconnectDelayMsMax };
     const node = { id: "n1", listen: at(own), peers, limits };
     const store = await open({ node, connectTimeoutMs: 500 });
-    if (reconnectDelayMsMax === 10)
+    if (reconnectDelayMsMax === 10) {
       await until("the node reconnects repeatedly", () => dials >= 40);
+    }
     // The backoff range doubles each time, so only a few attempts fit in half a second.
     else {
       assert.ok(

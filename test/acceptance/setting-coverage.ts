@@ -1,4 +1,4 @@
-/** For everything that a node can be told in its settings, the test that shows its effect. */
+/** Maps every node setting to the test that covers it. */
 import { byName, type CoveringTest } from "./covering-test.ts";
 
 export const SETTINGS: Readonly<Record<string, CoveringTest>> = byName([
@@ -49,7 +49,7 @@ export const SETTINGS: Readonly<Record<string, CoveringTest>> = byName([
   ],
   [
     "test/cluster/admission",
-    "admission: a put above the sibling limit is rejected with a context that resolves the siblings",
+    "admission: a put above the sibling limit is rejected with a context that resolves the",
     ["request.siblingsMax"],
   ],
   [

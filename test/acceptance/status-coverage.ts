@@ -1,4 +1,4 @@
-/** For everything that the status tells, the test that shows that it is so. */
+/** Maps every status field to the test that checks its value. */
 import { byName, type CoveringTest } from "./covering-test.ts";
 
 export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
@@ -58,7 +58,7 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
   ],
   [
     "test/end-to-end/cluster-members",
-    "members: initial and joined members restart with their original flags",
+    "members: initial and --join members restart with their original flags",
     ["nodes[].lastTransfer"],
   ],
   [
@@ -117,7 +117,7 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
   ],
   [
     "core/replication/admission/background-budget",
-    "load pressure: latency is relative to the node's best, and counts only with requests in flight",
+    "load pressure: latency is relative to the node's best, and counts only with requests in",
     ["nodes[].load.latencyMs", "nodes[].load.pressure"],
   ],
   [

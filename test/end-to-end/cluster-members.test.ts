@@ -7,7 +7,7 @@ import { GrowingCluster, putAndGet, output } from "../support/growing-cluster.ts
 
 const FEW: readonly string[] = ["--partitions", "16"];
 
-test("members: initial and joined members restart with their original flags", async () => {
+test("members: initial and --join members restart with their original flags", async () => {
   const cluster = await GrowingCluster.start(1, 3, FEW);
   try {
     await putAndGet(cluster.addresses.slice(0, 1), 50);

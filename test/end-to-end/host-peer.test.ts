@@ -229,7 +229,7 @@ test("peer: no message from a peer can crash a node", async () => {
       const fields = { operation, key: KEY, forwarded, timeoutMs, ...levels, id: number() };
       return forwardRequest(clientRequest({ ...fields, value: bytes(), context: bytes() }));
     },
-    () => forwardResponse(number(), failed("DAMAGED", "so it says")),
+    () => forwardResponse(number(), failed("DAMAGED", "reported by the peer")),
     () => LAYOUT_REQUEST,
     () => layoutResponse(layout),
   ];
