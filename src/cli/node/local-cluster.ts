@@ -205,7 +205,9 @@ export class DevNode {
   /** Spawns the process. Call it once. `onExit` receives the signal or exit code. */
   start(onExit: (status: string) => void): void {
     const args = [...process.execArgv, process.argv[1]!, ...this.#args];
-    const child = spawn(process.execPath, args, { stdio: ["ignore", "pipe", "pipe", "ipc"] });
+    // The nodes must not share a directory, so only their arguments decide where they store data.
+    const env = { ...process.env, GRAMME_DATA_DIR: undefined };
+    const child = spawn(process.execPath, args, { env, stdio: ["ignore", "pipe", "pipe", "ipc"] });
     this.#process = child;
     createInterface({ input: child.stdout! }).on("line", (line) => {
       if (!line.startsWith("ready ")) return;
