@@ -30,17 +30,17 @@ export function findMissingEntryPoints(
   const entryPoints = [
     ...Object.entries(manifest.exports ?? {}).flatMap(([entryPoint, target]) =>
       typeof target === "string"
-        ? [{ door: entryPoint, target }]
-        : Object.values(target).map((path) => ({ door: entryPoint, target: path })),
+        ? [{ entryPoint: entryPoint, target }]
+        : Object.values(target).map((path) => ({ entryPoint: entryPoint, target: path })),
     ),
     ...Object.entries(manifest.bin ?? {}).map(([entryPoint, target]) => ({
-      door: entryPoint,
+      entryPoint: entryPoint,
       target,
     })),
   ];
   return entryPoints
     .filter(({ target }) => !exists(target.replace(/^\.\//, "")))
-    .map(({ door: entryPoint, target }) =>
+    .map(({ entryPoint: entryPoint, target }) =>
       about("package.json", `"${entryPoint}" points to ${target}, which does not exist`),
     );
 }

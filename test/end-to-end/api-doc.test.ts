@@ -39,8 +39,8 @@ async function withStore(body: (db: Store) => Promise<void>): Promise<void> {
 test("open a store", async () => {
   await using db = await open({ memory: true });
   await db.put("greeting", "hello");
-  const greeting = await db.get("greeting");
-  assert.equal(greeting, "hello");
+  const value = await db.get("greeting");
+  assert.equal(value, "hello");
 });
 
 test("open a directory", async (t) => {

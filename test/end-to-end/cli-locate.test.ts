@@ -6,11 +6,11 @@ import { Dev } from "../support/cli.ts";
 test("locate: shows the copy on each replica, and a replica that is down", async () => {
   const dev = await Dev.start(["--memory"]);
   try {
-    await dev.run(["put", "greeting", "hello", "-w", "all"]);
-    const whole = await dev.run(["locate", "greeting"]);
+    await dev.run(["put", "welcome", "hello", "-w", "all"]);
+    const whole = await dev.run(["locate", "welcome"]);
     assert.match(
       whole.stdout,
-      /^default\/greeting: slot \d+, partition \d+, unchanged since epoch 1\n/,
+      /^default\/welcome: slot \d+, partition \d+, unchanged since epoch 1\n/,
     );
     assert.equal(whole.stdout.match(/ 1 +up to date/g)?.length, 3, whole.stdout);
     const { replicas } = JSON.parse((await dev.run(["locate", "nothing", "--json"])).stdout) as {
@@ -21,8 +21,8 @@ test("locate: shows the copy on each replica, and a replica that is down", async
       [0, 0, 0],
     );
     await dev.killNode("n1");
-    await dev.run(["put", "greeting", "again"]);
-    const gone = await dev.run(["locate", "greeting"]);
+    await dev.run(["put", "welcome", "again"]);
+    const gone = await dev.run(["locate", "welcome"]);
     assert.match(gone.stdout, /n1 +\w+ +0 +no response: /);
     assert.match(gone.stdout, /hint holder +1 +stores a hint for an unavailable replica/);
   } finally {

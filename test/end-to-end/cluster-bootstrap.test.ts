@@ -89,7 +89,10 @@ test("bootstrap: mismatched settings block the bootstrap and are reported", asyn
     const first = pods.start(0);
     pods.start(1);
     pods.start(2, ["--replicas", "2"]);
-    await output(first, /db-2 has "3 founders, 2 replicas of 16 partitions, placed balanced"/);
+    await output(
+      first,
+      /db-2 has "3 initial members, 2 replicas of 16 partitions, placed balanced"/,
+    );
     await pods.kill(2);
     pods.start(2);
     await output(first, /^ready db-0/m);

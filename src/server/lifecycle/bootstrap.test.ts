@@ -58,7 +58,7 @@ test("bootstrap: members with different settings do not form a cluster", () => {
   const others = [bootstrap(1), bootstrap(2, { replicas: 2 })];
   assert.match(
     waitReasonOf(bootstrap(0), others),
-    /db-2 has "3 founders, 2 replicas of 16 .*", this node has "3 founders, 3 replicas of 16/,
+    /db-2 has "3 initial members, 2 replicas of 16 .*", this node has "3 initial members, 3 replicas of 16/,
   );
 });
 

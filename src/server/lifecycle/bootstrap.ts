@@ -43,7 +43,7 @@ export class Bootstrap {
     const { weight, zone } = members.find((member) => member.id === id)!;
     const { name } = createStrategy(placement, virtualNodes);
     const shape = `${replicas} replicas of ${partitions} partitions, placed ${name}`;
-    const fullShape = `${initialMembers.length} founders, ${shape}`;
+    const fullShape = `${initialMembers.length} initial members, ${shape}`;
     this.#settings = settings;
     this.#own = { id, address, weight, zone, shape: fullShape, isBeginning: false };
   }
