@@ -93,7 +93,7 @@ async function killAndVerify(
     // A kill must not cause corruption, a new identity or a rejected connection.
     assert.doesNotMatch(
       cluster.stderrOf(index),
-      /damaged|were lost|new identity|new one|refused|stack/,
+      /damaged|were lost|new identity|new one|rejected|stack/,
     );
   }
 }

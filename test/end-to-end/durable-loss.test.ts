@@ -57,7 +57,7 @@ test("durable: a node that lost its directory rejoins and recovers its data", as
     await cluster.kill(0, 1);
     await verifyAlone(cluster, 2, load);
     assert.deepEqual(load.problems, []);
-    assert.doesNotMatch([0, 1, 2].map((index) => cluster.stderrOf(index)).join(), /refused/);
+    assert.doesNotMatch([0, 1, 2].map((index) => cluster.stderrOf(index)).join(), /rejected/);
     await cluster.stop(2);
     assert.notEqual(await actorOf(cluster, 2), before);
   } finally {
