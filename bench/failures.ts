@@ -261,8 +261,8 @@ class FailureRun {
       await client.close();
     }
     const repaired = await repair(this.#nodes.addresses);
-    this.#findings["pairs"] = repaired.asked;
-    this.#findings["pairs verified in sync"] = repaired.proven;
+    this.#findings["pairs"] = repaired.requested;
+    this.#findings["pairs verified in sync"] = repaired.verified;
     this.#findings["keys moved by repair"] = repaired.keysMoved;
     this.#findings["ms to repair"] = repaired.elapsedMs;
   }
@@ -309,8 +309,8 @@ async function countHints(client: RemoteClient, nodes: readonly NodeProcess[]): 
 }
 
 interface Repaired {
-  readonly asked: number;
-  readonly proven: number;
+  readonly requested: number;
+  readonly verified: number;
   readonly keysMoved: number;
   readonly elapsedMs: number;
 }

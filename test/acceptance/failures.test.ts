@@ -16,14 +16,14 @@ interface HintsDocument {
   readonly nodes: readonly {
     readonly id: string;
     readonly state: string;
-    readonly counted: boolean;
+    readonly isCounted: boolean;
     readonly keys: number;
     readonly targets: readonly { readonly target: string; readonly keys: number }[];
   }[];
 }
 
 interface RepairDocument {
-  readonly left: number;
+  readonly remaining: number;
   readonly keysMoved: number;
 }
 
@@ -55,7 +55,7 @@ async function hintsOf(cluster: DurableCluster): Promise<HintsDocument> {
   const end = performance.now() + SOON_MS;
   for (;;) {
     const hints = (await runJson(cluster, ["hints"])) as HintsDocument;
-    if (hints.nodes.every(({ state, counted }) => counted || state === "down")) return hints;
+    if (hints.nodes.every(({ state, isCounted }) => isCounted || state === "down")) return hints;
     assert.ok(performance.now() < end, JSON.stringify(hints));
   }
 }
@@ -186,13 +186,13 @@ test("anti-entropy: a round moves no keys between equal replicas, and only the k
   try {
     await putAll(store, "before", 300, "all");
     const agreed = await repair();
-    assert.deepEqual([agreed.keysMoved, agreed.left], [0, 0]);
+    assert.deepEqual([agreed.keysMoved, agreed.remaining], [0, 0]);
 
     await cluster.stop(2);
     await putAll(store, "while it was away", differing, 2);
     await cluster.start(2);
     const moved = await repair();
-    assert.equal(moved.left, 0);
+    assert.equal(moved.remaining, 0);
     // Either of the other two replicas may find a given key.
     assert.ok(moved.keysMoved <= 2 * differing, `${moved.keysMoved} keys moved`);
     await assertEverywhere(store, "while it was away", differing);

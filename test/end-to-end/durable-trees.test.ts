@@ -61,7 +61,7 @@ class Trio {
     return this.events[index]!.filter((event) => event.kind === kind).length;
   }
 
-  async proven(): Promise<void> {
+  async verified(): Promise<void> {
     await until(
       "all pairs are verified in sync",
       () => this.nodes.every((node) => node.status().repair.verified === 2 * PARTITIONS),
@@ -91,14 +91,14 @@ for (const engine of ["log", "lmdb", "level"] as const) {
     try {
       await trio.start();
       for (let n = 0; n < 200; n++) await put(trio.nodes[0]!.host, `k${n}`, VALUE);
-      await trio.proven();
+      await trio.verified();
       await trio.stop();
       for (const index of [0, 1, 2]) assert.ok(existsSync(join(trio.directory(index), "trees")));
 
       // Two nodes load their saved trees, and the third rebuilds them from its rows.
       rmSync(join(trio.directory(2), "trees"));
       await trio.start();
-      await trio.proven();
+      await trio.verified();
       assert.deepEqual(
         [0, 1, 2].map((index) => trio.count(index, "tree-built")),
         [0, 0, PARTITIONS],
@@ -148,8 +148,8 @@ test("trees: a stale trees file that is restored after a kill is ignored", async
     copyFileSync(copy, trees);
     await cluster.start(0);
     assert.equal(existsSync(trees), false);
-    const { asked, proven, keysMoved } = await repair();
-    assert.deepEqual([asked, proven, keysMoved], [PARTITIONS * 6, PARTITIONS * 6, 0]);
+    const { requested, verified, keysMoved } = await repair();
+    assert.deepEqual([requested, verified, keysMoved], [PARTITIONS * 6, PARTITIONS * 6, 0]);
     await store.close();
   } finally {
     await cluster.end();

@@ -27,13 +27,16 @@ test("host: pairs are compared on request, and the status reports their verifica
   };
   try {
     for (let i = 0; i < 20; i++) await put(cluster.nodes[0]!.host, `k${i}`, new Uint8Array(9));
-    const proven = (index: number): number => cluster.nodes[index]!.status().repair.verified;
+    const verified = (index: number): number => cluster.nodes[index]!.status().repair.verified;
     await until("all pairs are verified once", () =>
-      [0, 1, 2].every((index) => proven(index) === 32),
+      [0, 1, 2].every((index) => verified(index) === 32),
     );
-    const asked = await repair("repair.compare");
-    assert.deepEqual([asked.pairs, asked.generation], [32, cluster.nodes[0]!.host.generation]);
-    assert.equal(pendingPairCount(asked), 32);
+    const requested = await repair("repair.compare");
+    assert.deepEqual(
+      [requested.pairs, requested.generation],
+      [32, cluster.nodes[0]!.host.generation],
+    );
+    assert.equal(pendingPairCount(requested), 32);
     const end = performance.now() + 20_000;
     while (pendingPairCount(await repair("repair.status")) > 0) {
       assert.ok(performance.now() < end, "the comparison did not finish");
