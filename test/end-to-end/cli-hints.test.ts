@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, text, type Store } from "gramme/client";
 import { Dev, RunningProcess } from "../support/cli.ts";
+import { eventually } from "../support/eventually.ts";
 import { until } from "../support/local-cluster.ts";
 
 interface TargetDocument {
@@ -228,6 +229,12 @@ test("hints: drop requires a known target and --yes, and discards that target's 
     const nothing = await dev.json(["hints", "drop", "--target", "n2", "--yes"]);
     assert.deepEqual([nothing["keys"], nothing["remaining"]], [0, 0]);
     assert.equal(await store.bucket("load", text).get("k7"), "while 7");
+
+    await store.bucket("load", text).put("later", "value");
+    await eventually("a new hint", async () => assert.equal(keysForN2(await hintsOf(dev)), 1));
+    const again = await dev.json(["hints", "drop", "--target", "n2", "--yes"]);
+    assert.deepEqual([again["keys"], again["remaining"]], [1, 0]);
+    assert.ok(Number(again["bytes"]) > 0);
   } finally {
     await store.close();
     await dev.stop();

@@ -170,7 +170,7 @@ function printDropResult(first: HintsView, last: HintsView, target: NodeId, isJs
   const { keys, bytes } = totalsOf(first.forTarget(target));
   const remaining = totalsOf(last.forTarget(target)).keys;
   if (first.unreachable(target).length > 0) process.exitCode = EXIT.unavailable;
-  if (isJson) printJson({ target, keys, bytes, remaining, ...last.document });
+  if (isJson) printJson({ ...last.document, target, keys, bytes, remaining });
   else print(`dropped ${formatCount(keys, "hint")} (${formatBytes(bytes)}) for ${target}`);
   first.warnUnreachable(target);
   if (remaining > 0) {
