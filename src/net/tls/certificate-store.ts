@@ -10,8 +10,9 @@
  * atomically, so a node never reads a partial file.
  */
 import { X509Certificate } from "node:crypto";
-import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { createDirectory } from "../fs/create-directory.ts";
 import { clusterOf, issueCertificate, type KeyPair, generateAuthority } from "./certificate.ts";
 import type { CertificateRole } from "./certificate-identity.ts";
 
@@ -39,7 +40,7 @@ const CERTIFICATE_MODE = 0o644;
 const KEY_MODE = 0o600;
 
 export function createAuthority(dir: string, cluster: string, days: number): StoredKeyPair {
-  mkdirSync(dir, { recursive: true });
+  createDirectory(dir);
   return store(dir, AUTHORITY, false, () => generateAuthority(cluster, days));
 }
 

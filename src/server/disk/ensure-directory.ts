@@ -5,6 +5,7 @@
  */
 import * as fs from "node:fs";
 import { dirname, resolve } from "node:path";
+import { createDirectory } from "../../net/fs/create-directory.ts";
 import { DirectoryError, systemErrorCode } from "./directory-error.ts";
 
 /** Windows cannot open directories, and makes their entries durable by itself. */
@@ -14,9 +15,9 @@ export const SYNCS_DIRECTORIES: boolean = process.platform !== "win32";
 export function ensureDirectory(path: string): string {
   const absolute = resolve(path);
   try {
-    const first = fs.mkdirSync(absolute, { recursive: true, mode: 0o700 });
+    const first = createDirectory(absolute, 0o700);
     fs.accessSync(absolute, fs.constants.R_OK | fs.constants.W_OK | fs.constants.X_OK);
-    if (first !== undefined) syncParents(absolute, resolve(first));
+    if (first !== undefined) syncParents(absolute, first);
   } catch (error) {
     // A directory on a read-only file system can still be inspected. Writes fail later.
     if (systemErrorCode(error) === "EROFS" && fs.existsSync(absolute)) return absolute;

@@ -9,10 +9,10 @@
  *
  * Several partitions are copied concurrently, and their blocks are appended one at a time.
  */
-import { existsSync } from "node:fs";
 import type { FileHandle } from "node:fs/promises";
-import { mkdir, open, readdir, rename, rm } from "node:fs/promises";
+import { open, readdir, rename, rm } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
+import { createDirectory } from "../../../net/fs/create-directory.ts";
 import type { Block } from "./backup-format.ts";
 import { fileHeaderChecksum, encodeFileHeader, FILE_HEADER_BYTES } from "./backup-format.ts";
 import { BackupError, systemErrorCode } from "./backup-error.ts";
@@ -49,7 +49,7 @@ export class BackupWriter {
   ): Promise<BackupWriter> {
     const path = resolve(dir);
     try {
-      await createDirectory(path);
+      createBackupDirectory(path);
       const names = await readdir(path);
       if (names.length > 0) throw notEmptyError(path, names);
       const lockFile = MANIFEST_NAME + UNFINISHED_SUFFIX;
@@ -160,20 +160,14 @@ export class BackupWriter {
   }
 }
 
-/**
- * Creates a directory and its missing parents. Node's recursive `mkdir` retries forever if the file
- * system returns ENOENT although the parent exists, as /proc does.
- */
-async function createDirectory(path: string): Promise<void> {
-  const parent = dirname(path);
-  if (parent !== path && !existsSync(parent)) await createDirectory(parent);
+function createBackupDirectory(path: string): void {
   try {
-    await mkdir(path, { mode: 0o700 });
+    createDirectory(path, 0o700);
   } catch (error) {
     const code = systemErrorCode(error);
     if (code === undefined) throw error;
-    if (existsSync(path)) return;
-    const problem = `${path}: cannot create the directory (${code})`;
+    const { path: failedPath = path } = error as NodeJS.ErrnoException;
+    const problem = `${failedPath}: cannot create the directory (${code})`;
     throw new BackupError("directory", problem, "choose a location on a writable file system");
   }
 }
