@@ -27,7 +27,7 @@ export class ConnectionPool {
   readonly #seeds: ReadonlySet<string>;
   readonly #byAddress: Map<string, Connection> = new Map();
   /** Connections to the addresses in the layout, by the node expected there. */
-  readonly #named: Map<NodeId, Connection> = new Map();
+  readonly #byExpectedNode: Map<NodeId, Connection> = new Map();
   /** Ready connections, by the node that completed the handshake. */
   readonly #byNode: Map<NodeId, Connection> = new Map();
 
@@ -43,15 +43,15 @@ export class ConnectionPool {
    * starts dialing the more preferred replicas.
    *
    * Slow replicas, and those that recently missed a quorum, are used only if no other replica is
-   * usable. `avoided` has just failed and is the last resort.
+   * usable. The connection `justFailed` is the last resort.
    */
-  pick(key: Key, avoided: Connection | undefined, now: number): Connection | undefined {
+  pick(key: Key, justFailed: Connection | undefined, now: number): Connection | undefined {
     const owners = this.#cache.ownersOf(key);
     let slow: Connection | undefined = undefined;
     let isolated: Connection | undefined = undefined;
     for (const node of owners) {
       const connection = this.#byNode.get(node);
-      if (connection?.isServing !== true || connection === avoided) {
+      if (connection?.isServing !== true || connection === justFailed) {
         this.connectionTo(node)?.connect();
       } else if (connection.isIsolated) isolated ??= connection;
       else if (this.#isAvoided(connection, owners, now)) slow ??= connection;
@@ -62,7 +62,7 @@ export class ConnectionPool {
     let last: Connection | undefined = undefined;
     for (const connection of this.#byNode.values()) {
       if (!connection.isServing) continue;
-      if (connection !== avoided) return connection;
+      if (connection !== justFailed) return connection;
       last = connection;
     }
     return last;
@@ -70,16 +70,16 @@ export class ConnectionPool {
 
   /** Returns the connection to a node, ready or not, or undefined if its address is unknown. */
   connectionTo(node: NodeId): Connection | undefined {
-    const connection = this.#byNode.get(node) ?? this.#named.get(node);
+    const connection = this.#byNode.get(node) ?? this.#byExpectedNode.get(node);
     if (connection !== undefined) return connection;
     const address = parseAddress(this.#cache.addressOf(node) ?? "");
     if ("problem" in address) {
       this.#delegate.onAddressUnknown();
       return undefined;
     }
-    const named = this.#connectionAt(address);
-    this.#named.set(node, named);
-    return named;
+    const expected = this.#connectionAt(address);
+    this.#byExpectedNode.set(node, expected);
+    return expected;
   }
 
   anyReady(): Connection | undefined {
@@ -115,11 +115,11 @@ export class ConnectionPool {
 
   /** Drops idle connections whose address is neither a seed nor in the layout. Open ones remain. */
   onLayout(): void {
-    this.#named.clear();
-    const named = new Set(this.#cache.layout?.nodes.map(({ address }) => address));
+    this.#byExpectedNode.clear();
+    const advertised = new Set(this.#cache.layout?.nodes.map(({ address }) => address));
     for (const [address, connection] of this.#byAddress) {
-      const isNamed = named.has(address) || this.#seeds.has(address);
-      if (!isNamed && connection.retryAt !== undefined) this.#byAddress.delete(address);
+      const isKnown = advertised.has(address) || this.#seeds.has(address);
+      if (!isKnown && connection.retryAt !== undefined) this.#byAddress.delete(address);
     }
   }
 

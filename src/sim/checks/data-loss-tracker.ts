@@ -1,19 +1,20 @@
 /**
  * Counts data loss per key. Most invariants only apply while there is none.
  *
- *     durable loss   a node lost durable rows: all of them if its disk was replaced, or the row of
- *                    one key if it was damaged
- *     stop           a node lost, at most, rows that were visible but not yet durable
+ *     durable loss    a node lost durable rows: all of them if its disk was replaced, or the row of
+ *                     one key if it was damaged
+ *     volatile loss   a node stopped and lost, at most, rows that were visible but not yet durable
+ *     any loss        either of the two
  *
  * Quorum invariants rely on the overlap between the W replicas that hold a write and the R that are
  * read. That fails once a replica loses the write. The tracker therefore records the counts when an
  * operation starts, and a checker applies its rule only if they are unchanged when it ends. Losses
- * of other keys are no excuse.
+ * of other keys do not exempt an operation from the rule.
  *
  * A loss counts against the nodes that held the key at that moment. A partition transfer that
  * completes without an unavailable replica counts as a durable loss of that replica's data. A
- * change of replicas counts as a stop, because an unacknowledged write may disappear even though it
- * was read.
+ * change of replicas counts as a volatile loss, because an unacknowledged write may disappear even
+ * though it was read.
  */
 import { assert } from "../../core/base/assert.ts";
 import type { Key } from "../../core/model/ring/key.ts";
@@ -41,14 +42,14 @@ export function losesDurableData(kind: RestartKind): boolean {
 export class DataLossTracker {
   readonly observer: Observer;
   readonly #run: RunView;
-  /** Durable losses, by partition. */
-  readonly #wipes: Map<number, number> = new Map();
-  #wipesAnywhere = 0;
+  /** Durable losses of a whole partition. Damaged rows are counted by key instead. */
+  readonly #durableLossesByPartition: Map<number, number> = new Map();
+  #durableLossTotal = 0;
   #layout: Layout;
-  readonly #damaged: Map<Key, number> = new Map();
+  readonly #replicaDamageByKey: Map<Key, number> = new Map();
   /** Damaged rows on non-replicas, which lose their hints for the key. */
-  readonly #damagedElsewhere: Map<Key, number> = new Map();
-  readonly #stopped: Map<number, number> = new Map();
+  readonly #nonReplicaDamageByKey: Map<Key, number> = new Map();
+  readonly #volatileLossesByPartition: Map<number, number> = new Map();
   /** Entries are never removed, because the history retains the operations anyway. */
   readonly #countsAtInvoke: Map<HistoryEntry, LossCounts> = new Map();
 
@@ -66,12 +67,17 @@ export class DataLossTracker {
 
   /** Returns how many times a replica of the key has lost durable rows. */
   durableLosses(key: Key): number {
-    return (this.#wipes.get(this.#partitionOf(key)) ?? 0) + (this.#damaged.get(key) ?? 0);
+    return (
+      (this.#durableLossesByPartition.get(this.#partitionOf(key)) ?? 0) +
+      (this.#replicaDamageByKey.get(key) ?? 0)
+    );
   }
 
   /** Returns how many times a replica of the key has lost any rows, durable or not. */
   anyLosses(key: Key): number {
-    return this.durableLosses(key) + (this.#stopped.get(this.#partitionOf(key)) ?? 0);
+    return (
+      this.durableLosses(key) + (this.#volatileLossesByPartition.get(this.#partitionOf(key)) ?? 0)
+    );
   }
 
   /** Returns true if a replica of the key lost durable rows since the operation started. */
@@ -102,35 +108,39 @@ export class DataLossTracker {
   }
 
   #onCrash(node: NodeId): void {
-    this.#countFor(node, this.#stopped);
+    this.#countFor(node, this.#volatileLossesByPartition);
   }
 
   #onEvent(event: CoreEvent): void {
     if (event.kind === "layout-adopted") this.#onLayout();
     if (event.kind !== "partition-received" || event.without.length === 0) return;
     const { partition } = event;
-    this.#wipesAnywhere++;
-    this.#wipes.set(partition, (this.#wipes.get(partition) ?? 0) + 1);
+    this.#durableLossTotal++;
+    this.#durableLossesByPartition.set(
+      partition,
+      (this.#durableLossesByPartition.get(partition) ?? 0) + 1,
+    );
   }
 
   #onRestart(node: NodeId, kind: RestartKind): void {
     // A graceful stop can also be unclean, if a full disk rejected some of its writes.
     if (kind === "unclean") this.#onCrash(node);
     if (!losesDurableData(kind)) return;
-    this.#wipesAnywhere++;
-    this.#countFor(node, this.#wipes);
+    this.#durableLossTotal++;
+    this.#countFor(node, this.#durableLossesByPartition);
   }
 
   #onFault(kind: FaultKind, node: NodeId | undefined, key: Key | undefined): void {
     if (kind !== "row-damaged" || node === undefined || key === undefined) return;
-    const isOwner = this.#run.holders(key).all.includes(node);
-    const counts = isOwner ? this.#damaged : this.#damagedElsewhere;
+    const isReplica = this.#run.holders(key).all.includes(node);
+    const counts = isReplica ? this.#replicaDamageByKey : this.#nonReplicaDamageByKey;
     counts.set(key, (counts.get(key) ?? 0) + 1);
   }
 
   #durableLossesAnywhere(key: Key): number {
-    const damaged = (this.#damaged.get(key) ?? 0) + (this.#damagedElsewhere.get(key) ?? 0);
-    return damaged + this.#wipesAnywhere;
+    const damaged =
+      (this.#replicaDamageByKey.get(key) ?? 0) + (this.#nonReplicaDamageByKey.get(key) ?? 0);
+    return damaged + this.#durableLossTotal;
   }
 
   #onLayout(): void {
@@ -142,7 +152,9 @@ export class DataLossTracker {
       const isSame = layout
         .owners(partition)
         .every((replica) => before.isOwner(replica, partition));
-      if (!isSame) this.#stopped.set(partition, (this.#stopped.get(partition) ?? 0) + 1);
+      if (isSame) continue;
+      const losses = this.#volatileLossesByPartition;
+      losses.set(partition, (losses.get(partition) ?? 0) + 1);
     }
   }
 
@@ -159,7 +171,7 @@ export class DataLossTracker {
     return this.#run.layout.partitioner.of(key);
   }
 
-  /** Asserts, because a checker that did not register this tracker would excuse every operation. */
+  /** Asserts, because a checker that did not register this tracker would skip every operation. */
   #countsAtInvokeOf(entry: HistoryEntry): LossCounts {
     const atInvoke = this.#countsAtInvoke.get(entry);
     assert(atInvoke !== undefined, "the start of operation {} was not recorded", entry.sequence);

@@ -72,8 +72,8 @@ export class SortedSet {
       member,
       decodeScore(value),
     ]);
-    entries.sort(([name, score], [other, others]) => {
-      return score - others || (name < other ? -1 : 1);
+    entries.sort(([memberA, scoreA], [memberB, scoreB]) => {
+      return scoreA - scoreB || (memberA < memberB ? -1 : 1);
     });
     if (reverse) entries.reverse();
     return entries.slice(0, limit);

@@ -2,8 +2,8 @@
  * Delays a read with R = 1 while this node's layout may be out of date. Such a read involves no
  * other replica, so nothing would reveal that the key has moved.
  *
- *     a newer layout exists but is not here yet ──adopted──▶ read, locally or at the new replicas
- *     just started, no member contacted yet ──────contact──▶
+ *     a newer layout exists but is not here yet ──adopted──┬─▶ read, locally or at the new replicas
+ *     just started, no member contacted yet ──────contact──┘
  */
 import type { Instant } from "../../base/instant.ts";
 import { failed } from "../../protocol/outcomes.ts";

@@ -24,6 +24,7 @@ import { type RowReader, type RowWrite, DAMAGED } from "../../storage/engine.ts"
 
 /** The partition that stores the GC epoch. It comes after the ring and hint partitions. */
 export const GC_EPOCH_PARTITION: number = 2 * PARTITION_COUNT_MAX;
+/** The key of the row that holds the GC epoch. "era" means GC epoch and is fixed by the format. */
 const GC_EPOCH_KEY = "era" as Key;
 const ROW_VERSION = 1;
 const ROW_BYTES = 16;

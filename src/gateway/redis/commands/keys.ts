@@ -38,7 +38,11 @@ export const KEY_COMMANDS: readonly RedisCommand[] = [
   readCommand("exists", -2, "Returns how many of the keys exist.", exists, { keys: ALL_KEYS }),
   readCommand("touch", -2, "Same as EXISTS.", exists, { keys: ALL_KEYS }),
   readCommand("type", 2, "Returns the type of a key.", (session, args) => {
-    return queryKey(session, args, ({ shape }) => new StatusReply(shape ? TYPES[shape] : "none"));
+    return queryKey(
+      session,
+      args,
+      ({ dataType }) => new StatusReply(dataType ? TYPES[dataType] : "none"),
+    );
   }),
   writeCommand("expire", -3, "Sets the TTL in seconds.", expire("EX"), LONGEST),
   writeCommand("pexpire", -3, "Sets the TTL in milliseconds.", expire("PX"), LONGEST),
@@ -97,7 +101,7 @@ async function remove(session: RedisSession, args: CommandArgs): Promise<RespRep
 async function exists(session: RedisSession, args: CommandArgs): Promise<RespReply> {
   const found = await mapConcurrent(args.slice(1), async (arg) => {
     const key = toFullKey(session.bucket, arg);
-    return new KeySnapshot(await session.keyspace.send(queryRequest(key))).shape !== undefined;
+    return new KeySnapshot(await session.keyspace.send(queryRequest(key))).dataType !== undefined;
   });
   return found.filter(Boolean).length;
 }
@@ -114,8 +118,8 @@ function queryKey(
 
 function ttlCommand(format: (expiresAtMs: number) => number): RedisCommand["run"] {
   return (session, args) =>
-    queryKey(session, args, ({ shape, expiresAtMs }) => {
-      if (shape === undefined) return -2;
+    queryKey(session, args, ({ dataType, expiresAtMs }) => {
+      if (dataType === undefined) return -2;
       return expiresAtMs === Infinity ? -1 : Math.max(0, format(expiresAtMs));
     });
 }
@@ -131,7 +135,7 @@ function expire(option: ExpiryOption): RedisCommand["run"] {
     const key = toFullKey(session.bucket, args[1]!);
     return readModifyWrite(session.keyspace, key, undefined, (snapshot) => {
       const isAllowed = conditions.every((each) => allows(each, snapshot.expiresAtMs, expiresAtMs));
-      if (snapshot.shape === undefined || !isAllowed) return { steps: [], reply: 0 };
+      if (snapshot.dataType === undefined || !isAllowed) return { steps: [], reply: 0 };
       return { steps: [expiryStep(expiresAtMs)], reply: 1 };
     });
   };
@@ -157,14 +161,14 @@ function allows(condition: string, nowMs: number, expiresAtMs: number): boolean 
 function setExpiry({ bucket }: RedisSession, arg: Uint8Array, expiresAtMs: number): StoreCall {
   const step = expiryStep(expiresAtMs);
   return new StoreCall(mutationRequest(toFullKey(bucket, arg), undefined, [step]), (done) => {
-    return new KeySnapshot(done).shape === undefined ? 0 : 1;
+    return new KeySnapshot(done).dataType === undefined ? 0 : 1;
   });
 }
 
 function persist({ bucket }: RedisSession, args: CommandArgs): StoreCall {
   const step: MutationStep = { kind: "expire-at", untilMs: 0 };
   return new StoreCall(mutationRequest(toFullKey(bucket, args[1]!), undefined, [step]), (done) => {
-    const { shape, expiresAtMs } = new KeySnapshot(done);
-    return shape === undefined || expiresAtMs === Infinity ? 0 : 1;
+    const { dataType, expiresAtMs } = new KeySnapshot(done);
+    return dataType === undefined || expiresAtMs === Infinity ? 0 : 1;
   });
 }

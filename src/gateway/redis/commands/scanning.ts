@@ -76,8 +76,8 @@ async function scan(session: RedisSession, args: CommandArgs): Promise<RespReply
 
 async function ofType(session: RedisSession, all: readonly Key[], type: string): Promise<Key[]> {
   const matchesType = await mapConcurrent(all, async (key) => {
-    const { shape } = new KeySnapshot(await session.keyspace.send(queryRequest(key)));
-    return shape !== undefined && TYPES[shape] === type;
+    const { dataType } = new KeySnapshot(await session.keyspace.send(queryRequest(key)));
+    return dataType !== undefined && TYPES[dataType] === type;
   });
   return all.filter((_, index) => matchesType[index]);
 }

@@ -161,10 +161,11 @@ async function scoresOf(
   const snapshot = new KeySnapshot(
     await session.keyspace.send(queryRequest(toFullKey(session.bucket, arg))),
   );
-  const { shape = "set" } = snapshot;
-  if (shape !== "set" && shape !== "sorted-set") throw new RedisError(WRONG_TYPE.text);
-  const scoreOf = (value: Uint8Array): number => (shape === "set" ? 1 : (parseScore(value) ?? 0));
+  const { dataType = "set" } = snapshot;
+  if (dataType !== "set" && dataType !== "sorted-set") throw new RedisError(WRONG_TYPE.text);
+  const scoreOf = (value: Uint8Array): number =>
+    dataType === "set" ? 1 : (parseScore(value) ?? 0);
   return new Map(
-    [...snapshot.parts(shape)].map(([name, value]) => [name, scoreOf(value) * weight || 0]),
+    [...snapshot.parts(dataType)].map(([name, value]) => [name, scoreOf(value) * weight || 0]),
   );
 }

@@ -169,8 +169,8 @@ function setReply({ when, returnsOld }: SetOptions, before: KeySnapshot): RespRe
   return isAllowed(when, before) ? OK : null;
 }
 
-function isAllowed(when: SetOptions["when"], { shape }: KeySnapshot): boolean {
-  return when === "always" || (shape === undefined) === (when === "if-absent");
+function isAllowed(when: SetOptions["when"], { dataType }: KeySnapshot): boolean {
+  return when === "always" || (dataType === undefined) === (when === "if-absent");
 }
 
 function setWithTtl(option: "EX" | "PX"): RedisCommand["run"] {
@@ -183,7 +183,7 @@ function setWithTtl(option: "EX" | "PX"): RedisCommand["run"] {
 function setNew({ bucket }: RedisSession, args: CommandArgs): StoreCall {
   const steps: MutationStep[] = [{ kind: "require", when: "if-absent" }, ...textSteps(args[2]!)];
   return new StoreCall(mutationRequest(toFullKey(bucket, args[1]!), undefined, steps), (done) => {
-    return new KeySnapshot(done).shape === undefined ? 1 : 0;
+    return new KeySnapshot(done).dataType === undefined ? 1 : 0;
   });
 }
 
@@ -244,11 +244,11 @@ async function setManyNew(session: RedisSession, args: CommandArgs): Promise<Res
   const pairs = parsePairs(session, args, "msetnx");
   const keys = pairs.map(({ key }) => key);
   return session.keyspace.withLocks(keys, async (locked) => {
-    const shapes = await mapConcurrent(
+    const dataTypes = await mapConcurrent(
       keys,
-      async (key) => new KeySnapshot(await locked.send(queryRequest(key))).shape,
+      async (key) => new KeySnapshot(await locked.send(queryRequest(key))).dataType,
     );
-    if (shapes.some((shape) => shape !== undefined)) return 0;
+    if (dataTypes.some((dataType) => dataType !== undefined)) return 0;
     await store(locked, pairs);
     return 1;
   });

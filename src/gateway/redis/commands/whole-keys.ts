@@ -67,7 +67,7 @@ export const WHOLE_KEY_COMMANDS: readonly RedisCommand[] = [
     "object|encoding",
     3,
     "Returns a fixed encoding name for each type.",
-    ({ shape }) => ENCODINGS[shape!],
+    ({ dataType }) => ENCODINGS[dataType!],
   ),
   keyInfoCommand("object|refcount", 3, "Returns 1, because values are never shared.", () => 1),
 ];
@@ -81,7 +81,7 @@ function keyInfoCommand(
   const run: CommandRunner = ({ bucket }, args) =>
     new StoreCall(queryRequest(toFullKey(bucket, args[2]!)), (done) => {
       const snapshot = new KeySnapshot(done);
-      return snapshot.shape === undefined ? null : format(snapshot);
+      return snapshot.dataType === undefined ? null : format(snapshot);
     });
   return readCommand(name, arity, summary, run, { keys: { first: 2, last: 2, step: 1 } });
 }
@@ -103,9 +103,10 @@ function rename(when: MutationCondition): CommandRunner {
           undefined,
           async (existing) => {
             const source = new KeySnapshot(await locked.send(queryRequest(from)));
-            if (source.shape === undefined) throw new RedisError("ERR no such key");
+            if (source.dataType === undefined) throw new RedisError("ERR no such key");
             if (own !== undefined && !isCopy(existing, own)) throw new RedisError(RENAME_CONTENDED);
-            const isFree = when === "always" || existing.shape === undefined || own !== undefined;
+            const isFree =
+              when === "always" || existing.dataType === undefined || own !== undefined;
             if (from === to || !isFree) return { steps: [], reply: undefined };
             return { steps: copyingSteps(source), reply: source };
           },
@@ -119,7 +120,7 @@ function rename(when: MutationCondition): CommandRunner {
 }
 
 function isCopy(existing: KeySnapshot, of: KeySnapshot): boolean {
-  return isDeepStrictEqual(existing.parts(of.shape!), of.parts(of.shape!));
+  return isDeepStrictEqual(existing.parts(of.dataType!), of.parts(of.dataType!));
 }
 
 /** Deletes the key if it still matches the snapshot. Returns false if it has changed. */
@@ -137,8 +138,8 @@ async function clearIfUnchanged(
 }
 
 /** The copy includes claimed list elements, because the node that was moving them may have died. */
-function copyingSteps({ record, shape, expiresAtMs }: KeySnapshot): readonly MutationStep[] {
-  return replacingSteps(shape!, visibleParts(record, shape!, NO_EXPIRY_CHECK), expiresAtMs);
+function copyingSteps({ record, dataType, expiresAtMs }: KeySnapshot): readonly MutationStep[] {
+  return replacingSteps(dataType!, visibleParts(record, dataType!, NO_EXPIRY_CHECK), expiresAtMs);
 }
 
 async function copy({ bucket, keyspace }: RedisSession, args: CommandArgs): Promise<RespReply> {
@@ -152,11 +153,11 @@ async function copy({ bucket, keyspace }: RedisSession, args: CommandArgs): Prom
   const [from, to] = [toFullKey(bucket, args[1]!), toFullKey(into, args[2]!)];
   if (from === to) throw new RedisError("ERR source and destination objects are the same");
   const snapshot = new KeySnapshot(await keyspace.send(queryRequest(from)));
-  if (snapshot.shape === undefined) return 0;
+  if (snapshot.dataType === undefined) return 0;
   const request = mutationRequest(to, undefined, [
     { kind: "require", when },
     ...copyingSteps(snapshot),
   ]);
   const before = new KeySnapshot(await keyspace.send(request));
-  return when === "always" || before.shape === undefined ? 1 : 0;
+  return when === "always" || before.dataType === undefined ? 1 : 0;
 }

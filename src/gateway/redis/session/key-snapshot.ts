@@ -24,7 +24,7 @@ export class KeySnapshot {
   }
 
   /** The key's data type, or undefined if the key does not exist. */
-  get shape(): DataType | undefined {
+  get dataType(): DataType | undefined {
     return dataTypeOf(this.record, NO_EXPIRY_CHECK);
   }
 
@@ -32,15 +32,18 @@ export class KeySnapshot {
     return this.parts("text").get("");
   }
 
-  /** Maps part names, as binary strings, to their values. Claimed list elements are hidden. */
-  parts(shape: DataType): ReadonlyMap<string, Uint8Array> {
-    const parts = visibleParts(this.record, shape, NO_EXPIRY_CHECK);
-    if (shape !== "list") return parts;
+  /**
+   * Maps part names, as binary strings, to their values. It omits list elements that a command such
+   * as LMOVE has claimed in order to move them to another list (see list-positions.ts).
+   */
+  parts(dataType: DataType): ReadonlyMap<string, Uint8Array> {
+    const parts = visibleParts(this.record, dataType, NO_EXPIRY_CHECK);
+    if (dataType !== "list") return parts;
     const wallMs = Date.now();
     return new Map([...parts].filter(([position]) => !isClaimed(position, wallMs)));
   }
 
-  /** All list elements, including the claimed ones, which may reappear. */
+  /** All list elements, including those being moved, which reappear if the move fails. */
   get allElements(): ReadonlyMap<string, Uint8Array> {
     return visibleParts(this.record, "list", NO_EXPIRY_CHECK);
   }
@@ -53,21 +56,25 @@ export class KeySnapshot {
 
 /**
  * Builds a query for the named parts, or for all parts. It fails if the key has a type other than
- * `shape`.
+ * `dataType`.
  */
-export function queryRequest(key: Key, shape?: DataType, names?: readonly string[]): ClientRequest {
-  const paths = shape && names?.map((name) => partPath(shape, name));
-  return clientRequest({ operation: "query", key, value: encodeQuery({ dataType: shape, paths }) });
+export function queryRequest(
+  key: Key,
+  dataType?: DataType,
+  names?: readonly string[],
+): ClientRequest {
+  const paths = dataType && names?.map((name) => partPath(dataType, name));
+  return clientRequest({ operation: "query", key, value: encodeQuery({ dataType, paths }) });
 }
 
 export function mutationRequest(
   key: Key,
-  shape: DataType | undefined,
+  dataType: DataType | undefined,
   steps: readonly MutationStep[],
 ): ClientRequest {
   return clientRequest({
     operation: "mutate",
     key,
-    value: encodeMutation({ dataType: shape, steps }),
+    value: encodeMutation({ dataType, steps }),
   });
 }

@@ -25,10 +25,10 @@ type Read = (parts: PartMap) => RespReply;
 
 /** Builds the queries and mutations for keys of one data type. */
 export class CollectionOps {
-  readonly #shape: DataType;
+  readonly #dataType: DataType;
 
-  constructor(shape: DataType) {
-    this.#shape = shape;
+  constructor(dataType: DataType) {
+    this.#dataType = dataType;
   }
 
   /** Reads the named parts of the key in `args[1]`, or all parts if `names` is omitted. */
@@ -38,13 +38,13 @@ export class CollectionOps {
     read: Read,
     names?: readonly string[],
   ): StoreCall {
-    const request = queryRequest(toFullKey(session.bucket, args[1]!), this.#shape, names);
-    return new StoreCall(request, (done) => read(new KeySnapshot(done).parts(this.#shape)));
+    const request = queryRequest(toFullKey(session.bucket, args[1]!), this.#dataType, names);
+    return new StoreCall(request, (done) => read(new KeySnapshot(done).parts(this.#dataType)));
   }
 
   async readAll(session: RedisSession, arg: Uint8Array): Promise<PartMap> {
-    const request = queryRequest(toFullKey(session.bucket, arg), this.#shape);
-    return new KeySnapshot(await session.keyspace.send(request)).parts(this.#shape);
+    const request = queryRequest(toFullKey(session.bucket, arg), this.#dataType);
+    return new KeySnapshot(await session.keyspace.send(request)).parts(this.#dataType);
   }
 
   /** Applies the steps in one write. `read` builds the reply from the parts' previous values. */
@@ -54,9 +54,9 @@ export class CollectionOps {
     steps: readonly MutationStep[],
     read: Read,
   ): StoreCall {
-    const request = mutationRequest(toFullKey(session.bucket, arg), this.#shape, steps);
+    const request = mutationRequest(toFullKey(session.bucket, arg), this.#dataType, steps);
     return new StoreCall(request, (done) => {
-      return read(new KeySnapshot(done).parts(this.#shape));
+      return read(new KeySnapshot(done).parts(this.#dataType));
     });
   }
 
@@ -67,28 +67,28 @@ export class CollectionOps {
     compute: (parts: PartMap) => WritePlan<Result>,
   ): Promise<Result> {
     const key = toFullKey(session.bucket, arg);
-    return readModifyWrite(session.keyspace, key, this.#shape, (snapshot) =>
-      compute(snapshot.parts(this.#shape)),
+    return readModifyWrite(session.keyspace, key, this.#dataType, (snapshot) =>
+      compute(snapshot.parts(this.#dataType)),
     );
   }
 
   /** Replaces the key's contents, of any type, with `parts`. Resolves to the number of parts. */
   async replace(session: RedisSession, arg: Uint8Array, parts: PartMap): Promise<RespReply> {
-    const steps = replacingSteps(this.#shape, parts);
+    const steps = replacingSteps(this.#dataType, parts);
     await session.keyspace.send(mutationRequest(toFullKey(session.bucket, arg), undefined, steps));
     return parts.size;
   }
 
   put(name: string, value: Uint8Array, when: MutationCondition = "always"): MutationStep {
-    return { kind: "put", path: partPath(this.#shape, name), value, when };
+    return { kind: "put", path: partPath(this.#dataType, name), value, when };
   }
 
   add(name: string, amount: number, isInteger: boolean): MutationStep {
-    return { kind: "add", path: partPath(this.#shape, name), amount, isInteger };
+    return { kind: "add", path: partPath(this.#dataType, name), amount, isInteger };
   }
 
   remove(name: string): MutationStep {
-    return { kind: "remove", path: partPath(this.#shape, name) };
+    return { kind: "remove", path: partPath(this.#dataType, name) };
   }
 
   /** Removes the parts named from `args[2]` on, and replies with the number that existed. */

@@ -100,7 +100,7 @@ function ifHeld(
 }
 
 /** Returns the same value as `PTTL`. */
-function remainingMs({ shape, expiresAtMs }: KeySnapshot): number {
-  if (shape === undefined) return -2;
+function remainingMs({ dataType, expiresAtMs }: KeySnapshot): number {
+  if (dataType === undefined) return -2;
   return expiresAtMs === Infinity ? -1 : Math.max(0, expiresAtMs - Date.now());
 }

@@ -61,13 +61,13 @@ const RETRY_TIMEOUT_MS = 10_000;
 export function readModifyWrite<Result = RespReply>(
   keyspace: Keyspace,
   key: Key,
-  shape: DataType | undefined,
+  dataType: DataType | undefined,
   compute: (snapshot: KeySnapshot) => WritePlan<Result> | Promise<WritePlan<Result>>,
 ): Promise<Result> {
   return keyspace.withLocks(key, async (locked) => {
     const endsAt = performance.now() + RETRY_TIMEOUT_MS;
     const read = async (): Promise<CausalRecord> =>
-      collectionRecord(await locked.send(queryRequest(key, shape)));
+      collectionRecord(await locked.send(queryRequest(key, dataType)));
     // The coordinator may have newer data than the replicas that respond to a read.
     const corrections: Correction[] = [];
     let record = await read();
@@ -76,7 +76,7 @@ export function readModifyWrite<Result = RespReply>(
       if (steps.length === 0) return reply;
       const paths = pathsOf(steps);
       const versionTag = versionTagOf(selectParts(record, paths, NO_EXPIRY_CHECK));
-      const guarded = mutationRequest(key, shape, [
+      const guarded = mutationRequest(key, dataType, [
         { kind: "require-unchanged", versionTag },
         ...steps,
       ]);

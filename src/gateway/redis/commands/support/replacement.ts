@@ -21,13 +21,13 @@ export const STORE_OVERRIDES: CommandOverrides = {
 };
 
 export function replacingSteps(
-  shape: DataType,
+  dataType: DataType,
   parts: Iterable<readonly [name: string, value: Uint8Array]>,
   expiresAtMs: number = Infinity,
 ): readonly MutationStep[] {
   const steps: MutationStep[] = [{ kind: "clear" }];
   for (const [name, value] of parts) {
-    steps.push({ kind: "put", path: partPath(shape, name), value, when: "always" });
+    steps.push({ kind: "put", path: partPath(dataType, name), value, when: "always" });
   }
   return expiresAtMs === Infinity ? steps : [...steps, expiryStep(expiresAtMs)];
 }
