@@ -175,7 +175,7 @@ function failureOf({ code, needed, got }: Extract<OverlayOutcome, { kind: "faile
     case "QUORUM_NOT_MET":
       return failed(code, "too few of the nodes closest to the key are available", { needed, got });
     case "OUTCOME_UNKNOWN":
-      return failed(code, "some nodes did not acknowledge the write", { needed, got });
+      return failed(code, "some overlay nodes did not acknowledge the write", { needed, got });
     case "OVERLOADED": {
       const detail = `reached the limit of ${needed} concurrent overlay requests`;
       return failed(code, detail, { needed, got, retryAfterMs: RETRY_AFTER_MS });

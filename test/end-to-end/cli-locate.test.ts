@@ -10,7 +10,7 @@ test("locate: shows the copy on each replica, and a replica that is down", async
     const whole = await dev.run(["locate", "welcome"]);
     assert.match(
       whole.stdout,
-      /^default\/welcome: slot \d+, partition \d+, unchanged since epoch 1\n/,
+      /^default\/welcome: slot \d+, partition \d+, placement unchanged since layout epoch 1\n/,
     );
     assert.equal(whole.stdout.match(/ 1 +up to date/g)?.length, 3, whole.stdout);
     const { replicas } = JSON.parse((await dev.run(["locate", "nothing", "--json"])).stdout) as {
@@ -23,7 +23,7 @@ test("locate: shows the copy on each replica, and a replica that is down", async
     await dev.killNode("n1");
     await dev.run(["put", "welcome", "again"]);
     const gone = await dev.run(["locate", "welcome"]);
-    assert.match(gone.stdout, /n1 +\w+ +0 +no response: /);
+    assert.match(gone.stdout, /n1 +\w+ +- +no response: /);
     assert.match(gone.stdout, /hint holder +1 +stores a hint for an unavailable replica/);
   } finally {
     await dev.stop();

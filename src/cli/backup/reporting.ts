@@ -3,6 +3,7 @@
  * on a terminal.
  */
 import { CommandError, EXIT, type ExitCode } from "../shared/exit-codes.ts";
+import { formatCount } from "../shared/output.ts";
 import { Progress } from "../shared/progress.ts";
 import { BackupError, type BackupErrorKind } from "./archive/backup-error.ts";
 
@@ -38,8 +39,13 @@ export function countProgress(total: number, unit: string): Progress | undefined
   return process.stderr.isTTY ? new Progress(total, unit) : undefined;
 }
 
-/** The exit code for each kind of BackupError. */
+/** Formats a total that includes tombstones, for example as "2 live keys, 2 tombstones". */
+export function formatKeyCounts(total: number, tombstones: number): string {
+  const live = Math.max(0, total - tombstones);
+  return `${formatCount(live, "live key")}, ${formatCount(tombstones, "tombstone")}`;
+}
 
+/** The exit code for each kind of BackupError. */
 const EXIT_BY_KIND: { readonly [Problem in BackupErrorKind]: ExitCode } = {
   directory: EXIT.storage,
   damaged: EXIT.damaged,

@@ -19,7 +19,7 @@ import {
 import { missingRegisters } from "./archive/manifest.ts";
 import { restoreBackup, type RestoreReport } from "./archive/restore-backup.ts";
 import type { RegisterSkipReason } from "./archive/restore-registers.ts";
-import { withBackupErrors, ByteProgress } from "./reporting.ts";
+import { withBackupErrors, ByteProgress, formatKeyCounts } from "./reporting.ts";
 
 const RESPONSE_TIMEOUT_MS = 5_000;
 const LISTED_MAX = 10;
@@ -124,9 +124,7 @@ function toDocument(
 
 function printReport(clusterId: string, report: RestoreReport, elapsedMs: number): void {
   const { backup, records, byReplicaCount, replicas } = report;
-  const keys =
-    `${formatCount(records, "key")} (${backup.tombstones} deleted), ` +
-    `${formatBytes(backup.bytes)}`;
+  const keys = `${formatKeyCounts(records, backup.tombstones)}, ${formatBytes(backup.bytes)}`;
   print(`restored into cluster ${clusterId}: ${keys} in ${formatDuration(elapsedMs)}`);
   for (let count = replicas; count >= 0; count--) {
     if (byReplicaCount[count]! > 0) {

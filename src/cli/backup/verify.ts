@@ -12,7 +12,7 @@ import {
 } from "../shared/output.ts";
 import { verifyBackup, type VerifiedBackup } from "./archive/verify-backup.ts";
 import { missingRegisters } from "./archive/manifest.ts";
-import { withBackupErrors, ByteProgress } from "./reporting.ts";
+import { withBackupErrors, ByteProgress, formatKeyCounts } from "./reporting.ts";
 
 const LISTED_MAX = 20;
 
@@ -71,7 +71,7 @@ function printVerification(dir: string, verified: VerifiedBackup): void {
   const { cluster, startedAt, damaged } = manifest;
   const registerCount = registers === 0 ? "" : `${formatCount(registers, "cas key")}, `;
   const size = `${registerCount}${formatBytes(bytes)}`;
-  const keys = `${formatCount(countKeys(verified), "key")} (${tombstones} deleted), ${size}`;
+  const keys = `${formatKeyCounts(countKeys(verified), tombstones)}, ${size}`;
   const incomplete = missingRegisters(manifest);
   print(`backup ${manifest.id} of cluster ${colorize("bold", cluster.id)}, started ${startedAt}`);
   print(

@@ -102,7 +102,7 @@ export class HintsView {
 
   warnUnreachable(target?: NodeId): void {
     for (const { id, reason } of this.unreachable(target)) {
-      printStderr(`${id} is unreachable, so its hints are not counted: ${reason}`);
+      printStderr(`${id} is unreachable, so the hints stored on ${id} are not shown: ${reason}`);
     }
     if (!this.isCounted) printStderr("a node has just started and is still counting its hints");
   }

@@ -103,11 +103,12 @@ function printCluster(layout: Layout, nodes: readonly NodeEntry[]): void {
   const head = ["NODE", "ADDRESS", "STATE", "PID", "UPTIME", "KEYS", "BYTES", "IN FLIGHT"];
   print(
     formatTable({
-      head: [...head, "HINTS", "PEERS", "IN SYNC", "OLDEST"],
+      head: [...head, "HINTS", "PEERS", "PAIRS VERIFIED", "OLDEST CHECK"],
       right,
       rows: nodes.map(tableRow),
     }),
   );
+  print("KEYS and BYTES include tombstones and hints");
   for (const node of nodes) {
     for (const warning of warningsOf(node)) printStderr(`${node.id} ${warning}`);
   }

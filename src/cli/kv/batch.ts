@@ -122,7 +122,10 @@ function pairsFromArgs(args: readonly string[]): readonly Pair[] {
 
 async function readPairsFromStdin(): Promise<readonly Pair[]> {
   const text = utf8Decode(await readInput());
-  if (text === undefined) throw new CommandError(EXIT.usage, "the input is not valid UTF-8");
+  if (text === undefined) {
+    const hint = "convert it to UTF-8, or store each binary value with gramme put";
+    throw new CommandError(EXIT.usage, "standard input is not valid UTF-8", hint);
+  }
   return text
     .split("\n")
     .flatMap((line, index) => (line.trim() === "" ? [] : [parsePair(line, index)]));

@@ -52,8 +52,8 @@ export function defineLocate(command: Command): void {
       const location = { key, slot: slotOf(key), partition, epoch: layout.epochOf(partition) };
       if (flags.json) return printJson({ ...location, replicas, read });
       print(
-        `${key}: slot ${location.slot}, partition ${partition}, unchanged since epoch ` +
-          `${location.epoch}`,
+        `${key}: slot ${location.slot}, partition ${partition}, ` +
+          `placement unchanged since layout epoch ${location.epoch}`,
       );
       printReplicas(replicas);
       print(
@@ -71,7 +71,8 @@ function printReplicas(replicas: readonly KeyReplicaState[]): void {
         ? "stores a hint for an unavailable replica"
         : STATE_DESCRIPTIONS[state];
     const text = problem === "" ? description : `${description}: ${problem}`;
-    return [node, role, String(versions), state === "current" ? text : colorize("yellow", text)];
+    const count = state === "unresponsive" ? "-" : String(versions);
+    return [node, role, count, state === "current" ? text : colorize("yellow", text)];
   });
   print(formatTable({ head: ["NODE", "ROLE", "VERSIONS", "STATE"], rows, right: ["VERSIONS"] }));
 }

@@ -26,7 +26,9 @@ const REJECTIONS_MAX = 256;
 const BOOT_MESSAGES: Readonly<Record<BootReason, string>> = {
   first: "",
   clean: "",
-  unclean: "the previous run did not shut down cleanly; its key epochs will not be reused",
+  unclean:
+    "the previous run did not shut down cleanly; this node recovered its data from disk, " +
+    "and no action is needed",
   copied: "the data directory is a copy; this node continues with a new identity",
   restored: "the data was restored from a backup; this node continues with a new identity",
   superseded: "other nodes have seen a newer boot of this node; it continues with a new identity",

@@ -10,7 +10,7 @@ import { GrammeError } from "../../client/request/gramme-error.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { retryBudget } from "../../core/retry/retries.ts";
 import type { TlsFiles } from "../../net/tls/credentials.ts";
-import { nodesOf, type ClusterFlags, tlsOf } from "./flags.ts";
+import { NODE_DEFAULT, nodesOf, type ClusterFlags, tlsOf } from "./flags.ts";
 
 /** Connects, calls `use`, and always closes the client afterward. */
 export async function withCluster<T>(
@@ -39,7 +39,8 @@ export async function connectToCluster(
       error.code === "NOT_SECURE"
         ? "Pass the cluster's CA certificate with --tls-ca, and a client certificate with " +
           "--tls-cert and --tls-key if the nodes require one"
-        : "Check that the nodes are running (gramme dev), or set --node or GRAMME_NODE";
+        : "Check that the nodes are running (gramme dev). Only the addresses in --node or " +
+          `GRAMME_NODE are tried (default ${NODE_DEFAULT}): list several, separated by commas`;
     throw new GrammeError("UNAVAILABLE", error.message, { hint, retryable: true, cause: error });
   }
 }

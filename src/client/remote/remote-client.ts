@@ -109,9 +109,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
   /** Returns the status of a node, or of any connected node if `node` is undefined. */
   async status(node?: NodeId): Promise<NodeStatus | CallFailure> {
     const connection = node === undefined ? this.#pool.anyReady() : this.#pool.connectionTo(node);
-    if (connection === undefined) {
-      return unavailable(`no known address or connection for ${node ?? "any node"}`);
-    }
+    if (connection === undefined) return noAddress(node);
     const json = await this.#statusJson(connection);
     if (json !== undefined) return JSON.parse(json) as NodeStatus;
     const isOpen = connection.retryAt === undefined;
@@ -126,7 +124,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     timeoutMs: number,
   ): Promise<BulkResponse | CallFailure> {
     const connection = this.#pool.connectionTo(node);
-    if (connection === undefined) return unavailable(`no known address for ${node}`);
+    if (connection === undefined) return noAddress(node);
     const response = await withTimeout<BulkResponse>(timeoutMs, (settle) =>
       connection.requestCopy(request, settle),
     );
@@ -149,9 +147,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     timeoutMs: number,
   ): Promise<AdminResult<Method> | CallFailure> {
     const connection = node === undefined ? this.#pool.anyReady() : this.#pool.connectionTo(node);
-    if (connection === undefined) {
-      return unavailable(`no known address or connection for ${node ?? "any node"}`);
-    }
+    if (connection === undefined) return noAddress(node);
     const response = await withTimeout<AdminFrame>(timeoutMs, (settle) =>
       connection.requestAdmin({ method, json: JSON.stringify(params) }, settle),
     );
@@ -404,4 +400,9 @@ async function clientSecurity(files: TlsFiles): Promise<TransportSecurity> {
       cause: error,
     });
   }
+}
+
+function noAddress(node: NodeId | undefined): CallFailure {
+  const problem = `no known address or connection for ${node ?? "any node"}`;
+  return unavailable(`${problem}; check with gramme status that the node is a running member`);
 }

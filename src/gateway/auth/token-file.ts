@@ -163,5 +163,7 @@ function parseToken(path: string, name: string, entry: unknown): Token {
 
 function unreadableError(path: string, error: unknown): TokenFileError {
   const { code = "", message } = error as NodeJS.ErrnoException;
-  return new TokenFileError(`cannot read ${path}: ${message}`, { cause: code });
+  // The system's message usually ends with the path, which would then appear twice.
+  const reason = message.replace(/, \w+ '.*'$/, "");
+  return new TokenFileError(`cannot read ${path}: ${reason}`, { cause: code });
 }

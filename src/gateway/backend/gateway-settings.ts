@@ -89,12 +89,12 @@ function openTokenFile(
     return new TokenFile(path, onReloadError);
   } catch (error) {
     if (!(error instanceof TokenFileError)) throw error;
-    throw new SettingsError(
-      "tokens",
-      path,
-      error.message,
-      "create the file with gramme tokens create",
-    );
+    const hint =
+      error.cause === "ENOENT"
+        ? "create the file with gramme tokens create"
+        : "correct the file or its permissions, or pass another file with --tokens";
+    // The message already contains the path.
+    throw new SettingsError("tokens", undefined, error.message, hint);
   }
 }
 

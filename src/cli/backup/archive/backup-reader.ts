@@ -167,7 +167,10 @@ async function readBytesAt(
 async function missingManifestError(dir: string): Promise<BackupError> {
   const names = await readdir(dir).catch(() => undefined);
   if (names === undefined) return new BackupError("directory", `${dir}: no such directory`);
-  if (names.length === 0) return new BackupError("directory", `${dir}: the directory is empty`);
+  if (names.length === 0) {
+    const hint = "pass the directory that gramme backup wrote, or take a new backup";
+    return new BackupError("directory", `${dir}: the directory is empty`, hint);
+  }
   const isIncomplete = names.some((name) => /^(data-|manifest\.json\.unfinished$)/.test(name));
   const problem = isIncomplete
     ? "the backup was interrupted and has no manifest"
