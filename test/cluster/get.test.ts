@@ -166,7 +166,12 @@ test("get: fails immediately when a required replica disconnects", () => {
   const id = cluster.submit("a", { operation: "get", r: "all" });
   cluster.drop();
   cluster.disconnect("a", "c");
-  assert.deepEqual(numbersOf(cluster.reply(id)), ["QUORUM_NOT_MET", 3, 1]);
+  const outcome = cluster.reply(id);
+  assert.deepEqual(numbersOf(outcome), ["QUORUM_NOT_MET", 3, 1]);
+  assert.equal(
+    outcome?.kind === "failed" && outcome.detail,
+    "only 2 of 3 replicas are reachable, so the read did not wait for more responses",
+  );
   cluster.finish();
 });
 

@@ -179,7 +179,7 @@ export class DeleteOperation extends CoordinatorOperation {
       if (merged.context.length > 0) return this.#writeTombstone(now, merged.context);
       this.respond(now, this.#deleted(this.#quorumRead.upToDateMask()));
     } else if (tracker.isImpossible) {
-      this.respond(now, this.#failure("too few replicas are reachable"));
+      this.respond(now, this.#failure(tracker.formatImpossibleRead()));
     }
   }
 

@@ -118,7 +118,7 @@ export class GetOperation extends CoordinatorOperation {
     const { tracker } = this.quorumRead;
     if (!this.hasResponded) {
       if (tracker.isMet) this.onQuorum(now);
-      else if (tracker.isImpossible) this.fail(now, "too few replicas are reachable");
+      else if (tracker.isImpossible) this.fail(now, tracker.formatImpossibleRead());
     }
     if (!this.hasResponded) return;
     if (tracker.isImpossible && this.quorumRead.isComplete) this.quorumRead.repairWithoutQuorum();

@@ -138,6 +138,13 @@ export class QuorumTracker {
     return ((this.acked | this.failed) & (1 << replica)) === 0;
   }
 
+  /** Explains an impossible read. It fails early, so `got` may be below the reachable count. */
+  formatImpossibleRead(): string {
+    const reachable = this.replicaCount - bitCount(this.failed);
+    const problem = `only ${reachable} of ${this.replicaCount} replicas are reachable`;
+    return this.isComplete ? problem : `${problem}, so the read did not wait for more responses`;
+  }
+
   #isSetMet({ mask, needed, primaries }: QuorumSet): boolean {
     if (bitCount((this.acked | this.hinted) & mask) < needed) return false;
     return (this.hinted & mask) === 0 || bitCount(this.acked & mask) >= primaries;
