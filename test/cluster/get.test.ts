@@ -170,7 +170,7 @@ test("get: fails immediately when a required replica disconnects", () => {
   assert.deepEqual(numbersOf(outcome), ["QUORUM_NOT_MET", 3, 1]);
   assert.equal(
     outcome?.kind === "failed" && outcome.detail,
-    "only 2 of 3 replicas are reachable, so the read did not wait for more responses",
+    "the read stopped early because only 2 of 3 replicas are reachable",
   );
   cluster.finish();
 });

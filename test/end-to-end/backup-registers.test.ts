@@ -322,7 +322,10 @@ test("backup: the commands report cas keys in their output", async () => {
   await withCluster({ settings: { partitions: 16 } }, async (client, cluster) => {
     const node = ["--node", cluster.addresses[0]!];
     await lockMany(client, 3);
-    assert.match((await gramme(["backup", dir, ...node])).stdout, /0 keys, 3 cas keys, \d+ B/);
+    assert.match(
+      (await gramme(["backup", dir, ...node])).stdout,
+      /0 keys including tombstones, 3 cas keys, \d+ B/,
+    );
     assert.match((await gramme(["verify", dir])).stdout, /0 live keys, 0 tombstones, 3 cas keys, /);
     await lock(client, "lock 1", "a newer one");
     const { code, stdout, stderr } = await gramme(["restore", dir, ...node]);

@@ -236,7 +236,7 @@ test("backup: continues and warns when a node dies", async () => {
     // Restore with that node still down. Each key reaches a quorum, with a warning.
     const restored = await dev.run(["restore", dir]);
     assert.equal(restored.code, 0, restored.stderr);
-    assert.match(restored.stdout, /4001 stored on 2 of 3 replicas/);
+    assert.match(restored.stdout, /4001 records stored on 2 of 3 replicas/);
     assert.match(
       restored.stderr,
       /warning: some keys did not reach all replicas, but each reached at least 2/,

@@ -64,7 +64,9 @@ test("cli: a node without peers logs the missing members and each failing seed",
   ]);
   const seeds = `${at(outsider)},${at(nowhere)},no-such-name.invalid`;
   const node = RunningProcess.watch(args("n2", port, seeds));
-  await until("the wrong cluster", () => /seed \S+: .*WRONG_CLUSTER: n\d is of/.test(node.stderr));
+  await until("the wrong cluster", () =>
+    /seed \S+: .*WRONG_CLUSTER: n\d is in cluster/.test(node.stderr),
+  );
   await until("the closed port", () => /seed \S+: .*ECONNREFUSED/.test(node.stderr));
   await until(
     "DNS",

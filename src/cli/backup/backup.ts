@@ -149,7 +149,7 @@ function summarize(manifest: Manifest): Summary {
 function printSummary(dir: string, manifest: Manifest, elapsedMs: number): void {
   const { keys, registers, bytes, partitions, missing } = summarize(manifest);
   const size = `${formatRegisterCount(registers)}${formatBytes(bytes)}`;
-  const totals = `${formatCount(keys, "key")}, ${size}`;
+  const totals = `${formatCount(keys, "key")} including tombstones, ${size}`;
   const coverage = `${partitions - missing.length} of ${partitions} partitions`;
   const label = manifest.complete ? "backup" : "partial backup";
   print(`${label} of cluster ${manifest.cluster.id} in ${dir}: ${totals} in ${coverage}`);

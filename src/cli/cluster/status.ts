@@ -108,7 +108,8 @@ function printCluster(layout: Layout, nodes: readonly NodeEntry[]): void {
       rows: nodes.map(tableRow),
     }),
   );
-  print("KEYS and BYTES include tombstones and hints");
+  print("KEYS and BYTES include tombstones and hints.");
+  print("A pair is one partition compared with one other replica by anti-entropy.");
   for (const node of nodes) {
     for (const warning of warningsOf(node)) printStderr(`${node.id} ${warning}`);
   }

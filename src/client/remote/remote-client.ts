@@ -154,7 +154,8 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     if (response === undefined) return noResponse(connection, timeoutMs);
     const result = parseAdminResult(method, response);
     if (result === undefined) {
-      return unavailable(`${formatAddress(connection.address)}: invalid response to ${method}`);
+      const problem = `invalid response to ${method}; check that the node runs the same version`;
+      return unavailable(`${formatAddress(connection.address)}: ${problem}`);
     }
     if ("epoch" in result && this.#cache.isBehind(result.epoch)) connection.requestLayout();
     return result;

@@ -120,5 +120,7 @@ function toConsistencyLevel({ kind }: ReplicaCount): ConsistencyLevel | undefine
 
 function toNamedLevel(level: Level): CallOptions["consistency"] {
   if (level in LEVELS) return LEVELS[level];
-  throw new GrammeError("INVALID_ARGUMENT", `unknown consistency level ${level}`);
+  throw new GrammeError("INVALID_ARGUMENT", `${level} is not a value of the Level enum`, {
+    hint: "Use LEVEL_ONE, LEVEL_QUORUM or LEVEL_ALL",
+  });
 }

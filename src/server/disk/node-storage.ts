@@ -290,7 +290,7 @@ export class NodeStorage {
     throw new DirectoryError(
       this.#directory.path,
       problem,
-      "the next start will recover as after a crash",
+      "no action is needed: the next start recovers as it does after a crash",
     );
   }
 

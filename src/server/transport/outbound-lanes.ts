@@ -20,6 +20,7 @@ import type { Message } from "../../core/node/messages.ts";
 import { LANES, type LaneName } from "../../core/node/status.ts";
 import type { WriterPool } from "../../net/tcp/writer-pool.ts";
 
+const MEMBERSHIP = 0;
 const REQUESTS = 1;
 const READ_REPAIR = 2;
 const HINTS = 3;
@@ -132,14 +133,14 @@ export function laneOf(message: Message, isLowPriority: boolean): number {
     case "disk-health":
     case "layout-request":
     case "layout-response":
-      return 0;
+      return MEMBERSHIP;
     case "read-repair":
       return READ_REPAIR;
     case "anti-entropy":
     case "tombstone-gc":
       return ANTI_ENTROPY;
     case "rebalance":
-      return "rows" in message.payload ? ANTI_ENTROPY : 0;
+      return "rows" in message.payload ? ANTI_ENTROPY : MEMBERSHIP;
     default:
       return isLowPriority ? HINTS : REQUESTS;
   }

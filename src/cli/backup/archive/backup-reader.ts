@@ -57,7 +57,8 @@ export async function readManifest(dir: string): Promise<Manifest> {
     if (!isNewer) throw new BackupError("damaged", `${path}: ${problem}`);
     throw new BackupError("directory", `${path}: ${problem}`, "upgrade gramme to read this backup");
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "ENOENT") {
+    const { code } = error as NodeJS.ErrnoException;
+    if (code === "ENOENT" || code === "ENOTDIR") {
       throw await missingManifestError(resolve(dir));
     }
     throw BackupError.fromSystemError(path, error);
@@ -166,9 +167,9 @@ async function readBytesAt(
 
 async function missingManifestError(dir: string): Promise<BackupError> {
   const names = await readdir(dir).catch(() => undefined);
-  if (names === undefined) return new BackupError("directory", `${dir}: no such directory`);
+  const hint = "pass the directory that gramme backup wrote, or take a new backup";
+  if (names === undefined) return new BackupError("directory", `${dir}: no such directory`, hint);
   if (names.length === 0) {
-    const hint = "pass the directory that gramme backup wrote, or take a new backup";
     return new BackupError("directory", `${dir}: the directory is empty`, hint);
   }
   const isIncomplete = names.some((name) => /^(data-|manifest\.json\.unfinished$)/.test(name));

@@ -11,8 +11,8 @@
  *        │◀───────── list-registers-response ──│  keys, page by page
  *
  *     node running a forwarded change       forwarding node
- *        │── pending-check-request ───────────▶│  the forwarded change may have arrived long after
- *        │◀────────── pending-check-response ──│  it was completed elsewhere
+ *        │── pending-check-request ───────────▶│  is it still waiting for this change? If not, the
+ *        │◀────────── pending-check-response ──│  change is stale and must not be proposed
  *
  * Enrollment and list requests are repeated until they get a response.
  */
@@ -25,7 +25,10 @@ export interface EnrollRequest {
   /** The sender's 64-bit voter ID, as two u32 halves. */
   readonly high: number;
   readonly low: number;
-  /** The fence epoch of the sender's last state loss, or 0 if it knows of none. */
+  /**
+   * The layout epoch that was agreed on after the sender last lost its Paxos state, which fences
+   * off its earlier votes. It is 0 if the sender knows of no such loss.
+   */
   readonly since: number;
 }
 

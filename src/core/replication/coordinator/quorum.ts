@@ -142,7 +142,7 @@ export class QuorumTracker {
   formatImpossibleRead(): string {
     const reachable = this.replicaCount - bitCount(this.failed);
     const problem = `only ${reachable} of ${this.replicaCount} replicas are reachable`;
-    return this.isComplete ? problem : `${problem}, so the read did not wait for more responses`;
+    return this.isComplete ? problem : `the read stopped early because ${problem}`;
   }
 
   #isSetMet({ mask, needed, primaries }: QuorumSet): boolean {
