@@ -1,10 +1,10 @@
 /**
- * One inbound or outbound overlay connection.
+ * One inbound or outbound connection between two nodes of the Kademlia overlay.
  *
  *     messages ──▶ queue ──(after the handshake)──▶ up to the outbound limit ──▶ socket
  *
- * The handshake identifies the peer. Messages addressed to a different node are dropped, so that
- * node times out and is soon removed from the routing table.
+ * The handshake identifies the peer. If another node now listens at the address, messages for the
+ * expected node are dropped. Those requests time out, which removes the stale contact.
  *
  * The queue holds message objects rather than encoded bytes. A leaving node sends all its records
  * at once, and this avoids a second copy of them.

@@ -167,11 +167,8 @@ test("get: fails immediately when a required replica disconnects", () => {
   cluster.drop();
   cluster.disconnect("a", "c");
   const outcome = cluster.reply(id);
-  assert.deepEqual(numbersOf(outcome), ["QUORUM_NOT_MET", 3, 1]);
-  assert.equal(
-    outcome?.kind === "failed" && outcome.detail,
-    "the read stopped early because only 2 of 3 replicas are reachable",
-  );
+  assert.deepEqual(numbersOf(outcome), ["QUORUM_NOT_MET", 3, 2]);
+  assert.equal(outcome?.kind === "failed" && outcome.detail, "only 2 of 3 replicas are available");
   cluster.finish();
 });
 
@@ -202,8 +199,7 @@ test("get: an unreadable local or remote row does not count as absent", () => {
     const cluster = clusterWith("x");
     cluster.disconnect("a", "c");
     cluster.at(damaged).damage(KEY);
-    const got = damaged === "a" ? 0 : 1;
-    assert.deepEqual(numbersOf(cluster.get("a")), ["QUORUM_NOT_MET", 2, got], damaged);
+    assert.deepEqual(numbersOf(cluster.get("a")), ["QUORUM_NOT_MET", 2, 1], damaged);
     cluster.finish();
   }
 });

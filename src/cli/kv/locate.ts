@@ -57,8 +57,8 @@ export function defineLocate(command: Command): void {
       );
       printReplicas(replicas);
       print(
-        `read via ${read.coordinator}: ${read.answered.join(" ")} responded, ` +
-          `${read.needed} needed`,
+        `a test read coordinated by ${read.coordinator} reached its quorum of ${read.needed} ` +
+          `(${read.answered.join(", ")})`,
       );
     });
   });

@@ -126,7 +126,7 @@ const HINTS: { readonly [Code in ErrorCode]: string } = {
   VALUE_TOO_LARGE: "Store a smaller value, or raise request.valueBytesMax on every node",
   TOO_MANY_SIBLINGS:
     "Merge the siblings with update, or with getSiblings and a put with its context",
-  QUORUM_NOT_MET: "Retry, restore the unavailable replicas, or lower the consistency level (r, w)",
+  QUORUM_NOT_MET: "Retry, restore the unavailable replicas, or lower the consistency level",
   OUTCOME_UNKNOWN:
     "Read the key before retrying: the write may have been stored, or may appear later",
   OVERLOADED: "Retry after retryAfterMs, with fewer concurrent requests",

@@ -19,7 +19,9 @@
  *     │ strategy │ replicas u8 │ width u8 │ owners │ stages, u8 each │ count u16 │ leaving ids │
  *     │ count u16 │ joining ids │
  *
- * An age is the layout's epoch minus the epoch of the partition or of the voters.
+ * `width` is the number of owners per partition, a stage is the progress of one partition's move,
+ * and the voters are the members that agree on the next layout. An age is the layout's epoch minus
+ * the epoch of the partition or of the voters.
  */
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import type { LayoutChange } from "../model/ring/layout-change.ts";

@@ -230,10 +230,10 @@ export class DeleteOperation extends CoordinatorOperation {
   }
 
   #failure(detail: string): Outcome {
-    const { needed, got } = this.#isWriting ? this.#quorumWrite.tracker : this.#quorumRead.tracker;
-    return failed(this.#isWriting ? "OUTCOME_UNKNOWN" : "QUORUM_NOT_MET", detail, {
-      needed,
-      got,
-    });
+    if (!this.#isWriting) {
+      return failed("QUORUM_NOT_MET", detail, this.#quorumRead.tracker.readFailureCounts);
+    }
+    const { needed, got } = this.#quorumWrite.tracker;
+    return failed("OUTCOME_UNKNOWN", detail, { needed, got });
   }
 }

@@ -175,8 +175,7 @@ export class GetOperation extends CoordinatorOperation {
   }
 
   protected fail(now: Instant, detail: string): void {
-    const { needed, got } = this.quorumRead.tracker;
-    this.respond(now, failed("QUORUM_NOT_MET", detail, { needed, got }));
+    this.respond(now, failed("QUORUM_NOT_MET", detail, this.quorumRead.tracker.readFailureCounts));
   }
 
   /** Returns the delay before the first hedge or speculative read. */

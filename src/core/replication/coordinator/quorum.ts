@@ -138,11 +138,22 @@ export class QuorumTracker {
     return ((this.acked | this.failed) & (1 << replica)) === 0;
   }
 
-  /** Explains an impossible read. It fails early, so `got` may be below the reachable count. */
+  /** Explains why a read cannot reach its quorum. */
   formatImpossibleRead(): string {
-    const reachable = this.replicaCount - bitCount(this.failed);
-    const problem = `only ${reachable} of ${this.replicaCount} replicas are reachable`;
-    return this.isComplete ? problem : `the read stopped early because ${problem}`;
+    return `only ${this.#availableCount} of ${this.replicaCount} replicas are available`;
+  }
+
+  /**
+   * The numbers to report for a failed read. If too few replicas are available, the read fails
+   * without waiting for them, so `got` is their number rather than the responses so far.
+   */
+  get readFailureCounts(): { readonly needed: number; readonly got: number } {
+    const { needed } = this;
+    return { needed, got: this.#availableCount < needed ? this.#availableCount : this.got };
+  }
+
+  get #availableCount(): number {
+    return this.replicaCount - bitCount(this.failed & ~(this.hinted | this.awaitingFallback));
   }
 
   #isSetMet({ mask, needed, primaries }: QuorumSet): boolean {

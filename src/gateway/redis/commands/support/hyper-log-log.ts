@@ -47,7 +47,9 @@ export class HyperLogLog {
   #merge(value: Uint8Array): void {
     const { bytes } = this;
     if (value.length !== bytes.length || !bytesEqual(value.subarray(0, HEAD.length), HEAD)) {
-      throw new RedisError("WRONGTYPE Key is not a valid HyperLogLog string value.");
+      const isForeign = bytesEqual(value.subarray(0, HEAD.length - 1), HEAD.subarray(0, -1));
+      const hint = isForeign ? " Redis's format is not supported; rebuild the key with PFADD." : "";
+      throw new RedisError(`WRONGTYPE Key is not a valid HyperLogLog string value.${hint}`);
     }
     for (let at = HEAD.length; at < bytes.length; at++) {
       bytes[at] = Math.max(bytes[at]!, value[at]!);
