@@ -30,17 +30,17 @@ export function findMissingEntryPoints(
   const entryPoints = [
     ...Object.entries(manifest.exports ?? {}).flatMap(([entryPoint, target]) =>
       typeof target === "string"
-        ? [{ entryPoint: entryPoint, target }]
-        : Object.values(target).map((path) => ({ entryPoint: entryPoint, target: path })),
+        ? [{ entryPoint, target }]
+        : Object.values(target).map((path) => ({ entryPoint, target: path })),
     ),
     ...Object.entries(manifest.bin ?? {}).map(([entryPoint, target]) => ({
-      entryPoint: entryPoint,
+      entryPoint,
       target,
     })),
   ];
   return entryPoints
     .filter(({ target }) => !exists(target.replace(/^\.\//, "")))
-    .map(({ entryPoint: entryPoint, target }) =>
+    .map(({ entryPoint, target }) =>
       about("package.json", `"${entryPoint}" points to ${target}, which does not exist`),
     );
 }

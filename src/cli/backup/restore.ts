@@ -128,8 +128,8 @@ function printReport(clusterId: string, report: RestoreReport, elapsedMs: number
   print(`restored into cluster ${clusterId}: ${keys} in ${formatDuration(elapsedMs)}`);
   for (let count = replicas; count >= 0; count--) {
     if (byReplicaCount[count]! > 0) {
-      const records = formatCount(byReplicaCount[count]!, "record");
-      print(`  ${records} stored on ${count} of ${formatCount(replicas, "replica")}`);
+      const counted = formatCount(byReplicaCount[count]!, "record");
+      print(`  ${counted} stored on ${count} of ${formatCount(replicas, "replica")}`);
     }
   }
   if (backup.registers === 0) return;
