@@ -3,7 +3,8 @@
  *
  * Reusing an (actor, epoch) pair makes a new write look like an old one, which loses acknowledged
  * writes. An unnecessary new actor only adds an entry to some version vectors. When in doubt, the
- * node therefore takes a new actor or raises its boot floor.
+ * node therefore takes a new actor or raises its boot floor: the actor epoch up to which its own
+ * dots may exist on other nodes but be lost here.
  *
  *     stored state            reason      actor  generation  first epoch   boot floor
  *     none                    first       new    wall clock  1             0

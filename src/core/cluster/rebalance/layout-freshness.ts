@@ -7,6 +7,10 @@
  *
  * A new or restored disk may replace one whose partitions have moved to other nodes. On its own,
  * such a node would return "not found" for every key written since.
+ *
+ * Contact with a peer is remembered in rows that are stamped with the node's actor ID (`putSigned`
+ * in `system-rows.ts`; no cryptography is involved). A node takes a new actor when its disk was
+ * restored or copied, so the rows from before then no longer count.
  */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -15,10 +19,12 @@ import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { SystemRows, SignedRowName } from "./system-rows.ts";
 
-const ROW = "met";
+/** An empty stamped row that records that this actor has seen another member. */
+const PEER_SEEN_ROW = "met";
 const PEER_CONTACT_GRACE_MS = 500;
 /**
- * A fallback delay, because a voter stores no signed vote while another voter has never been up.
+ * How long a voter waits before it writes `PEER_SEEN_ROW`. Its stamped vote row normally makes that
+ * unnecessary, but it stores no vote while another voter has never been up.
  */
 const VOTES_WITHIN_MS = 10_000;
 const NEVER = Number.POSITIVE_INFINITY;
@@ -28,7 +34,7 @@ export class LayoutFreshness {
   readonly #systemRows: SystemRows;
   readonly #layout: () => Layout;
   #hasSeenPeer: boolean;
-  #signAt: Instant = NEVER;
+  #stampAt: Instant = NEVER;
   #startedAt: Instant = Number.NEGATIVE_INFINITY;
   #latest = 0;
 
@@ -36,7 +42,7 @@ export class LayoutFreshness {
     this.#self = self;
     this.#systemRows = systemRows;
     this.#layout = layout;
-    this.#hasSeenPeer = this.#isSigned;
+    this.#hasSeenPeer = this.#hasProofOfContact;
   }
 
   get isBehind(): boolean {
@@ -56,7 +62,7 @@ export class LayoutFreshness {
   /** Treats the layout as current from now on, because the operator has vouched for the data. */
   trust(now: Instant): void {
     this.#hasSeenPeer = true;
-    this.#signAt = now;
+    this.#stampAt = now;
     this.advance(now);
   }
 
@@ -64,7 +70,7 @@ export class LayoutFreshness {
   observeEpoch(now: Instant, epoch: number): boolean {
     if (epoch <= this.#latest) return false;
     if (this.#latest === 0 && !this.#hasSeenPeer) {
-      this.#signAt = this.#votesWithOthers ? now + VOTES_WITHIN_MS : now;
+      this.#stampAt = this.#votesWithOthers ? now + VOTES_WITHIN_MS : now;
     }
     this.#latest = epoch;
     this.advance(now);
@@ -73,21 +79,25 @@ export class LayoutFreshness {
 
   /** Needs no deadline of its own, because a voter wakes every second to report its progress. */
   advance(now: Instant): void {
-    if (now < this.#signAt) return;
-    this.#signAt = NEVER;
-    // A node that is behind or not yet a member signs the layout that it receives instead.
-    if (this.isBehind || this.#layout().node(this.#self) === undefined || this.#isSigned) return;
-    this.#systemRows.putSigned(ROW, EMPTY_BYTES, () => {});
+    if (now < this.#stampAt) return;
+    this.#stampAt = NEVER;
+    // A node that is behind or not yet a member needs no such row. It is about to receive a layout,
+    // and writes the stamped "witness" row when it stores that.
+    if (this.isBehind || this.#layout().node(this.#self) === undefined || this.#hasProofOfContact)
+      return;
+    this.#systemRows.putSigned(PEER_SEEN_ROW, EMPTY_BYTES, () => {});
   }
 
-  get #isSigned(): boolean {
+  /** Whether a row stamped with this node's actor ID shows that it has been in the cluster. */
+  get #hasProofOfContact(): boolean {
     const has = (name: SignedRowName): boolean => this.#systemRows.getSigned(name) !== undefined;
-    // A node whose layout row is corrupted has fallen back to the configured layout.
+    // The "witness" row shows that this actor stored a layout. It counts only while the layout row
+    // is readable, because the node has otherwise fallen back to the configured layout.
     if (has("witness")) return this.#systemRows.get("layout") !== undefined;
-    return has(ROW) || (this.#votesWithOthers && has("vote"));
+    return has(PEER_SEEN_ROW) || (this.#votesWithOthers && has("vote"));
   }
 
-  /** Such a node signs its vote row once it has the other voters' copies, which proves contact. */
+  /** Such a node stamps its vote row once it has the other voters' copies, which proves contact. */
   get #votesWithOthers(): boolean {
     const voters = allVoters(this.#layout().voters);
     return voters.length > 1 && voters.includes(this.#self);

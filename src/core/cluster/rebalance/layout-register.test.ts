@@ -29,9 +29,9 @@ test("layout register: a repeated accept is not acknowledged until it is durable
     accepted: NO_BALLOT,
     value: new Uint8Array(0),
   });
-  const signed = Uint8Array.of(0, 0, 0, 0, 0, 0, 0, 1, ...vote);
+  const stamped = Uint8Array.of(0, 0, 0, 0, 0, 0, 0, 1, ...vote);
   const systemRows = new SystemRows(
-    { get: () => signed, persist: (_, token) => void tokens.push(token) },
+    { get: () => stamped, persist: (_, token) => void tokens.push(token) },
     { high: 0, low: 1 },
   );
   const sent: PaxosMessage[] = [];

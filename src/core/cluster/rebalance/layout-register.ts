@@ -5,7 +5,8 @@
  *     successor of layout 7 ──▶ register: is 7 still the latest? ──majority──▶ layout 8
  *                                                                └─ no: returns the later layout
  *
- * A voter without acceptor state signed by its own actor may have lost that state, so it first
+ * Acceptor state is stamped with the node's actor ID, which changes when a disk is restored or
+ * copied. A voter that finds no state with its own stamp may have lost that state, so it first
  * reads the other voters' copies. If no voter has ever voted, the cluster is new and it can vote.
  * Otherwise it votes once its disk has seen a new election and it has stored the others' state.
  * `isVoting` signals to the rebalance leader that an election is needed.

@@ -13,6 +13,10 @@ import { readLayout, writeLayout } from "../../protocol/layout-codec.ts";
 import type { SystemRows } from "./system-rows.ts";
 
 const ROW = "layout";
+/**
+ * An empty row stamped with the node's actor ID. It shows that this actor stored the layout, and
+ * did not inherit it from a restored or copied disk.
+ */
 const WITNESS_ROW = "witness";
 const ROW_VERSION = 1;
 const ROW_BYTES = 4_096;

@@ -3,11 +3,15 @@
  * of the ring, the hints and the GC epoch.
  *
  *     layout        the adopted layout
- *     vote          the layout register's acceptor state, signed with the node's actor
- *     witness       only the actor, to show that this actor stored the layout
- *     met           only the actor, to show that this actor has seen another member
+ *     vote          the layout register's acceptor state, stamped with the node's actor ID
+ *     witness       only the stamp, to show that this actor stored the layout
+ *     met           only the stamp, to show that this actor has seen another member
  *     filled-12     the epoch at which the node had received all rows of partition 12
  *     erased, taken placeholders, written to learn when earlier erasures or merges are durable
+ *
+ * A stamped row starts with the actor ID of the node that wrote it. A node takes a new actor when
+ * its disk was restored or copied, so the stamp tells its own rows from those of an old copy, which
+ * may be outdated. "Signed" in the names below means stamped; no cryptography is involved.
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -30,6 +34,7 @@ const LAYOUT_PARTITION: number = 2 * PARTITION_COUNT_MAX + 1;
 export const LAYOUT_TOKENS_MIN: number = 2 ** 52 + 2 ** 51;
 const SCAN_BATCH_ROWS = 256;
 
+/** The rows that are stamped with the node's actor ID. */
 export type SignedRowName = "vote" | "witness" | "met";
 
 /** Returns the engine's statistics without the layout's system rows. */
@@ -63,8 +68,8 @@ export class SystemRows {
   }
 
   /**
-   * Returns undefined if another actor signed the row. The disk was then restored or copied, and
-   * later versions of the row may be lost.
+   * Returns undefined if the row is absent or stamped with another actor ID. In the second case the
+   * disk was restored or copied, and later versions of the row may be lost.
    */
   getSigned(name: SignedRowName): Uint8Array | undefined {
     const reader = new ByteReader(this.get(name) ?? EMPTY_BYTES);
@@ -72,7 +77,7 @@ export class SystemRows {
     return isOwn && !reader.failed ? reader.raw(reader.remaining) : undefined;
   }
 
-  /** Like `putVital`, but prefixes the row with this node's actor. */
+  /** Like `putVital`, but stamps the row with this node's actor ID. */
   putSigned(name: SignedRowName, row: Uint8Array, done: Done): void {
     const writer = new ByteWriter();
     writer.u32(this.#actor.high);

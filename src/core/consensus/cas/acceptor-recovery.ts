@@ -9,6 +9,8 @@
  * node forgot no longer matter. Progress is persisted per partition, and recovery resumes after a
  * restart. Until a partition is recovered, this node does not vote on it, and other recovering
  * nodes do not count its key listings. The partition's floor is stored last, before the first vote.
+ *
+ * A partition's floor is the highest ballot of a removed tombstone.
  */
 import { Deadline, type DeadlineWheel, type DeadlineTarget } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";

@@ -11,6 +11,9 @@
  *
  * State must not be revealed before it is durable. While a write of a register is in flight, a
  * response that changes nothing therefore writes the same state again and waits for that.
+ *
+ * A partition's floor is the highest ballot of a removed tombstone. A register without a row counts
+ * as having promised that ballot.
  */
 import type { Instant } from "../../base/instant.ts";
 import { IdTable } from "../../base/id-table.ts";

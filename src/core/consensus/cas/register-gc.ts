@@ -14,6 +14,9 @@
  * retries.
  *
  * A promise that was never followed by a value also leaves a row, which is collected the same way.
+ *
+ * A partition's floor is the highest ballot of a removed tombstone. A register without a row counts
+ * as having promised that ballot.
  */
 import { Deadline, type DeadlineWheel, type DeadlineTarget } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";

@@ -7,6 +7,8 @@
  * majority of both sets. The old owners can then be dropped. Concurrent changes reach both sets
  * anyway. Each new owner starts with the highest floor of the old owners. It never saw the
  * registers that they removed, and must not treat those as if they had never existed.
+ *
+ * A partition's floor is the highest ballot of a removed tombstone.
  */
 import type { Instant } from "../../base/instant.ts";
 import type { Layout } from "../../model/ring/layout.ts";

@@ -6,6 +6,8 @@
  *        └─ owners that are unresponsive or not intact yet are queried again
  *
  * A few partitions are swept at a time. A sweep that is waiting for an owner yields to the others.
+ *
+ * A partition's floor is the highest ballot of a removed tombstone.
  */
 import { Deadline, type DeadlineWheel, type DeadlineTarget } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";

@@ -6,6 +6,9 @@
  * The envelope is absent until a value is accepted. A partition's floor is a separate row that
  * holds the version and one ballot. An unreadable row is not the same as an absent one: the
  * acceptor must not vote on that register (see `rejoin.ts`).
+ *
+ * A partition's floor is the highest ballot of a removed tombstone. A register without a row counts
+ * as having promised that ballot.
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Ballot } from "../../protocol/ballot.ts";

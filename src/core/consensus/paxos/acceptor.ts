@@ -6,8 +6,9 @@
  *     remove b    a tombstone is stored under exactly b, and    delete the row, and raise the
  *                 nothing higher is promised                    floor to b
  *
- * A register without a row has promised the floor. Otherwise a delayed message from before a
- * removal would find an empty acceptor and resurrect the deleted value.
+ * The floor is the highest ballot of a tombstone removed from the partition. A register without a
+ * row counts as having promised the floor. Otherwise a delayed message from before a removal would
+ * find an empty acceptor and resurrect the deleted value.
  *
  * The acceptor stores nothing itself. The caller reads the state, calls `handle`, stores the new
  * state, and sends the response once that is durable. If there is no new state, the response must

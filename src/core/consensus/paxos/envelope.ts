@@ -18,6 +18,8 @@
  *
  * An envelope without a value is a tombstone. Once the tombstone is removed, the acceptors' floor
  * takes the place of `evictedCounter`. An empty value is still a value.
+ *
+ * A partition's floor is the highest ballot of a removed tombstone.
  */
 import { assert } from "../../base/assert.ts";
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";

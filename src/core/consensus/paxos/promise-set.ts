@@ -7,6 +7,8 @@
  * The value with the highest ballot wins. If a majority holds exactly that ballot, no later round
  * can find an older value. Otherwise the value must be accepted again before it is returned to a
  * client.
+ *
+ * A partition's floor is the highest ballot of a removed tombstone.
  */
 import type { Ballot } from "../../protocol/ballot.ts";
 import { higherBallot, isHigherBallot, isSameBallot, NO_BALLOT } from "../../protocol/ballot.ts";

@@ -4,13 +4,15 @@
  * The acceptor may have forgotten promises and values that a majority depends on. It must not vote
  * (`Acceptor.isVoting`) until it can no longer contradict itself:
  *
- *     1  a new epoch starts, and the other acceptors reject requests from the old one
+ *     1  the fence: a new epoch starts, and the other acceptors reject requests from the old one
  *     2  N - majority + 1 others, all in the new epoch, return their durable state
  *     3  it stores the result of `joinCopies`, and votes once that is durable
  *
  * That many acceptors intersect every majority that included this one. The fence must precede the
  * copies. Otherwise an old request that this acceptor acknowledged could still reach a majority
  * after the copies were taken. The partition's floor is copied before the first vote.
+ *
+ * A partition's floor is the highest ballot of a removed tombstone.
  */
 import { higherBallot, isHigherBallot } from "../../protocol/ballot.ts";
 import type { StoredRegister, AcceptorState } from "./acceptor-state.ts";
