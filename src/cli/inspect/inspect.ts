@@ -134,7 +134,8 @@ class CheckProgress {
  *     mark the identity as unclean ─▶ write hint files ─▶ save a manifest without the loss
  *
  * The identity comes first because the lost records may contain dots of this node. Once the log no
- * longer reports a loss, only the unclean flag makes the next boot raise its boot floor.
+ * longer reports a loss, only the unclean flag makes the next boot raise its boot floor,
+ * the epoch up to which the node issues no more dots, so that it does not reuse a lost dot.
  */
 async function acceptDirectoryLosses(directory: DataDirectory): Promise<LogPosition | undefined> {
   return withLog(directory.path, async (disk) => {
@@ -172,6 +173,6 @@ async function writeOrThrow(
   throw new DirectoryError(
     path,
     `${subject} cannot be written: ${problem}`,
-    "the losses were not accepted",
+    "--accept-losses did not complete; free space or repair the disk, then run it again",
   );
 }

@@ -147,7 +147,7 @@ function printReady(
   const hints = [
     [`gramme put greeting hello${node}`, "store a value"],
     [`gramme get greeting${node}`, "read it"],
-    [`gramme ring --key greeting${node}`, "show its replicas"],
+    [`gramme locate greeting${node}`, "show its copy on each replica"],
     [`gramme status${node}`, "list the nodes and their pids; try killing one"],
     [`export GRAMME_NODE=${addresses.join(",")}`, "fail over to another node if one is down"],
     ...httpPorts.slice(0, 1).map((port) => {

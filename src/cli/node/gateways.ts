@@ -250,7 +250,11 @@ export function listenFailure(error: unknown, listen: string): unknown {
     return new CommandError(EXIT.usage, message, "stop that process, or choose another port");
   }
   if (code === "EADDRNOTAVAIL" || code === "EACCES" || code === "ENOTFOUND") {
-    return new CommandError(EXIT.usage, `listen: cannot listen at ${listen}: ${code}`);
+    return new CommandError(
+      EXIT.usage,
+      `listen: cannot listen at ${listen}: ${code}`,
+      "use an address of this machine, and a port that this user may open",
+    );
   }
   return error;
 }

@@ -229,7 +229,9 @@ export class DevNode {
   failure(): CommandError {
     const [problem = "it exited without an error message"] = this.#errors;
     const isUsageError = this.#exitCode === EXIT.usage;
-    const hint = isUsageError ? "choose other ports with --base-port" : "";
+    const hint = isUsageError
+      ? "if the port of a node is in use, choose other ports with --base-port"
+      : "";
     const exitCode = isUsageError ? EXIT.usage : EXIT.unavailable;
     return new CommandError(exitCode, `${this.id} could not start: ${problem}`, hint);
   }

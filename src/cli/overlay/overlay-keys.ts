@@ -107,7 +107,7 @@ async function runOperation(
 /** Checks the size before sending, because a node would reject the oversized frame. */
 function assertValueFits(bytes: number): void {
   if (bytes <= OVERLAY_RECORD_BYTES_MAX) return;
-  const problem = `the value has ${bytes} bytes, which exceeds the overlay limit of`;
+  const problem = `the value has ${bytes} bytes, which exceeds the Kademlia overlay limit of`;
   const hint = "Split the value, or store it in a cluster";
   throw new GrammeError("VALUE_TOO_LARGE", `${problem} ${OVERLAY_RECORD_BYTES_MAX}`, { hint });
 }

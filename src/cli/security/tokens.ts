@@ -128,7 +128,11 @@ function create(name: string, { file, allow, ttl: ttlMs, rate, json }: CreateFla
 function revoke(name: string, { file, json }: TokensFlags): void {
   const tokens = new Map(readTokensIfPresent(file));
   if (!tokens.delete(name)) {
-    throw new CommandError(EXIT.notFound, `${file} has no token named ${name}`);
+    throw new CommandError(
+      EXIT.notFound,
+      `${file} has no token named ${name}`,
+      `list the names with gramme tokens list --file ${file}`,
+    );
   }
   writeTokens(file, tokens.values());
   if (json) printJson({ name, revoked: true });

@@ -9,7 +9,11 @@ export async function readInput(): Promise<Uint8Array> {
   for await (const chunk of process.stdin as AsyncIterable<Uint8Array>) {
     length += chunk.length;
     if (length > INPUT_BYTES_MAX) {
-      throw new CommandError(EXIT.usage, `the input exceeds the limit of ${INPUT_BYTES_MAX} bytes`);
+      throw new CommandError(
+        EXIT.usage,
+        `standard input exceeds the limit of ${INPUT_BYTES_MAX / 2 ** 20} MiB per command`,
+        "split the input across several commands",
+      );
     }
     chunks.push(chunk);
   }

@@ -48,7 +48,10 @@ export function createCertificate(dir: string, request: CertificateRequest): Sto
   const authority = readAuthority(dir);
   const cluster = clusterOf(new X509Certificate(authority.cert));
   if (cluster === undefined) {
-    throw new CertificateStoreError(`${dir}: ca.crt was not created by gramme certs init`);
+    throw new CertificateStoreError(
+      `${dir}: ca.crt was not created by gramme certs init; run that command on a new directory, ` +
+        "or issue the certificate with the tool that created this CA",
+    );
   }
   const { role, name, overwrite } = request;
   return store(dir, `${role}-${name}`, overwrite, () =>

@@ -195,7 +195,11 @@ class Restore {
 }
 
 function changedError(dir: string, file: string): BackupError {
-  return new BackupError("damaged", `${dir}: ${file} changed after it was verified`);
+  return new BackupError(
+    "damaged",
+    `${dir}: ${file} changed after it was verified`,
+    "make sure that nothing writes to the backup, then run the restore again",
+  );
 }
 
 /**
