@@ -14,6 +14,8 @@
  * Applies if no replica of the key lost durable rows during the operation or, when fallbacks were
  * used, no node at all. A node may correctly confirm a write and lose its disk before the
  * coordinator responds.
+ *
+ * `coOwners` is the second replica set of a partition while it moves, and is empty otherwise.
  */
 import type { CausalContext } from "../../core/model/causality/context.ts";
 import { descends } from "../../core/model/causality/context.ts";

@@ -9,7 +9,8 @@
  *
  * No dot may be minted twice. Wherever a dot appears, in a delta or in the final rows, it must have
  * the same key and bytes. Values are unique, so no value may have more dots than its put has
- * attempts that may have taken effect. S20 checks which puts may be retried after such an attempt.
+ * attempts that may have taken effect. Checker S20 verifies which puts may be retried after such an
+ * attempt.
  *
  * Applies always.
  */

@@ -122,7 +122,8 @@ class LinearizabilitySearch {
       }
       const left = isMutation(event) ? event.value : state;
       const successor = { linearized: withBit(linearized, index), state: left };
-      // The event changes nothing and is possible now, so postponing it cannot help.
+      // Takes only this event: it changes nothing and is possible now, so postponing it cannot
+      // help.
       if (!isMutation(event)) return [successor];
       if (left !== state && this.#strandsReader(state, successor.linearized)) continue;
       const equivalent = this.#previousEquivalent.get(index);

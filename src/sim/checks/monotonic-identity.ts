@@ -11,6 +11,9 @@
  *
  * Applies to nodes with identity files. The lease check is skipped if corruption has made all of
  * the files unreadable.
+ *
+ * Epochs here are actor epochs. The lease is the range of them that a node has reserved on disk.
+ * The boot floor is the end of the lease at the last unclean stop; no epoch up to it is used again.
  */
 import { formatActor } from "../../core/model/causality/actor.ts";
 import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";

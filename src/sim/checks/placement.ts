@@ -4,8 +4,8 @@
  * A copy on any other node is never read or repaired. If that node later becomes a replica, it
  * serves the stale copy.
  *
- * Applies to members at the end of a run, since removed nodes are never queried. S5 checks that
- * every replica does hold the key.
+ * Applies to members at the end of a run, since removed nodes are never queried. Checker S5
+ * verifies that every replica does hold the key.
  */
 import type { Checker, RunView } from "../cluster/checker.ts";
 import { BaseChecker } from "./base-checker.ts";

@@ -7,11 +7,14 @@
  *
  * A record that grows with every write slows down later writes until the key is unusable. The
  * sibling limit is only guaranteed on the coordinator, right after the put. Other rows may hold
- * more, because concurrent puts from other nodes are never rejected. S1 checks that replaced
- * siblings disappear.
+ * more, because concurrent puts from other nodes are never rejected. Checker S1 verifies that
+ * replaced siblings disappear.
  *
  * The sibling limit applies always. The context limit is checked on every member at the end of a
  * run.
+ *
+ * The holders of a partition are its replicas and, while it moves, the other nodes that must store
+ * its writes.
  */
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
@@ -60,7 +63,8 @@ class RecordGrowthChecker extends BaseChecker {
         if (kind !== "clean") this.#restarts.set(node, (this.#restarts.get(node) ?? 0) + 1);
       },
       onFault: (kind, node) => {
-        // The rejected put is in no row, so the next row for this key belongs to another write.
+        // Stop tracking a rejected put. It is in no row, so the next row for this key belongs to
+        // another write.
         if (kind === "write-rejected") this.#minting.delete(node!);
       },
     });

@@ -15,6 +15,8 @@
  * lost durable rows between the start of D and the end of the read. A blind overwrite is exempt if
  * more than one attempt may have run, because its last attempt legitimately replaces the current
  * value.
+ *
+ * A blind overwrite is a put without a context to an `overwrite` or `lww` bucket.
  */
 import type { Instant } from "../../core/base/instant.ts";
 import { type CausalContext, descends } from "../../core/model/causality/context.ts";

@@ -10,8 +10,8 @@
  * The node rule applies between crashes, which may undo writes that were not durable, and between
  * data losses. The reader rule applies in bucket modes that return all siblings, while no replica
  * of the key has crashed or lost data since the first read started. It skips puts that may have run
- * twice (see S20) and values with a TTL, which expire at different times on different nodes (see
- * S21).
+ * twice (see checker S20) and values with a TTL, which expire at different times on different nodes
+ * (see checker S21).
  */
 import { contains, descends } from "../../core/model/causality/context.ts";
 import { EXPIRING, type Dot, type CausalRecord } from "../../core/model/causality/record.ts";

@@ -15,6 +15,8 @@
  *
  * Applies to restarts that keep the disk. After any other restart, the rows found become the new
  * baseline.
+ *
+ * A write is completed once storage has reported it as durable.
  */
 import { bytesEqual } from "../../core/base/bytes.ts";
 import type { Instant } from "../../core/base/instant.ts";

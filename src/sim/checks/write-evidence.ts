@@ -19,6 +19,8 @@
  *
  * The dot of a put is captured when it is minted. Values are unique, so the value in a delta or in
  * the coordinator's row identifies the put.
+ *
+ * A blind write is a put or delete that carries no context.
  */
 import type { Instant } from "../../core/base/instant.ts";
 import { formatActor } from "../../core/model/causality/actor.ts";

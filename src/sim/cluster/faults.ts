@@ -1,6 +1,10 @@
 /**
  * The names of the faults that a run can inject. Each injection is counted, and a sweep fails if
  * one of them never occurs, because that fault would be untested.
+ *
+ * A clog delays all messages on one link for a while. In a bridge partition, both sides reach one
+ * node but not each other. After a silent crash, peers are not notified that their connections have
+ * ended. `superseded` counts boots that ended because a peer knew a newer generation.
  */
 import type { DiskFault } from "../storage/disk/disk-faults.ts";
 import { DISK_FAULTS } from "../storage/disk/disk-faults.ts";

@@ -3,6 +3,8 @@
  *
  * Every hook is optional and is called after the event. An observer must not act on the cluster or
  * modify its arguments, so that a seed gives the same trace with or without it.
+ *
+ * Model storage is the in-memory substitute for the log engine (`storage: "model"`).
  */
 import type { Instant } from "../../core/base/instant.ts";
 import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";

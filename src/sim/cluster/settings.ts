@@ -68,7 +68,10 @@ export interface SimulationSettings {
   readonly log: LogSizes;
   /** The limits of wall clock skew. */
   readonly wall: ClockSkewOptions;
-  /** The number of epochs leased at a time. A small number makes the lease a bottleneck. */
+  /**
+   * The number of actor epochs that a node reserves on disk at a time (its lease). A small number
+   * makes the lease a bottleneck.
+   */
   readonly leaseBlock: number;
   /** Whether messages pass through the wire codec. */
   readonly wire: boolean;

@@ -1,4 +1,9 @@
-/** Injected bugs in `cas` buckets: quorums, migration, register GC and acceptor recovery. */
+/**
+ * Injected bugs in `cas` buckets: quorums, migration, register GC and acceptor recovery.
+ *
+ * Register GC removes the rows of deleted registers. It leaves a ballot floor, which makes an
+ * acceptor reject delayed messages with older ballots.
+ */
 import { RegisterMigration } from "../../core/consensus/cas/register-migration.ts";
 import { AcceptorRecovery } from "../../core/consensus/cas/acceptor-recovery.ts";
 import { AcceptorStore } from "../../core/consensus/cas/acceptor-store.ts";

@@ -1,6 +1,9 @@
 /**
  * Injected bugs in dot allocation, most of which make a node reuse a dot. Each omits one rule
  * behind `Replica.nextDot`, which shows that the rule is necessary.
+ *
+ * Epochs here are actor epochs. The boot floor is the highest epoch that a node may have used
+ * before its last unclean stop. No epoch up to it may be used again.
  */
 import { EMPTY_RECORD } from "../../core/model/causality/record.ts";
 import type { Key } from "../../core/model/ring/key.ts";

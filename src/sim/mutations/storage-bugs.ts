@@ -1,6 +1,9 @@
 /**
  * Injected bugs in the log engine, the identity files and the handling of a full disk. Most patch
  * the layer between storage and the disk, which makes a correct engine behave like a faulty one.
+ *
+ * A hint file is the log engine's index of one segment and is unrelated to hinted handoff. A lease
+ * is the range of actor epochs that a node has reserved in its identity files.
  */
 import { IdentityFile } from "../../core/cluster/identity/identity-file.ts";
 import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";

@@ -69,7 +69,8 @@ export class HealthySubset {
       const mayWrite = writes && this.infeasibleReason(target, "write") === undefined;
       return mayWrite ? "read-write" : "read";
     }
-    // In other modes, a put without a read adds a sibling and may exceed the sibling limit.
+    // Only `overwrite` and `lww` keys get a write-only probe. In other modes, a put without a read
+    // adds a sibling and may exceed the sibling limit.
     const isBlind = target.mode === "overwrite" || target.mode === "lww";
     return isBlind && this.infeasibleReason(target, "write") === undefined ? "write" : undefined;
   }
@@ -133,7 +134,8 @@ export class HealthySubset {
   }
 
   /**
-   * Once all partitions have moved, a leaving node accepts no hints, since it may stop at any time.
+   * Returns the nodes of the subset that can store hints. Once all partitions have moved, a leaving
+   * node accepts none, since it may stop at any time.
    */
   #fallbacks(holders: readonly NodeId[]): readonly NodeId[] {
     const { change } = this.#sim.layout;

@@ -4,6 +4,9 @@
  *     read         a quorum read
  *     read-write   a quorum read, then a quorum write with its context
  *     write        a blind quorum write, for a key with too few replicas left to read
+ *
+ * A blind write carries no context. A goal is infeasible while too few nodes or readable rows are
+ * left to achieve it (see `healthy-subset.ts`).
  */
 import type { Instant } from "../../core/base/instant.ts";
 import type { ClientOperation } from "../cluster/client-operation.ts";

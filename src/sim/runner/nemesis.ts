@@ -4,8 +4,9 @@
  * Each kind of fault has its own plan and random generator, so omitting one does not affect the
  * others.
  *
- * Permanent data loss is limited to `dataLossNodes` nodes, which is fewer than the smallest write
- * quorum. Some node therefore retains every acknowledged write, and any lost write is a bug.
+ * Permanent data loss is limited to `dataLossNodes` nodes (the data-loss nodes), which is fewer
+ * than the smallest write quorum. Some node therefore retains every acknowledged write, and any
+ * lost write is a bug.
  *
  * A disk may be restored from a backup of any age. The node has to detect whether tombstones were
  * collected since then.
@@ -265,7 +266,8 @@ export class Nemesis {
     }
     const isRecovered = (other: NodeId): boolean =>
       this.#voting.has(other) && [...this.#damaged].every((each) => each.id !== other);
-    // A non-member may join later and would then be a second member without acceptor state.
+    // Only a member may lose data. A non-member may join later and would then be a second member
+    // without acceptor state.
     const isAllowed =
       members.includes(id) && members.every((other) => other === id || isRecovered(other));
     if (isAllowed) this.#voting.delete(id);

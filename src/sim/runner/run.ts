@@ -10,6 +10,10 @@
  *
  * The verdict is the most severe finding: a node exception, then a safety violation, then a
  * liveness violation.
+ *
+ * The safety phase is also called the fault phase. Findings L1 and L2 come from this file, not from
+ * a `Checker`: L2 is a write without a context that the subset failed to serve, and L1 covers the
+ * other liveness failures, except that uncollected tombstones are reported under checker B3.
  */
 import { LivenessProbe } from "./liveness-probe.ts";
 import { Random } from "../../core/base/random.ts";
@@ -198,7 +202,7 @@ class Run {
         const node = sim.node(id);
         return !node.hasAcceptorState || this.#targets.some((target) => node.isDamaged(target.id));
       });
-    // A damaged row is only detected when it is read.
+    // Reads every key, because a damaged row is only detected when it is read.
     const read = (): void => {
       for (const { key, mode } of this.#targets) this.#reader.get(key, { mode });
     };
@@ -269,7 +273,8 @@ class Run {
   /** Expects the layout change to finish and every member to store only its own partitions. */
   #expectRebalanced(): void {
     const sim = this.#sim;
-    // A leaving node must deliver its hints, which may first require the repair of damaged rows.
+    // Reads divergent keys while waiting. A leaving node must deliver its hints, which may first
+    // require the repair of damaged rows.
     this.#until(
       () => sim.isRebalanced,
       REBALANCE_WITHIN_MS,

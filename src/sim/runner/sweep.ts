@@ -116,7 +116,8 @@ const CHANGE_FAULTS: ReadonlySet<FaultKind> = new Set<FaultKind>([
 ]);
 
 /**
- * These need log storage, which one run in four uses, and most such runs draw only a few of them.
+ * Faults that only a long sweep has to cover. They need log storage, which one run in four uses,
+ * and most such runs draw only a few of them.
  */
 const RARE_FAULTS: ReadonlySet<FaultKind> = new Set<FaultKind>([
   ...DISK_FAULTS.filter((fault) => fault !== "disk-stalled"),
@@ -127,8 +128,8 @@ const RARE_FAULTS: ReadonlySet<FaultKind> = new Set<FaultKind>([
 ]);
 
 /**
- * Recovery syncs a truncation immediately, so a crash would have to follow within a millisecond.
- * The tests of the simulated disk cover this fault instead.
+ * A fault that no sweep has to cover. Recovery syncs a truncation immediately, so a crash would
+ * have to follow within a millisecond. The tests of the simulated disk cover this fault instead.
  */
 const EXEMPT_FAULT: FaultKind = "truncation-undone";
 

@@ -5,6 +5,8 @@
  * context: none, the client's latest, an older one, or another client's. Some operations are
  * retried or use `update`, as in the client library. Each key has one bucket mode for the whole
  * run.
+ *
+ * A step is one get, put, delete or update by one client.
  */
 import type { Random } from "../../core/base/random.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";

@@ -12,6 +12,9 @@
  *
  * K2 is the only durability guarantee of the open mode. In a cluster with a layout, losing a write
  * takes W lost disks, not W failures within an interval.
+ *
+ * The open mode is the overlay itself, which any node may join. A bucket here is a k-bucket of the
+ * routing table, not a set of keys.
  */
 import type { Instant } from "../../../core/base/instant.ts";
 import type { KademliaEvent } from "../../../core/kademlia/events.ts";

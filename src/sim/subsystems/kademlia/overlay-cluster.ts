@@ -4,6 +4,8 @@
  * Processes reach each other by address. A message for a specific node is lost if a different node
  * now has that address. Clients have no address; they are reachable by name while they are up, as
  * if over the connection that they opened.
+ *
+ * A bucket here is a k-bucket of the routing table, not a set of keys.
  */
 import type { Instant } from "../../../core/base/instant.ts";
 import { Random } from "../../../core/base/random.ts";

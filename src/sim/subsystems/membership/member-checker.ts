@@ -12,6 +12,9 @@
  *
  * M2 and M3 need the ground truth, so the scenario reports each fault that it injects to the
  * checker.
+ *
+ * In rule M4, a sync is a message that exchanges the full membership state, and a packet is any
+ * other message.
  */
 import type { Instant } from "../../../core/base/instant.ts";
 import { SYNC_BYTES_MAX } from "../../../core/cluster/membership/messages.ts";

@@ -4,6 +4,8 @@
  * Members are named n0, n1 and so on. Each has an address, and all are in the ring unless only
  * `seeds` are configured. No other subsystem runs, so measurements cover only membership. Members
  * reach each other by name, except with `seedsOf`, where they must discover addresses first.
+ *
+ * A sync is a message that exchanges the full membership state, not a disk sync.
  */
 import type { Instant } from "../../../core/base/instant.ts";
 import { Random } from "../../../core/base/random.ts";

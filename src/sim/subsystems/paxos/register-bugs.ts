@@ -1,7 +1,10 @@
 /**
  * Injected bugs in the Paxos register. Each omits one rule of the protocol, and the linearizability
- * check (S10) must detect it. Like those in `sim/mutations`, each is patched in for the duration of
- * a test.
+ * checker (S10) must detect it. Like those in `sim/mutations`, each is patched in for the duration
+ * of a test.
+ *
+ * The floor is the ballot that an acceptor keeps after it removes a register, so that it can reject
+ * older messages.
  */
 import { NO_BALLOT } from "../../../core/protocol/ballot.ts";
 import type { Accepted } from "../../../core/consensus/paxos/messages.ts";
