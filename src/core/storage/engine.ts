@@ -93,7 +93,10 @@ export interface RowScanner {
 }
 
 export interface Engine extends RowReader, RowScanner {
-  /** Applies the writes atomically. `EngineEvents.completed` is called once with the token. */
+  /**
+   * Applies the writes atomically. `token` is a number that the caller chooses to identify them,
+   * and `EngineEvents.completed` is called once with it.
+   */
   write(writes: readonly RowWrite[], token: number): void;
   /**
    * Submits the writes since the last flush to the disk as one batch. The host calls it at the end

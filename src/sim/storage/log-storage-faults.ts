@@ -68,7 +68,8 @@ export class LogStorageFaults implements StorageFaults {
   }
 
   /**
-   * Picks a file to corrupt. The first copy of a duplicated file is spared, so one stays intact.
+   * Picks a file to corrupt. Of the files that are stored twice, such as the manifest, the copy
+   * named `*-0` is spared, so that one stays intact.
    */
   get #victim(): string | undefined {
     const files = this.#disk.list().filter(({ name }) => !name.endsWith("-0"));

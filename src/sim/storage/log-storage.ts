@@ -86,7 +86,10 @@ export interface LogStorageDeps {
   readonly random: Random;
   readonly latency: SimulatedDiskLatency;
   readonly sizes: LogSizes;
-  /** The number of epochs available between two lease extensions. */
+  /**
+   * The number of actor epochs available between two extensions of the epoch lease (see
+   * `EpochLease`).
+   */
   readonly leaseBlock: number;
   readonly env: DiskEnv;
   readonly process: LogProcess;
@@ -108,7 +111,8 @@ const WORK_BYTES = 4096;
 const WORK_BUSY_MS = 5;
 const WORK_IDLE_MS = 50;
 /**
- * The engine rechecks a full disk only after many calls. This makes it take a second, not a minute.
+ * The delay between calls of `work` on a full disk. The engine rechecks for space only after many
+ * calls, so a short delay makes that take a second instead of a minute.
  */
 const WORK_FULL_MS = 4;
 const LEASE_RETRY_MS = 100;

@@ -28,7 +28,10 @@ import { EpochLease } from "../../core/model/causality/epoch-lease.ts";
  */
 export type RestartKind = "unclean" | "clean" | "lost" | "new-identity" | "restored" | "copied";
 
-/** A lease that exposes its next epoch, which a graceful stop records. */
+/**
+ * A lease (a reserved range of actor epochs) that exposes its next epoch, which a graceful stop
+ * records. Epochs up to its boot floor are never used again (see `EpochLease`).
+ */
 class CountingLease extends EpochLease {
   next: number;
 

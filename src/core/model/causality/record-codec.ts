@@ -64,7 +64,10 @@ export interface RecordDigest {
  */
 export const ABSENT_DIGEST: RecordDigest = { high: 0, low: 0 };
 
-/** The identity section of a record with no entries and no dots. */
+/**
+ * The size of the identity section of a record with no entries and no dots. This section identifies
+ * a version of the record and is unrelated to a node's identity.
+ */
 const EMPTY_IDENTITY_BYTES = 2;
 const DIGEST_SEED_HIGH = 0x6772616d;
 const DIGEST_SEED_LOW = 0x6d652d31;
@@ -103,7 +106,7 @@ function hasTtl(dots: readonly Dot[]): boolean {
   return false;
 }
 
-/** Returns true if any dot has an expiry, so that the record may become dead without a write. */
+/** Returns true if any dot has an expiry, so that the whole record may expire without a write. */
 function hasExpiry(dots: readonly Dot[]): boolean {
   return dots.some(({ kind }) => kind === KEY_TTL || kind === EXPIRING);
 }
@@ -186,10 +189,10 @@ export function digestOf(bytes: Uint8Array, start = 0, end: number = bytes.lengt
 }
 
 /**
- * Returns true if an encoded record may be dead, now or in the future. That is the case if its
- * context is not empty and it has no payloads, or its last dot is `EXPIRING`, or its `expires` flag
- * is set. Path bytes can cause a false positive, so decode the record to be sure. This runs for
- * every stored row and therefore allocates no reader.
+ * Returns true if an encoded record may be dead (a tombstone or fully expired), now or in the
+ * future. That is the case if its context is not empty and it has no payloads, or its last dot is
+ * `EXPIRING`, or its `expires` flag is set. Path bytes can cause a false positive, so decode the
+ * record to be sure. This runs for every stored row and therefore allocates no reader.
  */
 export function mayBeDead(bytes: Uint8Array, start = 0): boolean {
   let identityBytes = 0;

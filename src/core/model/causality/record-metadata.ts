@@ -12,7 +12,10 @@ import { decodeRecord, encodeRecord, mayBeDead } from "./record-codec.ts";
 import { CausalRecord } from "./record.ts";
 import { isDead } from "./register.ts";
 
-/** Returns the metadata of an encoded record. Malformed input stays malformed. */
+/**
+ * Returns the metadata of an encoded record: its identity section (the context and dot list, see
+ * `record-codec.ts`) followed by empty payloads. Malformed input stays malformed.
+ */
 export function recordMetadata(record: Uint8Array): Uint8Array {
   const reader = new ByteReader(record);
   reader.u8();

@@ -28,7 +28,10 @@ import { compareActors } from "./actor.ts";
 import type { CausalContext } from "./context.ts";
 import { contains, descends, EMPTY_CONTEXT, joinContexts, withDot } from "./context.ts";
 
-/** Dot kind: a value. A plain value is a register at the empty path (see `register.ts`). */
+/**
+ * Dot kind: a value. A plain value is a register at the empty path (see `register.ts`). Here, a
+ * register is a dot that holds a value, and is unrelated to a consensus register.
+ */
 export const REGISTER = 1;
 /** Dot kind: a register whose payload includes the time at which its value expires. */
 export const EXPIRING = 2;

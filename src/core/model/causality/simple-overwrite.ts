@@ -16,7 +16,8 @@ import { compareActors, EPOCH_MAX, sameIdentity } from "./actor.ts";
 import { encodeRecord, ENTRIES_MAX, RECORD_VERSION } from "./record-codec.ts";
 import { EMPTY_RECORD } from "./record.ts";
 
-// Copied because the encoder returns transient bytes (see `allocTransient`).
+// The encoded empty record. It is a copy, because the encoder returns transient bytes (see
+// `allocTransient`).
 const EMPTY_RECORD_BYTES = encodeRecord(EMPTY_RECORD).slice();
 
 /**
@@ -108,7 +109,8 @@ function isBefore(high: number, low: number, epoch: number, actor: Actor): boole
   return low !== actor.low ? low < actor.low : epoch < actor.epoch;
 }
 
-// Shared by all calls, because this runs for every write on every replica and must not allocate.
+// The cursors are shared by all calls, because `isSimpleOverwrite` runs for every write on every
+// replica and must not allocate.
 const DELTA_CURSOR = new EntryCursor();
 const STORED_CURSOR = new EntryCursor();
 /** `entry` is the index of the context entry for the dot's actor. */

@@ -102,7 +102,11 @@ function isConditionMet(when: MutationCondition, record: CausalRecord, wallMs: n
   return when === "always" || exists === (when === "if-present");
 }
 
-/** Tracks the dots at each path as steps are applied, and the dots covered and created so far. */
+/**
+ * Tracks the dots at each path as steps are applied, and the dots covered and created so far. To
+ * cover a dot is to put it in the delta's context without keeping it live, so that the join removes
+ * it.
+ */
 class DeltaBuilder {
   readonly #record: CausalRecord;
   readonly #author: MutationAuthor;

@@ -22,8 +22,8 @@ export class Assignment implements PartitionMover {
   readonly #zoneOwnerCounts: Uint8Array;
   readonly #ownerCounts: Uint16Array;
   /**
-   * The word at which the last search ended. The next search starts there, which spreads moves
-   * around the ring.
+   * The index of the 32-bit `PartitionSet` word at which the last search ended. The next search
+   * starts there, which spreads moves around the ring.
    */
   #cursor = 0;
 

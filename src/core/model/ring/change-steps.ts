@@ -23,7 +23,7 @@ export function startChange(from: Layout, to: Layout): Layout {
 
 /**
  * Returns the data for the first layout of a change. It is not yet validated: a moving partition
- * may have more holders than a layout allows.
+ * may have more holders (old plus new owners) than a layout allows.
  */
 export function changeFrom(from: Layout, to: Layout): LayoutData {
   assert(from.change === undefined, "a layout change is already in progress");
@@ -57,7 +57,10 @@ export function changeFrom(from: Layout, to: Layout): LayoutData {
   return { ...from.data, epoch, nodes, ownerIndexes, epochs, change };
 }
 
-/** Moves each given partition to an adjacent stage. */
+/**
+ * Moves each given partition to an adjacent stage. The stages are waiting, transferring, draining
+ * and moved (see `layout-change.ts`).
+ */
 export function withStages(layout: Layout, steps: ReadonlyMap<number, MoveStage>): Layout {
   const change = changeOf(layout);
   const epoch = layout.epoch + 1;

@@ -312,7 +312,10 @@ function checkChange(data: LayoutData, change: LayoutChange): string | undefined
   return checkTable(data, change, leaving) ?? checkHolders(data, change);
 }
 
-/** A moving partition has both old and new owners, and each needs one bit in a `QuorumTracker`. */
+/**
+ * Limits the holders (old plus new owners) of a moving partition to `HOLDERS_MAX`, because each
+ * needs one bit in a `QuorumTracker`.
+ */
 function checkHolders(data: LayoutData, change: LayoutChange): string | undefined {
   const { partitionCount, ownerIndexes: before } = data;
   const after = change.ownerIndexes;
@@ -366,7 +369,9 @@ function checkNodes(nodes: readonly LayoutNode[]): string | undefined {
     if (id <= previous) return `nodes must be unique and sorted by id, got ${id} after ${previous}`;
     previous = id;
     if (!ADDRESS.test(address)) return `invalid address ${quote(address)} for node ${id}`;
-    if (!ZONE.test(zone)) return `invalid zone ${quote(zone)} for node ${id}`;
+    if (!ZONE.test(zone)) {
+      return `invalid zone ${quote(zone)} for node ${id}: use at most 64 of A-Z a-z 0-9 . _ -`;
+    }
     if (!isIntegerIn(weight, 1, WEIGHT_MAX)) {
       return `a weight must be an integer from 1 to ${WEIGHT_MAX}, got ${weight} for node ${id}`;
     }

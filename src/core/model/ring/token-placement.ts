@@ -46,8 +46,8 @@ function firstTokenFrom(
 
 /**
  * Creates a strategy in which nodes of weight 1, in a cluster of equal weights, get `tokensPerNode`
- * tokens each. A non-default count becomes part of the strategy name and thus of the layout, so
- * that later changes use the same count.
+ * tokens (virtual nodes) each. A non-default count becomes part of the strategy name and thus of
+ * the layout, so that later changes use the same count.
  */
 function tokenPlacement(kind: string, walk: TokenWalk, tokensPerNode: number): PlacementStrategy {
   assert(

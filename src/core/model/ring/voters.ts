@@ -34,9 +34,11 @@ export function selectVoters(
  * Returns the next step of a voter handover, or undefined if the voters should stay as they are for
  * now.
  *
- * Voters are chosen from the `ready` members. If that would shrink the set although there are
- * enough members, the handover waits, because losing a sole voter would block all layout changes.
- * Members in `gone` fill the positions that no ready member can, but never a majority of them.
+ * Voters are chosen from the `ready` members: the current voters, and members that are up and have
+ * the current layout. If that would shrink the set although there are enough members, the handover
+ * waits, because losing a sole voter would block all layout changes. Members in `gone`, which have
+ * been down for a long time, fill the positions that no ready member can, but never a majority of
+ * them.
  */
 export function nextVoters(
   voters: LayoutVoters,

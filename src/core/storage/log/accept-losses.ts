@@ -37,8 +37,8 @@ function* accept(disk: Disk, { segments, index, manifest }: RecoveredLog): DiskT
 }
 
 /**
- * Runs without pausing, because no requests are waiting. No barrier is needed, because all
- * recovered records are durable.
+ * Runs without pausing, because no requests are waiting. Unlike `hintJob`, it need not wait for a
+ * sync, because all recovered records are durable.
  */
 function collectHintsSync(disk: Disk, segment: Segment, index: LogIndex): Uint8Array {
   const collecting = collectHints(disk, segment, index);

@@ -34,8 +34,8 @@ import type { Segments } from "./segments.ts";
 
 const SLICE_BYTES = 64 * 1024;
 /**
- * Compaction runs when more than this share of the sealed bytes is dead. The threshold is lower on
- * a full disk.
+ * Compaction runs when more than this share of the bytes in sealed (no longer appended to) segments
+ * is dead, that is, not part of a current record. The threshold is lower on a full disk.
  */
 const DEAD_RATIO = 1 / 3;
 const DEAD_RATIO_WHEN_FULL = 1 / 20;
@@ -68,7 +68,8 @@ export function pickCompactionTarget(
     if (segment === lastCreated || !segments.isReplaceable(segment)) continue;
     const moved = movedBytes(segment, segments);
     bytes += segment.end;
-    // After a loss the first segment cannot be compacted, so removals do not count as dead.
+    // After a loss (see `Segments.loss`) the first segment cannot be compacted, so removals do not
+    // count as dead.
     dead += segment.end - (segments.loss === undefined ? segment.liveBytes : moved);
     if (best !== undefined && moved * best.end >= bestMoved * segment.end) continue;
     best = segment;
@@ -93,7 +94,8 @@ export function* compactionJob(segment: Segment, deps: CompactionDeps): Backgrou
   if (isUnreadable) return "done";
   // The corrupt region may hold a removal record that hides an older row, so keep the segment.
   if (hasCorruptRegion && segments.markUnreadableRemovals(segment)) return "done";
-  // Needed even if nothing was copied: the records that superseded this segment's must be durable.
+  // Wait for a sync even if nothing was copied: the records that superseded this segment's must be
+  // durable.
   const barrierResult = yield (done) => writer.barrier(done);
   if (barrierResult !== "done") return barrierResult;
   segment.isCompacted = true;

@@ -52,7 +52,10 @@ export function* hintJob(
   return passed === "done" ? yield* storeHints(disk, segment, bytes) : passed;
 }
 
-/** Builds the contents of the hint file in slices. */
+/**
+ * Builds the contents of the hint file in slices. A hint file is an index of one segment and is
+ * unrelated to hinted handoff.
+ */
 export function* collectHints(
   disk: Disk,
   segment: Segment,

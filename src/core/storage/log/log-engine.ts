@@ -93,7 +93,10 @@ export class LogEngine implements Engine {
   readonly #writer: LogWriter;
   readonly #jobs: JobRunner;
   #scrub: Scrub | undefined = undefined;
-  /** Tokens of writes rejected for lack of space. The next flush completes them as `full`. */
+  /**
+   * The tokens (caller-chosen write IDs) of writes rejected for lack of space. The next flush
+   * completes them as `full`.
+   */
   #rejectedTokens: number[] = [];
   #compacting: Segment | undefined = undefined;
   /** A write was rejected, so compaction uses its lower threshold. */
@@ -101,7 +104,10 @@ export class LogEngine implements Engine {
   #backoffRounds = 0;
   #nextBackoffRounds = BACKOFF_ROUNDS_MIN;
   #isRefillDue = true;
-  /** Hint jobs and compactions alternate, so that continuous writes cannot starve either. */
+  /**
+   * Jobs that write hint files (segment indexes) alternate with compactions, so that continuous
+   * writes cannot starve either.
+   */
   #isCompactionNext = false;
   #isClosed = false;
 
@@ -305,7 +311,8 @@ export class LogEngine implements Engine {
   }
 
   /**
-   * An accepted write cannot be rejected later. If the disk has no space for it, the engine fails.
+   * Checks for space before a write is accepted, because it cannot be rejected later. If the disk
+   * has no space for an accepted write, the engine fails.
    */
   #hasSpaceFor(bytes: number): boolean {
     const unmoved =

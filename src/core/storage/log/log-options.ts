@@ -16,7 +16,7 @@ export interface LogOptions extends LogSizes {
 }
 
 export interface LogSizes {
-  /** A segment is sealed when it reaches this size. */
+  /** When a segment reaches this size, it is sealed (made immutable) and a new one is started. */
   readonly segmentBytes: number;
   /** The size of the reserve file, which is released when the disk is full. */
   readonly reserveBytes: number;

@@ -190,7 +190,8 @@ class LogRecovery {
     if (header !== undefined && !this.#belongsToStore(header)) {
       return `${file} belongs to another store: move it out of this directory`;
     }
-    // A segment is listed before its first record is written, so this one is an orphan.
+    // A segment is listed in the manifest before its first record is written, so this one is an
+    // orphan: a leftover file that is not part of the log.
     if (listed === undefined && fileBytes <= SEGMENT_HEADER_BYTES) return undefined;
     const next = this.#sequence + 1;
     const segment = new Segment(number, listed?.first ?? Math.max(next, header?.first ?? 0));

@@ -128,7 +128,10 @@ export class LogWriter {
     else this.#isRolloverDue = true;
   }
 
-  /** Completes the token once all records appended so far are durable under the sync policy. */
+  /**
+   * Reports the write with this token (its caller-chosen ID) as completed once all records appended
+   * so far are durable under the sync policy.
+   */
   complete(token: number): void {
     this.#open.tokens.push(token);
   }

@@ -84,7 +84,8 @@ export class Scrub {
     this.#bytes += check.bytes;
     this.#damagedRows += check.damagedRows;
     segment.isUnreadable = false;
-    // An invalid hint file is rewritten while the index still has every key.
+    // An invalid hint file (the segment's index on disk) is rewritten while the in-memory index
+    // still has every key.
     if (segment.hasHint) segment.hasHint = this.#isHintValid(segment);
   }
 

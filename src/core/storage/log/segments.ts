@@ -75,9 +75,9 @@ export class Segments implements Iterable<Segment> {
   }
 
   /**
-   * Called when part of a segment is corrupt. Pins the segment and returns true if that part may
-   * contain a removal. The index does not track removals, and an older segment may still hold the
-   * removed row.
+   * Called when part of a segment is corrupt. If that part may contain a removal, returns true and
+   * excludes the segment from compaction until it is the oldest. The index does not track removals,
+   * and an older segment may still hold the removed row.
    */
   markUnreadableRemovals(segment: Segment): boolean {
     segment.mayHideRemovals = segment.removalBytes > 0 && !this.isFirst(segment);

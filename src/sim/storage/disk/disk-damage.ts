@@ -111,7 +111,10 @@ export class DiskDamage {
   }
 }
 
-/** Counts the sectors with clean bytes except `own`, which may be both partly clean and dirty. */
+/**
+ * Counts the sectors with clean (synced) bytes except `own`, which may hold both synced and
+ * unsynced bytes.
+ */
 function otherSectors(file: SimulatedFile, own: number | undefined): number {
   const sectors = sectorsOf(file.cleanBytes);
   return own !== undefined && own < sectors ? sectors - 1 : sectors;

@@ -17,7 +17,8 @@ import type { DiskFault } from "./disk-faults.ts";
 export interface DiskEnv {
   readonly now: Instant;
   /**
-   * Schedules a call of `SimulatedDisk.complete(ticket)` after the delay. Never calls it directly.
+   * Schedules a call of `SimulatedDisk.complete(ticket)` after the delay, and never calls it
+   * directly. A ticket is a number that stands for one pending completion.
    */
   complete(delayMs: number, ticket: number): void;
   onFault(fault: DiskFault): void;
