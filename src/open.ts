@@ -1,6 +1,6 @@
 /**
- * Implements `open` and `openOverlay`. It connects the client API to an
- * embedded node, its gateways or an overlay.
+ * Implements `open` and `openOverlay`. It connects the client API to an embedded node, its gateways
+ * or a Kademlia overlay.
  */
 import { Store } from "./client/api/store.ts";
 import { connect } from "./client/connect.ts";
@@ -56,8 +56,8 @@ export interface NodeOptions {
   /** The node's settings. See docs/reference/configuration.md. */
   readonly node: NodeSettings;
   /**
-   * Also runs an overlay node, on which the member announces the cluster's layout. Clients can then
-   * find the cluster through any node of the overlay.
+   * Also runs a node of a Kademlia overlay, on which the member announces the cluster's layout.
+   * Clients can then find the cluster through any node of the overlay.
    */
   readonly overlay?: OverlaySettings;
   /** Also serves the HTTP API. See docs/reference/http.md. */
@@ -71,7 +71,10 @@ export interface NodeOptions {
   readonly connectTimeoutMs?: number;
   /** Receives every event of the node. It should only record them and must not call the store. */
   readonly onEvent?: (event: NodeEvent) => void;
-  /** Aborts an `open` that is waiting for other members to check a restored data directory. */
+  /**
+   * Aborts an `open` that is waiting for other nodes: to join or bootstrap a cluster, or to check a
+   * restored data directory.
+   */
   readonly signal?: AbortSignal;
 }
 
@@ -267,11 +270,11 @@ function toOpenError(error: unknown): unknown {
     return new GrammeError("OPEN_FAILED", message, { hint: capitalize(hint), cause: error });
   }
   if (error instanceof StartupAbortedError) {
-    const hint = "The data directory was restored from a copy (see docs/reference/durability.md)";
+    const hint = "Start the other members and call open again; onEvent reports why a node waits";
     return new GrammeError("OPEN_FAILED", error.message, { hint, cause: error });
   }
   if (error instanceof MissingPackageError) {
-    const hint = "Install it, or choose another engine";
+    const hint = "Install it, or set engine to log, which needs no package";
     return new GrammeError("OPEN_FAILED", error.message, { hint, cause: error });
   }
   if (error instanceof Error && "syscall" in error) {

@@ -31,7 +31,10 @@ export type AdminHandlers = {
   ) => AdminResult<Method> | Promise<AdminResult<Method>>;
 };
 
-/** Every step of a running change creates a new epoch, so a proposal often loses the race. */
+/**
+ * Limits the retries of a pause, resume or revert. Every step of a running layout change creates a
+ * new epoch, so such a proposal is often outdated before it is agreed.
+ */
 const CONTROL_RETRIES_MAX = 50;
 const CONTROL_RETRY_MS = 50;
 

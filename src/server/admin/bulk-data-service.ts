@@ -172,8 +172,9 @@ export class BulkDataService {
   };
 
   /**
-   * Bulk reads are throttled like partition transfers. They are CPU-bound, so the share for storage
-   * work, which falls when CPU time is scarce, applies as well.
+   * Returns the fraction of their full rate at which bulk reads may run. They are throttled like
+   * partition transfers. They are CPU-bound, so the share for storage work, which falls when CPU
+   * time is scarce, applies as well.
    */
   #backgroundShare(): number {
     const { shares } = this.#host.load();
@@ -199,7 +200,10 @@ export class BulkDataService {
     requester.respond(this.#readPage(request.id, plan, from) ?? this.#rejection(request, "busy"));
   }
 
-  /** The node responds synchronously, or not at all if it does not know the list. */
+  /**
+   * Fetches one page of a list of `cas` keys. The node responds synchronously, or not at all if it
+   * does not know the list.
+   */
   #listRegisterKeys(request: RegisterKeysRequest, requester: BulkRequester): void {
     const { id, partition, list, page } = request;
     const layout = this.#host.layout();
@@ -227,8 +231,9 @@ export class BulkDataService {
   }
 
   /**
-   * Reads one page. A scan can stop only between slices, so a slice that is much larger than the
-   * page allows is read again, one row at a time.
+   * Reads one page as a series of slices; a slice is the result of one engine scan. Reading can
+   * stop only between slices, so a slice that is much larger than the page allows is read again,
+   * one row at a time.
    */
   #readPage(
     id: number,
@@ -289,7 +294,8 @@ export class BulkDataService {
         continue;
       }
       const epoch = layout.epochOf(layout.partitioner.of(key));
-      // The newer layout may have added replicas to which the client is not sending the record.
+      // Reject the record if the client's layout is outdated: the newer layout may have added
+      // replicas to which the client is not sending it.
       if (epoch > request.epoch) {
         this.#completeRecord(merge, index, "stale-epoch");
         continue;

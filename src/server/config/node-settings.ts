@@ -376,7 +376,12 @@ export function resolveSettings(input: NodeSettings): ResolvedSettings {
   checkLimits(limits, config);
   if (input.virtualNodes !== undefined && placement === "balanced") {
     const problem = "applies only to the placements ring and xor";
-    throw new SettingsError("virtualNodes", virtualNodes, problem, "remove it, or set placement");
+    throw new SettingsError(
+      "virtualNodes",
+      virtualNodes,
+      problem,
+      "remove it, or set placement to ring or xor",
+    );
   }
   return {
     id,
@@ -477,7 +482,10 @@ function resolveReplicas(input: number | undefined, members: number): number {
   throw new SettingsError("replicas", replicas, problem, "lower it, or list all members in peers");
 }
 
-/** A default level above the number of replicas would fail every request that relies on it. */
+/**
+ * Rejects a default consistency level above the number of replicas, because every request that
+ * relies on it would fail.
+ */
 function checkConsistencyLevels(config: NodeConfig, replicas: number): void {
   for (const name of ["r", "w", "pr", "pw"] as const) {
     if (levelCount(config[name], replicas) !== undefined) continue;

@@ -71,7 +71,10 @@ export async function parseSettings(text: string): Promise<ReadonlyMap<string, C
   return configured;
 }
 
-/** Unresolved and excessively expanded aliases are detected only at this step. */
+/**
+ * Converts the document to plain values. YAML aliases that are unresolved or expand excessively are
+ * detected only at this step.
+ */
 function contentOf(document: Document): unknown {
   try {
     return document.toJS();

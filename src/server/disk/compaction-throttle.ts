@@ -1,6 +1,7 @@
 /**
- * Sizes the slices of background work (compaction and hint files) in the log engine. A request that
- * arrives during a slice has to wait for it.
+ * Sizes the slices of background work in the log engine. A slice is one uninterrupted run of
+ * compaction or of writing hint files (segment indexes, unrelated to hinted handoff). A request
+ * that arrives during a slice has to wait for it.
  *
  *     no reads or writes, or low on space    large slices
  *     otherwise                              small slices, enlarged to keep up with the writes
@@ -10,8 +11,8 @@ import type { LogActivity } from "../../core/storage/log/log-engine.ts";
 export const SLICE_BYTES_MIN: number = 64 * 1024;
 export const SLICE_BYTES_MAX: number = 512 * 1024;
 /**
- * With a third of the log dead, a written byte causes three bytes of reads for compaction and three
- * for hint files.
+ * The bytes of background work scheduled per written byte. With a third of the log dead, a written
+ * byte causes three bytes of reads for compaction and three for hint files.
  */
 const WORK_PER_BYTE = 8;
 /** Limits the catch-up work after a burst of writes to 1,024 large slices. */

@@ -73,7 +73,10 @@ interface RecoveryResult {
   readonly findings: string;
 }
 
-/** The delay before retrying an epoch lease extension that failed on a full disk. */
+/**
+ * The delay before retrying an extension of the epoch lease that failed on a full disk. The lease
+ * is the block of actor epochs that this node has durably reserved (see `EpochLease`).
+ */
 const LEASE_RETRY_MS = 1_000;
 
 export class NodeStorage {

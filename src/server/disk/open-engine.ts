@@ -30,7 +30,10 @@ import { CompactionThrottle } from "./compaction-throttle.ts";
 export interface OpenedEngine {
   /** A description of the problems found during recovery, or an empty string. */
   readonly findings: string;
-  /** The store mark: as recovered at first, and the engine's current one after `start`. */
+  /**
+   * The store's ID and write count (see `StoreMark`): as recovered at first, and the engine's
+   * current values after `start`.
+   */
   readonly mark: StoreMark;
   /** The store has never been written to. */
   readonly isEmpty: boolean;
@@ -52,7 +55,7 @@ export interface OpenedEngine {
 
 /** The unit of `stat.blocks`, regardless of the file system's block size. */
 const BLOCK_BYTES = 512;
-/** The delay between slices of background work. */
+/** The delay between slices (short runs) of background work, such as compaction. */
 const BUSY_INTERVAL_MS = 10;
 /** The delay before checking for background work again when there was none. */
 const IDLE_INTERVAL_MS = 250;

@@ -29,7 +29,10 @@ interface BootstrapStatus {
   readonly isBeginning: boolean;
 }
 
-/** Epoch 1 is taken by each node's placeholder layout, in which it owns no partitions. */
+/**
+ * The epoch of the first real layout. Epoch 1 is taken by each node's placeholder layout (see
+ * `placeholderLayout` in `join.ts`), in which it owns no partitions.
+ */
 const FIRST_EPOCH = 2;
 
 export class Bootstrap {
@@ -92,7 +95,7 @@ export class Bootstrap {
     if (other !== undefined) {
       return (
         `${prefix}, but their settings differ: ${other.id} has "${other.shape}", this ` +
-        `node has "${this.#own.shape}"`
+        `node has "${this.#own.shape}"; restart them with the same settings`
       );
     }
     if (id !== initialMembers[0] || present.some(({ isBeginning }) => isBeginning)) {

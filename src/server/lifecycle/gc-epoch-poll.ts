@@ -65,10 +65,12 @@ export class GcEpochPoll {
   ): void {
     const member = this.#others.find((other) => other === id);
     if (member === undefined || clusterId !== this.#options.clusterId) return;
-    // A node is verified unless it reports a restore check of its own.
+    // A node's data counts as verified (not restored, or already checked) unless the node reports a
+    // restore check of its own.
     const isVerified = typeof restoreCheck !== "string";
     const gcEpoch = tombstones.gcEpochAhead ?? tombstones.gcEpoch;
-    // Two processes may respond with the same id, if an old one still runs at a former address.
+    // Combine responses with the same id. There can be two, if an old process still runs at a
+    // former address.
     const before = responses.get(member) ?? { gcEpoch, isVerified };
     responses.set(member, {
       gcEpoch: Math.max(before.gcEpoch, gcEpoch),

@@ -90,7 +90,9 @@ export class StartupListener implements ListenerDelegate, ClientConnectionDelega
     if (this.#clients.size < clientConnectionsMax) return undefined;
     return {
       code: "BUSY",
-      message: `the node has reached its limit of ${clientConnectionsMax} client connections`,
+      message:
+        `the node has reached its limit of ${clientConnectionsMax} client connections; ` +
+        "close some, or raise limits.clientConnectionsMax",
     };
   }
 

@@ -85,7 +85,7 @@ interface OpenRequest {
 /** The part of `NodeStorage` that the host needs in order to persist the node's identity. */
 
 interface IdentityStore {
-  /** Called at the end of every tick. */
+  /** Reserves more actor epochs on disk if few remain. Called at the end of every tick. */
   renewLease(): void;
   /** Stores the address of a member for the next start. */
   storeAddress(member: NodeId, address: string): void;
@@ -151,7 +151,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   readonly #callbacks: CallbackQueue<Outcome> = new CallbackQueue();
   readonly #drain: Drain = new Drain();
   /**
-   * The dots of writes that the disk rejected exist only in memory, so the shutdown is not clean.
+   * Set once the disk has rejected a write. The dots of that write exist only in memory, so the
+   * shutdown is not clean.
    */
   #hadRejectedWrite = false;
   #transport: Transport | undefined = undefined;

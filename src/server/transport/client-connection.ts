@@ -250,14 +250,17 @@ function slowReaderOutcome(): Outcome {
 }
 
 function queueTimeoutOutcome(timeoutMs: number): Outcome {
-  const detail = `the request timed out after ${timeoutMs} ms in the connection's queue`;
+  const detail =
+    `the request timed out after ${timeoutMs} ms in the connection's queue; send fewer ` +
+    "concurrent requests on this connection";
   return failed("OVERLOADED", detail, { retryAfterMs: SLOW_RETRY_MS });
 }
 
 function oversizedOutcome(length: number, limit: number): Outcome {
   return failed(
     "TOO_MANY_SIBLINGS",
-    `the response has ${length} bytes, which exceeds the frame limit of ${limit}`,
+    `the response has ${length} bytes, which exceeds the frame limit of ${limit}; ` +
+      "raise limits.frameBytesMax on all nodes",
     {
       needed: limit,
       got: length,

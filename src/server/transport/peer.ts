@@ -333,7 +333,7 @@ export class Peer implements FrameHandler, DialDelegate {
     if (!(this.#delegate.id < this.id) || this.address === "") return;
     const address = parseAddress(this.address);
     if ("problem" in address) {
-      // The address came from another node's layout, so report it instead of throwing.
+      // Report an invalid address instead of throwing, because it came from another node's layout.
       this.#problem = address.problem;
       return emitHandshakeFailure(this.#delegate, this.id, {
         kind: "ended",
@@ -342,7 +342,8 @@ export class Peer implements FrameHandler, DialDelegate {
     }
     const other = this.#delegate.connectedAt(this.address);
     if (other !== undefined) {
-      // That node would treat the handshake as a newer connection and close the existing one.
+      // Do not dial an address at which another peer is connected. That peer would treat the
+      // handshake as a newer connection and close the existing one.
       this.#problem = `${other} is at ${this.address}`;
       return this.#scheduleReconnect();
     }

@@ -306,7 +306,9 @@ export class TcpTransport
     if (this.#clients.size < clientConnectionsMax) return undefined;
     return {
       code: "BUSY",
-      message: `${this.id} has reached its limit of ${clientConnectionsMax} client connections`,
+      message:
+        `${this.id} has reached its limit of ${clientConnectionsMax} client connections; ` +
+        "close some, or raise limits.clientConnectionsMax",
     };
   }
 

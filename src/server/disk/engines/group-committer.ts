@@ -54,7 +54,9 @@ export class GroupCommitter {
   readonly #spaceGuard: DiskSpaceGuard;
   #keys: number;
   #bytes: number;
-  /** The mark that the database will have once all submitted batches are committed. */
+  /**
+   * The store's ID and the commit count that it will have once all submitted batches are committed.
+   */
   #mark: StoreMark;
   #pending: PendingBatch = emptyBatch();
   #inFlight: CommitBatch = NO_ROWS;

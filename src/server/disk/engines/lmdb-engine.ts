@@ -201,6 +201,9 @@ export class LmdbEngine implements NativeEngine {
   }
 
   /**
+   * Probes the slots of a long key. Here a slot is one of the database keys that share a digest
+   * (see `lmdb-keys.ts`), not a hash slot of the ring.
+   *
    * A damaged slot may belong to this key. Unless the key is found in a later slot, it is reported
    * as damaged, not absent. Its next write goes to the first free slot, where later lookups find
    * it.

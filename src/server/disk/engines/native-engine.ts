@@ -7,7 +7,7 @@ import type { StoreMark } from "../../../core/storage/store-mark.ts";
 import type { NativeDatabase } from "./group-committer.ts";
 
 export interface NativeEngine extends Engine {
-  /** The current store mark. */
+  /** The store's ID and its current number of commits, used to detect rolled-back rows. */
   readonly mark: StoreMark;
 }
 
