@@ -202,6 +202,7 @@ test("redis commands: sorted sets support updates, ranges and pops", async () =>
     ZADD z XX 0 no               → :0
     ZADD z XX INCR 1 no          → $-1
     ZADD z INCR 1 a              → 2
+    ZADD z NX XX 1 a             → -ERR XX and NX options at the same time are not compatible
     ZADD z NX GT 1 a             → -ERR GT, LT, and/or NX options at the same time are not compatible
     ZINCRBY z 0.5 a              → 2.5
     ZSCORE z a                   → 2.5

@@ -56,7 +56,11 @@ export class Authenticator {
     const token = this.#parseToken(authorization);
     if (token === undefined) throw new UnauthenticatedError();
     if (requirement === "admin" && !allows(token.grants, "admin", "")) {
-      throw new GrammeError("FORBIDDEN", `token ${token.name} does not have the admin grant`);
+      throw new GrammeError(
+        "FORBIDDEN",
+        `token ${token.name} does not have the admin grant; use a token created with ` +
+          "--allow admin",
+      );
     }
     return guardFor(file, token);
   }

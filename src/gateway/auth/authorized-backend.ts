@@ -48,14 +48,22 @@ export class AuthorizedBackend implements RequestBackend {
   #rejectionFor({ operation, key }: ClientRequest): CallFailure | undefined {
     const token = this.#file.revalidate(this.#token);
     const { name } = this.#token;
-    if (token === undefined) return failed("FORBIDDEN", `token ${name} has expired or was revoked`);
+    if (token === undefined)
+      return failed(
+        "FORBIDDEN",
+        `token ${name} has expired or was revoked; create a new one with gramme tokens create`,
+      );
     const permission = requiredPermissions(operation).find(
       (each) => !allows(token.grants, each, key),
     );
     if (permission === undefined) {
       return this.#file.rateLimiter.tryAcquire(token, performance.now());
     }
-    return failed("FORBIDDEN", `token ${name} does not have ${permission} permission for this key`);
+    return failed(
+      "FORBIDDEN",
+      `token ${name} does not have ${permission} permission for this key; use a token ` +
+        "whose --allow grants cover it",
+    );
   }
 }
 
@@ -92,7 +100,9 @@ export class AuthorizedScanPages implements ScanPages {
 export function assertReadable(file: TokenFile, presented: Token, prefix: string): void {
   const token = file.revalidate(presented);
   if (token === undefined || !allows(token.grants, "read", prefix)) {
-    const problem = `token ${presented.name} may not read all keys with this prefix`;
+    const problem =
+      `token ${presented.name} may not read all keys with this prefix; use a prefix that ` +
+      "its read grants cover, and check that it has not expired or been revoked";
     throw new GrammeError("FORBIDDEN", problem);
   }
   const {

@@ -16,7 +16,9 @@ export class RateLimiter {
     const aheadMs = Math.max(0, (this.#usedUntil.get(name) ?? now) - now) + 1_000 / rate;
     if (aheadMs > AHEAD_MS_MAX) {
       const retryAfterMs = Math.ceil(aheadMs - AHEAD_MS_MAX);
-      const detail = `token ${name} is limited to ${rate} requests per second`;
+      const detail =
+        `token ${name} is limited to ${rate} requests per second on each gateway of a ` +
+        "node; send requests more slowly";
       return failed("OVERLOADED", detail, { retryAfterMs });
     }
     this.#usedUntil.set(name, now + aheadMs);

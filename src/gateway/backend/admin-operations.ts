@@ -93,7 +93,10 @@ export async function controlLayoutChange(
   return committedEpoch(await callAdmin(node, `layout.${action}`, {}));
 }
 
-/** Starts a repair and returns the number of pairs that are not verified yet. */
+/**
+ * Starts a repair and returns the number of pairs that are not verified yet. A pair is one
+ * partition of this node compared with one other replica.
+ */
 export async function startRepair(
   node: ServedNode,
   partition: number | undefined,

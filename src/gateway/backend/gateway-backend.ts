@@ -1,6 +1,6 @@
 /**
- * Gives the HTTP and gRPC gateways access to the local node, which is either a cluster member or an
- * overlay node.
+ * Gives the HTTP and gRPC gateways access to the local node, which is either a cluster member or a
+ * node of the Kademlia overlay (an overlay node).
  *
  * A gateway listens before the node has started, so that a probe can distinguish a waiting node
  * from a dead one. Until then, calls that need the node fail with UNAVAILABLE and the reason.
@@ -80,14 +80,18 @@ export class GatewayBackend {
   get node(): ServedNode {
     return (
       this.#node ??
-      this.#throwUnavailable("this call requires a cluster member, but this is an overlay node")
+      this.#throwUnavailable(
+        "this call requires a cluster member, but this is a Kademlia overlay node",
+      )
     );
   }
 
   get overlay(): OverlayHost {
     return (
       this.#overlay ??
-      this.#throwUnavailable("this call requires an overlay node, but this is a cluster member")
+      this.#throwUnavailable(
+        "this call requires a Kademlia overlay node, but this is a cluster member",
+      )
     );
   }
 

@@ -61,7 +61,10 @@ export function bucketFor(
 function toMode(options: RequestOptions | undefined): WireMode {
   const mode = MODES[options?.mode ?? Mode.UNSPECIFIED];
   if (mode !== undefined) return mode;
-  throw new GrammeError("INVALID_ARGUMENT", `unknown mode ${options?.mode}`);
+  throw new GrammeError(
+    "INVALID_ARGUMENT",
+    `unknown mode ${options?.mode}; use MODE_OVERWRITE, MODE_SIBLINGS, MODE_LWW or MODE_CAS`,
+  );
 }
 
 /**

@@ -115,7 +115,10 @@ export class UnaryStream {
   #checkLimits(): string | undefined {
     const { messageBytesMax, bufferedBytesMax } = this.#limits;
     if (this.#bytes > messageBytesMax + FRAME_HEADER_BYTES) {
-      return `the message exceeds the limit of ${messageBytesMax} bytes`;
+      return (
+        `the message exceeds the limit of ${messageBytesMax} bytes per gRPC request; ` +
+        "send a smaller value"
+      );
     }
     return this.#buffered.count > bufferedBytesMax
       ? "the node is buffering too much request data; retry later"

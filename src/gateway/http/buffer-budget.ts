@@ -24,7 +24,9 @@ export class BufferBudget {
   /** Throws OVERLOADED if the budget would be exceeded. An unused budget accepts any size. */
   acquire(bytes: number): void {
     if (this.#bytes > 0 && this.#bytes + bytes > this.#max) {
-      const problem = `the HTTP gateway is already buffering ${this.#bytes} bytes`;
+      const problem =
+        `the HTTP gateway is already buffering ${this.#bytes} bytes for all of its ` +
+        "clients, and has no room for this request";
       throw new HttpError("OVERLOADED", problem, "Retry after a short delay");
     }
     this.#bytes += bytes;

@@ -20,7 +20,10 @@ import { errorDocument } from "./http-error.ts";
 import type { Route } from "./route.ts";
 
 const EVENTS = "text/event-stream";
-/** Proxies and this gateway both close idle connections. */
+/**
+ * The interval of keep-alive comments, sent because proxies and this gateway close idle
+ * connections.
+ */
 const KEEP_ALIVE_MS = 15_000;
 
 export const WATCH_ROUTE: Route = {

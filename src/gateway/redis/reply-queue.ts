@@ -1,6 +1,6 @@
 /**
  * The reply queue of one connection. Commands complete in any order, but their replies must be sent
- * in command order.
+ * in command order. A slot here is a reply's place in the queue, not a hash slot.
  *
  *     GET a ─▶ slot 1 ……………… ready ─▶ written
  *     PING  ─▶ slot 2   ready ………………… written after slot 1

@@ -75,7 +75,10 @@ const WAITING_BYTES_MAX = 64 * 1024;
  * exhaust memory.
  */
 const BUFFERED_BYTES_MAX = 512 * 1024 * 1024;
-const BUFFER_FULL = new ErrorReply("OVERLOADED too many large commands are being received at once");
+const BUFFER_FULL = new ErrorReply(
+  "OVERLOADED too many large commands are being received at once from all clients of " +
+    "this listener; reconnect and retry",
+);
 const QUEUED = new StatusReply("QUEUED");
 const SUBSCRIBE_MODE_COMMANDS = /^(?:.*subscribe|ping|quit|reset)$/;
 const SUBSCRIBE_MODE_ERROR = new ErrorReply(

@@ -182,9 +182,9 @@ function popped(
 }
 
 /**
- * Implements `LMOVE` and `RPOPLPUSH` in three writes: claim the element, copy it to the
- * destination, and remove the claim. Only one client gets the element, and it is not lost if the
- * node dies between the writes.
+ * Implements `LMOVE` and `RPOPLPUSH` in three writes: claim the element (hide it in the source list
+ * for `CLAIM_MS`), copy it to the destination, and remove the claimed element. Only one client gets
+ * the element, and it is not lost if the node dies between the writes.
  */
 function move(session: RedisSession, args: CommandArgs): CommandResult {
   const [out = "RIGHT", into = "LEFT"] = args.slice(3).map((arg) => parseChoice(arg, ENDS));

@@ -185,7 +185,10 @@ function add(session: RedisSession, args: CommandArgs): CommandResult {
     scores.set(bytesToBinary(args[at + 1]!), parseDouble(args[at]!));
   }
   const limits = ["NX", "GT", "LT"].filter((option) => options.has(option));
-  if (limits.length > 1 || (options.has("NX") && options.has("XX"))) {
+  if (options.has("NX") && options.has("XX")) {
+    throw new RedisError("ERR XX and NX options at the same time are not compatible");
+  }
+  if (limits.length > 1) {
     throw new RedisError("ERR GT, LT, and/or NX options at the same time are not compatible");
   }
   if (options.has("INCR")) {

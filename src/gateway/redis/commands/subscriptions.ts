@@ -9,8 +9,8 @@ import type { RedisSession } from "../session/session.ts";
 
 const NAME_BYTES_MAX = 1_024;
 /**
- * Channels are limited per connection. Patterns are limited per server, because every message is
- * matched against every pattern.
+ * Channels are limited per connection. The pattern limit is shared by all clients of the listener,
+ * because every message is matched against every pattern.
  */
 const SUBSCRIPTIONS_MAX = { "": 65_536, s: 65_536, p: 1_024 };
 const LISTENS = { flags: ["pubsub", "no_multi"], isExclusive: true } as const;
@@ -105,7 +105,13 @@ function subscribe(kind: ChannelKind): CommandRunner {
     const before = kind === "p" ? channels.names(kind).length : session.subscriptions[kind].size;
     const [count, max] = [before + args.length - 1, SUBSCRIPTIONS_MAX[kind]];
     if (count > max) {
-      throw new RedisError(`ERR too many subscriptions: ${count} exceeds the limit of ${max}`);
+      const scope =
+        kind === "p"
+          ? "patterns, which is shared by all clients of this listener; PUNSUBSCRIBE from some"
+          : "channels per connection; unsubscribe from some, or use another connection";
+      throw new RedisError(
+        `ERR too many subscriptions: ${count} exceeds the limit of ${max} ${scope}`,
+      );
     }
     const names = args.slice(1).map(nameIn);
     for (const name of names) {

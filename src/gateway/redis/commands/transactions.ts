@@ -115,7 +115,9 @@ async function watch(session: RedisSession, args: CommandArgs): Promise<RespRepl
   }
   const keys = [...new Set(args.slice(1).map((arg) => toFullKey(session.bucket, arg)))];
   if (session.watched.size + keys.length > WATCHED_MAX) {
-    throw new RedisError(`ERR a connection can watch at most ${WATCHED_MAX} keys`);
+    throw new RedisError(
+      `ERR a connection can watch at most ${WATCHED_MAX} keys; run UNWATCH or watch fewer keys`,
+    );
   }
   const hashes = await recordHashes(session, keys);
   for (const [index, key] of keys.entries()) {

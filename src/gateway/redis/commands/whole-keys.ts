@@ -27,7 +27,7 @@ import { replacingSteps } from "./support/replacement.ts";
 
 const RENAME_CONTENDED =
   "OVERLOADED the rename conflicted with concurrent writes; the source key was copied " +
-  "but not deleted";
+  "but not deleted, so check both keys before you retry";
 const RENAMES_MAX = 100;
 /** The name of the general-purpose Redis encoding for each type. */
 const ENCODINGS: Readonly<Record<DataType, string>> = {
@@ -137,7 +137,10 @@ async function clearIfUnchanged(
   return bytesEqual(versionTagOf(new KeySnapshot(await keyspace.send(request)).record), versionTag);
 }
 
-/** The copy includes claimed list elements, because the node that was moving them may have died. */
+/**
+ * The copy includes claimed list elements (those hidden while LMOVE moves them), because the node
+ * that was moving them may have died.
+ */
 function copyingSteps({ record, dataType, expiresAtMs }: KeySnapshot): readonly MutationStep[] {
   return replacingSteps(dataType!, visibleParts(record, dataType!, NO_EXPIRY_CHECK), expiresAtMs);
 }

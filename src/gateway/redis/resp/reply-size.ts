@@ -15,7 +15,10 @@ export class ReplySize {
   add<Piece extends RespReply>(piece: Piece): Piece {
     this.#bytes += bytesOf(piece);
     if (this.#bytes <= REPLY_BYTES_MAX) return piece;
-    throw new RedisError(`ERR the reply would have more than ${REPLY_BYTES_MAX} bytes`);
+    throw new RedisError(
+      `ERR the reply would have more than ${REPLY_BYTES_MAX / 2 ** 20} MiB; request ` +
+        "fewer keys or elements at a time",
+    );
   }
 }
 

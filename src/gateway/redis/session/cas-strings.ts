@@ -79,7 +79,10 @@ function mutate(record: CausalRecord, change: CrdtMutation, name: number): Mutat
 
 function textOf(record: CausalRecord): Uint8Array | undefined {
   if (record.dots.every(({ path }) => path === "")) return visibleText(record, NO_TIME);
-  throw new RedisError("ERR a cas bucket holds only strings, and they do not expire");
+  throw new RedisError(
+    "ERR a cas bucket holds only strings, and they do not expire; for other types or a " +
+      "TTL, use a bucket in another mode",
+  );
 }
 
 function toQueryResult(record: CausalRecord, { context, receipt }: SuccessOutcome): SuccessOutcome {

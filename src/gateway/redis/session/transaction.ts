@@ -37,7 +37,10 @@ export class Transaction<S extends TransactionSession> {
     for (const arg of invocation.args) this.#bytes += arg.length + ARG_OVERHEAD_BYTES;
     if (this.#bytes > QUEUED_BYTES_MAX) {
       this.isAborted = true;
-      throw new RedisError(`ERR the transaction exceeds the limit of ${QUEUED_BYTES_MAX} bytes`);
+      throw new RedisError(
+        `ERR the transaction exceeds the limit of ${QUEUED_BYTES_MAX / 2 ** 20} MiB of ` +
+          "queued commands; run DISCARD and split it into smaller transactions",
+      );
     }
     this.#queued.push(invocation);
   }

@@ -87,7 +87,7 @@ export function readModifyWrite<Result = RespReply>(
     } while (performance.now() < endsAt);
     throw new RedisError(
       "OVERLOADED the command kept conflicting with concurrent writes to the key; " +
-        "nothing was changed",
+        "nothing was changed, so retry it",
     );
   });
 }
