@@ -231,7 +231,8 @@ export class Node {
         return this.#coordinator.onReadResponse(now, from, message.id, message.record);
       case "rejected":
         this.#layouts.onPeerEpoch(now, from, message.epoch);
-        // The request is sent again once the newer layout arrives.
+        // The rejection is not passed on, because the request is sent again once the newer layout
+        // arrives.
         if (message.reason === "stale-epoch") return;
         return this.#onRejected(now, from, message.id, message.reason);
       case "read-repair":

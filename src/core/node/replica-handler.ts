@@ -176,7 +176,10 @@ export class ReplicaHandler {
   }
 }
 
-/** The messages that carry a partition epoch. */
+/**
+ * The messages that carry a partition epoch: the layout epoch in which their partition last
+ * changed.
+ */
 type PartitionMessage =
   | WriteMessage
   | ReadMessage

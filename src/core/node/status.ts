@@ -50,7 +50,10 @@ export interface PeerStatus {
   readonly expiredCount: number;
   /** Bytes waiting to be sent to the peer. */
   readonly outboundBytes: number;
-  /** The part of `outboundBytes` that is queued because the peer reads too slowly, by lane. */
+  /**
+   * The part of `outboundBytes` that is queued because the peer reads too slowly, by lane (class of
+   * messages).
+   */
   readonly queuedBytes: Readonly<Partial<Record<LaneName, number>>>;
 }
 

@@ -70,7 +70,8 @@ export function createTombstoneGc(deps: NodeDeps, background: BackgroundDeps): T
 }
 
 /**
- * The components that access rows on behalf of a subsystem. They are getters for the same reason.
+ * The components that access rows on behalf of a subsystem. They are getters, because some of them
+ * are constructed after the subsystem.
  */
 export interface RowAccess {
   readonly replica: () => Replica;

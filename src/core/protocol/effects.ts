@@ -11,7 +11,7 @@ import type { ReplicationEvent } from "./events.ts";
 import type { ReplicationMessage } from "./messages.ts";
 import type { Outcome } from "./outcomes.ts";
 
-/** `M` and `E` are the messages and events that the holder may send and emit. */
+/** `M` and `E` are the messages and events that the calling subsystem may send and emit. */
 export interface Effects<M = ReplicationMessage, E = ReplicationEvent> {
   /**
    * Sends a message on a best-effort basis: it may be lost, duplicated, reordered or delayed. Set

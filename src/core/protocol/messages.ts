@@ -27,6 +27,9 @@
  * duplicated, because a TCP connection delivers its bytes once; running a write twice would not be
  * safe. A message is immutable after it is sent. Its byte fields are views, so copy them before you
  * store them.
+ *
+ * The `epoch` of a request is its partition epoch: the layout epoch in which the key's partition
+ * last changed. A digest is a 64-bit hash of a record's versions.
  */
 import type { Key } from "../model/ring/key.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
@@ -121,7 +124,7 @@ export interface ReadRepairMessage {
   readonly record: Uint8Array;
 }
 
-/** A write that a fallback stores for an unavailable replica. */
+/** A write that a fallback stores for an unavailable replica, the `target`. */
 export interface HintMessage {
   readonly kind: "hint";
   readonly id: number;

@@ -32,7 +32,10 @@ const omittedIfZero: WireField<number> = {
 };
 
 const hasFloor = nextFlag(3);
-/** A flag, followed by the ballot if there is one. */
+/**
+ * A partition's floor (the highest ballot of a removed tombstone): a flag, followed by the ballot
+ * if there is one.
+ */
 const optionalFloor: WireField<Ballot> = {
   write(writer, floor) {
     hasFloor.write(writer, floor.counter > 0);

@@ -54,8 +54,8 @@ export interface HandshakeMessage {
   /** The node's advertised address, or empty for a client. */
   readonly address: string;
   /**
-   * The node's GC epoch (see docs/internals/tombstone-gc.md). A node ignores writes from epochs
-   * before its previous one.
+   * The node's GC epoch (see docs/internals/tombstone-gc.md). A node rejects writes that are more
+   * than one GC epoch behind its own.
    */
   readonly gcEpoch: number;
 }

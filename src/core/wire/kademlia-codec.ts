@@ -1,5 +1,5 @@
 /**
- * The wire format of overlay messages.
+ * The wire format of Kademlia overlay messages.
  *
  *     │ code u8 │ id u32 │ sender's node │ sender's address │ fields of the body … │
  *

@@ -35,7 +35,8 @@ export const PAXOS_SCHEMAS: MessageSchemas<PaxosMessage> = {
   promised: {
     code: 2,
     fields: { id: u64, ballot, accepted: ballot, floor: ballot, value: rest },
-    // An accepted value is never empty, because even a delete has an envelope.
+    // An accepted value is never empty, because even a delete is wrapped in an envelope of
+    // metadata.
     isValid: ({ accepted, value }) => (accepted.counter === 0) === (value.length === 0),
   },
   accept: {

@@ -16,7 +16,7 @@ import { name, struct, utf8Text, where } from "./schema.ts";
 /** Fits two ids and two addresses, and stays within the handshake frame limit. */
 export const REJECTION_MESSAGE_BYTES_MAX = 768;
 
-/** The code for a node of which the sender has already seen a later boot. */
+/** The code that rejects a node because the sender has already seen a later boot of that node. */
 export const OLDER_BOOT = "OLDER_BOOT";
 /** The code that a node sends when it shuts down. Requests without a response had no effect. */
 export const CLOSING = "CLOSING";

@@ -10,6 +10,8 @@
  * A node initiates one round at a time and responds to a few. Its own work is paced: scans run in
  * slices, key transfers are rate-limited, and both wait while the background budget is exhausted.
  * The only change that it makes is to merge records, so a lost message cannot affect correctness.
+ *
+ * A round is one comparison of one partition with one peer (see `round.ts`).
  */
 import { unreachable } from "../../base/assert.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -79,7 +81,7 @@ export class AntiEntropy {
   #nextId: number;
   /** The earliest start of the next round. */
   #startAt: Instant = 0;
-  /** The earliest time for the next slice of a scan. */
+  /** The earliest time for the next slice of a scan. A slice is a batch of `sliceRows` rows. */
   #sliceAt: Instant = 0;
   /** The round-robin position among the active scans. */
   #scanCursor = 0;
@@ -328,8 +330,8 @@ export class AntiEntropy {
     const index = this.#scanCursor++ % (listings.length + (isBuilding ? 1 : 0));
     const listing = listings[index];
     if (listing === undefined) {
-      // A build counts a key when it first sees it, so earlier writes must reach it before the
-      // scan.
+      // Flush first: a tree build counts a key when it first sees it, so earlier writes must reach
+      // the build before its scan does.
       this.#pendingUpdates.flushSome(Infinity, this.#applyUpdate);
       const built = this.#trees.work(now);
       if (built !== undefined) this.#schedule.onTree(now, built);

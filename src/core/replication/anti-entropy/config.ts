@@ -24,11 +24,11 @@ export interface AntiEntropyConfig {
   /** The maximum number of rounds that other nodes may have open with this node. */
   readonly respondersMax: number;
   readonly keysPerSecond: number;
-  /** The maximum number of keys in one leaf listing. */
+  /** The maximum number of keys in one listing of the keys in differing Merkle leaves. */
   readonly listingKeysMax: number;
   /** The approximate limit on keys or records per message, in bytes. One record may exceed it. */
   readonly messageBytesMax: number;
-  /** The number of rows per scan slice. A pause of `slicePauseMs` follows each slice. */
+  /** The number of rows per slice (one batch of a scan). A pause of `slicePauseMs` follows each. */
   readonly sliceRows: number;
   readonly slicePauseMs: number;
   /** The delay before checking again whether the node is still busy. */

@@ -31,7 +31,7 @@ export interface PartitionTreesDeps {
   readonly limits: BuildLimits;
   /** A tree is rebuilt after a random time between half of this interval and all of it. */
   readonly rebuildMs: number;
-  /** A tree that may be inaccurate is rebuilt after this delay. */
+  /** A suspect tree (one that may be inaccurate, see `CountedTree`) is rebuilt after this delay. */
   readonly suspectRebuildMs: number;
   /** A write counts as recent for one to two times this duration. */
   readonly recentMs: number;

@@ -101,7 +101,8 @@ export class AntiEntropyResponder {
   }
 
   onRequest(now: Instant, from: NodeId, request: AntiEntropyRequest): void {
-    // A round from an expired GC epoch could transfer values whose tombstones were collected since.
+    // Reject a round from an expired GC epoch. It could transfer values whose tombstones were
+    // collected since.
     const hasGcEpoch = request.kind === "root-request" || request.kind === "sync-request";
     if (hasGcEpoch && this.#deps.isGcEpochExpired(from, request.gcEpoch)) {
       return this.#reject(from, request.id, "ended");
@@ -160,7 +161,10 @@ export class AntiEntropyResponder {
     }
   }
 
-  /** Longer than an initiator's longest pause, which is the wait for writes to settle. */
+  /**
+   * The idle timeout of a session. It exceeds an initiator's longest pause, which is the wait for
+   * writes in flight (`settleMs`).
+   */
   get #idleMs(): number {
     const { settleMs, responseTimeoutMs } = this.#deps.config;
     return settleMs + responseTimeoutMs;
@@ -179,7 +183,7 @@ export class AntiEntropyResponder {
       return this.#deps.onInSync(now, partition, from);
     }
     const open = this.#sessions.get(from);
-    // A peer's round IDs increase, so this request is older than the open session.
+    // Ignore a request that is older than the open session. A peer's round IDs increase.
     if (open !== undefined && open.id > id) return;
     if (this.#deps.hasPriority(partition, from)) return this.#decline(from, request, "busy");
     const isFull = this.#sessions.size >= this.#deps.config.respondersMax;

@@ -106,7 +106,8 @@ export class CasOperation extends CoordinatorOperation {
   }
 
   /**
-   * A retry is not abandoned. It carries `since`, so collected state cannot make it apply twice.
+   * Only a first attempt is abandoned. A retry carries `since` (see `protocol/cas-options.ts`), so
+   * it cannot apply twice even after the register's state is garbage collected.
    */
   override abandon(_now: Instant): void {
     this.#isAbandoned = this.#options.since === 0;
@@ -173,7 +174,8 @@ export class CasOperation extends CoordinatorOperation {
     const context = encodeVersion(present);
     const { expected = ABSENT } = this.#options;
     const isMet = this.#options.expected === undefined || expected.operationId === operationId;
-    // An earlier attempt of a put may have been rejected because of a value that no longer exists.
+    // A put that changed nothing is a conflict even if the version matches now. An earlier attempt
+    // may have been rejected because of a value that no longer exists.
     if (operation === "put" || (operation === "delete" && !isMet)) {
       return conflict(expected, present);
     }

@@ -253,8 +253,9 @@ export class Coordinator implements CoordinatorEnv {
   }
 
   /**
-   * Handles a layout change. If a partition has new replicas or a new transfer stage, its pending
-   * operations are rerouted, because replicas reject messages with the old epoch.
+   * Handles a layout change. If a partition has new replicas, or its move to new owners has
+   * advanced, its pending operations are rerouted, because replicas reject messages with the old
+   * epoch.
    */
   onLayout(now: Instant): void {
     const layout = this.layout();
@@ -361,7 +362,8 @@ export class Coordinator implements CoordinatorEnv {
   #shouldForward({ replicas, request }: AdmittedRequest): boolean {
     const { liveness, self } = this;
     if (request.forwarded) return false;
-    // Serializing these on one replica avoids contention, and lets each see the previous result.
+    // Forward `cas` requests and mutations to the first responsive replica. Running them on one
+    // replica avoids contention, and lets each see the previous result.
     if (request.mode === "cas" || request.operation === "mutate") {
       return (
         replicas.find((replica) => replica === self || liveness.isResponsive(replica)) !== self

@@ -144,7 +144,7 @@ export interface RequestSpan {
 
 export interface CoordinatorEnv {
   readonly self: NodeId;
-  /** This node's part of an actor. The other part is the epoch of the dot. */
+  /** This node's part of an actor. The other part is the actor epoch of the dot. */
   readonly identity: { readonly high: number; readonly low: number };
   readonly config: NodeConfig;
   readonly secret: SipKey;

@@ -24,7 +24,8 @@ import { requiredReplicas, CoordinatorOperation } from "./operation.ts";
 /** A replica that was confirmed alive within this time is not pinged first. */
 const RECENTLY_SEEN_MS = 1_000;
 /**
- * Failures that guarantee that the request had no effect, and that another replica may not have.
+ * Failures that guarantee that the request had no effect, and that might not occur on another
+ * replica. The request is then sent to the next one.
  */
 const NO_EFFECT_CODES: ReadonlySet<FailureCode> = new Set<FailureCode>([
   "DAMAGED",
@@ -81,7 +82,8 @@ export class ForwardOperation extends CoordinatorOperation {
   }
 
   override isForwardedTo(node: NodeId): boolean {
-    // A paused node may process the request only after the client has retried on another node.
+    // Return false once the client has stopped waiting. A paused node might otherwise run the
+    // request after the client has retried it on another node.
     if (this.hasResponded || this.#isAbandoned) return false;
     return this.admitted.replicas[this.#current] === node;
   }
@@ -130,7 +132,8 @@ export class ForwardOperation extends CoordinatorOperation {
   onDeadline(now: Instant): void {
     if (now >= this.admitted.deadlineAt) return this.expire(now);
     this.#markUnresponsive();
-    // One replica has rejected the request, and the grace period for the others has ended.
+    // Stop waiting for pongs: one replica has rejected the request, and the grace period for the
+    // others has ended.
     if (this.#rejection !== undefined && this.#nextReplica() < 0) this.#pinged = 0;
     this.#tryNext(now);
   }
@@ -251,8 +254,8 @@ export class ForwardOperation extends CoordinatorOperation {
   }
 
   /**
-   * Selects the cheapest untried replica. The preferred coordinator's cost is halved if it
-   * responds.
+   * Selects the untried replica with the lowest cost (expected response time). The preferred
+   * coordinator's cost is halved if it is responsive.
    */
   #nextReplica(): number {
     const { liveness } = this.env;

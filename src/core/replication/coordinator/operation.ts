@@ -29,7 +29,9 @@ export interface AdmittedRequest {
   readonly writeReplicas: readonly NodeId[];
   /** While the partition moves, the two replica sets that must each reach the write quorum. */
   readonly quorumSets: readonly QuorumSet[] | undefined;
-  /** The partition epoch to which these replicas belong. */
+  /**
+   * The partition epoch (the layout epoch in which the partition last changed) of these replicas.
+   */
   readonly epoch: number;
   /** The GC epoch in which the request started. Its messages carry this epoch. */
   readonly gcEpoch: number;
@@ -104,7 +106,7 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
   onPong(_now: Instant, _replica: number): void {}
   onForwardResponse(_now: Instant, _from: NodeId, _outcome: Outcome): void {}
 
-  /** Whether the request was forwarded to this node and its response is still awaited. */
+  /** Whether this node forwarded the request to the given node and still awaits its response. */
   isForwardedTo(_node: NodeId): boolean {
     return false;
   }

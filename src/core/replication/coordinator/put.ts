@@ -45,7 +45,9 @@ import { QuorumWrite } from "./quorum-write.ts";
 
 export class PutOperation extends CoordinatorOperation {
   readonly #quorumWrite: QuorumWrite;
-  /** The new dot and the context that it covers, once the dot is minted. */
+  /**
+   * The new dot and the context that it covers, once the dot is minted (assigned to this write).
+   */
   #delta: EncodedRecord | undefined;
 
   /** `delta` is set when continuing a put that started under an earlier layout. */

@@ -33,7 +33,8 @@ import { bitCount, QuorumTracker } from "./quorum.ts";
 import { FallbackSelector } from "./fallback-selector.ts";
 
 /**
- * The limit per read. The first fallbacks in order hold the hints, unless availability has changed.
+ * The maximum number of fallbacks that one read queries. A few suffice, because the first fallbacks
+ * in order hold the hints, unless availability has changed.
  */
 const FALLBACK_READS_MAX = 4;
 
@@ -75,7 +76,8 @@ export class QuorumRead {
   }
 
   /**
-   * Reads the local row and queries the cheapest replicas. Disconnected replicas fail immediately.
+   * Reads the local row and queries the cheapest replicas, which are those with the lowest expected
+   * response time. Disconnected replicas fail immediately.
    */
   start(now: Instant): void {
     const { replicas } = this.#admitted;

@@ -34,7 +34,8 @@ export class SessionGetOperation extends GetOperation {
   }
 
   /**
-   * The read and the write-back share an ID. If both are pending, the read's response comes first.
+   * The read and the write-back share an ID. If both are pending, a rejection belongs to the read,
+   * because its response comes first.
    */
   override onRejected(now: Instant, replica: number, reason: RejectReason): void {
     if (this.#writeBack === undefined || this.quorumRead.isAwaited(replica)) {

@@ -36,7 +36,10 @@ export interface TargetHints {
 }
 
 export interface HintReport {
-  /** Whether the startup count has finished. Until then, the numbers may be too low. */
+  /**
+   * Whether the node has finished counting its stored hints after startup. Until then, the numbers
+   * may be too low.
+   */
   readonly isCounted: boolean;
   /** In ascending order of node ID. */
   readonly targets: readonly TargetHints[];

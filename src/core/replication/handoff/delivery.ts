@@ -14,6 +14,8 @@
  * include this node, and is done once a majority stores it. While a partition moves, all old and
  * new replicas must store it, because a write that only the target has may have missed the transfer
  * to the new replicas.
+ *
+ * The target of a hint is the replica for which it is stored.
  */
 import { bytesEqual } from "../../base/bytes.ts";
 import { Deadline, type DeadlineWheel, type DeadlineTarget } from "../../base/deadlines.ts";
@@ -98,13 +100,19 @@ export class HintDelivery implements DeadlineTarget {
   readonly #inFlight: Map<number, InFlightHint> = new Map();
   readonly #rate: RateMeter = new RateMeter();
   #inFlightBytes = 0;
-  /** The window size. It grows by one after a fast acknowledgment and halves after a slow one. */
+  /**
+   * The window: the limit on unacknowledged hints. It grows by one after a fast acknowledgment and
+   * halves after a slow one.
+   */
   #windowRows = WINDOW_ROWS;
   #fastestMs = Number.POSITIVE_INFINITY;
   #state: Exclude<HintState, "dropping"> = "waiting";
   #queue: QueuedHint[] = [];
   readonly #cursor: PartitionCursor;
-  /** Hints found by this pass or stored during it. If there are any, another pass follows. */
+  /**
+   * Hints found by this pass (one scan of all partitions) or stored during it. If there are any,
+   * another pass follows.
+   */
   #foundCount = 0;
   /** Some hint could not be delivered in this pass, and is retried after a backoff. */
   #hasDeferred = false;

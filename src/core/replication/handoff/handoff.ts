@@ -8,6 +8,8 @@
  * W, because the coordinator's own row already does.
  *
  * An operator can list the hints, trigger their delivery, or drop them (see `admin.ts`).
+ *
+ * The target of a hint is the replica for which it is stored.
  */
 import { Deadline, type DeadlineWheel, type DeadlineTarget } from "../../base/deadlines.ts";
 import { IdTable } from "../../base/id-table.ts";
@@ -58,7 +60,10 @@ export interface HandoffDeps {
   storeLocal(id: number, key: Key, record: Uint8Array): RejectReason | "malformed" | undefined;
 }
 
-/** The limits per tick of the startup count, in slices and in bytes. */
+/**
+ * The limits per tick of the startup count (the scan that counts the hints left by previous boots),
+ * in slices (batches of rows) and in bytes.
+ */
 const SLICES_PER_TICK = 64;
 const COUNTED_BYTES_PER_TICK: number = 1024 * 1024;
 const COUNT_TICK_MS = 5;

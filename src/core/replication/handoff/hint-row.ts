@@ -19,7 +19,10 @@ export interface HintRow {
   readonly record: Uint8Array;
 }
 
-/** The replicas of several successive layouts may be waiting for the same key. */
+/**
+ * The limit on targets per hint. It exceeds `REPLICAS_MAX`, because the replicas of several
+ * successive layouts may be waiting for the same key.
+ */
 export const TARGETS_MAX: number = 4 * REPLICAS_MAX;
 
 export function encodeHintRow({ targets, record }: HintRow): Uint8Array {

@@ -15,6 +15,9 @@
  *     damaged         the row was unreadable and was replaced by a peer's record
  *
  * A write is acknowledged only from `completed`, once it is durable.
+ *
+ * In this file, "epoch" means an actor epoch. The node takes new ones from an `EpochLease`, a block
+ * of numbers that it has reserved on disk ("leased").
  */
 import { assert } from "../../base/assert.ts";
 import type { Instant } from "../../base/instant.ts";

@@ -45,7 +45,7 @@ export function decodeRow(row: Uint8Array): Row | undefined {
 /** The offset of the record in a row without a reserved epoch. */
 export const UNRESERVED_HEAD_BYTES = 1;
 
-/** Whether the row has a reserved epoch. Also true for an empty, malformed row. */
+/** Whether the row has a reserved actor epoch. Also true for an empty, malformed row. */
 export function hasReservation(row: Uint8Array): boolean {
   return row[0] !== 0;
 }

@@ -1,7 +1,8 @@
 /** The timing and size limits of tombstone GC. */
 export interface TombstoneGcConfig {
   /**
-   * The delay between a leader's rounds. A new tombstone also waits one round before it is tried.
+   * The delay between the rounds that a node leads for the keys of which it is the preferred
+   * coordinator. A new tombstone also waits one round before it is tried.
    */
   readonly intervalMs: number;
   /**

@@ -7,6 +7,8 @@
  * state, because a crash must not restore a pre-delete row or a delivered hint. It rejects rounds
  * that it does not know, for example after a restart. Each watch has a new ID, which the leader
  * echoes, so a duplicate `gc-watch` cannot hide a period in which the member was not watching.
+ *
+ * The leader of a round is the preferred coordinator of its keys. `round.ts` describes the steps.
  */
 import type { Instant } from "../../base/instant.ts";
 import { IdTable } from "../../base/id-table.ts";
@@ -58,7 +60,10 @@ interface Pending {
   readonly step: 1 | GcStepNumber;
 }
 
-/** The first write token of tombstone GC. `Replica` counts up from zero, and hints count down. */
+/**
+ * The first token that tombstone GC passes to `Effects.persist`. `Replica` counts up from zero, and
+ * hints count down.
+ */
 export const GC_TOKENS_MIN: number = 2 ** 52;
 
 const WATCH_MAX: number = 2 ** 32;
@@ -171,8 +176,8 @@ export class GcParticipant {
       if (blocked.has(index)) continue;
       const { key } = tombstone;
       const partition = partitioner.of(key);
-      // A former replica may still store the deleted value. An unreadable row is harmless there,
-      // because it is never sent to another node.
+      // A former replica blocks the tombstone if it has a row, which may be the deleted value. An
+      // unreadable row is harmless there, because it is never sent to another node.
       const isHeld = layout().isHolder(self, partition)
         ? store.isTombstone(partition, key, tombstone)
         : typeof store.get(partition, key) !== "object";

@@ -170,7 +170,8 @@ export class TombstoneGc {
 
   completed(now: Instant, token: number, result: DiskWriteResult): void {
     this.#participant.completed(token, result);
-    // New work carries the old epoch until the current one is durable, and peers may reject it.
+    // Retry a failed write of the GC epoch. New work carries the old epoch until the current one is
+    // durable, and peers may reject it.
     if (!this.#gcEpochs.isDurable) this.#persistGcEpochAt = now + this.#deps.config.resendMs;
     this.#drainLoopback(now);
   }
@@ -322,7 +323,8 @@ export class TombstoneGc {
     this.#collectedCount += collected;
     const { partitioner } = this.#deps.layout();
     for (const { key } of round.collectable) {
-      // An expired value has only been replaced by a tombstone so far, and needs another round.
+      // Keep tracking a key that still has a tombstone. An expired value has only been replaced by
+      // a tombstone so far, and needs another round.
       if (this.#tombstoneAt(partitioner.of(key), key) === undefined) this.#tombstones.done(key);
     }
   }
@@ -332,8 +334,8 @@ export class TombstoneGc {
     const { partitioner, epoch: current } = layout();
     for (const tombstone of epoch === current ? tombstones : []) {
       const { key } = tombstone;
-      // A row damaged during the round could never be repaired, as the other replicas remove
-      // theirs.
+      // A confirmed row is removed even if it was damaged during the round. It could never be
+      // repaired, because the other replicas remove theirs.
       const isConfirmed = this.#participant.hasConfirmed(from, id, key);
       store.remove(partitioner.of(key), key, tombstone, isConfirmed);
     }
