@@ -105,7 +105,7 @@ interface PendingRequest {
 
 /** How long shutdown waits for pending requests, and then again for sending its records. */
 const DRAIN_MS = 5_000;
-const CLOSED = "the overlay is closing";
+const CLOSED = "this process is leaving the Kademlia overlay";
 
 export class OverlayHost
   implements RequestBackend, OverlayEffects, OverlayTransportDelegate, TickTask

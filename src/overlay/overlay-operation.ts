@@ -66,7 +66,9 @@ export class OverlayOperation {
     for (const level of levels) {
       const count = countOf(level, env.replicas);
       if (count === undefined) {
-        const detail = `requested ${level} replicas, but the overlay has only ${env.replicas}`;
+        const detail =
+          `requested ${level} replicas, but the Kademlia overlay has only ` +
+          `${env.replicas} per key (config.replicas)`;
         return failed("INVALID_REQUEST", detail, { needed: env.replicas, got: Number(level) });
       }
       needed = Math.max(needed, count);
@@ -77,7 +79,10 @@ export class OverlayOperation {
     }
     const context = openContext(env.secret, key, token, ENTRIES_MAX);
     if (context !== undefined) return new OverlayOperation(env, request, needed, context);
-    return failed("CONTEXT_INVALID", "the context does not belong to this key in this overlay");
+    return failed(
+      "CONTEXT_INVALID",
+      "the context does not belong to this key in this Kademlia overlay",
+    );
   }
 
   /** Starts the overlay call with the given request id. */
@@ -153,13 +158,13 @@ function unsupportedReason({
   pw,
 }: ClientRequest): string | undefined {
   if (operation === "query" || operation === "mutate") {
-    return "counters, sets and maps require a cluster: an overlay stores only plain values";
+    return "counters, sets and maps require a cluster: a Kademlia overlay has only plain values";
   }
-  if (mode === "cas") return "mode cas requires a cluster: an overlay cannot order writes";
-  if (session) return "session requires a cluster: the replicas of an overlay record can change";
-  if (ttlMs !== 0) return "ttlMs requires a cluster: all overlay records have the same TTL";
+  if (mode === "cas") return "mode cas requires a cluster: a Kademlia overlay cannot order writes";
+  if (session) return "session requires a cluster: a Kademlia overlay has no fixed replicas";
+  if (ttlMs !== 0) return "ttlMs requires a cluster: a Kademlia overlay has one TTL for all keys";
   if (pr === "default" && pw === "default") return undefined;
-  return "pr and pw require a cluster: an overlay has no fallback replicas";
+  return "pr and pw require a cluster: a Kademlia overlay has no fallback replicas";
 }
 
 function countOf(level: Level, replicas: number): number | undefined {
@@ -175,13 +180,20 @@ function failureOf({ code, needed, got }: Extract<OverlayOutcome, { kind: "faile
     case "QUORUM_NOT_MET":
       return failed(code, "too few of the nodes closest to the key are available", { needed, got });
     case "OUTCOME_UNKNOWN":
-      return failed(code, "some overlay nodes did not acknowledge the write", { needed, got });
+      return failed(code, "some Kademlia overlay nodes did not acknowledge the write", {
+        needed,
+        got,
+      });
     case "OVERLOADED": {
-      const detail = `reached the limit of ${needed} concurrent overlay requests`;
+      const detail =
+        `this process reached the limit of ${needed} concurrent Kademlia overlay ` +
+        "requests (config.requestsMax)";
       return failed(code, detail, { needed, got, retryAfterMs: RETRY_AFTER_MS });
     }
     case "VALUE_TOO_LARGE": {
-      const detail = `the record has ${got} bytes with its siblings; the limit is ${needed}`;
+      const detail =
+        `the record has ${got} bytes with its siblings; the limit is ${needed} ` +
+        "(config.recordBytesMax of the Kademlia overlay)";
       return failed(code, detail, { needed, got });
     }
     case "EPOCHS_EXHAUSTED":

@@ -98,7 +98,8 @@ export function resolveOverlaySettings(input: OverlaySettings): ResolvedOverlayS
     const address = advertisedAddress({ ...own, peers: [], seeds: [] });
     const endpoint = { listen: validateAddress("listen", listen), advertise: address };
     if (input.allowInsecure !== true && !isLoopback(endpoint.listen.host)) {
-      const problem = "any host that can connect could read and write all records of the overlay";
+      const problem =
+        "any host that can connect could read and write all records of the Kademlia overlay";
       throw new SettingsError(
         "listen",
         listen,
@@ -114,7 +115,7 @@ export function resolveOverlaySettings(input: OverlaySettings): ResolvedOverlayS
       "seeds",
       seeds,
       problem,
-      "add the address of an overlay node, or set listen",
+      "set seeds to a running node of the Kademlia overlay, or set listen to start a new overlay",
     );
   }
   for (const [field, value] of Object.entries({ advertise, dataDir })) {

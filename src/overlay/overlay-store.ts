@@ -8,7 +8,7 @@ import { CLUSTER_ID_DEFAULT } from "../server/config/node-settings.ts";
 import type { OverlayHost, OverlayStatus } from "./overlay-host.ts";
 import { RoutedClient } from "./routed-client.ts";
 
-/** A key-value store backed by an overlay. Create one with `openOverlay`. */
+/** A key-value store backed by a Kademlia overlay. Create one with `openOverlay`. */
 export class OverlayStore extends Buckets {
   readonly #host: OverlayHost;
 
@@ -33,7 +33,8 @@ export class OverlayStore extends Buckets {
     this.assertOpen();
     const client = await RoutedClient.find(this.#host, clusterId);
     if (client !== undefined) return new Buckets(client, (key) => client.ownersOf(key));
-    const hint = "Check the cluster id, and that its members were started with this overlay";
+    const hint =
+      "Check the cluster id, and that its members were started with this Kademlia overlay";
     const problem = `no member of cluster ${clusterId} has announced itself in this overlay`;
     throw new GrammeError("OPEN_FAILED", problem, { hint, retryable: true });
   }

@@ -110,7 +110,7 @@ export class OverlayTransport implements ListenerDelegate, OverlayConnectionDele
     if (this.#inbound.size < INBOUND_MAX) return undefined;
     return {
       code: "BUSY",
-      message: `the node has reached its limit of ${INBOUND_MAX} connections`,
+      message: `the node has reached its limit of ${INBOUND_MAX} Kademlia overlay connections`,
     };
   }
 

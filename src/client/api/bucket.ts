@@ -488,5 +488,6 @@ function unexpectedOutcome(done: SuccessOutcome): never {
 
 function scanUnsupported(): GrammeError {
   const hint = "Use a store from open() or connect() for scans and watches";
-  return new GrammeError("INVALID_ARGUMENT", "an overlay cannot list or watch keys", { hint });
+  const problem = "a store opened through the Kademlia overlay cannot list or watch keys";
+  return new GrammeError("INVALID_ARGUMENT", problem, { hint });
 }

@@ -126,7 +126,7 @@ const HINTS: { readonly [Code in ErrorCode]: string } = {
   VALUE_TOO_LARGE: "Store a smaller value, or raise request.valueBytesMax on every node",
   TOO_MANY_SIBLINGS:
     "Merge the siblings with update, or with getSiblings and a put with its context",
-  QUORUM_NOT_MET: "Retry, restore the unavailable replicas, or lower the consistency level",
+  QUORUM_NOT_MET: "Retry, restart the unavailable replicas, or lower the consistency level",
   OUTCOME_UNKNOWN:
     "Read the key before retrying: the write may have been stored, or may appear later",
   OVERLOADED: "Retry after retryAfterMs, with fewer concurrent requests",
@@ -138,7 +138,7 @@ const HINTS: { readonly [Code in ErrorCode]: string } = {
   WRONG_TYPE: "Use the operations for the key's type, or delete the key first",
   NOT_A_NUMBER: "Add only to a key or field that is missing or holds a number",
   FORBIDDEN: "Use a token that permits this operation (see gramme tokens)",
-  ABORTED: "A write that was already sent may still be stored",
+  ABORTED: "A write that was already sent may still be stored, so read the key to check",
   TIMED_OUT: "Increase timeoutMs",
   CLOSED: "Open a new store",
   OPEN_FAILED: "See the error's cause",

@@ -4,6 +4,8 @@
  *     start ─▶ slice ─▶ slice ─▶ … ─▶ end
  *       ▲        │ the node restarted and lost the position
  *       └────────┘
+ *
+ * A slice is the rows of one response. The position is an opaque token at which the node resumes.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";

@@ -58,7 +58,7 @@ export class RegisterKeys {
         const response = await this.#queryReplica(partition, owner, keys);
         if ("problem" in response) return void gaps.push(response);
         listings.set(owner, response);
-        const problem = `${owner} may have lost registers`;
+        const problem = `${owner} may have lost keys of cas buckets`;
         if (!response.isIntact) gaps.push({ problem, isTransient: true });
       };
       await Promise.all(holders.all.map(queryOne));

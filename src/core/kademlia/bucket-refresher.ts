@@ -9,6 +9,8 @@
  *
  * One lookup runs at a time. Each neighbor lookup also queries one seed, which merges overlays that
  * started separately or were partitioned for a long time.
+ *
+ * A bucket here is a k-bucket of the routing table (see `k-bucket.ts`), not a bucket of keys.
  */
 import { type DeadlineTarget, Deadline } from "../base/deadlines.ts";
 import type { Instant } from "../base/instant.ts";

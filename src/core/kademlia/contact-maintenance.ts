@@ -10,6 +10,8 @@
  *
  * A node that is only listed in another node's reply is never added. It becomes a contact when a
  * lookup queries it and it responds.
+ *
+ * A bucket here is a k-bucket of the routing table (see `k-bucket.ts`), not a bucket of keys.
  */
 import { type DeadlineTarget, Deadline } from "../base/deadlines.ts";
 import type { Instant } from "../base/instant.ts";

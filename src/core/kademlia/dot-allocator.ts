@@ -4,6 +4,8 @@
  * Unlike in a cluster, the writer need not store the record, so it cannot rely on a local copy. A
  * key's counter continues only while this process has its last dot cached. After a cache miss, or
  * if the record contains a later dot, the allocator starts an unused epoch.
+ *
+ * An epoch here is an actor epoch, not a layout epoch. The counter starts at 1 in each.
  */
 import type { ActorId } from "../model/causality/actor.ts";
 import type { CausalContext } from "../model/causality/context.ts";

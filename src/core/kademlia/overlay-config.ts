@@ -3,6 +3,8 @@
  *
  * In the terms of the Kademlia paper, `bucketSize` is k and `lookupConcurrency` is alpha.
  * `replicas` is N for overlay records only; in a cluster, the layout determines the replicas.
+ *
+ * A bucket here is a k-bucket of the routing table (see `k-bucket.ts`), not a bucket of keys.
  */
 import { CONTACTS_MAX, OVERLAY_RECORD_BYTES_MAX } from "./messages.ts";
 
