@@ -203,8 +203,8 @@ function failureOf(
   response: Exclude<LayoutCommandResult, { kind: "agreed" }> | CallFailure,
 ): CommandError {
   const hint =
-    "check gramme layout 15 seconds after all voters are reachable; repeating the " +
-    "command is safe";
+    "once all voters are reachable, wait 15 seconds and run gramme layout to see the result; " +
+    "repeating the command is safe";
   switch (response.kind) {
     case "rejected":
       return new CommandError(EXIT.usage, response.problem);

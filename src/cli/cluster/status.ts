@@ -124,7 +124,7 @@ function* warningsOf(node: NodeEntry): Iterable<string> {
   const { restoreCheck, load, tombstones, casRecovering, certificateExpiresAt } = node;
   if (restoreCheck !== null) yield `is waiting: ${restoreCheck}`;
   const busy = formatThrottling(load);
-  if (busy !== "") yield `is busy: ${busy}`;
+  if (busy !== "") yield `has slowed its background work to favor clients: ${busy}`;
   if (load.disk.isDegraded) yield `has a slow disk: ${formatSlowDisk(load)}`;
   const blockedGc = formatBlockedGc(tombstones);
   if (blockedGc !== "") yield blockedGc;
@@ -164,11 +164,11 @@ function formatSlowDisk({ disk }: LoadReport): string {
 }
 
 /** Describes the background work that is throttled in favor of clients. Empty if there is none. */
-function formatThrottling({ inFlight, inFlightLimit, shares }: LoadReport): string {
+function formatThrottling({ shares }: LoadReport): string {
   const waiting = shares.filter(({ share }) => share < 1);
   if (waiting.length === 0) return "";
   const slowed = waiting.map(({ kind, share }) => `${kind} at ${Math.round(share * 100)} %`);
-  return `${inFlight} of ${inFlightLimit} requests in flight; throttling ${slowed.join(", ")}`;
+  return `${slowed.join(", ")} of full speed; no action is needed unless this persists`;
 }
 
 function tableRow(node: NodeEntry): readonly string[] {

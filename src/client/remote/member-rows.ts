@@ -81,7 +81,8 @@ export class MemberRows implements StoreRows {
       // Nothing needs to be canceled: a late response is ignored.
       return () => {};
     });
-    return answer ?? unavailable(`no response within ${timeoutMs} ms`);
+    const problem = `the local node did not return its rows within ${timeoutMs} ms`;
+    return answer ?? unavailable(`${problem}; it may be overloaded`);
   }
 
   #connected(connectTimeoutMs: number): Promise<RemoteClient> {

@@ -286,7 +286,8 @@ class RegisterLister implements KeyLister {
   async list({ partition, keyPrefix, from }: KeyRange): Promise<KeyUnion> {
     const { keys, problem } = await this.#registers.list(partition);
     if (problem !== undefined) {
-      throw new ScanFailure(failed("QUORUM_NOT_MET", `keys may be missing: ${problem}`));
+      const detail = `the scan could not list all cas keys of partition ${partition}: ${problem}`;
+      throw new ScanFailure(failed("QUORUM_NOT_MET", detail));
     }
     const union = new KeyUnion(from);
     const named = [...keys].filter((key) => key.startsWith(keyPrefix));

@@ -1,5 +1,6 @@
 /**
- * Scans this node's registers partition by partition, and returns those without a value.
+ * Finds this node's `cas` registers that have no value, because they were deleted or never written,
+ * so that register GC can remove them. It scans one partition at a time.
  *
  * Unreadable registers are returned too. The other owners know their state, and a request for one
  * triggers its recovery.

@@ -5,9 +5,10 @@
  *     stored ─▶ fresh ──one round later──▶ eligible ─▶ in a round ─▶ done
  *                                             ▲                   └─ blocked: skips one round
  *
- * Keys in a round do not count toward the capacity until the next round starts, even if a scan
- * finds them again. Retried keys then get only part of the capacity, so tombstones that stay
- * blocked cannot starve the others.
+ * A round is one attempt to collect a batch of tombstones, and a tombstone is blocked if its round
+ * could not collect it. The index has a fixed capacity. Keys in a round do not count toward it
+ * until the next round starts, even if a scan finds them again. Blocked keys are then retried but
+ * may fill only part of the index, which leaves room for new tombstones.
  *
  * Values with a TTL expire without a write, so their partitions are rescanned periodically.
  * Tombstones beyond the capacity are also left to a later scan. An entry means only that the key
