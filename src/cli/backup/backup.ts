@@ -153,7 +153,7 @@ function printSummary(dir: string, manifest: Manifest, elapsedMs: number): void 
   const coverage = `${partitions - missing.length} of ${partitions} partitions`;
   const label = manifest.complete ? "backup" : "partial backup";
   print(`${label} of cluster ${manifest.cluster.id} in ${dir}: ${totals} in ${coverage}`);
-  print(`finished in ${formatDuration(elapsedMs)}; the backup is consistent per key`);
+  print(`finished in ${formatDuration(elapsedMs)}; the backup is not a point-in-time snapshot`);
 }
 
 /** Omits a count of zero, because most clusters have no `cas` buckets. */

@@ -46,6 +46,9 @@ const RENEW_BEFORE_MS = 30 * 24 * 60 * 60 * 1_000;
 /** The maximum number of missing connections to print. */
 const MISSING_SHOWN = 20;
 
+/** The load pressure, from 0 to 1, at which throttled background work is reported. */
+const PRESSURE_WARNING_MIN = 0.5;
+
 export function defineStatus(command: Command): void {
   adminFlags(command).option("--partitions", "show when each replica pair was last verified");
   addExamples(command, [
@@ -124,7 +127,7 @@ function* warningsOf(node: NodeEntry): Iterable<string> {
   const { restoreCheck, load, tombstones, casRecovering, certificateExpiresAt } = node;
   if (restoreCheck !== null) yield `is waiting: ${restoreCheck}`;
   const busy = formatThrottling(load);
-  if (busy !== "") yield `has slowed its background work to favor clients: ${busy}`;
+  if (busy !== "") yield `has slowed its background work because it is under load: ${busy}`;
   if (load.disk.isDegraded) yield `has a slow disk: ${formatSlowDisk(load)}`;
   const blockedGc = formatBlockedGc(tombstones);
   if (blockedGc !== "") yield blockedGc;
@@ -164,9 +167,10 @@ function formatSlowDisk({ disk }: LoadReport): string {
 }
 
 /** Describes the background work that is throttled in favor of clients. Empty if there is none. */
-function formatThrottling({ shares }: LoadReport): string {
+function formatThrottling({ pressure, shares }: LoadReport): string {
   const waiting = shares.filter(({ share }) => share < 1);
-  if (waiting.length === 0) return "";
+  // Hints and transfers always run slower while a node serves clients, which needs no warning.
+  if (pressure < PRESSURE_WARNING_MIN || waiting.length === 0) return "";
   const slowed = waiting.map(({ kind, share }) => `${kind} at ${Math.round(share * 100)} %`);
   return `${slowed.join(", ")} of full speed; no action is needed unless this persists`;
 }

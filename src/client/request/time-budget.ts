@@ -20,5 +20,8 @@ export class TimeBudget {
 }
 
 export function timedOut(): GrammeError {
-  return new GrammeError("TIMED_OUT", "the call timed out before its next request was sent");
+  return new GrammeError(
+    "TIMED_OUT",
+    "update, getMany or batch used up timeoutMs before it could send this request",
+  );
 }

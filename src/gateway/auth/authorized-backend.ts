@@ -48,11 +48,12 @@ export class AuthorizedBackend implements RequestBackend {
   #rejectionFor({ operation, key }: ClientRequest): CallFailure | undefined {
     const token = this.#file.revalidate(this.#token);
     const { name } = this.#token;
-    if (token === undefined)
+    if (token === undefined) {
       return failed(
         "FORBIDDEN",
         `token ${name} has expired or was revoked; create a new one with gramme tokens create`,
       );
+    }
     const permission = requiredPermissions(operation).find(
       (each) => !allows(token.grants, each, key),
     );

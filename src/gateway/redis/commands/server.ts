@@ -139,11 +139,12 @@ function configSet({ server }: RedisSession, args: CommandArgs): RespReply {
   if (args.length % 2 !== 0) {
     throw new RedisError("ERR wrong number of arguments for 'config|set' command");
   }
-  if (server.settings.size >= SETTINGS_MAX)
+  if (server.settings.size >= SETTINGS_MAX) {
     throw new RedisError(
       `ERR too many settings: CONFIG SET stores at most ${SETTINGS_MAX} names for all ` +
         "clients of this listener, until the node restarts",
     );
+  }
   for (let at = 2; at < args.length; at += 2) {
     server.settings.set(textOf(args[at]!).toLowerCase(), textOf(args[at + 1]!));
   }

@@ -37,8 +37,9 @@ export class Glob {
   /** Tests the text against the pattern. Throws if the step budget runs out. */
   matches(text: string): boolean {
     const verdict = this.tryMatch(text);
-    if (verdict === undefined)
+    if (verdict === undefined) {
       throw new RedisError("ERR the pattern takes too long to match; use a simpler pattern");
+    }
     return verdict;
   }
 

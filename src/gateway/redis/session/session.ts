@@ -141,7 +141,8 @@ export class RedisSession {
     if (this.#token === undefined) return;
     if (!this.isAllowed(permission, prefix)) {
       throw new RedisError(
-        `NOPERM the token ${this.user} lacks the ${permission} permission for this command`,
+        `NOPERM the token ${this.user} lacks the ${permission} permission for these keys, ` +
+          "or it has expired or was revoked; check it with gramme tokens list",
       );
     }
     const { tokens } = this.server;
