@@ -158,7 +158,8 @@ function missingConnections(nodes: readonly NodeEntry[]): readonly string[] {
 /** Describes tombstones that cannot be collected while a node is down. Empty if there are none. */
 function formatBlockedGc({ tombstones, waitingFor }: TombstoneGcReport): string {
   if (tombstones === 0 || waitingFor.length === 0) return "";
-  return `keeps ${formatCount(tombstones, "tombstone")} until it can reach ${waitingFor.join(", ")}`;
+  const count = formatCount(tombstones, "tombstone");
+  return `keeps ${count} until it can reach ${waitingFor.join(", ")}`;
 }
 
 function formatSlowDisk({ disk }: LoadReport): string {
