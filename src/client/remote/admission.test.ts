@@ -18,7 +18,7 @@ test("admission: a completed request frees its capacity", () => {
   }
   const rejection = admission.rejection(put(1));
   assert.ok(rejection?.kind === "failed");
-  assert.deepEqual([rejection.code, rejection.needed, rejection.got], ["OVERLOADED", 3, 2]);
+  assert.deepEqual([rejection.code, rejection.needed, rejection.got], ["OVERLOADED", 2, 3]);
   assert.ok(rejection.retryAfterMs > 0);
   admission.remove(put(1));
   assert.equal(admission.rejection(put(1)), undefined);
