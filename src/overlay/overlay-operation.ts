@@ -180,7 +180,7 @@ function failureOf({ code, needed, got }: Extract<OverlayOutcome, { kind: "faile
     case "QUORUM_NOT_MET":
       return failed(code, "too few of the nodes closest to the key are available", { needed, got });
     case "OUTCOME_UNKNOWN":
-      return failed(code, "some Kademlia overlay nodes did not acknowledge the write", {
+      return failed(code, "too few Kademlia overlay nodes acknowledged the write", {
         needed,
         got,
       });
@@ -197,6 +197,10 @@ function failureOf({ code, needed, got }: Extract<OverlayOutcome, { kind: "faile
       return failed(code, detail, { needed, got });
     }
     case "EPOCHS_EXHAUSTED":
-      return failed("QUORUM_NOT_MET", "this process has exhausted its write epochs; restart it");
+      return failed(
+        "QUORUM_NOT_MET",
+        "this process has used up the version numbers (epochs) reserved for its writes; " +
+          "restart it",
+      );
   }
 }

@@ -104,7 +104,8 @@ export function resolveOverlaySettings(input: OverlaySettings): ResolvedOverlayS
         "listen",
         listen,
         problem,
-        "on a trusted network, set --allow-insecure (allowInsecure)",
+        "listen on a loopback address or, on a trusted network, set --allow-insecure " +
+          "(allowInsecure)",
       );
     }
     return { ...checked, endpoint, dataDir };

@@ -97,7 +97,7 @@ test("three nodes: a connection can set request options and read siblings and re
   assert.equal(await first.get("alice"), null);
   await assert.rejects(
     client.call("GRAMME.OPTIONS", "w", "many"),
-    /invalid option 'w': expected default, one/,
+    /invalid value for option 'w': expected default, one/,
   );
   await assert.rejects(client.blpop("jobs", 1), /BLPOP is not supported: no node knows/);
   await assert.rejects(client.eval("return 1", 0), /scripts are not supported/);

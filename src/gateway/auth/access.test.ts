@@ -59,7 +59,7 @@ test("tokens: a token allows only its grants, until it is revoked", async (t) =>
       ["book"],
       "a truncated file must leave the previous tokens valid",
     );
-    assert.match(errors.join(), /is not valid JSON$/);
+    assert.match(errors.join(), /is not valid JSON at line 1, column 2$/);
     writeTokens(path, []);
     await sleep(1_100);
     await assert.rejects(carts.get("user:7"), isForbidden);
@@ -71,7 +71,7 @@ test("tokens: a token allows only its grants, until it is revoked", async (t) =>
 test("token file: an error names the invalid field", (t) => {
   const path = join(temporaryDirectory(t), "tokens");
   const fail: readonly [unknown, RegExp][] = [
-    [[], /must contain an object/],
+    [[], /must contain a JSON object/],
     [{ "a b": {} }, /"a b" is not a valid token name/],
     [{ a: { hash: "1" } }, /must have a hash/],
     [{ a: { hash: "0".repeat(64), grants: ["eat *"] } }, /a grant must look like/],

@@ -48,12 +48,7 @@ export class AuthorizedBackend implements RequestBackend {
   #rejectionFor({ operation, key }: ClientRequest): CallFailure | undefined {
     const token = this.#file.revalidate(this.#token);
     const { name } = this.#token;
-    if (token === undefined) {
-      return failed(
-        "FORBIDDEN",
-        `token ${name} has expired or was revoked; create a new one with gramme tokens create`,
-      );
-    }
+    if (token === undefined) return failed("FORBIDDEN", formatInvalidToken(this.#token));
     const permission = requiredPermissions(operation).find(
       (each) => !allows(token.grants, each, key),
     );
@@ -100,10 +95,11 @@ export class AuthorizedScanPages implements ScanPages {
  */
 export function assertReadable(file: TokenFile, presented: Token, prefix: string): void {
   const token = file.revalidate(presented);
-  if (token === undefined || !allows(token.grants, "read", prefix)) {
+  if (token === undefined) throw new GrammeError("FORBIDDEN", formatInvalidToken(presented));
+  if (!allows(token.grants, "read", prefix)) {
     const problem =
       `token ${presented.name} may not read all keys with this prefix; use a prefix that ` +
-      "its read grants cover, and check that it has not expired or been revoked";
+      "its read grants cover";
     throw new GrammeError("FORBIDDEN", problem);
   }
   const {
@@ -112,4 +108,9 @@ export function assertReadable(file: TokenFile, presented: Token, prefix: string
     retryAfterMs = 0,
   } = file.rateLimiter.tryAcquire(token, performance.now()) ?? {};
   if (code !== undefined) throw new GrammeError(code, detail, { retryable: true, retryAfterMs });
+}
+
+/** Returns the error text for a token that is no longer valid. */
+export function formatInvalidToken({ name }: Token): string {
+  return `token ${name} has expired or was revoked; create a new one with gramme tokens create`;
 }

@@ -124,13 +124,43 @@ function readTokens(path: string): ReadonlyMap<string, Token> {
   try {
     document = JSON.parse(text);
   } catch {
-    throw new TokenFileError(`${path} is not valid JSON`);
+    const lines = text.slice(0, syntaxErrorOffset(text)).split("\n");
+    const position = `line ${lines.length}, column ${lines.at(-1)!.length + 1}`;
+    throw new TokenFileError(`${path} is not valid JSON at ${position}`);
   }
   if (typeof document !== "object" || document === null || Array.isArray(document)) {
-    throw new TokenFileError(`${path} must contain an object with one field per token`);
+    throw new TokenFileError(
+      `${path} must contain a JSON object that maps token names to their entries; create ` +
+        "the file with gramme tokens create",
+    );
   }
   const tokens = Object.entries(document).map(([name, entry]) => parseToken(path, name, entry));
   return new Map(tokens.map((token) => [token.name, token]));
+}
+
+/**
+ * Finds the first syntax error by binary search. The message of `JSON.parse` does not always have a
+ * position, and it may quote a secret that was pasted into the file.
+ */
+function syntaxErrorOffset(text: string): number {
+  let [low, high] = [0, text.length];
+  while (low < high) {
+    const middle = Math.ceil((low + high) / 2);
+    if (isJsonPrefix(text.slice(0, middle))) low = middle;
+    else high = middle - 1;
+  }
+  return low;
+}
+
+/** Returns whether the text is valid JSON, or is invalid only because it ends too early. */
+function isJsonPrefix(text: string): boolean {
+  try {
+    JSON.parse(text);
+    return true;
+  } catch (error) {
+    const { message } = error as SyntaxError;
+    return message.startsWith("Unexpected end") || message.includes(`at position ${text.length}`);
+  }
 }
 
 function parseToken(path: string, name: string, entry: unknown): Token {

@@ -124,12 +124,21 @@ function toError(response: Exclude<LayoutCommandResult, { kind: "agreed" }>): Gr
     case "unavailable": {
       const { needed, got } = response;
       const problem = `the layout change needs ${needed} voters, but only ${got} are reachable`;
-      return new GrammeError("QUORUM_NOT_MET", problem, { needed, got, retryable: true });
+      return new GrammeError("QUORUM_NOT_MET", problem, {
+        needed,
+        got,
+        retryable: true,
+        hint: "Restart or reconnect the unavailable members, then retry",
+      });
     }
     default:
-      return new GrammeError("OUTCOME_UNKNOWN", "the layout change may have been committed", {
-        hint,
-      });
+      return new GrammeError(
+        "OUTCOME_UNKNOWN",
+        "the layout change was proposed but not confirmed, so it may have been committed",
+        {
+          hint,
+        },
+      );
   }
 }
 

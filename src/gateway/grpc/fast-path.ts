@@ -78,7 +78,11 @@ function read<Input extends DescMessage>(input: Input, message: Uint8Array): Mes
   try {
     return fromBinary(input, message);
   } catch {
-    throw new ConnectError(`the request is not a valid ${input.typeName}`, Code.InvalidArgument);
+    throw new ConnectError(
+      `the request is not a valid ${input.typeName} protobuf message; check that the client ` +
+        "was generated from the .proto files of this version",
+      Code.InvalidArgument,
+    );
   }
 }
 

@@ -137,6 +137,7 @@ function treeHashes({ host }: ServedNode, partition: number): { root: bigint; br
     throw new GrammeError(
       "INVALID_REQUEST",
       "Merkle trees are not maintained when keys have only one replica",
+      { hint: "Read the partition's rows instead" },
     );
   }
   const isOwner = partition < layout.partitionCount && layout.isOwner(host.id, partition);
@@ -167,8 +168,28 @@ async function sendCopyRequest(node: ServedNode, request: BulkRequest): Promise<
   return response;
 }
 
+/** The problem and the hint for each reason that the bulk data service reports. */
+const REJECTIONS: Readonly<Record<string, readonly [problem: string, hint: string]>> = {
+  "not-owner": [
+    "it is not a replica of this key or partition, or the partition does not exist",
+    "Look up the replicas in the layout, and send the request to one of them",
+  ],
+  "stale-epoch": ["the layout or the GC epoch changed during the request", "Retry the request"],
+  "unknown-position": ["the position of the scan is no longer valid", "Restart the scan"],
+  busy: ["it is busy", "Retry after a short delay"],
+  damaged: ["its copy of the key is corrupt", "Read the key to repair it, then retry"],
+  full: ["its disk is full", "Free up disk space on the node, then retry"],
+  "epochs-exhausted": [
+    "it is waiting for its disk to reserve more version numbers",
+    "Retry after a short delay",
+  ],
+  malformed: ["the record cannot be decoded", "Send a record exactly as a node returned it"],
+};
+
 function rejection(reason: string): GrammeError {
   const retryable = reason !== "malformed" && reason !== "not-owner";
   const code = retryable ? "UNAVAILABLE" : "INVALID_REQUEST";
-  return new GrammeError(code, `the node rejected the request: ${reason}`, { retryable });
+  const [problem, hint = "Retry after a short delay"] = REJECTIONS[reason] ?? [];
+  const cause = problem === undefined ? reason : `${problem} (${reason})`;
+  return new GrammeError(code, `the node rejected the request: ${cause}`, { retryable, hint });
 }

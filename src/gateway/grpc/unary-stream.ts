@@ -69,7 +69,8 @@ export class UnaryStream {
         if (message !== undefined) return resolve(message);
         reject(
           new ConnectError(
-            "the request must be exactly one uncompressed message",
+            "the body of a unary call must be exactly one complete gRPC message, and " +
+              "uncompressed unless grpc-encoding is set",
             Code.InvalidArgument,
           ),
         );

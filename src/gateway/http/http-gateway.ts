@@ -241,8 +241,11 @@ export class HttpGateway {
       this.#knownHost = host;
       return;
     }
-    const hint = `Send the request to ${this.address}`;
-    throw new HttpError("WRONG_HOST", "the Host header must be a loopback name or address", hint);
+    throw new HttpError(
+      "WRONG_HOST",
+      "the Host header must be a loopback name or address, to prevent DNS rebinding",
+      `Send the request to ${this.address}, or make your proxy set Host to localhost`,
+    );
   }
 }
 
@@ -273,7 +276,7 @@ function createCloseSignal(response: ServerResponse): AbortSignal {
   if (response.socket === null) {
     throw new HttpError(
       "MALFORMED",
-      "this request cannot be pipelined",
+      "a request for a streaming response cannot be pipelined behind another request",
       "Wait for the previous response, or use a new connection",
     );
   }
@@ -380,7 +383,7 @@ function tooLong(bytesMax: number): HttpError {
   const hint = "Send a smaller value, or split the batch";
   return new HttpError(
     "VALUE_TOO_LARGE",
-    `the request body exceeds the limit of ${bytesMax} bytes`,
+    `the request body exceeds the HTTP gateway's limit of ${bytesMax} bytes per request`,
     hint,
   );
 }

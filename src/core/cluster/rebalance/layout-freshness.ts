@@ -8,16 +8,16 @@
  * A new or restored disk may replace one whose partitions have moved to other nodes. On its own,
  * such a node would return "not found" for every key written since.
  *
- * Contact with a peer is remembered in rows that are stamped with the node's actor ID (`putSigned`
- * in `system-rows.ts`; no cryptography is involved). A node takes a new actor when its disk was
- * restored or copied, so the rows from before then no longer count.
+ * Contact with a peer is remembered in rows that are stamped with the node's actor ID (see
+ * `system-rows.ts`). A node takes a new actor when its disk was restored or copied, so the rows
+ * from before then no longer count.
  */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import { allVoters } from "../../consensus/paxos/joint-quorum.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { SystemRows, SignedRowName } from "./system-rows.ts";
+import type { SystemRows, StampedRowName } from "./system-rows.ts";
 
 /** An empty stamped row that records that this actor has seen another member. */
 const PEER_SEEN_ROW = "met";
@@ -86,12 +86,12 @@ export class LayoutFreshness {
     if (this.isBehind || this.#layout().node(this.#self) === undefined || this.#hasProofOfContact) {
       return;
     }
-    this.#systemRows.putSigned(PEER_SEEN_ROW, EMPTY_BYTES, () => {});
+    this.#systemRows.putStamped(PEER_SEEN_ROW, EMPTY_BYTES, () => {});
   }
 
   /** Whether a row stamped with this node's actor ID shows that it has been in the cluster. */
   get #hasProofOfContact(): boolean {
-    const has = (name: SignedRowName): boolean => this.#systemRows.getSigned(name) !== undefined;
+    const has = (name: StampedRowName): boolean => this.#systemRows.getStamped(name) !== undefined;
     // The "witness" row shows that this actor stored a layout. It counts only while the layout row
     // is readable, because the node has otherwise fallen back to the configured layout.
     if (has("witness")) return this.#systemRows.get("layout") !== undefined;

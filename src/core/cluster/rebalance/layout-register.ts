@@ -104,7 +104,7 @@ export class LayoutRegister {
     this.#deps = deps;
     this.#proposer = new Proposer(deps.random.integer(PROPOSER_ID_LIMIT), 0);
     this.#lastId = deps.random.integer(ID_MAX);
-    const row = deps.systemRows.getSigned(ROW);
+    const row = deps.systemRows.getStamped(ROW);
     const vote = row === undefined ? undefined : decodeAcceptorState(row);
     if (vote !== undefined) this.#state = { vote, floor: NO_BALLOT };
     this.#acceptor.isVoting = vote !== undefined;
@@ -280,7 +280,7 @@ export class LayoutRegister {
     const { vote } = this.#state;
     if (vote === undefined) return;
     this.#storing++;
-    this.#deps.systemRows.putSigned(ROW, encodeAcceptorState(vote), (now, result) => {
+    this.#deps.systemRows.putStamped(ROW, encodeAcceptorState(vote), (now, result) => {
       this.#storing--;
       this.#isUnstored = result !== "durable";
       if (result === "durable") done(now);

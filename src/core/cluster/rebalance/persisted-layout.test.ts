@@ -57,10 +57,10 @@ test("persisted layout: a restored disk has no vote and has seen no election", (
     [firstElectionOf(systemRows, elected(2)), firstElectionOf(systemRows, elected(3))],
     [2, 2],
   );
-  systemRows.putSigned("vote", Uint8Array.of(7), () => {});
+  systemRows.putStamped("vote", Uint8Array.of(7), () => {});
   const restored = new SystemRows(store, { high: -1, low: 2 });
   assert.deepEqual(
-    [systemRows.getSigned("vote"), restored.getSigned("vote")],
+    [systemRows.getStamped("vote"), restored.getStamped("vote")],
     [Uint8Array.of(7), undefined],
   );
   assert.equal(firstElectionOf(restored, elected(9)), 9);

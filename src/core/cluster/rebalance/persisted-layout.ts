@@ -40,7 +40,7 @@ export class PersistedLayout {
     const reader = new ByteReader(row ?? EMPTY_BYTES);
     const firstElection = reader.varint();
     const stored = reader.failed ? undefined : layoutFromRow(reader);
-    const isOwn = stored !== undefined && rows.getSigned(WITNESS_ROW) !== undefined;
+    const isOwn = stored !== undefined && rows.getStamped(WITNESS_ROW) !== undefined;
     this.#firstElection = isOwn ? firstElection : undefined;
     this.#rows = rows;
     this.#onAdopted = onAdopted;
@@ -90,8 +90,8 @@ export class PersistedLayout {
       // If the disk is full, the node keeps its layout and requests the new one again. Until then
       // it cannot serve requests for the later epoch.
       if (result !== "durable" || layout.epoch <= this.#current.epoch) return;
-      if (this.#rows.getSigned(WITNESS_ROW) === undefined) {
-        this.#rows.putSigned(WITNESS_ROW, EMPTY_BYTES, () => {});
+      if (this.#rows.getStamped(WITNESS_ROW) === undefined) {
+        this.#rows.putStamped(WITNESS_ROW, EMPTY_BYTES, () => {});
       }
       const before = this.#current;
       this.#current = layout;

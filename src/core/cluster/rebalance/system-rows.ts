@@ -11,7 +11,7 @@
  *
  * A stamped row starts with the actor ID of the node that wrote it. A node takes a new actor when
  * its disk was restored or copied, so the stamp tells its own rows from those of an old copy, which
- * may be outdated. "Signed" in the names below means stamped; no cryptography is involved.
+ * may be outdated.
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -35,7 +35,7 @@ export const LAYOUT_TOKENS_MIN: number = 2 ** 52 + 2 ** 51;
 const SCAN_BATCH_ROWS = 256;
 
 /** The rows that are stamped with the node's actor ID. */
-export type SignedRowName = "vote" | "witness" | "met";
+export type StampedRowName = "vote" | "witness" | "met";
 
 /** Returns the engine's statistics without the layout's system rows. */
 export function statsWithoutSystemRows(engine: Pick<Engine, "scan" | "stats">): EngineStats {
@@ -71,14 +71,14 @@ export class SystemRows {
    * Returns undefined if the row is absent or stamped with another actor ID. In the second case the
    * disk was restored or copied, and later versions of the row may be lost.
    */
-  getSigned(name: SignedRowName): Uint8Array | undefined {
+  getStamped(name: StampedRowName): Uint8Array | undefined {
     const reader = new ByteReader(this.get(name) ?? EMPTY_BYTES);
     const isOwn = sameIdentity({ high: reader.i32(), low: reader.i32() }, this.#actor);
     return isOwn && !reader.failed ? reader.raw(reader.remaining) : undefined;
   }
 
   /** Like `putVital`, but stamps the row with this node's actor ID. */
-  putSigned(name: SignedRowName, row: Uint8Array, done: Done): void {
+  putStamped(name: StampedRowName, row: Uint8Array, done: Done): void {
     const writer = new ByteWriter();
     writer.u32(this.#actor.high);
     writer.u32(this.#actor.low);

@@ -54,7 +54,7 @@ export class CasOperation extends CoordinatorOperation {
     const options = decodeCasOptions(request.context)!;
     const { registers } = this.env;
     if (this.#hasNonCasValue()) {
-      return this.#finish(now, modeMismatch(request, "a value of another mode"));
+      return this.#finish(now, modeMismatch(request, "a value that was not written in cas mode"));
     }
     this.#options =
       options.operation === 0 ? { ...options, operation: registers.newOperationId() } : options;
@@ -212,13 +212,15 @@ export function checkCasRequest(request: ClientRequest): Failed | undefined {
   if (hasLevel || session || ttlMs !== 0) {
     return failed(
       "INVALID_REQUEST",
-      "a cas bucket does not support r, w, pr, pw, session or ttlMs",
+      "a cas bucket always uses a majority of the replicas and its keys do not expire; " +
+        "remove consistency, r, w, pr, pw, session and ttlMs",
     );
   }
   if (request.operation === "query" || request.operation === "mutate") {
     return failed(
       "INVALID_REQUEST",
-      "a cas bucket stores plain values and does not support collections",
+      "a cas bucket stores only plain values; use a bucket in another mode for counters " +
+        "and collections",
     );
   }
   if (decodeCasOptions(request.context) !== undefined) return undefined;
@@ -229,7 +231,8 @@ export function checkCasRequest(request: ClientRequest): Failed | undefined {
 export function modeMismatch({ mode }: ClientRequest, description: string): Failed {
   return failed(
     "INVALID_REQUEST",
-    `the key holds ${description}, and cannot be used in ${mode} mode`,
+    `the key holds ${description}, and cannot be used in ${mode} mode; use the mode ` +
+      "in which it was written, or another key",
   );
 }
 

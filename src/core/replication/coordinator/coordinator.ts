@@ -421,13 +421,20 @@ export class Coordinator implements CoordinatorEnv {
     const { value } = this.#limit;
     if (this.#inFlight >= value) {
       const limitText =
-        value === inFlightMax ? `${value}` : `${value} (temporarily reduced from ${inFlightMax})`;
-      const detail = `${this.#inFlight} requests in flight, at most ${limitText}`;
+        value === inFlightMax
+          ? `request.inFlightMax is ${value}`
+          : `its limit is temporarily reduced from ${inFlightMax} (request.inFlightMax) to ` +
+            `${value} because of overload`;
+      const detail =
+        `node ${this.self} is already coordinating ${this.#inFlight} requests for all of its ` +
+        `clients, and ${limitText}`;
       return this.#overloaded(detail, value, this.#inFlight);
     }
     const after = this.#inFlightBytes + bytes;
     if (after <= inFlightBytesMax || this.#inFlight === 0) return undefined;
-    const detail = `${after} bytes in flight, at most ${inFlightBytesMax}`;
+    const detail =
+      `the concurrent requests of all clients of node ${this.self} would total ${after} bytes, ` +
+      `but request.inFlightBytesMax is ${inFlightBytesMax}`;
     return this.#overloaded(detail, inFlightBytesMax, after);
   }
 

@@ -121,6 +121,7 @@ export interface LocalReplica {
     row: LocalRow,
     context: CausalContext | undefined,
   ): { readonly epoch: number; readonly n: number } | undefined;
+  isBlockedByFullDisk(key: Key): boolean;
   storeLocal(
     rowId: RowId,
     row: LocalRow,

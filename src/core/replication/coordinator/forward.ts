@@ -96,7 +96,8 @@ export class ForwardOperation extends CoordinatorOperation {
       now,
       failed(
         "OUTCOME_UNKNOWN",
-        `the connection to the coordinator ${this.admitted.replicas[replica]} was lost`,
+        `the write was forwarded to replica ${this.admitted.replicas[replica]}, but the ` +
+          "connection to it was lost before it responded",
         {
           needed: this.admitted.writeNeeded,
         },
@@ -152,10 +153,8 @@ export class ForwardOperation extends CoordinatorOperation {
     this.env.liveness.onTimeout(current, now - this.#sentAt);
     const { operation } = this.admitted.request;
     const code = isReadOnly(operation) ? "QUORUM_NOT_MET" : "OUTCOME_UNKNOWN";
-    this.#finish(
-      now,
-      failed(code, "the coordinator did not respond before the timeout", this.#quorumCounts()),
-    );
+    const detail = `the request was forwarded to replica ${current}, which did not respond in time`;
+    this.#finish(now, failed(code, detail, this.#quorumCounts()));
   }
 
   #onPingLost(now: Instant, replica: number): void {
@@ -209,7 +208,11 @@ export class ForwardOperation extends CoordinatorOperation {
         return env.runLocally(now, admitted.id);
       }
       if (isAwaited && this.#pinged !== 0) return this.#awaitPongs(now);
-      const none = failed("QUORUM_NOT_MET", "no replica is reachable", this.#quorumCounts());
+      const none = failed(
+        "QUORUM_NOT_MET",
+        "no replica of this key is reachable",
+        this.#quorumCounts(),
+      );
       return this.#finish(now, this.#rejection ?? none);
     }
     this.#tried |= 1 << replica;

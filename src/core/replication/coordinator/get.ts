@@ -150,7 +150,10 @@ export class GetOperation extends CoordinatorOperation {
   #partsOutcome(record: CausalRecord, stored: number): Outcome {
     const query = decodeQuery(this.admitted.request.value);
     if (query === undefined) {
-      return failed("INVALID_REQUEST", "the request does not contain a valid collection query");
+      const detail =
+        "the collection query cannot be decoded; check that the client and the node run " +
+        "compatible versions";
+      return failed("INVALID_REQUEST", detail);
     }
     const wallMs = this.env.wall.ms;
     const problem = checkDataType(record, query.dataType, wallMs);

@@ -42,7 +42,10 @@ export class MutateOperation extends PutOperation {
   override buildDelta(row: LocalRow): CausalRecord | Outcome {
     const mutation = decodeMutation(this.admitted.request.value);
     if (mutation === undefined) {
-      return failed("INVALID_REQUEST", "the request does not contain a valid collection mutation");
+      const detail =
+        "the collection mutation cannot be decoded; check that its numbers are finite, and " +
+        "that the client and the node run compatible versions";
+      return failed("INVALID_REQUEST", detail);
     }
     const next = this.nextDot(row);
     if ("kind" in next) return next;

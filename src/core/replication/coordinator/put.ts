@@ -140,7 +140,7 @@ export class PutOperation extends CoordinatorOperation {
     }
     const row = env.localReplica.load(rowId.partition, rowId.key);
     if (row === DAMAGED) {
-      return failed("DAMAGED", `the row of this key on ${env.self} is unreadable`);
+      return failed("DAMAGED", `the copy of this key on the disk of node ${env.self} is corrupt`);
     }
     const delta = this.buildDelta(row);
     if ("kind" in delta) return delta;
@@ -190,9 +190,10 @@ export class PutOperation extends CoordinatorOperation {
     const next = env.localReplica.nextDot(admitted.rowId.key, row, admitted.context);
     const { high, low } = env.identity;
     if (next !== undefined) return { high, low, epoch: next.epoch, n: next.n };
-    const detail =
-      `${env.self} cannot assign a version to the write: it has no leased epoch, or its ` +
-      "disk is full";
+    const cause = env.localReplica.isBlockedByFullDisk(admitted.rowId.key)
+      ? "its disk is full; free up space on it"
+      : "it is waiting for its disk to reserve more version numbers (an epoch lease)";
+    const detail = `node ${env.self} cannot assign a version to the write, because ${cause}`;
     return failed("OVERLOADED", detail, { retryAfterMs: 50 });
   }
 
@@ -223,13 +224,13 @@ export class PutOperation extends CoordinatorOperation {
     const count = left.count + 1;
     const bytes = left.bytes + this.admitted.request.value.length;
     if (count <= siblingsMax && bytes <= recordBytesMax) return undefined;
-    const [unit, got, needed] =
+    const [unit, got, setting, needed] =
       count > siblingsMax
-        ? (["siblings", count, siblingsMax] as const)
-        : (["bytes of siblings", bytes, recordBytesMax] as const);
+        ? (["siblings", count, "request.siblingsMax", siblingsMax] as const)
+        : (["bytes of siblings", bytes, "request.recordBytesMax", recordBytesMax] as const);
     return failed(
       "TOO_MANY_SIBLINGS",
-      `the put would leave ${got} ${unit}, but the limit is ${needed}; read the key, ` +
+      `the put would leave ${got} ${unit}, but ${setting} is ${needed}; read the key, ` +
         "merge its siblings, and put the result with the context",
       { needed, got, context: this.seal(current.context) },
     );

@@ -153,7 +153,7 @@ export class Replica {
    * Returns undefined if no epoch is leased, or if a full disk has left too many dots unpersisted.
    */
   nextDot(key: Key, row: Row, context: CausalContext | undefined): LocalDot | undefined {
-    if (this.#unpersisted.isFull && this.#unpersisted.get(key) === undefined) return undefined;
+    if (this.isBlockedByFullDisk(key)) return undefined;
     const own = this.#highestKnown(key, row);
     const claimed = context === undefined ? undefined : highestDotOf(context, this.#identity);
     if (own === undefined) return this.#startEpoch(key, "first");
@@ -162,6 +162,11 @@ export class Replica {
     }
     if (own.epoch <= this.#epochs.bootFloor) return this.#startEpoch(key, "boot-floor");
     return { epoch: own.epoch, n: own.n + 1 };
+  }
+
+  /** Returns whether a full disk has left too many dots unpersisted to assign one for this key. */
+  isBlockedByFullDisk(key: Key): boolean {
+    return this.#unpersisted.isFull && this.#unpersisted.get(key) === undefined;
   }
 
   /**

@@ -103,6 +103,7 @@ export const CONNECTION_COMMANDS: readonly RedisCommand[] = [
         throw new RedisError("ERR DB index is out of range");
       }
       if (database !== 0 && session.server.slots !== undefined) {
+        // Redis's text. The listener emulates Redis Cluster, which has only database 0.
         throw new RedisError("ERR SELECT is not allowed in cluster mode");
       }
       session.database = database;

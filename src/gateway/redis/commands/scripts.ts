@@ -56,6 +56,7 @@ function run(
   args: CommandArgs,
 ): Promise<RespReply> {
   const script = KNOWN_SCRIPTS.get(name);
+  // Redis's text. Clients then fall back to EVAL, which reports that the script is unsupported.
   if (script === undefined) throw new RedisError("NOSCRIPT No matching script. Please use EVAL.");
   if (keysAfterCount(args, 2)?.length !== 1) throw new RedisError(UNKNOWN);
   return readModifyWrite(keyspace, toFullKey(bucket, args[3]!), "text", (snapshot) =>

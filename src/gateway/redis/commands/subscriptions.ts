@@ -101,7 +101,9 @@ function publish(kind: "" | "s"): CommandRunner {
 function subscribe(kind: ChannelKind): CommandRunner {
   return async (session, args) => {
     const { channels } = session.server;
-    if (session.transaction !== undefined) throw new RedisError("ERR not allowed inside MULTI");
+    if (session.transaction !== undefined) {
+      throw new RedisError("ERR subscribing is not allowed inside MULTI; subscribe after EXEC");
+    }
     const before = kind === "p" ? channels.names(kind).length : session.subscriptions[kind].size;
     const [count, max] = [before + args.length - 1, SUBSCRIPTIONS_MAX[kind]];
     if (count > max) {
@@ -175,6 +177,6 @@ function counted(kind: ChannelKind): CommandRunner {
 function nameIn(arg: Uint8Array): string {
   if (arg.length <= NAME_BYTES_MAX) return bytesToBinary(arg);
   throw new RedisError(
-    `ERR the channel name has ${arg.length} bytes; the limit is ${NAME_BYTES_MAX}`,
+    `ERR the channel name or pattern has ${arg.length} bytes; the limit is ${NAME_BYTES_MAX}`,
   );
 }

@@ -46,6 +46,7 @@ export async function executeOnRegister(
     const record = recordFor(read);
     if (operation === "query") return toQueryResult(record, read);
     const change = decodeMutation(value);
+    // Redis's text. The gateway encoded the mutation, so only a non-finite amount can be invalid.
     if (change === undefined) throw new RedisError("ERR increment would produce NaN or Infinity");
     const { delta, before } = mutate(record, change, 0);
     if (delta.context.length === 0) return toQueryResult(before, read);

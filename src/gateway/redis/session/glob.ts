@@ -27,7 +27,7 @@ export class Glob {
   constructor(pattern: string) {
     if (pattern.length > PATTERN_BYTES_MAX) {
       throw new RedisError(
-        `ERR the pattern has ${pattern.length} bytes; the limit is ${PATTERN_BYTES_MAX}`,
+        `ERR the glob pattern has ${pattern.length} bytes; the limit is ${PATTERN_BYTES_MAX}`,
       );
     }
     this.prefix = /^[^*?[\\]*/.exec(pattern)![0];
@@ -38,7 +38,7 @@ export class Glob {
   matches(text: string): boolean {
     const verdict = this.tryMatch(text);
     if (verdict === undefined) {
-      throw new RedisError("ERR the pattern takes too long to match; use a simpler pattern");
+      throw new RedisError("ERR the glob pattern takes too long to match; use fewer * wildcards");
     }
     return verdict;
   }

@@ -23,6 +23,7 @@ export const DEFAULT_SESSION_OPTIONS: SessionOptions = {
   traceparent: "",
 };
 
+const OPTION_NAMES = Object.keys(DEFAULT_SESSION_OPTIONS).join(", ");
 const MODES = ["overwrite", "siblings", "lww", "cas"] as const;
 const LEVELS = ["default", "one", "quorum", "all"] as const;
 
@@ -31,7 +32,7 @@ export function parseSessionOption(option: Uint8Array, arg: Uint8Array): Partial
   const name = parseOption(option).toLowerCase();
   const value = parseOption(arg).toLowerCase();
   const reject = (expected: string): never => {
-    throw new RedisError(`ERR invalid option '${name}': expected ${expected}`);
+    throw new RedisError(`ERR invalid value for option '${name}': expected ${expected}`);
   };
   switch (name) {
     case "mode":
@@ -49,7 +50,7 @@ export function parseSessionOption(option: Uint8Array, arg: Uint8Array): Partial
       if (arg.length > 0 && !isTraceparent(value)) reject("a W3C traceparent or an empty string");
       return { traceparent: value };
     default:
-      return reject(`one of ${Object.keys(DEFAULT_SESSION_OPTIONS).join(", ")}`);
+      throw new RedisError(`ERR unknown option '${name}': expected one of ${OPTION_NAMES}`);
   }
 }
 

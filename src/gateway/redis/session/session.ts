@@ -2,10 +2,10 @@
  * The state of one Redis connection: its user, protocol, database, request options, transaction and
  * subscriptions. Commands read and change this state, and `RespConnection` acts on it.
  */
-import { allows, type Permission } from "../../auth/grant.ts";
+import { allows, formatGrant, type Permission } from "../../auth/grant.ts";
 import type { Token } from "../../auth/token.ts";
 import type { TokenFile } from "../../auth/token-file.ts";
-import { AuthorizedBackend } from "../../auth/authorized-backend.ts";
+import { AuthorizedBackend, formatInvalidToken } from "../../auth/authorized-backend.ts";
 import type { CallScope } from "../../../client/request/call.ts";
 import type { KeyQueue } from "../../../client/api/key-queue.ts";
 import type { Layout } from "../../../core/model/ring/layout.ts";
@@ -139,17 +139,17 @@ export class RedisSession {
   /** Throws unless the permission is granted. The call counts toward the token's rate limit. */
   assertAllowed(permission: Permission, prefix: string): void {
     if (this.#token === undefined) return;
-    if (!this.isAllowed(permission, prefix)) {
+    const tokens = this.server.tokens!;
+    const token = tokens.revalidate(this.#token);
+    if (token === undefined) throw new RedisError(`NOPERM ${formatInvalidToken(this.#token)}`);
+    if (!allows(token.grants, permission, prefix)) {
+      const grant = formatGrant({ permission, prefix: prefix.slice(0, prefix.indexOf("/") + 1) });
       throw new RedisError(
-        `NOPERM the token ${this.user} lacks the ${permission} permission for these keys, ` +
-          "or it has expired or was revoked; check it with gramme tokens list",
+        `NOPERM token ${token.name} has no ${permission} grant that covers this command; use ` +
+          `a token created with, for example, --allow "${grant}"`,
       );
     }
-    const { tokens } = this.server;
-    const rateLimited = tokens!.rateLimiter.tryAcquire(
-      tokens!.revalidate(this.#token) ?? this.#token,
-      performance.now(),
-    );
+    const rateLimited = tokens.rateLimiter.tryAcquire(token, performance.now());
     if (rateLimited !== undefined) {
       throw new RedisError(`${rateLimited.code} ${rateLimited.detail}`);
     }

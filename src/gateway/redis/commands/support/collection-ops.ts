@@ -188,6 +188,7 @@ export function pickRandom(parts: PartMap, count: number): readonly string[] {
   const randomIndex = (from: number): number =>
     from + Math.floor(Math.random() * (items.length - from));
   if (count < 0) {
+    // Redis's text. A negative count allows repeats, so only this limit bounds the reply's length.
     if (count < -RANDOM_COUNT_MAX) throw new RedisError("ERR value is out of range");
     const size = new ReplySize();
     return Array.from({ length: -count }, () => size.add(items[randomIndex(0)]!));

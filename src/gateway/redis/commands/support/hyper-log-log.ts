@@ -48,7 +48,9 @@ export class HyperLogLog {
     const { bytes } = this;
     if (value.length !== bytes.length || !bytesEqual(value.subarray(0, HEAD.length), HEAD)) {
       const isForeign = bytesEqual(value.subarray(0, HEAD.length - 1), HEAD.subarray(0, -1));
-      const hint = isForeign ? " Redis's format is not supported; rebuild the key with PFADD." : "";
+      const hint = isForeign
+        ? " Redis's format is not supported; delete the key and rebuild it with PFADD."
+        : "";
       throw new RedisError(`WRONGTYPE Key is not a valid HyperLogLog string value.${hint}`);
     }
     for (let at = HEAD.length; at < bytes.length; at++) {

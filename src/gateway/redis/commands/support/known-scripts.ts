@@ -94,7 +94,7 @@ function ifHeld(
   step: MutationStep,
 ): WritePlan {
   if (holder === undefined) {
-    throw new RedisError("ERR the script is missing the lock token argument");
+    throw new RedisError("ERR this lock script needs the lock token as an argument after the key");
   }
   return text !== undefined && bytesEqual(text, holder) ? { steps: [step], reply: 1 } : NO_OP;
 }

@@ -54,6 +54,7 @@ export function rewrite(
 /** Returns a copy of `value`, zero-padded to at least `length` bytes. */
 export function growValue({ server }: RedisSession, value: Uint8Array, length: number): Uint8Array {
   if (length > server.valueBytesMax) {
+    // Redis's text. Here the limit is the setting `request.valueBytesMax`.
     throw new RedisError("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
   }
   const copy = new Uint8Array(Math.max(value.length, length));
