@@ -12,6 +12,7 @@ import { addSubcommand, defaultSubcommandOf } from "./shared/subcommands.ts";
 
 export interface CompletableCommand {
   readonly name: string;
+  readonly alias?: string;
   readonly summary: string;
   readonly load: () => Promise<(command: Command) => void>;
 }
@@ -72,7 +73,7 @@ async function complete(
 ): Promise<readonly Candidate[]> {
   const prefix = args.at(-1) ?? "";
   const before = args.slice(0, -1);
-  const entry = entries.find(({ name }) => name === before[0]);
+  const entry = entries.find(({ name, alias = name }) => name === before[0] || alias === before[0]);
   const all =
     entry === undefined
       ? entries.map(({ name, summary }) => ({ value: name, description: summary }))

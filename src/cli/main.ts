@@ -16,6 +16,7 @@ type DefineCommand = (command: Command) => void;
 
 interface CommandEntry {
   readonly name: string;
+  readonly alias?: string;
   readonly summary: string;
   readonly load: () => Promise<DefineCommand>;
 }
@@ -51,6 +52,7 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
     },
     {
       name: "delete",
+      alias: "del",
       summary: "Delete a key",
       load: async () => (await import("./kv/key-commands.ts")).defineDelete,
     },
@@ -192,11 +194,14 @@ async function main(args: readonly string[]): Promise<void> {
     .helpOption("-h, --help", "show help")
     .addHelpText("after", OVERVIEW)
     .exitOverride();
-  const requested = args.find((arg) => COMMANDS.some(({ name }) => name === arg));
+  const requested = args.flatMap(
+    (arg) => COMMANDS.find(({ name, alias }) => arg === name || arg === alias) ?? [],
+  )[0]?.name;
   for (const [topic, entries] of Object.entries(TOPICS)) {
     program.commandsGroup(`${topic}:`);
-    for (const { name, summary, load } of entries) {
+    for (const { name, alias, summary, load } of entries) {
       const command = addSubcommand(program, name, summary);
+      if (alias !== undefined) command.alias(alias);
       if (name === requested) (await load())(command);
     }
   }

@@ -69,7 +69,8 @@ async function statuses(client: RemoteClient): Promise<readonly NodeStatus[]> {
   const replies = await queryAllNodes(client.layout().nodes, (id) => client.status(id));
   const known = replies.flatMap(({ report }) => report ?? []);
   if (known.length > 0) return known;
-  throw new GrammeError("UNAVAILABLE", replies[0]?.reason ?? "no node responded", {
+  const reasons = replies.map(({ reason }) => reason).join("; ");
+  throw new GrammeError("UNAVAILABLE", `no node returned its status (${reasons})`, {
     retryable: true,
   });
 }

@@ -100,9 +100,8 @@ for (const [engine, args] of [
     assert.equal(code, 0);
     assert.equal(report.verdict, "good");
     assert.equal(report.damagedRows, 0);
-    // The count includes the readiness probe key, which `dev` writes and deletes.
-    assert.equal(report.keys, 302);
-    assert.equal(report.tombstones, 2);
+    assert.equal(report.keys, 301);
+    assert.equal(report.tombstones, 1);
     await withDev(args, 3, async (dev) => {
       assert.equal((await restore(dev, dir))["replicas"], 3);
       assert.deepEqual(await read(dev, "both"), before);
@@ -143,7 +142,7 @@ test("backup: restores across storage engines", async () => {
       assert.equal((await dev.run(["get", "key 7"])).code, 1);
       dir = await backUp(dev);
       const { report } = await verdict(dir);
-      assert.deepEqual([report.verdict, report.keys, report.tombstones], ["good", 302, 2], engine);
+      assert.deepEqual([report.verdict, report.keys, report.tombstones], ["good", 301, 1], engine);
     });
   }
 });
@@ -159,7 +158,7 @@ test("backup: restores into one and five nodes with different partition counts",
   ] as const) {
     await withDev(args, nodes, async (dev) => {
       const report = await restore(dev, dir);
-      assert.equal(report["records"], 501);
+      assert.equal(report["records"], 500);
       assert.equal(report["replicas"], owners);
       for (const i of [0, 250, 499]) {
         const { value } = await dev.json(["get", `key ${i}`, "-c", "all"]);
@@ -181,7 +180,7 @@ test("backup: a restore keeps newer writes and is idempotent", async () => {
     assert.equal((await dev.run(["get", "key 2"])).code, 1);
     assert.equal((await dev.json(["get", "key 50"]))["value"], "new");
     const { report } = await verdict(await backUp(dev));
-    assert.equal(report.keys, 52);
+    assert.equal(report.keys, 51);
   });
 });
 
@@ -205,7 +204,7 @@ test("backup: under concurrent writes, it includes all writes acknowledged befor
     assert.ok((await writing) > 0);
     const { code, report } = await verdict(dir);
     assert.equal(code, 0);
-    assert.equal(report.keys, 2_001);
+    assert.equal(report.keys, 2_000);
     await withDev([], 1, async (other) => {
       await restore(other, dir);
       for (const i of [0, 499, 500, 1_999]) {
@@ -231,12 +230,13 @@ test("backup: continues and warns when a node dies", async () => {
     const report = JSON.parse(stdout);
     assert.equal(report.complete, true);
     assert.equal(report.belowQuorum, 0);
-    assert.equal(report.keys, 4_001);
+    assert.equal(report.keys, 4_000);
     assert.equal((await verdict(dir)).code, 0);
     // Restore with that node still down. Each key reaches a quorum, with a warning.
     const restored = await dev.run(["restore", dir]);
     assert.equal(restored.code, 0, restored.stderr);
-    assert.match(restored.stdout, /4001 records stored on 2 of 3 replicas/);
+    assert.match(restored.stdout, /^restored into cluster gramme at 127\.0\.0\.1:\d+/);
+    assert.match(restored.stdout, /4000 records stored on 2 of 3 replicas/);
     assert.match(
       restored.stderr,
       /warning: some keys did not reach all replicas, but each reached at least 2/,
@@ -244,7 +244,7 @@ test("backup: continues and warns when a node dies", async () => {
     process.kill((await dev.pids()).get("n1")!, "SIGKILL");
     const alone = await dev.run(["restore", dir]);
     assert.equal(alone.code, 3);
-    assert.match(alone.stderr, /4001 keys reached fewer than 2 of 3 replicas/);
+    assert.match(alone.stderr, /4000 keys reached fewer than 2 of 3 replicas/);
   });
 });
 
@@ -322,12 +322,11 @@ test("backup: an interrupted restore can be repeated", async () => {
     };
     const child = spawn(process.execPath, [CLI, "restore", dir, ...dev.nodeFlags]);
     const closed = new Promise((resolve) => child.once("close", resolve));
-    while ((await keys()) < 2);
+    while ((await keys()) < 1);
     child.kill("SIGKILL");
     await closed;
-    assert.equal((await restore(dev, dir))["records"], 4_001);
-    // The readiness probe key of `dev` is the same in both clusters.
-    assert.equal(await keys(), 4_001);
+    assert.equal((await restore(dev, dir))["records"], 4_000);
+    assert.equal(await keys(), 4_000);
   });
 });
 

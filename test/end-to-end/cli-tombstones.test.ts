@@ -71,7 +71,9 @@ test("tombstones: stay while a member is down, and status names that member", as
     const store = await connect(dev.addresses);
     const texts = store.bucket("texts", text);
     for (let n = 0; n < KEYS; n++) await texts.put(`k${n}`, `${n}`, { w: "all" });
-    // Wait until the tombstone of the `gramme dev` readiness probe is collected.
+    // A tombstone is collected while all members are up.
+    await texts.put("first", "v", { w: "all" });
+    await texts.delete("first", { w: "all" });
     await become(dev, (nodes) => nodes.some(({ tombstones }) => tombstones?.collected === 1));
     const before = await nodesOf(dev);
     await dev.killNode("n2");

@@ -94,7 +94,7 @@ test("cli: an unreachable cluster exits with 3, also with --json", async () => {
   const args = ["get", "key", "--node", "127.0.0.1:1"];
   const { code, stderr } = await gramme(args);
   assert.equal(code, 3);
-  assert.match(stderr, /UNAVAILABLE.*127\.0\.0\.1:1.*ECONNREFUSED/);
+  assert.match(stderr, /UNAVAILABLE.*\(127\.0\.0\.1:1: connect ECONNREFUSED\)/);
   const result = await gramme([...args, "--json"]);
   const { error } = JSON.parse(result.stdout) as { error: Record<string, unknown> };
   assert.equal(result.code, 3);

@@ -15,6 +15,12 @@ test("cli: dev prints one ready line with the node addresses", () => {
   assert.equal(dev.running.stdout.match(/^ready /gm)?.length, 1);
 });
 
+test("cli: dev explains why the gateways are off with another base port", async () => {
+  await dev.run(["status"]);
+  assert.match(dev.running.stdout, /^HTTP is off because --base-port .* --http-port\.$/m);
+  assert.match(dev.running.stdout, /^Redis is off because --base-port .* --redis-port\.$/m);
+});
+
 test("cli: put, get, delete", async () => {
   const stored = await dev.run(["put", "greeting", "hello"]);
   assert.match(stored.stdout, /^stored, acknowledged by n\d n\d.* \(needed 2\)\n$/);
@@ -22,7 +28,7 @@ test("cli: put, get, delete", async () => {
   assert.match((await dev.run(["delete", "greeting"])).stdout, /^deleted/);
   const gone = await dev.run(["get", "greeting"]);
   assert.deepEqual(gone, { code: 1, stdout: "", stderr: "not found\n" });
-  const again = await dev.run(["delete", "greeting"]);
+  const again = await dev.run(["del", "greeting"]);
   assert.deepEqual(again, { code: 0, stdout: "nothing to delete\n", stderr: "" });
 });
 

@@ -56,7 +56,7 @@ export async function helpPages(path: readonly string[] = []): Promise<Map<strin
   assert.equal(code, 0, path.join(" "));
   const pages = new Map(path.length === 0 ? [] : [[path.join(" "), stdout]]);
   const listing = path.length === 0 ? stdout : (/^Commands:\n(?:.+\n)+/m.exec(stdout)?.[0] ?? "");
-  for (const [, name] of listing.matchAll(/^ {2}(?!help )([a-z][a-z-]*) /gm)) {
+  for (const [, name] of listing.matchAll(/^ {2}(?!help )([a-z][a-z-]*)[ |]/gm)) {
     for (const [command, page] of await helpPages([...path, name!])) pages.set(command, page);
   }
   return pages;

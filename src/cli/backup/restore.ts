@@ -6,7 +6,7 @@ import type { Command } from "commander";
 import { RetryingCalls } from "../../client/scan/retrying-calls.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { EXIT } from "../shared/exit-codes.ts";
-import { adminFlags, addExamples, type AdminFlags } from "../shared/flags.ts";
+import { adminFlags, addExamples, nodesOf, type AdminFlags } from "../shared/flags.ts";
 import {
   colorize,
   formatCount,
@@ -55,7 +55,7 @@ export function defineRestore(command: Command): void {
     const isIncomplete = report.belowQuorum > 0 || report.registers.failures.size > 0;
     if (isIncomplete) process.exitCode = EXIT.unavailable;
     if (flags.json) printJson(toDocument(dir, clusterId, report, elapsedMs));
-    else printReport(clusterId, report, elapsedMs);
+    else printReport(`${clusterId} at ${nodesOf(flags).join(",")}`, report, elapsedMs);
     warn(report);
     warnAboutRegisters(report, clusterId);
   });
@@ -122,10 +122,10 @@ function toDocument(
   };
 }
 
-function printReport(clusterId: string, report: RestoreReport, elapsedMs: number): void {
+function printReport(target: string, report: RestoreReport, elapsedMs: number): void {
   const { backup, records, byReplicaCount, replicas } = report;
   const keys = `${formatKeyCounts(records, backup.tombstones)}, ${formatBytes(backup.bytes)}`;
-  print(`restored into cluster ${clusterId}: ${keys} in ${formatDuration(elapsedMs)}`);
+  print(`restored into cluster ${target}: ${keys} in ${formatDuration(elapsedMs)}`);
   for (let count = replicas; count >= 0; count--) {
     if (byReplicaCount[count]! > 0) {
       const counted = formatCount(byReplicaCount[count]!, "record");

@@ -148,7 +148,11 @@ async function watchChange(
     if (next.reports.size > 0) respondedAt = now;
     if (now < respondedAt + NO_RESPONSE_TIMEOUT_MS) return next;
     const hint = "the change continues when the nodes return; check it with gramme layout";
-    throw new CommandError(EXIT.unavailable, "all nodes stopped responding", hint);
+    throw new CommandError(
+      EXIT.unavailable,
+      "all nodes stopped responding after the change was committed",
+      hint,
+    );
   };
   let isStopped = false;
   void waitForStopSignal().then(() => (isStopped = true));
@@ -211,7 +215,11 @@ function failureOf(
     case "unavailable": {
       const { needed, got } = response;
       const problem = `a layout change needs ${needed} voters, but only ${got} can be reached`;
-      return new CommandError(EXIT.unavailable, `${problem}; nothing was changed`);
+      return new CommandError(
+        EXIT.unavailable,
+        `${problem}; nothing was changed`,
+        "start the members that gramme status shows as down, then run the command again",
+      );
     }
     case "failed":
       return new CommandError(

@@ -71,7 +71,11 @@ export function desiredLayoutFrom(layout: Layout, flags: DesiredLayoutFlags): Ta
     // Otherwise the replacement would only remove the old member.
     if (old !== undefined && nodes.has(newMember.id)) {
       const problem = `--replace: ${newMember.id} is already a member and cannot replace ${oldId}`;
-      throw new CommandError(EXIT.usage, problem, "ids cannot be reused; choose a new one");
+      throw new CommandError(
+        EXIT.usage,
+        problem,
+        `give the replacement a new id, or use --remove ${oldId} to only remove that member`,
+      );
     }
     nodes.set(newMember.id, memberOf(newMember, nodes.get(newMember.id) ?? old));
     nodes.delete(oldId);
@@ -162,7 +166,11 @@ function memberOf(input: MemberSettings, known: LayoutNode | undefined): LayoutN
 
 function requireMember(node: LayoutNode | undefined, id: string): LayoutNode {
   if (node !== undefined) return node;
-  throw new CommandError(EXIT.usage, `cannot set the weight or zone of ${id}: it was removed`);
+  throw new CommandError(
+    EXIT.usage,
+    `cannot set the weight or zone of ${id}: it was removed`,
+    `omit ${id} from --weight and --zone`,
+  );
 }
 
 /** An unreachable new member blocks the change, and reverting the change uses up its id. */

@@ -152,7 +152,11 @@ async function markUnclean(directory: DataDirectory): Promise<void> {
   const { stored } = directory.identityFile;
   if (stored.kind === "newer") {
     const problem = "its identity was written by a newer release";
-    throw new DirectoryError(directory.path, problem, "use that release");
+    throw new DirectoryError(
+      directory.path,
+      problem,
+      "run gramme inspect from that release or a later one",
+    );
   }
   // Without a valid identity, the next boot uses a new actor, which has issued no dots.
   if (stored.kind !== "found") return;

@@ -48,6 +48,14 @@ function assertExpectedValue(read: SuccessOutcome, expected: string | undefined)
   if (found !== undefined && expected !== undefined && bytesEqual(found, utf8Encode(expected))) {
     return;
   }
-  const problem = `the key has ${found === undefined ? "no" : "a different"} value`;
-  throw new GrammeError("CONFLICT", problem, { hint: "Read the value with gramme get -m cas" });
+  if (found === undefined) {
+    const hint = "Omit --expect to create the key";
+    throw new GrammeError("CONFLICT", "the key has no value, but --expect requires one", { hint });
+  }
+  const problem =
+    expected === undefined
+      ? "the key already has a value"
+      : "the key has a different value than --expect";
+  const hint = "Read the value with gramme get -m cas, and pass it as --expect to replace it";
+  throw new GrammeError("CONFLICT", problem, { hint });
 }

@@ -49,7 +49,11 @@ export function defineDev(command: Command): void {
         .argParser(integerIn(1, NODES_MAX)),
     )
     .addOption(
-      new Option("--base-port <port>", "port of n0; each further node uses the next port")
+      new Option(
+        "--base-port <port>",
+        "port of n0; each further node uses the next port. With another port than the default, " +
+          "HTTP and Redis are off unless you set --http-port and --redis-port",
+      )
         .env("GRAMME_BASE_PORT")
         .default(BASE_PORT_DEFAULT)
         .argParser(integerIn(1, PORT_MAX)),
@@ -121,7 +125,11 @@ async function dev(
     isReady = true;
     printReady(cluster.addresses, dir, ports);
     if ((await Promise.race([cluster.ended(), stopped])) === "stopped") return;
-    throw new CommandError(EXIT.unavailable, "all nodes have exited");
+    throw new CommandError(
+      EXIT.unavailable,
+      "all nodes have exited",
+      "see their output above for the cause, then run gramme dev again",
+    );
   } finally {
     await cluster.stop();
   }
@@ -172,4 +180,12 @@ function printReady(
   for (const [line, label] of hints) {
     print(`  ${line.padEnd(columnWidth)}   ${colorize("dim", label)}`);
   }
+  // The default gateway ports are left to the cluster that uses the default base port.
+  const cause =
+    first === NODE_DEFAULT
+      ? "its default ports are in use"
+      : `--base-port is not ${BASE_PORT_DEFAULT} and another cluster may need the default ports`;
+  if (httpPorts.length === 0 || redisPorts.length === 0) print("");
+  if (httpPorts.length === 0) print(`HTTP is off because ${cause}. Enable it with --http-port.`);
+  if (redisPorts.length === 0) print(`Redis is off because ${cause}. Enable it with --redis-port.`);
 }

@@ -54,7 +54,7 @@ async function openHttp(id: string, all: AllGateways): Promise<HttpGateway | und
     print(`http ${id} at ${settings.tls ? "https" : "http"}://${gateway.address}`);
     return gateway;
   } catch (error) {
-    throw listenFailure(error, listen);
+    throw listenFailure(error, "--http", listen);
   }
 }
 
@@ -112,7 +112,8 @@ async function openRedis(node: RunningNode, redis: RespSettings): Promise<RespSe
     print(`${name} ${node.host.id} at ${server.address}`);
     return server;
   } catch (error) {
-    throw listenFailure(error, redis.listen);
+    const flag = redis.isCluster === true ? "--redis-cluster" : "--redis";
+    throw listenFailure(error, flag, redis.listen);
   }
 }
 
@@ -198,7 +199,7 @@ export async function openGrpc(
     print(`grpc ${id} at ${gateway.address}`);
     return gateway;
   } catch (error) {
-    throw listenFailure(error, listen);
+    throw listenFailure(error, "--grpc", listen);
   }
 }
 
@@ -242,17 +243,21 @@ function onTokenFileError(problem: string): void {
 }
 
 /** Converts a failure to bind a port to a usage error. Returns other errors unchanged. */
-export function listenFailure(error: unknown, listen: string): unknown {
+export function listenFailure(error: unknown, flag: string, listen: string): unknown {
   const { code } = error as NodeJS.ErrnoException;
   if (code === "EADDRINUSE") {
     const port = listen.slice(listen.lastIndexOf(":") + 1);
     const message = `port ${port} is in use: another process is listening at ${listen}`;
-    return new CommandError(EXIT.usage, message, "stop that process, or choose another port");
+    return new CommandError(
+      EXIT.usage,
+      message,
+      `stop that process, or choose another port with ${flag}`,
+    );
   }
   if (code === "EADDRNOTAVAIL" || code === "EACCES" || code === "ENOTFOUND") {
     return new CommandError(
       EXIT.usage,
-      `listen: cannot listen at ${listen}: ${code}`,
+      `${flag}: cannot listen at ${listen}: ${code}`,
       "use an address of this machine, and a port that this user may open",
     );
   }

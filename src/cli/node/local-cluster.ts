@@ -1,8 +1,9 @@
 /**
  * Runs a cluster on this machine, with one child process per node.
  *
- * The cluster is ready once a write through each node has been stored on all replicas. Listening,
- * or being connected to peers, does not yet guarantee that the next write succeeds.
+ * The cluster is ready once a read through each node has reached all replicas. Listening, or being
+ * connected to peers, does not yet guarantee that the next request succeeds. The check does not
+ * write, so a new cluster is empty.
  */
 import { spawn, type ChildProcess } from "node:child_process";
 import { type AddressInfo, createServer } from "node:net";
@@ -10,7 +11,7 @@ import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { stripVTControlCharacters } from "node:util";
 import { keyOf } from "../../core/model/ring/key.ts";
-import { clientRequest, type OperationKind } from "../../core/protocol/requests.ts";
+import { clientRequest } from "../../core/protocol/requests.ts";
 import { sendRequest, connectToCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { colorize, printStderr } from "../shared/output.ts";
@@ -24,7 +25,7 @@ const HOST = "127.0.0.1";
 const READY_TIMEOUT_MS = 20_000;
 const PROBE_TIMEOUT_MS = 1_000;
 const RETRY_DELAY_MS = 50;
-/** The key of the readiness check. It is deleted afterward, which leaves only a tombstone. */
+/** The key of the readiness check. It is only read, and does not need to exist. */
 const PROBE = keyOf("gramme.dev", "ready");
 
 export class LocalCluster {
@@ -68,12 +69,12 @@ export class LocalCluster {
     while (!this.#isStopping && performance.now() < deadlineAt) {
       const dead = this.nodes.find(({ isRunning }) => !isRunning);
       if (dead !== undefined) throw dead.failure();
-      problem = await this.#writeThroughAll();
+      problem = await this.#readThroughAll();
       if (problem === "") return;
       await sleep(RETRY_DELAY_MS);
     }
     if (this.#isStopping) return;
-    const after = `not ready after ${READY_TIMEOUT_MS} ms`;
+    const after = `the local cluster is not ready after ${READY_TIMEOUT_MS} ms`;
     throw new CommandError(EXIT.unavailable, `${after}: ${problem}`);
   }
 
@@ -87,11 +88,10 @@ export class LocalCluster {
     await Promise.all(this.nodes.map((node) => node.stop()));
   }
 
-  /** Writes the probe key through each node. Returns the error message, or "" on success. */
-  async #writeThroughAll(): Promise<string> {
+  /** Reads the probe key through each node. Returns the error message, or "" on success. */
+  async #readThroughAll(): Promise<string> {
     try {
-      for (const { address } of this.nodes) await probe(address, "put");
-      await probe(this.addresses[0]!, "delete");
+      for (const { address } of this.nodes) await probe(address);
       return "";
     } catch (error) {
       return error instanceof Error ? error.message : String(error);
@@ -136,17 +136,21 @@ async function boundPorts(ports: readonly number[]): Promise<readonly number[]> 
 }
 
 /**
- * Sends one request through the node at `address`. A new client knows only that node, so its first
+ * Sends one read through the node at `address`. A new client knows only that node, so its first
  * request goes there. Retries are disabled because they would go through another node.
  */
-async function probe(address: string, operation: OperationKind): Promise<void> {
+async function probe(address: string): Promise<void> {
   const client = await connectToCluster([address], PROBE_TIMEOUT_MS);
   const timeoutMs = PROBE_TIMEOUT_MS;
   try {
-    const levels = { r: "all", w: "all", pr: "all", pw: "all" } as const;
-    await sendRequest(client, clientRequest({ operation, key: PROBE, timeoutMs, ...levels }), {
-      retries: 0,
-    });
+    const levels = { r: "all", pr: "all" } as const;
+    await sendRequest(
+      client,
+      clientRequest({ operation: "get", key: PROBE, timeoutMs, ...levels }),
+      {
+        retries: 0,
+      },
+    );
   } finally {
     await client.close();
   }
@@ -227,11 +231,13 @@ export class DevNode {
 
   /** Returns the error for a node that exited before it was ready. */
   failure(): CommandError {
-    const [problem = "it exited without an error message"] = this.#errors;
+    const [problem = "it exited without an error message", nodeHint = ""] = this.#errors;
     const isUsageError = this.#exitCode === EXIT.usage;
-    const hint = isUsageError
-      ? "if the port of a node is in use, choose other ports with --base-port"
-      : "";
+    // The node's own hint for a port names a flag of `gramme start`.
+    const hint = /^port \d+ is in use/.test(problem)
+      ? "stop that process, or choose other ports for gramme dev with --base-port, " +
+        "--http-port, --grpc-port or --redis-port"
+      : nodeHint;
     const exitCode = isUsageError ? EXIT.usage : EXIT.unavailable;
     return new CommandError(exitCode, `${this.id} could not start: ${problem}`, hint);
   }

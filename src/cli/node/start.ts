@@ -106,7 +106,10 @@ async function run(
       printError(`${settings.id} has stopped: ${error.message}`);
       process.exit(EXIT.storage);
     }
-    printError(`${settings.id} has stopped, its state is unknown`);
+    printError(
+      `${settings.id} has stopped after an internal error, so its state is unknown`,
+      "restart the node, which recovers as after a crash, and report this bug",
+    );
     printStderr(error instanceof Error ? (error.stack ?? error.message) : String(error));
     process.exit(EXIT.bug);
   });
@@ -136,7 +139,7 @@ async function startOrAbort(
     if (error instanceof DiskFailureError) {
       throw new CommandError(EXIT.storage, `${settings.id} has stopped: ${error.message}`);
     }
-    throw listenFailure(error, settings.listen);
+    throw listenFailure(error, "--listen", settings.listen);
   }
 }
 

@@ -83,7 +83,7 @@ async function run(
   try {
     grpc = await openGrpc("overlay", gateways.grpc, gateways);
     const host = await startOverlay(settings, warnOnRejection).catch((error: unknown) => {
-      throw listenFailure(error, listen);
+      throw listenFailure(error, "--listen", listen);
     });
     grpc?.serveOverlay(host);
     const { id, address, contacts } = host.status();

@@ -107,7 +107,7 @@ function create(name: string, { file, allow, ttl: ttlMs, rate, json }: CreateFla
     throw new CommandError(
       EXIT.usage,
       `token ${name} already exists`,
-      `run gramme tokens revoke ${name} first`,
+      `choose another name, or run gramme tokens revoke ${name} --file ${file} first`,
     );
   }
   const secret = generateToken(name);
@@ -141,7 +141,7 @@ function revoke(name: string, { file, json }: TokensFlags): void {
 
 function parseName(name: string): string {
   if (isTokenName(name)) return name;
-  throw new InvalidArgumentError("Use at most 64 letters, digits, dots and hyphens.");
+  throw new InvalidArgumentError("Use 1 to 64 letters, digits, dots and hyphens.");
 }
 
 function grants(line: string, before: readonly Grant[] = []): readonly Grant[] {

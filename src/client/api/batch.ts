@@ -72,13 +72,13 @@ function checkItems<V>(bucket: SingleKeyOps<V>, items: readonly BatchItem<V>[]):
   const keys = new Set<string>();
   for (const [index, { type, key }] of items.entries()) {
     if (type !== "put" && type !== "delete") {
-      const problem = `item ${index} has the unknown type ${JSON.stringify(type)}`;
+      const problem = `batch item ${index} has the unknown type ${JSON.stringify(type)}`;
       throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Use the type put or delete" });
     }
     keys.add(bucket.fullKey(key));
     if (keys.size > index) continue;
     const hint = "Use one item per key, because a batch is unordered";
-    const problem = `item ${index} has the same key as an earlier item`;
+    const problem = `batch item ${index} has the same key as an earlier item`;
     throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
   }
 }

@@ -44,7 +44,7 @@ export class ChangeFeedClient implements ChangeFeedSource {
     if (this.#subscriptions.size >= SUBSCRIPTIONS_MAX) {
       const problem =
         `${this.#subscriptions.size} watches are open, which is the limit of ` +
-        `${SUBSCRIPTIONS_MAX}`;
+        `${SUBSCRIPTIONS_MAX} per store or gateway`;
       throw new GrammeError("OVERLOADED", problem, {
         hint: "Close a watch, or use one watch for a common prefix",
       });

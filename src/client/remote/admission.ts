@@ -28,7 +28,9 @@ export class ClientAdmission {
     const { inFlightMax, inFlightBytesMax, valueBytesMax } = this.#limits;
     const { length } = request.value;
     if (length > valueBytesMax) {
-      const detail = `the value has ${length} bytes, but valueBytesMax is ${valueBytesMax}`;
+      const detail =
+        `the value has ${length} bytes, ` +
+        `but the client option valueBytesMax is ${valueBytesMax}`;
       return failed("VALUE_TOO_LARGE", detail, { needed: valueBytesMax, got: length });
     }
     const retryAfterMs = OVERLOADED_RETRY_MS;
@@ -36,7 +38,8 @@ export class ClientAdmission {
       const numbers = { needed: inFlightMax, got: this.#count + 1, retryAfterMs };
       return failed(
         "OVERLOADED",
-        `this client has ${inFlightMax} pending requests (inFlightMax)`,
+        `this client already has ${inFlightMax} pending requests; wait for some to complete, ` +
+          "or raise the client option inFlightMax",
         numbers,
       );
     }
@@ -45,7 +48,8 @@ export class ClientAdmission {
     const numbers = { needed: inFlightBytesMax, got: bytes, retryAfterMs };
     return failed(
       "OVERLOADED",
-      "this client's pending requests would exceed inFlightBytesMax",
+      `this client's pending requests would exceed ${inFlightBytesMax} bytes; wait for some to ` +
+        "complete, or raise the client option inFlightBytesMax",
       numbers,
     );
   }

@@ -4,6 +4,12 @@ export interface ConnectAttempt {
   readonly reason: string;
 }
 
+/** Returns "address: reason". System errors end with the address, which is not repeated. */
+export function formatAttempt(address: string, reason: string): string {
+  const suffix = ` ${address.replace(/[[\]]/g, "")}`;
+  return `${address}: ${reason.endsWith(suffix) ? reason.slice(0, -suffix.length) : reason}`;
+}
+
 export class ConnectError extends Error {
   override readonly name = "ConnectError";
   /** `UNAVAILABLE`, `INVALID_ADDRESS`, or a handshake rejection code such as `WRONG_CLUSTER`. */
@@ -11,7 +17,7 @@ export class ConnectError extends Error {
   readonly attempts: readonly ConnectAttempt[];
 
   constructor(code: string, attempts: readonly ConnectAttempt[]) {
-    const tries = attempts.map(({ address, reason }) => `${address}: ${reason}`);
+    const tries = attempts.map(({ address, reason }) => formatAttempt(address, reason));
     super(`no node could be reached (${tries.join("; ")})`);
     this.code = code;
     this.attempts = attempts;

@@ -39,7 +39,7 @@ import type { TlsFiles } from "../../net/tls/credentials.ts";
 import type { OutcomeCallback, Backend } from "../request/backend.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import { OVERLOADED_RETRY_MS } from "./admission.ts";
-import { ConnectError } from "./connect-error.ts";
+import { ConnectError, formatAttempt } from "./connect-error.ts";
 import { ConnectionPool, type PoolDelegate } from "./connection-pool.ts";
 import type { Connection } from "./connection.ts";
 import { LayoutCache } from "./layout-cache.ts";
@@ -114,7 +114,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     if (json !== undefined) return JSON.parse(json) as NodeStatus;
     const isOpen = connection.retryAt === undefined;
     const reason = isOpen ? "no response in time" : connection.lossReason;
-    return unavailable(`${formatAddress(connection.address)}: ${reason}`);
+    return unavailable(formatAttempt(formatAddress(connection.address), reason));
   }
 
   /** Sends a bulk request to one node. Scans, watches, backups and restores use it. */
@@ -380,7 +380,7 @@ function parseSeed(text: string): Address {
 function noResponse(connection: Connection, timeoutMs: number): CallFailure {
   const isOpen = connection.retryAt === undefined;
   const reason = isOpen ? `no response within ${timeoutMs} ms` : connection.lossReason;
-  return unavailable(`${formatAddress(connection.address)}: ${reason}`);
+  return unavailable(formatAttempt(formatAddress(connection.address), reason));
 }
 
 /**
@@ -394,7 +394,9 @@ async function clientSecurity(files: TlsFiles): Promise<TransportSecurity> {
     return new TlsSecurity(new Credentials(files), {});
   } catch (error) {
     if (!(error instanceof CredentialsError)) throw error;
-    const hint = "Create a certificate with gramme certs client (see docs/reference/security.md)";
+    const hint =
+      "Check the path and the file, or create a new certificate with gramme certs client " +
+      "(see docs/reference/security.md)";
     const { message } = error;
     throw new GrammeError("INVALID_ARGUMENT", `tls.${error.field}: ${message}`, {
       hint,

@@ -32,8 +32,10 @@ export class Context {
    */
   static parse(text: string): Context {
     if (typeof text !== "string" || !BASE64URL.test(text)) {
-      const hint = "Pass the result of a context's toString()";
-      throw new GrammeError("INVALID_ARGUMENT", "the text is not a valid context", { hint });
+      const hint = "Pass the unmodified result of a context's toString(), or an unmodified version";
+      throw new GrammeError("INVALID_ARGUMENT", "the text is not a valid context or version", {
+        hint,
+      });
     }
     return new Context(new Uint8Array(Buffer.from(text, "base64url")));
   }
@@ -54,5 +56,5 @@ export function contextBytes(context: Context | undefined): Uint8Array {
   if (context === undefined) return EMPTY_BYTES;
   if (context instanceof Context) return context.bytes;
   const hint = "Pass the context from getSiblings or put, or the result of Context.parse";
-  throw new GrammeError("INVALID_ARGUMENT", "context is not a Context", { hint });
+  throw new GrammeError("INVALID_ARGUMENT", "the context option is not a Context object", { hint });
 }

@@ -123,7 +123,8 @@ export class GrammeError extends Error {
 const HINTS: { readonly [Code in ErrorCode]: string } = {
   INVALID_REQUEST: "Correct the request's options or arguments",
   CONTEXT_INVALID: "Read the key again and use the context of that read",
-  VALUE_TOO_LARGE: "Store a smaller value, or raise request.valueBytesMax on every node",
+  VALUE_TOO_LARGE:
+    "Store less data, or raise the limit named in the message (a node setting on every node)",
   TOO_MANY_SIBLINGS:
     "Merge the siblings with update, or with getSiblings and a put with its context",
   QUORUM_NOT_MET: "Retry, restart the unavailable replicas, or lower the consistency level",

@@ -63,7 +63,8 @@ function readAuthority(dir: string): KeyPair {
   const [cert, key] = pathsOf(dir, AUTHORITY);
   if (!existsSync(cert) || !existsSync(key)) {
     throw new CertificateStoreError(
-      `${dir}: no certificate authority found; create one with gramme certs init`,
+      `${dir}: no certificate authority found (ca.crt and ca.key are both required); use the ` +
+        "directory that contains them, or create one with gramme certs init",
     );
   }
   return { cert: readFileSync(cert, "utf8"), key: readFileSync(key, "utf8") };

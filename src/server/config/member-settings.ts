@@ -128,11 +128,22 @@ export function advertisedAddress({
   const isAlone = peers.every((peer) => peer.id === id);
   const isPortDeferred = field === "listen" && (isAlone || seeds.length > 0);
   if (address.port === 0 && !isPortDeferred) {
-    throw new SettingsError(field, input, "other nodes cannot connect to port 0", "choose a port");
+    throw new SettingsError(
+      field,
+      input,
+      "other nodes cannot connect to port 0",
+      "choose a fixed port from 1 to 65535",
+    );
   }
   if (address.host === "0.0.0.0" || address.host === "::") {
     const problem = "other nodes cannot connect to a wildcard address";
-    throw new SettingsError(field, input, problem, "set advertise to a name or IP of this machine");
+    const setting = field === "peers" ? "this node's address in peers" : "advertise";
+    throw new SettingsError(
+      field,
+      input,
+      problem,
+      `set ${setting} to a name or IP of this machine`,
+    );
   }
   return address;
 }

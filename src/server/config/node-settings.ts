@@ -417,7 +417,12 @@ export function initialLayout(settings: ResolvedSettings): Layout {
   });
   if (!("problem" in layout)) return layout;
   const names = members.map(({ id }) => id);
-  throw new SettingsError("peers", names, layout.problem, "change the members, or the replicas");
+  throw new SettingsError(
+    "peers",
+    names,
+    layout.problem,
+    "correct the members in peers, or lower replicas",
+  );
 }
 
 /** The zone and weight default to this node's entry in `peers`, which the other nodes also use. */
@@ -457,7 +462,12 @@ function checkJoin(input: NodeSettings, join: readonly string[]): void {
     const conflict = "cannot be combined with join, which takes it from the cluster";
     rejectProvided(input, CLUSTER_DEFINED_FIELDS, conflict);
   } else if (input.autoJoin === true) {
-    throw new SettingsError("autoJoin", true, "requires join", "set join to existing members");
+    throw new SettingsError(
+      "autoJoin",
+      true,
+      "requires join",
+      "set join to the addresses of existing members",
+    );
   }
 }
 

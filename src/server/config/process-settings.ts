@@ -151,7 +151,12 @@ export function checkGateways({ http, grpc, redis }: ProcessSettings): void {
     if (!value) continue;
     const gateway = name.split(".")[0]!;
     const flags = gateway === "redis" ? "--redis or --redis-cluster" : `--${gateway}`;
-    throw new SettingsError(name, undefined, `requires ${flags}`, "set an address, or remove it");
+    throw new SettingsError(
+      name,
+      undefined,
+      `requires ${flags}`,
+      `enable the gateway with ${flags}, or remove ${name}`,
+    );
   }
 }
 

@@ -251,7 +251,12 @@ export function toNodeConfig(values: ReplicationSettings): NodeConfig {
   const { timeoutMs, timeoutMsMax } = values.request;
   if (timeoutMs > timeoutMsMax) {
     const problem = `must not exceed request.timeoutMsMax, which is ${timeoutMsMax}`;
-    throw new SettingsError("request.timeoutMs", timeoutMs, problem, "change one of the two");
+    throw new SettingsError(
+      "request.timeoutMs",
+      timeoutMs,
+      problem,
+      "lower request.timeoutMs, or raise request.timeoutMsMax",
+    );
   }
   const fields = listSettings(section(REPLICATION_ENTRIES)).map((each) => [
     each.configField,

@@ -83,7 +83,9 @@ async function openLibrary(
     const { cause } = error as { readonly cause?: unknown };
     const detail =
       cause instanceof Error ? `${errorMessage(error)}: ${cause.message}` : errorMessage(error);
-    const hint = "check for a full disk or corrupt files";
+    const hint =
+      "check the free space and the permissions; if the files are corrupt, see " +
+      "docs/how-to/recover-from-disk-loss.md";
     throw new DirectoryError(path, `the engine cannot open it (${detail})`, hint, error);
   });
   let engine: NativeEngine | undefined = undefined;

@@ -20,7 +20,9 @@ export class BackupError extends Error {
     const isFull = code === "ENOSPC" || code === "EDQUOT";
     const hint = isFull
       ? "free some disk space or choose another directory, then run the backup again"
-      : "";
+      : code === "EACCES" || code === "EPERM"
+        ? "check that this user may access the path"
+        : "";
     return new BackupError("directory", `${path}: ${(error as Error).message}`, hint);
   }
 }

@@ -168,7 +168,11 @@ function createBackupDirectory(path: string): void {
     if (code === undefined) throw error;
     const { path: failedPath = path } = error as NodeJS.ErrnoException;
     const problem = `${failedPath}: cannot create the directory (${code})`;
-    throw new BackupError("directory", problem, "choose a location on a writable file system");
+    throw new BackupError(
+      "directory",
+      problem,
+      "choose a path that this user may write to, on a writable file system with free space",
+    );
   }
 }
 

@@ -61,7 +61,11 @@ export async function restoreBackup(
     const location = first.file === null ? `partition ${first.partition}` : first.file;
     const cause = `${location}: ${first.problem}`;
     const message = `${dir}: the backup is corrupt, so nothing was restored: ${cause}`;
-    throw new BackupError("damaged", message, "run gramme verify to list all corruption");
+    throw new BackupError(
+      "damaged",
+      message,
+      "restore another copy of the backup; run gramme verify to list all corruption",
+    );
   }
   const restore = new Restore(calls);
   const registers = new RegisterRestore(calls.backend);
