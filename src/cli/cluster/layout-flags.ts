@@ -168,7 +168,7 @@ function requireMember(node: LayoutNode | undefined, id: string): LayoutNode {
   if (node !== undefined) return node;
   throw new CommandError(
     EXIT.usage,
-    `cannot set the weight or zone of ${id}: it was removed`,
+    `cannot set the weight or zone of ${id}: it is leaving or was removed`,
     `omit ${id} from --weight and --zone`,
   );
 }

@@ -127,7 +127,9 @@ const HINTS: { readonly [Code in ErrorCode]: string } = {
     "Store less data, or raise the limit named in the message (a node setting on every node)",
   TOO_MANY_SIBLINGS:
     "Merge the siblings with update, or with getSiblings and a put with its context",
-  QUORUM_NOT_MET: "Retry, restart the unavailable replicas, or lower the consistency level",
+  QUORUM_NOT_MET:
+    "Retry or restart the unavailable replicas. " +
+    "Outside cas buckets, you can also lower the consistency level",
   OUTCOME_UNKNOWN:
     "Read the key before retrying: the write may have been stored, or may appear later",
   OVERLOADED: "Retry after retryAfterMs, with fewer concurrent requests",

@@ -157,7 +157,11 @@ function parseCertificate(files: TlsFiles, field: "cert" | "ca", pem: string): X
   try {
     return new X509Certificate(pem);
   } catch (error) {
-    throw new CredentialsError(field, path, `not a valid certificate: ${errorMessage(error)}`);
+    throw new CredentialsError(
+      field,
+      path,
+      `not a valid certificate in PEM format: ${errorMessage(error)}`,
+    );
   }
 }
 
@@ -168,7 +172,7 @@ function parsePrivateKey(files: TlsFiles, pem: string): ReturnType<typeof create
     throw new CredentialsError(
       "key",
       files.key!,
-      `not a valid private key: ${errorMessage(error)}`,
+      `not a valid private key in unencrypted PEM format: ${errorMessage(error)}`,
     );
   }
 }

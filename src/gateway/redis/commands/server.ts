@@ -139,15 +139,17 @@ function configSet({ server }: RedisSession, args: CommandArgs): RespReply {
   if (args.length % 2 !== 0) {
     throw new RedisError("ERR wrong number of arguments for 'config|set' command");
   }
-  if (server.settings.size >= SETTINGS_MAX) {
+  const settings = new Map<string, string>();
+  for (let at = 2; at < args.length; at += 2) {
+    settings.set(textOf(args[at]!).toLowerCase(), textOf(args[at + 1]!));
+  }
+  if (new Set([...server.settings.keys(), ...settings.keys()]).size > SETTINGS_MAX) {
     throw new RedisError(
-      `ERR too many settings: CONFIG SET stores at most ${SETTINGS_MAX} names for all ` +
-        "clients of this listener, until the node restarts",
+      `ERR too many settings: this listener stores at most ${SETTINGS_MAX} names. ` +
+        "They have no effect, so remove the CONFIG SET call",
     );
   }
-  for (let at = 2; at < args.length; at += 2) {
-    server.settings.set(textOf(args[at]!).toLowerCase(), textOf(args[at + 1]!));
-  }
+  for (const [name, value] of settings) server.settings.set(name, value);
   return OK;
 }
 
