@@ -16,7 +16,8 @@ test("the message has the cause, both numbers and a hint, but no key or value", 
   assert.equal(
     error.message,
     "QUORUM_NOT_MET: put failed, needed 2, got 1: too few replicas are reachable. " +
-      "Retry, restart the unavailable replicas, or lower the consistency level.",
+      "Retry or restart the unavailable replicas. " +
+      "Outside cas buckets, you can also lower the consistency level.",
   );
   assert.equal(error.code, "QUORUM_NOT_MET");
   assert.deepEqual([error.needed, error.got, error.retryable], [2, 1, true]);

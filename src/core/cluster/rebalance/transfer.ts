@@ -1,9 +1,12 @@
 /**
  * The state machine for one partition that is being transferred to this node.
  *
- *     fencing ──half the old owners fenced──▶ reading ──all sources read──▶ storing ──▶ done
+ *     fencing ──enough old owners fenced────▶ reading ──all sources read──▶ storing ──▶ done
  *        │                                       │ a source is down or has unreadable rows:
  *        └─ retried until then                   └─ the other old owners are read too
+ *
+ * An old owner is fenced once it has durably adopted the new epoch. Reading starts when every old
+ * owner that is up, and at least half of all old owners, is fenced.
  *
  * During the transfer, writes go to this node as well as to the old owners. A row either existed
  * when the scan started or arrives as a write, so none is missed. Rows are merged with the local

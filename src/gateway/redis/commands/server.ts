@@ -127,7 +127,11 @@ export const SERVER_COMMANDS: readonly RedisCommand[] = [
     run: ({ server }, args) => {
       const requested = args.slice(2);
       const command = server.commands.find(requested);
-      if (command instanceof ErrorReply) throw new RedisError("ERR Invalid command specified");
+      if (command instanceof ErrorReply) {
+        const hasWrongCount = command.text.startsWith("ERR wrong number of arguments");
+        if (!hasWrongCount) throw new RedisError("ERR Invalid command specified");
+        throw new RedisError("ERR Invalid number of arguments specified for command");
+      }
       const keys = commandKeys({ command, args: requested });
       if (keys.length === 0) throw new RedisError("ERR The command has no key arguments");
       return keys;

@@ -38,7 +38,9 @@ export class Glob {
   matches(text: string): boolean {
     const verdict = this.tryMatch(text);
     if (verdict === undefined) {
-      throw new RedisError("ERR the glob pattern takes too long to match; use fewer * wildcards");
+      throw new RedisError(
+        "ERR the glob pattern takes too long to match; shorten the text after each *",
+      );
     }
     return verdict;
   }
