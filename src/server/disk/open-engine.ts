@@ -114,7 +114,11 @@ async function openLog(path: string, settings: StorageSettings): Promise<OpenedE
   });
   if ("problem" in log) {
     await new Promise((done) => disk.close(done));
-    throw new DirectoryError(path, log.problem, "fix this, then restart the node");
+    throw new DirectoryError(
+      path,
+      log.problem,
+      "after a disk error, repair the disk and restart; for a newer format, upgrade gramme",
+    );
   }
   return new OpenedLog(disk, options, log, settings);
 }

@@ -9,8 +9,9 @@
  *
  * `bootFloor` is set at boot if the previous shutdown was not provably clean, and marks the end of
  * the lease found then. The last writes may have been lost locally while their dots exist on other
- * nodes, so no epoch up to the floor is used again. The floor is persisted with the lease and never
- * decreases: a later clean shutdown does not restore the lost writes.
+ * nodes. `Replica.nextDot` therefore adds no more dots to an epoch up to the floor, and takes a new
+ * epoch for the key instead. The floor is persisted with the lease and never decreases: a later
+ * clean shutdown does not restore the lost writes.
  */
 import { assert } from "../../base/assert.ts";
 import { EPOCH_MAX } from "./actor.ts";

@@ -27,7 +27,7 @@ export class Glob {
   constructor(pattern: string) {
     if (pattern.length > PATTERN_BYTES_MAX) {
       throw new RedisError(
-        `ERR the glob pattern has ${pattern.length} bytes; the limit is ${PATTERN_BYTES_MAX}`,
+        `ERR the glob pattern has ${pattern.length} bytes; shorten it to ${PATTERN_BYTES_MAX}`,
       );
     }
     this.prefix = /^[^*?[\\]*/.exec(pattern)![0];
