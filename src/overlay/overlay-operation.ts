@@ -81,7 +81,7 @@ export class OverlayOperation {
     if (context !== undefined) return new OverlayOperation(env, request, needed, context);
     return failed(
       "CONTEXT_INVALID",
-      "the context does not belong to this key in this Kademlia overlay",
+      "the context is corrupt, or belongs to another key or Kademlia overlay",
     );
   }
 

@@ -113,6 +113,7 @@ function printCluster(layout: Layout, nodes: readonly NodeEntry[]): void {
   );
   print("KEYS and BYTES include tombstones and hints.");
   print("A pair is one partition compared with one other replica by anti-entropy.");
+  print("The count starts at 0 when a node starts, and rises without any action.");
   for (const node of nodes) {
     for (const warning of warningsOf(node)) printStderr(`${node.id} ${warning}`);
   }
