@@ -25,6 +25,11 @@ test("scan: flags select the bucket, prefix, limit and output format", async () 
       encoding: "utf8",
     });
     assert.deepEqual(await scan("--mode", "cas", "--timeout", "2000"), []);
+    for (const key of ["c1", "c2"]) await dev.run(["put", "-b", "carts", "-m", "cas", key, "v"]);
+    assert.deepEqual(await scan("--keys"), ["a1", "a2", "b1", "c1", "c2"]);
+    assert.deepEqual(await scan("--prefix", "c"), ["c1\tv", "c2\tv"]);
+    assert.equal((await scan("--limit", "4")).length, 4);
+    assert.deepEqual(await scan("--keys", "--mode", "overwrite"), ["a1", "a2", "b1"]);
     const located = await dev.run(["locate", "--bucket", "carts", "b1", "--timeout", "2000"]);
     assert.match(located.stdout, /^carts\/b1: slot /);
   } finally {

@@ -77,7 +77,7 @@ export async function applyLayout(
       await sleep(RETRY_DELAY_MS);
       continue;
     }
-    if (response.kind !== "outdated") throw failureOf(response);
+    if (response.kind !== "outdated") throw failureOf(response, view.downVoters);
     if (flags.epoch !== undefined || attempts >= ATTEMPTS_MAX) {
       throw staleEpochError(baseEpoch, response.epoch);
     }
@@ -169,6 +169,7 @@ async function watchChange(
     await sleep(POLL_INTERVAL_MS);
     view = await poll();
     const reason = view.waitReasons.join("; ");
+    progress.isBlocked = view.isBlocked;
     for (; done < total - view.remaining; done++) progress.step(reason);
     progress.update(reason);
   }
@@ -205,6 +206,7 @@ function staleEpochError(expected: number, epoch: number): CommandError {
 
 function failureOf(
   response: Exclude<LayoutCommandResult, { kind: "agreed" }> | CallFailure,
+  downVoters: readonly string[] = [],
 ): CommandError {
   const hint =
     "once all voters are reachable, wait 15 seconds and run gramme layout to see the result; " +
@@ -215,10 +217,11 @@ function failureOf(
     case "unavailable": {
       const { needed, got } = response;
       const problem = `a layout change needs ${needed} voters, but only ${got} can be reached`;
+      const down = downVoters.join(", ") || "the members that gramme status shows as down";
       return new CommandError(
         EXIT.unavailable,
         `${problem}; nothing was changed`,
-        "start the members that gramme status shows as down, then run the command again",
+        `start ${down}, then run the command again`,
       );
     }
     case "failed":

@@ -31,6 +31,11 @@ import {
 const LAYOUT_TIMEOUT_MS = 1_000;
 const POLL_INTERVAL_MS = 10;
 const PAUSED = "no data moves until you run gramme layout resume or gramme layout revert";
+const BLOCKING_REASONS: ReadonlySet<LayoutWait["reason"]> = new Set([
+  "down",
+  "too-few-owners",
+  "voting",
+]);
 
 export class ClusterLayoutView {
   readonly layout: Layout;
@@ -77,7 +82,18 @@ export class ClusterLayoutView {
   /** The same conditions as text, or a note that the change is paused. */
   get waitReasons(): readonly string[] {
     if (this.layout.change?.isPaused === true) return [PAUSED];
-    return this.waits.map(formatWait);
+    return this.waits.map((wait) => formatWait(wait, this.downVoters));
+  }
+
+  /** Whether the change is paused or needs a node that is down, so that its end is unknown. */
+  get isBlocked(): boolean {
+    if (this.layout.change?.isPaused === true) return true;
+    return this.waits.some(({ reason }) => BLOCKING_REASONS.has(reason));
+  }
+
+  /** The voters that did not respond. */
+  get downVoters(): readonly NodeId[] {
+    return [...new Set(this.layout.voters.flat())].filter((id) => this.problems.has(id));
   }
 
   get transfers(): readonly (LayoutTransfer & { readonly node: NodeId })[] {
@@ -134,19 +150,26 @@ export function formatChange(layout: Layout): string {
   return `${end}${out}: ${remaining} of ${partitionCount} partitions left to move`;
 }
 
-function formatWait({ node, reason, partitions }: LayoutWait): string {
+function formatWait(
+  { node, reason, partitions }: LayoutWait,
+  downVoters: readonly NodeId[],
+): string {
   const count = formatCount(partitions, "partition");
   switch (reason) {
     case "down":
       return `${node} is unreachable, which blocks ${count}`;
+    case "too-few-owners":
+      return `start ${node}: more than half of the replicas of ${count} are unreachable`;
     case "behind":
       return `${node} has not applied the latest step for ${count}`;
     case "receiving":
       return `${node} is receiving ${count}`;
     case "erasing":
       return `${node} is erasing stale data of ${count}`;
-    case "voting":
-      return `${node} cannot reach a majority of voters for the next step`;
+    case "voting": {
+      const problem = `${node} cannot reach a majority of voters for the next step`;
+      return downVoters.length === 0 ? problem : `${problem}: start ${downVoters.join(", ")}`;
+    }
     case "handing-off":
       return `${node} is still handing off data`;
   }

@@ -58,24 +58,37 @@ export function defineScan(command: Command): void {
     ["gramme scan --json | gramme batch -b copy -", "copy to another bucket"],
   ]);
   command.action(async (flags: ScanFlags) => {
+    // Registers are listed separately from other keys, and the cluster does not record a bucket's
+    // mode. Without --mode, the command therefore lists both kinds.
+    const hasMode = command.getOptionValueSource("mode") !== "default";
+    const print = flags.keys ? printKeys : printEntries;
     await withCluster(flags, async (client) => {
-      if (flags.keys) await printKeys(client, flags);
-      else await printEntries(client, flags);
+      const count = await print(client, flags);
+      if (hasMode || count === flags.limit) return;
+      const { r: _, limit, ...shared } = flags;
+      const remaining = limit === undefined ? {} : { limit: limit - count };
+      await print(client, { ...shared, ...remaining, mode: "cas" });
     });
   });
 }
 
-async function printKeys(client: RemoteClient, flags: ScanFlags): Promise<void> {
+/** Returns the number of keys printed. */
+async function printKeys(client: RemoteClient, flags: ScanFlags): Promise<number> {
   const { prefix, limit, r, json } = flags;
+  let count = 0;
   for await (const key of bucketOf(client, flags).keys({ prefix, limit, r })) {
     const { text, encoding } = encodeText(key);
     if (json) await write(`${JSON.stringify({ key: text, keyEncoding: encoding })}\n`);
     else await write(lineOf(key));
+    count++;
   }
+  return count;
 }
 
-async function printEntries(client: RemoteClient, flags: ScanFlags): Promise<void> {
+/** Returns the number of keys printed. */
+async function printEntries(client: RemoteClient, flags: ScanFlags): Promise<number> {
   const { prefix, limit, r, json, timeout: timeoutMs } = flags;
+  let count = 0;
   for await (const entry of bucketOf(client, flags).scan({ prefix, limit, r, timeoutMs })) {
     if (json) {
       const key = encodeText(entry.key);
@@ -85,7 +98,9 @@ async function printEntries(client: RemoteClient, flags: ScanFlags): Promise<voi
     } else {
       await write(lineOf(entry.key, entry.value));
     }
+    count++;
   }
+  return count;
 }
 
 function bucketOf(client: RemoteClient, { bucket, mode }: ScanFlags): Bucket<Uint8Array> {

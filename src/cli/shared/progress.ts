@@ -9,6 +9,8 @@ const REDRAW_INTERVAL_MS = 100;
 const LOG_INTERVAL_MS = 5_000;
 
 export class Progress {
+  /** While this is true, no time estimate is shown. */
+  isBlocked = false;
   readonly #total: number;
   readonly #unit: string;
   readonly #startedAt: number = performance.now();
@@ -52,7 +54,8 @@ export class Progress {
   #line(elapsedMs: number, extra: string): string {
     const parts = [`${this.#done} of ${this.#total} ${this.#unit}`];
     const leftMs = (elapsedMs / this.#done) * (this.#total - this.#done);
-    if (this.#done > 0) parts.push(`${formatDuration(leftMs)} left`);
+    if (this.isBlocked) parts.push("blocked");
+    else if (this.#done > 0) parts.push(`${formatDuration(leftMs)} left`);
     return [...parts, ...(extra === "" ? [] : [extra])].join(", ");
   }
 }

@@ -22,6 +22,7 @@ export interface LayoutChangeRequest {
 /** The reasons why a layout change may be waiting for a node. */
 export const WAIT_REASONS = [
   "down",
+  "too-few-owners",
   "behind",
   "receiving",
   "erasing",

@@ -58,3 +58,19 @@ test("next step: a paused change does not advance until it is resumed or reverte
     assert.ok(nextStep(active, READY).next !== undefined);
   }
 });
+
+test("next step: a transfer with two of three owners down names both", () => {
+  const [c, d] = ["c", "d"].map(nodeId) as [NodeId, NodeId];
+  const three = planned([A, B, c]);
+  const transferring = nextStep(startChange(three, planned([A, B, d], three)), READY).next!;
+  const waitsWithout = (...down: readonly NodeId[]): readonly string[] =>
+    nextStep(transferring, {
+      ...READY,
+      progress: (node) => ({ ...READY.progress(node)!, transferred: new Set() }),
+      isUp: (node) => !down.includes(node),
+    })
+      .waits.map(({ node, reason, partitions }) => `${node} ${reason} ${partitions}`)
+      .toSorted();
+  assert.deepEqual(waitsWithout(c), ["d receiving 16"]);
+  assert.deepEqual(waitsWithout(B, c), ["b too-few-owners 16", "c too-few-owners 16"]);
+});

@@ -13,6 +13,7 @@ import { TRANSFERRING, MOVED, WAITING } from "../../model/ring/layout-change.ts"
 import { completeChange, withStages } from "../../model/ring/change-steps.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
+import type { WAIT_REASONS } from "./admin.ts";
 import { halfOf, sourcesFor } from "./transfer-sources.ts";
 
 /** A member's latest progress report. */
@@ -27,7 +28,7 @@ export interface MemberProgress {
 /** A node that a change is waiting for, as shown to an operator. */
 export interface RebalanceWait {
   readonly node: NodeId;
-  readonly reason: "down" | "behind" | "receiving" | "erasing" | "handing-off" | "voting";
+  readonly reason: (typeof WAIT_REASONS)[number];
   readonly partitions: number;
 }
 
@@ -123,14 +124,20 @@ class StepChecker {
   #isTransferred(partition: number): boolean {
     const { owners, coOwners } = this.#layout.holders(partition);
     const epoch = this.#layout.epochOf(partition);
+    const down = owners.filter((node) => !this.#members.isUp(node));
+    // A transfer reads at least half of the old owners.
+    const isBlocked = owners.length - down.length < halfOf(owners);
     let isTransferred = true;
     for (const node of coOwners) {
       if (sourcesFor(node, owners, coOwners).all.length === 0) continue;
       const progress = this.#members.progress(node);
       const isCurrent = progress !== undefined && progress.epoch >= epoch;
       if (isCurrent && progress.transferred.has(partition)) continue;
-      isTransferred = this.#wait(node, this.#members.isUp(node) ? "receiving" : "down");
+      isTransferred = false;
+      if (!this.#members.isUp(node)) this.#wait(node, "down");
+      else if (!isBlocked) this.#wait(node, "receiving");
     }
+    if (!isTransferred && isBlocked) for (const node of down) this.#wait(node, "too-few-owners");
     return isTransferred;
   }
 
@@ -142,10 +149,8 @@ class StepChecker {
     if (late !== undefined) return this.#wait(late, "behind");
     for (const side of [owners, coOwners]) {
       if (side.filter(follows).length >= halfOf(side)) continue;
-      return this.#wait(
-        side.find((node) => !follows(node))!,
-        "down",
-      );
+      for (const node of side) if (!follows(node)) this.#wait(node, "too-few-owners");
+      return false;
     }
     return true;
   }
