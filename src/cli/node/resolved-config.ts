@@ -4,6 +4,7 @@
  */
 import { readFileSync } from "node:fs";
 import { type Command, InvalidArgumentError, Option } from "commander";
+import { requireLoopback } from "../../gateway/backend/gateway-settings.ts";
 import { rejectInsecureListen } from "../../server/config/exposure.ts";
 import {
   type NodeSettings,
@@ -107,6 +108,7 @@ export function checkSettings(
     } as NodeSettings;
     const resolved = resolveSettings(node);
     rejectInsecureListen(node);
+    rejectExposedGateways(processSettings);
     return { configured, node, resolved, process: processSettings };
   } catch (error) {
     if (!(error instanceof SettingsError)) throw error;
@@ -246,5 +248,20 @@ async function readConfigFile(path: string | undefined): Promise<ConfiguredSetti
     }
     if ((error as NodeJS.ErrnoException).code === undefined) throw error;
     throw new CommandError(EXIT.usage, `--config ${path}: ${(error as Error).message}`);
+  }
+}
+
+/** Applies the gateways' own address check without opening a port. */
+function rejectExposedGateways(settings: ProcessSettings): void {
+  if (settings.tokens !== undefined) return;
+  const { http, grpc, redis } = settings;
+  const listeners = [
+    ["http", http.listen],
+    ["grpc", grpc.listen],
+    ["redis", redis.listen],
+    ["redis", redis.cluster],
+  ] as const;
+  for (const [name, listen] of listeners) {
+    if (listen !== undefined && !settings[name].allowAnonymous) requireLoopback(name, listen);
   }
 }

@@ -70,15 +70,19 @@ export function resolveGatewayConfig(
   const { listen, tokens, allowAnonymous = false, tls } = validate(GATEWAY, settings, name);
   const address = validateAddress(name, listen);
   const isLocal = !allowAnonymous && tokens === undefined;
-  if (isLocal && !isLoopback(address.host)) {
-    const problem = "without tokens, any host that can connect could read and write all data";
-    const hint = `set --tokens, listen on 127.0.0.1, or set --${name}-allow-anonymous`;
-    throw new SettingsError(name, listen, problem, hint);
-  }
+  if (isLocal) requireLoopback(name, listen);
   const authenticator = new Authenticator(
     tokens === undefined ? undefined : openTokenFile(tokens, onTokenReloadError),
   );
   return { address, authenticator, credentials: tls && loadCredentials(tls), isLocal };
+}
+
+/** Throws SettingsError if a gateway without authentication would accept other machines. */
+export function requireLoopback(name: "http" | "grpc" | "redis", listen: string): void {
+  if (isLoopback(validateAddress(name, listen).host)) return;
+  const problem = "without tokens, any host that can connect could read and write all data";
+  const hint = `set --tokens, listen on 127.0.0.1, or set --${name}-allow-anonymous`;
+  throw new SettingsError(name, listen, problem, hint);
 }
 
 function openTokenFile(
