@@ -7,10 +7,13 @@
  * loaded only if it is enabled, which keeps startup fast.
  */
 import { Option, type Command } from "commander";
+import { DEFAULT_CONFIG } from "../../core/protocol/config.ts";
 import { type GatewaySettings, gatewayTls } from "../../gateway/backend/gateway-settings.ts";
 import { announceListener } from "../../gateway/backend/listening.ts";
 import type { GrpcGateway } from "../../gateway/grpc/grpc-gateway.ts";
+import { GRPC_LIMITS } from "../../gateway/grpc/grpc-limits.ts";
 import type { HttpGateway } from "../../gateway/http/http-gateway.ts";
+import { HTTP_LIMITS } from "../../gateway/http/http-limits.ts";
 import type { RespServer } from "../../gateway/redis/resp-server.ts";
 import { resolveRespConfig, type RespSettings } from "../../gateway/redis/resp-settings.ts";
 import { parseAddress } from "../../net/tcp/address.ts";
@@ -40,14 +43,26 @@ export interface HttpPortFlags {
 
 const HTTP_PORT_DEFAULT = 7480;
 
-async function openHttp(id: string, all: AllGateways): Promise<HttpGateway | undefined> {
+/** Returns the number of bytes by which `request.valueBytesMax` exceeds its default. */
+function extraBodyBytes(valueBytesMax: number): number {
+  return Math.max(0, valueBytesMax - DEFAULT_CONFIG.valueBytesMax);
+}
+
+async function openHttp(
+  id: string,
+  all: AllGateways,
+  valueBytesMax: number,
+): Promise<HttpGateway | undefined> {
   const { listen, allowAnonymous, shutdownDelayMs } = all.http;
   if (listen === undefined) return undefined;
   const { HttpGateway: Gateway } = await import("../../gateway/http/http-gateway.ts");
   try {
     const settings = gatewaySettings(listen, allowAnonymous, all);
     const gateway = await Gateway.listen(settings, {
-      limits: { shutdownDelayMs },
+      limits: {
+        shutdownDelayMs,
+        bodyBytesMax: HTTP_LIMITS.bodyBytesMax + extraBodyBytes(valueBytesMax),
+      },
       onBug: onHttpBug,
       onTokenReloadError: onTokenFileError,
     });
@@ -145,15 +160,15 @@ export class Gateways {
   #redisSettings: readonly RespSettings[] = [];
 
   /** Opens the HTTP and gRPC gateways. If this rejects, the caller must still call `close`. */
-  async open(id: string, all: AllGateways): Promise<void> {
+  async open(id: string, all: AllGateways, valueBytesMax: number): Promise<void> {
     const { http, grpc, redis, tokens } = all;
     const address = http.listen ?? grpc.listen ?? redis.listen ?? redis.cluster;
     if (tokens !== undefined && address === undefined) {
       printStderr("warning: --tokens has no effect without --http, --grpc or --redis");
     }
     this.#redisSettings = redisSettingsOf(all);
-    this.#http = await openHttp(id, all);
-    this.#grpc = await openGrpc(id, grpc, all);
+    this.#http = await openHttp(id, all, valueBytesMax);
+    this.#grpc = await openGrpc(id, grpc, all, valueBytesMax);
   }
 
   onEvent(event: NodeEvent): void {
@@ -188,11 +203,13 @@ export async function openGrpc(
   id: string,
   { listen, allowAnonymous }: ListenerSettings,
   access: GatewayAccess,
+  valueBytesMax: number = DEFAULT_CONFIG.valueBytesMax,
 ): Promise<GrpcGateway | undefined> {
   if (listen === undefined) return undefined;
   const { GrpcGateway: Gateway } = await import("../../gateway/grpc/grpc-gateway.ts");
   try {
     const gateway = await Gateway.listen(gatewaySettings(listen, allowAnonymous, access), {
+      limits: { messageBytesMax: GRPC_LIMITS.messageBytesMax + extraBodyBytes(valueBytesMax) },
       onBug: onGrpcBug,
       onTokenReloadError: onTokenFileError,
     });

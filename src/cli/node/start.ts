@@ -65,7 +65,7 @@ async function start(config: ResolvedConfig): Promise<void> {
   void stop.then(() => beginStopping(id, config.process.shutdownTimeoutMs));
   const log = await createEventLog(config);
   try {
-    await gateways.open(id, { ...config.process, tls });
+    await gateways.open(id, { ...config.process, tls }, config.resolved.config.valueBytesMax);
     await run(config.node, config.process.overlay, gateways, { stop, log });
   } finally {
     await gateways.close();
