@@ -259,12 +259,31 @@ test("backup: a partition without a live replica fails the backup, unless --part
     assert.match(failed.stderr, /--partial/);
     assert.deepEqual(fs.readdirSync(dir), []);
     const partial = await dev.run(["backup", dir, "--partial"]);
-    assert.equal(partial.code, 0, partial.stderr);
+    assert.equal(partial.code, 3, partial.stderr);
     assert.match(partial.stdout, /partial backup .* in 8 of 16 partitions/);
     const { code, report } = await verdict(dir);
-    assert.equal(code, 0);
+    assert.equal(code, 3);
     assert.equal(report.verdict, "partial");
     assert.equal(report.missing.length, 8);
+  });
+});
+
+test("backup: reading less than a quorum is reported by backup, verify and restore", async () => {
+  const dir = newDirectory();
+  await withDev(["--memory", "--partitions", "16"], 3, async (dev) => {
+    await fill(dev, 10);
+    const pids = await dev.pids();
+    for (const id of ["n1", "n2"]) process.kill(pids.get(id)!, "SIGKILL");
+    const stored = await dev.run(["backup", dir]);
+    assert.equal(stored.code, 3, stored.stderr);
+    assert.match(stored.stderr, /incomplete: it read 16 partitions from less than a quorum/);
+  });
+  const { code, report } = await verdict(dir);
+  assert.deepEqual([code, report.verdict], [3, "partial"]);
+  await withDev(["--memory"], 1, async (dev) => {
+    const restored = await dev.run(["restore", dir]);
+    assert.equal(restored.code, 3);
+    assert.match(restored.stderr, /the backup is incomplete/);
   });
 });
 

@@ -18,9 +18,15 @@ import {
   formatDuration,
 } from "../shared/output.ts";
 import { BackupWriter } from "./archive/backup-writer.ts";
-import { type BackedUpNode, missingRegisters, type Manifest } from "./archive/manifest.ts";
+import {
+  type BackedUpNode,
+  isIncomplete,
+  missingRegisters,
+  readQuorum,
+  type Manifest,
+} from "./archive/manifest.ts";
 import { takeBackup } from "./archive/take-backup.ts";
-import { withBackupErrors, countProgress } from "./reporting.ts";
+import { withBackupErrors, countProgress, formatUnderRead } from "./reporting.ts";
 
 interface BackupFlags extends AdminFlags {
   readonly replicas: "all" | "one";
@@ -38,8 +44,8 @@ The backup is consistent per key but is not a point-in-time snapshot: a concurre
 not be included. Tombstones are included, so a restore does not bring deleted keys back. Keys in
 cas buckets require a majority of their replicas.
 
-Exit codes: 0 success, 3 a partition has no readable replica, or too few for its cas keys, 5 the
-directory cannot be used, 6 finished, but some row is corrupt on every replica that was read.`;
+Exit codes: 0 success, 3 too few replicas were readable, so the backup failed or is incomplete,
+5 the directory cannot be used, 6 finished, but some row is corrupt on every replica read.`;
 
 export function defineBackup(command: Command): void {
   adminFlags(command, RESPONSE_TIMEOUT_MS)
@@ -61,6 +67,7 @@ export function defineBackup(command: Command): void {
     const manifest = await withBackupErrors(() => runBackup(dir, flags));
     const elapsedMs = performance.now() - startedAt;
     const summary = summarize(manifest);
+    if (!summary.complete) process.exitCode = EXIT.unavailable;
     if (summary.lost > 0) process.exitCode = EXIT.damaged;
     if (flags.json) printJson({ directory: dir, ...summary, elapsedMs: Math.round(elapsedMs) });
     else printSummary(dir, manifest, elapsedMs);
@@ -124,13 +131,13 @@ interface Summary {
 }
 
 function summarize(manifest: Manifest): Summary {
-  const { id, cluster, complete, partitions, files, damaged } = manifest;
+  const { id, cluster, partitions, files, damaged } = manifest;
   const missing = partitions.filter(({ read }) => read.length === 0);
-  const quorum = Math.floor(Math.min(cluster.replicas, cluster.nodes.length) / 2) + 1;
+  const quorum = readQuorum(manifest);
   return {
     id,
     clusterId: cluster.id,
-    complete,
+    complete: !isIncomplete(manifest),
     keys: partitions.reduce((sum, { keys }) => sum + keys, 0),
     entries: partitions.reduce((sum, { entries }) => sum + entries, 0),
     registers: partitions.reduce((sum, { registers }) => sum + (registers?.count ?? 0), 0),
@@ -151,7 +158,7 @@ function printSummary(dir: string, manifest: Manifest, elapsedMs: number): void 
   const size = `${formatRegisterCount(registers)}${formatBytes(bytes)}`;
   const totals = `${formatCount(keys, "key")} including tombstones, ${size}`;
   const coverage = `${partitions - missing.length} of ${partitions} partitions`;
-  const label = manifest.complete ? "backup" : "partial backup";
+  const label = isIncomplete(manifest) ? "partial backup" : "backup";
   print(`${label} of cluster ${manifest.cluster.id} in ${dir}: ${totals} in ${coverage}`);
   print(`finished in ${formatDuration(elapsedMs)}; the backup is not a point-in-time snapshot`);
 }
@@ -173,7 +180,9 @@ function warn(manifest: Manifest): void {
   if (summary.missingRegisters.length > 0) {
     printStderr(`partitions with missing cas keys: ${summary.missingRegisters.join(" ")}`);
   }
-  if (belowQuorum > missing.length) {
+  const underRead = formatUnderRead(manifest);
+  if (underRead !== undefined) printStderr(underRead);
+  else if (belowQuorum > missing.length) {
     printStderr(`${belowQuorum} partitions were read from less than a quorum of replicas:`);
     printStderr("writes acknowledged only by the other replicas are missing");
   }

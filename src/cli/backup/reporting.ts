@@ -6,6 +6,7 @@ import { CommandError, EXIT, type ExitCode } from "../shared/exit-codes.ts";
 import { formatCount } from "../shared/output.ts";
 import { Progress } from "../shared/progress.ts";
 import { BackupError, type BackupErrorKind } from "./archive/backup-error.ts";
+import { underReadPartitions, type Manifest } from "./archive/manifest.ts";
 
 const MIB = 1024 * 1024;
 
@@ -43,6 +44,17 @@ export function countProgress(total: number, unit: string): Progress | undefined
 export function formatKeyCounts(total: number, tombstones: number): string {
   const live = Math.max(0, total - tombstones);
   return `${formatCount(live, "live key")}, ${formatCount(tombstones, "tombstone")}`;
+}
+
+/** Describes the partitions that were read from too few replicas, if there are any. */
+export function formatUnderRead(manifest: Manifest): string | undefined {
+  const count = underReadPartitions(manifest).length;
+  if (count === 0) return undefined;
+  return (
+    `the backup is incomplete: it read ${formatCount(count, "partition")} from less than a ` +
+    "quorum of replicas, so acknowledged writes may be missing; take another backup when more " +
+    "nodes are up"
+  );
 }
 
 /** The exit code for each kind of BackupError. */

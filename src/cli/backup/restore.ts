@@ -16,10 +16,10 @@ import {
   formatBytes,
   formatDuration,
 } from "../shared/output.ts";
-import { missingRegisters } from "./archive/manifest.ts";
+import { isIncomplete, missingRegisters } from "./archive/manifest.ts";
 import { restoreBackup, type RestoreReport } from "./archive/restore-backup.ts";
 import type { RegisterSkipReason } from "./archive/restore-registers.ts";
-import { withBackupErrors, ByteProgress, formatKeyCounts } from "./reporting.ts";
+import { withBackupErrors, ByteProgress, formatKeyCounts, formatUnderRead } from "./reporting.ts";
 
 const RESPONSE_TIMEOUT_MS = 5_000;
 const LISTED_MAX = 10;
@@ -37,8 +37,8 @@ key: newer values stay, concurrent values become siblings, and deletes in the ba
 A key in a cas bucket is restored only if it is absent. An existing value or a recent delete
 stays, and the key is reported.
 
-Exit codes: 0 every key reached a quorum of replicas, 3 some key did not, 5 the backup is missing
-or has a newer format, 6 the backup is corrupt.`;
+Exit codes: 0 every key reached a quorum of replicas, 3 some key did not or the backup is
+partial, 5 the backup is missing or has a newer format, 6 the backup is corrupt.`;
 
 export function defineRestore(command: Command): void {
   adminFlags(command, RESPONSE_TIMEOUT_MS)
@@ -52,8 +52,8 @@ export function defineRestore(command: Command): void {
     const startedAt = performance.now();
     const { report, clusterId } = await withBackupErrors(() => restore(dir, flags));
     const elapsedMs = performance.now() - startedAt;
-    const isIncomplete = report.belowQuorum > 0 || report.registers.failures.size > 0;
-    if (isIncomplete) process.exitCode = EXIT.unavailable;
+    const hasFailures = report.belowQuorum > 0 || report.registers.failures.size > 0;
+    if (hasFailures || isIncomplete(report.backup.manifest)) process.exitCode = EXIT.unavailable;
     if (flags.json) printJson(toDocument(dir, clusterId, report, elapsedMs));
     else printReport(`${clusterId} at ${nodesOf(flags).join(",")}`, report, elapsedMs);
     warn(report);
@@ -107,6 +107,7 @@ function toDocument(
     clusterId,
     backupId: backup.manifest.id,
     backupClusterId: backup.manifest.cluster.id,
+    backupComplete: !isIncomplete(backup.manifest),
     records,
     tombstones: backup.tombstones,
     bytes: backup.bytes,
@@ -132,6 +133,7 @@ function printReport(target: string, report: RestoreReport, elapsedMs: number): 
       print(`  ${counted} stored on ${count} of ${formatCount(replicas, "replica")}`);
     }
   }
+  if (records > 0) print("  writes and deletes made after the backup were not undone");
   if (backup.registers === 0) return;
   const { created, unchanged, skipped } = report.registers;
   const others = `${unchanged} unchanged, ${skipped.count} skipped`;
@@ -149,6 +151,8 @@ function warn({ backup, records, byReplicaCount, replicas, ...report }: RestoreR
   if (backup.missing.length > 0) {
     printStderr(`the backup is partial: missing partitions ${backup.missing.join(" ")}`);
   }
+  const underRead = formatUnderRead(backup.manifest);
+  if (underRead !== undefined) printStderr(underRead);
   if (byReplicaCount[replicas] === records) return;
   const warning = colorize("yellow", "warning:", process.stderr);
   if (belowQuorum === 0) {

@@ -11,8 +11,8 @@ import {
   formatBytes,
 } from "../shared/output.ts";
 import { verifyBackup, type VerifiedBackup } from "./archive/verify-backup.ts";
-import { missingRegisters } from "./archive/manifest.ts";
-import { withBackupErrors, ByteProgress, formatKeyCounts } from "./reporting.ts";
+import { isIncomplete, missingRegisters } from "./archive/manifest.ts";
+import { withBackupErrors, ByteProgress, formatKeyCounts, formatUnderRead } from "./reporting.ts";
 
 const LISTED_MAX = 20;
 
@@ -20,8 +20,8 @@ const EXTRA_HELP = `
 Reads every block and record, and compares each partition with the manifest. No running node is
 needed.
 
-Exit codes: 0 the backup is intact, even if it is partial, 5 it is missing or has a newer format,
-6 it is corrupt.`;
+Exit codes: 0 the backup is intact and complete, 3 it is intact but partial, 5 it is missing or
+has a newer format, 6 it is corrupt.`;
 
 export function defineVerify(command: Command): void {
   jsonFlag(command).argument("<dir>", "backup directory").addHelpText("after", EXTRA_HELP);
@@ -34,6 +34,7 @@ export function defineVerify(command: Command): void {
     const verified = await withBackupErrors(() => verifyBackup(dir, progress.add)).finally(() =>
       progress.end(),
     );
+    if (isIncomplete(verified.manifest)) process.exitCode = EXIT.unavailable;
     if (verified.damage.length > 0) process.exitCode = EXIT.damaged;
     if (flags.json) printJson(toDocument(dir, verified));
     else printVerification(dir, verified);
@@ -80,8 +81,13 @@ function printVerification(dir: string, verified: VerifiedBackup): void {
   );
   if (missing.length > 0) print(`partial: missing partitions ${missing.join(" ")}`);
   if (incomplete.length > 0) print(`partial: missing cas keys in ${incomplete.join(" ")}`);
+  const underRead = formatUnderRead(manifest);
+  if (underRead !== undefined) print(underRead);
   if (damaged.count > 0) print(`${damaged.count} rows were unreadable during the backup`);
-  if (damage.length === 0) return print(`${dir}: ${colorize("green", "ok")}`);
+  if (damage.length === 0) {
+    if (isIncomplete(manifest)) return print(`${dir}: ${colorize("yellow", "intact but partial")}`);
+    return print(`${dir}: ${colorize("green", "ok")}`);
+  }
   for (const { file, offset, partition, problem } of damage.slice(0, LISTED_MAX)) {
     const location = file === null ? `partition ${partition}` : `${file}, byte ${offset}`;
     print(`${colorize("red", "corrupt")}  ${location}: ${problem}`);
@@ -91,7 +97,7 @@ function printVerification(dir: string, verified: VerifiedBackup): void {
 
 function verdictOf({ damage, manifest }: VerifiedBackup): "good" | "partial" | "damaged" {
   if (damage.length > 0) return "damaged";
-  return manifest.complete ? "good" : "partial";
+  return isIncomplete(manifest) ? "partial" : "good";
 }
 
 /** Uses the manifest's counts, because a key in a very large partition may have several entries. */

@@ -4,7 +4,7 @@
  * `get` prints only the value to stdout. If there are siblings, it prints all of them, newest
  * first, and explains on stderr how to resolve them with a put that carries the read's context.
  */
-import type { Command } from "commander";
+import { Option, type Command } from "commander";
 import type { SuccessOutcome } from "../../client/request/call.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
 import type { OperationKind } from "../../core/protocol/requests.ts";
@@ -65,7 +65,11 @@ export function definePut(command: Command): void {
 
 export function defineGet(command: Command): void {
   requestFlags(command.argument("<key>"), ["read"]);
-  command.option("--raw", "print only the newest value, without a trailing newline");
+  command.addOption(
+    new Option("--raw", "print only the newest value, without a trailing newline").conflicts(
+      "json",
+    ),
+  );
   addExamples(command, [
     ["gramme get user:1", ""],
     ["gramme get user:1 -r all", "read from all replicas"],
@@ -145,6 +149,13 @@ export function printValues(done: SuccessOutcome, isRaw: boolean, put: string): 
   printStderr(`  ${put} KEY VALUE --context TOKEN     with the context that get --json prints`);
 }
 
-function formatAcks({ stored, needed }: ReceiptDocument): string {
-  return `acknowledged by ${stored.join(" ")} (needed ${needed})`;
+/** Lists every acknowledgment that counted toward the quorum, including those of fallbacks. */
+export function formatAcks({
+  stored,
+  hinted,
+  needed,
+}: Pick<ReceiptDocument, "stored" | "hinted" | "needed">): string {
+  const fallbacks = hinted.filter((id) => !stored.includes(id)).map((id) => `a fallback for ${id}`);
+  const acks = [stored.join(" "), ...fallbacks].filter((text) => text !== "");
+  return `acknowledged by ${acks.join(" and ")} (needed ${needed})`;
 }

@@ -1,5 +1,5 @@
 /** `gramme overlay put`, `get` and `delete`: the key commands, sent through one overlay node. */
-import type { Command } from "commander";
+import { Option, type Command } from "commander";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { bitCount } from "../../core/replication/coordinator/quorum.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
@@ -55,7 +55,11 @@ export function defineOverlayPut(command: Command): void {
 export function defineOverlayGet(command: Command): void {
   bucketFlag(overlayNodeFlags(command.argument("<key>")))
     .option("-r, --r <level>", "nodes that must respond: one, quorum, all or a number", parseLevel)
-    .option("--raw", "print only the newest value, without a trailing newline");
+    .addOption(
+      new Option("--raw", "print only the newest value, without a trailing newline").conflicts(
+        "json",
+      ),
+    );
   addExamples(command, [
     ["gramme overlay get user:1", ""],
     ["gramme overlay get cart --json", "include siblings, context and receipt"],

@@ -241,3 +241,21 @@ function checksumOf(document: string): string {
   const bytes = utf8Encode(document);
   return crc32c(bytes, 0, bytes.length, 0).toString(16).padStart(8, "0");
 }
+
+/** Returns the number of replicas that overlaps every write acknowledged by a quorum. */
+export function readQuorum({ cluster }: Manifest): number {
+  return Math.floor(Math.min(cluster.replicas, cluster.nodes.length) / 2) + 1;
+}
+
+/** Returns the partitions that were read, but from fewer replicas than the backup requested. */
+export function underReadPartitions(manifest: Manifest): number[] {
+  const needed = manifest.owners === "one" ? 1 : readQuorum(manifest);
+  return manifest.partitions
+    .filter(({ read }) => read.length > 0 && read.length < needed)
+    .map(({ partition }) => partition);
+}
+
+/** Returns true if the backup may lack acknowledged writes because replicas were unavailable. */
+export function isIncomplete(manifest: Manifest): boolean {
+  return !manifest.complete || underReadPartitions(manifest).length > 0;
+}
