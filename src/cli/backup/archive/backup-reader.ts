@@ -168,8 +168,9 @@ async function readBytesAt(
 async function missingManifestError(dir: string): Promise<BackupError> {
   const names = await readdir(dir).catch(() => undefined);
   const hint = "pass the directory that gramme backup wrote, or take a new backup";
-  if (names === undefined)
+  if (names === undefined) {
     return new BackupError("directory", `${dir}: no such directory, or it cannot be listed`, hint);
+  }
   if (names.length === 0) {
     return new BackupError("directory", `${dir}: the directory is empty`, hint);
   }
