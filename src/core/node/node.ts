@@ -30,7 +30,7 @@ import type { Effects } from "../protocol/effects.ts";
 import type { DropReason } from "../protocol/events.ts";
 import { type RejectReason, pong, rejected, writeAck } from "../protocol/messages.ts";
 import type { ClientRequest } from "../protocol/requests.ts";
-import type { BackgroundKind } from "../replication/admission/background-budget.ts";
+import { BackgroundScheduler } from "../base/background-scheduler.ts";
 import {
   type LoadReport,
   LoadMonitor,
@@ -65,6 +65,8 @@ const NEVER = Number.POSITIVE_INFINITY;
 export class Node {
   readonly id: NodeId;
   readonly generation: number;
+  /** Schedules all background work, including that of the host. */
+  readonly background: BackgroundScheduler;
   readonly #effects: Effects<Message, CoreEvent>;
   readonly #deadlines: DeadlineWheel = new DeadlineWheel();
   readonly #membership: Membership;
@@ -95,6 +97,7 @@ export class Node {
     this.id = deps.id;
     this.generation = deps.generation;
     this.#effects = deps.effects;
+    this.background = new BackgroundScheduler(deps.config.backgroundShareMax);
     this.#layouts = this.#createLayouts(deps);
     this.#membership = new Membership({
       self: deps.id,
@@ -147,7 +150,7 @@ export class Node {
       isGcEpochExpired: (from, gcEpoch) => this.#isGcEpochExpired(from, gcEpoch),
     });
     this.#coordinator = this.#createCoordinator(deps);
-    this.#load = new LoadMonitor(this.#coordinator, {
+    this.#load = new LoadMonitor(this.#coordinator, this.background, {
       self: deps.id,
       effects: deps.effects,
       deadlines: this.#deadlines,
@@ -206,6 +209,7 @@ export class Node {
 
   request(now: Instant, request: ClientRequest): void {
     this.#now = now;
+    this.background.onClientOperation(now);
     this.#coordinator.request(now, request, undefined);
   }
 
@@ -220,10 +224,12 @@ export class Node {
     if (!this.#peerEvents.accepts(from, message)) return this.#drop(from, "removed");
     switch (message.kind) {
       case "write":
+        this.background.onClientOperation(now);
         return this.#handler.onWrite(from, message);
       case "write-ack":
         return this.#onWriteAck(now, from, message.id);
       case "read":
+        this.background.onClientOperation(now);
         return this.#handler.onRead(from, message);
       case "digest-match":
         return this.#coordinator.onDigestMatch(now, from, message.id);
@@ -374,13 +380,6 @@ export class Node {
     return this.#layouts.current;
   }
 
-  /**
-   * The fraction of its full rate, in (0, 1], at which this kind of background work may run now.
-   */
-  backgroundShare(now: Instant, kind: BackgroundKind): number {
-    return this.#load.background.share(now, kind);
-  }
-
   /** Returns the current load and how much background work is throttled by it. */
   load(now: Instant): LoadReport {
     return this.#load.report(now);
@@ -416,7 +415,7 @@ export class Node {
       gcEpoch: () => this.#tombstoneGc.gcEpoch,
       isGcEpochStale: (from, gcEpoch) => this.#isGcEpochExpired(from, gcEpoch),
       isUp: (peer) => this.#peers.isConnected(peer),
-      rateFactor: (now) => this.#load.background.share(now, "transfers"),
+      rateFactor: (now) => this.background.share(now, "transfers"),
       migrateRegisters: (now, partition, done) => this.registers.migrate(now, partition, done),
       staleRegisterPartitions: () => this.registers.stalePartitions,
       hintCount: () => this.#handoff.hintCount,
@@ -436,7 +435,7 @@ export class Node {
       gcEpoch: () => this.#tombstoneGc.gcEpoch,
       isConnected: (node) => this.#peers.isConnected(node),
       onHintStored: (key) => this.#tombstoneGc.onChange(key),
-      share: (now) => this.#load.background.share(now, "hints"),
+      share: (now) => this.background.share(now, "hints"),
       onStored: (now, to, id, answer) => this.onStored(now, to, id, answer),
       storeLocal: (id, key, record) => {
         const partition = this.layout.partitioner.of(key);
@@ -450,7 +449,7 @@ export class Node {
       keepers: this.#rowAccess,
       layout: () => this.layout,
       isUp: (peer) => this.#peers.isConnected(peer),
-      load: () => this.#load.background,
+      scheduler: this.background,
       gcEpoch: () => this.#tombstoneGc.gcEpoch,
       isGcEpochExpired: (from, gcEpoch) => this.#isGcEpochExpired(from, gcEpoch),
       onGcEpoch: (now, oldest) => {
@@ -487,7 +486,7 @@ export class Node {
       layout: () => this.layout,
       wall: this.#wall,
       gcEpoch: () => this.#tombstoneGc.gcEpoch,
-      mayRepair: (now) => this.#load.background.mayRepair(now),
+      mayRepair: (now) => this.#load.pressure.mayRepair(now),
       mayBeBehind: (now) => this.#layouts.mayBeBehind(now),
     });
   }
@@ -506,6 +505,7 @@ export class Node {
     // A timeout of 0 selects the default. It does not mean that the request has expired.
     const isLate = timeoutMs > 0 && this.#load.hasExpired(this.#now, timeoutMs);
     if (isLate) return this.#drop(from, "expired");
+    this.background.onClientOperation(now);
     this.#coordinator.request(now, request, from);
   }
 

@@ -9,7 +9,7 @@ import { decodeRecord } from "../model/causality/record-codec.ts";
 import type { Key } from "../model/ring/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
-import type { BackgroundBudget } from "../replication/admission/background-budget.ts";
+import { type BackgroundScheduler, SLICE_ROWS } from "../base/background-scheduler.ts";
 import { antiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
 import type { AntiEntropyStore } from "../replication/anti-entropy/store.ts";
 import { AntiEntropy } from "../replication/anti-entropy/anti-entropy.ts";
@@ -26,14 +26,15 @@ export interface BackgroundDeps {
   readonly keepers: RowAccess;
   readonly layout: () => Layout;
   readonly isUp: (peer: NodeId) => boolean;
-  readonly load: () => BackgroundBudget;
+  readonly scheduler: BackgroundScheduler;
   readonly gcEpoch: () => number;
   readonly isGcEpochExpired: (from: NodeId, gcEpoch: number) => boolean;
   readonly onGcEpoch: (now: Instant, oldest: number) => void;
 }
 
 export function createAntiEntropy(deps: NodeDeps, background: BackgroundDeps): AntiEntropy {
-  const { keepers, layout, isUp, load, gcEpoch, isGcEpochExpired } = background;
+  const { keepers, layout, isUp, scheduler, gcEpoch, isGcEpochExpired } = background;
+const job = scheduler.job("anti-entropy");
   return new AntiEntropy({
     self: deps.id,
     secret: deps.secret,
@@ -45,8 +46,8 @@ export function createAntiEntropy(deps: NodeDeps, background: BackgroundDeps): A
       emit: (event) => deps.effects.emit(event),
     },
     isUp,
-    mayWork: (now) => load().mayRunAntiEntropy(now),
-    onWorked: (now, typicalMs) => load().onAntiEntropySlice(now, typicalMs),
+    mayWork: (now) => now >= job.readyAt,
+    onWorked: (now) => job.charge(now, SLICE_ROWS),
     layout,
     gcEpoch,
     isGcEpochExpired,
@@ -54,7 +55,8 @@ export function createAntiEntropy(deps: NodeDeps, background: BackgroundDeps): A
 }
 
 export function createTombstoneGc(deps: NodeDeps, background: BackgroundDeps): TombstoneGc {
-  const { keepers, layout, isUp, load, onGcEpoch } = background;
+  const { keepers, layout, isUp, scheduler, onGcEpoch } = background;
+const job = scheduler.job("tombstone-gc");
   return new TombstoneGc({
     self: deps.id,
     config: deps.tombstoneGc,
@@ -63,8 +65,8 @@ export function createTombstoneGc(deps: NodeDeps, background: BackgroundDeps): T
     effects: deps.effects,
     layout,
     isUp,
-    mayWork: (now) => load().mayRunAntiEntropy(now),
-    onWorked: (now, typicalMs) => load().onAntiEntropySlice(now, typicalMs),
+    mayWork: (now) => now >= job.readyAt,
+    onWorked: (now) => job.charge(now, SLICE_ROWS),
     onGcEpoch,
   });
 }

@@ -7,7 +7,8 @@
  *
  * The event loop runs timers before it reads sockets. After a pause, such as a long garbage
  * collection, responses may be waiting in sockets while their deadlines appear missed. The callback
- * is therefore delayed until the sockets have been read.
+ * is therefore delayed until the sockets have been read. A deadline that has already passed
+ * needs no timer, which would wait for at least 1 ms.
  */
 export class DeadlineTimer {
   readonly #onFire: () => void;
@@ -26,8 +27,9 @@ export class DeadlineTimer {
     clearTimeout(this.#timer);
     this.#armedFor = deadline;
     // Timers have millisecond resolution, so round up to avoid firing just before the deadline.
-    const waitMs = Math.ceil(Math.max(0, deadline - performance.now()));
-    this.#timer = setTimeout(this.#onTimer, waitMs);
+    const waitMs = Math.ceil(deadline - performance.now());
+    if (waitMs > 0) this.#timer = setTimeout(this.#onTimer, waitMs);
+    else this.#onTimer();
   }
 
   /** Stops the timer permanently. */
@@ -37,6 +39,7 @@ export class DeadlineTimer {
   }
 
   readonly #onTimer = (): void => {
+    this.#armedFor = -Infinity;
     setImmediate(this.#afterPoll);
   };
 

@@ -26,7 +26,7 @@ import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
 import { type RejectReason, write } from "../../core/protocol/messages.ts";
-import type { BackgroundKind } from "../../core/replication/admission/background-budget.ts";
+import type { BackgroundKind } from "../../core/base/background-scheduler.ts";
 import { decodeHintRow } from "../../core/replication/handoff/hint-row.ts";
 import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
 import { recordBytesOf } from "../../core/replication/replica/row.ts";

@@ -170,7 +170,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#layout = deps.layout;
     this.#alarm = new DeadlineTimer(() => this.#onAlarm());
     this.#identityStore = deps.identityStore;
-    const share = (): number => this.#node.backgroundShare(performance.now(), "storage");
+    const share = (): number => this.#node.background.share(performance.now(), "storage");
     this.#engine = deps.engine(this, share);
     this.#node = new Node({ ...deps, rows: this.#engine, effects: this });
   }

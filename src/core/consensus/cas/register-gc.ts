@@ -20,6 +20,7 @@
  */
 import { Deadline, type DeadlineWheel, type DeadlineTarget } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
+import { type BackgroundJob, SLICE_ROWS } from "../../base/background-scheduler.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -77,16 +78,9 @@ export interface RegisterGcDeps {
   readonly hasPendingOperation: (key: Key) => boolean;
   readonly send: (to: NodeId, request: PaxosRequest) => void;
   readonly nextId: () => number;
-  readonly throttle: () => RegisterGcThrottle;
+  readonly job: BackgroundJob;
   /** Called after sending, so that messages to this node itself are handled. */
   readonly onSent: (now: Instant) => void;
-}
-
-/** Limits background work according to the client load. */
-export interface RegisterGcThrottle {
-  mayRunAntiEntropy(now: Instant): boolean;
-  /** Records a slice of work, which is followed by `defaultPauseMs` when there is no load. */
-  onAntiEntropySlice(now: Instant, defaultPauseMs: number): void;
 }
 
 interface GcCandidate {
@@ -148,11 +142,11 @@ export class RegisterGc implements DeadlineTarget {
   }
 
   onDeadline(now: Instant): void {
-    const { throttle, onSent } = this.#deps;
+    const { job, onSent } = this.#deps;
     for (const [id, { expiresAt }] of this.#attempts) {
       if (now >= expiresAt) this.#attempts.delete(id);
     }
-    if (throttle().mayRunAntiEntropy(now)) {
+    if (now >= job.readyAt) {
       this.#continueScan(now);
       this.#removeDueCandidates(now);
     }
@@ -185,14 +179,14 @@ export class RegisterGc implements DeadlineTarget {
 
   /** Scans the next slice, unless the candidate list is full. */
   #continueScan(now: Instant): void {
-    const { config, throttle } = this.#deps;
-    const { pauseMs, candidatesMax, sliceRows, scanIntervalMs } = config;
+    const { config, job } = this.#deps;
+    const { candidatesMax, sliceRows, scanIntervalMs } = config;
     if (now < this.#nextScanAt || this.#candidates.size >= candidatesMax) return;
     for (const { partition, key } of this.#scanner.next(sliceRows)) {
       this.#addCandidate(now, partition, key);
     }
     if (this.#scanner.isAtStart) this.#nextScanAt = now + scanIntervalMs;
-    throttle().onAntiEntropySlice(now, pauseMs);
+    job.charge(now, SLICE_ROWS);
   }
 
   #removeDueCandidates(now: Instant): void {
@@ -213,7 +207,7 @@ export class RegisterGc implements DeadlineTarget {
   }
 
   #remove(now: Instant, partition: number, key: Key): void {
-    const { config, acceptorSetOf, isUp, nextId, proposer, rows, send, throttle } = this.#deps;
+    const { acceptorSetOf, isUp, nextId, proposer, rows, send, job } = this.#deps;
     const id = nextId();
     const stored = rows.read(partition, key);
     // A ballot below the local promise would certainly be rejected.
@@ -223,6 +217,6 @@ export class RegisterGc implements DeadlineTarget {
     const removal = new RegisterRemoval(deps, acceptorSetOf(partition));
     this.#attempts.set(id, { partition, key, removal, expiresAt: now + REMOVAL_TIMEOUT_MS });
     removal.start();
-    throttle().onAntiEntropySlice(now, config.pauseMs);
+    job.charge(now, SLICE_ROWS);
   }
 }

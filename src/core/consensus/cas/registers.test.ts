@@ -12,6 +12,7 @@ import { DAMAGED, type Engine } from "../../storage/engine.ts";
 import { MemoryEngine } from "../../storage/memory-engine.ts";
 import { DEFAULT_REGISTER_GC_CONFIG } from "./register-gc.ts";
 import type { CasEnvelope } from "./messages.ts";
+import { BackgroundScheduler } from "../../base/background-scheduler.ts";
 import { Registers } from "./registers.ts";
 
 const SELF = nodeId("a");
@@ -53,7 +54,7 @@ function startRegisters(
     layouts: { onPeerEpoch: () => {}, onWriteRejected: () => {}, fence: (now, done) => done(now) },
     requests: () => ({ isForwardedTo: () => true, onPendingCheck: () => {} }),
     registerGc: DEFAULT_REGISTER_GC_CONFIG,
-    load: () => ({ mayRunAntiEntropy: () => true, onAntiEntropySlice: () => {} }),
+    scheduler: new BackgroundScheduler(1),
   });
   return { registers, deadlines, downPeers };
 }

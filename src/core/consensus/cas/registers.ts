@@ -30,7 +30,8 @@ import type { AcceptorSet } from "../paxos/round.ts";
 import { promiseOf } from "../paxos/acceptor-state.ts";
 import type { CasRecoveryCommand, CasRecoveryReport } from "./admin.ts";
 import { RegisterMigration } from "./register-migration.ts";
-import { RegisterGc, type RegisterGcThrottle, type RegisterGcConfig } from "./register-gc.ts";
+import type { BackgroundScheduler } from "../../base/background-scheduler.ts";
+import { RegisterGc, type RegisterGcConfig } from "./register-gc.ts";
 import { RegisterLister } from "./register-lister.ts";
 import { type Fence, AcceptorRecovery } from "./acceptor-recovery.ts";
 import {
@@ -58,7 +59,7 @@ export interface RegistersDeps {
   readonly layouts: CasLayoutDelegate;
   readonly requests: () => ForwardedRequests;
   readonly registerGc: RegisterGcConfig;
-  readonly load: () => RegisterGcThrottle;
+  readonly scheduler: BackgroundScheduler;
 }
 
 export interface CasLayoutDelegate {
@@ -139,7 +140,7 @@ export class Registers {
       ...shared,
       config: deps.registerGc,
       hasPendingOperation: (key) => this.#queues.has(key),
-      throttle: deps.load,
+      job: deps.scheduler.job("register-gc"),
       onSent: (now) => this.#drainLoopback(now),
     });
     this.#lister = new RegisterLister(rows, layout, registry, this.#recovery);

@@ -1,38 +1,43 @@
 /**
- * Combines a node's load signals. They determine how much background work may run, which queued
+ * Combines a node's load signals. They determine which read repairs are skipped, which queued
  * messages have expired, and whether the disk is degraded.
  */
 import type { Instant } from "../../base/instant.ts";
 import type { Effects } from "../../protocol/effects.ts";
-import { type BackgroundReport, BackgroundBudget } from "./background-budget.ts";
+import type { BackgroundScheduler, BackgroundShare } from "../../base/background-scheduler.ts";
 import { Backlog } from "./backlog.ts";
 import { type DiskHealthDeps, type DiskReport, DiskHealth } from "./disk-health.ts";
 import { type ForegroundLoad, LoadPressure } from "./load-pressure.ts";
 
-export interface LoadReport extends BackgroundReport {
+export interface LoadReport {
   readonly inFlight: number;
   /** The current adaptive limit on requests in flight. */
   readonly inFlightLimit: number;
   /** The recent mean request latency. */
   readonly latencyMs: number;
+  readonly pressure: number;
+  readonly shares: readonly BackgroundShare[];
+  readonly readRepairsSkipped: number;
   readonly disk: DiskReport;
 }
 
 export class LoadMonitor {
-  readonly background: BackgroundBudget;
+  readonly pressure: LoadPressure;
   readonly disk: DiskHealth;
   readonly #foreground: ForegroundLoad;
+  readonly #background: BackgroundScheduler;
   readonly #backlog: Backlog = new Backlog();
 
-  constructor(foreground: ForegroundLoad, disk: DiskHealthDeps) {
+  constructor(foreground: ForegroundLoad, background: BackgroundScheduler, disk: DiskHealthDeps) {
     this.disk = new DiskHealth(disk);
     this.#foreground = foreground;
-    this.background = new BackgroundBudget(new LoadPressure(foreground));
+    this.#background = background;
+this.pressure = new LoadPressure(foreground);
   }
 
   /** Records that the event loop handled a deadline `lagMs` late. */
   onEventLoopLag(now: Instant, lagMs: number): void {
-    this.background.onEventLoopLag(now, lagMs);
+    this.pressure.onEventLoopLag(now, lagMs);
     this.#backlog.onEventLoopLag(now, lagMs);
   }
 
@@ -44,7 +49,7 @@ export class LoadMonitor {
   report(now: Instant): LoadReport {
     const { inFlight, inFlightLimit, latencyMs } = this.#foreground;
     const disk = this.disk.report(now);
-    return { inFlight, inFlightLimit, latencyMs, ...this.background.report(now), disk };
+    return { inFlight, inFlightLimit, latencyMs, pressure: this.pressure.value(now), shares: this.#background.report(now), readRepairsSkipped: this.pressure.readRepairsSkipped, disk };
   }
 }
 

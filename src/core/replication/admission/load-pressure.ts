@@ -10,12 +10,11 @@
  * passed in by the host, so the same inputs produce the same pressure.
  */
 import type { Instant } from "../../base/instant.ts";
+import { ramp } from "../../base/ramp.ts";
 
 /** The coordinator's statistics about client requests. */
 export interface ForegroundLoad {
   readonly inFlight: number;
-  /** When the last request arrived. */
-  readonly requestedAt: Instant;
   readonly inFlightLimit: number;
   /**
    * The recent mean latency. `bestLatencyMs` is the best of the last seconds, or Infinity if
@@ -30,10 +29,15 @@ const LATENCY_MS_MIN = 5;
 const LATENCY_FACTOR = { from: 2, to: 8 };
 const LAG_MS = { from: 10, to: 50 };
 const LAG_DECAY_MS = 1_000;
-const SERVING_WINDOW_MS = 1_000;
+/** Read repairs are skipped from the pressure `from` on, but a fraction `min` is always sent. */
+const READ_REPAIR = { from: 0.6, to: 0.9, min: 1 / 4 };
 
 export class LoadPressure {
+  /** Read repairs skipped because of load. A later read or anti-entropy makes up for them. */
+  readRepairsSkipped = 0;
   readonly #foreground: ForegroundLoad;
+  /** Credit accumulated toward the next read repair, which costs 1. */
+  #repairCredit = 1;
   #lag = 0;
   #lagAt: Instant = 0;
 
@@ -50,10 +54,16 @@ export class LoadPressure {
     this.#lagAt = now;
   }
 
-  /** Whether a client request is in flight or arrived recently, regardless of the pressure. */
-  isServing(now: Instant): boolean {
-    const { inFlight, requestedAt } = this.#foreground;
-    return inFlight > 0 || now - requestedAt < SERVING_WINDOW_MS;
+  /** Whether to send this read repair. A skipped repair is retried by a later read. */
+  mayRepair(now: Instant): boolean {
+    const { from, to, min } = READ_REPAIR;
+    this.#repairCredit += Math.max(min, 1 - ramp(this.value(now), from, to));
+    if (this.#repairCredit < 1) {
+      this.readRepairsSkipped++;
+      return false;
+    }
+    this.#repairCredit = 0;
+    return true;
   }
 
   value(now: Instant): number {
@@ -77,7 +87,3 @@ export class LoadPressure {
   }
 }
 
-/** Returns 0 up to `from`, 1 from `to` on, and interpolates linearly in between. */
-export function ramp(value: number, from: number, to: number): number {
-  return Math.min(1, Math.max(0, (value - from) / (to - from)));
-}

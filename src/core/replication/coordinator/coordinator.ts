@@ -89,7 +89,6 @@ export class Coordinator implements CoordinatorEnv {
   readonly #operations: IdTable<CoordinatorOperation>;
   readonly #limit: InFlightLimit;
   #inFlight = 0;
-  #requestedAt: Instant = Number.NEGATIVE_INFINITY;
   #inFlightBytes = 0;
   /**
    * The bytes of all open operations, including those that have responded and await late replicas.
@@ -128,11 +127,6 @@ export class Coordinator implements CoordinatorEnv {
     return this.#operations.size;
   }
 
-  /** When the last request arrived. */
-  get requestedAt(): Instant {
-    return this.#requestedAt;
-  }
-
   /** The current adaptive limit on requests in flight. */
   get inFlightLimit(): number {
     return this.#limit.value;
@@ -158,7 +152,6 @@ export class Coordinator implements CoordinatorEnv {
   }
 
   request(now: Instant, request: ClientRequest, forwarder: NodeId | undefined): void {
-    this.#requestedAt = now;
     const admitted = this.#admit(now, request, forwarder);
     if ("kind" in admitted) return this.#reject(request, forwarder, admitted);
     const operation = this.#operationFor(now, admitted);
