@@ -40,6 +40,7 @@ export type {
   HintSettings,
   RequestSettings,
   TombstoneSettings,
+  BackgroundSettings,
 } from "./server/config/replication-settings.ts";
 export type { Buckets } from "./client/api/buckets.ts";
 export * from "./client/index.ts";

@@ -98,6 +98,7 @@ const MEMORY_OPTION_NAMES: ReadonlySet<string> = new Set<keyof MemoryOptions>([
   "request",
   "hints",
   "tombstones",
+  "background",
   "onEvent",
 ]);
 const NODE_OPTION_NAMES: ReadonlySet<string> = new Set<keyof NodeOptions>([
@@ -144,13 +145,22 @@ export async function open(options: OpenOptions): Promise<Store> {
 }
 
 function openDir(options: DataDirOptions): Promise<Store> {
-  const { dataDir, request = {}, hints = {}, tombstones = {}, onEvent, ...storage } = options;
+  const {
+    dataDir,
+    request = {},
+    hints = {},
+    tombstones = {},
+    background = {},
+    onEvent,
+    ...storage
+  } = options;
   return openStandalone({
     dataDir,
     storage,
     request,
     hints,
     tombstones,
+    background,
     ...(onEvent && { onEvent }),
   });
 }

@@ -3,6 +3,11 @@ import { byName, type CoveringTest } from "./covering-test.ts";
 
 export const SETTINGS: Readonly<Record<string, CoveringTest>> = byName([
   [
+    "core/base/background-scheduler",
+    "background scheduler: the cap applies to an idle node, and to all kinds together",
+    ["background.percentMax"],
+  ],
+  [
     "test/cluster/admission",
     "admission: pr and pw can raise r and w, but never lower them",
     ["request.r", "request.w", "request.pr", "request.pw"],

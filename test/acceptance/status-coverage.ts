@@ -111,23 +111,19 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
     ],
   ],
   [
-    "core/replication/admission/background-budget",
-    "background budget: as requests pile up, anti-entropy yields first and read repair last",
-    ["nodes[].load.inFlight", "nodes[].load.inFlightLimit"],
+    "core/replication/admission/load-pressure",
+    "load pressure: a busy node skips up to three of four read repairs",
+    ["nodes[].load.inFlight", "nodes[].load.inFlightLimit", "nodes[].load.readRepairsSkipped"],
   ],
   [
-    "core/replication/admission/background-budget",
+    "core/replication/admission/load-pressure",
     "load pressure: latency is relative to the node's best, and counts only with requests in",
     ["nodes[].load.latencyMs", "nodes[].load.pressure"],
   ],
   [
-    "core/replication/admission/background-budget",
-    "background budget: as requests pile up, anti-entropy yields first and read repair last",
-    [
-      "nodes[].load.readRepairsSkipped",
-      "nodes[].load.shares[].kind",
-      "nodes[].load.shares[].share",
-    ],
+    "core/base/background-scheduler",
+    "background scheduler: under client load, the share rises with the backlog",
+    ["nodes[].load.shares[].kind", "nodes[].load.shares[].share", "nodes[].load.shares[].backlog"],
   ],
   [
     "core/replication/admission/disk-health",

@@ -97,7 +97,7 @@ export class Node {
     this.id = deps.id;
     this.generation = deps.generation;
     this.#effects = deps.effects;
-    this.background = new BackgroundScheduler(deps.config.backgroundShareMax);
+    this.background = new BackgroundScheduler(deps.config.backgroundPercentMax / 100);
     this.#layouts = this.#createLayouts(deps);
     this.#membership = new Membership({
       self: deps.id,

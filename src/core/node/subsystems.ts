@@ -34,7 +34,7 @@ export interface BackgroundDeps {
 
 export function createAntiEntropy(deps: NodeDeps, background: BackgroundDeps): AntiEntropy {
   const { keepers, layout, isUp, scheduler, gcEpoch, isGcEpochExpired } = background;
-const job = scheduler.job("anti-entropy");
+  const job = scheduler.job("anti-entropy");
   return new AntiEntropy({
     self: deps.id,
     secret: deps.secret,
@@ -56,7 +56,7 @@ const job = scheduler.job("anti-entropy");
 
 export function createTombstoneGc(deps: NodeDeps, background: BackgroundDeps): TombstoneGc {
   const { keepers, layout, isUp, scheduler, onGcEpoch } = background;
-const job = scheduler.job("tombstone-gc");
+  const job = scheduler.job("tombstone-gc");
   return new TombstoneGc({
     self: deps.id,
     config: deps.tombstoneGc,

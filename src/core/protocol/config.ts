@@ -51,8 +51,8 @@ export interface NodeConfig {
   readonly hintDeliveryDelayMs: number;
   /** Maximum number of hints delivered to one replica per second. */
   readonly handoffRowsPerSecond: number;
-  /** The largest fraction of the node's time that background work may use, even when idle. */
-  readonly backgroundShareMax: number;
+  /** The largest percentage of the node's time that background work may use, even when idle. */
+  readonly backgroundPercentMax: number;
   /** Interval between checks for tombstones that can be collected. */
   readonly gcIntervalMs: number;
   /**
@@ -83,7 +83,7 @@ export const DEFAULT_CONFIG: NodeConfig = {
   hintWindowMs: 3 * 60 * 60 * 1000,
   hintDeliveryDelayMs: 1_000,
   handoffRowsPerSecond: 2_000,
-  backgroundShareMax: 1,
+  backgroundPercentMax: 100,
   gcIntervalMs: 30_000,
   gcEpochMs: 5_000,
 };
@@ -94,7 +94,7 @@ const GIB = 1024 * MIB;
 const MINUTE = 60_000;
 const DAY = 24 * 60 * MINUTE;
 
-type IntegerField = Exclude<keyof NodeConfig, "r" | "w" | "pr" | "pw" | "hedgeRatio" | "backgroundShareMax">;
+type IntegerField = Exclude<keyof NodeConfig, "r" | "w" | "pr" | "pw" | "hedgeRatio">;
 
 /** The inclusive range of each integer field. */
 export const CONFIG_BOUNDS: Readonly<Record<IntegerField, readonly [min: number, max: number]>> = {
@@ -113,6 +113,7 @@ export const CONFIG_BOUNDS: Readonly<Record<IntegerField, readonly [min: number,
   hintWindowMs: [1_000, 30 * DAY],
   hintDeliveryDelayMs: [1, 10 * MINUTE],
   handoffRowsPerSecond: [1, 1_000_000],
+  backgroundPercentMax: [1, 100],
   gcIntervalMs: [10, DAY],
   gcEpochMs: [10, 10 * MINUTE],
 };
@@ -142,9 +143,6 @@ function unmetExpectation(field: keyof NodeConfig, value: unknown): string | und
     case "hedgeRatio":
       if (typeof value === "number" && value >= 0 && value <= 1) return undefined;
       return "a number from 0 to 1";
-    case "backgroundShareMax":
-      if (typeof value === "number" && value >= 0.01 && value <= 1) return undefined;
-      return "a number from 0.01 to 1";
     default: {
       const [min, max] = CONFIG_BOUNDS[field];
       return isIntegerIn(value, min, max) ? undefined : `an integer from ${min} to ${max}`;

@@ -6,9 +6,8 @@
  *     merge-request ─▶ one write message per record ─▶ durable ─▶ merge-response
  *     change-feed-request ─▶ change-feed.ts ─▶ change-feed-response
  *
- * Reads are throttled so that client requests continue, however much bulk work is queued. They take
- * a small part of each tick, at most a ninth of the time while clients are being served, and less
- * under load.
+ * Reads are the background job `scans`, so client requests continue however much bulk work is
+ * queued.
  *
  * A record to merge enters the node as a peer's write, from a sender id that no node can have. The
  * replica's rules therefore apply, in particular the one for its own dots arriving from elsewhere,
@@ -26,7 +25,7 @@ import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
 import { type RejectReason, write } from "../../core/protocol/messages.ts";
-import type { BackgroundKind } from "../../core/base/background-scheduler.ts";
+import { SLICE_ROWS } from "../../core/base/background-scheduler.ts";
 import { decodeHintRow } from "../../core/replication/handoff/hint-row.ts";
 import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
 import { recordBytesOf } from "../../core/replication/replica/row.ts";
@@ -106,8 +105,6 @@ export class BulkDataService {
   /** Receives the node's synchronous response in `#listRegisterKeys`. */
   #registersResponse: ListRegistersResponse | undefined = undefined;
   #isScheduled = false;
-  /** Each batch of reads is followed by a pause in proportion to its duration. */
-  #pauseEndsAt = 0;
 
   constructor(host: Host) {
     this.#host = host;
@@ -151,8 +148,8 @@ export class BulkDataService {
   #schedule(): void {
     if (this.#isScheduled || this.#queue.length === 0) return;
     this.#isScheduled = true;
-    const waitMs = this.#pauseEndsAt - performance.now();
-    if (waitMs < 1) setImmediate(this.#serve);
+    const waitMs = this.#host.background.job("scans").readyAt - performance.now();
+    if (waitMs <= 0) setImmediate(this.#serve);
     else setTimeout(this.#serve, waitMs).unref();
   }
 
@@ -166,23 +163,9 @@ export class BulkDataService {
       else this.#read(request, requester);
       endedAt = performance.now();
     } while (this.#queue.length > 0 && endedAt - startedAt < TICK_BUDGET_MS);
-    const pauseMs = (endedAt - startedAt) / this.#backgroundShare();
-    this.#pauseEndsAt = Math.max(this.#pauseEndsAt, endedAt) + pauseMs;
+    this.#host.background.job("scans").charge(startedAt, (endedAt - startedAt) * SLICE_ROWS);
     this.#schedule();
   };
-
-  /**
-   * Returns the fraction of their full rate at which bulk reads may run. They are throttled like
-   * partition transfers. They are CPU-bound, so the share for storage work, which falls when CPU
-   * time is scarce, applies as well.
-   */
-  #backgroundShare(): number {
-    const { shares } = this.#host.load();
-    const shareOf = (workKind: BackgroundKind): number => {
-      return shares.find(({ kind }) => kind === workKind)!.share;
-    };
-    return shareOf("transfers") * shareOf("storage");
-  }
 
   #read(request: BulkRowsRequest | BulkKeysRequest, requester: BulkRequester): void {
     const { epoch, partition, position } = request;

@@ -1,4 +1,4 @@
-/** The sections `request`, `hints` and `tombstones`. Together they form the core's `NodeConfig`. */
+/** The sections that together form the core's `NodeConfig`. */
 import * as v from "valibot";
 import { REPLICAS_MAX } from "../../core/model/ring/layout.ts";
 import { CONFIG_BOUNDS, DEFAULT_CONFIG, type NodeConfig } from "../../core/protocol/config.ts";
@@ -106,6 +106,12 @@ export interface TombstoneSettings {
   readonly gcEpochMs: number;
 }
 
+/** Settings of the scheduler for background work. */
+export interface BackgroundSettings {
+  /** Maximum percentage of a node's time for background work, even when idle. Default: 100. */
+  readonly percentMax: number;
+}
+
 export interface ReplicationSettings {
   /** Consistency levels, timeouts and size limits. Default: see `RequestSettings`. */
   readonly request: RequestSettings;
@@ -113,6 +119,8 @@ export interface ReplicationSettings {
   readonly hints: HintSettings;
   /** Tombstone GC. Default: see `TombstoneSettings`. */
   readonly tombstones: TombstoneSettings;
+  /** Background work. Default: see `BackgroundSettings`. */
+  readonly background: BackgroundSettings;
 }
 
 export type ReplicationOptions = {
@@ -240,10 +248,19 @@ const TOMBSTONES = section<TombstoneSettings>({
   ),
 });
 
+const BACKGROUND = section<BackgroundSettings>({
+  percentMax: boundedSetting(
+    "backgroundPercentMax",
+    integer,
+    "Maximum percentage of a node's time for background work, even when idle",
+  ),
+});
+
 export const REPLICATION_ENTRIES: SettingEntries<ReplicationSettings> = {
   request: v.optional(REQUEST, {}),
   hints: v.optional(HINTS, {}),
   tombstones: v.optional(TOMBSTONES, {}),
+  background: v.optional(BACKGROUND, {}),
 };
 
 /** Flattens the validated sections into the form that the core uses. */

@@ -12,6 +12,7 @@
  * state is unknown: the host stops everything, reports the error, and gives the node no further
  * input (fail stop).
  */
+import type { BackgroundScheduler } from "../../core/base/background-scheduler.ts";
 import { assert } from "../../core/base/assert.ts";
 import { IdTable } from "../../core/base/id-table.ts";
 import { type LayoutReport, emptyReport } from "../../core/cluster/rebalance/admin.ts";
@@ -260,6 +261,11 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   /** Returns the progress of tombstone GC. */
   tombstones(): TombstoneGcReport {
     return this.#node.tombstones();
+  }
+
+  /** The node's scheduler for background work. Its clock is `performance.now()`. */
+  get background(): BackgroundScheduler {
+    return this.#node.background;
   }
 
   /** Returns the current load, and how much background work is throttled. */

@@ -109,7 +109,7 @@ function report(n: number): MetricsSnapshot {
     inFlightLimit: n,
     latencyMs: n,
     pressure: n,
-    shares: [{ kind: "hints", share: n }],
+    shares: [{ kind: "hints", share: n, backlog: n }],
     readRepairsSkipped: n,
     disk: { latencyMs: n, isDegraded: isUp, degraded: [] },
   };

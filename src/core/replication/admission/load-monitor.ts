@@ -32,7 +32,7 @@ export class LoadMonitor {
     this.disk = new DiskHealth(disk);
     this.#foreground = foreground;
     this.#background = background;
-this.pressure = new LoadPressure(foreground);
+    this.pressure = new LoadPressure(foreground);
   }
 
   /** Records that the event loop handled a deadline `lagMs` late. */
@@ -49,7 +49,15 @@ this.pressure = new LoadPressure(foreground);
   report(now: Instant): LoadReport {
     const { inFlight, inFlightLimit, latencyMs } = this.#foreground;
     const disk = this.disk.report(now);
-    return { inFlight, inFlightLimit, latencyMs, pressure: this.pressure.value(now), shares: this.#background.report(now), readRepairsSkipped: this.pressure.readRepairsSkipped, disk };
+    return {
+      inFlight,
+      inFlightLimit,
+      latencyMs,
+      pressure: this.pressure.value(now),
+      shares: this.#background.report(now),
+      readRepairsSkipped: this.pressure.readRepairsSkipped,
+      disk,
+    };
   }
 }
 

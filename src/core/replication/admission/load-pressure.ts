@@ -86,4 +86,3 @@ export class LoadPressure {
     return this.#lag * (1 - ramp(now - this.#lagAt, 0, LAG_DECAY_MS));
   }
 }
-
