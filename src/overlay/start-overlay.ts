@@ -19,7 +19,7 @@ export async function startOverlay(
   onEvent?: (event: OverlayEvent) => void,
 ): Promise<OverlayHost> {
   const { name, seeds, config, dataDir, endpoint } = resolveOverlaySettings(settings);
-  const persisted = dataDir === undefined ? undefined : loadOverlayNodeId(dataDir);
+  const persisted = dataDir === undefined ? undefined : await loadOverlayNodeId(dataDir);
   const socketEnv: SocketEnv = { tick: new Tick(), pool: new WriterPool() };
   const listener = endpoint && new NodeListener(socketEnv, HANDSHAKE_TIMEOUT_MS);
   try {

@@ -38,7 +38,7 @@ let made = 0;
 /** Creates the directory of a node that stored `rows` rows and shut down cleanly. */
 async function stored(rows = 100, known?: StoreMark): Promise<string> {
   const dir = join(root, String(made++));
-  const directory = openDataDirectory(dir);
+  const directory = await openDataDirectory(dir);
   const identity = {
     clusterId: "c1",
     nodeId: "n1",
@@ -300,10 +300,13 @@ test("inspect: rejects a missing, empty or locked directory without creating fil
   assert.deepEqual(fs.readdirSync(nowhere), []);
 
   const dir = await stored(3);
-  const holder = openDataDirectory(dir);
+  const holder = await openDataDirectory(dir);
   const held = await gramme(["inspect", dir]);
   assert.equal(held.code, 5);
-  assert.match(held.stderr, new RegExp(`in use by process ${process.pid}; stop that node first`));
+  assert.match(
+    held.stderr,
+    new RegExp(`in use by process ${process.pid}, .*; stop that node first`),
+  );
   await new Promise((done) => holder.close(done));
   assert.equal((await gramme(["inspect", dir])).code, 0);
   assert.equal((await gramme(["inspect"])).code, 2);

@@ -149,7 +149,7 @@ test("durable: a second process on a directory reports the lock holder and leave
     const second = await solo.failToStart(...args);
     assert.equal(second.code, 5);
     const { pid } = holder.process;
-    assert.match(second.stderr, new RegExp(`held: it is in use by process ${pid}; stop that`));
+    assert.match(second.stderr, new RegExp(`held: it is in use by process ${pid}, .*; stop that`));
   }
   const inspected = await gramme(["inspect", solo.dir]);
   assert.equal(inspected.code, 5);

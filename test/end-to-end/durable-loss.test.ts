@@ -3,12 +3,13 @@
  * identity or not at all, so that other replicas never discard its new writes as outdated.
  */
 import assert from "node:assert/strict";
-import { cpSync, readdirSync, rmSync } from "node:fs";
+import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Bucket, text } from "gramme/client";
 import { Random } from "#src/core/base/random.ts";
+import { copyDirectory } from "../support/copy-directory.ts";
 import { grammeJson } from "../support/cli.ts";
 import { DurableCluster, SMALL_RESERVE } from "../support/durable-cluster.ts";
 import { Load } from "../support/durable-load.ts";
@@ -95,9 +96,9 @@ const ROLLBACKS: readonly {
   {
     description: "replaced by a copy of itself",
     change: (directory, backup) => {
-      cpSync(directory, `${backup}-now`, { recursive: true });
+      copyDirectory(directory, `${backup}-now`);
       rmSync(directory, { recursive: true });
-      cpSync(`${backup}-now`, directory, { recursive: true });
+      copyDirectory(`${backup}-now`, directory);
     },
     boot: "copied",
   },
@@ -105,7 +106,7 @@ const ROLLBACKS: readonly {
     description: "replaced by its backup",
     change: (directory, backup) => {
       rmSync(directory, { recursive: true });
-      cpSync(backup, directory, { recursive: true });
+      copyDirectory(backup, directory);
     },
     boot: "copied",
   },
@@ -122,7 +123,7 @@ function refill(directory: string, backup: string): void {
   for (const name of readdirSync(directory)) {
     rmSync(join(directory, name), { recursive: true });
   }
-  cpSync(backup, directory, { recursive: true });
+  copyDirectory(backup, directory);
 }
 
 for (const { description, change, args = [], boot } of ROLLBACKS) {
@@ -152,7 +153,7 @@ for (const { description, change, args = [], boot } of ROLLBACKS) {
 async function backedUp(cluster: DurableCluster, backup: string): Promise<void> {
   await writeThrough(cluster, ["before the backup"]);
   await cluster.stop(0);
-  cpSync(cluster.directory(0), backup, { recursive: true });
+  copyDirectory(cluster.directory(0), backup);
   await cluster.start(0);
   await writeThrough(
     cluster,

@@ -3,15 +3,7 @@
  * data may be destroyed. A cluster whose directories are all copied keeps all its rows.
  */
 import assert from "node:assert/strict";
-import {
-  cpSync,
-  existsSync,
-  mkdtempSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  writeFileSync,
-} from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -21,6 +13,7 @@ import { connect, type Store, text } from "gramme/client";
 import { decodeIdentity, encodeIdentity } from "#src/core/cluster/identity/identity-codec.ts";
 import { openDataDirectory } from "#src/server/disk/data-directory.ts";
 import { BootMarker } from "#src/server/disk/boot-marker.ts";
+import { copyDirectory } from "../support/copy-directory.ts";
 import { gramme, RunningProcess, SMALL_RING } from "../support/cli.ts";
 import { DurableCluster, SMALL_RESERVE } from "../support/durable-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
@@ -107,7 +100,7 @@ async function restoreCopy(
   const store = await cluster.connect();
   await write(store);
   assert.equal(await cluster.stop(0), 0);
-  cpSync(cluster.directory(0), join(cluster.root, "backup"), { recursive: true });
+  copyDirectory(cluster.directory(0), join(cluster.root, "backup"));
   await cluster.start(0);
   for (let boot = 1; boot < bootsSince; boot++) {
     assert.equal(await cluster.stop(0), 0);
@@ -119,7 +112,7 @@ async function restoreCopy(
   assert.ok(gcEpoch >= 2);
   assert.equal(await cluster.stop(0), 0);
   rmSync(cluster.directory(0), { recursive: true });
-  cpSync(join(cluster.root, "backup"), cluster.directory(0), { recursive: true });
+  copyDirectory(join(cluster.root, "backup"), cluster.directory(0));
   return { cluster, store, gcEpoch };
 }
 
@@ -253,7 +246,7 @@ test("restored disk: a rollback that peers detect triggers the check at the next
 
 /** Simulates a rollback of the whole disk: the identity files match the directory's fingerprint. */
 async function matchIdentityToDirectory(path: string): Promise<void> {
-  const directory = openDataDirectory(path);
+  const directory = await openDataDirectory(path);
   const { fingerprint: dirFingerprint } = new BootMarker(directory);
   await new Promise<void>((done) => directory.close(() => done()));
   for (const file of ["identity-0", "identity-1"].map((name) => join(path, name))) {
@@ -311,7 +304,7 @@ test("restored disk: an embedded member waits until it is aborted or its data is
     )!;
     await first.bucket("texts", text).put(name, "v");
     await first.close();
-    cpSync(dir, `${dir}-copy`, { recursive: true });
+    copyDirectory(dir, `${dir}-copy`);
     const copied = { ...member, dataDir: `${dir}-copy`, storage };
     const events: string[] = [];
     const stopped = new AbortController();
@@ -360,7 +353,7 @@ test("restored disk: a cluster that is moved by copying all directories keeps al
     for (const index of cluster.indices) assert.equal(await cluster.stop(index), 0);
     for (const index of cluster.indices) {
       const directory = cluster.directory(index);
-      cpSync(directory, `${directory}-copy`, { recursive: true });
+      copyDirectory(directory, `${directory}-copy`);
       renameSync(directory, `${directory}-original`);
       renameSync(`${directory}-copy`, directory);
     }

@@ -65,7 +65,7 @@ export async function withDirectory<Result>(
       "specify the directory that you passed to the node as --data-dir",
     );
   }
-  const directory = openUnlocked(path);
+  const directory = await openUnlocked(path);
   try {
     return await run(directory);
   } finally {
@@ -73,12 +73,12 @@ export async function withDirectory<Result>(
   }
 }
 
-function openUnlocked(path: string): DataDirectory {
+async function openUnlocked(path: string): Promise<DataDirectory> {
   try {
-    return openDataDirectory(path, "read-only");
+    return await openDataDirectory(path, "read-only");
   } catch (error) {
     if (!(error instanceof DirectoryLockedError)) throw error;
-    const problem = `it is in use by process ${error.pid}`;
+    const problem = `it is in use by ${error.holder}`;
     const hint = "stop that node first, or use gramme status to check a running node";
     throw new DirectoryError(path, problem, hint, error);
   }

@@ -32,7 +32,7 @@ async function bootOnce(
   fields: Partial<BootInput> & { clean?: boolean },
 ): Promise<Booted> {
   const { clean = true, ...boot } = fields;
-  const directory = openDataDirectory(path);
+  const directory = await openDataDirectory(path);
   const { fingerprint, identityFile } = directory;
   const decided = decideBoot(identityFile.stored, {
     ...BOOT,
@@ -105,11 +105,11 @@ test("data directory: boots with a new actor if both identity files are corrupt"
 
 test("data directory: cannot be opened twice, and can be reopened after a failed attempt", async (t) => {
   const path = temporaryDirectory(t);
-  const directory = openDataDirectory(path);
-  assert.throws(() => openDataDirectory(path), DirectoryLockedError);
-  assert.throws(() => openDataDirectory(path), /in use by this process/);
+  const directory = await openDataDirectory(path);
+  await assert.rejects(openDataDirectory(path), DirectoryLockedError);
+  await assert.rejects(openDataDirectory(path), /in use by this process/);
   await close(directory);
-  await close(openDataDirectory(path));
+  await close(await openDataDirectory(path));
 });
 
 test("data directory: a failed write advises freeing space only if the disk is full", async () => {

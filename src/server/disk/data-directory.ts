@@ -11,8 +11,8 @@
 import * as fs from "node:fs";
 import { IdentityFile } from "../../core/cluster/identity/identity-file.ts";
 import type { AppendResult, DiskError } from "../../core/storage/disk.ts";
-import { DirectoryError, systemErrorCode } from "./directory-error.ts";
-import { DirectoryLock } from "./directory-lock.ts";
+import { DirectoryError } from "./directory-error.ts";
+import { lockDirectory } from "./directory-lock.ts";
 import { FileDisk } from "./file-disk.ts";
 import { ensureDirectory } from "./ensure-directory.ts";
 
@@ -29,15 +29,15 @@ export interface DataDirectory {
 }
 
 /**
- * Throws a DirectoryLockedError if the directory is in use, and a DirectoryError for other
- * failures. In read-only mode, the lock is skipped on a read-only file system.
+ * Rejects with a DirectoryLockedError if the directory is in use, and with a DirectoryError for
+ * other failures. Read-only mode also works on a read-only file system.
  */
-export function openDataDirectory(
+export async function openDataDirectory(
   path: string,
   mode: "read-write" | "read-only" = "read-write",
-): DataDirectory {
+): Promise<DataDirectory> {
   const absolute = ensureDirectory(path);
-  const lock = acquireLock(absolute, mode);
+  const lock = await lockDirectory(absolute, mode);
   try {
     const fingerprint = directoryFingerprint(absolute);
     const disk = new FileDisk(absolute);
@@ -48,23 +48,13 @@ export function openDataDirectory(
       fingerprint,
       close(closed) {
         disk.close((result) => {
-          lock?.release();
+          lock.release();
           closed(result);
         });
       },
     };
   } catch (error) {
-    lock?.release();
-    throw error;
-  }
-}
-
-function acquireLock(path: string, mode: "read-write" | "read-only"): DirectoryLock | undefined {
-  try {
-    return DirectoryLock.acquire(path);
-  } catch (error) {
-    const { cause } = error as { readonly cause?: unknown };
-    if (mode === "read-only" && systemErrorCode(cause) === "EROFS") return undefined;
+    lock.release();
     throw error;
   }
 }

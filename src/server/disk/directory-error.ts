@@ -39,13 +39,16 @@ export class DirectoryError extends Error {
 /** The directory is in use by another process or by this one. */
 export class DirectoryLockedError extends DirectoryError {
   override readonly name = "DirectoryLockedError";
-  readonly pid: number;
+  /** A description of the process that holds the lock. */
+  readonly holder: string;
 
-  constructor(path: string, pid: number, lockPath: string) {
-    const holder = pid === process.pid ? `this process (${pid})` : `process ${pid}`;
-    const hint = `stop that node, or use another directory for this one (lock file: ${lockPath})`;
-    super(path, `it is in use by ${holder}`, hint);
-    this.pid = pid;
+  constructor(path: string, holder: string) {
+    super(
+      path,
+      `it is in use by ${holder}`,
+      "stop that node, or use another directory for this one",
+    );
+    this.holder = holder;
   }
 }
 

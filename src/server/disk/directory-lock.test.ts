@@ -1,12 +1,13 @@
 import assert from "node:assert/strict";
-import { type ChildProcess, spawn } from "node:child_process";
+import { type ChildProcess, execFileSync, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import * as fs from "node:fs";
+import { connect } from "node:net";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { test, type TestContext } from "node:test";
 import { DirectoryLockedError } from "./directory-error.ts";
-import { DirectoryLock } from "./directory-lock.ts";
+import { lockDirectory } from "./directory-lock.ts";
 import { temporaryDirectory } from "./temporary-directory.test.ts";
 
 /**
@@ -15,25 +16,29 @@ import { temporaryDirectory } from "./temporary-directory.test.ts";
  */
 const PROGRAM = `
   import { createInterface } from "node:readline";
-  const { DirectoryLock } = await import(process.argv[1]);
+  const { lockDirectory } = await import(process.argv[1]);
   let lock;
   console.log("ready");
   for await (const line of createInterface({ input: process.stdin })) {
-    const [verb, at] = line.split(" ");
-    if (verb === "release") { lock.release(); console.log("released"); continue; }
+    const [command, at] = line.split(" ");
+    if (command === "release") { lock.release(); console.log("released"); continue; }
     while (Date.now() < Number(at));
-    try { lock = DirectoryLock.acquire(process.argv[2]); console.log("taken"); }
-    catch (error) { console.log(error.name + " " + error.pid); }
+    try { lock = await lockDirectory(process.argv[2]); console.log("taken"); }
+    catch (error) { console.log(error.name + " " + error.holder); }
   }`;
+
+const CONTAINER = ["unshare", "--map-root-user", "--pid", "--net", "--fork", "--kill-child"];
+const LINUX_ONLY = { skip: process.platform !== "linux" && "only Linux locks with a socket" };
 
 class Contender {
   readonly process: ChildProcess;
   readonly #lines: AsyncIterator<string>;
 
-  constructor(context: TestContext, directory: string) {
+  constructor(context: TestContext, directory: string, wrapper: readonly string[]) {
     const module = new URL("directory-lock.js", import.meta.url).href;
-    const args = ["--input-type=module", "-e", PROGRAM, module, directory];
-    this.process = spawn(process.execPath, args, { stdio: ["pipe", "pipe", "inherit"] });
+    const node = [process.execPath, "--input-type=module", "-e", PROGRAM, module, directory];
+    const [program, ...args] = [...wrapper, ...node];
+    this.process = spawn(program!, args, { stdio: ["pipe", "pipe", "inherit"] });
     this.#lines = createInterface({ input: this.process.stdout! })[Symbol.asyncIterator]();
     context.after(() => this.process.kill("SIGKILL"));
   }
@@ -50,113 +55,93 @@ class Contender {
 
   async kill(): Promise<void> {
     this.process.kill("SIGKILL");
-    await once(this.process, "exit");
+    await once(this.process, "close");
   }
 }
 
-async function start(context: TestContext, directory: string, count: number): Promise<Contender[]> {
-  const contenders = Array.from({ length: count }, () => new Contender(context, directory));
-  for (const contender of contenders) assert.equal(await contender.nextLine(), "ready");
-  return contenders;
+async function start(
+  context: TestContext,
+  directory: string,
+  wrapper: readonly string[] = [],
+): Promise<Contender> {
+  const contender = new Contender(context, directory, wrapper);
+  assert.equal(await contender.nextLine(), "ready");
+  return contender;
 }
 
-test("directory lock: a second acquire fails and names the holder until the lock is released", (t) => {
+test("directory lock: a second attempt fails until the lock is released", async (t) => {
   const path = temporaryDirectory(t);
-  const lock = DirectoryLock.acquire(path);
-  assert.throws(
-    () => DirectoryLock.acquire(path),
-    (error) => {
-      assert.ok(error instanceof DirectoryLockedError);
-      assert.deepEqual([error.pid, error.path], [process.pid, path]);
-      assert.ok(error.message.includes(lock.path) && error.message.includes(`${process.pid}`));
-      return true;
-    },
-  );
+  const lock = await lockDirectory(path);
+  await assert.rejects(lockDirectory(path), { name: "DirectoryLockedError", path });
+  await assert.rejects(lockDirectory(path, "read-only"), DirectoryLockedError);
   lock.release();
+  const next = await lockDirectory(path);
   lock.release();
-  assert.deepEqual(fs.readdirSync(path), []);
-  DirectoryLock.acquire(path).release();
+  await assert.rejects(lockDirectory(path), DirectoryLockedError);
+  next.release();
 });
 
-test("directory lock: deletes stale locks whose pid, start time or boot ID differs", (t) => {
-  const path = temporaryDirectory(t);
-  const lock = DirectoryLock.acquire(path);
-  const [own, pid, startTime, boot] = /^\.lock-(\d+)-(\d+|x)-(.+)$/.exec(fs.readdirSync(path)[0]!)!;
+test("directory lock: long paths that differ only at the end", LINUX_ONLY, async (t) => {
+  const parent = join(temporaryDirectory(t), "x".repeat(200));
+  const paths = ["a", "b"].map((name) => join(parent, name));
+  for (const path of paths) fs.mkdirSync(path, { recursive: true });
+  const locks = await Promise.all(paths.map((path) => lockDirectory(path)));
+  for (const path of paths) await assert.rejects(lockDirectory(path), /in use by this process/);
+  for (const lock of locks) lock.release();
+  for (const path of paths) assert.deepEqual(fs.readdirSync(path), []);
+});
+
+test("directory lock: a copy of a locked directory is not locked", LINUX_ONLY, async (t) => {
+  const [path, copy] = [temporaryDirectory(t), temporaryDirectory(t)];
+  const lock = await lockDirectory(path);
+  execFileSync("cp", ["-a", `${path}/.`, copy]);
+  // A process was killed before it published its socket.
+  fs.writeFileSync(join(copy, ".lock-0-1-00000000.new"), "");
+  assert.equal(fs.readdirSync(copy).length, 2);
+  (await lockDirectory(copy)).release();
+  assert.deepEqual(fs.readdirSync(copy), []);
+  await assert.rejects(lockDirectory(path), DirectoryLockedError);
   lock.release();
-  if (startTime === "x" || boot === "x") {
-    return t.skip("this system provides no process start time or boot ID");
-  }
-  const stale = [
-    `.lock-${pid}-${Number(startTime) - 1}-${boot}`,
-    `.lock-${pid}-${startTime}-00000000-0000-0000-0000-000000000000`,
-    `.lock-4194999-${startTime}-${boot}`,
-  ];
-  for (const name of stale) fs.writeFileSync(join(path, name), "x");
-  const again = DirectoryLock.acquire(path);
-  assert.deepEqual(fs.readdirSync(path), [own]);
-  again.release();
-  // The lock of another live process, and a file that only resembles a lock.
-  fs.writeFileSync(join(path, ".lock-old"), "");
-  fs.writeFileSync(join(path, ".lock-1-x-x"), "x");
-  assert.throws(() => DirectoryLock.acquire(path), { name: "DirectoryLockedError", pid: 1 });
-  assert.deepEqual(fs.readdirSync(path).sort(), [".lock-1-x-x", ".lock-old"]);
 });
 
-test("directory lock: waits for a candidate that never backs off, then reports it", (t) => {
+test("directory lock: a paused holder with a full backlog keeps it", LINUX_ONLY, async (t) => {
   const path = temporaryDirectory(t);
-  // The candidate is alive because it has our pid. Its name sorts after ours, which has a numeric
-  // start time.
-  const candidate = `.lock-${process.pid}-x-x`;
-  fs.writeFileSync(join(path, candidate), "");
-  if (!fs.existsSync("/proc/self/stat")) {
-    return t.skip("without /proc, the candidate has the same name as our lock");
-  }
-  const startTime = performance.now();
-  assert.throws(() => DirectoryLock.acquire(path), { pid: process.pid });
-  assert.ok(performance.now() - startTime > 200);
-  const waited = performance.now();
-  fs.writeFileSync(join(path, candidate), "x");
-  assert.throws(() => DirectoryLock.acquire(path), { pid: process.pid });
-  // A candidate with a lower name has priority, so we back off without waiting.
-  fs.writeFileSync(join(path, candidate), "");
-  fs.writeFileSync(join(path, ".lock-1-x-x"), "");
-  assert.throws(() => DirectoryLock.acquire(path), { pid: 1 });
-  assert.ok(performance.now() - waited < 200);
-  assert.deepEqual(fs.readdirSync(path).sort(), [".lock-1-x-x", candidate]);
-});
-
-test("directory lock: ignores the lock of a zombie process", async (t) => {
-  const path = temporaryDirectory(t);
-  if (!fs.existsSync("/proc/self/stat")) return t.skip("this system has no /proc");
-  // The shell execs a program that never reaps its child.
-  const parent = spawn("sh", ["-c", "sleep 0 & echo $!; exec sleep 60"], {
-    stdio: ["ignore", "pipe", "inherit"],
-  });
-  t.after(() => parent.kill("SIGKILL"));
-  const lines = createInterface({ input: parent.stdout })[Symbol.asyncIterator]();
-  const { value: pid } = await lines.next();
-  while (!fs.readFileSync(`/proc/${String(pid)}/stat`, "latin1").includes(") Z ")) {
-    await new Promise(setImmediate);
-  }
-  fs.writeFileSync(join(path, `.lock-${String(pid)}-x-x`), "x");
-  DirectoryLock.acquire(path).release();
+  const holder = await start(t, path);
+  assert.equal(await holder.send("take 0"), "taken");
+  holder.process.kill("SIGSTOP");
+  await assert.rejects(lockDirectory(path), DirectoryLockedError);
+  const socketPath = join(path, fs.readdirSync(path)[0]!);
+  const fillBacklog = async (): Promise<void> => {
+    for (;;) {
+      const socket = connect(socketPath);
+      await once(socket, "connect");
+      socket.destroy();
+    }
+  };
+  await assert.rejects(fillBacklog(), { code: "EAGAIN" });
+  await assert.rejects(lockDirectory(path), new RegExp(`by process ${holder.process.pid},`));
+  await holder.kill();
+  (await lockDirectory(path)).release();
   assert.deepEqual(fs.readdirSync(path), []);
 });
 
-test("directory lock: excludes other processes until the holder is killed, 20 rounds", async (t) => {
-  const path = temporaryDirectory(t);
-  for (let round = 0; round < 20; round++) {
-    const [holder] = await start(t, path, 1);
-    assert.equal(await holder!.send("take 0"), "taken");
-    assert.throws(() => DirectoryLock.acquire(path), { pid: holder!.process.pid });
-    await holder!.kill();
-    DirectoryLock.acquire(path).release();
+test("directory lock: excludes a container whose process has the same pid", async (t) => {
+  if (spawnSync(CONTAINER[0]!, [...CONTAINER.slice(1), "true"]).status !== 0) {
+    return t.skip("this system does not permit unshare");
   }
+  const path = temporaryDirectory(t);
+  const [first, second] = await Promise.all([start(t, path, CONTAINER), start(t, path, CONTAINER)]);
+  assert.equal(await first.send("take 0"), "taken");
+  assert.match(await second.send("take 0"), /^DirectoryLockedError process 1, /);
+  await assert.rejects(lockDirectory(path), DirectoryLockedError);
+  await first.kill();
+  // The kernel may close the output of the killed process before its socket.
+  while ((await second.send("take 0")) !== "taken");
 });
 
 test("directory lock: exactly one concurrent process wins, even with a stale lock, 60 rounds", async (t) => {
   const path = temporaryDirectory(t);
-  const contenders = await start(t, path, 3);
+  const contenders = await Promise.all([0, 1, 2].map(() => start(t, path)));
   for (let round = 0; round < 60; round++) {
     const at = Date.now() + 3;
     const trying = contenders.slice(0, 2 + (round % 2));
@@ -165,10 +150,10 @@ test("directory lock: exactly one concurrent process wins, even with a stale loc
     assert.equal(winners.length, 1, `round ${round}: ${replies.join(", ")}`);
     const winner = replies.indexOf("taken");
     const holder = contenders[winner]!;
-    for (const line of replies) assert.match(line, /^taken$|^DirectoryLockedError \d+$/);
-    if (round % 3 === 0) {
+    for (const line of replies) assert.match(line, /^taken$|^DirectoryLockedError /);
+    if (round % 6 === 0) {
       await holder.kill();
-      contenders[winner] = (await start(t, path, 1))[0]!;
+      contenders[winner] = await start(t, path);
     } else {
       assert.equal(await holder.send("release"), "released");
     }

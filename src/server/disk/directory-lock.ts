@@ -1,174 +1,228 @@
 /**
  * Restricts a data directory to one process at a time. Two processes appending to the same files
- * would corrupt them.
+ * would corrupt them. The kernel holds the lock, so it ends with the process, survives a pause, and
+ * works between containers that share a volume. It does not work between machines.
  *
- *     .lock-4711-88123-2b1f…    pid, process start time in ticks, boot ID of the machine
+ * Node.js has no `flock`. On macOS, the BSDs and Windows, a flag of `open` takes an exclusive lock
+ * on the file `.lock`. On Linux, the lock is a listening Unix socket in the directory:
  *
- * A process creates its own lock file (O_EXCL) and then lists the others. It deletes those of dead
- * processes, and fails if a live process holds one. Because every process creates before it lists,
- * the later of two concurrent processes sees the earlier one. Each name identifies one process
- * instance, so deleting a stale lock can never delete a newer one, which a single fixed name could
- * not guarantee.
+ *     .lock-mjmv3k1c-4711-9f2b1f0a      creation time, pid, random number
  *
- * If two candidates see each other before either holds the lock, the one with the lower name waits
- * for the other to back off. A holder's file is one byte long, and a candidate's is empty.
- *
- * A process counts as dead if its pid does not exist, was reused or is a zombie, or if the machine
- * has rebooted, so a kill needs no manual cleanup. On systems that provide no start time or boot
- * ID, only the pid is checked, and the error names the lock file. Processes that cannot see each
- * other's pids, such as on two machines or in two containers, must not share a directory.
+ * A process publishes its own socket and then connects to all others. A socket that rejects the
+ * connection has no process any more and is deleted. Because every process publishes before it
+ * lists, the later of two concurrent processes sees the earlier one. Names are never reused, so
+ * deleting a stale socket cannot delete a newer one. If two processes see each other, the one with
+ * the lower name waits for the other to back off.
  */
+import { randomBytes } from "node:crypto";
+import { once } from "node:events";
 import * as fs from "node:fs";
+import { connect, createServer } from "node:net";
 import { join } from "node:path";
-import { DirectoryError, DirectoryLockedError, systemErrorCode } from "./directory-error.ts";
+import { setTimeout as sleep } from "node:timers/promises";
+import {
+  DirectoryError,
+  DirectoryLockedError,
+  errorMessage,
+  systemErrorCode,
+} from "./directory-error.ts";
 
-/** Identifies a process instance. A field that the system does not provide is `UNKNOWN`. */
-interface LockOwner {
-  readonly pid: number;
-  readonly start: string;
-  readonly boot: string;
+export interface DirectoryLock {
+  /** Calling it again has no effect. */
+  release(): void;
 }
 
-const UNKNOWN = "x";
-const LOCK_NAME = /^\.lock-(\d+)-(\d+|x)-([0-9a-z-]+)$/;
-const HELD_BYTES = 1;
-const WAIT_MS = 5;
-/** A candidate lists the directory right after creating its file, so 250 ms in total is ample. */
-const WAITS_MAX = 50;
+/** The `open` flags that take an exclusive lock. Node.js passes them on but does not name them. */
+const BSD_LOCK_FLAGS: number = 0x20 | fs.constants.O_NONBLOCK;
+const OPEN_LOCK_FLAGS: Partial<Record<NodeJS.Platform, number>> = {
+  darwin: BSD_LOCK_FLAGS,
+  freebsd: BSD_LOCK_FLAGS,
+  netbsd: BSD_LOCK_FLAGS,
+  openbsd: BSD_LOCK_FLAGS,
+  win32: 0x1000_0000,
+};
 
-export class DirectoryLock {
-  readonly path: string;
+const SOCKET_NAME = /^\.lock-[0-9a-z]+-(\d+)-[0-9a-f]{8}(\.new)?$/;
+const UNPUBLISHED = ".new";
+/** The kernel limits the path of a socket, and Node.js may silently truncate a longer one. */
+const SOCKET_PATH_BYTES_MAX = 100;
+/** The results of `bind` on a file system that cannot hold a socket. */
+const NO_SOCKETS: ReadonlySet<string> = new Set(["EPERM", "ENOTSUP", "ENOSYS", "EINVAL"]);
+const WAIT_MS = 10;
+const WAITS_MAX = 100;
 
-  private constructor(path: string) {
-    this.path = path;
-  }
-
-  /** Locks an existing directory. Throws a DirectoryLockedError or another DirectoryError. */
-  static acquire(directory: string): DirectoryLock {
-    const owner = thisProcess();
-    const name = lockFileName(owner);
-    const path = join(directory, name);
-    try {
-      fs.closeSync(fs.openSync(path, "wx", 0o600));
-    } catch (error) {
-      if (systemErrorCode(error) === "EEXIST") {
-        throw new DirectoryLockedError(directory, owner.pid, path);
-      }
-      throw DirectoryError.of(directory, "create the lock file", error);
-    }
-    try {
-      waitForOthers(directory, name);
-      // Extending the file with truncate allocates no block, so this works on a full disk.
-      fs.truncateSync(path, HELD_BYTES);
-    } catch (error) {
-      remove(path);
-      throw error instanceof DirectoryError
-        ? error
-        : DirectoryError.of(directory, "acquire the lock", error);
-    }
-    return new DirectoryLock(path);
-  }
-
-  /** The file name is unique to this process, so this never deletes another process's lock. */
-  release(): void {
-    remove(this.path);
-  }
-}
-
-/** Returns once no other live process has a lock file here, or throws a DirectoryLockedError. */
-function waitForOthers(directory: string, own: string): void {
-  for (let waits = 0; ; waits++) {
-    const other = findOther(directory, own);
-    if (other === undefined) return;
-    const path = join(directory, other.name);
-    if (other.name < own || waits === WAITS_MAX || isHeld(path)) {
-      throw new DirectoryLockedError(directory, other.owner.pid, path);
-    }
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, WAIT_MS);
-  }
-}
+/** The names of this process's sockets. A pid is no proof, because containers reuse pids. */
+const ownNames = new Set<string>();
 
 /**
- * Deletes stale locks, and returns the live holder or else the live candidate with the lowest name.
+ * Locks an existing directory. Rejects with a DirectoryLockedError or another DirectoryError. In
+ * read-only mode on a read-only file system, it only checks that no process holds the lock.
  */
-function findOther(
+export async function lockDirectory(
   directory: string,
-  own: string,
-): { readonly name: string; readonly owner: LockOwner } | undefined {
-  const names = fs.readdirSync(directory).filter((name) => name !== own && LOCK_NAME.test(name));
-  const live = names.sort().flatMap((name) => {
-    const owner = parseLockFileName(name);
-    if (isAlive(owner)) return [{ name, owner }];
-    remove(join(directory, name));
-    return [];
-  });
-  return live.find(({ name }) => isHeld(join(directory, name))) ?? live[0];
-}
-
-function isHeld(path: string): boolean {
-  return (fs.statSync(path, { throwIfNoEntry: false })?.size ?? 0) >= HELD_BYTES;
-}
-
-function isAlive({ pid, start, boot }: LockOwner): boolean {
-  const currentBoot = bootId();
-  if (boot !== UNKNOWN && currentBoot !== UNKNOWN && boot !== currentBoot) return false;
+  mode: "read-write" | "read-only" = "read-write",
+): Promise<DirectoryLock> {
+  const flags = OPEN_LOCK_FLAGS[process.platform];
   try {
-    // Signal 0 only checks whether the process exists.
-    process.kill(pid, 0);
+    try {
+      return flags === undefined ? await lockWithSocket(directory) : lockWithFile(directory, flags);
+    } catch (error) {
+      if (mode === "read-write" || systemErrorCode(error) !== "EROFS") throw error;
+    }
+    for (const name of socketNames(directory)) {
+      if (await isListening(directory, name)) throw lockedError(directory, name);
+    }
+    return { release: () => {} };
   } catch (error) {
-    if (systemErrorCode(error) === "ESRCH") return false;
+    throw error instanceof DirectoryError ? error : DirectoryError.of(directory, "lock it", error);
   }
-  const processStat = readProcessStat(pid);
-  if (processStat === undefined) return true;
-  return !processStat.hasExited && (start === UNKNOWN || start === processStat.start);
 }
 
-/**
- * Parses /proc/PID/stat, in which field 3 is the state and field 22 is the start time. Field 2 is
- * the program name in parentheses, and may itself contain spaces and parentheses.
- *
- *     4711 (node (x) y) S 1 4711 ...
- */
-function readProcessStat(
-  pid: number,
-): { readonly start: string; readonly hasExited: boolean } | undefined {
-  const stat = tryReadText(`/proc/${pid}/stat`);
-  const fields = stat?.slice(stat.lastIndexOf(")") + 2).split(" ") ?? [];
-  const state = fields[0];
-  const start = fields[19];
-  if (state === undefined || start === undefined) return undefined;
-  return { start, hasExited: state === "Z" || state === "X" };
-}
-
-function thisProcess(): LockOwner {
+function lockWithFile(directory: string, flags: number): DirectoryLock {
+  const { O_CREAT, O_RDWR } = fs.constants;
+  let descriptor: number | undefined;
+  try {
+    descriptor = fs.openSync(join(directory, ".lock"), O_CREAT | O_RDWR | flags, 0o600);
+  } catch (error) {
+    const code = systemErrorCode(error);
+    if (code !== "EAGAIN" && code !== "EBUSY") throw error;
+    throw new DirectoryLockedError(directory, "another node");
+  }
   return {
-    pid: process.pid,
-    start: readProcessStat(process.pid)?.start ?? UNKNOWN,
-    boot: bootId(),
+    release() {
+      if (descriptor !== undefined) fs.closeSync(descriptor);
+      descriptor = undefined;
+    },
   };
 }
 
-function bootId(): string {
-  return tryReadText("/proc/sys/kernel/random/boot_id")?.trim() ?? UNKNOWN;
-}
-
-function lockFileName({ pid, start, boot }: LockOwner): string {
-  return `.lock-${pid}-${start}-${boot}`;
-}
-
-function parseLockFileName(name: string): LockOwner {
-  const [, pid, start, boot] = LOCK_NAME.exec(name)!;
-  return { pid: Number(pid), start: start!, boot: boot! };
-}
-
-function tryReadText(path: string): string | undefined {
+async function lockWithSocket(directory: string): Promise<DirectoryLock> {
+  const name = `.lock-${Date.now().toString(36)}-${process.pid}-${randomBytes(4).toString("hex")}`;
+  const lock = await publishSocket(directory, name);
+  if (lock === undefined) return lockWithSocket(directory);
   try {
-    return fs.readFileSync(path, "latin1");
-  } catch {
-    return undefined;
+    for (let waits = 0; ; waits++) {
+      const other = await findOther(directory, name);
+      if (other === undefined) return lock;
+      if (other < name || waits === WAITS_MAX) throw lockedError(directory, other);
+      await sleep(WAIT_MS);
+    }
+  } catch (error) {
+    lock.release();
+    throw error;
   }
 }
 
-function remove(path: string): void {
-  fs.rmSync(path, { force: true });
+/**
+ * A socket looks stale between `bind` and `listen`, so it gets its final name only afterward.
+ * Returns undefined if another process deleted it in that interval.
+ */
+async function publishSocket(directory: string, name: string): Promise<DirectoryLock | undefined> {
+  const path = join(directory, name);
+  const server = createServer((socket) => socket.destroy()).unref();
+  try {
+    await withSocketPath(directory, name + UNPUBLISHED, (socketPath) => {
+      return once(server.listen({ path: socketPath, exclusive: true }), "listening");
+    });
+  } catch (error) {
+    if (!NO_SOCKETS.has(systemErrorCode(error) ?? "")) throw error;
+    const problem = `could not create the Unix socket that locks it (${errorMessage(error)})`;
+    const hint = "use a local file system that supports sockets, such as ext4 or XFS";
+    throw new DirectoryError(directory, problem, hint, error);
+  }
+  // A failed accept does not affect the lock.
+  server.on("error", () => {});
+  try {
+    // A process of another user needs write permission to test the socket.
+    fs.chmodSync(path + UNPUBLISHED, 0o666);
+    fs.renameSync(path + UNPUBLISHED, path);
+  } catch (error) {
+    server.close();
+    if (systemErrorCode(error) === "ENOENT") return undefined;
+    throw error;
+  }
+  ownNames.add(name);
+  return {
+    release() {
+      if (!ownNames.delete(name)) return;
+      server.close();
+      removeStale(path);
+    },
+  };
+}
+
+/** Deletes stale sockets, and returns the lowest name of another published, listening socket. */
+async function findOther(directory: string, own: string): Promise<string | undefined> {
+  for (const name of socketNames(directory)) {
+    if (name === own) continue;
+    if (name.endsWith(UNPUBLISHED)) {
+      // Its process has yet to list the directory, and will find our socket.
+      const isLive = await isListening(directory, name).catch(() => true);
+      if (!isLive) removeStale(join(directory, name));
+    } else if (await isListening(directory, name)) return name;
+    else removeStale(join(directory, name));
+  }
+  return undefined;
+}
+
+function socketNames(directory: string): readonly string[] {
+  return fs
+    .readdirSync(directory)
+    .filter((name) => SOCKET_NAME.test(name))
+    .sort();
+}
+
+/** Rejects if the result is unknown, because a guess could admit a second process. */
+function isListening(directory: string, name: string): Promise<boolean> {
+  return withSocketPath(directory, name, async (path) => {
+    const socket = connect({ path });
+    try {
+      await once(socket, "connect");
+      return true;
+    } catch (error) {
+      const code = systemErrorCode(error);
+      // EAGAIN means that the backlog of a paused process is full.
+      if (code === "EAGAIN" || code === "ECONNRESET") return true;
+      if (code === "ECONNREFUSED") return false;
+      if (!fs.existsSync(join(directory, name))) return false;
+      throw error;
+    } finally {
+      socket.destroy();
+    }
+  });
+}
+
+/** Calls `use` with a path that is short enough for a socket, however long the directory's is. */
+async function withSocketPath<T>(
+  directory: string,
+  name: string,
+  use: (path: string) => Promise<T>,
+): Promise<T> {
+  const path = join(directory, name);
+  if (Buffer.byteLength(path) <= SOCKET_PATH_BYTES_MAX) return use(path);
+  const descriptor = fs.openSync(directory, "r");
+  try {
+    const alias = `/proc/self/fd/${descriptor}`;
+    if (fs.existsSync(alias)) return await use(join(alias, name));
+    const problem = "its path is too long for the Unix socket that locks it";
+    throw new DirectoryError(directory, problem, "mount /proc, or use a shorter path");
+  } finally {
+    fs.closeSync(descriptor);
+  }
+}
+
+function lockedError(directory: string, name: string): DirectoryLockedError {
+  const pid = SOCKET_NAME.exec(name)![1]!;
+  const holder = ownNames.has(name)
+    ? `this process (${pid})`
+    : `process ${pid}, which may be in another container`;
+  return new DirectoryLockedError(directory, holder);
+}
+
+function removeStale(path: string): void {
+  try {
+    fs.unlinkSync(path);
+  } catch {
+    // A socket without a listener locks nothing, so it may stay.
+  }
 }

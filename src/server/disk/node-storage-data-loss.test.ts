@@ -36,7 +36,7 @@ async function boot(storage: NodeStorage, rows: number, isClean = true): Promise
 
 /** Rewrites the identity without a store mark or layout digest, as an earlier release wrote it. */
 async function forgetRows(dir: string): Promise<void> {
-  const directory = openDataDirectory(dir);
+  const directory = await openDataDirectory(dir);
   const { stored } = directory.identityFile;
   assert.ok(stored.kind === "found");
   const identity = { ...stored.identity, rows: undefined, layout: "" };

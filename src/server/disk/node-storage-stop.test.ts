@@ -26,7 +26,7 @@ function put(engine: Engine, rowBytes: number): void {
 }
 
 async function wasClean(dir: string): Promise<boolean> {
-  const directory = openDataDirectory(dir);
+  const directory = await openDataDirectory(dir);
   const { stored } = directory.identityFile;
   await new Promise((closed) => directory.close(closed));
   return stored.kind === "found" && stored.identity.isClean;

@@ -177,7 +177,7 @@ function linkAll(from: string, to: string): void {
 
 /** Runs a boot up to the new boot marker, and optionally up to the identity write. */
 async function cutOffBoot(dir: string, isIdentityWritten: boolean): Promise<void> {
-  const directory = openDataDirectory(dir);
+  const directory = await openDataDirectory(dir);
   const { identityFile } = directory;
   assert.ok(identityFile.stored.kind === "found");
   const mark = new BootMarker(directory);

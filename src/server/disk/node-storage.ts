@@ -125,7 +125,7 @@ export class NodeStorage {
 
   /** Rejects with a DirectoryError or a MissingPackageError. */
   static async open(settings: StorageSettings, owner: StorageOwner): Promise<NodeStorage> {
-    const directory = openDataDirectory(settings.dir);
+    const directory = await openDataDirectory(settings.dir);
     try {
       rejectOtherEngines(directory.path, settings);
       const mark = new BootMarker(directory);

@@ -13,7 +13,7 @@ import { join } from "node:path";
 import { parseOverlayId } from "../../core/kademlia/overlay-id.ts";
 import { type NodeId, nodeId } from "../../core/model/ring/node-id.ts";
 import { DirectoryError, systemErrorCode } from "./directory-error.ts";
-import { DirectoryLock } from "./directory-lock.ts";
+import { lockDirectory } from "./directory-lock.ts";
 import { ensureDirectory } from "./ensure-directory.ts";
 
 const FILE = "overlay-node";
@@ -29,10 +29,10 @@ export function randomOverlayNodeId(): NodeId {
   return nodeId(randomBytes(20).toString("hex"));
 }
 
-/** Locks the directory, and loads or creates the ID. Throws a DirectoryError. */
-export function loadOverlayNodeId(dir: string): PersistentNodeId {
+/** Locks the directory, and loads or creates the ID. Rejects with a DirectoryError. */
+export async function loadOverlayNodeId(dir: string): Promise<PersistentNodeId> {
   const path = ensureDirectory(dir);
-  const lock = DirectoryLock.acquire(path);
+  const lock = await lockDirectory(path);
   try {
     return { name: readOrCreate(join(path, FILE)), release: () => lock.release() };
   } catch (error) {
