@@ -43,7 +43,6 @@ import { Coordinator } from "../replication/coordinator/coordinator.ts";
 import type { HintCommand, HintReport } from "../replication/handoff/admin.ts";
 import { Handoff } from "../replication/handoff/handoff.ts";
 import { Replica } from "../replication/replica/replica.ts";
-import { mayBeDeadRow } from "../replication/replica/row.ts";
 import type { TombstoneGc, TombstoneGcReport } from "../replication/tombstone-gc/tombstone-gc.ts";
 import { GC_TOKENS_MIN } from "../replication/tombstone-gc/participant.ts";
 import type { DiskWriteResult } from "../storage/engine.ts";
@@ -131,7 +130,7 @@ export class Node {
       onRow: ({ partition, key }, before, row) => {
         this.#antiEntropy.onRow(this.#now, partition, key, before);
         this.#tombstoneGc.onChange(key);
-        if (row !== undefined && mayBeDeadRow(row)) this.#tombstoneGc.onRow(partition, key, row);
+        if (row !== undefined) this.#tombstoneGc.onRow(partition, key, row);
       },
     });
     this.#tombstoneGc = createTombstoneGc(deps, this.#backgroundDeps());

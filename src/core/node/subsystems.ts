@@ -14,8 +14,14 @@ import { antiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
 import type { AntiEntropyStore } from "../replication/anti-entropy/store.ts";
 import { AntiEntropy } from "../replication/anti-entropy/anti-entropy.ts";
 import type { Replica } from "../replication/replica/replica.ts";
-import { isDeadRow, mayBeDeadRow, recordBytesOf, rowDigest } from "../replication/replica/row.ts";
-import type { TombstoneGcStore } from "../replication/tombstone-gc/store.ts";
+import {
+  isDeadRow,
+  isPrunableRow,
+  mayBeDeadRow,
+  recordBytesOf,
+  rowDigest,
+} from "../replication/replica/row.ts";
+import type { Collectable, TombstoneGcStore } from "../replication/tombstone-gc/store.ts";
 import { TombstoneGc } from "../replication/tombstone-gc/tombstone-gc.ts";
 import { DAMAGED } from "../storage/engine.ts";
 import type { NodeDeps } from "./node-deps.ts";
@@ -93,18 +99,24 @@ function antiEntropyStore({ rows }: NodeDeps, { replica, handler }: RowAccess): 
   };
 }
 
-function tombstoneGcStore({ rows, effects }: NodeDeps, access: RowAccess): TombstoneGcStore {
+function tombstoneGcStore(deps: NodeDeps, access: RowAccess): TombstoneGcStore {
+  const { rows, effects } = deps;
+  const { deadEntriesMin } = deps.tombstoneGc;
   const { replica, hasHint, wallMs } = access;
+  const kindOf = (row: Uint8Array | undefined): Collectable | undefined => {
+    if (row === undefined) return undefined;
+    if (isDeadRow(row, wallMs())) return "dead";
+    return isPrunableRow(row, deadEntriesMin) ? "prunable" : undefined;
+  };
   return {
     get: (partition, key) => rows.get(partition, key),
     scan: (partition, from, limit) => rows.scan(partition, from, limit),
-    mayBeDead: mayBeDeadRow,
-    tombstoneDigest: (row) => (isDeadRow(row, wallMs()) ? rowDigest(row) : undefined),
-    isTombstone: (partition, key, digest) =>
-      replica().isTombstone({ partition, key }, digest, wallMs()),
+    mayBeCollectable: (row) => mayBeDeadRow(row) || isPrunableRow(row, deadEntriesMin),
+    collectableDigest: (row) => (kindOf(row) === undefined ? undefined : rowDigest(row)),
+    match: (partition, key, digest) => kindOf(replica().rowWithDigest({ partition, key }, digest)),
     hasHint,
-    remove: (partition, key, digest, isConfirmed) =>
-      replica().collectTombstone({ partition, key }, digest, isConfirmed, wallMs()),
+    collect: (partition, key, digest, isConfirmedDead) =>
+      replica().collect({ partition, key }, digest, isConfirmedDead, wallMs()),
     persist: (write, token) => effects.persist([write], token),
   };
 }

@@ -44,6 +44,12 @@ export type ReplicationEvent =
       /** The causal context that was removed with the tombstone. */
       readonly context: CausalContext;
     }
+  | {
+      readonly kind: "vector-pruned";
+      readonly key: Key;
+      /** The entries that are removed from the context of a live row. */
+      readonly context: CausalContext;
+    }
   | { readonly kind: "row-damaged"; readonly key: Key }
   | { readonly kind: "digest-mismatch"; readonly key: Key; readonly peer: NodeId }
   | {

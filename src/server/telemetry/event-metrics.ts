@@ -239,6 +239,10 @@ function tombstoneGc(registry: MetricRegistry): Handlers {
     "gramme_tombstones_collected_total",
     "Tombstones removed after every member confirmed them",
   );
+  const pruned = registry.counter(
+    "gramme_vector_entries_pruned_total",
+    "Version vector entries removed from live rows after every member confirmed them",
+  );
   const rounds = registry.counter(
     "gramme_tombstone_gc_rounds_total",
     "Tombstone GC rounds, by result",
@@ -250,6 +254,7 @@ function tombstoneGc(registry: MetricRegistry): Handlers {
   );
   return {
     "tombstone-collected": () => collected.add(1),
+    "vector-pruned": ({ context }) => pruned.add(context.length),
     "gc-round-finished": ({ result, elapsedMs }) => {
       rounds.add(1, result);
       durations.observe(elapsedMs);

@@ -1,5 +1,6 @@
 /**
- * Tracks the contexts of tombstones that any node has garbage-collected.
+ * Tracks the contexts of tombstones that any node has garbage-collected, and the context entries
+ * that any node has pruned from live rows.
  *
  * A tombstone is collected only after every node agrees with it, so a node that no longer has its
  * context has lost nothing. Checkers treat a collected context as known to every node, and the
@@ -17,7 +18,7 @@ export class CollectedTombstones {
   readonly #contexts: Map<Key, CausalContext> = new Map();
   readonly observer: Observer = {
     onEvent: (_node, event) => {
-      if (event.kind !== "tombstone-collected") return;
+      if (event.kind !== "tombstone-collected" && event.kind !== "vector-pruned") return;
       const { key, context } = event;
       this.#contexts.set(key, joinContexts(this.of(key), context));
     },

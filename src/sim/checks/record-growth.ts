@@ -3,7 +3,7 @@
  *
  *     siblings   after its own put, a coordinator holds at most `siblingsMax` values
  *     context    one entry each time a node became a replica of the key, plus one for each unclean
- *                restart of such a node, each data loss and each tombstone collection
+ *                restart of such a node, each data loss and each collection or pruning
  *
  * A record that grows with every write slows down later writes until the key is unusable. The
  * sibling limit is only guaranteed on the coordinator, right after the put. Other rows may hold
@@ -56,7 +56,8 @@ class RecordGrowthChecker extends BaseChecker {
       onEvent: (node, event) => {
         if (event.kind === "layout-adopted") this.#onLayout();
         if (event.kind === "dot-minted") this.#minting.set(node, event);
-        if (event.kind === "tombstone-collected") this.#onCollected(event.key);
+        if (event.kind === "tombstone-collected" || event.kind === "vector-pruned")
+          this.#onCollected(event.key);
       },
       onPersist: (node, writes) => this.#onPersist(node, writes),
       onRestart: (node, kind) => {

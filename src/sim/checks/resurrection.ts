@@ -1,9 +1,10 @@
 /**
  * Checker S3: deleted and replaced values are not resurrected.
  *
- *     on a node      a record's context only grows, and a dot that it covers but no longer holds
- *                    never comes back
- *     after GC       a value whose tombstone was collected on any node is never live again
+ *     on a node      a record's context only grows until it is pruned, and a dot that it covers but
+ *                    no longer holds never comes back
+ *     after GC       a value whose tombstone was collected, or whose context entry was pruned, on
+ *                    any node is never live again
  *     for readers    a value that a read showed as replaced or deleted is not returned by a later
  *                    comparable read (`read-history.ts`) and is not in the final state
  *
@@ -13,8 +14,8 @@
  * twice (see checker S20) and values with a TTL, which expire at different times on different nodes
  * (see checker S21).
  */
-import { contains, descends } from "../../core/model/causality/context.ts";
-import { EXPIRING, type Dot, type CausalRecord } from "../../core/model/causality/record.ts";
+import { type CausalContext, contains, descends } from "../../core/model/causality/context.ts";
+import { EXPIRING, type Dot, CausalRecord } from "../../core/model/causality/record.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
@@ -51,6 +52,9 @@ class ResurrectionChecker extends BaseChecker {
         if (entry.operation === "get") this.#onRead(entry);
       },
       onSend: (_from, _to, message) => this.#onSend(message),
+      onEvent: (node, event) => {
+        if (event.kind === "vector-pruned") this.#onPruned(node, event.key, event.context);
+      },
       onPersist: (node, writes) => this.#onPersist(node, writes),
       onCrash: (node) => this.#reload(node),
       onRestart: (node) => this.#reload(node),
@@ -107,6 +111,14 @@ class ResurrectionChecker extends BaseChecker {
         `${key}: ${node} stored a record whose context does not cover the previous one`,
       );
     }
+  }
+
+  /** The node's next row for the key may lack these entries, provided that none has a live dot. */
+  #onPruned(node: NodeId, key: Key, pruned: CausalContext): void {
+    const before = this.#rowsOf(node).get(key);
+    if (before === undefined) return;
+    const context = before.context.filter((entry) => !descends(pruned, [entry]));
+    this.#rowsOf(node).set(key, new CausalRecord(context, before.dots));
   }
 
   /** A node may remove a row only if it is a tombstone or the node no longer holds the key. */

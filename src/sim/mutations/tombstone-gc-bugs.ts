@@ -9,6 +9,10 @@ import { RestoreCheck } from "../../core/cluster/identity/restore-check.ts";
 import { GcEpochs } from "../../core/replication/tombstone-gc/gc-epochs.ts";
 import { GcParticipant } from "../../core/replication/tombstone-gc/participant.ts";
 import { Replica } from "../../core/replication/replica/replica.ts";
+import { encodeRow } from "../../core/replication/replica/row.ts";
+import { createEntry } from "../../core/model/causality/context.ts";
+import { deleteDelta } from "../../core/model/causality/record.ts";
+import { DAMAGED } from "../../core/storage/engine.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import type { Undo } from "./patch.ts";
 import { patchGetter, patchMethod, undoAll } from "./patch.ts";
@@ -30,27 +34,43 @@ function gcIgnoresHints(): Undo {
 
 /** A replica confirms a tombstone that it does not have. */
 function gcIgnoresReplicas(): Undo {
+  const tombstone = encodeRow(0, deleteDelta([createEntry({ high: 0, low: 0, epoch: 1 }, 1)]));
   let isCollecting = false;
   return undoAll([
     patchMethod(
       Replica.prototype,
-      "collectTombstone",
+      "collect",
       (original) =>
-        function (this: Replica, rowId, digest, isConfirmed, wallMs) {
+        function (this: Replica, rowId, digest, isConfirmedDead, wallMs) {
           isCollecting = true;
-          original.call(this, rowId, digest, isConfirmed, wallMs);
+          original.call(this, rowId, digest, isConfirmedDead, wallMs);
           isCollecting = false;
         },
     ),
     patchMethod(
       Replica.prototype,
-      "isTombstone",
+      "rowWithDigest",
       (original) =>
-        function (this: Replica, rowId, digest, wallMs) {
-          return !isCollecting || original.call(this, rowId, digest, wallMs);
+        function (this: Replica, rowId, digest) {
+          return isCollecting ? original.call(this, rowId, digest) : tombstone;
         },
     ),
   ]);
+}
+
+/** A coordinator prunes its row after each write, without waiting for a GC round. */
+function prunedWithoutRound(): Undo {
+  return patchMethod(
+    Replica.prototype,
+    "storeLocal",
+    (original) =>
+      function (this: Replica, rowId, row, delta, waiter) {
+        const encoded = original.call(this, rowId, row, delta, waiter);
+        const digest = this.digest(rowId.partition, rowId.key);
+        if (digest !== DAMAGED) this.collect(rowId, digest, false, 0);
+        return encoded;
+      },
+  );
 }
 
 /** Restored data is always kept, regardless of its age. */
@@ -144,6 +164,14 @@ export const TOMBSTONE_GC_BUGS: readonly (readonly [string, InjectedBug])[] = [
       checker: "S3",
       apply: gcIgnoresReplicas,
       provoke: frequentDeletes,
+    },
+  ],
+  [
+    "pruned-without-round",
+    {
+      description: "a version vector is pruned while a replica still holds a replaced value",
+      checker: "S3",
+      apply: prunedWithoutRound,
     },
   ],
   [

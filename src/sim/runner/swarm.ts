@@ -158,6 +158,7 @@ function drawSimulation(seed: number, draws: Draws): SimulationOptions {
       resendMs: 200,
       keysMax: draws.pick("purgeKeysMax", [4_096, 2]),
       trackedMax: draws.pick("purgeRememberedMax", [65_536, 2]),
+      deadEntriesMin: draws.pick("deadEntriesMin", [1, 1, 2, 4]),
       expiryScanMs: draws.pick("purgeExpireMs", [1_000, 5_000]),
       sliceRows: draws.pick("purgeSliceRows", [256, 1]),
     },

@@ -209,6 +209,16 @@ export function mayBeDead(bytes: Uint8Array, start = 0): boolean {
   return false;
 }
 
+/**
+ * Returns the number of context entries in an encoded record, or 128 or more if there are that
+ * many. This runs for every stored row and therefore allocates no reader.
+ */
+export function peekEntryCount(bytes: Uint8Array, start = 0): number {
+  let at = start + 1;
+  while (at < bytes.length && bytes[at]! >= 0x80) at++;
+  return bytes[at + 1] ?? 0;
+}
+
 export function writeEntries(writer: ByteWriter, context: CausalContext): void {
   writer.varint(context.length);
   for (const entry of context) {

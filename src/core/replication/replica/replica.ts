@@ -32,6 +32,8 @@ import {
   type RecordDigest,
 } from "../../model/causality/record-codec.ts";
 import { type CausalRecord, deleteDelta, EMPTY_RECORD } from "../../model/causality/record.ts";
+import { withoutDeadEntries } from "../../model/causality/pruning.ts";
+import { isDead } from "../../model/causality/register.ts";
 import { isSimpleOverwrite } from "../../model/causality/simple-overwrite.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -50,7 +52,6 @@ import {
   decodeRow,
   encodeRow,
   hasReservation,
-  isDeadRow,
   recordBytesOf,
   rowDigest,
   UNRESERVED_HEAD_BYTES,
@@ -233,27 +234,32 @@ export class Replica {
     return true;
   }
 
-  /** Whether the key's row has this digest and contains no live value. */
-  isTombstone({ partition, key }: RowId, digest: RecordDigest, wallMs: number): boolean {
+  /** Returns the key's row if it is readable and has this digest. */
+  rowWithDigest({ partition, key }: RowId, digest: RecordDigest): Uint8Array | undefined {
     const row = this.#rows.get(partition, key);
-    if (row === undefined || row === DAMAGED || !isDeadRow(row, wallMs)) return false;
+    if (row === undefined || row === DAMAGED) return undefined;
     const { high, low } = rowDigest(row);
-    return high === digest.high && low === digest.low;
+    return high === digest.high && low === digest.low ? row : undefined;
   }
 
   /**
-   * Removes a tombstone after tombstone GC has established that no node has the deleted values. A
-   * row of expired values still has their dots, so it is first replaced by a real tombstone, which
-   * a later round removes. An unreadable row is removed only if `isConfirmed`, which means that
-   * this node confirmed the tombstone earlier in the round.
+   * Removes garbage from the row with this digest, after tombstone GC has established that no node
+   * has a copy of any value that the row has replaced.
+   *
+   *     tombstone        is removed
+   *     expired values   still have their dots, so they become a tombstone for a later round
+   *     live values      lose the context entries that have no live dot
+   *
+   * An unreadable row is removed only if this node confirmed it as dead earlier in the round.
    */
-  collectTombstone(rowId: RowId, digest: RecordDigest, isConfirmed: boolean, wallMs: number): void {
+  collect(rowId: RowId, digest: RecordDigest, isConfirmedDead: boolean, wallMs: number): void {
     const row = this.load(rowId.partition, rowId.key);
     if (row === DAMAGED) {
-      if (isConfirmed) this.#persist(rowId, undefined, undefined, undefined);
+      if (isConfirmedDead) this.#persist(rowId, undefined, undefined, undefined);
       return;
     }
-    if (!this.isTombstone(rowId, digest, wallMs)) return;
+    if (this.rowWithDigest(rowId, digest) === undefined) return;
+    if (!isDead(row.record, wallMs)) return this.#prune(rowId, row);
     const { context, dots, isTombstone } = row.record;
     if (!isTombstone) {
       const deleted = row.record.join(deleteDelta(context, resetsFor(dots)));
@@ -274,6 +280,15 @@ export class Replica {
     const { waiter, key, dot } = pending;
     if (dot !== undefined && result === "durable") this.#unpersisted.onDurable(key, dot);
     if (waiter !== undefined) this.#acknowledger.onStored(now, waiter.to, waiter.id, result);
+  }
+
+  #prune(rowId: RowId, { reservedEpoch, record }: Row): void {
+    const pruned = withoutDeadEntries(record);
+    const context = record.context.filter((entry) => !pruned.context.includes(entry));
+    if (context.length === 0) return;
+    this.#effects.emit({ kind: "vector-pruned", key: rowId.key, context });
+    const reserved = this.#reservedIn({ reservedEpoch, record: pruned });
+    this.#persist(rowId, encodeRow(reserved, pruned), undefined, undefined);
   }
 
   #replacesRow({ partition, key }: RowId, delta: Uint8Array): boolean {

@@ -8,7 +8,8 @@
 import { ByteReader, ByteWriter, allocTransient, varintBytes } from "../../base/bytes.ts";
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import { decodeRecord, digestOf, mayBeDead } from "../../model/causality/record-codec.ts";
-import { recordBytes, writeRecord } from "../../model/causality/record-codec.ts";
+import { withoutDeadEntries } from "../../model/causality/pruning.ts";
+import { peekEntryCount, recordBytes, writeRecord } from "../../model/causality/record-codec.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
 import { isDead } from "../../model/causality/register.ts";
 
@@ -69,6 +70,14 @@ export function isDeadRow(row: Uint8Array, wallMs: number): boolean {
   if (!mayBeDeadRow(row)) return false;
   const decoded = decodeRow(row);
   return decoded !== undefined && isDead(decoded.record, wallMs);
+}
+
+/** Whether the row has live dots, and at least `deadEntriesMin` context entries to prune. */
+export function isPrunableRow(row: Uint8Array, deadEntriesMin: number): boolean {
+  if (peekEntryCount(row, recordStart(row)) <= deadEntriesMin) return false;
+  const record = decodeRow(row)?.record;
+  if (record === undefined || record.isTombstone) return false;
+  return record.context.length - withoutDeadEntries(record).context.length >= deadEntriesMin;
 }
 
 function recordStart(row: Uint8Array): number {

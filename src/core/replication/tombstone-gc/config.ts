@@ -18,6 +18,11 @@ export interface TombstoneGcConfig {
   readonly keysMax: number;
   /** The maximum number of tombstones tracked in memory. Further ones are found by scanning. */
   readonly trackedMax: number;
+  /**
+   * A live row is pruned once its context has this many entries without a live dot. A key that was
+   * merely written through each of its replicas stays below it, and costs no GC work.
+   */
+  readonly deadEntriesMin: number;
   /** The interval at which partitions with TTL values are scanned for expired ones. */
   readonly expiryScanMs: number;
   /** The number of rows per scan slice. A pause of `slicePauseMs` follows each slice. */
@@ -32,6 +37,7 @@ export const DEFAULT_TOMBSTONE_GC_CONFIG: TombstoneGcConfig = {
   resendMs: 1_000,
   keysMax: 4_096,
   trackedMax: 65_536,
+  deadEntriesMin: 4,
   expiryScanMs: 600_000,
   sliceRows: 256,
   slicePauseMs: 20,

@@ -33,11 +33,11 @@ class Fixture {
       store: {
         get: () => undefined,
         scan: () => ({ entries: [], next: undefined }),
-        mayBeDead: () => false,
-        tombstoneDigest: () => undefined,
-        isTombstone: (_partition, key) => this.tombstones.has(key),
+        mayBeCollectable: () => false,
+        collectableDigest: () => undefined,
+        match: (_partition, key) => (this.tombstones.has(key) ? "dead" : undefined),
         hasHint: (_partition, key) => this.hints.has(key),
-        remove: () => assert.fail("unexpected remove"),
+        collect: () => assert.fail("unexpected collect"),
         persist: (write, token) => this.persisted.push({ write, token }),
       },
       layout: () => LAYOUT,
@@ -107,21 +107,24 @@ const LAYOUT = new Layout({
 
 test("gc participant: a key stays confirmed from step 4 until it changes or the round ends", () => {
   const fixture = new Fixture();
-  const isConfirmed = (key: Key, id = 1): boolean =>
-    fixture.participant.hasConfirmed(LEADER, id, key);
+  const isConfirmedDead = (key: Key, id = 1): boolean =>
+    fixture.participant.hasConfirmedDead(LEADER, id, key);
   fixture.watch();
   fixture.durable();
-  assert.equal(isConfirmed(X), false, "step 4 has not completed");
+  assert.equal(isConfirmedDead(X), false, "step 4 has not completed");
   fixture.step(1_000, 2, 0);
   fixture.step(2_000, 3, 1);
   fixture.durable();
   fixture.step(3_000, 4, 2);
   fixture.durable();
-  assert.deepEqual([isConfirmed(X), isConfirmed(Y), isConfirmed(X, 2)], [true, true, false]);
+  assert.deepEqual(
+    [isConfirmedDead(X), isConfirmedDead(Y), isConfirmedDead(X, 2)],
+    [true, true, false],
+  );
   fixture.participant.onChange(X);
-  assert.deepEqual([isConfirmed(X), isConfirmed(Y)], [false, true]);
+  assert.deepEqual([isConfirmedDead(X), isConfirmedDead(Y)], [false, true]);
   fixture.participant.endRound(LEADER);
-  assert.equal(isConfirmed(Y), false);
+  assert.equal(isConfirmedDead(Y), false);
 });
 
 test("gc participant: responds only after its state is durable", () => {

@@ -45,6 +45,8 @@ interface WatchedRound {
   readonly tombstones: readonly Tombstone[];
   readonly indexes: ReadonlyMap<Key, number>;
   readonly blocked: Set<number>;
+  /** The indexes of the rows that have live values and are only pruned. */
+  readonly live: Set<number>;
   /** The last step to which this member responded. */
   step: 0 | 1 | GcStepNumber;
   /** The GC epoch requested in step 3. */
@@ -89,6 +91,7 @@ export class GcParticipant {
       tombstones,
       indexes,
       blocked: new Set(),
+      live: new Set(),
       step: 0,
       gcEpoch: 0,
     };
@@ -126,14 +129,14 @@ export class GcParticipant {
   }
 
   /**
-   * Whether this member has completed step 4 of the round without blocking the key. If so, a row
-   * that has since become unreadable is known to be the confirmed tombstone.
+   * Whether this member has completed step 4 of the round without blocking the key, and its row
+   * had no live value. If so, the row may be removed even if it has since become unreadable.
    */
-  hasConfirmed(leader: NodeId, id: number, key: Key): boolean {
+  hasConfirmedDead(leader: NodeId, id: number, key: Key): boolean {
     const watched = this.#rounds.get(leader);
     if (watched?.id !== id || watched.step !== 4) return false;
     const index = watched.indexes.get(key);
-    return index !== undefined && !watched.blocked.has(index);
+    return index !== undefined && !watched.blocked.has(index) && !watched.live.has(index);
   }
 
   /** Blocks the key in all rounds, because its row was written or a hint was stored for it. */
@@ -169,7 +172,7 @@ export class GcParticipant {
     else if (step === 1) this.endRound(watched.leader);
   }
 
-  #verify({ tombstones, blocked }: WatchedRound): void {
+  #verify({ tombstones, blocked, live }: WatchedRound): void {
     const { store, layout, self } = this.#deps;
     const { partitioner } = layout();
     for (const [index, tombstone] of tombstones.entries()) {
@@ -178,9 +181,10 @@ export class GcParticipant {
       const partition = partitioner.of(key);
       // A former replica blocks the tombstone if it has a row, which may be the deleted value. An
       // unreadable row is harmless there, because it is never sent to another node.
-      const isHeld = layout().isHolder(self, partition)
-        ? store.isTombstone(partition, key, tombstone)
-        : typeof store.get(partition, key) !== "object";
+      const isHolder = layout().isHolder(self, partition);
+      const match = isHolder ? store.match(partition, key, tombstone) : undefined;
+      const isHeld = isHolder ? match !== undefined : typeof store.get(partition, key) !== "object";
+      if (match === "prunable") live.add(index);
       if (!isHeld || store.hasHint(partition, key)) blocked.add(index);
     }
   }

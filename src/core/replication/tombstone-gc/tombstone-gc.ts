@@ -143,10 +143,11 @@ export class TombstoneGc {
     this.#expireAt = now + config.expiryScanMs;
   }
 
-  /** Handles a stored row that is a tombstone or may expire completely. */
+  /** Handles a stored row. */
   onRow(partition: number, key: Key, row: Uint8Array): void {
-    const { self, layout } = this.#deps;
-    if (layout().owners(partition)[0] === self) this.#tombstones.onRow(partition, key, row);
+    const { self, layout, store } = this.#deps;
+    if (layout().owners(partition)[0] !== self || !store.mayBeCollectable(row)) return;
+    this.#tombstones.onRow(partition, key, row);
   }
 
   /** Handles a row write or a stored hint for this key. */
@@ -281,7 +282,7 @@ export class TombstoneGc {
     const row = this.#deps.store.get(partition, key);
     return row === undefined || typeof row === "string"
       ? undefined
-      : this.#deps.store.tombstoneDigest(row);
+      : this.#deps.store.collectableDigest(row);
   }
 
   #sendRequests(now: Instant): void {
@@ -336,8 +337,8 @@ export class TombstoneGc {
       const { key } = tombstone;
       // A confirmed row is removed even if it was damaged during the round. It could never be
       // repaired, because the other replicas remove theirs.
-      const isConfirmed = this.#participant.hasConfirmed(from, id, key);
-      store.remove(partitioner.of(key), key, tombstone, isConfirmed);
+      const isConfirmedDead = this.#participant.hasConfirmedDead(from, id, key);
+      store.collect(partitioner.of(key), key, tombstone, isConfirmedDead);
     }
     this.#participant.endRound(from);
     if (epoch !== current) return this.#send(from, { kind: "gc-rejected", id });

@@ -12,7 +12,7 @@ const keys = Array.from({ length: 9 }, (_, index) => keyOf("b", `k${index}`));
 function rowsOf(
   all: readonly Key[],
   gone: ReadonlySet<Key> = new Set(),
-): Pick<TombstoneGcStore, "scan" | "mayBeDead"> {
+): Pick<TombstoneGcStore, "scan" | "mayBeCollectable"> {
   return {
     scan: (_partition, from, limit) => {
       const start = typeof from === "number" ? from : 0;
@@ -22,15 +22,15 @@ function rowsOf(
         .filter(({ key }) => !gone.has(key));
       return { entries, next: start + limit < all.length ? start + limit : undefined };
     },
-    mayBeDead: () => true,
+    mayBeCollectable: () => true,
   };
 }
 
 /** Creates an index over nine rows in one partition. The even-numbered rows are tombstones. */
 function tombstones(trackedMax: number): TombstoneIndex {
-  const tombstoneDigest = (row: Uint8Array): RecordDigest | undefined =>
+  const collectableDigest = (row: Uint8Array): RecordDigest | undefined =>
     row[0]! % 2 === 0 ? DIGEST : undefined;
-  return new TombstoneIndex({ ...rowsOf(keys), tombstoneDigest }, trackedMax);
+  return new TombstoneIndex({ ...rowsOf(keys), collectableDigest }, trackedMax);
 }
 
 const TOMBSTONE = Uint8Array.of(0);
@@ -142,7 +142,7 @@ test("tombstone index: no number of blocked tombstones starves the others", () =
       const names = Array.from({ length: stuck + 3 }, (_, index) => keyOf("b", `k${index}`));
       const gone = new Set<Key>();
       const all = new TombstoneIndex(
-        { ...rowsOf(names, gone), tombstoneDigest: () => DIGEST },
+        { ...rowsOf(names, gone), collectableDigest: () => DIGEST },
         capacity,
       );
       all.setPartitions([3]);

@@ -18,7 +18,7 @@ import type { Key } from "../../model/ring/key.ts";
 import { PartitionCursor } from "../../storage/partition-cursor.ts";
 import type { TombstoneGcStore } from "./store.ts";
 
-type Rows = Pick<TombstoneGcStore, "scan" | "mayBeDead" | "tombstoneDigest">;
+type Rows = Pick<TombstoneGcStore, "scan" | "mayBeCollectable" | "collectableDigest">;
 
 export interface TombstoneRef {
   readonly partition: number;
@@ -111,7 +111,7 @@ export class TombstoneIndex {
     const limit = Math.min(rows, capacity);
     const cursor = this.#cursor ?? new PartitionCursor(this.#store, partition);
     for (const { key, row } of cursor.read(limit).entries) {
-      if (this.#store.mayBeDead(row)) this.onRow(partition, key, row);
+      if (this.#store.mayBeCollectable(row)) this.onRow(partition, key, row);
     }
     this.#cursor = cursor.isDone ? undefined : cursor;
     if (cursor.isDone) this.#unscanned.delete(partition);
@@ -136,7 +136,7 @@ export class TombstoneIndex {
   }
 
   #track(partition: number, key: Key, row: Uint8Array): boolean {
-    if (this.#store.tombstoneDigest(row) === undefined) this.#expiring.add(partition);
+    if (this.#store.collectableDigest(row) === undefined) this.#expiring.add(partition);
     else if (!this.#eligible.has(key) && !this.#inRound.has(key) && !this.#fresh.has(key)) {
       if (this.count >= this.#trackedMax) return false;
       this.#fresh.set(key, partition);
