@@ -119,11 +119,40 @@ test("redis connection: serves COMMAND, INFO, CONFIG and MULTI", async () => {
   assert.match(info, /\$-1\r\n-ERR The command has no key arguments\r\n$/);
   assert.match(await client.send("COMMAND DOCS ping"), /summary\r\n.*group\r\n\$10\r\nconnection/s);
   assert.match(await client.send("INFO server"), /redis_version:7\.2\.4\r\n/);
-  const config = await client.send("CONFIG GET save appendonly", "CONFIG SET a b", "CONFIG GET a*");
-  assert.match(config, /^\*4\r\n.*\+OK\r\n.*\$1\r\na\r\n\$1\r\nb\r\n$/s);
+  assert.match(await client.send("CONFIG GET save appendonly"), /^\*4\r\n/);
   assert.equal(await client.send("MULTI", "PING", "EXEC"), "+OK\r\n+QUEUED\r\n*1\r\n+PONG\r\n");
   assert.match(
     await client.send("MULTI", "NO", "EXEC", "EXEC"),
     /^\+OK\r\n-ERR.*-EXECABORT .*-ERR EXEC/s,
   );
+});
+
+test("redis connection: rejects settings and options that would have no effect", async () => {
+  await using node = await redisNode();
+  using client = new RawRedisClient(node.port);
+  const before = await client.send("CONFIG GET *");
+  for (const [command, error] of [
+    ["CONFIG SET requirepass hunter2", /^-ERR .*'requirepass'.*--tokens\r\n$/],
+    ["CONFIG SET maxmemory 1", /^-ERR .*--max-memory/],
+    ["CONFIG SET notify-keyspace-events KEA", /^-ERR .*watch/],
+    ["CONFIG SET timeout 0 a b", /^-ERR .*'a'/],
+    ["CONFIG REWRITE", /^-ERR .*not supported/],
+    ["CLIENT NO-EVICT ON", /^-ERR .*not supported/],
+    ["CLIENT NO-TOUCH maybe", /^-ERR syntax/],
+    ["CLIENT KILL ID 99 SKIPME maybe", /^-ERR syntax/],
+    ["CLIENT LIST TYPE other", /^-ERR syntax/],
+  ] as const) {
+    assert.match(await client.send(command), error);
+  }
+  assert.equal(await client.send("CONFIG SET maxmemory-policy noeviction"), "+OK\r\n");
+  assert.equal(await client.send("CONFIG GET *"), before);
+});
+
+test("redis connection: CLIENT LIST counts subscriptions", async () => {
+  await using node = await redisNode();
+  using subscriber = new RawRedisClient(node.port);
+  using client = new RawRedisClient(node.port);
+  await subscriber.send("HELLO 3", "SUBSCRIBE a b", "PSUBSCRIBE c*");
+  assert.match(await client.send("CLIENT LIST TYPE pubsub"), /flags=P db=0 sub=2 psub=1 ssub=0/);
+  assert.doesNotMatch(await client.send("CLIENT LIST TYPE normal"), /flags=P/);
 });

@@ -28,6 +28,7 @@ import { RespConnection } from "./resp-connection.ts";
 import { resolveRespConfig, type RespConfig, type RespSettings } from "./resp-settings.ts";
 import { RedisSession, type RespServerState } from "./session/session.ts";
 import { CLUSTER_LISTENER, SlotMap } from "./session/slot-map.ts";
+import type { ResolvedSettings } from "../../server/config/node-settings.ts";
 
 const ARGS_MAX = 1_048_576;
 /** The size limit for a whole command with many values, such as `MSET`. */
@@ -43,7 +44,7 @@ export class RespServer implements RespServerState {
   readonly commands: CommandTable = new CommandTable(COMMAND_GROUPS);
   readonly tokens: TokenFile | undefined;
   readonly sessions: Map<number, RedisSession> = new Map();
-  readonly settings: Map<string, string> = new Map();
+  readonly settings: ResolvedSettings;
   readonly startedAt: number = performance.now();
   bufferedBytes = 0;
   connectionCount = 0;
@@ -83,6 +84,7 @@ export class RespServer implements RespServerState {
     { authenticator, credentials, isCluster }: RespConfig,
   ) {
     this.#node = node;
+    this.settings = node.settings;
     this.#rows = new MemberRows(node);
     this.slots = isCluster ? new SlotMap(node, this.#rows) : undefined;
     // `isClosed` stays false, because the backend itself rejects requests once it is closed.

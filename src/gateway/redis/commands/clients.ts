@@ -57,7 +57,7 @@ export const CLIENT_COMMANDS: readonly RedisCommand[] = [
     arity: -2,
     flags: ["admin"],
     keys: NO_KEYS,
-    summary: "Lists the connections to this node, optionally filtered by ID.",
+    summary: "Lists the connections to this node, optionally filtered by ID or type.",
     run: (session, args) => {
       const sessions = listed(session, args);
       return new VerbatimReply(sessions.map((each) => `${lineOf(each)}\n`).join(""));
@@ -86,15 +86,37 @@ export const CLIENT_COMMANDS: readonly RedisCommand[] = [
       return OK;
     },
   },
-  ...["client|no-evict", "client|no-touch"].map((name): RedisCommand => ({
-    name,
+  {
+    name: "client|no-evict",
     arity: 3,
     flags: [],
     keys: NO_KEYS,
-    summary: "Has no effect, because keys are never evicted.",
-    run: () => OK,
-  })),
+    summary: "Accepts only OFF, because no connection is exempt from the memory limits.",
+    run: (_session, args) => {
+      if (!parseSwitch(args[2], "ON", "OFF")) return OK;
+      throw new RedisError(
+        "ERR CLIENT NO-EVICT ON is not supported: the memory limits apply to all connections",
+      );
+    },
+  },
+  {
+    name: "client|no-touch",
+    arity: 3,
+    flags: [],
+    keys: NO_KEYS,
+    summary: "Has no effect, because accesses to keys are not tracked.",
+    run: (_session, args) => {
+      parseSwitch(args[2], "ON", "OFF");
+      return OK;
+    },
+  },
 ];
+
+function parseSwitch(arg: Uint8Array | undefined, on: string, off: string): boolean {
+  const option = parseOption(arg);
+  if (option !== on && option !== off) throw new RedisError(SYNTAX_ERROR);
+  return option === on;
+}
 
 function setInfo(session: RedisSession, args: CommandArgs): RespReply {
   const field = parseOption(args[2]);
@@ -110,7 +132,10 @@ function listed({ server }: RedisSession, args: CommandArgs): readonly RedisSess
   if (args.length === 2) return sessions;
   const option = parseOption(args[2]);
   if (option === "TYPE" && args.length === 4) {
-    return parseOption(args[3]) === "NORMAL" ? sessions : [];
+    const type = parseOption(args[3]);
+    if (type === "MASTER" || type === "REPLICA" || type === "SLAVE") return [];
+    const isSubscriber = parseSwitch(args[3], "PUBSUB", "NORMAL");
+    return sessions.filter((session) => session.isSubscriber === isSubscriber);
   }
   if (option !== "ID" || args.length === 3) throw new RedisError(SYNTAX_ERROR);
   const ids = new Set(args.slice(3).map((arg) => parseInteger(arg, "ERR Invalid client ID")));
@@ -148,7 +173,7 @@ function killFilter(args: CommandArgs): readonly [(other: RedisSession) => boole
       filters.push((other) => other.id === id);
     } else if (option === "ADDR") filters.push((other) => other.remote === value);
     else if (option === "USER") filters.push((other) => other.user === value);
-    else if (option === "SKIPME") skipsSelf = value.toLowerCase() !== "no";
+    else if (option === "SKIPME") skipsSelf = parseSwitch(args[at + 1], "YES", "NO");
     else throw new RedisError(SYNTAX_ERROR);
   }
   return [(other) => filters.every((filter) => filter(other)), skipsSelf];
@@ -170,11 +195,11 @@ function lineOf(session: RedisSession): string {
     name,
     age: secondsSince(session.startedAt),
     idle: secondsSince(session.lastCommandAt),
-    flags: transaction === undefined ? "N" : "x",
+    flags: `${session.isSubscriber ? "P" : ""}${transaction === undefined ? "" : "x"}` || "N",
     db: database,
-    sub: 0,
-    psub: 0,
-    ssub: 0,
+    sub: session.subscriptions[""].size,
+    psub: session.subscriptions.p.size,
+    ssub: session.subscriptions.s.size,
     multi: transaction?.length ?? -1,
     qbuf: 0,
     "qbuf-free": 0,

@@ -164,7 +164,7 @@ function hello(session: RedisSession, args: CommandArgs): RespReply {
     ["version", REDIS_VERSION],
     ["proto", protocol],
     ["id", session.id],
-    ["mode", "standalone"],
+    ["mode", session.server.slots === undefined ? "standalone" : "cluster"],
     ["role", "master"],
     ["modules", []],
   ]);

@@ -3,25 +3,12 @@ import { VERSION } from "../../../server/version.ts";
 import { commandKeys, NO_KEYS } from "../session/command-spec.ts";
 import type { RedisCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { Glob } from "../session/glob.ts";
-import { DATABASES } from "../session/keyspace.ts";
 import { RedisError } from "../resp/redis-error.ts";
 import { ErrorReply, OK, type RespReply, VerbatimReply, StatusReply } from "../resp/reply.ts";
 import type { RedisSession } from "../session/session.ts";
 import { textOf } from "../resp/arguments.ts";
+import { configGet, configSet } from "./config.ts";
 import { REDIS_VERSION } from "./connection.ts";
-
-const SETTINGS_MAX = 1_000;
-/** Redis settings that libraries and tools query, with fixed values. */
-const FIXED_SETTINGS: ReadonlyMap<string, string> = new Map([
-  ["appendonly", "no"],
-  ["databases", String(DATABASES)],
-  ["maxmemory", "0"],
-  ["maxmemory-policy", "noeviction"],
-  ["replica-read-only", "no"],
-  ["save", ""],
-  ["timeout", "0"],
-]);
 
 export const SERVER_COMMANDS: readonly RedisCommand[] = [
   {
@@ -49,18 +36,14 @@ export const SERVER_COMMANDS: readonly RedisCommand[] = [
     flags: ["admin"],
     keys: NO_KEYS,
     summary: "Returns the settings that match a pattern.",
-    run: (session, args) => {
-      const globs = args.slice(2).map((arg) => new Glob(textOf(arg).toLowerCase()));
-      const settings = new Map([...FIXED_SETTINGS, ...session.server.settings]);
-      return new Map([...settings].filter(([name]) => globs.some((glob) => glob.matches(name))));
-    },
+    run: configGet,
   },
   {
     name: "config|set",
     arity: -4,
     flags: ["admin"],
     keys: NO_KEYS,
-    summary: "Stores a value for CONFIG GET. It has no other effect.",
+    summary: "Fails unless the value is already in effect.",
     run: configSet,
   },
   {
@@ -138,24 +121,6 @@ export const SERVER_COMMANDS: readonly RedisCommand[] = [
     },
   },
 ];
-
-function configSet({ server }: RedisSession, args: CommandArgs): RespReply {
-  if (args.length % 2 !== 0) {
-    throw new RedisError("ERR wrong number of arguments for 'config|set' command");
-  }
-  const settings = new Map<string, string>();
-  for (let at = 2; at < args.length; at += 2) {
-    settings.set(textOf(args[at]!).toLowerCase(), textOf(args[at + 1]!));
-  }
-  if (new Set([...server.settings.keys(), ...settings.keys()]).size > SETTINGS_MAX) {
-    throw new RedisError(
-      `ERR too many settings: this listener stores at most ${SETTINGS_MAX} names. ` +
-        "They have no effect, so remove the CONFIG SET call",
-    );
-  }
-  for (const [name, value] of settings) server.settings.set(name, value);
-  return OK;
-}
 
 function info(session: RedisSession, args: CommandArgs): string {
   const { server } = session;

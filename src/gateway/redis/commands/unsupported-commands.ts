@@ -32,6 +32,7 @@ export const UNSUPPORTED_COMMANDS: readonly (readonly [names: string, reason: st
     "save bgsave bgrewriteaof dump restore",
     "Gramme does not use the RDB or AOF formats; see gramme backup",
   ],
+  ["config|rewrite", "settings cannot change while a node runs; see gramme config"],
   ["acl", "access is controlled by tokens; see gramme tokens"],
   [
     "shutdown debug",

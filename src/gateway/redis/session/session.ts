@@ -24,6 +24,7 @@ import type { Transaction } from "./transaction.ts";
 import type { ChannelKind, PubSub } from "./pubsub.ts";
 import { Receipts } from "./receipts.ts";
 import { type SessionOptions, DEFAULT_SESSION_OPTIONS } from "./session-options.ts";
+import type { ResolvedSettings } from "../../../server/config/node-settings.ts";
 
 export const DEFAULT_USER = "default";
 
@@ -50,8 +51,7 @@ export interface RespServerState {
   /** The token file. Without one, every client that can connect has full access. */
   readonly tokens: TokenFile | undefined;
   readonly sessions: ReadonlyMap<number, RedisSession>;
-  /** The values from `CONFIG SET`, which clients expect to read back. They have no effect. */
-  readonly settings: Map<string, string>;
+  readonly settings: ResolvedSettings;
   readonly startedAt: number;
   readonly port: number;
   readonly valueBytesMax: number;
@@ -160,8 +160,12 @@ export class RedisSession {
    * few commands.
    */
   get isSubscribeMode(): boolean {
+    return this.protocol === 2 && this.isSubscriber;
+  }
+
+  get isSubscriber(): boolean {
     const { "": channels, p, s } = this.subscriptions;
-    return this.protocol === 2 && channels.size + p.size + s.size > 0;
+    return channels.size + p.size + s.size > 0;
   }
 
   /** Restores the initial state, for `RESET`. */
