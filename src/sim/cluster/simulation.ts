@@ -31,7 +31,7 @@ import type { Message } from "../../core/node/messages.ts";
 import { isHigherBallot } from "../../core/protocol/ballot.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
-import { isDeadRow, recordBytesOf } from "../../core/replication/replica/row.ts";
+import { isDeadRow, isPrunableRow, recordBytesOf } from "../../core/replication/replica/row.ts";
 import { type RowEntry, type RowRead, DAMAGED } from "../../core/storage/engine.ts";
 import type { StorageKind } from "../storage/simulated-storage.ts";
 import { Supervisor } from "./supervisor.ts";
@@ -374,6 +374,16 @@ export class Simulation implements RunView {
     return tombstonesOf(
       this.members.map((node) => this.node(node)),
       wallMs,
+    );
+  }
+
+  /** The live rows whose version vectors garbage collection has yet to prune. */
+  get prunableRows(): readonly NodeKey[] {
+    const { deadEntriesMin } = this.settings.tombstoneGc;
+    return this.members.flatMap((node) =>
+      this.contents(node)
+        .filter(({ row }) => isPrunableRow(row, deadEntriesMin))
+        .map(({ key }) => ({ node, key })),
     );
   }
 

@@ -366,12 +366,15 @@ class Run {
     }
   }
 
-  /** Expects every tombstone to be collected now that all nodes are available. */
+  /** Expects all tombstones to be collected and vectors to be pruned, now that all nodes are up. */
   #expectTombstoneGc(): void {
     // Skip the wait if the run has already failed.
     if (this.#findings.length > 0) return;
     const sim = this.#sim;
-    this.#until(() => sim.tombstones.length === 0, GC_WITHIN_MS);
+    this.#until(() => sim.tombstones.length + sim.prunableRows.length === 0, GC_WITHIN_MS);
+    for (const { node, key } of sim.prunableRows) {
+      this.#report("liveness", "B3", `${node} has not pruned ${key} after ${GC_WITHIN_MS} ms`);
+    }
     for (const { node, key } of sim.tombstones) {
       const detail = `${node} still has the tombstone of ${key} after ${GC_WITHIN_MS} ms`;
       this.#report("liveness", "B3", detail);

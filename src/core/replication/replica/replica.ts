@@ -52,6 +52,7 @@ import {
   decodeRow,
   encodeRow,
   hasReservation,
+  mayBeDeadRow,
   recordBytesOf,
   rowDigest,
   UNRESERVED_HEAD_BYTES,
@@ -258,8 +259,10 @@ export class Replica {
       if (isConfirmedDead) this.#persist(rowId, undefined, undefined, undefined);
       return;
     }
-    if (this.rowWithDigest(rowId, digest) === undefined) return;
-    if (!isDead(row.record, wallMs)) return this.#prune(rowId, row);
+    const bytes = this.rowWithDigest(rowId, digest);
+    if (bytes === undefined) return;
+    if (!mayBeDeadRow(bytes)) return this.#prune(rowId, row);
+    if (!isDead(row.record, wallMs)) return;
     const { context, dots, isTombstone } = row.record;
     if (!isTombstone) {
       const deleted = row.record.join(deleteDelta(context, resetsFor(dots)));

@@ -72,11 +72,15 @@ export function isDeadRow(row: Uint8Array, wallMs: number): boolean {
   return decoded !== undefined && isDead(decoded.record, wallMs);
 }
 
-/** Whether the row has live dots, and at least `deadEntriesMin` context entries to prune. */
+/**
+ * Whether the row has at least `deadEntriesMin` context entries to prune. A row that may expire
+ * completely is never pruned. Otherwise one replica could confirm it as prunable while another,
+ * whose clock is ahead, confirms it as dead and deletes its values.
+ */
 export function isPrunableRow(row: Uint8Array, deadEntriesMin: number): boolean {
-  if (peekEntryCount(row, recordStart(row)) <= deadEntriesMin) return false;
+  if (peekEntryCount(row, recordStart(row)) <= deadEntriesMin || mayBeDeadRow(row)) return false;
   const record = decodeRow(row)?.record;
-  if (record === undefined || record.isTombstone) return false;
+  if (record === undefined) return false;
   return record.context.length - withoutDeadEntries(record).context.length >= deadEntriesMin;
 }
 
