@@ -188,7 +188,6 @@ async function openStandalone(settings: StandaloneSettings): Promise<Store> {
 async function openNode(options: NodeOptions): Promise<Store> {
   rejectUnknownOptions(options, NODE_OPTION_NAMES);
   const {
-    node,
     overlay,
     redis,
     connectTimeoutMs = CONNECT_TIMEOUT_MS_DEFAULT,
@@ -200,7 +199,10 @@ async function openNode(options: NodeOptions): Promise<Store> {
     const problem = `connectTimeoutMs must be ${range}, got ${connectTimeoutMs}`;
     throw new GrammeError("INVALID_ARGUMENT", problem);
   }
-  const http = options.http && (await openHttp({ ...gatewayTls(node.tls), ...options.http }));
+  // A port without its own token file uses that of another, so that no port is left open.
+  const tokens = options.node?.tokens ?? options.http?.tokens ?? redis?.tokens;
+  const node = tokens === undefined ? options.node : { ...options.node, tokens };
+  const http = options.http && (await openHttp({ ...inheritedAccess(node), ...options.http }));
   const handleEvent = (event: NodeEvent): void => {
     http?.onEvent(event);
     onEvent?.(event);
@@ -224,6 +226,14 @@ async function openNode(options: NodeOptions): Promise<Store> {
   }
 }
 
+/** Returns the certificate and the token file that gateways take from their node. */
+function inheritedAccess({
+  tls,
+  tokens,
+}: NodeSettings | RunningNode["settings"]): Pick<RespSettings, "tls" | "tokens"> {
+  return { ...gatewayTls(tls), ...(tokens && { tokens }) };
+}
+
 async function announceOnOverlay(node: RunningNode, overlay: OverlaySettings): Promise<Backend> {
   try {
     return await AnnouncedMember.start(node, overlay);
@@ -240,7 +250,7 @@ async function withRedis(
   const { RespServingBackend } = await import("./gateway/redis/resp-serving-backend.ts");
   try {
     return await RespServingBackend.open(node, backend, {
-      ...gatewayTls(node.settings.tls),
+      ...inheritedAccess(node.settings),
       ...redis,
     });
   } catch (error) {

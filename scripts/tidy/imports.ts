@@ -17,7 +17,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   "src/gateway/redis": ["*", "commands", "session", "resp"],
   "src/server": ["lifecycle", "transport telemetry", "admin", "runtime", "config", "disk", "*"],
   "src/client": ["*", "remote", "api", "scan", "request"],
-  "src/net": ["tls *", "tcp fs"],
+  "src/net": ["tls *", "tcp fs", "auth"],
   "src/sim": ["*", "subsystems", "mutations", "runner", "checks", "cluster", "storage"],
   "src/core": [
     "wire",

@@ -1,5 +1,6 @@
 /** Opens a store on a remote cluster, without loading any server code. */
 import type { NodeStatus } from "../core/node/status.ts";
+import { UNAUTHENTICATED } from "../core/wire/auth-codec.ts";
 import { loadTelemetry } from "../net/telemetry.ts";
 import { Store } from "./api/store.ts";
 import { ConnectError } from "./remote/connect-error.ts";
@@ -13,8 +14,8 @@ import { GrammeError } from "./request/gramme-error.ts";
  * learns the other members from it.
  *
  * @param cluster The "host:port" addresses of one or more nodes.
- * @throws {@link GrammeError} with code `OPEN_FAILED` if no node returns the layout, or
- * `INVALID_ARGUMENT` for an invalid address or option.
+ * @throws {@link GrammeError} with code `OPEN_FAILED` if no node returns the layout, `FORBIDDEN`
+ * for a missing or invalid token, or `INVALID_ARGUMENT` for an invalid address or option.
  *
  * @example
  * ```ts
@@ -55,6 +56,10 @@ function connectFailure(cause: ConnectError): GrammeError {
   if (code === "INVALID_ADDRESS") {
     const hint = "Use an address such as 127.0.0.1:7411 or [::1]:7411";
     return new GrammeError("INVALID_ARGUMENT", message, { hint, cause });
+  }
+  if (code === UNAUTHENTICATED) {
+    const hint = "Pass a valid token from gramme tokens create in the option token";
+    return new GrammeError("FORBIDDEN", message, { hint, cause });
   }
   const retryable = code === "UNAVAILABLE";
   const hint = retryable

@@ -27,6 +27,7 @@ import {
 } from "../core/replication/anti-entropy/admin.ts";
 import { HINT_STATES, type HintReport } from "../core/replication/handoff/admin.ts";
 import type { AdminFrame } from "../core/wire/admin.ts";
+import type { Permission } from "./auth/grant.ts";
 
 type NoParams = Record<string, never>;
 
@@ -170,27 +171,35 @@ const LAYOUT_RESULT = v.variant("kind", [
 
 const METHODS: {
   readonly [Method in AdminMethod]: {
+    /** The grant that a token needs for all keys. */
+    readonly permission: Permission;
     readonly params: Schema<AdminParams<Method>>;
     readonly result: Schema<AdminResult<Method>>;
   };
 } = {
-  "hints.list": { params: NO_PARAMS, result: HINT_REPORT },
-  "hints.deliver": { params: v.strictObject({ target: v.optional(NODE_ID) }), result: HINT_REPORT },
-  "hints.drop": { params: v.strictObject({ target: NODE_ID }), result: HINT_REPORT },
-  "repair.status": { params: PARTITION_FILTER, result: REPAIR_REPORT },
-  "repair.compare": { params: PARTITION_FILTER, result: REPAIR_REPORT },
-  "repair.list": {
+  "hints.list": { permission: "admin", params: NO_PARAMS, result: HINT_REPORT },
+  "hints.deliver": { permission: "admin", params: v.strictObject({ target: v.optional(NODE_ID) }), result: HINT_REPORT },
+  "hints.drop": { permission: "admin", params: v.strictObject({ target: NODE_ID }), result: HINT_REPORT },
+  "repair.status": { permission: "admin", params: PARTITION_FILTER, result: REPAIR_REPORT },
+  "repair.compare": { permission: "admin", params: PARTITION_FILTER, result: REPAIR_REPORT },
+  "repair.list": { permission: "admin",
     params: v.strictObject({ ...PARTITION_FILTER.entries, from: COUNT }),
     result: REPAIR_REPORT,
   },
-  "cas-recovery.list": { params: NO_PARAMS, result: CAS_RECOVERY_REPORT },
-  "cas-recovery.force": { params: NO_PARAMS, result: CAS_RECOVERY_REPORT },
-  "layout.status": { params: NO_PARAMS, result: v.union([LAYOUT_REPORT, LAYOUT_REJECTION]) },
-  "layout.change": { params: LAYOUT_CHANGE, result: LAYOUT_RESULT },
-  "layout.revert": { params: NO_PARAMS, result: LAYOUT_RESULT },
-  "layout.pause": { params: NO_PARAMS, result: LAYOUT_RESULT },
-  "layout.resume": { params: NO_PARAMS, result: LAYOUT_RESULT },
+  "cas-recovery.list": { permission: "admin", params: NO_PARAMS, result: CAS_RECOVERY_REPORT },
+  "cas-recovery.force": { permission: "admin", params: NO_PARAMS, result: CAS_RECOVERY_REPORT },
+  "layout.status": { permission: "admin", params: NO_PARAMS, result: v.union([LAYOUT_REPORT, LAYOUT_REJECTION]) },
+  "layout.change": { permission: "admin", params: LAYOUT_CHANGE, result: LAYOUT_RESULT },
+  "layout.revert": { permission: "admin", params: NO_PARAMS, result: LAYOUT_RESULT },
+  "layout.pause": { permission: "admin", params: NO_PARAMS, result: LAYOUT_RESULT },
+  "layout.resume": { permission: "admin", params: NO_PARAMS, result: LAYOUT_RESULT },
 };
+
+export const ADMIN_METHODS = Object.keys(METHODS) as readonly AdminMethod[];
+
+export function adminPermission(method: AdminMethod): Permission {
+  return METHODS[method].permission;
+}
 
 export function isAdminMethod(name: string): name is AdminMethod {
   return Object.hasOwn(METHODS, name);

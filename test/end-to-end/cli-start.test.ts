@@ -89,12 +89,12 @@ test("cli: a context signed with one secret is rejected under another", async ()
   const args = ["start", "--id", "n0", "--listen", at(port)];
   try {
     const file = join(folder, "secret");
-    writeFileSync(file, "a first long secret\n");
+    writeFileSync(file, "a first secret of 32 or more characters\n");
     const first = await RunningProcess.start([...args, "--secret-file", file]);
     const { context } = await grammeJson(["put", "key", "value", "--node", at(port)]);
     await first.stop();
     // The trailing newline in the file is not part of the secret.
-    const same = await RunningProcess.start(args, { GRAMME_SECRET: "a first long secret" });
+    const same = await RunningProcess.start(args, { GRAMME_SECRET: "a first secret of 32 or more characters" });
     const accepted = await gramme([
       "put",
       "key",
@@ -106,7 +106,7 @@ test("cli: a context signed with one secret is rejected under another", async ()
     ]);
     assert.equal(accepted.code, 0, accepted.stderr);
     await same.stop();
-    const other = await RunningProcess.start(args, { GRAMME_SECRET: "another long secret" });
+    const other = await RunningProcess.start(args, { GRAMME_SECRET: "another secret of 32 or more characters" });
     const refused = await gramme([
       "put",
       "key",

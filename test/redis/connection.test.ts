@@ -3,8 +3,8 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { generateToken, hashToken } from "#src/gateway/auth/token.ts";
-import { writeTokens } from "#src/gateway/auth/token-file.ts";
+import { generateToken, hashToken } from "#src/net/auth/token.ts";
+import { writeTokens } from "#src/net/auth/token-file.ts";
 import { redisNode, RawRedisClient } from "../support/raw-redis-client.ts";
 
 test("redis connection: handles PING, SELECT, HELLO, CLIENT and RESET", async () => {

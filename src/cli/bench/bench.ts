@@ -20,7 +20,7 @@ import {
   nodesOf,
   numberIn,
   type ClusterFlags,
-  tlsOf,
+  tlsOf, tokenOf,
 } from "../shared/flags.ts";
 import { formatCount, print, printJson, printStderr, formatTable } from "../shared/output.ts";
 import { Progress } from "../shared/progress.ts";
@@ -144,15 +144,16 @@ async function bench(flags: BenchFlags): Promise<void> {
 async function createTarget(flags: BenchFlags, workload: Workload): Promise<BenchTarget> {
   const { protocol, inFlight, timeout } = flags;
   const tls = tlsOf(flags);
+  const token = tokenOf(flags);
   if (protocol === "native") {
-    return nativeTarget(await connectToCluster(nodesOf(flags), timeout, tls), workload);
+    return nativeTarget(await connectToCluster(nodesOf(flags), timeout, tls, token), workload);
   }
   const { node = [`127.0.0.1:${DEFAULT_PORTS[protocol]}`] } = flags;
   const options: ConnectionOptions = {
     addresses: node.map((address) => parseAddress(address) as Address),
     connections: flags.connections ?? (protocol === "grpc" ? node.length : Math.min(inFlight, 512)),
     timeoutMs: timeout ?? IDLE_TIMEOUT_MS,
-    token: process.env["GRAMME_TOKEN"],
+    token,
     ca: tls && withFileErrors(() => readFileSync(tls.ca)),
   };
   if (protocol === "grpc") return (await import("./grpc-target.ts")).grpcTarget(options, workload);

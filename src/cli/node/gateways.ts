@@ -161,14 +161,9 @@ export class Gateways {
 
   /** Opens the HTTP and gRPC gateways. If this rejects, the caller must still call `close`. */
   async open(id: string, all: AllGateways, valueBytesMax: number): Promise<void> {
-    const { http, grpc, redis, tokens } = all;
-    const address = http.listen ?? grpc.listen ?? redis.listen ?? redis.cluster;
-    if (tokens !== undefined && address === undefined) {
-      printStderr("warning: --tokens has no effect without --http, --grpc or --redis");
-    }
     this.#redisSettings = redisSettingsOf(all);
     this.#http = await openHttp(id, all, valueBytesMax);
-    this.#grpc = await openGrpc(id, grpc, all, valueBytesMax);
+    this.#grpc = await openGrpc(id, all.grpc, all, valueBytesMax);
   }
 
   onEvent(event: NodeEvent): void {
@@ -248,8 +243,8 @@ function gatewaySettings(
   return { listen, allowAnonymous, ...(tokens && { tokens }), ...(tls && { tls }) };
 }
 
-/** Warns if a gateway without TLS accepts tokens from other machines. */
-function warnPlaintextTokens(listen: string): void {
+/** Warns if a listener without TLS accepts tokens from other machines. */
+export function warnPlaintextTokens(listen: string): void {
   const address = parseAddress(listen);
   if ("problem" in address || isLoopback(address.host)) return;
   printStderr(`warning: ${listen} does not use TLS, so tokens are sent in plain text`);

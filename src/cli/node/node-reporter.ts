@@ -100,6 +100,9 @@ export class NodeReporter {
         `cannot use the new certificate, so the previous one remains in use: ${event.problem}`,
       );
     }
+    if (event.kind === "token-file-rejected") {
+      return printStderr(`warning: ${event.problem}. The previous tokens remain in use`);
+    }
     if (this.isStopping) return;
     if (event.kind === "members-updated") return this.#onMembers(event.layout);
     if (event.kind === "removed") return this.#onNodeRemoved(event);

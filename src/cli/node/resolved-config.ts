@@ -103,6 +103,7 @@ export function checkSettings(
     const node = {
       listen: findSetting("listen")!.default,
       secret: readSecret(processSettings.secretFile),
+      ...(processSettings.tokens && { tokens: processSettings.tokens }),
       ...toObject(configured, nodeSettings),
       ...extra,
     } as NodeSettings;

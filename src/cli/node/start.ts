@@ -26,7 +26,7 @@ import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { addExamples } from "../shared/flags.ts";
 import { redirectStderrTo, print, printStderr, printError } from "../shared/output.ts";
 import { waitForParentExit, waitForStopSignal } from "../shared/stop-signal.ts";
-import { listenFailure, Gateways } from "./gateways.ts";
+import { listenFailure, Gateways, warnPlaintextTokens } from "./gateways.ts";
 import { NodeReporter, beginStopping } from "./node-reporter.ts";
 import {
   addStartFlags,
@@ -59,7 +59,8 @@ export function defineStart(command: Command): void {
 }
 
 async function start(config: ResolvedConfig): Promise<void> {
-  const { id, tls } = config.node;
+  const { id, tls, tokens, listen } = config.node;
+  if (tokens !== undefined && (tls === undefined || tls.optional)) warnPlaintextTokens(listen);
   const stop = Promise.race([waitForStopSignal(), waitForParentExit()]);
   const gateways = new Gateways();
   void stop.then(() => beginStopping(id, config.process.shutdownTimeoutMs));

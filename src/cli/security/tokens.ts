@@ -1,8 +1,8 @@
 /** `gramme tokens`: manages the token file that gateways read. It needs no running node. */
 import { InvalidArgumentError, Option, type Command } from "commander";
-import { formatGrant, type Grant, parseGrant } from "../../gateway/auth/grant.ts";
-import { generateToken, hashToken, isTokenName, type Token } from "../../gateway/auth/token.ts";
-import { TokenFileError, readTokensIfPresent, writeTokens } from "../../gateway/auth/token-file.ts";
+import { formatGrant, type Grant, parseGrant } from "../../net/auth/grant.ts";
+import { generateToken, hashToken, isTokenName, type Token } from "../../net/auth/token.ts";
+import { TokenFileError, readTokensIfPresent, writeTokens } from "../../net/auth/token-file.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { addExamples, integerIn, jsonFlag } from "../shared/flags.ts";
 import { print, printJson, printStderr, formatTable } from "../shared/output.ts";

@@ -4,20 +4,22 @@
  */
 import { ConnectError } from "../../client/remote/connect-error.ts";
 import { RemoteClient } from "../../client/remote/remote-client.ts";
+import { checkRemoteOptions } from "../../client/remote/remote-options.ts";
 import type { AnyOptions } from "../../client/request/call-options.ts";
 import { Call, type SuccessOutcome } from "../../client/request/call.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { retryBudget } from "../../core/retry/retries.ts";
+import { UNAUTHENTICATED } from "../../core/wire/auth-codec.ts";
 import type { TlsFiles } from "../../net/tls/credentials.ts";
-import { NODE_DEFAULT, nodesOf, type ClusterFlags, tlsOf } from "./flags.ts";
+import { NODE_DEFAULT, nodesOf, type ClusterFlags, tlsOf, tokenOf } from "./flags.ts";
 
 /** Connects, calls `use`, and always closes the client afterward. */
 export async function withCluster<T>(
   flags: ClusterFlags,
   use: (client: RemoteClient) => Promise<T>,
 ): Promise<T> {
-  const client = await connectToCluster(nodesOf(flags), flags.timeout, tlsOf(flags));
+  const client = await connectToCluster(nodesOf(flags), flags.timeout, tlsOf(flags), tokenOf(flags));
   try {
     return await use(client);
   } finally {
@@ -29,12 +31,18 @@ export async function connectToCluster(
   addresses: readonly string[],
   timeoutMs: number | undefined,
   tls?: TlsFiles,
+  token?: string,
 ): Promise<RemoteClient> {
+  checkRemoteOptions({ token });
   try {
     const options = timeoutMs === undefined ? {} : { connectTimeoutMs: timeoutMs };
-    return await RemoteClient.connect(addresses, { ...options, ...(tls && { tls }) });
+    return await RemoteClient.connect(addresses, { ...options, token, ...(tls && { tls }) });
   } catch (error) {
     if (!(error instanceof ConnectError)) throw error;
+    if (error.code === UNAUTHENTICATED) {
+      const hint = "Pass a valid token from gramme tokens create with --token-file or GRAMME_TOKEN";
+      throw new GrammeError("FORBIDDEN", error.message, { hint, cause: error });
+    }
     const hint =
       error.code === "NOT_SECURE"
         ? "Pass the cluster's CA certificate with --tls-ca, and a client certificate with " +

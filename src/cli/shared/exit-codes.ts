@@ -3,7 +3,7 @@
  *
  *     0  success                                      10  sim: a node crashed
  *     1  key not found                                11  sim: a safety violation
- *     2  usage error or invalid setting               12  sim: the cluster did not recover
+ *     2  usage error, invalid setting, or no access   12  sim: the cluster did not recover
  *     3  unavailable: too few nodes, or overload      13  sim: a required event never occurred
  *     4  the outcome of a write is unknown            70  a bug in this program
  *     5  a directory is unusable, or its disk failed

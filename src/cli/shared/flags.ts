@@ -5,6 +5,7 @@
  * names the flag, the value and the reason. Many flags can also be set with a GRAMME_… environment
  * variable; the flag takes precedence.
  */
+import { readFileSync } from "node:fs";
 import { Option, type Command, InvalidArgumentError } from "commander";
 import type { Level } from "../../core/protocol/requests.ts";
 import { parseAddress } from "../../net/tcp/address.ts";
@@ -59,6 +60,7 @@ export function assertDialable(address: string): void {
 export interface ClusterFlags extends TlsFlags {
   readonly node?: readonly string[];
   readonly timeout?: number;
+  readonly tokenFile?: string;
   readonly json?: true;
 }
 
@@ -82,6 +84,7 @@ export function clusterFlags(
       .env("GRAMME_TIMEOUT")
       .default(timeoutMs)
       .argParser(integerIn(1, 600_000)),
+    new Option("--token-file <file>", "file with an access token; or set GRAMME_TOKEN").env("GRAMME_TOKEN_FILE"),
     new Option("--tls-ca <file>", "trusted CA certificates; enables TLS").env("GRAMME_TLS_CA"),
     new Option("--tls-cert <file>", "client certificate").env("GRAMME_TLS_CERT"),
     new Option("--tls-key <file>", "private key of the client certificate").env("GRAMME_TLS_KEY"),
@@ -102,6 +105,18 @@ export function jsonFlag(command: Command): Command {
 
 export function nodesOf(flags: ClusterFlags): readonly string[] {
   return flags.node ?? [NODE_DEFAULT];
+}
+
+/** Returns the access token. It has no flag of its own, because other users can list arguments. */
+export function tokenOf({ tokenFile }: ClusterFlags): string | undefined {
+  if (tokenFile === undefined) return process.env["GRAMME_TOKEN"]?.trim() || undefined;
+  try {
+    return readFileSync(tokenFile, "utf8").trim();
+  } catch (error) {
+    // The path is not shown, because it may be a token that was passed by mistake.
+    const problem = `--token-file: cannot read the file: ${(error as NodeJS.ErrnoException).code!}`;
+    throw new CommandError(EXIT.usage, problem, "pass the path of a file that contains the token");
+  }
 }
 
 /** Appends examples to a command's help. */

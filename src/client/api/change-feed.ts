@@ -16,8 +16,8 @@ import { GrammeError } from "../request/gramme-error.ts";
 export interface ChangeFeedListener {
   onItem(item: ChangeFeedItem): void;
   onGap?(): void;
-  /** Called when the subscription ends. */
-  onEnd?(): void;
+  /** Called when the subscription ends, with an error if a member has denied access. */
+  onEnd?(error?: GrammeError): void;
 }
 
 export interface ChangeFeedSource {
@@ -49,9 +49,14 @@ export class ChangeFeedClient implements ChangeFeedSource {
         hint: "Close a watch, or use one watch for a common prefix",
       });
     }
-    const subscription = new Subscription(this.#backend, keyPrefix, listener);
+    const subscription: Subscription = new Subscription(this.#backend, keyPrefix, listener, (error) => this.#end(subscription, error));
     this.#subscriptions.add(subscription);
-    await subscription.start();
+    try {
+      await subscription.start();
+    } catch (error) {
+      this.#end(subscription);
+      throw error;
+    }
     return () => this.#end(subscription);
   }
 
@@ -60,8 +65,8 @@ export class ChangeFeedClient implements ChangeFeedSource {
     for (const subscription of this.#subscriptions) this.#end(subscription);
   }
 
-  #end(subscription: Subscription): void {
-    if (this.#subscriptions.delete(subscription)) subscription.end();
+  #end(subscription: Subscription, error?: GrammeError): void {
+    if (this.#subscriptions.delete(subscription)) subscription.end(error);
   }
 }
 
@@ -77,11 +82,13 @@ class Subscription {
   readonly #backend: RowBackend;
   readonly #keyPrefix: string;
   readonly #listener: ChangeFeedListener;
+  readonly #onDenied: (error: GrammeError) => void;
   readonly #polled: Set<NodeId> = new Set();
   #hasStarted = false;
   #isDone = false;
 
-  constructor(backend: RowBackend, keyPrefix: string, listener: ChangeFeedListener) {
+  constructor(backend: RowBackend, keyPrefix: string, listener: ChangeFeedListener, onDenied: (error: GrammeError) => void) {
+    this.#onDenied = onDenied;
     this.#backend = backend;
     this.#keyPrefix = keyPrefix;
     this.#listener = listener;
@@ -94,9 +101,9 @@ class Subscription {
     for (const cursor of cursors) void this.#follow(cursor);
   }
 
-  end(): void {
+  end(error: GrammeError | undefined): void {
     this.#isDone = true;
-    this.#listener.onEnd?.();
+    this.#listener.onEnd?.(error);
   }
 
   #newCursors(): readonly NodeCursor[] {
@@ -108,7 +115,12 @@ class Subscription {
   /** Polls one member. A member that left the layout is polled until it stops responding. */
   async #follow(cursor: NodeCursor): Promise<void> {
     while (!this.#isDone) {
-      await this.#poll(cursor);
+      try {
+        await this.#poll(cursor);
+      } catch (error) {
+        if (!GrammeError.is(error, "FORBIDDEN")) throw error;
+        return this.#onDenied(error);
+      }
       for (const added of this.#newCursors()) void this.#follow(added);
       if (!cursor.isUnresponsive) continue;
       if (this.#backend.layout().node(cursor.id) === undefined) return;

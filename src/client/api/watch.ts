@@ -50,6 +50,7 @@ export class Watch<V> implements AsyncIterable<WatchEvent<V>>, Disposable {
   readonly #changed: Set<Key> = new Set();
   #hasGap = false;
   #isDone = false;
+  #error: GrammeError | undefined = undefined;
   #wake: () => void = () => {};
   #stop: () => void = () => {};
 
@@ -65,7 +66,8 @@ export class Watch<V> implements AsyncIterable<WatchEvent<V>>, Disposable {
     watch.#stop = await changeFeed.listen(keyPrefix, {
       onItem: ({ topic }) => watch.#onChanged(topic as Key),
       onGap: () => watch.#onGap(),
-      onEnd: () => {
+      onEnd: (error) => {
+        watch.#error = error;
         signal?.removeEventListener("abort", close);
         watch.#isDone = true;
         watch.#wake();
@@ -98,6 +100,7 @@ export class Watch<V> implements AsyncIterable<WatchEvent<V>>, Disposable {
       while (!this.#isDone) {
         for (const event of await this.#next()) if (!this.#isDone) yield event;
       }
+      if (this.#error !== undefined) throw this.#error;
     } finally {
       this.close();
     }

@@ -3,6 +3,10 @@
  * loses the connection. Calls made during the handshake are sent when it completes.
  */
 import type { ByteWriter } from "../../core/base/bytes.ts";
+import type { ForbiddenResponse } from "../../core/wire/auth-codec.ts";
+
+/** Undefined means that the connection was lost. */
+export type CallResponse<Response> = Response | ForbiddenResponse | undefined;
 
 /** Encodes the requests and decodes the responses of one kind of call. */
 export interface CallCodec<Request, Response> {
@@ -18,7 +22,7 @@ export interface CallCodec<Request, Response> {
 
 interface PendingCall<Request, Response> {
   readonly request: Request;
-  readonly onResponse: (response: Response | undefined) => void;
+  readonly onResponse: (response: CallResponse<Response>) => void;
 }
 
 export class CallTable<Request, Response extends { readonly id: number }> {
@@ -37,7 +41,7 @@ export class CallTable<Request, Response extends { readonly id: number }> {
   send(
     request: Request,
     writer: ByteWriter | undefined,
-    onResponse: (response: Response | undefined) => void,
+    onResponse: (response: CallResponse<Response>) => void,
   ): number {
     const id = ++this.#lastId;
     this.#calls.set(id, { request, onResponse });
@@ -57,10 +61,14 @@ export class CallTable<Request, Response extends { readonly id: number }> {
   onFrame(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
     const response = this.#codec.decode(kind, bytes, start, end);
     if (response === undefined) return false;
+    this.settle(response);
+    return true;
+  }
+
+  settle(response: Response | ForbiddenResponse): void {
     const call = this.#calls.get(response.id);
     this.#calls.delete(response.id);
     call?.onResponse(response);
-    return true;
   }
 
   onLost(): void {

@@ -1,4 +1,6 @@
 /** The error for a client that could not connect through any seed, with the reason for each. */
+import { UNAUTHENTICATED } from "../../core/wire/auth-codec.ts";
+
 export interface ConnectAttempt {
   readonly address: string;
   readonly reason: string;
@@ -18,7 +20,8 @@ export class ConnectError extends Error {
 
   constructor(code: string, attempts: readonly ConnectAttempt[]) {
     const tries = attempts.map(({ address, reason }) => formatAttempt(address, reason));
-    super(`no node could be reached (${tries.join("; ")})`);
+    const problem = code === UNAUTHENTICATED ? "authentication failed" : "no node could be reached";
+    super(`${problem} (${tries.join("; ")})`);
     this.code = code;
     this.attempts = attempts;
   }

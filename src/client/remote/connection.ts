@@ -26,6 +26,7 @@ import {
   decodeBulkResponse,
   encodeBulk,
 } from "../../core/wire/bulk-codec.ts";
+import { decodeAuth } from "../../core/wire/auth-codec.ts";
 import { FRAME_KIND } from "../../core/wire/frame.ts";
 import type { HandshakeMessage } from "../../core/wire/handshake.ts";
 import { decodeMessage, encodeMessage } from "../../core/wire/message-codec.ts";
@@ -34,7 +35,7 @@ import type { Address } from "../../net/tcp/address.ts";
 import { type DialDelegate, Dialer, type DialLimits } from "../../net/tcp/dialer.ts";
 import type { FrameHandler, FrameSocket, SocketEnv } from "../../net/tcp/frame-socket.ts";
 import type { HandshakeFailure } from "../../net/tcp/handshake.ts";
-import { type CallCodec, CallTable } from "./call-table.ts";
+import { type CallCodec, type CallResponse, CallTable } from "./call-table.ts";
 import { LatencyTracker } from "./latency-tracker.ts";
 
 const COPY_CODEC: CallCodec<BulkRequestBody, BulkResponse> = {
@@ -83,7 +84,7 @@ export class Connection implements FrameHandler, DialDelegate {
   readonly latencyTracker: LatencyTracker = new LatencyTracker();
   readonly #delegate: ConnectionDelegate;
   readonly #dialer: Dialer;
-  readonly #statusWaiters: ((json: string | undefined) => void)[] = [];
+  readonly #statusWaiters: ((json: CallResponse<string>) => void)[] = [];
   readonly #copies: CallTable<BulkRequestBody, BulkResponse> = new CallTable(COPY_CODEC);
   readonly #adminCalls: CallTable<AdminCall, AdminFrame> = new CallTable(ADMIN_CODEC);
   #frames: FrameSocket | undefined = undefined;
@@ -187,7 +188,7 @@ export class Connection implements FrameHandler, DialDelegate {
   /**
    * Requests the node's status, dialing if necessary. The waiter gets undefined on a disconnect.
    */
-  requestStatus(waiter: (json: string | undefined) => void): void {
+  requestStatus(waiter: (json: CallResponse<string>) => void): void {
     this.connect();
     if (this.#frames === undefined) return waiter(undefined);
     this.#statusWaiters.push(waiter);
@@ -200,7 +201,7 @@ export class Connection implements FrameHandler, DialDelegate {
    */
   requestCopy(
     request: BulkRequestBody,
-    onResponse: (response: BulkResponse | undefined) => void,
+    onResponse: (response: CallResponse<BulkResponse>) => void,
   ): () => void {
     return this.#call(this.#copies, request, onResponse);
   }
@@ -208,7 +209,7 @@ export class Connection implements FrameHandler, DialDelegate {
   /** Like `requestCopy`, for an admin method. */
   requestAdmin(
     call: AdminCall,
-    onResponse: (response: AdminFrame | undefined) => void,
+    onResponse: (response: CallResponse<AdminFrame>) => void,
   ): () => void {
     return this.#call(this.#adminCalls, call, onResponse);
   }
@@ -300,6 +301,13 @@ export class Connection implements FrameHandler, DialDelegate {
   }
 
   #isCallResponse(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
+    const denial = decodeAuth(kind, bytes, start, end);
+    if (denial?.kind === "forbidden") {
+      if (denial.call === "bulk") this.#copies.settle(denial);
+      else if (denial.call === "admin") this.#adminCalls.settle(denial);
+      else for (const waiter of this.#statusWaiters.splice(0)) waiter(denial);
+      return true;
+    }
     return (
       this.#copies.onFrame(kind, bytes, start, end) ||
       this.#adminCalls.onFrame(kind, bytes, start, end)
@@ -309,7 +317,7 @@ export class Connection implements FrameHandler, DialDelegate {
   #call<Request, Response extends { readonly id: number }>(
     calls: CallTable<Request, Response>,
     request: Request,
-    onResponse: (response: Response | undefined) => void,
+    onResponse: (response: CallResponse<Response>) => void,
   ): () => void {
     this.connect();
     if (this.#frames === undefined) {

@@ -18,7 +18,7 @@ import type { SocketEnv } from "../../net/tcp/batching-socket.ts";
 /** The part of `RunningNode` that this module uses. */
 export interface LocalNodeRows {
   readonly host: { readonly id: NodeId };
-  /** Provides the node's certificate for connections to other members. */
+  /** Provides the node's credentials for connections to other members. */
   readonly socketEnv?: SocketEnv;
   /** Returns the layout with dialable addresses. */
   layout(): Layout;
@@ -91,7 +91,7 @@ export class MemberRows implements StoreRows {
     const peers = nodes.filter(({ id, address }) => id !== this.#local.host.id && address !== "");
     const addresses = peers.map(({ address }) => address);
     const options = { clusterId, connectTimeoutMs };
-    const connecting = RemoteClient.connect(addresses, options, this.#local.socketEnv?.security);
+    const connecting = RemoteClient.connect(addresses, options, this.#local.socketEnv);
     this.#peers = connecting;
     // After a failure, the next call connects again.
     connecting.catch(() => (this.#peers = undefined));

@@ -11,6 +11,9 @@
  * Connections are dialed on demand. Until one is ready, requests use any connected node, which
  * forwards them. Only reads and requests that had no effect are resent, a limited number of times.
  * Retrying a write with a lost response is left to the caller, which knows whether that is safe.
+ *
+ * `status`, `copy` and `admin` return a failure if a node is unavailable. They reject with FORBIDDEN
+ * if the token lacks a grant, because neither a retry nor another node would help.
  */
 import { assert } from "../../core/base/assert.ts";
 import { type DeadlineTarget, Deadline } from "../../core/base/deadlines.ts";
@@ -22,6 +25,7 @@ import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { type CallFailure, unavailable } from "../../core/retry/call-outcome.ts";
 import { Throttle } from "../../core/retry/throttle.ts";
 import type { AdminFrame } from "../../core/wire/admin.ts";
+import { type ForbiddenResponse, UNAUTHENTICATED } from "../../core/wire/auth-codec.ts";
 import type { BulkResponse, BulkRequestBody } from "../../core/wire/bulk-codec.ts";
 import { type HandshakeMessage, clientHandshake } from "../../core/wire/handshake.ts";
 import {
@@ -39,6 +43,7 @@ import type { TlsFiles } from "../../net/tls/credentials.ts";
 import type { OutcomeCallback, Backend } from "../request/backend.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import { OVERLOADED_RETRY_MS } from "./admission.ts";
+import type { CallResponse } from "./call-table.ts";
 import { ConnectError, formatAttempt } from "./connect-error.ts";
 import { ConnectionPool, type PoolDelegate } from "./connection-pool.ts";
 import type { Connection } from "./connection.ts";
@@ -63,15 +68,19 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
   #closing: Promise<void> | undefined = undefined;
   #addressesRequestedAt = Number.NEGATIVE_INFINITY;
 
-  /** Resolves when a seed has returned the layout. Rejects with a ConnectError if none does. */
+  /**
+   * Resolves when a seed has returned the layout. Rejects with a ConnectError if none does. A node
+   * passes its own credentials in `node`.
+   */
   static async connect(
     addresses: readonly string[],
     options: Partial<RemoteOptions> = {},
-    nodeSecurity?: SocketEnv["security"],
+    node?: Pick<SocketEnv, "security" | "auth">,
   ): Promise<RemoteClient> {
     const seeds = addresses.map(parseSeed);
-    const security = options.tls ? await clientSecurity(options.tls) : nodeSecurity;
-    const socketEnv = { tick: new Tick(), pool: new WriterPool(), ...(security && { security }) };
+    const security = options.tls ? await clientSecurity(options.tls) : node?.security;
+    const auth = node?.auth ?? { isNode: false, token: options.token };
+    const socketEnv = { tick: new Tick(), pool: new WriterPool(), security, auth };
     const client = new RemoteClient(seeds, { ...DEFAULT_REMOTE_OPTIONS, ...options }, socketEnv);
     await client.#start();
     return client;
@@ -111,6 +120,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     const connection = node === undefined ? this.#pool.anyReady() : this.#pool.connectionTo(node);
     if (connection === undefined) return noAddress(node);
     const json = await this.#statusJson(connection);
+    if (typeof json === "object") throw forbidden(json);
     if (json !== undefined) return JSON.parse(json) as NodeStatus;
     const isOpen = connection.retryAt === undefined;
     const reason = isOpen ? "no response in time" : connection.lossReason;
@@ -125,10 +135,11 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
   ): Promise<BulkResponse | CallFailure> {
     const connection = this.#pool.connectionTo(node);
     if (connection === undefined) return noAddress(node);
-    const response = await withTimeout<BulkResponse>(timeoutMs, (settle) =>
+    const response = await withTimeout<BulkResponse | ForbiddenResponse>(timeoutMs, (settle) =>
       connection.requestCopy(request, settle),
     );
     if (response === undefined) return noResponse(connection, timeoutMs);
+    if (response.kind === "forbidden") throw forbidden(response);
     const isBehind = "epoch" in response && this.#cache.isBehind(response.epoch);
     if (
       isBehind ||
@@ -148,10 +159,11 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
   ): Promise<AdminResult<Method> | CallFailure> {
     const connection = node === undefined ? this.#pool.anyReady() : this.#pool.connectionTo(node);
     if (connection === undefined) return noAddress(node);
-    const response = await withTimeout<AdminFrame>(timeoutMs, (settle) =>
+    const response = await withTimeout<AdminFrame | ForbiddenResponse>(timeoutMs, (settle) =>
       connection.requestAdmin({ method, json: JSON.stringify(params) }, settle),
     );
     if (response === undefined) return noResponse(connection, timeoutMs);
+    if ("call" in response) throw forbidden(response);
     const result = parseAdminResult(method, response);
     if (result === undefined) {
       const problem = `invalid response to ${method}; check that the node runs the same version`;
@@ -235,6 +247,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
   onLost(connection: Connection, reason: string): void {
     this.#pool.onLost(connection);
     if (this.#onStart !== undefined) return this.#checkStart();
+    if (reason.startsWith(UNAUTHENTICATED)) this.#failIfLockedOut(reason);
     this.onAddressUnknown();
     const now = performance.now();
     for (const pending of this.#requests.onLost(connection, reason)) {
@@ -286,6 +299,14 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
   #checkStart(): void {
     for (const { retryAt } of this.#pool.values()) if (retryAt === undefined) return;
     this.#onStart?.(this.#connectError());
+  }
+
+  /** Fails the waiting requests after a rejected token, unless another node may still accept it. */
+  #failIfLockedOut(reason: string): void {
+    for (const { retryAt } of this.#pool.values()) if (retryAt === undefined) return;
+    for (const pending of this.#requests.takeWaiting()) {
+      this.#requests.fail(pending, failed("FORBIDDEN", reason));
+    }
   }
 
   #connectError(): ConnectError {
@@ -352,7 +373,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     this.socketEnv.tick.schedule();
   }
 
-  #statusJson(connection: Connection): Promise<string | undefined> {
+  #statusJson(connection: Connection): Promise<CallResponse<string>> {
     return new Promise((resolve) => {
       const timer = setTimeout(resolve, this.limits.connectTimeoutMs, undefined);
       connection.requestStatus((json) => {
@@ -403,6 +424,10 @@ async function clientSecurity(files: TlsFiles): Promise<TransportSecurity> {
       cause: error,
     });
   }
+}
+
+function forbidden({ message }: ForbiddenResponse): GrammeError {
+  return new GrammeError("FORBIDDEN", message);
 }
 
 function noAddress(node: NodeId | undefined): CallFailure {

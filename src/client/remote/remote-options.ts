@@ -1,4 +1,5 @@
 /** The options of a remote client, with their defaults and validation. */
+import { tokenName } from "../../net/auth/token.ts";
 import type { TlsFiles } from "../../net/tls/credentials.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 
@@ -9,6 +10,11 @@ export interface RemoteOptions {
    * certificate. The default is plain TCP.
    */
   readonly tls?: TlsFiles;
+  /**
+   * An access token from `gramme tokens create`, for nodes that require one. Calls that its grants
+   * do not cover fail with `FORBIDDEN`. Without TLS, it is sent in plain text.
+   */
+  readonly token?: string | undefined;
   /** The expected cluster ID. The default, an empty string, accepts the cluster of the seeds. */
   readonly clusterId: string;
   /** The time limit for the initial connection and for status requests. The default is 5,000. */
@@ -62,7 +68,7 @@ interface Bound {
 const TLS_FIELDS: ReadonlySet<string> = new Set(["cert", "key", "ca"]);
 const CLUSTER_ID = /^[A-Za-z0-9._-]{0,64}$/;
 
-const BOUNDS: { readonly [Field in Exclude<keyof RemoteOptions, "clusterId" | "tls">]: Bound } = {
+const BOUNDS: { readonly [Field in Exclude<keyof RemoteOptions, "clusterId" | "tls" | "token">]: Bound } = {
   connectTimeoutMs: { min: 1, max: 600_000 },
   handshakeTimeoutMs: { min: 1, max: 600_000 },
   requestTimeoutMs: { min: 1, max: 600_000 },
@@ -80,6 +86,7 @@ export function checkRemoteOptions(options: Partial<RemoteOptions>): void {
   for (const [field, value] of Object.entries(options)) {
     if (field === "clusterId") checkClusterId(value);
     else if (field === "tls") checkTls(value);
+    else if (field === "token") checkToken(value);
     else if (Object.hasOwn(BOUNDS, field)) checkNumber(field as keyof typeof BOUNDS, value);
     else throw unknownSetting(field);
   }
@@ -98,6 +105,14 @@ function checkClusterId(value: unknown): void {
   throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Omit it to accept any cluster" });
 }
 
+/** The error does not repeat the value, which may be a secret. */
+function checkToken(value: unknown): void {
+  if (value === undefined || (typeof value === "string" && tokenName(value) !== undefined)) return;
+  throw new GrammeError("INVALID_ARGUMENT", "the token must have the form gramme_NAME_SECRET", {
+    hint: "Use the whole output of gramme tokens create",
+  });
+}
+
 function checkTls(value: unknown): void {
   const paths = Object.entries(value ?? {});
   const isKnown = paths.every(
@@ -113,6 +128,6 @@ function checkTls(value: unknown): void {
 }
 
 function unknownSetting(field: string): GrammeError {
-  const hint = `Valid options are clusterId, tls, ${Object.keys(BOUNDS).join(", ")}`;
+  const hint = `Valid options are clusterId, tls, token, ${Object.keys(BOUNDS).join(", ")}`;
   return new GrammeError("INVALID_ARGUMENT", `unknown client option ${field}`, { hint });
 }

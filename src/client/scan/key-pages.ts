@@ -284,14 +284,13 @@ class RegisterLister implements KeyLister {
   }
 
   async list({ partition, keyPrefix, from }: KeyRange): Promise<KeyUnion> {
-    const { keys, problem } = await this.#registers.list(partition);
+    const { keys, problem } = await this.#registers.list(partition, keyPrefix);
     if (problem !== undefined) {
       const detail = `the scan could not list all cas keys of partition ${partition}: ${problem}`;
       throw new ScanFailure(failed("QUORUM_NOT_MET", detail));
     }
     const union = new KeyUnion(from);
-    const named = [...keys].filter((key) => key.startsWith(keyPrefix));
-    union.add({ records: [], damaged: named });
+    union.add({ records: [], damaged: [...keys] });
     return union;
   }
 }

@@ -48,14 +48,14 @@ export class RegisterKeys {
     this.#calls = calls;
   }
 
-  async list(partition: number): Promise<RegisterListing> {
+  async list(partition: number, prefix = ""): Promise<RegisterListing> {
     const keys = new Set<Key>();
     for (let tries = 1; ; tries++) {
       const holders = this.#calls.backend.layout().holders(partition);
       const listings = new Map<NodeId, ReplicaListing>();
       const gaps: ListingGap[] = [];
       const queryOne = async (owner: NodeId): Promise<void> => {
-        const response = await this.#queryReplica(partition, owner, keys);
+        const response = await this.#queryReplica(partition, prefix, owner, keys);
         if ("problem" in response) return void gaps.push(response);
         listings.set(owner, response);
         const problem = `${owner} may have lost keys of cas buckets`;
@@ -74,6 +74,7 @@ export class RegisterKeys {
 
   async #queryReplica(
     partition: number,
+    prefix: string,
     owner: NodeId,
     keys: Set<Key>,
   ): Promise<ReplicaListing | ListingGap> {
@@ -81,7 +82,7 @@ export class RegisterKeys {
     const list = Math.floor(Math.random() * LIST_ID_LIMIT);
     for (let page = 0; ; page++) {
       const { epoch } = this.#calls.backend.layout();
-      const request = { kind: "register-keys-request", epoch, partition, list, page } as const;
+      const request = { kind: "register-keys-request", epoch, partition, list, page, prefix } as const;
       const response = await this.#calls.send(owner, request);
       if (response.kind === "no-response") return { problem: response.problem, isTransient: false };
       if (response.kind !== "register-keys-response") {

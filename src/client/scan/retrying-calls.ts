@@ -67,7 +67,10 @@ export class RetryingCalls<Rows extends RowBackend = RowBackend> {
     // Other requests fail immediately while this one probes the node.
     if (recheckAt !== undefined) this.#deferRecheck(node);
     const response = this.#send(node, request, recheckAt === undefined ? this.#triesMax : 1);
-    return recheckAt !== undefined && this.#failFast ? this.#noResponse(node) : response;
+    if (recheckAt === undefined || !this.#failFast) return response;
+    // No caller waits for the probe. The node responded, so the next request gets the same error.
+    response.catch(() => this.#recheckAt.delete(node));
+    return this.#noResponse(node);
   }
 
   async #send(

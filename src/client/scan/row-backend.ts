@@ -6,6 +6,7 @@ import type { BulkResponse, BulkRequestBody } from "../../core/wire/bulk-codec.t
 
 export interface RowBackend {
   layout(): Layout;
+  /** Rejects with FORBIDDEN if the token of a remote client does not allow the request. */
   copy(
     node: NodeId,
     request: BulkRequestBody,

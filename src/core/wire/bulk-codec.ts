@@ -111,6 +111,8 @@ export interface RegisterKeysRequest {
   /** A random id that the client chooses and uses for all pages of one listing. */
   readonly list: number;
   readonly page: number;
+  /** Only keys with this prefix are returned. It is empty for all keys. */
+  readonly prefix: string;
 }
 
 /** The inherited fields have the same meaning as between replicas (see `ListRegistersResponse`). */
@@ -184,7 +186,7 @@ const REQUESTS = new MessageTable<BulkRequest, FrameKind>({
   },
   "register-keys-request": {
     code: FRAME_KIND.registerKeysRequest,
-    fields: { ...partitionHeader, list: inRange(varint, 0, LIST_ID_LIMIT - 1), page: varint },
+    fields: { ...partitionHeader, list: inRange(varint, 0, LIST_ID_LIMIT - 1), page: varint, prefix: binary(PREFIX_BYTES_MAX) },
   },
   "change-feed-request": CHANGE_FEED_REQUEST,
 });

@@ -27,6 +27,11 @@ import { type ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
 export const FRAME_KIND = {
   handshake: 1,
   rejection: 2,
+  challenge: 3,
+  proof: 4,
+  token: 5,
+  tokenAccepted: 6,
+  forbidden: 7,
 
   write: 16,
   writeAck: 17,
@@ -77,8 +82,8 @@ export const FRAME_KIND = {
 export type FrameKind = (typeof FRAME_KIND)[keyof typeof FRAME_KIND];
 
 /**
- * The frame limit before the handshake completes. Only a handshake or a rejection can arrive then,
- * and both are short.
+ * The frame limit before the handshake completes. Only a handshake, an authentication message or a
+ * rejection can arrive then, and all are short.
  */
 export const HANDSHAKE_FRAME_BYTES_MAX = 1024;
 /**

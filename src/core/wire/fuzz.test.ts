@@ -18,6 +18,7 @@ import {
   encodeStatusRequest,
   encodeStatusResponse,
 } from "./admin.ts";
+import { decodeAuth, encodeAuth } from "./auth-codec.ts";
 import { decodeBulkResponse, decodeBulkRequest, encodeBulk } from "./bulk-codec.ts";
 import { FRAME_KIND, FrameReader } from "./frame.ts";
 import { decodeHandshake, encodeHandshake } from "./handshake.ts";
@@ -63,6 +64,14 @@ function bulkReencoder(
   };
 }
 
+function authReencoder(kind: number): Reencode {
+  return (writer, bytes, start, end) => {
+    const message = decodeAuth(kind, bytes, start, end);
+    if (message !== undefined) encodeAuth(writer, message);
+    return message !== undefined;
+  };
+}
+
 function adminReencoder(kind: "adminRequest" | "adminResponse"): Reencode {
   return (writer, bytes, start, end) => {
     const frame = decodeAdmin(kind, bytes, start, end);
@@ -82,6 +91,11 @@ const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
     if (rejection !== undefined) encodeRejection(writer, rejection);
     return rejection !== undefined;
   },
+  challenge: authReencoder(FRAME_KIND.challenge),
+  proof: authReencoder(FRAME_KIND.proof),
+  token: authReencoder(FRAME_KIND.token),
+  tokenAccepted: authReencoder(FRAME_KIND.tokenAccepted),
+  forbidden: authReencoder(FRAME_KIND.forbidden),
   write: messageReencoder(FRAME_KIND.write),
   writeAck: messageReencoder(FRAME_KIND.writeAck),
   read: messageReencoder(FRAME_KIND.read),

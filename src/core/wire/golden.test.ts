@@ -41,6 +41,7 @@ import {
   decodeBulkRequest,
   encodeBulk,
 } from "./bulk-codec.ts";
+import { decodeAuth, encodeAuth } from "./auth-codec.ts";
 import { FRAME_KIND, FrameReader } from "./frame.ts";
 import { type HandshakeMessage, decodeHandshake, encodeHandshake } from "./handshake.ts";
 import { decodeKademlia, encodeKademlia } from "./kademlia-codec.ts";
@@ -388,7 +389,7 @@ const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkRe
   ["copy-refused", { kind: "bulk-rejected", id: 7, reason: "unknown-position", epoch: 300 }],
   [
     "register-keys-ask",
-    { kind: "register-keys-request", id: ID, epoch: 300, partition: 9, list: 2 ** 47, page: 1 },
+    { kind: "register-keys-request", id: ID, epoch: 300, partition: 9, list: 2 ** 47, page: 1, prefix: "b/" },
   ],
   [
     "register-keys-told",
@@ -573,6 +574,23 @@ test("golden bytes: handshakes", () => {
     const { kind, bytes, start, end } = frameOf(name);
     assert.equal(kind, FRAME_KIND.handshake);
     assert.deepEqual(decodeHandshake(bytes, start, end), handshake);
+  }
+});
+
+test("golden bytes: authentication", () => {
+  for (const message of [
+    { kind: "challenge", nonce: new Uint8Array(32).fill(1), needsToken: true },
+    { kind: "proof", mac: new Uint8Array(32).fill(2) },
+    { kind: "token", token: "abc" },
+    { kind: "token-accepted" },
+    { kind: "forbidden", call: "admin", id: 7, message: "no" },
+  ] as const) {
+    assert.equal(
+      hexOf((writer) => encodeAuth(writer, message)),
+      fixtures.get(message.kind),
+    );
+    const { kind, bytes, start, end } = frameOf(message.kind);
+    assert.deepEqual(decodeAuth(kind, bytes, start, end), message);
   }
 });
 

@@ -1,6 +1,6 @@
 /**
- * The handshake: the first frame that each side of a connection sends, without waiting for the
- * other side.
+ * The handshake, which each side of a connection sends without waiting for the other side. Only an
+ * authentication challenge (`auth-codec.ts`) can precede it.
  *
  *     │ 47 52 4d 4d │ protocolMin │ protocolMax │ role │ clusterId │ nodeId │ generation │
  *       "GRMM"        u16           u16           u8     name        name     varint

@@ -11,7 +11,7 @@
  */
 import { type ByteWriter, ByteReader } from "../base/bytes.ts";
 import { FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
-import { name, struct, utf8Text, where } from "./schema.ts";
+import { name, struct, utf8Text, where, type WireField } from "./schema.ts";
 
 /** Fits two ids and two addresses, and stays within the handshake frame limit. */
 export const REJECTION_MESSAGE_BYTES_MAX = 768;
@@ -33,9 +33,11 @@ export interface ConnectionRejection {
   readonly knownGeneration?: number;
 }
 
+export const printableText: WireField<string> = where(utf8Text(REJECTION_MESSAGE_BYTES_MAX), (text) => !CONTROL_CHARACTER.test(text));
+
 const FIELDS = struct<Omit<ConnectionRejection, "knownGeneration">>({
   code: name,
-  message: where(utf8Text(REJECTION_MESSAGE_BYTES_MAX), (text) => !CONTROL_CHARACTER.test(text)),
+  message: printableText,
 });
 
 export function encodeRejection(writer: ByteWriter, rejection: ConnectionRejection): void {

@@ -7,10 +7,11 @@ import { Buckets } from "../../client/api/buckets.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { temporaryDirectory } from "../../server/disk/temporary-directory.test.ts";
 import { startStandaloneNode } from "../../server/lifecycle/standalone-node.ts";
-import { formatGrant, type Grant, parseGrant } from "./grant.ts";
+import { formatGrant, type Grant, parseGrant } from "../../net/auth/grant.ts";
 import { AuthorizedBackend } from "./authorized-backend.ts";
-import { generateToken, hashToken, type Token } from "./token.ts";
-import { TokenFile, TokenFileError, writeTokens } from "./token-file.ts";
+import { generateToken, hashToken, type Token } from "../../net/auth/token.ts";
+import { TokenFile, TokenFileError, writeTokens } from "../../net/auth/token-file.ts";
+import { TokenAccess } from "../../net/auth/token-access.ts";
 
 test("grants: valid grants round-trip and invalid ones are rejected", () => {
   for (const scope of ["read *", "write carts/*", "read carts/user:7*", "admin"]) {
@@ -43,7 +44,7 @@ test("tokens: a token allows only its grants, until it is revoked", async (t) =>
 
   const { host } = await startStandaloneNode();
   try {
-    const db = new Buckets(new AuthorizedBackend(host, file, token), () => []);
+    const db = new Buckets(new AuthorizedBackend(host, new TokenAccess(file, token)), () => []);
     const carts = db.bucket("carts");
     await carts.put("user:7", ["book"]);
     assert.deepEqual(await carts.get("user:7"), ["book"]);

@@ -9,9 +9,9 @@
 import type { StoreScope } from "../../client/api/bucket.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { AuthorizedBackend, AuthorizedScanPages, assertReadable } from "./authorized-backend.ts";
-import { allows } from "./grant.ts";
-import type { TokenFile } from "./token-file.ts";
-import type { Token } from "./token.ts";
+import { TokenAccess } from "../../net/auth/token-access.ts";
+import type { TokenFile } from "../../net/auth/token-file.ts";
+import type { Token } from "../../net/auth/token.ts";
 
 /**
  * The credential that a route or service requires. With `token`, any valid token is accepted and
@@ -55,14 +55,10 @@ export class Authenticator {
     if (requirement === "none") return DENY_ALL;
     const token = this.#parseToken(authorization);
     if (token === undefined) throw new UnauthenticatedError();
-    if (requirement === "admin" && !allows(token.grants, "admin", "")) {
-      throw new GrammeError(
-        "FORBIDDEN",
-        `token ${token.name} does not have the admin grant; use a token created with ` +
-          "--allow admin",
-      );
-    }
-    return guardFor(file, token);
+    const access = new TokenAccess(file, token);
+    const rejection = requirement === "admin" ? access.checkPermission("admin") : undefined;
+    if (rejection !== undefined) throw new GrammeError(rejection.code, rejection.detail);
+    return guardFor(access);
   }
 
   isUnauthenticated(authorization: string | undefined): boolean {
@@ -74,15 +70,15 @@ export class Authenticator {
   }
 }
 
-function guardFor(file: TokenFile, token: Token): ScopeGuard {
+function guardFor(access: TokenAccess): ScopeGuard {
   return (scope) => ({
     ...scope,
-    backend: new AuthorizedBackend(scope.backend, file, token),
-    pages: scope.pages && new AuthorizedScanPages(scope.pages, file, token),
+    backend: new AuthorizedBackend(scope.backend, access),
+    pages: scope.pages && new AuthorizedScanPages(scope.pages, access),
     // A watch reads each key before reporting it, so a revoked token ends the watch at that read.
     changeFeed: scope.changeFeed && {
       listen: (prefix, listener) => {
-        assertReadable(file, token, prefix);
+        assertReadable(access, prefix);
         return scope.changeFeed!.listen(prefix, listener);
       },
     },

@@ -8,29 +8,23 @@ import type { RequestBackend, OutcomeCallback } from "../../client/request/backe
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import type { KeyPage, KeyPageQuery } from "../../client/scan/key-pages.ts";
 import type { Key } from "../../core/model/ring/key.ts";
-import { failed } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
-import type { CallFailure } from "../../core/retry/call-outcome.ts";
-import { allows, requiredPermissions } from "./grant.ts";
-import type { TokenFile } from "./token-file.ts";
-import type { Token } from "./token.ts";
+import type { TokenAccess } from "../../net/auth/token-access.ts";
 
 /** The id of a rejected request. The wrapped backend never uses it. */
 const REJECTED_ID = -1;
 
 export class AuthorizedBackend implements RequestBackend {
   readonly #backend: RequestBackend;
-  readonly #file: TokenFile;
-  readonly #token: Token;
+  readonly #access: TokenAccess;
 
-  constructor(backend: RequestBackend, file: TokenFile, token: Token) {
+  constructor(backend: RequestBackend, access: TokenAccess) {
     this.#backend = backend;
-    this.#file = file;
-    this.#token = token;
+    this.#access = access;
   }
 
   submit(request: ClientRequest, settle: OutcomeCallback): number {
-    const rejection = this.#rejectionFor(request);
+    const rejection = this.#access.checkRequest(request);
     if (rejection === undefined) return this.#backend.submit(request, settle);
     queueMicrotask(() => settle(rejection));
     return REJECTED_ID;
@@ -44,43 +38,23 @@ export class AuthorizedBackend implements RequestBackend {
   close(): Promise<void> {
     return Promise.resolve();
   }
-
-  #rejectionFor({ operation, key }: ClientRequest): CallFailure | undefined {
-    const token = this.#file.revalidate(this.#token);
-    const { name } = this.#token;
-    if (token === undefined) return failed("FORBIDDEN", formatInvalidToken(this.#token));
-    const permission = requiredPermissions(operation).find(
-      (each) => !allows(token.grants, each, key),
-    );
-    if (permission === undefined) {
-      return this.#file.rateLimiter.tryAcquire(token, performance.now());
-    }
-    return failed(
-      "FORBIDDEN",
-      `token ${name} does not have ${permission} permission for this key; use a token ` +
-        "whose --allow grants cover it",
-    );
-  }
 }
 
 /**
  * Allows a key listing only if the token may read the whole prefix. Listings are never filtered.
  */
-
 export class AuthorizedScanPages implements ScanPages {
   readonly #pages: ScanPages;
-  readonly #file: TokenFile;
-  readonly #token: Token;
+  readonly #access: TokenAccess;
 
-  constructor(pages: ScanPages, file: TokenFile, token: Token) {
+  constructor(pages: ScanPages, access: TokenAccess) {
     this.#pages = pages;
-    this.#file = file;
-    this.#token = token;
+    this.#access = access;
   }
 
   async page(request: KeyPageQuery): Promise<KeyPage> {
     const { bucket, prefix = "" } = request;
-    assertReadable(this.#file, this.#token, `${bucket}/${prefix}`);
+    assertReadable(this.#access, `${bucket}/${prefix}`);
     return this.#pages.page(request);
   }
 
@@ -93,24 +67,9 @@ export class AuthorizedScanPages implements ScanPages {
  * Throws unless the token may read every key with this prefix. The check counts as one request
  * toward the rate limit.
  */
-export function assertReadable(file: TokenFile, presented: Token, prefix: string): void {
-  const token = file.revalidate(presented);
-  if (token === undefined) throw new GrammeError("FORBIDDEN", formatInvalidToken(presented));
-  if (!allows(token.grants, "read", prefix)) {
-    const problem =
-      `token ${presented.name} may not read all keys with this prefix; use a prefix that ` +
-      "its read grants cover";
-    throw new GrammeError("FORBIDDEN", problem);
-  }
-  const {
-    code,
-    detail = "",
-    retryAfterMs = 0,
-  } = file.rateLimiter.tryAcquire(token, performance.now()) ?? {};
-  if (code !== undefined) throw new GrammeError(code, detail, { retryable: true, retryAfterMs });
-}
-
-/** Returns the error text for a token that is no longer valid. */
-export function formatInvalidToken({ name }: Token): string {
-  return `token ${name} has expired or was revoked; create a new one with gramme tokens create`;
+export function assertReadable(access: TokenAccess, prefix: string): void {
+  const rejection = access.checkPermission("read", prefix) ?? access.checkRate();
+  if (rejection === undefined) return;
+  const { code, detail, retryAfterMs } = rejection;
+  throw new GrammeError(code, detail, code === "OVERLOADED" ? { retryable: true, retryAfterMs } : {});
 }

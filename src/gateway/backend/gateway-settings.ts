@@ -6,7 +6,6 @@
  */
 import * as v from "valibot";
 import { Authenticator } from "../auth/authenticator.ts";
-import { TokenFile, TokenFileError } from "../auth/token-file.ts";
 import { validateAddress } from "../../server/config/member-settings.ts";
 import { section, validate } from "../../server/config/setting.ts";
 import { SettingsError } from "../../server/config/settings-error.ts";
@@ -19,6 +18,7 @@ import { ADDRESS, BOOLEAN, text } from "../../server/config/value-schemas.ts";
 import type { Address } from "../../net/tcp/address.ts";
 import { isLoopback } from "../../net/tcp/loopback.ts";
 import type { Credentials, TlsFiles } from "../../net/tls/credentials.ts";
+import { openTokenFile } from "../../server/config/access-settings.ts";
 
 /** The listener and access settings that the HTTP, gRPC and Redis gateways share. */
 export interface GatewaySettings {
@@ -83,23 +83,6 @@ export function requireLoopback(name: "http" | "grpc" | "redis", listen: string)
   const problem = "without tokens, any host that can connect could read and write all data";
   const hint = `set --tokens, listen on 127.0.0.1, or set --${name}-allow-anonymous`;
   throw new SettingsError(name, listen, problem, hint);
-}
-
-function openTokenFile(
-  path: string,
-  onReloadError: GatewayOptions<object>["onTokenReloadError"],
-): TokenFile {
-  try {
-    return new TokenFile(path, onReloadError);
-  } catch (error) {
-    if (!(error instanceof TokenFileError)) throw error;
-    const hint =
-      error.cause === "ENOENT"
-        ? "create the file with gramme tokens create"
-        : "correct the file or its permissions, or pass another file with --tokens";
-    // The message already contains the path.
-    throw new SettingsError("tokens", undefined, error.message, hint);
-  }
 }
 
 /**

@@ -5,7 +5,7 @@
  */
 import { createServer, type Server, type Socket } from "node:net";
 import { createServer as createSecureServer } from "node:tls";
-import type { TokenFile } from "../auth/token-file.ts";
+import type { TokenFile } from "../../net/auth/token-file.ts";
 import type { Backend } from "../../client/request/backend.ts";
 import { MemberRows } from "../../client/remote/member-rows.ts";
 import type { CallScope } from "../../client/request/call.ts";

@@ -12,7 +12,7 @@
  */
 import type { Socket } from "node:net";
 import type { ByteWriter } from "../../core/base/bytes.ts";
-import type { TransportSecurity } from "./security.ts";
+import type { ConnectionAuth, TransportSecurity } from "./security.ts";
 import type { Tick, TickTask } from "./tick.ts";
 import type { WriterPool } from "./writer-pool.ts";
 
@@ -33,7 +33,9 @@ export interface SocketEnv {
   readonly tick: Tick;
   readonly pool: WriterPool;
   /** If undefined, connections use plain TCP. */
-  readonly security?: TransportSecurity;
+  readonly security?: TransportSecurity | undefined;
+  /** If undefined, this side has no credentials and requires none. */
+  readonly auth?: ConnectionAuth | undefined;
 }
 
 export abstract class BatchingSocket<Handler extends SocketHandler> implements TickTask {

@@ -44,15 +44,11 @@ export function dialNode(
   const frames = new FrameSocket(socket, DISCARD_HANDLER, env);
   const checked: HandshakeDelegate = {
     localHandshake: () => delegate.localHandshake(),
-    validatePeer: (remote) => {
-      if (remote.role === "node") return delegate.validatePeer?.(remote);
-      const message = `expected a node at ${formatAddress(to)}, found a ${remote.role}`;
-      return { code: "WRONG_NODE", message };
-    },
+    validatePeer: (remote) => delegate.validatePeer?.(remote),
     onHandshakeComplete: (_frames, remote) => delegate.onHandshakeComplete(frames, remote),
     onFailed: (_frames, failure) => delegate.onFailed(frames, failure),
   };
-  new Handshake(frames, checked, timeoutMs);
+  new Handshake(frames, checked, timeoutMs, formatAddress(to));
   return frames;
 }
 

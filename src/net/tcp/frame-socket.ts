@@ -7,6 +7,8 @@ import { FrameReader } from "../../core/wire/frame.ts";
 import type { HandshakeMessage } from "../../core/wire/handshake.ts";
 import type { ConnectionRejection } from "../../core/wire/rejection.ts";
 import { type SocketEnv, type SocketHandler, BatchingSocket } from "./batching-socket.ts";
+import type { TokenAccess } from "../auth/token-access.ts";
+import type { ConnectionAuth } from "./security.ts";
 
 export type { SocketEnv } from "./batching-socket.ts";
 
@@ -22,10 +24,18 @@ export class FrameSocket extends BatchingSocket<FrameHandler> {
   readonly reader: FrameReader = new FrameReader();
   /** Returns a rejection if the peer's certificate does not match its handshake. */
   readonly verifyPeer: (remote: HandshakeMessage) => ConnectionRejection | undefined;
+  readonly hasNodeCertificate: (clusterId: string) => boolean;
+  readonly isEncrypted: boolean;
+  readonly auth: ConnectionAuth | undefined;
+  /** The limits of a client's token. The handshake leaves it undefined for full access. */
+  access: TokenAccess | undefined = undefined;
 
   constructor(socket: Socket, handler: FrameHandler, env: SocketEnv) {
     super(socket, handler, env);
     this.verifyPeer = (remote) => env.security?.verifyPeer(socket, remote);
+    this.hasNodeCertificate = (id) => env.security?.hasNodeCertificate(socket, id) === true;
+    this.isEncrypted = "encrypted" in socket;
+    this.auth = env.auth;
   }
 
   protected onData(chunk: Uint8Array): void {

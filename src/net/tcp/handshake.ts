@@ -1,29 +1,32 @@
 /**
- * The handshake that starts every native connection. It is symmetric, and the same for nodes and
- * clients.
+ * The handshake that starts every native connection. It is the same for nodes and clients.
  *
  *     local                             remote
  *     │── handshake ──────────────────▶│     both sides send without waiting
  *     │◀───────────────── handshake ───│
- *     │          validate              │     same cluster, common version, expected node …
+ *     │          validate              │     same cluster, common version
+ *     │◀─────── authenticate ─────────▶│     see authentication.ts
+ *     │          validate              │     expected node, member of the layout …
  *     │── rejection, then close ──────▶│     only if validation fails
  *
  * Until the handshake completes, the peer is untrusted: frames are limited to one kilobyte, and a
  * timeout closes the connection. Each handshake ends with either `onHandshakeComplete` or
  * `onFailed`.
  */
+import { decodeAuth } from "../../core/wire/auth-codec.ts";
 import { FRAME_KIND } from "../../core/wire/frame.ts";
 import {
   type HandshakeMessage,
   checkHandshake,
   decodeHandshake,
-  encodeHandshake,
 } from "../../core/wire/handshake.ts";
 import {
   type ConnectionRejection,
   decodeRejection,
   encodeRejection,
+  OLDER_BOOT,
 } from "../../core/wire/rejection.ts";
+import { Authentication, type AuthStep } from "./authentication.ts";
 import type { FrameHandler, FrameSocket } from "./frame-socket.ts";
 
 export type HandshakeFailure =
@@ -37,7 +40,7 @@ export type HandshakeFailure =
 export interface HandshakeDelegate {
   /** Returns the current handshake message of this side. */
   localHandshake(): HandshakeMessage;
-  /** Performs checks in addition to `checkHandshake`. It is called at most once. */
+  /** Performs further checks on an authenticated peer. It is called at most once. */
   validatePeer(remote: HandshakeMessage): ConnectionRejection | undefined;
   /** Called when the peer is accepted. It must set the socket's next handler and frame limit. */
   onHandshakeComplete(frames: FrameSocket, remote: HandshakeMessage): void;
@@ -48,13 +51,16 @@ export class Handshake implements FrameHandler {
   readonly #delegate: HandshakeDelegate;
   readonly #frames: FrameSocket;
   readonly #timer: NodeJS.Timeout;
+  readonly #dialed: string | undefined;
+  readonly #authentication: Authentication;
+  #remote: HandshakeMessage | undefined = undefined;
   #isDone = false;
 
   /**
    * Takes over the socket and sends the handshake. The timeout starts now, so for an outbound
-   * connection it includes connecting.
+   * connection it includes connecting. `dialed` is the address of an outbound connection.
    */
-  constructor(frames: FrameSocket, delegate: HandshakeDelegate, timeoutMs: number) {
+  constructor(frames: FrameSocket, delegate: HandshakeDelegate, timeoutMs: number, dialed?: string) {
     this.#delegate = delegate;
     this.#frames = frames;
     this.#timer = setTimeout(
@@ -62,18 +68,24 @@ export class Handshake implements FrameHandler {
       timeoutMs,
     );
     frames.handler = this;
-    encodeHandshake(frames.writer, delegate.localHandshake());
+    this.#dialed = dialed;
+    const side = dialed === undefined ? "acceptor" : "dialer";
+    this.#authentication = new Authentication(frames, side, delegate.localHandshake());
   }
 
   onFrame(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
     if (this.#isDone) return false;
-    if (kind === FRAME_KIND.handshake) {
+    if (kind === FRAME_KIND.handshake && this.#remote === undefined) {
       return this.#onPeerHandshake(decodeHandshake(bytes, start, end));
     }
     if (kind === FRAME_KIND.rejection) {
       const rejection = decodeRejection(bytes, start, end);
-      if (rejection !== undefined) return this.#onRejected(rejection);
+      // OLDER_BOOT changes the state of this node, so it is valid only after authentication.
+      if (rejection !== undefined && rejection.code !== OLDER_BOOT) return this.#onRejected(rejection);
     }
+    const message = decodeAuth(kind, bytes, start, end);
+    const step = message && this.#authentication.onMessage(message);
+    if (step !== undefined) return this.#advance(step);
     this.#frames.destroy(`expected a handshake, got a frame of kind ${kind}`);
     return false;
   }
@@ -90,10 +102,25 @@ export class Handshake implements FrameHandler {
       this.#frames.destroy("malformed handshake");
       return false;
     }
-    const rejection =
+    this.#remote = remote;
+    return this.#advance(
       this.#frames.verifyPeer(remote) ??
-      checkHandshake(this.#delegate.localHandshake(), remote) ??
-      this.#delegate.validatePeer(remote);
+        checkHandshake(this.#delegate.localHandshake(), remote) ??
+        this.#checkRole(remote) ??
+        this.#authentication.onHandshake(remote),
+    );
+  }
+
+  /** This precedes authentication, because only the certificate of a node has been verified. */
+  #checkRole({ role }: HandshakeMessage): ConnectionRejection | undefined {
+    if (this.#dialed === undefined || role === "node") return undefined;
+    return { code: "WRONG_NODE", message: `expected a node at ${this.#dialed}, found a ${role}` };
+  }
+
+  #advance(step: AuthStep): boolean {
+    if (step === "pending") return true;
+    const remote = this.#remote!;
+    const rejection = step === "done" ? this.#delegate.validatePeer(remote) : step;
     if (rejection !== undefined) {
       encodeRejection(this.#frames.writer, rejection);
       this.#fail({ kind: "refused", by: "us", rejection });

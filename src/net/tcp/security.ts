@@ -8,6 +8,19 @@
 import type { LookupFunction, Socket } from "node:net";
 import type { HandshakeMessage } from "../../core/wire/handshake.ts";
 import type { ConnectionRejection } from "../../core/wire/rejection.ts";
+import type { TokenFile } from "../auth/token-file.ts";
+
+/** The credentials that one side presents and requires (see `authentication.ts`). */
+export interface ConnectionAuth {
+  /** True for a node, even when it connects in the role of a client. */
+  readonly isNode: boolean;
+  /** The key that a node derives from the cluster secret. */
+  readonly clusterKey?: Uint8Array | undefined;
+  /** The tokens of which a node requires one from each client. */
+  readonly tokens?: TokenFile | undefined;
+  /** The token of a client. It is sent only to a node that requires one. */
+  readonly token?: string | undefined;
+}
 
 export interface DialTarget {
   readonly host: string;
@@ -39,6 +52,8 @@ export interface TransportSecurity {
   checkClient(socket: Socket): ConnectionRejection | undefined;
   /** Returns a rejection if the peer's certificate does not match its handshake. */
   verifyPeer(socket: Socket, remote: HandshakeMessage): ConnectionRejection | undefined;
+  /** Returns whether the peer presented the certificate of any node of this cluster. */
+  hasNodeCertificate(socket: Socket, clusterId: string): boolean;
   /** Returns a human-readable description of a socket error. */
   describeError(error: Error): string;
 }

@@ -110,6 +110,12 @@ export class TlsSecurity implements TransportSecurity {
     return { code: "WRONG_CERTIFICATE", message };
   }
 
+  hasNodeCertificate(socket: Socket, clusterId: string): boolean {
+    const certificate = certificateOf(socket);
+    const identities = certificate === undefined ? [] : identitiesOf(certificate);
+    return identities.some(({ cluster, role }) => role === "node" && cluster === clusterId);
+  }
+
   describeError(error: Error): string {
     return describeTlsError(error);
   }

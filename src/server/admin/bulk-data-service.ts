@@ -209,7 +209,7 @@ export class BulkDataService {
       isLast,
       isUsed,
       isIntact,
-      keys,
+      keys: keys.filter((key) => key.startsWith(request.prefix)),
     });
   }
 

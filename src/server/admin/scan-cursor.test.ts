@@ -24,3 +24,8 @@ test("scan cursor: rejects a modified cursor, or one from another partition or p
     assert.equal(positions.open(7, sealed.subarray(0, length)), undefined);
   }
 });
+
+test("scan cursor: does not reveal the key at its position", () => {
+  const sealed = new ScanCursorCodec().seal(7, "sessions/alice");
+  assert.ok(!Buffer.from(sealed).includes("alice"));
+});

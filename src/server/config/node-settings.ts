@@ -64,6 +64,7 @@ import {
   problemOf,
   text,
 } from "./value-schemas.ts";
+import { requirePeerAuthentication } from "./access-settings.ts";
 
 /** The settings that differ from node to node, or that describe how a node finds its cluster. */
 export interface LocalSettings {
@@ -168,10 +169,16 @@ export interface NodeSettings
     ReplicationOptions,
     Partial<Omit<SharedSettings, keyof ReplicationSettings | "limits" | "storage">> {
   /**
-   * Protects contexts from forgery. It must have at least 8 characters and be the same on all
-   * nodes. Default: none, in which case the cluster id is enough to forge a context.
+   * Authenticates nodes to each other and protects contexts from forgery. It must be random, have at
+   * least 32 characters and be the same on all nodes. Default: none, in which case the cluster id is
+   * enough to forge a context and, without TLS, to connect as a node.
    */
   readonly secret?: string;
+  /**
+   * Path of a token file written by `gramme tokens`. Clients must then present a token on every
+   * port. A node with peers also needs `secret` or `tls`. Default: no authentication.
+   */
+  readonly tokens?: string;
   /** Limits on connections to peers and clients. Default: see `ServerLimits`. */
   readonly limits?: Partial<ServerLimits>;
   /**
@@ -195,6 +202,7 @@ export interface ResolvedSettings {
   readonly initialMembers: readonly NodeId[];
   readonly clusterId: string;
   readonly secret: string | undefined;
+  readonly tokens: string | undefined;
   readonly replicas: number;
   readonly partitions: number;
   readonly placement: StrategyName;
@@ -350,12 +358,13 @@ export const SHARED_ENTRIES: SettingEntries<SharedSettings> = {
   storage: v.optional(STORAGE, {}),
 };
 
-const NODE = section<LocalSettings & SharedSettings & Pick<NodeSettings, "secret">>({
+const NODE = section<LocalSettings & SharedSettings & Pick<NodeSettings, "secret" | "tokens">>({
   ...LOCAL_ENTRIES,
   ...SHARED_ENTRIES,
   // Only the command line has a default address. A program that embeds a node must choose one.
   listen: ADDRESS,
-  secret: v.optional(text("a string of at least 8 characters", /^.{8}/s)),
+  secret: v.optional(text("a string of at least 32 characters", /^.{32}/s)),
+  tokens: v.optional(text("the path of a token file")),
 });
 
 /** Throws a SettingsError for the first invalid setting. */
@@ -374,6 +383,8 @@ export function resolveSettings(input: NodeSettings): ResolvedSettings {
   const config = toNodeConfig(values);
   if (join.length === 0 || isBootstrap) checkConsistencyLevels(config, replicas);
   checkLimits(limits, config);
+  const { tokens, tls } = values;
+  if (members.length > 1 || seeds.length > 0) requirePeerAuthentication({ tokens, secret, tls });
   if (input.virtualNodes !== undefined && placement === "balanced") {
     const problem = "applies only to the placements ring and xor";
     throw new SettingsError(
@@ -394,6 +405,7 @@ export function resolveSettings(input: NodeSettings): ResolvedSettings {
     initialMembers,
     clusterId,
     secret,
+    tokens,
     replicas,
     partitions,
     placement,
@@ -401,7 +413,7 @@ export function resolveSettings(input: NodeSettings): ResolvedSettings {
     config,
     limits,
     storage: resolveStorage(values.dataDir, values.storage, input.storage),
-    tls: values.tls,
+    tls,
   };
 }
 

@@ -40,7 +40,7 @@ const DELAY = duration(0, 10 * MINUTE);
 const SECRET_FILE = setting(
   text("a path like /etc/gramme/secret"),
   undefined,
-  "File with the secret that protects contexts from forgery; alternatively set GRAMME_SECRET",
+  "File with the secret that authenticates nodes and protects contexts; alternatively set GRAMME_SECRET",
   { flag: "--secret-file <path>", isClusterWide: true },
 );
 
@@ -100,7 +100,7 @@ export const PROCESS: SettingSchema<ProcessSettings> = section<ProcessSettings>(
   tokens: setting(
     text("a path like /etc/gramme/tokens"),
     undefined,
-    "File of access tokens for HTTP, gRPC and Redis, created with gramme tokens",
+    "File of access tokens that clients need on every port, created with gramme tokens",
     { flag: "--tokens <file>", defaultText: "no authentication" },
   ),
   // The default is below the 30 s after which Kubernetes kills a process.

@@ -172,7 +172,7 @@ export function createHost(
 
 /**
  * Derives the key that authenticates contexts, which is the same on all nodes. The secret is
- * stretched because it may be short. Without a secret, the key derives from the cluster id: it then
+ * stretched to slow down guessing. Without a secret, the key derives from the cluster id: it then
  * detects accidental corruption, but the cluster id is enough to forge a context.
  */
 function secretKey({ secret, clusterId }: ResolvedSettings): SipKey {

@@ -15,6 +15,7 @@ import { WriterPool } from "../../net/tcp/writer-pool.ts";
 import { loadTelemetry } from "../../net/telemetry.ts";
 import type { BulkRequester } from "../admin/bulk-data-service.ts";
 import type { ChangeFeed } from "../admin/change-feed.ts";
+import { requirePeerAuthentication } from "../config/access-settings.ts";
 import { rejectInsecureListen } from "../config/exposure.ts";
 import {
   type ResolvedSettings,
@@ -28,7 +29,7 @@ import type { Host } from "../runtime/host.ts";
 import { buildNodeStatus } from "../runtime/node-status.ts";
 import { RecentTransfers } from "../runtime/recent-transfers.ts";
 import type { TrafficStats } from "../runtime/traffic-stats.ts";
-import { createSecurity } from "../transport/create-security.ts";
+import { createAuth, createSecurity } from "../transport/create-security.ts";
 import { type NameResolver, DnsResolver } from "../transport/dns-resolver.ts";
 import { NodeListener } from "../transport/listener.ts";
 import { TcpTransport } from "../transport/tcp-transport.ts";
@@ -104,6 +105,7 @@ export async function startNode(
   try {
     const persisted = storage?.persistedLayout;
     if (persisted !== undefined) rejectIfRemoved(persisted, id);
+    if ((persisted?.nodes.length ?? 0) > 1) requirePeerAuthentication(settings);
 
     // 3. Bind the port. Connections are dropped until a later step serves them.
     const bound = await listener.listen(settings.listen);
@@ -160,8 +162,9 @@ export async function startNode(
 }
 
 function createSocketEnv(settings: ResolvedSettings, options: StartOptions): SocketEnv {
-  const security = createSecurity(settings, (event) => options.onEvent?.(event));
-  return { tick: new Tick(), pool: new WriterPool(), ...(security && { security }) };
+  const emit = (event: NodeEvent): void => options.onEvent?.(event);
+  const [security, auth] = [createSecurity(settings, emit), createAuth(settings, emit)];
+  return { tick: new Tick(), pool: new WriterPool(), security, auth };
 }
 
 function hasIdentityFile({ storage }: ResolvedSettings): boolean {

@@ -149,7 +149,8 @@ export class StartupListener implements ListenerDelegate, ClientConnectionDelega
     frames.closeWhenIdle(this.limits.handshakeTimeoutMs);
     frames.handler = {
       onFrame: (kind) => {
-        if (kind === FRAME_KIND.statusRequest) {
+        const isAllowed = frames.access?.checkPermission("admin") === undefined;
+        if (kind === FRAME_KIND.statusRequest && isAllowed) {
           encodeStatusResponse(frames.writer, utf8Encode(this.status()));
         }
         frames.end(this.#rejectionMessage);

@@ -36,7 +36,9 @@ export type CertificateEvent =
   /** New connections use the new certificate, which is valid until `expiresAt`. */
   | { readonly kind: "certificate-reloaded"; readonly path: string; readonly expiresAt: string }
   /** The new files are unusable, so the previous certificate remains in use. */
-  | { readonly kind: "certificate-rejected"; readonly problem: string };
+  | { readonly kind: "certificate-rejected"; readonly problem: string }
+  /** The changed token file is invalid. The previous tokens stay in effect. */
+  | { readonly kind: "token-file-rejected"; readonly problem: string };
 
 /** Events about the listener and the connections to peers and clients. */
 export type TransportEvent =

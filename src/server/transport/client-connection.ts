@@ -2,6 +2,8 @@
  * The server side of a native client's connection. Responses are sent in the order in which they
  * become ready, each with the client's request id.
  *
+ * If the client presented a token, every request is checked against it before it has any effect.
+ *
  * Memory per client is bounded. With too many open requests or too many unread response bytes, the
  * node stops reading from the socket, and TCP flow control slows the client down. Requests in the
  * chunk that was already read are queued until a socket write completes.
@@ -10,7 +12,7 @@ import { utf8Encode } from "../../core/base/utf8.ts";
 import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { forwardResponse } from "../../core/protocol/messages.ts";
-import { failed, type Outcome } from "../../core/protocol/outcomes.ts";
+import { type Failed, failed, type Outcome } from "../../core/protocol/outcomes.ts";
 import { type ClientRequest, withEnvelope } from "../../core/protocol/requests.ts";
 import {
   type AdminFrame,
@@ -28,12 +30,16 @@ import {
 import { FRAME_KIND } from "../../core/wire/frame.ts";
 import { decodeMessage, encodeMessage } from "../../core/wire/message-codec.ts";
 import { CLOSING, encodeRejection } from "../../core/wire/rejection.ts";
-import { type AdminMethod, isAdminMethod, parseAdminParams } from "../../net/admin-methods.ts";
+import { type AdminMethod, adminPermission, isAdminMethod, parseAdminParams } from "../../net/admin-methods.ts";
 import type { FrameHandler, FrameSocket } from "../../net/tcp/frame-socket.ts";
 import type { AdminHandlers } from "../admin/admin-handlers.ts";
 import type { BulkRequester } from "../admin/bulk-data-service.ts";
 import type { ServerLimits } from "../config/server-limits.ts";
 import type { Requester } from "../runtime/host.ts";
+import { encodeAuth, type ForbiddenResponse, UNAUTHENTICATED } from "../../core/wire/auth-codec.ts";
+import { FROM_NOW } from "../../core/wire/change-feed-codec.ts";
+import type { TokenAccess } from "../../net/auth/token-access.ts";
+import { checkBulkPermission } from "../admin/bulk-permissions.ts";
 
 const SLOW_RETRY_MS = 100;
 
@@ -139,6 +145,12 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
 
   /** Sends the layout, either on request or unsolicited. */
   sendLayout(): void {
+    if (!this.frames.isOpen) return;
+    const invalid = this.frames.access?.checkToken();
+    if (invalid !== undefined) {
+      encodeRejection(this.frames.writer, { code: UNAUTHENTICATED, message: invalid.detail });
+      return this.frames.end(invalid.detail);
+    }
     this.#layoutSentInWrite = this.frames.writeCount;
     encodeMessage(this.frames.writer, layoutResponse(this.#delegate.layout()));
   }
@@ -173,6 +185,8 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
   #sendStatus(): void {
     if (this.#statusSentInWrite === this.frames.writeCount) return;
     this.#statusSentInWrite = this.frames.writeCount;
+    const denial = this.frames.access?.checkPermission("admin");
+    if (denial !== undefined) return this.#forbid("status", 0, denial);
     encodeStatusResponse(this.frames.writer, utf8Encode(this.#delegate.status()));
   }
 
@@ -184,6 +198,11 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     const params = parseAdminParams(method, request);
     if (params === undefined) return false;
     const { id } = request;
+    const denial = this.frames.access?.checkPermission(adminPermission(method));
+    if (denial !== undefined) {
+      this.#forbid("admin", id, denial);
+      return true;
+    }
     const respond = (result: object): void => {
       this.#inFlightCount--;
       if (!this.frames.isOpen || this.#isPaused) return;
@@ -203,6 +222,8 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
 
   #serve(request: ClientRequest): void {
     this.#inFlightCount++;
+    const denial = this.frames.access?.checkRequest(request);
+    if (denial !== undefined) return this.onOutcome(request.id, denial);
     this.#delegate.handleRequest(request, this, request.id);
     this.#pauseWhenFull();
   }
@@ -219,9 +240,35 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
   }
 
   #handleBulkRequest(request: BulkRequest): void {
+    const { access } = this.frames;
+    const denial = access && checkBulkPermission(access, request);
+    if (denial !== undefined) return this.#forbid("bulk", request.id, denial);
     this.#inFlightCount++;
-    if (!this.#isPaused) this.#delegate.handleBulkRequest(request, this);
-    else this.respond(this.#busy(request.id));
+    // As on the gateways, only the start of a watch counts toward the rate limit.
+    const isPoll = request.kind === "change-feed-request" && request.from !== FROM_NOW;
+    if (this.#isPaused || (!isPoll && access?.checkRate() !== undefined)) {
+      return this.respond(this.#busy(request.id));
+    }
+    const isWatched = access !== undefined && request.kind === "change-feed-request";
+    this.#delegate.handleBulkRequest(request, isWatched ? this.#rechecking(access, request) : this);
+  }
+
+  /** A long poll can outlast its token, so its response is checked again. */
+  #rechecking(access: TokenAccess, request: BulkRequest): BulkRequester {
+    return {
+      respond: (response) => {
+        const denial = checkBulkPermission(access, request);
+        if (denial === undefined) return this.respond(response);
+        this.#inFlightCount--;
+        this.#forbid("bulk", request.id, denial);
+      },
+    };
+  }
+
+  #forbid(call: ForbiddenResponse["call"], id: number, { detail }: Failed): void {
+    if (!this.frames.isOpen) return;
+    encodeAuth(this.frames.writer, { kind: "forbidden", call, id, message: detail });
+    this.#pauseWhenFull();
   }
 
   #busy(id: number): BulkResponse {

@@ -1,16 +1,34 @@
-/** Loads the TLS credentials of a node and checks that its certificate names this node. */
-import type { TransportSecurity } from "../../net/tcp/security.ts";
+/** Loads the credentials of a node: its certificate, its cluster key and the tokens of clients. */
+import { scryptSync } from "node:crypto";
+import type { ConnectionAuth, TransportSecurity } from "../../net/tcp/security.ts";
 import { identitiesOf, identityUri } from "../../net/tls/certificate-identity.ts";
 import { CredentialsError, type CredentialsListener } from "../../net/tls/credentials.ts";
 import { TlsSecurity } from "../../net/tls/tls-security.ts";
 import { SettingsError } from "../config/settings-error.ts";
 import { type TlsSettings, CERTS_HINT, loadCredentials } from "../config/tls-settings.ts";
 import type { NodeEvent } from "../runtime/events.ts";
+import { openTokenFile } from "../config/access-settings.ts";
+import type { ResolvedSettings } from "../config/node-settings.ts";
 
 interface SecuritySettings {
   readonly id: string;
   readonly clusterId: string;
   readonly tls: TlsSettings | undefined;
+}
+
+/** Throws a SettingsError if the token file is unusable. */
+export function createAuth(
+  { clusterId, secret, tokens }: ResolvedSettings,
+  emit: (event: NodeEvent) => void,
+): ConnectionAuth {
+  const onReloadError = (problem: string): void => emit({ kind: "token-file-rejected", problem });
+  // The salt makes this key independent of the one that seals contexts.
+  const salt = `gramme peer authentication ${clusterId}`;
+  return {
+    isNode: true,
+    clusterKey: secret === undefined ? undefined : scryptSync(secret, salt, 32),
+    tokens: tokens === undefined ? undefined : openTokenFile(tokens, onReloadError),
+  };
 }
 
 /** Returns undefined without TLS. Throws a SettingsError if the files are unusable. */

@@ -2,10 +2,10 @@
  * The state of one Redis connection: its user, protocol, database, request options, transaction and
  * subscriptions. Commands read and change this state, and `RespConnection` acts on it.
  */
-import { allows, formatGrant, type Permission } from "../../auth/grant.ts";
-import type { Token } from "../../auth/token.ts";
-import type { TokenFile } from "../../auth/token-file.ts";
-import { AuthorizedBackend, formatInvalidToken } from "../../auth/authorized-backend.ts";
+import { formatGrant, type Permission } from "../../../net/auth/grant.ts";
+import type { Token } from "../../../net/auth/token.ts";
+import type { TokenFile } from "../../../net/auth/token-file.ts";
+import { AuthorizedBackend } from "../../auth/authorized-backend.ts";
 import type { CallScope } from "../../../client/request/call.ts";
 import type { KeyQueue } from "../../../client/api/key-queue.ts";
 import type { Layout } from "../../../core/model/ring/layout.ts";
@@ -25,6 +25,7 @@ import type { ChannelKind, PubSub } from "./pubsub.ts";
 import { Receipts } from "./receipts.ts";
 import { type SessionOptions, DEFAULT_SESSION_OPTIONS } from "./session-options.ts";
 import type { ResolvedSettings } from "../../../server/config/node-settings.ts";
+import { TokenAccess } from "../../../net/auth/token-access.ts";
 
 export const DEFAULT_USER = "default";
 
@@ -76,7 +77,7 @@ export class RedisSession {
   readonly startedAt: number = performance.now();
   /** The user name, or undefined until the client authenticates. */
   user: string | undefined;
-  #token: Token | undefined = undefined;
+  #access: TokenAccess | undefined = undefined;
   name = "";
   libraryName = "";
   libraryVersion = "";
@@ -122,8 +123,8 @@ export class RedisSession {
   logIn(token: Token): void {
     const { scope, tokens } = this.server;
     this.user = token.name;
-    this.#token = token;
-    this.scope = { ...scope, backend: new AuthorizedBackend(scope.backend, tokens!, token) };
+    this.#access = new TokenAccess(tokens!, token);
+    this.scope = { ...scope, backend: new AuthorizedBackend(scope.backend, this.#access) };
   }
 
   /**
@@ -131,25 +132,23 @@ export class RedisSession {
    * means all keys.
    */
   isAllowed(permission: Permission, prefix: string): boolean {
-    if (this.#token === undefined) return true;
-    const token = this.server.tokens!.revalidate(this.#token);
-    return token !== undefined && allows(token.grants, permission, prefix);
+    return this.#access?.checkPermission(permission, prefix) === undefined;
   }
 
   /** Throws unless the permission is granted. The call counts toward the token's rate limit. */
   assertAllowed(permission: Permission, prefix: string): void {
-    if (this.#token === undefined) return;
-    const tokens = this.server.tokens!;
-    const token = tokens.revalidate(this.#token);
-    if (token === undefined) throw new RedisError(`NOPERM ${formatInvalidToken(this.#token)}`);
-    if (!allows(token.grants, permission, prefix)) {
+    const access = this.#access;
+    if (access === undefined) return;
+    const invalid = access.checkToken();
+    if (invalid !== undefined) throw new RedisError(`NOPERM ${invalid.detail}`);
+    if (!this.isAllowed(permission, prefix)) {
       const grant = formatGrant({ permission, prefix: prefix.slice(0, prefix.indexOf("/") + 1) });
       throw new RedisError(
-        `NOPERM token ${token.name} has no ${permission} grant that covers this command; use ` +
+        `NOPERM token ${this.user!} has no ${permission} grant that covers this command; use ` +
           `a token created with, for example, --allow "${grant}"`,
       );
     }
-    const rateLimited = tokens.rateLimiter.tryAcquire(token, performance.now());
+    const rateLimited = access.checkRate();
     if (rateLimited !== undefined) {
       throw new RedisError(`${rateLimited.code} ${rateLimited.detail}`);
     }
@@ -171,7 +170,7 @@ export class RedisSession {
   /** Restores the initial state, for `RESET`. */
   reset(): void {
     this.user = this.server.tokens === undefined ? DEFAULT_USER : undefined;
-    this.#token = undefined;
+    this.#access = undefined;
     this.scope = this.server.scope;
     this.server.channels.unsubscribeAll(this);
     this.name = "";

@@ -17,7 +17,7 @@ export class RateLimiter {
     if (aheadMs > AHEAD_MS_MAX) {
       const retryAfterMs = Math.ceil(aheadMs - AHEAD_MS_MAX);
       const detail =
-        `token ${name} is limited to ${rate} requests per second on each gateway of a ` +
+        `token ${name} is limited to ${rate} requests per second on each port of a ` +
         "node; send requests more slowly";
       return failed("OVERLOADED", detail, { retryAfterMs });
     }

@@ -59,8 +59,8 @@ export class TokenFile {
   revalidate({ name, hash }: Token): Token | undefined {
     this.#reloadIfChanged();
     const token = this.#tokens.get(name);
-    const isSame = token?.hash === hash && (token.expiresMs ?? Infinity) > Date.now();
-    return isSame ? token : undefined;
+    if (token?.hash !== hash) return undefined;
+    return token.expiresMs === undefined || token.expiresMs > Date.now() ? token : undefined;
   }
 
   /** If the new file is truncated or invalid, the previously loaded tokens stay in effect. */

@@ -20,7 +20,7 @@ export interface Token {
   readonly grants: readonly Grant[];
   /** Expiry as Unix time in milliseconds, or undefined if the token never expires. */
   readonly expiresMs: number | undefined;
-  /** Requests per second, counted separately by each gateway of each node. Unlimited if absent. */
+  /** Requests per second, counted separately by each port of each node. Unlimited if absent. */
   readonly rate?: number;
 }
 

@@ -4,7 +4,7 @@
  *     read carts/*             get, scan and query keys in the bucket carts
  *     write carts/user:7*      put, delete and mutate keys with this prefix
  *     read *                   read in every bucket
- *     admin                    members, layout, hints, repair, backups
+ *     admin                    status, layout, hints, repair
  *
  * Write does not imply read. A mutation, such as incrementing a counter, requires both because its
  * response reveals the stored value. There are no deny rules: anything not granted is forbidden.

@@ -1,0 +1,70 @@
+/**
+ * The authorization checks of every port. Each check uses the current state of the token, so
+ * revocation, expiry and changed grants apply to open connections.
+ */
+import { type Failed, failed } from "../../core/protocol/outcomes.ts";
+import type { ClientRequest } from "../../core/protocol/requests.ts";
+import { allows, formatGrant, type Permission, requiredPermissions } from "./grant.ts";
+import type { TokenFile } from "./token-file.ts";
+import type { Token } from "./token.ts";
+
+/** The access of a client that presented a valid token. A check returns undefined to allow. */
+export class TokenAccess {
+  readonly #file: TokenFile;
+  readonly #presented: Token;
+
+  constructor(file: TokenFile, presented: Token) {
+    this.#file = file;
+    this.#presented = presented;
+  }
+
+  /** Checks only that the token is still valid. */
+  checkToken(): Failed | undefined {
+    return this.#file.revalidate(this.#presented) === undefined ? this.#invalid() : undefined;
+  }
+
+  /** Checks a request for one key, which counts toward the rate limit. */
+  checkRequest({ operation, key }: ClientRequest): Failed | undefined {
+    const token = this.#file.revalidate(this.#presented);
+    if (token === undefined) return this.#invalid();
+    for (const permission of requiredPermissions(operation)) {
+      if (allows(token.grants, permission, key)) continue;
+      return failed(
+        "FORBIDDEN",
+        `token ${token.name} does not have ${permission} permission for this key; use a token ` +
+          "whose --allow grants cover it",
+      );
+    }
+    return this.#acquire(token);
+  }
+
+  /** Checks a permission for all keys with the prefix. An empty prefix means all keys. */
+  checkPermission(permission: Permission, prefix = ""): Failed | undefined {
+    const token = this.#file.revalidate(this.#presented);
+    if (token === undefined) return this.#invalid();
+    if (allows(token.grants, permission, prefix)) return undefined;
+    const problem =
+      prefix === ""
+        ? `does not have the ${formatGrant({ permission, prefix })} grant; use a token created ` +
+          `with --allow ${permission === "admin" ? permission : `"${permission} *"`}`
+        : `may not ${permission} all keys with this prefix; use a prefix that its ${permission} ` +
+          "grants cover";
+    return failed("FORBIDDEN", `token ${token.name} ${problem}`);
+  }
+
+  /** Counts one request toward the rate limit. */
+  checkRate(): Failed | undefined {
+    const token = this.#file.revalidate(this.#presented);
+    return token === undefined ? this.#invalid() : this.#acquire(token);
+  }
+
+  #acquire(token: Token): Failed | undefined {
+    if (token.rate === undefined) return undefined;
+    return this.#file.rateLimiter.tryAcquire(token, performance.now());
+  }
+
+  #invalid(): Failed {
+    const problem = "has expired or was revoked; create a new one with gramme tokens create";
+    return failed("FORBIDDEN", `token ${this.#presented.name} ${problem}`);
+  }
+}
