@@ -178,17 +178,30 @@ const METHODS: {
   };
 } = {
   "hints.list": { permission: "admin", params: NO_PARAMS, result: HINT_REPORT },
-  "hints.deliver": { permission: "admin", params: v.strictObject({ target: v.optional(NODE_ID) }), result: HINT_REPORT },
-  "hints.drop": { permission: "admin", params: v.strictObject({ target: NODE_ID }), result: HINT_REPORT },
+  "hints.deliver": {
+    permission: "admin",
+    params: v.strictObject({ target: v.optional(NODE_ID) }),
+    result: HINT_REPORT,
+  },
+  "hints.drop": {
+    permission: "admin",
+    params: v.strictObject({ target: NODE_ID }),
+    result: HINT_REPORT,
+  },
   "repair.status": { permission: "admin", params: PARTITION_FILTER, result: REPAIR_REPORT },
   "repair.compare": { permission: "admin", params: PARTITION_FILTER, result: REPAIR_REPORT },
-  "repair.list": { permission: "admin",
+  "repair.list": {
+    permission: "admin",
     params: v.strictObject({ ...PARTITION_FILTER.entries, from: COUNT }),
     result: REPAIR_REPORT,
   },
   "cas-recovery.list": { permission: "admin", params: NO_PARAMS, result: CAS_RECOVERY_REPORT },
   "cas-recovery.force": { permission: "admin", params: NO_PARAMS, result: CAS_RECOVERY_REPORT },
-  "layout.status": { permission: "admin", params: NO_PARAMS, result: v.union([LAYOUT_REPORT, LAYOUT_REJECTION]) },
+  "layout.status": {
+    permission: "admin",
+    params: NO_PARAMS,
+    result: v.union([LAYOUT_REPORT, LAYOUT_REJECTION]),
+  },
   "layout.change": { permission: "admin", params: LAYOUT_CHANGE, result: LAYOUT_RESULT },
   "layout.revert": { permission: "admin", params: NO_PARAMS, result: LAYOUT_RESULT },
   "layout.pause": { permission: "admin", params: NO_PARAMS, result: LAYOUT_RESULT },

@@ -5,7 +5,29 @@
 import { byName, type CoveringTest } from "./covering-test.ts";
 
 export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
-  ["test/end-to-end/cli-auth", "auth: client commands take a token from --token-file or GRAMME_TOKEN", ["put --token-file", "cas --token-file", "top --token-file", "get --token-file", "delete --token-file", "batch --token-file", "status --token-file", "ring --token-file", "hints list|deliver|drop --token-file", "cas-recovery status|force --token-file", "layout show|plan|apply|revert|pause|resume --token-file", "repair --token-file", "backup --token-file", "restore --token-file", "bench --token-file", "scan --token-file", "locate --token-file"]],
+  [
+    "test/end-to-end/cli-auth",
+    "auth: client commands take a token from --token-file or GRAMME_TOKEN",
+    [
+      "put --token-file",
+      "cas --token-file",
+      "top --token-file",
+      "get --token-file",
+      "delete --token-file",
+      "batch --token-file",
+      "status --token-file",
+      "ring --token-file",
+      "hints list|deliver|drop --token-file",
+      "cas-recovery status|force --token-file",
+      "layout show|plan|apply|revert|pause|resume --token-file",
+      "repair --token-file",
+      "backup --token-file",
+      "restore --token-file",
+      "bench --token-file",
+      "scan --token-file",
+      "locate --token-file",
+    ],
+  ],
   [
     "test/end-to-end/cli-tls",
     "tls: start and the client commands use --tls-ca, --tls-cert and --tls-key",

@@ -29,7 +29,10 @@ test("cli: a node applies its --config file, and flags and variables override it
   writeFileSync(file, FILE);
   const [port = 0] = await freePorts(1);
   const args = ["--config", file, "--listen", at(port), "--partitions", "64"];
-  const env = { GRAMME_CLUSTER: "from-env", GRAMME_SECRET: "swordfish-and-more-than-32-characters" };
+  const env = {
+    GRAMME_CLUSTER: "from-env",
+    GRAMME_SECRET: "swordfish-and-more-than-32-characters",
+  };
 
   const node = await RunningProcess.start(["start", ...args], env);
   const large = await gramme(["put", "key", "x".repeat(1_025), "--node", at(port)]);

@@ -23,7 +23,9 @@ test("cli: a node opens its Redis listeners before it reports ready", async () =
   payload.socket.write(`SET motto hello\r\nAUTH ${String(token)}\r\n`);
   const replies = await payload.send("SET motto hello");
   assert.equal(replies, "-NOAUTH Authentication required.\r\n+OK\r\n+OK\r\n");
-  const { stdout } = await gramme(["get", "motto", "--node", at(port)], { env: { GRAMME_TOKEN: String(token) } });
+  const { stdout } = await gramme(["get", "motto", "--node", at(port)], {
+    env: { GRAMME_TOKEN: String(token) },
+  });
   assert.equal(stdout, "hello\n");
   const stopped = node.stop();
   assert.equal(await payload.readUntilClose(), "");

@@ -94,7 +94,9 @@ test("cli: a context signed with one secret is rejected under another", async ()
     const { context } = await grammeJson(["put", "key", "value", "--node", at(port)]);
     await first.stop();
     // The trailing newline in the file is not part of the secret.
-    const same = await RunningProcess.start(args, { GRAMME_SECRET: "a first secret of 32 or more characters" });
+    const same = await RunningProcess.start(args, {
+      GRAMME_SECRET: "a first secret of 32 or more characters",
+    });
     const accepted = await gramme([
       "put",
       "key",
@@ -106,7 +108,9 @@ test("cli: a context signed with one secret is rejected under another", async ()
     ]);
     assert.equal(accepted.code, 0, accepted.stderr);
     await same.stop();
-    const other = await RunningProcess.start(args, { GRAMME_SECRET: "another secret of 32 or more characters" });
+    const other = await RunningProcess.start(args, {
+      GRAMME_SECRET: "another secret of 32 or more characters",
+    });
     const refused = await gramme([
       "put",
       "key",

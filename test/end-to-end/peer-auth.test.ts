@@ -80,7 +80,10 @@ test("peer auth: an unauthenticated peer cannot report a later boot", async (t) 
   const node = await start(t, SECRET);
   node.host.onEvent(({ kind }) => assert.notEqual(kind, "connection-rejected"));
   const rejection = { code: OLDER_BOOT, message: "", knownGeneration: 2 ** 52 };
-  await attack(node, encodeFrame((w) => encodeRejection(w, rejection)));
+  await attack(
+    node,
+    encodeFrame((w) => encodeRejection(w, rejection)),
+  );
 });
 
 test("peer auth: a recorded proof cannot be replayed", async (t) => {
@@ -98,13 +101,16 @@ test("peer auth: a recorded proof cannot be replayed", async (t) => {
 test("peer auth: a proof cannot be reflected to the dialer", async (t) => {
   const result = await dial(await start(t, SECRET), (socket) => {
     const reader = new FrameReader();
-    socket.on("error", () => {}).on("data", (chunk: Uint8Array) => {
-      reader.push(chunk, (kind, bytes, from, end) => {
-        if (kind === FRAME_KIND.handshake) socket.write(encodeFrame((w) => encodeHandshake(w, NODE)));
-        else if (kind !== FRAME_KIND.rejection) socket.write(bytes.slice(from - 5, end));
-        return true;
+    socket
+      .on("error", () => {})
+      .on("data", (chunk: Uint8Array) => {
+        reader.push(chunk, (kind, bytes, from, end) => {
+          if (kind === FRAME_KIND.handshake)
+            socket.write(encodeFrame((w) => encodeHandshake(w, NODE)));
+          else if (kind !== FRAME_KIND.rejection) socket.write(bytes.slice(from - 5, end));
+          return true;
+        });
       });
-    });
   });
   assert.ok("code" in result && result.code === "WRONG_SECRET");
 });

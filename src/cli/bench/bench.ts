@@ -20,7 +20,8 @@ import {
   nodesOf,
   numberIn,
   type ClusterFlags,
-  tlsOf, tokenOf,
+  tlsOf,
+  tokenOf,
 } from "../shared/flags.ts";
 import { formatCount, print, printJson, printStderr, formatTable } from "../shared/output.ts";
 import { Progress } from "../shared/progress.ts";

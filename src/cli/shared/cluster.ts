@@ -19,7 +19,12 @@ export async function withCluster<T>(
   flags: ClusterFlags,
   use: (client: RemoteClient) => Promise<T>,
 ): Promise<T> {
-  const client = await connectToCluster(nodesOf(flags), flags.timeout, tlsOf(flags), tokenOf(flags));
+  const client = await connectToCluster(
+    nodesOf(flags),
+    flags.timeout,
+    tlsOf(flags),
+    tokenOf(flags),
+  );
   try {
     return await use(client);
   } finally {

@@ -84,7 +84,9 @@ export function clusterFlags(
       .env("GRAMME_TIMEOUT")
       .default(timeoutMs)
       .argParser(integerIn(1, 600_000)),
-    new Option("--token-file <file>", "file with an access token; or set GRAMME_TOKEN").env("GRAMME_TOKEN_FILE"),
+    new Option("--token-file <file>", "file with an access token; or set GRAMME_TOKEN").env(
+      "GRAMME_TOKEN_FILE",
+    ),
     new Option("--tls-ca <file>", "trusted CA certificates; enables TLS").env("GRAMME_TLS_CA"),
     new Option("--tls-cert <file>", "client certificate").env("GRAMME_TLS_CERT"),
     new Option("--tls-key <file>", "private key of the client certificate").env("GRAMME_TLS_KEY"),

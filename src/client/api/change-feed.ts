@@ -49,7 +49,12 @@ export class ChangeFeedClient implements ChangeFeedSource {
         hint: "Close a watch, or use one watch for a common prefix",
       });
     }
-    const subscription: Subscription = new Subscription(this.#backend, keyPrefix, listener, (error) => this.#end(subscription, error));
+    const subscription: Subscription = new Subscription(
+      this.#backend,
+      keyPrefix,
+      listener,
+      (error) => this.#end(subscription, error),
+    );
     this.#subscriptions.add(subscription);
     try {
       await subscription.start();
@@ -87,7 +92,12 @@ class Subscription {
   #hasStarted = false;
   #isDone = false;
 
-  constructor(backend: RowBackend, keyPrefix: string, listener: ChangeFeedListener, onDenied: (error: GrammeError) => void) {
+  constructor(
+    backend: RowBackend,
+    keyPrefix: string,
+    listener: ChangeFeedListener,
+    onDenied: (error: GrammeError) => void,
+  ) {
     this.#onDenied = onDenied;
     this.#backend = backend;
     this.#keyPrefix = keyPrefix;

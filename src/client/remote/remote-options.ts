@@ -68,7 +68,9 @@ interface Bound {
 const TLS_FIELDS: ReadonlySet<string> = new Set(["cert", "key", "ca"]);
 const CLUSTER_ID = /^[A-Za-z0-9._-]{0,64}$/;
 
-const BOUNDS: { readonly [Field in Exclude<keyof RemoteOptions, "clusterId" | "tls" | "token">]: Bound } = {
+const BOUNDS: {
+  readonly [Field in Exclude<keyof RemoteOptions, "clusterId" | "tls" | "token">]: Bound;
+} = {
   connectTimeoutMs: { min: 1, max: 600_000 },
   handshakeTimeoutMs: { min: 1, max: 600_000 },
   requestTimeoutMs: { min: 1, max: 600_000 },

@@ -82,7 +82,14 @@ export class RegisterKeys {
     const list = Math.floor(Math.random() * LIST_ID_LIMIT);
     for (let page = 0; ; page++) {
       const { epoch } = this.#calls.backend.layout();
-      const request = { kind: "register-keys-request", epoch, partition, list, page, prefix } as const;
+      const request = {
+        kind: "register-keys-request",
+        epoch,
+        partition,
+        list,
+        page,
+        prefix,
+      } as const;
       const response = await this.#calls.send(owner, request);
       if (response.kind === "no-response") return { problem: response.problem, isTransient: false };
       if (response.kind !== "register-keys-response") {

@@ -186,7 +186,12 @@ const REQUESTS = new MessageTable<BulkRequest, FrameKind>({
   },
   "register-keys-request": {
     code: FRAME_KIND.registerKeysRequest,
-    fields: { ...partitionHeader, list: inRange(varint, 0, LIST_ID_LIMIT - 1), page: varint, prefix: binary(PREFIX_BYTES_MAX) },
+    fields: {
+      ...partitionHeader,
+      list: inRange(varint, 0, LIST_ID_LIMIT - 1),
+      page: varint,
+      prefix: binary(PREFIX_BYTES_MAX),
+    },
   },
   "change-feed-request": CHANGE_FEED_REQUEST,
 });

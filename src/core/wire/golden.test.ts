@@ -389,7 +389,15 @@ const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkRe
   ["copy-refused", { kind: "bulk-rejected", id: 7, reason: "unknown-position", epoch: 300 }],
   [
     "register-keys-ask",
-    { kind: "register-keys-request", id: ID, epoch: 300, partition: 9, list: 2 ** 47, page: 1, prefix: "b/" },
+    {
+      kind: "register-keys-request",
+      id: ID,
+      epoch: 300,
+      partition: 9,
+      list: 2 ** 47,
+      page: 1,
+      prefix: "b/",
+    },
   ],
   [
     "register-keys-told",

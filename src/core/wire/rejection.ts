@@ -33,7 +33,10 @@ export interface ConnectionRejection {
   readonly knownGeneration?: number;
 }
 
-export const printableText: WireField<string> = where(utf8Text(REJECTION_MESSAGE_BYTES_MAX), (text) => !CONTROL_CHARACTER.test(text));
+export const printableText: WireField<string> = where(
+  utf8Text(REJECTION_MESSAGE_BYTES_MAX),
+  (text) => !CONTROL_CHARACTER.test(text),
+);
 
 const FIELDS = struct<Omit<ConnectionRejection, "knownGeneration">>({
   code: name,

@@ -71,5 +71,9 @@ export function assertReadable(access: TokenAccess, prefix: string): void {
   const rejection = access.checkPermission("read", prefix) ?? access.checkRate();
   if (rejection === undefined) return;
   const { code, detail, retryAfterMs } = rejection;
-  throw new GrammeError(code, detail, code === "OVERLOADED" ? { retryable: true, retryAfterMs } : {});
+  throw new GrammeError(
+    code,
+    detail,
+    code === "OVERLOADED" ? { retryable: true, retryAfterMs } : {},
+  );
 }

@@ -60,7 +60,12 @@ export class Handshake implements FrameHandler {
    * Takes over the socket and sends the handshake. The timeout starts now, so for an outbound
    * connection it includes connecting. `dialed` is the address of an outbound connection.
    */
-  constructor(frames: FrameSocket, delegate: HandshakeDelegate, timeoutMs: number, dialed?: string) {
+  constructor(
+    frames: FrameSocket,
+    delegate: HandshakeDelegate,
+    timeoutMs: number,
+    dialed?: string,
+  ) {
     this.#delegate = delegate;
     this.#frames = frames;
     this.#timer = setTimeout(
@@ -81,7 +86,8 @@ export class Handshake implements FrameHandler {
     if (kind === FRAME_KIND.rejection) {
       const rejection = decodeRejection(bytes, start, end);
       // OLDER_BOOT changes the state of this node, so it is valid only after authentication.
-      if (rejection !== undefined && rejection.code !== OLDER_BOOT) return this.#onRejected(rejection);
+      if (rejection !== undefined && rejection.code !== OLDER_BOOT)
+        return this.#onRejected(rejection);
     }
     const message = decodeAuth(kind, bytes, start, end);
     const step = message && this.#authentication.onMessage(message);

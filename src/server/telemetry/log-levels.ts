@@ -4,7 +4,12 @@ import type { NodeEvent } from "../runtime/events.ts";
 
 /** All other kinds occur with every request or round, and are logged at `debug`. */
 const KINDS_BY_LEVEL: Readonly<Record<Exclude<LogLevel, "debug">, readonly NodeEvent["kind"][]>> = {
-  error: ["row-damaged", "certificate-rejected", "token-file-rejected", "restored-data-quarantined"],
+  error: [
+    "row-damaged",
+    "certificate-rejected",
+    "token-file-rejected",
+    "restored-data-quarantined",
+  ],
   warn: [
     "peer-lost",
     "connection-rejected",

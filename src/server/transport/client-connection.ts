@@ -30,7 +30,12 @@ import {
 import { FRAME_KIND } from "../../core/wire/frame.ts";
 import { decodeMessage, encodeMessage } from "../../core/wire/message-codec.ts";
 import { CLOSING, encodeRejection } from "../../core/wire/rejection.ts";
-import { type AdminMethod, adminPermission, isAdminMethod, parseAdminParams } from "../../net/admin-methods.ts";
+import {
+  type AdminMethod,
+  adminPermission,
+  isAdminMethod,
+  parseAdminParams,
+} from "../../net/admin-methods.ts";
 import type { FrameHandler, FrameSocket } from "../../net/tcp/frame-socket.ts";
 import type { AdminHandlers } from "../admin/admin-handlers.ts";
 import type { BulkRequester } from "../admin/bulk-data-service.ts";
