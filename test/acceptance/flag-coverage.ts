@@ -428,6 +428,11 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     ["cas --expect --bucket --node --timeout --json"],
   ],
   [
+    "test/end-to-end/cas",
+    "cas: a lease from the CLI expires and has a fencing token",
+    ["cas --ttl"],
+  ],
+  [
     "test/end-to-end/cli-sim",
     "cli: sim --trace prints only the lines about the named node",
     ["sim --trace"],

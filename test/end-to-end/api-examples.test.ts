@@ -52,6 +52,16 @@ test("shopping-cart", async () => {
   ]);
 });
 
+test("lease", async () => {
+  assert.deepEqual(await run("lease"), [
+    "alice holds the lease, and bob must wait: true",
+    "bob took over with a higher token: true",
+    "alice can renew: false",
+    "alice can write: false",
+    "bob can write: true",
+  ]);
+});
+
 test("remote-client", async () => {
   const cluster = await startCluster();
   try {

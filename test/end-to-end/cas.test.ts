@@ -79,7 +79,7 @@ test("cas: unsupported options and access in another mode are rejected", async (
   const jobs = jobsOf(client);
   const job = { owner: "a", count: 1 };
   await jobs.put("third", job);
-  for (const options of [{ w: 1 }, { session: true }, { ttlMs: 5 }]) {
+  for (const options of [{ w: 1 }, { session: true }]) {
     await assert.rejects(jobs.put("third", job, options), { code: "INVALID_REQUEST" });
   }
   await assert.rejects(jobs.put("third", job, { ifVersion: "abc" }), { code: "INVALID_ARGUMENT" });
@@ -129,6 +129,21 @@ test("cas: one of several concurrent compares by value wins", async () => {
     codes.indexOf(0) + 1,
   );
   assert.equal(await cas("3"), 7);
+});
+
+test("cas: a lease from the CLI expires and has a fencing token", async () => {
+  const at = ["-b", "leases", "--json", "--node", cluster.addresses[0]!];
+  const tokenOf = async (args: readonly string[]): Promise<number> => {
+    const { code, stdout, stderr } = await gramme([...args, ...at]);
+    assert.equal(code, 0, stderr);
+    return (JSON.parse(stdout) as { fencingToken: number }).fencingToken;
+  };
+  const first = await tokenOf(["cas", "job", "1", "--ttl", "1ms"]);
+  const second = await tokenOf(["cas", "job", "2", "--ttl", "1h"]);
+  assert.ok(first > 0 && second > first);
+  assert.equal(await tokenOf(["get", "job", "-m", "cas"]), second);
+  const leases = client.bucket("leases", json<number>(), { mode: "cas" });
+  assert.equal((await leases.getVersioned("job")).fencingToken, second);
 });
 
 test("cas: the simulator checks registers", async () => {

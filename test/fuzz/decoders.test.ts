@@ -93,7 +93,13 @@ fuzz("contexts", [sealContext(SECRET, "b/k", RECORD.context)], (input) => {
 
 fuzz(
   "versions",
-  [encodeCasOptions({ operation: 7, since: 3, expected: { operationId: 5, counter: 9 } })],
+  [
+    encodeCasOptions({
+      operation: 7,
+      since: 3,
+      expected: { operationId: 5, counter: 9, expiresAtMs: 4 },
+    }),
+  ],
   (input) => decodeCasOptions(input) !== undefined,
 );
 

@@ -117,7 +117,16 @@ test("three nodes: string commands are linearizable in a cas bucket", async () =
   assert.equal(await client.append("lock", "b"), 2);
   assert.equal(await client.getdel("lock"), "ab");
   assert.equal(await client.set("lock", "c", "XX"), null);
-  await assert.rejects(client.set("lock", "c", "EX", 5, "NX"), /do not expire/);
+  assert.equal(await client.set("lock", "1", "EX", 500, "NX"), "OK");
+  const expiresAt = await client.pexpiretime("lock");
+  assert.ok(expiresAt > Date.now());
+  assert.equal(await client.incr("lock"), 2);
+  assert.equal(await client.pexpiretime("lock"), expiresAt);
+  assert.equal(await client.persist("lock"), 1);
+  assert.equal(await client.ttl("lock"), -1);
+  assert.equal(await client.pexpire("lock", 1), 1);
+  while ((await client.set("lock", "next", "NX")) === null);
+  assert.equal(await client.ttl("lock"), -1);
   await assert.rejects(client.sadd("set", "a"), /only strings/);
   await second.call("GRAMME.BUCKET", "ids");
   await assert.rejects(second.set("next", "0"), /cas bucket/);

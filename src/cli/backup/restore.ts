@@ -26,6 +26,7 @@ const LISTED_MAX = 10;
 const SKIP_MESSAGES: { readonly [Obstacle in RegisterSkipReason]: string } = {
   "another-value": "skipped, the key has a different value",
   deleted: "skipped, the key was deleted",
+  expired: "skipped, the value has expired",
   "ordinary-value": "skipped, the key has a non-cas value",
 };
 

@@ -7,37 +7,41 @@ import type { SuccessOutcome } from "../../client/request/call.ts";
 import { bytesEqual } from "../../core/base/bytes.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
+import { fencingTokenOf } from "../../client/request/version.ts";
 import { formatContext } from "./outcome-document.ts";
 import { sendRequest, withCluster } from "../shared/cluster.ts";
 import { type ClusterFlags, clusterFlags, addExamples } from "../shared/flags.ts";
 import { readInput } from "../shared/input.ts";
 import { print, printJson } from "../shared/output.ts";
-import { bucketFlag, buildRequest } from "./request-flags.ts";
+import { bucketFlag, buildRequest, ttlFlag } from "./request-flags.ts";
 
 interface CasFlags extends ClusterFlags {
   readonly bucket: string;
   readonly expect?: string;
+  readonly ttl?: number;
 }
 
 export function defineCas(command: Command): void {
   command.argument("<key>").argument("<value>", "the new value, or - to read it from stdin");
-  bucketFlag(clusterFlags(command));
+  ttlFlag(bucketFlag(clusterFlags(command)));
   command.option("--expect <value>", "required current value (default: the key has no value)");
   addExamples(command, [
     ["gramme cas -b locks job:7 alice", "acquire a lock"],
     ["gramme cas -b locks job:7 bob --expect alice", "exit with 7 unless alice holds it"],
+    ["gramme cas -b locks job:8 alice --ttl 30s --json", "acquire a lease and its fencing token"],
     ["gramme get -b locks -m cas job:7", "read the current holder"],
   ]);
   command.action(async (key: string, text: string, flags: CasFlags) => {
     const value = text === "-" ? await readInput() : utf8Encode(text);
     const options = { ...flags, mode: "cas" } as const;
     const stored = await withCluster(flags, async (client) => {
-      const read = await sendRequest(client, buildRequest("get", options, { key }));
+      const read = await sendRequest(client, buildRequest("get", { ...options, ttl: 0 }, { key }));
       assertExpectedValue(read, flags.expect);
       const ifVersion = formatContext(read);
       return sendRequest(client, buildRequest("put", { ...options, ifVersion }, { key, value }));
     });
-    if (flags.json) printJson({ key, stored: true, version: formatContext(stored) });
+    const fencingToken = fencingTokenOf(stored.context);
+    if (flags.json) printJson({ key, stored: true, version: formatContext(stored), fencingToken });
     else print("stored");
   });
 }

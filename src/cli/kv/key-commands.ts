@@ -6,6 +6,7 @@
  */
 import { Option, type Command } from "commander";
 import type { SuccessOutcome } from "../../client/request/call.ts";
+import { fencingTokenOf } from "../../client/request/version.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
 import type { OperationKind } from "../../core/protocol/requests.ts";
 import {
@@ -56,8 +57,8 @@ export function definePut(command: Command): void {
   ]);
   command.action(async (key: string, text: string, flags: RequestFlags) => {
     const value = text === "-" ? await readInput() : utf8Encode(text);
-    const { receipt, context, elapsedMs } = await runOperation("put", flags, { key, value });
-    const result = { key, stored: true, context, ...versionIn(flags, context) };
+    const { done, receipt, context, elapsedMs } = await runOperation("put", flags, { key, value });
+    const result = { key, stored: true, context, ...versionIn(flags, done) };
     if (flags.json) printJson({ ...result, receipt, elapsedMs });
     else print(`stored, ${formatAcks(receipt)}`);
   });
@@ -81,7 +82,7 @@ export function defineGet(command: Command): void {
     const isFound = result.done.kind === "found";
     if (!isFound) process.exitCode = EXIT.notFound;
     if (flags.json) {
-      return printJson({ ...getDocument(key, result), ...versionIn(flags, result.context) });
+      return printJson({ ...getDocument(key, result), ...versionIn(flags, result.done) });
     }
     if (!isFound) return printStderr("not found");
     printValues(result.done, flags.raw === true, "gramme put");
@@ -121,8 +122,9 @@ async function runOperation(
 }
 
 /** A `cas` bucket uses versions in place of contexts. */
-function versionIn({ mode }: RequestFlags, version: string): { readonly version?: string } {
-  return mode === "cas" ? { version } : {};
+function versionIn({ mode }: RequestFlags, done: SuccessOutcome): object {
+  if (mode !== "cas") return {};
+  return { version: formatContext(done), fencingToken: fencingTokenOf(done.context) ?? null };
 }
 
 export function getDocument(key: string, result: OperationResult<object>): object {

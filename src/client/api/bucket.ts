@@ -51,7 +51,7 @@ import type { Updater } from "./update.ts";
 import { runUpdate } from "./update.ts";
 import type { UserKey } from "../request/user-key.ts";
 import { toFullKey } from "../request/user-key.ts";
-import { requestContext, versionOf } from "../request/version.ts";
+import { requestContext, fencingTokenOf, versionOf } from "../request/version.ts";
 import type { ChangeFeedSource } from "./change-feed.ts";
 import { Watch, type WatchOptions } from "./watch.ts";
 
@@ -186,7 +186,11 @@ export class Bucket<V> implements SingleKeyOps<V> {
       throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
     }
     const { values, context } = await this.getSiblings(key, options);
-    return { value: values[0], version: context.toString() };
+    return {
+      value: values[0],
+      version: context.toString(),
+      fencingToken: fencingTokenOf(context.bytes),
+    };
   }
 
   /**
@@ -475,7 +479,12 @@ export class Bucket<V> implements SingleKeyOps<V> {
 function readStored(done: SuccessOutcome, { mode }: ClientRequest): PutResult {
   if (done.kind !== "stored") return unexpectedOutcome(done);
   const stored = { context: new Context(done.context), receipt: receiptOf(done.receipt) };
-  return mode === "cas" ? { ...stored, version: versionOf(done.context) } : stored;
+  if (mode !== "cas") return stored;
+  return {
+    ...stored,
+    version: versionOf(done.context),
+    fencingToken: fencingTokenOf(done.context)!,
+  };
 }
 
 function readDeleted(done: SuccessOutcome): boolean {

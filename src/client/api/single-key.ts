@@ -25,6 +25,11 @@ export interface PutResult {
   readonly receipt: Receipt;
   /** The version of the new value. It is set only in a `cas` bucket. */
   readonly version?: string;
+  /**
+   * A number that is higher than that of every earlier write of the key, even after a delete or an
+   * expiry. It is set only in a `cas` bucket.
+   */
+  readonly fencingToken?: number;
 }
 
 /** The result of {@link Bucket.getVersioned}. */
@@ -33,6 +38,8 @@ export interface Versioned<V> {
   readonly value: V | undefined;
   /** An opaque token for `ifVersion`. A key without a value also has a version. */
   readonly version: string;
+  /** The fencing token of the put that stored the value, or undefined if the key has none. */
+  readonly fencingToken: number | undefined;
 }
 
 export interface SingleKeyOps<V> {

@@ -39,6 +39,12 @@ export function versionOf(context: Uint8Array): string {
   return new Context(context).toString();
 }
 
+/** Returns the fencing token in the context of a `cas` response, or undefined without a value. */
+export function fencingTokenOf(context: Uint8Array): number | undefined {
+  const { operationId, counter } = decodeVersion(context) ?? ABSENT;
+  return operationId === 0 ? undefined : counter;
+}
+
 function expectedVersion(context: Context | undefined, ifVersion: unknown): CasOptions["expected"] {
   if (context === undefined && ifVersion === undefined) return undefined;
   const source = ifVersion === undefined ? context : Context.parse(ifVersion as string);

@@ -466,6 +466,7 @@ export class Node {
       random: deps.random.fork("registers"),
       layouts: this.#layouts,
       requests: () => this.#coordinator,
+      wallMs: () => this.#wall.lastReadingMs,
     });
   }
 

@@ -9,7 +9,7 @@ import {
 } from "./cas-options.ts";
 import { encodeVersion, decodeVersion } from "./cas-options.ts";
 
-const VERSION_TAG = { operationId: 2 ** 52 + 7, counter: 300 };
+const VERSION_TAG = { operationId: 2 ** 52 + 7, counter: 300, expiresAtMs: 1e12 };
 const FIRST = encodeCasOptions({ operation: 9, since: 0, expected: VERSION_TAG });
 
 test("cas options: encoding round-trips, and malformed bytes are rejected", () => {
@@ -17,6 +17,8 @@ test("cas options: encoding round-trips, and malformed bytes are rejected", () =
   assert.deepEqual(decodeCasOptions(new Uint8Array(0))?.operation, 0);
   assert.deepEqual(decodeCasOptions(encodeVersion(ABSENT))?.expected, ABSENT);
   assert.deepEqual(decodeVersion(encodeVersion(VERSION_TAG)), VERSION_TAG);
+  const keeping = { operation: 9, since: 4, expected: VERSION_TAG, keepsTtl: true } as const;
+  assert.deepEqual(decodeCasOptions(encodeCasOptions(keeping)), keeping);
   assert.equal(decodeVersion(FIRST), undefined);
   for (let end = 1; end < FIRST.length; end++) {
     const cut = decodeCasOptions(FIRST.slice(0, end));

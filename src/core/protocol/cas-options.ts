@@ -2,13 +2,12 @@
  * The encoding of the `context` field for `cas` buckets, which carry versions instead of causal
  * contexts.
  *
- *     version    │ 2 │ operation u64 │ counter │                    in responses: the current value
- *     options    │ 1 │ operation u64 │ since │ expected version? │  in requests
+ *     version    │ 2 │ operation u64 │ counter │ expiresAtMs │      in responses: the current value
+ *     options    │ 1 │ operation u64 │ since │ expected version? │  in requests; tag 4 keeps the TTL
  *     since      │ 3 │ counter │                                    in OUTCOME_UNKNOWN responses
  *
- * A version is the ID of the operation that wrote the value, so versions never repeat. An absent
- * value has the ID 0. The counter is that of the latest ballot at the time of the response, and any
- * write based on this version uses at least that counter.
+ * A version is identified by the ID of the operation that wrote the value, so versions never
+ * repeat. An absent value has the ID 0. Any write based on a version has a higher counter.
  *
  * A retry reuses the operation ID, so the operation is applied at most once. `since` is 0 on the
  * first attempt. On a retry it is a lower bound on the ballot counter of the first attempt.
@@ -18,7 +17,13 @@ import { COUNTER_MAX } from "./ballot.ts";
 
 export interface Version {
   readonly operationId: number;
+  /**
+   * The ballot counter of the write, which is the value's fencing token. Without a value, it is the
+   * counter of the latest operation, or 0 if the key never existed.
+   */
   readonly counter: number;
+  /** The wall-clock time at which the value expires, or 0 if it has no TTL. */
+  readonly expiresAtMs: number;
 }
 
 export interface CasOptions {
@@ -27,16 +32,19 @@ export interface CasOptions {
   readonly since: number;
   /** The write is applied only if the register has this version. */
   readonly expected: Version | undefined;
+  /** A put without a TTL takes over the expiry time of the value that it replaces. */
+  readonly keepsTtl?: true;
 }
 
-export const ABSENT: Version = { operationId: 0, counter: 0 };
+export const ABSENT: Version = { operationId: 0, counter: 0, expiresAtMs: 0 };
 /** The exclusive upper bound of operation IDs. An ID is never 0. */
 export const CAS_OPERATION_ID_LIMIT: number = Number.MAX_SAFE_INTEGER;
 
 const OPTIONS_TAG = 1;
 const VERSION_TAG = 2;
 const SINCE_TAG = 3;
-const INITIAL_BYTES = 40;
+const KEEP_TTL_TAG = 4;
+const INITIAL_BYTES = 48;
 const NO_OPTIONS: CasOptions = { operation: 0, since: 0, expected: undefined };
 
 export function encodeVersion(version: Version): Uint8Array {
@@ -45,9 +53,9 @@ export function encodeVersion(version: Version): Uint8Array {
   return writer.finish();
 }
 
-export function encodeCasOptions({ operation, since, expected }: CasOptions): Uint8Array {
+export function encodeCasOptions({ operation, since, expected, keepsTtl }: CasOptions): Uint8Array {
   const writer = new ByteWriter(INITIAL_BYTES);
-  writer.u8(OPTIONS_TAG);
+  writer.u8(keepsTtl ? KEEP_TTL_TAG : OPTIONS_TAG);
   writer.u64(operation);
   writer.varint(since);
   if (expected !== undefined) writeVersion(writer, expected);
@@ -82,8 +90,9 @@ export function decodeCasOptions(bytes: Uint8Array): CasOptions | undefined {
   const operation = reader.u64();
   const since = reader.varint();
   const expected = reader.remaining > 0 ? readVersion(reader) : undefined;
-  if (kind !== OPTIONS_TAG || !reader.finished || since > COUNTER_MAX) return undefined;
-  return { operation, since, expected };
+  if (!reader.finished || since > COUNTER_MAX) return undefined;
+  if (kind === KEEP_TTL_TAG) return { operation, since, expected, keepsTtl: true };
+  return kind === OPTIONS_TAG ? { operation, since, expected } : undefined;
 }
 
 /**
@@ -104,16 +113,18 @@ export function formatVersion({ operationId }: Version): string {
   return operationId === 0 ? "nothing" : `version ${operationId.toString(36)}`;
 }
 
-function writeVersion(writer: ByteWriter, { operationId, counter }: Version): void {
+function writeVersion(writer: ByteWriter, { operationId, counter, expiresAtMs }: Version): void {
   writer.u8(VERSION_TAG);
   writer.u64(operationId);
   writer.varint(counter);
+  writer.varint(expiresAtMs);
 }
 
 function readVersion(reader: ByteReader): Version | undefined {
   if (reader.u8() !== VERSION_TAG) reader.fail();
   const operationId = reader.u64();
   const counter = reader.varint();
+  const expiresAtMs = reader.varint();
   if (counter > COUNTER_MAX) reader.fail();
-  return reader.failed ? undefined : { operationId, counter };
+  return reader.failed ? undefined : { operationId, counter, expiresAtMs };
 }

@@ -148,7 +148,8 @@ test("retries: a cas write is retried with its operation ID, and a definite resu
 test("retries: a cas write that may still be queued is retried only if it expects a version", () => {
   const timeout = lostResponse(false, "no answer in time");
   const isRepeated = (operationId: number | undefined, failure = timeout): boolean => {
-    const expected = operationId === undefined ? undefined : { operationId, counter: 3 };
+    const expected =
+      operationId === undefined ? undefined : { operationId, counter: 3, expiresAtMs: 0 };
     const context = encodeCasOptions({ operation: 7, since: 0, expected });
     return retriesOf({ ...PUT, mode: "cas", context }, 1).waitMsAfter(failure, 0, 0) !== undefined;
   };

@@ -9,6 +9,7 @@ import { ByteWriter } from "../../core/base/bytes.ts";
 export interface PutReply {
   readonly context: Uint8Array;
   readonly receipt: Receipt;
+  readonly fencingToken: bigint;
 }
 
 export interface GetReply extends PutReply {
@@ -23,15 +24,20 @@ const LENGTH_DELIMITED = 2;
 /** A shared scratch buffer. This is safe because receipts are never nested. */
 const RECEIPT = new ByteWriter();
 
-export function writeGet(writer: ByteWriter, { values, context, receipt }: GetReply): void {
+export function writeGet(
+  writer: ByteWriter,
+  { values, context, receipt, fencingToken }: GetReply,
+): void {
   for (const value of values) writeBytes(writer, 1, value);
   writeBytes(writer, 2, context);
   writeReceipt(writer, 3, receipt);
+  writeNumber(writer, 4, Number(fencingToken));
 }
 
-export function writePut(writer: ByteWriter, { context, receipt }: PutReply): void {
+export function writePut(writer: ByteWriter, { context, receipt, fencingToken }: PutReply): void {
   writeBytes(writer, 1, context);
   writeReceipt(writer, 2, receipt);
+  writeNumber(writer, 3, Number(fencingToken));
 }
 
 export function writeDelete(writer: ByteWriter, { existed }: DeleteReply): void {

@@ -7,6 +7,7 @@ import type { Bucket } from "../../client/api/bucket.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import type { Scan } from "../../client/api/scan.ts";
 import type { UserKey } from "../../client/request/user-key.ts";
+import { fencingTokenOf } from "../../client/request/version.ts";
 import type { GatewayBackend } from "../backend/gateway-backend.ts";
 import {
   bucketFor,
@@ -52,7 +53,13 @@ export class KvService {
   ): Promise<GetReply> => {
     const from = bucketFor(this.#backend, { bucket, options }, scope);
     const { values, context, receipt } = await from.getSiblings(key, toCallOptions(options, scope));
-    return { values: [...values], context: context.bytes, receipt };
+    const token = from.mode === "cas" ? fencingTokenOf(context.bytes) : undefined;
+    return {
+      values: [...values],
+      context: context.bytes,
+      receipt,
+      fencingToken: BigInt(token ?? 0),
+    };
   };
 
   readonly put = async (
@@ -66,8 +73,8 @@ export class KvService {
       ttlOption(ttlMs),
       ifAbsent ? { ifAbsent } : {},
     );
-    const { context, receipt } = await into.put(key, value, callOptions);
-    return { context: context.bytes, receipt };
+    const { context, receipt, fencingToken = 0 } = await into.put(key, value, callOptions);
+    return { context: context.bytes, receipt, fencingToken: BigInt(fencingToken) };
   };
 
   readonly delete = async (

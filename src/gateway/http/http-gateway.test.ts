@@ -102,6 +102,7 @@ test("http: a cas bucket exposes versions as entity tags", async () => {
   });
   const version = first.headers.get("etag")!;
   assert.equal(again.headers.get("etag"), version);
+  assert.ok(Number(first.headers.get("gramme-fencing-token")) > 0);
   assert.deepEqual(await codeOf(again), [412, "CONFLICT"]);
   const next = await request(path, { method: "PUT", body: "6", headers: { "if-match": version } });
   assert.equal(next.status, 204);

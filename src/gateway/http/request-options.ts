@@ -5,6 +5,7 @@
  *     Gramme-Context: …                   the causal context from an earlier response
  *     If-Match: "…", If-None-Match: *     for cas buckets, whose versions are entity tags
  */
+import { fencingTokenOf } from "../../client/request/version.ts";
 import type { CallOptions, PutOptions } from "../../client/request/call-options.ts";
 import { Context } from "../../client/request/context.ts";
 import type { Receipt } from "../../client/request/receipt.ts";
@@ -15,6 +16,7 @@ import { HttpError } from "./http-error.ts";
 import type { RouteRequest, RouteParameter } from "./route.ts";
 
 const CONTEXT_HEADER = "gramme-context";
+const FENCING_TOKEN_HEADER = "gramme-fencing-token";
 const RECEIPT_HEADER = "gramme-receipt";
 
 const MODES: readonly WireMode[] = ["overwrite", "siblings", "lww", "cas"];
@@ -151,8 +153,10 @@ export function responseHeaders(
     `coordinator="${coordinator}", epoch=${epoch}, needed=${needed}, answered=${answered}, ` +
     `stored=${stored}, hinted=${hinted}, siblings=${siblings}`;
   const token = context.toString();
-  if (mode === "cas") return { etag: `"${token}"`, [RECEIPT_HEADER]: receiptHeader };
-  return { [CONTEXT_HEADER]: token, [RECEIPT_HEADER]: receiptHeader };
+  if (mode !== "cas") return { [CONTEXT_HEADER]: token, [RECEIPT_HEADER]: receiptHeader };
+  const fencingToken = fencingTokenOf(context.bytes);
+  const fencing = fencingToken === undefined ? {} : { [FENCING_TOKEN_HEADER]: `${fencingToken}` };
+  return { etag: `"${token}"`, ...fencing, [RECEIPT_HEADER]: receiptHeader };
 }
 
 function parseEntityTag(tag: string): string {

@@ -7,6 +7,9 @@
  * may take effect at any time after its invocation, or never. A search that reaches its step limit
  * is a violation.
  *
+ * A value with a TTL may be deleted once, at any time, because clocks are arbitrary. It must not
+ * return afterwards. Each value has one fencing token, which exceeds those of all earlier values.
+ *
  * Applies always.
  */
 import type { Key } from "../../core/model/ring/key.ts";
@@ -33,11 +36,12 @@ class RegistersChecker extends BaseChecker {
     for (const key of new Set(registerHistory.map((entry) => entry.key))) {
       const entries = registerHistory.filter((entry) => entry.key === key);
       this.#checkKey(key, entries, values);
+      this.#checkFencingTokens(key, entries);
     }
   }
 
   #checkKey(key: Key, entries: readonly HistoryEntry[], values: ReadonlyMap<number, string>): void {
-    const events = entries.flatMap((entry) => eventOf(entry, values));
+    const events = entries.flatMap((entry) => [...eventOf(entry, values), ...expiryOf(entry)]);
     this.checked += events.length;
     const verdict = checkLinearizability(events, STEPS_MAX);
     if (verdict === "linearizable") return;
@@ -48,6 +52,33 @@ class RegistersChecker extends BaseChecker {
         : `the search for a linearization of ${description} stopped after ${STEPS_MAX} steps`,
     );
   }
+
+  #checkFencingTokens(key: Key, entries: readonly HistoryEntry[]): void {
+    const seen = entries.flatMap(({ version, invokedAt, completedAt }) =>
+      version === undefined || version.operationId === 0 || completedAt === undefined
+        ? []
+        : [{ ...version, invokedAt, completedAt }],
+    );
+    for (const first of seen) {
+      const wrong = seen.find(({ operationId, counter, invokedAt }) => {
+        if (operationId === first.operationId) return counter !== first.counter;
+        return first.completedAt < invokedAt ? counter <= first.counter : counter === first.counter;
+      });
+      if (wrong === undefined) continue;
+      this.violations.push(
+        `${key}: operation ${first.operationId} has fencing token ${first.counter}, and ` +
+          `operation ${wrong.operationId} has ${wrong.counter}`,
+      );
+      return;
+    }
+  }
+}
+
+/** Models the expiry of a put's value as a conditional delete with an unknown outcome. */
+function expiryOf({ ttlMs, status, invokedAt, value }: HistoryEntry): readonly RegisterEvent[] {
+  if (ttlMs === 0 || status === "fail") return [];
+  const deletion = { kind: "cas", expected: value, value: undefined, isDone: true } as const;
+  return [{ ...deletion, invokedAt, completedAt: undefined }];
 }
 
 function eventOf(

@@ -62,6 +62,11 @@ export class NodeHandle {
     return this.#deps.host.hasAcceptorState;
   }
 
+  /** True if the node is up, and either votes on layouts or is not a voter. */
+  get hasLayoutVote(): boolean {
+    return this.#deps.host.hasLayoutVote;
+  }
+
   /**
    * Runs an operator's recovery command for lost acceptor state. Returns undefined if the node is
    * down.

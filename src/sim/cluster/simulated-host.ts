@@ -201,6 +201,10 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     return node?.registers.isIntact === true && node.layoutReport().hasVote;
   }
 
+  get hasLayoutVote(): boolean {
+    return this.#node?.layoutReport().hasVote === true;
+  }
+
   casRecovery(command: CasRecoveryCommand): CasRecoveryReport | undefined {
     return this.#node?.registers.executeRecoveryCommand(command);
   }

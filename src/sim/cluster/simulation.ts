@@ -6,6 +6,7 @@
  * seed and the same calls produce the same run. Each component has its own random generator, so
  * extra draws in one do not affect the others.
  */
+import { garbageFromMs } from "../../core/consensus/cas/cas-value.ts";
 import { assert, AssertionFailure } from "../../core/base/assert.ts";
 import { bytesEqual } from "../../core/base/bytes.ts";
 import type { Instant } from "../../core/base/instant.ts";
@@ -16,7 +17,6 @@ import type { ChangeReport } from "../../core/cluster/rebalance/cluster-layout.t
 import type { LayoutAgreement } from "../../core/cluster/rebalance/layout-register.ts";
 import {
   decodeAcceptorState,
-  isEmpty,
   type AcceptorState,
 } from "../../core/consensus/paxos/acceptor-state.ts";
 import { encodeRecord } from "../../core/model/causality/record-codec.ts";
@@ -583,10 +583,10 @@ function tombstonesOf(nodes: readonly NodeHandle[], wallMs: number): readonly No
       .filter(({ row }) => isDeadRow(row, wallMs))
       .map(({ key }) => ({ node: node.id, key })),
   );
-  return [...rows, ...deletedRegisters(nodes)];
+  return [...rows, ...deletedRegisters(nodes, wallMs)];
 }
 
-function deletedRegisters(nodes: readonly NodeHandle[]): readonly NodeKey[] {
+function deletedRegisters(nodes: readonly NodeHandle[], wallMs: number): readonly NodeKey[] {
   const last = new Map<Key, AcceptorState>();
   const rows = nodes.flatMap(({ id, acceptorRows }) =>
     acceptorRows.map(({ key, row }) => ({ id, key, row })),
@@ -596,7 +596,7 @@ function deletedRegisters(nodes: readonly NodeHandle[]): readonly NodeKey[] {
     const known = last.get(key);
     if (known === undefined || isHigherBallot(vote.accepted, known.accepted)) last.set(key, vote);
   }
-  const left = rows.filter(({ key }) => isEmpty(last.get(key)!));
+  const left = rows.filter(({ key }) => garbageFromMs(last.get(key)!) <= wallMs);
   return left.map(({ id, key }) => ({ node: id, key }));
 }
 

@@ -9,6 +9,7 @@ import { AcceptorRecovery } from "../../core/consensus/cas/acceptor-recovery.ts"
 import { AcceptorStore } from "../../core/consensus/cas/acceptor-store.ts";
 import { TombstoneScanner } from "../../core/consensus/cas/tombstone-scanner.ts";
 import { JointQuorum } from "../../core/consensus/paxos/joint-quorum.ts";
+import { PromiseSet } from "../../core/consensus/paxos/promise-set.ts";
 import { RegisterRecovery } from "../../core/consensus/paxos/recovery.ts";
 import { NO_BALLOT } from "../../core/protocol/ballot.ts";
 import { withRegisters } from "../runner/cas-run.ts";
@@ -44,7 +45,15 @@ function registerGcWithoutFloor(): Undo {
 
 /** A failed register removal is not retried. */
 function registerGcNotRetried(): Undo {
-  return patchMethod(TombstoneScanner.prototype, "next", () => () => []);
+  return patchMethod(
+    TombstoneScanner.prototype,
+    "next",
+    (original) =>
+      function (this: TombstoneScanner, now, rowsMax) {
+        original.call(this, now, rowsMax);
+        return [];
+      },
+  );
 }
 
 /**
@@ -85,6 +94,17 @@ function frequentRegisterGc(base: RunOptions): RunOptions {
   };
 }
 
+/** A node reports a value as expired by its own clock, before a majority has accepted that. */
+function registerExpiryNotAgreed(): Undo {
+  return patchGetter(PromiseSet.prototype, "hasExpired", () => false);
+}
+
+/** Most operations read, and every value has a TTL. */
+function onExpiringRegisters(base: RunOptions): RunOptions {
+  const options = withRegisters(base);
+  return { ...options, workload: { ...options.workload, expiryRate: 1, gets: 8, puts: 1 } };
+}
+
 function onRegisters(base: RunOptions): RunOptions {
   return withRegisters(base);
 }
@@ -120,6 +140,15 @@ export const CAS_BUGS: readonly (readonly [string, InjectedBug])[] = [
       checker: "S10",
       apply: registerGcWithoutFloor,
       provoke: frequentRegisterGc,
+    },
+  ],
+  [
+    "register-expiry-not-agreed",
+    {
+      description: "a register reads as expired before a majority has accepted the expiry",
+      checker: "S10",
+      apply: registerExpiryNotAgreed,
+      provoke: onExpiringRegisters,
     },
   ],
   [

@@ -3,7 +3,7 @@
  *
  *     drawn from the seed   network, clients, fault kinds and rates
  *     overridden            few keys, so that clients conflict; at least half of the writes are
- *                           conditional; no levels, sessions or TTLs
+ *                           conditional; no levels or sessions; short TTLs
  *
  * Any node may lose its rows, but not while another is still recovering. If a majority lost its
  * state at once, no protocol could recover it.
@@ -12,6 +12,8 @@ import { drawRun, type RunOptions, withModel } from "./swarm.ts";
 
 const KEYS = 4;
 const DELETES_MIN = 0.3;
+/** Keys are overwritten often, so a value with a longer TTL would rarely expire. */
+const TTL_MS_MAX = 500;
 /**
  * Limits the history, because the linearizability search is slow with many concurrent operations.
  */
@@ -38,7 +40,7 @@ export function withRegisters(drawn: RunOptions): RunOptions {
       r: ["default"],
       w: ["default"],
       sessionRate: 0,
-      expiryRate: 0,
+      ttlMsMax: Math.min(workload.ttlMsMax, TTL_MS_MAX),
     },
     nemesis: { ...nemesis, dataLossNodes, oneLossAtATime: true, diskSwaps: undefined },
   };

@@ -40,7 +40,7 @@ export type BlockContent = (typeof BLOCK_CONTENTS)[number];
 /** A decoded entry and its position in the block body. */
 export interface BlockEntry {
   readonly key: Key;
-  /** The encoded record, or the plain value in a block of registers. */
+  /** The encoded record, or an encoded `BackedUpValue` in a block of registers. */
   readonly record: Uint8Array;
   /** The byte range of the whole entry. */
   readonly start: number;
@@ -54,6 +54,26 @@ export interface BlockHeader {
   readonly content: BlockContent;
   /** The header checksum, which seeds the checksum of the entries. */
   readonly checksum: number;
+}
+
+/** The value of a register. */
+export interface BackedUpValue {
+  readonly value: Uint8Array;
+  /** The wall-clock time at which the value expires, or 0 if it has no TTL. */
+  readonly expiresAtMs: number;
+}
+
+export function encodeBackedUpValue({ value, expiresAtMs }: BackedUpValue): Uint8Array {
+  const writer = new ByteWriter(8 + value.length);
+  writer.varint(expiresAtMs);
+  writer.raw(value);
+  return writer.finish();
+}
+
+export function decodeBackedUpValue(bytes: Uint8Array): BackedUpValue {
+  const reader = new ByteReader(bytes);
+  const expiresAtMs = reader.varint();
+  return { value: reader.raw(reader.remaining), expiresAtMs };
 }
 
 export function encodeFileHeader(id: Uint8Array, number: number): Uint8Array {

@@ -10,7 +10,7 @@ import { requestContext } from "../../../client/request/version.ts";
 import type { RowBackend } from "../../../client/scan/row-backend.ts";
 import { RatioBudget } from "../../../core/base/ratio-budget.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
-import { decodeVersion } from "../../../core/protocol/cas-options.ts";
+import { ABSENT, decodeVersion } from "../../../core/protocol/cas-options.ts";
 import { clientRequest, type ClientRequest } from "../../../core/protocol/requests.ts";
 
 /** The cluster access that backup and restore need. `RemoteClient` provides it. */
@@ -19,6 +19,8 @@ export interface BackupBackend extends Backend, RowBackend {}
 
 export interface FoundRegister {
   readonly value: Uint8Array | undefined;
+  /** The wall-clock time at which the value expires, or 0 if it has no TTL. */
+  readonly expiresAtMs: number;
   /** True if the replicas still have a record of the key's deletion. */
   readonly isDeleted: boolean;
 }
@@ -44,17 +46,18 @@ export class BackupRegisterClient {
   /** Rejects with a GrammeError. */
   async get(key: Key): Promise<FoundRegister> {
     const done = await this.#send({ operation: "get", key });
-    if (done.kind === "found") return { value: done.siblings[0]!.value, isDeleted: false };
+    const { counter, expiresAtMs } = decodeVersion(done.context) ?? ABSENT;
+    if (done.kind === "found")
+      return { value: done.siblings[0]!.value, expiresAtMs, isDeleted: false };
     // A register that never existed has ballot counter 0.
-    const isDeleted = (decodeVersion(done.context)?.counter ?? 0) > 0;
-    return { value: undefined, isDeleted };
+    return { value: undefined, expiresAtMs, isDeleted: counter > 0 };
   }
 
   /** Returns false if the key already has a value. Other failures reject with a GrammeError. */
-  async create(key: Key, value: Uint8Array): Promise<boolean> {
+  async create(key: Key, value: Uint8Array, ttlMs: number): Promise<boolean> {
     const context = requestContext("cas", "put", { ifAbsent: true });
     try {
-      await this.#send({ operation: "put", key, value, context });
+      await this.#send({ operation: "put", key, value, context, ttlMs });
       return true;
     } catch (error) {
       if (GrammeError.is(error, "CONFLICT")) return false;

@@ -7,6 +7,7 @@
  *     x               x                  no change, so a restore can be repeated
  *     x               y                  y stays
  *     x               deleted            stays deleted, so a released lock stays free
+ *     x, now expired  any                no change
  *     x               a non-cas value    that value stays, and no register is created
  *
  * Once a delete has been garbage-collected, the key looks as if it never existed.
@@ -14,11 +15,12 @@
 import type { Backend } from "../../../client/request/backend.ts";
 import { type ErrorCode, GrammeError } from "../../../client/request/gramme-error.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
+import { type BackedUpValue, decodeBackedUpValue } from "./backup-format.ts";
 import { printableKey } from "./manifest.ts";
 import { BackupRegisterClient } from "./register-client.ts";
 
 /** The reason why a register was not restored. */
-export type RegisterSkipReason = "another-value" | "deleted" | "ordinary-value";
+export type RegisterSkipReason = "another-value" | "deleted" | "expired" | "ordinary-value";
 
 /** A register that the restore left unchanged because of conflicting state in the cluster. */
 export interface SkippedRegister extends ReturnType<typeof printableKey> {
@@ -52,9 +54,9 @@ export class RegisterRestore {
   }
 
   /** Resolves when the write has started, after waiting for a free slot. */
-  async add(key: Key, value: Uint8Array): Promise<void> {
+  async add(key: Key, entry: Uint8Array): Promise<void> {
     while (this.#inFlight.size >= CONCURRENT_WRITES) await Promise.race(this.#inFlight);
-    const inFlight: Promise<void> = this.#restore(key, value).finally(() =>
+    const inFlight: Promise<void> = this.#restore(key, decodeBackedUpValue(entry)).finally(() =>
       this.#inFlight.delete(inFlight),
     );
     this.#inFlight.add(inFlight);
@@ -71,11 +73,13 @@ export class RegisterRestore {
     };
   }
 
-  async #restore(key: Key, value: Uint8Array): Promise<void> {
+  async #restore(key: Key, { value, expiresAtMs }: BackedUpValue): Promise<void> {
+    const ttlMs = expiresAtMs === 0 ? 0 : expiresAtMs - Date.now();
+    if (expiresAtMs > 0 && ttlMs <= 0) return this.#skip(key, "expired");
     try {
       let found = await this.#calls.get(key);
       if (found.value === undefined && !found.isDeleted) {
-        if (await this.#calls.create(key, value)) return void this.#created++;
+        if (await this.#calls.create(key, value, ttlMs)) return void this.#created++;
         // Another client created the key first.
         found = await this.#calls.get(key);
       }

@@ -9,6 +9,7 @@
  * of a partition can be read completely, the backup fails, or lists the partition as missing if a
  * partial backup is allowed.
  */
+import { encodeBackedUpValue } from "./backup-format.ts";
 import { setTimeout as sleep } from "node:timers/promises";
 import { GrammeError } from "../../../client/request/gramme-error.ts";
 import { MOVE_RETRY_DELAY_MS, MOVES_MAX, readReplica } from "../../../client/scan/read-replica.ts";
@@ -311,7 +312,8 @@ class RegisterBackup {
   /** Returns undefined if the register is deleted or permanently unreadable. */
   async #read(partition: number, key: Key): Promise<Uint8Array | undefined | typeof NO_QUORUM> {
     try {
-      return (await this.#calls.get(key)).value;
+      const { value, expiresAtMs } = await this.#calls.get(key);
+      return value === undefined ? undefined : encodeBackedUpValue({ value, expiresAtMs });
     } catch (error) {
       if (!(error instanceof GrammeError)) throw error;
       if (error.retryable) {

@@ -235,6 +235,7 @@ export class ClusterLayout {
    */
   onConnected(now: Instant, peer: NodeId, epoch: number): void {
     this.onPeerEpoch(now, peer, epoch);
+    this.#register.onPeerConnected(now, peer);
     const { latest } = this.#persisted;
     if (latest === this.current || epoch >= latest.epoch) return;
     this.#deps.effects.send(peer, layoutResponse(latest));

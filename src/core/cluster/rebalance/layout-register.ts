@@ -174,6 +174,8 @@ export class LayoutRegister {
         this.#handleRequest(from, message);
         return this.#scheduleRead(now);
       case "prepare":
+        if (message.id === 0) this.#onCopyRequest(now, from, message.epoch);
+        return this.#handleRequest(from, message);
       case "remove":
         return this.#handleRequest(from, message);
       case "promised":
@@ -188,6 +190,10 @@ export class LayoutRegister {
         break;
     }
     this.#finishProposal(now, message.id);
+  }
+
+  onPeerConnected(now: Instant, peer: NodeId): void {
+    if (allVoters(this.#deps.layout().voters).includes(peer)) this.#requestCopies(now);
   }
 
   onPeerLost(now: Instant, peer: NodeId): void {
@@ -297,6 +303,17 @@ export class LayoutRegister {
     this.#copiesSince = epoch;
     const readRequest = { kind: "prepare", id: 0, epoch, key: KEY, ballot: NO_BALLOT } as const;
     for (const voter of allVoters(voters)) if (voter !== self) send(voter, readRequest);
+    this.#tryStartVoting(now);
+  }
+
+  /**
+   * Only a voter without state requests copies, so the request is also that voter's copy. The
+   * others can therefore vote even if it fails as soon as it has their responses.
+   */
+  #onCopyRequest(now: Instant, from: NodeId, epoch: number): void {
+    if (this.#acceptor.isVoting || !this.#isVoter || this.#copies.has(from)) return;
+    if (epoch !== this.#copiesSince || epoch !== this.#deps.layout().votersSince) return;
+    this.#copies.set(from, { vote: undefined, floor: NO_BALLOT });
     this.#tryStartVoting(now);
   }
 

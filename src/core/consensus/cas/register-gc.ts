@@ -1,5 +1,5 @@
 /**
- * Garbage-collects registers without a value, so that no row of them remains.
+ * Garbage-collects deleted and expired registers, so that no row of them remains.
  *
  *     first owner stores a tombstone ──▶ grace period ──▶ RegisterRemoval ──all accept──▶ removed
  *     a slow scan finds a leftover ────────▲                   └─ otherwise: until the next scan
@@ -12,6 +12,9 @@
  * Removal is safe at any time (see `paxos/removal.ts`). An operation that is retried after its
  * record is gone finds the floor, and its outcome stays unknown. The grace period avoids such
  * retries.
+ *
+ * A value with a TTL costs no memory until it expires. The first owner requests a scan of its
+ * partition for that time, but at most once per grace period.
  *
  * A promise that was never followed by a value also leaves a row, which is collected the same way.
  *
@@ -27,12 +30,14 @@ import type { NodeId } from "../../model/ring/node-id.ts";
 import { NO_BALLOT } from "../../protocol/ballot.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import type { PaxosResponse, PaxosRequest } from "../paxos/messages.ts";
+import type { ExpiryCheck } from "../paxos/operation.ts";
 import type { Proposer } from "../paxos/proposer.ts";
 import { RegisterRemoval } from "../paxos/removal.ts";
 import type { AcceptorSet } from "../paxos/round.ts";
-import { isEmpty, promiseOf, type AcceptorState } from "../paxos/acceptor-state.ts";
+import { promiseOf, type AcceptorState } from "../paxos/acceptor-state.ts";
 import type { AcceptorStore } from "./acceptor-store.ts";
-import { TombstoneScanner } from "./tombstone-scanner.ts";
+import { garbageFromMs } from "./cas-value.ts";
+import { type CollectableRegister, TombstoneScanner } from "./tombstone-scanner.ts";
 
 /** The timing and limits of register garbage collection. */
 
@@ -42,27 +47,25 @@ export interface RegisterGcConfig {
    * remembered as long as a waiting call may retry one of them.
    */
   readonly graceMs: number;
-  /** The time from the end of one full scan to the start of the next. */
+  /** The time between the periodic scans of a partition. */
   readonly scanIntervalMs: number;
   /**
-   * The maximum number of tombstones in their grace period. At the limit, the scan pauses, and new
-   * tombstones are left for a later scan.
+   * The maximum number of tombstones in their grace period. Above half of it, the oldest are
+   * removed early. At the limit, the scan pauses, and new tombstones are left for a later scan.
    */
   readonly candidatesMax: number;
   /** The maximum number of concurrent removals. */
   readonly removalsMax: number;
-  /** The number of rows scanned per slice. `pauseMs` is the pause between slices. */
+  /** The number of rows scanned per slice. */
   readonly sliceRows: number;
-  readonly pauseMs: number;
 }
 
 export const DEFAULT_REGISTER_GC_CONFIG: RegisterGcConfig = {
   graceMs: 60_000,
   scanIntervalMs: 3_600_000,
-  candidatesMax: 16_384,
-  removalsMax: 16,
-  sliceRows: 64,
-  pauseMs: 50,
+  candidatesMax: 131_072,
+  removalsMax: 128,
+  sliceRows: SLICE_ROWS,
 };
 
 export interface RegisterGcDeps {
@@ -72,6 +75,8 @@ export interface RegisterGcDeps {
   readonly proposer: Proposer;
   readonly deadlines: DeadlineWheel;
   readonly layout: () => Layout;
+  readonly wallMs: () => number;
+  readonly isExpired: ExpiryCheck;
   readonly acceptorSetOf: (partition: number) => AcceptorSet;
   readonly isUp: (peer: NodeId) => boolean;
   /** Whether an operation on the key is running or queued on this node. */
@@ -96,6 +101,9 @@ interface RemovalAttempt {
 }
 
 const REMOVAL_TIMEOUT_MS = 1_000;
+/** The cost of a removal in rows: three rounds of messages and three writes. */
+const REMOVAL_ROWS = 8;
+const NEVER = Number.POSITIVE_INFINITY;
 
 export class RegisterGc implements DeadlineTarget {
   readonly #deps: RegisterGcDeps;
@@ -103,12 +111,16 @@ export class RegisterGc implements DeadlineTarget {
   /** In insertion order, which is also the order in which the grace periods end. */
   readonly #candidates: Map<Key, GcCandidate> = new Map();
   readonly #attempts: Map<number, RemovalAttempt> = new Map();
+  /** The keys of `#attempts`. */
+  readonly #removing: Set<Key> = new Set();
   readonly #scanner: TombstoneScanner;
-  #nextScanAt: Instant = Number.NEGATIVE_INFINITY;
+  /** A lower bound on the end of the oldest candidate's grace period. */
+  #nextEligibleAt: Instant = NEVER;
 
   constructor(deps: RegisterGcDeps) {
     this.#deps = deps;
-    this.#scanner = new TombstoneScanner(deps.self, deps.rows, deps.layout);
+    const { self, rows, layout, config } = deps;
+    this.#scanner = new TombstoneScanner(self, rows, layout, config.scanIntervalMs);
   }
 
   start(now: Instant): void {
@@ -118,10 +130,11 @@ export class RegisterGc implements DeadlineTarget {
   /** Called with the state that this node has just stored for a register, if any. */
   onStored(now: Instant, partition: number, key: Key, vote: AcceptorState | undefined): void {
     this.#candidates.delete(key);
-    const { self, layout } = this.#deps;
-    const isPreferredCoordinator = layout().owners(partition)[0] === self;
-    const isCandidate = vote !== undefined && isEmpty(vote) && !this.#isBeingRemoved(key);
-    if (isPreferredCoordinator && isCandidate) this.#addCandidate(now, partition, key);
+    // A removal's own writes must not queue another removal. Otherwise removals would repeat
+    // forever while an owner has lost its state, and their ballots would block its recovery.
+    if (vote !== undefined && this.#isFirstOwner(partition) && !this.#removing.has(key)) {
+      this.#track(now, { partition, key, fromMs: garbageFromMs(vote) });
+    }
     this.#schedule(now);
   }
 
@@ -134,89 +147,123 @@ export class RegisterGc implements DeadlineTarget {
     else if (response.kind === "accepted") removal.onAccepted(from, response);
     else removal.onRejected(from, response);
     if (removal.outcome === undefined) return true;
-    this.#attempts.delete(response.id);
-    if (removal.outcome !== "renewed") return true;
-    this.#addCandidate(now, partition, key);
+    this.#endAttempt(response.id, key);
+    if (removal.outcome === "renewed") this.#addCandidate(now, partition, key);
     this.#schedule(now);
     return true;
   }
 
   onDeadline(now: Instant): void {
     const { job, onSent } = this.#deps;
-    for (const [id, { expiresAt }] of this.#attempts) {
-      if (now >= expiresAt) this.#attempts.delete(id);
+    for (const [id, { key, expiresAt }] of this.#attempts) {
+      if (now >= expiresAt) this.#endAttempt(id, key);
     }
     if (now >= job.readyAt) {
-      this.#continueScan(now);
+      if (now >= this.#scanAt) this.#scanSlice(now);
       this.#removeDueCandidates(now);
     }
     this.#schedule(now);
     onSent(now);
   }
 
-  /**
-   * A removal's own writes must not queue another removal. Otherwise removals would repeat forever
-   * while an owner has lost its state, and their ever higher ballots would block its recovery.
-   */
-  #isBeingRemoved(key: Key): boolean {
-    for (const attempt of this.#attempts.values()) if (attempt.key === key) return true;
-    return false;
+  #isFirstOwner(partition: number): boolean {
+    const { self, layout } = this.#deps;
+    return layout().owners(partition)[0] === self;
+  }
+
+  /** Whether so many candidates wait that the oldest do not get their full grace period. */
+  get #isCrowded(): boolean {
+    return this.#candidates.size > this.#deps.config.candidatesMax / 2;
+  }
+
+  get #isFull(): boolean {
+    return this.#candidates.size >= this.#deps.config.candidatesMax;
+  }
+
+  get #scanAt(): Instant {
+    return this.#isFull ? NEVER : this.#scanner.dueAt;
   }
 
   #schedule(now: Instant): void {
-    const { config, deadlines } = this.#deps;
-    const [oldest] = this.#candidates.values();
-    const dueAt = Math.min(this.#nextScanAt, oldest?.eligibleAt ?? Number.POSITIVE_INFINITY);
-    const at = Math.max(dueAt, now + config.pauseMs);
+    const { config, deadlines, job } = this.#deps;
+    // Candidates beyond half of the limit are overdue, and all others only wait.
+    job.setBacklog(this.#candidates.size / config.candidatesMax - 0.5);
+    let removeAt = this.#isCrowded ? now : this.#nextEligibleAt;
+    if (this.#attempts.size >= config.removalsMax) removeAt = NEVER;
+    const [oldest] = this.#attempts.values();
+    const workAt = Math.max(Math.min(this.#scanAt, removeAt), job.readyAt);
+    const at = Math.max(now, Math.min(workAt, oldest?.expiresAt ?? NEVER));
     if (!this.#deadline.isSet || at < this.#deadline.dueMs) deadlines.set(this.#deadline, at);
   }
 
-  #addCandidate(now: Instant, partition: number, key: Key): void {
-    const { graceMs, candidatesMax } = this.#deps.config;
-    if (this.#candidates.size >= candidatesMax || this.#candidates.has(key)) return;
-    this.#candidates.set(key, { partition, eligibleAt: now + graceMs });
+  /** Queues a register that is garbage, or requests a scan for the time when it will be. */
+  #track(now: Instant, { partition, key, fromMs }: CollectableRegister): void {
+    const { config, wallMs } = this.#deps;
+    const remainingMs = fromMs - wallMs();
+    if (remainingMs <= 0) this.#addCandidate(now, partition, key);
+    else if (fromMs !== NEVER && this.#isFirstOwner(partition)) {
+      this.#scanner.request(partition, now + Math.max(remainingMs, config.graceMs));
+    }
   }
 
-  /** Scans the next slice, unless the candidate list is full. */
-  #continueScan(now: Instant): void {
+  #addCandidate(now: Instant, partition: number, key: Key): void {
+    if (this.#candidates.has(key)) return;
+    const eligibleAt = now + this.#deps.config.graceMs;
+    if (this.#isFull) return this.#scanner.request(partition, eligibleAt);
+    this.#candidates.set(key, { partition, eligibleAt });
+    this.#nextEligibleAt = Math.min(this.#nextEligibleAt, eligibleAt);
+  }
+
+  #scanSlice(now: Instant): void {
     const { config, job } = this.#deps;
-    const { candidatesMax, sliceRows, scanIntervalMs } = config;
-    if (now < this.#nextScanAt || this.#candidates.size >= candidatesMax) return;
-    for (const { partition, key } of this.#scanner.next(sliceRows)) {
-      this.#addCandidate(now, partition, key);
-    }
-    if (this.#scanner.isAtStart) this.#nextScanAt = now + scanIntervalMs;
-    job.charge(now, SLICE_ROWS);
+    for (const register of this.#scanner.next(now, config.sliceRows)) this.#track(now, register);
+    job.charge(now, config.sliceRows);
   }
 
   #removeDueCandidates(now: Instant): void {
+    const { config, job } = this.#deps;
+    let rows = 0;
+    this.#nextEligibleAt = NEVER;
     for (const [key, { partition, eligibleAt }] of this.#candidates) {
-      if (now < eligibleAt || this.#attempts.size >= this.#deps.config.removalsMax) return;
+      const isBusy = rows >= SLICE_ROWS || this.#attempts.size >= config.removalsMax;
+      if (isBusy || (now < eligibleAt && !this.#isCrowded)) {
+        this.#nextEligibleAt = Math.min(this.#nextEligibleAt, eligibleAt);
+        break;
+      }
       this.#candidates.delete(key);
-      if (this.#canRemove(partition, key)) this.#remove(now, partition, key);
+      const canRemove = this.#canRemove(partition, key);
+      if (canRemove) this.#remove(now, partition, key);
+      rows += canRemove ? REMOVAL_ROWS : 1;
     }
+    if (rows > 0) job.charge(now, rows);
   }
 
   #canRemove(partition: number, key: Key): boolean {
-    const { acceptorSetOf, isUp, hasPendingOperation, layout, rows, self } = this.#deps;
+    const { acceptorSetOf, isUp, hasPendingOperation, layout, rows, self, wallMs } = this.#deps;
     if (layout().change !== undefined || hasPendingOperation(key)) return false;
-    if (!layout().isHolder(self, partition)) return false;
+    if (!layout().isHolder(self, partition) || this.#removing.has(key)) return false;
     if (!acceptorSetOf(partition).voters.flat().every(isUp)) return false;
     const stored = rows.read(partition, key);
-    return stored === DAMAGED || (stored.vote !== undefined && isEmpty(stored.vote));
+    if (stored === DAMAGED) return true;
+    return stored.vote !== undefined && garbageFromMs(stored.vote) <= wallMs();
   }
 
   #remove(now: Instant, partition: number, key: Key): void {
-    const { acceptorSetOf, isUp, nextId, proposer, rows, send, job } = this.#deps;
+    const { acceptorSetOf, isExpired, isUp, nextId, proposer, rows, send } = this.#deps;
     const id = nextId();
     const stored = rows.read(partition, key);
     // A ballot below the local promise would certainly be rejected.
     if (stored !== DAMAGED) proposer.onSeen(promiseOf(stored));
     const observedBallot = stored === DAMAGED ? NO_BALLOT : (stored.vote?.accepted ?? NO_BALLOT);
-    const deps = { id, key, proposer, observedBallot, isUp, send };
+    const deps = { id, key, proposer, observedBallot, isExpired, isUp, send };
     const removal = new RegisterRemoval(deps, acceptorSetOf(partition));
     this.#attempts.set(id, { partition, key, removal, expiresAt: now + REMOVAL_TIMEOUT_MS });
+    this.#removing.add(key);
     removal.start();
-    job.charge(now, SLICE_ROWS);
+  }
+
+  #endAttempt(id: number, key: Key): void {
+    this.#attempts.delete(id);
+    this.#removing.delete(key);
   }
 }

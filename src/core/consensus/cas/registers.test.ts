@@ -53,6 +53,7 @@ function startRegisters(
     isUp: (peer) => !downPeers.has(peer),
     layouts: { onPeerEpoch: () => {}, onWriteRejected: () => {}, fence: (now, done) => done(now) },
     requests: () => ({ isForwardedTo: () => true, onPendingCheck: () => {} }),
+    wallMs: () => 0,
     registerGc: DEFAULT_REGISTER_GC_CONFIG,
     scheduler: new BackgroundScheduler(1),
   });

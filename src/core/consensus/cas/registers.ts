@@ -22,13 +22,14 @@ import { CAS_OPERATION_ID_LIMIT } from "../../protocol/cas-options.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import { type DiskWriteResult, type Engine, DAMAGED } from "../../storage/engine.ts";
 import { Acceptor, rejection } from "../paxos/acceptor.ts";
-import { decodeEnvelope } from "../paxos/envelope.ts";
 import type { PaxosResponse, PaxosRequest, VoteRejectionReason } from "../paxos/messages.ts";
+import type { ExpiryCheck } from "../paxos/operation.ts";
 import { Proposal, DEFAULT_REGISTER_CONFIG } from "../paxos/proposal.ts";
 import { Proposer } from "../paxos/proposer.ts";
 import type { AcceptorSet } from "../paxos/round.ts";
 import { promiseOf } from "../paxos/acceptor-state.ts";
 import type { CasRecoveryCommand, CasRecoveryReport } from "./admin.ts";
+import { casValueExpiry, garbageFromMs } from "./cas-value.ts";
 import { RegisterMigration } from "./register-migration.ts";
 import type { BackgroundScheduler } from "../../base/background-scheduler.ts";
 import { RegisterGc, type RegisterGcConfig } from "./register-gc.ts";
@@ -58,6 +59,8 @@ export interface RegistersDeps {
   readonly isUp: (peer: NodeId) => boolean;
   readonly layouts: CasLayoutDelegate;
   readonly requests: () => ForwardedRequests;
+  /** The wall-clock time by which values expire. */
+  readonly wallMs: () => number;
   readonly registerGc: RegisterGcConfig;
   readonly scheduler: BackgroundScheduler;
 }
@@ -104,6 +107,7 @@ export class Registers {
   /** Messages to this node itself, handled after the current input. */
   readonly #loopback: CasMessage[] = [];
   #isDraining = false;
+  readonly #isExpired: ExpiryCheck = (value) => casValueExpiry(value) <= this.#deps.wallMs();
 
   constructor(deps: RegistersDeps) {
     const { id: self, actor: identity, random, layout, deadlines } = deps;
@@ -139,6 +143,8 @@ export class Registers {
     this.#gc = new RegisterGc({
       ...shared,
       config: deps.registerGc,
+      wallMs: deps.wallMs,
+      isExpired: this.#isExpired,
       hasPendingOperation: (key) => this.#queues.has(key),
       job: deps.scheduler.job("register-gc"),
       onSent: (now) => this.#drainLoopback(now),
@@ -195,8 +201,8 @@ export class Registers {
     if (!this.#rows.isUsed) return false;
     const stored = this.#rows.read(partition, key);
     if (stored === DAMAGED) return false;
-    if (stored.vote === undefined || stored.vote.accepted.counter === 0) return false;
-    return decodeEnvelope(stored.vote.value)?.value !== undefined;
+    // An expired value counts until it is replaced, because another node may still serve it.
+    return stored.vote !== undefined && garbageFromMs(stored.vote) > 0;
   }
 
   submit(now: Instant, task: RegisterTask): void {
@@ -271,7 +277,7 @@ export class Registers {
       this.#send(to, request);
     };
     const proposal = new Proposal(
-      { ...baseDeps, id: task.id, key, deadlineAt, operation, send },
+      { ...baseDeps, id: task.id, key, deadlineAt, operation, send, isExpired: this.#isExpired },
       this.#acceptorSetOf(partition),
     );
     task.proposal = proposal;

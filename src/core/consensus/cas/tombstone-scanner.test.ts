@@ -36,11 +36,18 @@ test("tombstone scanner: skips the rest of a partition that moves away during th
   });
   engine.write(writes, 1);
   let layout = layoutOf(2);
-  const scanner = new TombstoneScanner(A!, new AcceptorStore(engine, () => {}), () => layout);
-  assert.equal(scanner.next(2).length, 2);
+  const scanner = new TombstoneScanner(
+    A!,
+    new AcceptorStore(engine, () => {}),
+    () => layout,
+    1_000,
+  );
+  assert.equal(scanner.next(0, 2).length, 2);
   layout = layoutOf(0);
-  assert.deepEqual(scanner.next(2), []);
-  assert.ok(scanner.isAtStart);
+  assert.deepEqual(scanner.next(0, 2), []);
+  assert.equal(scanner.dueAt, 1_000);
   layout = layoutOf(2);
-  assert.equal(scanner.next(100).length, 8);
+  scanner.request(1, 400);
+  assert.equal(scanner.next(500, 100).length, 4);
+  assert.equal(scanner.next(1_500, 100).length, 8);
 });

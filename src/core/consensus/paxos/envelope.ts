@@ -55,6 +55,11 @@ export function applyOperation(
   return { value, operations, evictedCounter: Math.max(before.evictedCounter, dropped) };
 }
 
+/** Returns an upper bound on the counters of all operations that were applied to the register. */
+export function highestCounter({ operations, evictedCounter }: RegisterEnvelope): number {
+  return operations.reduce((highest, { counter }) => Math.max(highest, counter), evictedCounter);
+}
+
 export function findOperation(
   { operations }: RegisterEnvelope,
   id: number,

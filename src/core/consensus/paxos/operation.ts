@@ -8,9 +8,16 @@ import type { QuorumShortfall } from "./joint-quorum.ts";
 
 /**
  * Must be pure, because it is called again after every rejection. Undefined stands for an absent
- * value, so returning undefined deletes the value.
+ * value, so returning undefined deletes the value. `counter` is higher than that of every earlier
+ * change of the register, even if the register was removed in between.
  */
-export type ChangeFunction = (current: Uint8Array | undefined) => Uint8Array | undefined | "keep";
+export type ChangeFunction = (
+  current: Uint8Array | undefined,
+  counter: number,
+) => Uint8Array | undefined | "keep";
+
+/** Whether a value has expired by this node's clock. Nodes may disagree. */
+export type ExpiryCheck = (value: Uint8Array) => boolean;
 
 export interface RegisterOperation {
   /** Must be globally unique, and the same for every retry of the operation. */

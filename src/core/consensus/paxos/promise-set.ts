@@ -8,6 +8,9 @@
  * can find an older value. Otherwise the value must be accepted again before it is returned to a
  * client.
  *
+ * An expired value is replaced by a tombstone, which is not chosen yet. A client therefore sees the
+ * expiry only after a majority has accepted it, and a node with a slower clock cannot undo it.
+ *
  * A partition's floor is the highest ballot of a removed tombstone.
  */
 import type { Ballot } from "../../protocol/ballot.ts";
@@ -18,18 +21,22 @@ import type { RegisterEnvelope } from "./envelope.ts";
 import { decodeEnvelope } from "./envelope.ts";
 import type { VoterSets } from "./joint-quorum.ts";
 import { JointQuorum } from "./joint-quorum.ts";
+import type { ExpiryCheck } from "./operation.ts";
 
 const EMPTY_ENVELOPE: RegisterEnvelope = { value: undefined, operations: [], evictedCounter: 0 };
 
 export class PromiseSet {
   readonly #voters: VoterSets;
+  readonly #isExpired: ExpiryCheck | undefined;
   readonly #accepted: Map<NodeId, Ballot> = new Map();
   #highest: Ballot = NO_BALLOT;
   #envelope: RegisterEnvelope | undefined = undefined;
   #floor: Ballot = NO_BALLOT;
+  #hasExpired = false;
 
-  constructor(voters: VoterSets) {
+  constructor(voters: VoterSets, isExpired?: ExpiryCheck) {
     this.#voters = voters;
+    this.#isExpired = isExpired;
   }
 
   /** Returns false if the acceptor's envelope cannot be decoded. */
@@ -38,7 +45,8 @@ export class PromiseSet {
       // Copy the value, because it outlives the message, whose bytes are a view.
       const envelope = decodeEnvelope(value.slice());
       if (envelope === undefined) return false;
-      this.#envelope = envelope;
+      this.#hasExpired = envelope.value !== undefined && this.#isExpired?.(envelope.value) === true;
+      this.#envelope = this.#hasExpired ? { ...envelope, value: undefined } : envelope;
       this.#highest = accepted;
     }
     this.#accepted.set(from, accepted);
@@ -60,9 +68,14 @@ export class PromiseSet {
     return this.#envelope ?? { ...EMPTY_ENVELOPE, evictedCounter: this.#floor.counter };
   }
 
-  /** Whether a majority holds the highest accepted ballot. */
+  /** Whether `envelope` is a tombstone in place of an expired value that the acceptors hold. */
+  get hasExpired(): boolean {
+    return this.#hasExpired;
+  }
+
+  /** Whether a majority holds `envelope`. */
   get isChosen(): boolean {
-    return this.#agreement().isMet;
+    return !this.hasExpired && this.#agreement().isMet;
   }
 
   /** Whether all acceptors that responded hold the highest accepted ballot. */
@@ -72,7 +85,7 @@ export class PromiseSet {
 
   /** Whether the value could still prove chosen, if the remaining acceptors hold it too. */
   get mayBeChosen(): boolean {
-    return !this.#agreement().isImpossible;
+    return !this.hasExpired && !this.#agreement().isImpossible;
   }
 
   #agreement(): JointQuorum {

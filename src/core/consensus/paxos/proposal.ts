@@ -25,10 +25,11 @@ import {
   applyOperation,
   decodeEnvelope,
   findOperation,
+  highestCounter,
   encodeEnvelope,
 } from "./envelope.ts";
 import type { Accepted, Promised, VoteRejected } from "./messages.ts";
-import type { RegisterOperation, RegisterOutcome } from "./operation.ts";
+import type { ExpiryCheck, RegisterOperation, RegisterOutcome } from "./operation.ts";
 import type { Proposer } from "./proposer.ts";
 import { type AcceptorSet, type PaxosTransport, PaxosRound } from "./round.ts";
 import { PromiseSet } from "./promise-set.ts";
@@ -56,6 +57,8 @@ export interface ProposalDeps extends PaxosTransport {
   readonly deadlineAt: Instant;
   /** Undefined for a read. */
   readonly operation: RegisterOperation | undefined;
+  /** Omitted if values never expire. */
+  readonly isExpired?: ExpiryCheck;
   readonly config: RegisterConfig;
   readonly proposer: Proposer;
   readonly random: Random;
@@ -111,11 +114,12 @@ export class Proposal {
   }
 
   start(now: Instant): void {
-    const { key, operation, proposer } = this.#deps;
+    const { key, operation, proposer, isExpired } = this.#deps;
     if (operation === undefined) return this.#sendPrepare(now, "reading", NO_BALLOT);
     const prepared = proposer.takePrepared(key, this.#acceptorSet.epoch);
     const envelope = prepared === undefined ? undefined : decodeEnvelope(prepared.value);
     if (prepared === undefined || envelope === undefined) return this.#prepare(now);
+    if (envelope.value !== undefined && isExpired?.(envelope.value)) return this.#prepare(now);
     this.#decide(now, prepared.ballot, envelope, false);
   }
 
@@ -198,7 +202,7 @@ export class Proposal {
   #sendPrepare(now: Instant, phase: "reading" | "preparing", ballot: Ballot): void {
     const { id, key } = this.#deps;
     const { epoch, voters } = this.#acceptorSet;
-    this.#promises = new PromiseSet(voters);
+    this.#promises = new PromiseSet(voters, this.#deps.isExpired);
     this.#startRound(now, phase, ballot);
     this.#round.broadcast(this.#deps, { kind: "prepare", id, epoch, key, ballot });
     if (this.#round.isImpossible) this.#onNoMajority(now);
@@ -222,7 +226,7 @@ export class Proposal {
       return this.#fail();
     }
     const isReadOnly = operation === undefined || earlier !== undefined;
-    const changed = isReadOnly ? "keep" : operation.change(value);
+    const changed = isReadOnly ? "keep" : operation.change(value, counter);
     if (changed === "keep") {
       const outcome = isDuplicate
         ? ({ kind: "changed", value, isDuplicate } as const)
@@ -239,6 +243,12 @@ export class Proposal {
         outcome,
         next: undefined,
       });
+    }
+    // Two proposers may use the same counter, but the counters of changes must strictly increase.
+    const highest = highestCounter(envelope);
+    if (counter <= highest) {
+      proposer.onSeen({ ...ballot, counter: highest });
+      return this.#prepare(now);
     }
     this.#since ??= counter;
     const updated = applyOperation(envelope, { id: operation!.id, counter }, changed);

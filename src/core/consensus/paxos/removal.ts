@@ -11,6 +11,8 @@
  * The caller may have missed a newer value and its deletion during the grace period of an older
  * tombstone. All acceptors then accept the newer tombstone, and nothing is removed.
  *
+ * An expired value counts as a tombstone, and all acceptors accept one in its place.
+ *
  * An instance makes a single attempt. The caller drops it on a timeout.
  */
 import { type Ballot, isHigherBallot, isSameBallot, NO_BALLOT } from "../../protocol/ballot.ts";
@@ -19,6 +21,7 @@ import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { encodeEnvelope } from "./envelope.ts";
 import { allVoters } from "./joint-quorum.ts";
+import type { ExpiryCheck } from "./operation.ts";
 import type { Proposer } from "./proposer.ts";
 import type { AcceptorSet, PaxosTransport } from "./round.ts";
 import { PaxosRound } from "./round.ts";
@@ -29,6 +32,8 @@ export interface RegisterRemovalDeps extends PaxosTransport {
   readonly id: number;
   readonly key: Key;
   readonly proposer: Proposer;
+  /** Omitted if values never expire. */
+  readonly isExpired?: ExpiryCheck;
   /** The ballot of the tombstone whose grace period has passed. If omitted, any tombstone goes. */
   readonly observedBallot?: Ballot;
 }
@@ -53,7 +58,7 @@ export class RegisterRemoval {
   constructor(deps: RegisterRemovalDeps, acceptorSet: AcceptorSet) {
     this.#deps = deps;
     this.acceptorSet = acceptorSet;
-    this.#promises = new PromiseSet(acceptorSet.voters);
+    this.#promises = new PromiseSet(acceptorSet.voters, deps.isExpired);
     this.#round = new PaxosRound(NO_BALLOT, acceptorSet.voters);
   }
 

@@ -13,13 +13,14 @@
  * have switched to another node while its request was in transit, so no change is proposed for a
  * client that has disconnected.
  *
- * The stored value is prefixed with the ID of the operation that wrote it, which serves as its
- * version. A key that holds an ordinary value is rejected, and vice versa. See
+ * A key that holds an ordinary value is rejected, and vice versa. See
  * `docs/internals/cas-buckets.md`.
  */
-import { ByteReader, ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
+import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
+import { decodeCasValue, encodeCasValue } from "../../consensus/cas/cas-value.ts";
 import { casEnvelope } from "../../consensus/cas/messages.ts";
+import type { ChangeFunction } from "../../consensus/paxos/operation.ts";
 import {
   type CasOptions,
   ABSENT,
@@ -34,13 +35,6 @@ import type { ClientRequest } from "../../protocol/requests.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import type { RegisterTaskResult } from "./env.ts";
 import { CoordinatorOperation } from "./operation.ts";
-
-interface CasValue {
-  readonly operationId: number;
-  readonly value: Uint8Array;
-}
-
-const HEADER_BYTES = 8;
 
 export class CasOperation extends CoordinatorOperation {
   #options: CasOptions = { operation: 0, since: 0, expected: undefined };
@@ -80,8 +74,7 @@ export class CasOperation extends CoordinatorOperation {
     this.#isStarted = true;
     deadlines.cancel(this.deadline);
     const { operation: id, since } = this.#options;
-    const change = (current: Uint8Array | undefined): Uint8Array | undefined | "keep" =>
-      this.#change(current);
+    const change: ChangeFunction = (current, counter) => this.#change(current, counter);
     const operation = { id, change, ...(since === 0 ? {} : { since }) };
     registers.submit(now, {
       ...rowId,
@@ -128,19 +121,16 @@ export class CasOperation extends CoordinatorOperation {
     return row !== DAMAGED && row.record.dots.length > 0;
   }
 
-  #change(current: Uint8Array | undefined): Uint8Array | undefined | "keep" {
+  #change(current: Uint8Array | undefined, counter: number): Uint8Array | undefined | "keep" {
     if (this.#isAbandoned) return "keep";
-    const { expected, operation } = this.#options;
-    const { operationId } = decodeCasValue(current);
-    if (expected !== undefined && expected.operationId !== operationId) return "keep";
-    if (this.admitted.request.operation === "delete") {
-      return current === undefined ? "keep" : undefined;
-    }
-    const value = this.#value;
-    const writer = new ByteWriter(HEADER_BYTES + value.length);
-    writer.u64(operation);
-    writer.raw(value);
-    return writer.finish();
+    const { expected, operation: operationId, keepsTtl } = this.#options;
+    const { operation, ttlMs, wallMs } = this.admitted.request;
+    const before = decodeCasValue(current).version;
+    if (expected !== undefined && expected.operationId !== before.operationId) return "keep";
+    if (operation === "delete") return current === undefined ? "keep" : undefined;
+    const keptMs = keepsTtl ? before.expiresAtMs : 0;
+    const expiresAtMs = ttlMs > 0 ? Math.ceil(wallMs + ttlMs) : keptMs;
+    return encodeCasValue({ version: { operationId, counter, expiresAtMs }, value: this.#value });
   }
 
   #outcomeOf(result: RegisterTaskResult): Outcome {
@@ -162,15 +152,18 @@ export class CasOperation extends CoordinatorOperation {
       });
     }
     const receipt = this.#receipt(result);
+    const { version, value } = decodeCasValue(outcome.value);
     if (outcome.kind === "changed") {
       const isPut = operation === "put";
       const operationId = isPut ? this.#options.operation : 0;
-      const context = encodeVersion({ operationId, counter });
+      // A retry may find that its value has already been replaced.
+      const isCurrent = isPut && version.operationId === operationId;
+      const context = encodeVersion(isCurrent ? version : { ...ABSENT, operationId, counter });
       if (isPut) return { kind: "stored", context, receipt };
       return { kind: "deleted", existed: true, context, receipt };
     }
-    const { operationId, value } = decodeCasValue(outcome.value);
-    const present = { operationId, counter };
+    const present = outcome.value === undefined ? { ...ABSENT, counter } : version;
+    const { operationId } = present;
     const context = encodeVersion(present);
     const { expected = ABSENT } = this.#options;
     const isMet = this.#options.expected === undefined || expected.operationId === operationId;
@@ -207,13 +200,13 @@ export class CasOperation extends CoordinatorOperation {
  * Rejects options that a `cas` bucket does not support. It always uses a majority of the replicas.
  */
 export function checkCasRequest(request: ClientRequest): Failed | undefined {
-  const { r, w, pr, pw, session, ttlMs } = request;
+  const { r, w, pr, pw, session } = request;
   const hasLevel = [r, w, pr, pw].some((level) => level !== "default");
-  if (hasLevel || session || ttlMs !== 0) {
+  if (hasLevel || session) {
     return failed(
       "INVALID_REQUEST",
-      "a cas bucket always uses a majority of the replicas and its keys do not expire; " +
-        "remove consistency, r, w, pr, pw, session and ttlMs",
+      "a cas bucket always uses a majority of the replicas; " +
+        "remove consistency, r, w, pr, pw and session",
     );
   }
   if (request.operation === "query" || request.operation === "mutate") {
@@ -239,10 +232,4 @@ export function modeMismatch({ mode }: ClientRequest, description: string): Fail
 function conflict(expected: Version, present: Version): Failed {
   const detail = `expected ${formatVersion(expected)}, found ${formatVersion(present)}`;
   return failed("CONFLICT", detail, { context: encodeVersion(present) });
-}
-
-function decodeCasValue(current: Uint8Array | undefined): CasValue {
-  if (current === undefined) return { operationId: 0, value: EMPTY_BYTES };
-  const reader = new ByteReader(current);
-  return { operationId: reader.u64(), value: reader.raw(reader.remaining) };
 }

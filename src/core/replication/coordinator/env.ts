@@ -86,7 +86,10 @@ export interface LocalRegisters {
         | {
             readonly id: number;
             readonly since?: number;
-            readonly change: (current: Uint8Array | undefined) => Uint8Array | undefined | "keep";
+            readonly change: (
+              current: Uint8Array | undefined,
+              counter: number,
+            ) => Uint8Array | undefined | "keep";
           }
         | undefined;
       readonly done: (now: Instant, result: RegisterTaskResult) => void;
