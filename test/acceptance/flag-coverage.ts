@@ -267,6 +267,11 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     ["backup --partial"],
   ],
   [
+    "test/end-to-end/restore-results",
+    "restore: reports changed and deleted keys of every type, and --overwrite rolls them back",
+    ["restore --overwrite --bucket --prefix --dry-run"],
+  ],
+  [
     "test/end-to-end/cli-backup",
     "backup: exit codes for a missing directory, an unreachable cluster and bad arguments",
     ["backup --json", "verify --json", "restore --json"],

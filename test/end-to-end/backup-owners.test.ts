@@ -65,12 +65,16 @@ test("backup: includes a record that only one replica has, unless it reads a sin
   assert.equal(keysIn((await backUp(client, "one")).manifest), 0);
   const { dir, manifest } = await backUp(client);
   assert.equal(keysIn(manifest), 1);
-  const report = await restoreBackup(new RetryingCalls(client, { timeoutMs: TIMEOUT_MS }), dir, {
+  const other = await LocalCluster.start({ settings: { partitions: 16 } });
+  const target = await RemoteClient.connect(other.addresses);
+  const report = await restoreBackup(new RetryingCalls(target, { timeoutMs: TIMEOUT_MS }), dir, {
     onVerified: () => {},
     onSent: () => {},
   });
   assert.deepEqual(report.byReplicaCount, [0, 0, 0, 1]);
-  assert.equal((await done(client, { operation: "get", key, r: "all" })).kind, "found");
+  assert.equal((await done(target, { operation: "get", key, r: "all" })).kind, "found");
+  await target.close();
+  await other.stop();
   await client.close();
   await cluster.stop();
 });
@@ -232,8 +236,10 @@ test("backup: no key is lost when partitions move during backup and restore", as
     let restores = 0;
     while (!isSettled() || restores === 0) {
       const calls = new RetryingCalls(client, { timeoutMs: TIMEOUT_MS });
-      const report = await restoreBackup(calls, dir, { onVerified: () => {}, onSent: () => {} });
-      assert.equal(report.belowQuorum, 0, JSON.stringify([...report.rejections]));
+      for (const key of keys) await put(client, key, Uint8Array.of(0));
+      const options = { overwrite: true, onVerified: () => {}, onSent: () => {} };
+      const report = await restoreBackup(calls, dir, options);
+      assert.equal(report.keys.counts.restored, 300, JSON.stringify(report.keys.failedKeys));
       restores++;
     }
     for (const key of keys) assert.equal(Buffer.from(await get(gateway, key)).toString(), key);

@@ -129,12 +129,8 @@ test("backup: registers are restored into clusters with different node and parti
     [5, 32],
   ] as const) {
     await withCluster({ count, settings: { partitions } }, async (client) => {
-      const { registers, records } = await restore(client, dir);
-      assert.deepEqual(
-        [registers.created, registers.skipped.count, registers.failures.size],
-        [300, 0, 0],
-      );
-      assert.equal(records, 1);
+      const { counts, total } = (await restore(client, dir)).keys;
+      assert.deepEqual([counts.restored, total], [301, 301]);
       assert.equal(await ownerOf(client, "lock 1"), "another");
       assert.equal(await ownerOf(client, "lock 2"), undefined);
       assert.equal(await ownerOf(client, "empty"), "");
@@ -152,8 +148,8 @@ test("backup: registers are backed up and restored when nodes have a low timeout
     assert.equal(outcome.kind, "stored", JSON.stringify(outcome));
     const { dir, manifest, registers } = await backUp(client);
     assert.deepEqual([registers, manifest.damaged.count], [1, 0]);
-    const { unchanged, skipped } = (await restore(client, dir)).registers;
-    assert.deepEqual([unchanged, skipped.count], [1, 0]);
+    const { counts, total } = (await restore(client, dir)).keys;
+    assert.deepEqual([counts.present, total], [1, 1]);
   });
 });
 
@@ -231,8 +227,8 @@ test("backup: no register is lost when partitions move", async () => {
       during.push(await backUp(client));
       assert.ok(during.length > 1);
       for (const { registers } of during) assert.equal(registers, names.length);
-      const { unchanged } = (await restore(client, during[0]!.dir)).registers;
-      assert.equal(unchanged, names.length);
+      const { counts } = (await restore(client, during[0]!.dir)).keys;
+      assert.equal(counts.present, names.length);
     } finally {
       await added.stop();
     }
@@ -246,20 +242,20 @@ test("backup: a restore skips and lists registers that have changed", async () =
     await lock(client, "lock 1", "a newer one");
     await unlock(client, "lock 2");
     for (let round = 0; round < 2; round++) {
-      const { created: count, unchanged, skipped } = (await restore(client, dir)).registers;
-      assert.deepEqual([count, unchanged, skipped.count], [0, 48, 2]);
-      const found = new Map(skipped.rows.map((row) => [row.key, row.reason]));
-      assert.deepEqual([found.get("lock 1"), found.get("lock 2")], ["another-value", "deleted"]);
+      const { counts, skippedKeys } = (await restore(client, dir)).keys;
+      assert.deepEqual([counts.restored, counts.present, skippedKeys.length], [0, 48, 2]);
+      const found = new Map(skippedKeys.map((row) => [row.key, row.reason]));
+      assert.deepEqual([found.get("lock 1"), found.get("lock 2")], ["changed", "deleted"]);
     }
     assert.equal(await ownerOf(client, "lock 1"), "a newer one");
     assert.equal(await ownerOf(client, "lock 2"), undefined);
     await withCluster({ count: 1 }, async (other) => {
       const key = keyOf("locks", "lock 3");
       await done(other, { operation: "put", key, value: Uint8Array.of(3) });
-      const { created: count, skipped } = (await restore(other, dir)).registers;
-      assert.equal(count, 49);
-      const row = { bucket: "locks", key: "lock 3", encoding: "utf8", reason: "ordinary-value" };
-      assert.deepEqual(skipped, { count: 1, rows: [row] });
+      const { counts, skippedKeys } = (await restore(other, dir)).keys;
+      assert.equal(counts.restored, 49);
+      const row = { bucket: "locks", key: "lock 3", encoding: "utf8", reason: "other-mode" };
+      assert.deepEqual(skippedKeys, [row]);
     });
   });
 });
@@ -277,9 +273,9 @@ test("backup: an interrupted restore of registers can be repeated", async () => 
     await until("the restore has started", () => host.stats().keys > 100);
     child.kill("SIGKILL");
     await closed;
-    const { created: rest, unchanged, skipped } = (await restore(client, dir)).registers;
-    assert.deepEqual([rest + unchanged, skipped.count], [count, 0]);
-    assert.ok(rest > 0 && unchanged > 0, `${rest} created, ${unchanged} unchanged`);
+    const { restored, present } = (await restore(client, dir)).keys.counts;
+    assert.equal(restored + present, count);
+    assert.ok(restored > 0 && present > 0, `${restored} restored, ${present} present`);
     assert.equal(await ownerOf(client, "lock 4999"), "owner of lock 4999");
   });
 });
@@ -329,13 +325,13 @@ test("backup: the commands report cas keys in their output", async () => {
     assert.match((await gramme(["verify", dir])).stdout, /0 live keys, 0 tombstones, 3 cas keys, /);
     await lock(client, "lock 1", "a newer one");
     const { code, stdout, stderr } = await gramme(["restore", dir, ...node]);
-    assert.equal(code, 0);
-    assert.match(stdout, /3 cas keys: 0 created, 2 unchanged, 1 skipped/);
-    assert.match(stderr, /locks\/"lock 1": skipped, the key has a different value/);
+    assert.equal(code, 7);
+    assert.match(stdout, /0 restored\n {2}2 already present\n {2}1 skipped: changed/);
+    assert.match(stderr, /locks\/"lock 1" skipped: changed since the backup/);
     assert.doesNotMatch(stderr, /from this cluster/);
     await withCluster({ count: 1 }, async (_, other) => {
       const again = await gramme(["restore", dir, "--node", other.addresses[0]!]);
-      assert.match(again.stderr, /from this cluster, some of the 3 restored cas keys may/);
+      assert.match(again.stderr, /from this cluster, restored keys may have been deleted/);
     });
   });
 });

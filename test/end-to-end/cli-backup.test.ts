@@ -69,11 +69,12 @@ async function backUp(dev: Dev, ...args: string[]): Promise<string> {
   return dir;
 }
 
-/** Restores a backup and asserts that every replica stored every key. */
+/** Restores a backup and asserts that each key was present or reached every replica. */
 async function restore(dev: Dev, dir: string): Promise<Record<string, unknown>> {
   const report = await dev.json(["restore", dir]);
   const byReplicaCount = report["byReplicaCount"] as readonly number[];
-  assert.equal(byReplicaCount.at(-1), report["records"], JSON.stringify(report));
+  assert.equal(byReplicaCount.at(-1), report["restored"], JSON.stringify(report));
+  assert.equal(Number(report["restored"]) + Number(report["present"]), report["keys"]);
   return report;
 }
 
@@ -142,7 +143,7 @@ test("backup: restores across storage engines", async () => {
       assert.equal((await dev.run(["get", "key 7"])).code, 1);
       dir = await backUp(dev);
       const { report } = await verdict(dir);
-      assert.deepEqual([report.verdict, report.keys, report.tombstones], ["good", 301, 1], engine);
+      assert.deepEqual([report.verdict, report.keys - report.tombstones], ["good", 300], engine);
     });
   }
 });
@@ -158,7 +159,7 @@ test("backup: restores into one and five nodes with different partition counts",
   ] as const) {
     await withDev(args, nodes, async (dev) => {
       const report = await restore(dev, dir);
-      assert.equal(report["records"], 500);
+      assert.equal(report["keys"], 500);
       assert.equal(report["replicas"], owners);
       for (const i of [0, 250, 499]) {
         const { value } = await dev.json(["get", `key ${i}`, "-c", "all"]);
@@ -175,7 +176,9 @@ test("backup: a restore keeps newer writes and is idempotent", async () => {
     await dev.run(["put", "key 1", "newer"]);
     await dev.run(["delete", "key 2"]);
     await dev.run(["put", "key 50", "new"]);
-    for (let round = 0; round < 2; round++) await restore(dev, dir);
+    for (let round = 0; round < 2; round++) {
+ assert.equal((await dev.run(["restore", dir])).code, 7);
+}
     assert.equal((await dev.json(["get", "key 1"]))["value"], "newer");
     assert.equal((await dev.run(["get", "key 2"])).code, 1);
     assert.equal((await dev.json(["get", "key 50"]))["value"], "new");
@@ -233,18 +236,16 @@ test("backup: continues and warns when a node dies", async () => {
     assert.equal(report.keys, 4_000);
     assert.equal((await verdict(dir)).code, 0);
     // Restore with that node still down. Each key reaches a quorum, with a warning.
-    const restored = await dev.run(["restore", dir]);
+    await fill(dev, 100);
+    const restored = await dev.run(["restore", dir, "--overwrite"]);
     assert.equal(restored.code, 0, restored.stderr);
-    assert.match(restored.stdout, /^restored into cluster gramme at 127\.0\.0\.1:\d+/);
-    assert.match(restored.stdout, /4000 records stored on 2 of 3 replicas/);
-    assert.match(
-      restored.stderr,
-      /warning: some keys did not reach all replicas, but each reached at least 2/,
-    );
+    assert.match(restored.stdout, /^restore into cluster gramme at 127\.0\.0\.1:\d+/);
+    assert.match(restored.stdout, /100 restored\n {2}3900 already present/);
+    assert.match(restored.stderr, /100 restored keys reached only 2 of 3 replicas/);
     process.kill((await dev.pids()).get("n1")!, "SIGKILL");
     const alone = await dev.run(["restore", dir]);
     assert.equal(alone.code, 3);
-    assert.match(alone.stderr, /4000 keys reached fewer than 2 of 3 replicas/);
+    assert.match(alone.stdout, /0 restored\n {2}0 already present\n {2}4000 failed/);
   });
 });
 
@@ -344,7 +345,7 @@ test("backup: an interrupted restore can be repeated", async () => {
     while ((await keys()) < 1);
     child.kill("SIGKILL");
     await closed;
-    assert.equal((await restore(dev, dir))["records"], 4_000);
+    assert.equal((await restore(dev, dir))["keys"], 4_000);
     assert.equal(await keys(), 4_000);
   });
 });

@@ -1,77 +1,99 @@
 /**
- * `gramme restore`: restores a backup into a running cluster of any size. Records are merged with
- * existing data, so newer writes stay and repeating a restore is safe.
+ * `gramme restore`: restores a backup into a running cluster of any size, and reports the result
+ * for every key.
  */
 import type { Command } from "commander";
+import { toFullKey } from "../../client/request/user-key.ts";
 import { RetryingCalls } from "../../client/scan/retrying-calls.ts";
+import { toBinary } from "../../core/base/utf8.ts";
+import { bucketOf, type Key, userKeyOf } from "../../core/model/ring/key.ts";
 import { withCluster } from "../shared/cluster.ts";
-import { EXIT } from "../shared/exit-codes.ts";
+import { EXIT, type ExitCode } from "../shared/exit-codes.ts";
 import { adminFlags, addExamples, nodesOf, type AdminFlags } from "../shared/flags.ts";
-import {
-  colorize,
-  formatCount,
-  print,
-  printJson,
-  printStderr,
-  formatBytes,
-  formatDuration,
-} from "../shared/output.ts";
+import { formatCount, print, printJson, printStderr, formatDuration } from "../shared/output.ts";
 import { isIncomplete, missingRegisters } from "./archive/manifest.ts";
 import { restoreBackup, type RestoreReport } from "./archive/restore-backup.ts";
-import type { RegisterSkipReason } from "./archive/restore-registers.ts";
-import { withBackupErrors, ByteProgress, formatKeyCounts, formatUnderRead } from "./reporting.ts";
+import type { ListedKey, RestoreSkipReason } from "./archive/restore-tally.ts";
+import { withBackupErrors, ByteProgress, formatUnderRead } from "./reporting.ts";
+
+interface RestoreFlags extends AdminFlags {
+  readonly overwrite?: true;
+  readonly dryRun?: true;
+  readonly bucket?: string;
+  readonly prefix?: string;
+}
 
 const RESPONSE_TIMEOUT_MS = 5_000;
 const LISTED_MAX = 10;
-const SKIP_MESSAGES: { readonly [Obstacle in RegisterSkipReason]: string } = {
-  "another-value": "skipped, the key has a different value",
-  deleted: "skipped, the key was deleted",
-  expired: "skipped, the value has expired",
-  "ordinary-value": "skipped, the key has a non-cas value",
+const SKIP_MESSAGES: Readonly<Record<RestoreSkipReason, string>> = {
+  changed: "changed since the backup",
+  deleted: "deleted since the backup",
+  expired: "expired",
+  "other-mode": "a cas key on one side and an ordinary key on the other",
 };
 
 const EXTRA_HELP = `
 The backup is verified first, and nothing is restored if it is corrupt. The cluster may have
-different node, replica and partition counts, and may already contain data. Records are merged by
-key: newer values stay, concurrent values become siblings, and deletes in the backup are applied.
+different node, replica and partition counts, and may already contain data. A key that was changed
+or deleted since the backup is skipped, unless you pass --overwrite. A restore never deletes a key,
+and an interrupted restore can be run again.
 
-A key in a cas bucket is restored only if it is absent. An existing value or a recent delete
-stays, and the key is reported.
-
-Exit codes: 0 every key reached a quorum of replicas, 3 some key did not or the backup is
-partial, 5 the backup is missing or has a newer format, 6 the backup is corrupt.`;
+Exit codes: 0 the cluster has every unexpired key, 1 no key matches --bucket and --prefix, 3 some
+key failed or the backup is partial, 5 the backup is missing or has a newer format, 6 the backup is
+corrupt, 7 some key was skipped because it differs.`;
 
 export function defineRestore(command: Command): void {
   adminFlags(command, RESPONSE_TIMEOUT_MS)
     .argument("<dir>", "backup directory")
+    .option("--overwrite", "also restore keys that were changed or deleted since the backup")
+    .option("-b, --bucket <name>", "restore only this bucket (default: all buckets)")
+    .option("-p, --prefix <text>", "restore only keys with this prefix")
+    .option("--dry-run", "compare the backup with the cluster and write nothing")
     .addHelpText("after", EXTRA_HELP);
   addExamples(command, [
-    ["gramme restore backups/monday", ""],
-    ["gramme restore backups/monday --node db0:7400", ""],
+    ["gramme restore backups/monday", "restore missing keys"],
+    ["gramme restore backups/monday --dry-run", "list the keys that differ"],
+    ["gramme restore backups/monday -b users -p ada --overwrite", "roll some keys back"],
   ]);
-  command.action(async (dir: string, flags: AdminFlags) => {
+  command.action(async (dir: string, flags: RestoreFlags) => {
     const startedAt = performance.now();
     const { report, clusterId } = await withBackupErrors(() => restore(dir, flags));
-    const elapsedMs = performance.now() - startedAt;
-    const hasFailures = report.belowQuorum > 0 || report.registers.failures.size > 0;
-    if (hasFailures || isIncomplete(report.backup.manifest)) process.exitCode = EXIT.unavailable;
-    if (flags.json) printJson(toDocument(dir, clusterId, report, elapsedMs));
-    else printReport(`${clusterId} at ${nodesOf(flags).join(",")}`, report, elapsedMs);
-    warn(report);
-    warnAboutRegisters(report, clusterId);
+    const elapsedMs = Math.round(performance.now() - startedAt);
+    process.exitCode = exitCodeFor(report, flags);
+    if (flags.json) printJson({ directory: dir, clusterId, ...toDocument(report, flags), elapsedMs });
+    else {
+      const target = `cluster ${clusterId} at ${nodesOf(flags).join(",")}`;
+      const action = flags.dryRun ? `dry run against ${target}` : `restore into ${target}`;
+      print(`${action}: ${formatCount(report.keys.total, "key")} in ${formatDuration(elapsedMs)}`);
+      printCounts(report, flags);
+    }
+    warnAboutBackup(report);
+    warnAboutKeys(report, flags);
+    // A new cluster may reuse the id, so only the operator knows if this is the source cluster.
+    const isSource = report.backup.manifest.cluster.id === clusterId;
+    if (isSource && !flags.overwrite && report.keys.counts.restored > 0) {
+      printStderr(
+        "if the backup came from this cluster, restored keys may have been deleted on purpose: " +
+          "after tombstone GC, a deleted key cannot be distinguished from a lost one",
+      );
+    }
   });
 }
 
 async function restore(
   dir: string,
-  flags: AdminFlags,
+  flags: RestoreFlags,
 ): Promise<{ readonly report: RestoreReport; readonly clusterId: string }> {
+  const selects = keySelector(flags);
   return withCluster(flags, async (client) => {
-    const timeoutMs = flags.timeout;
+    const { timeout: timeoutMs, overwrite, dryRun } = flags;
     const verified = new ByteProgress("MiB verified");
-    const sent = new ByteProgress("MiB restored");
+    const sent = new ByteProgress(dryRun ? "MiB compared" : "MiB restored");
     try {
       const report = await restoreBackup(new RetryingCalls(client, { timeoutMs }), dir, {
+        overwrite,
+        dryRun,
+        selects,
         onVerified: verified.add,
         onSent: (bytes, totalBytes) => {
           verified.end();
@@ -86,110 +108,115 @@ async function restore(
   });
 }
 
-function toDocument(
-  dir: string,
-  clusterId: string,
-  report: RestoreReport,
-  elapsedMs: number,
-): object {
-  const {
-    backup,
-    records,
-    byReplicaCount,
-    replicas,
-    quorum,
-    belowQuorum,
-    rejections,
-    unresponsive,
-  } = report;
-  const { failures, ...registers } = report.registers;
-  return {
-    directory: dir,
-    clusterId,
-    backupId: backup.manifest.id,
-    backupClusterId: backup.manifest.cluster.id,
-    backupComplete: !isIncomplete(backup.manifest),
-    records,
-    tombstones: backup.tombstones,
-    bytes: backup.bytes,
-    missing: backup.missing,
-    replicas,
-    quorum,
-    byReplicaCount,
-    belowQuorum,
-    rejections: Object.fromEntries(rejections),
-    unresponsive: Object.fromEntries(unresponsive),
-    registers: { ...registers, failures: Object.fromEntries(failures) },
-    elapsedMs: Math.round(elapsedMs),
+function keySelector({ bucket, prefix = "" }: RestoreFlags): (key: Key) => boolean {
+  // Building a key validates the bucket name.
+  if (bucket !== undefined) toFullKey(bucket, "key");
+  const start = toBinary(prefix);
+  return (key) => {
+    return (bucket === undefined || bucketOf(key) === bucket) && userKeyOf(key).startsWith(start);
   };
 }
 
-function printReport(target: string, report: RestoreReport, elapsedMs: number): void {
-  const { backup, records, byReplicaCount, replicas } = report;
-  const keys = `${formatKeyCounts(records, backup.tombstones)}, ${formatBytes(backup.bytes)}`;
-  print(`restored into cluster ${target}: ${keys} in ${formatDuration(elapsedMs)}`);
-  for (let count = replicas; count >= 0; count--) {
-    if (byReplicaCount[count]! > 0) {
-      const counted = formatCount(byReplicaCount[count]!, "record");
-      print(`  ${counted} stored on ${count} of ${formatCount(replicas, "replica")}`);
-    }
-  }
-  if (records > 0) print("  writes and deletes made after the backup were not undone");
-  if (backup.registers === 0) return;
-  const { created, unchanged, skipped } = report.registers;
-  const others = `${unchanged} unchanged, ${skipped.count} skipped`;
-  print(`  ${formatCount(backup.registers, "cas key")}: ${created} created, ${others}`);
+function matchesNothing({ keys }: RestoreReport, { bucket, prefix }: RestoreFlags): boolean {
+  return keys.total === 0 && (bucket !== undefined || prefix !== undefined);
 }
 
-function warn({ backup, records, byReplicaCount, replicas, ...report }: RestoreReport): void {
-  const { quorum, belowQuorum, rejections, unresponsive } = report;
+function exitCodeFor(report: RestoreReport, flags: RestoreFlags): ExitCode {
+  const { counts, skippedKeys } = report.keys;
+  if (counts.failed > 0 || isIncomplete(report.backup.manifest)) return EXIT.unavailable;
+  if (matchesNothing(report, flags)) return EXIT.notFound;
+  return skippedKeys.length > 0 ? EXIT.conflict : EXIT.ok;
+}
+
+function toDocument(report: RestoreReport, flags: RestoreFlags): object {
+  const { backup, keys, tombstones, byReplicaCount } = report;
+  const { restored, present, failed, changed, deleted, expired } = keys.counts;
+  return {
+    backupId: backup.manifest.id,
+    backupClusterId: backup.manifest.cluster.id,
+    backupComplete: !isIncomplete(backup.manifest),
+    missing: backup.missing,
+    dryRun: flags.dryRun === true,
+    keys: keys.total,
+    restored,
+    present,
+    skipped: { changed, deleted, expired, otherMode: keys.counts["other-mode"] },
+    failed,
+    skippedKeys: keys.skippedKeys,
+    failedKeys: keys.failedKeys,
+    failures: Object.fromEntries(keys.failures),
+    tombstones,
+    replicas: byReplicaCount.length - 1,
+    byReplicaCount,
+    rejections: Object.fromEntries(report.rejections),
+    unresponsive: Object.fromEntries(report.unresponsive),
+  };
+}
+
+function printCounts({ keys: { counts }, tombstones }: RestoreReport, flags: RestoreFlags): void {
+  print(`  ${counts.restored} ${flags.dryRun ? "would be restored" : "restored"}`);
+  print(`  ${counts.present} already present`);
+  for (const [reason, message] of Object.entries(SKIP_MESSAGES)) {
+    const count = counts[reason as RestoreSkipReason];
+    if (count > 0) print(`  ${count} skipped: ${message}`);
+  }
+  print(`  ${counts.failed} failed`);
+  if (tombstones === 0) return;
+  print(`not counted: ${formatCount(tombstones, "key")} deleted before the backup`);
+}
+
+function warnAboutBackup({ backup: { missing, manifest } }: RestoreReport): void {
+  if (missing.length > 0) {
+    printStderr(`the backup is partial: missing partitions ${missing.join(" ")}`);
+  }
+  const registers = missingRegisters(manifest);
+  if (registers.length > 0) {
+    printStderr(`the backup is partial: missing cas keys in partitions ${registers.join(" ")}`);
+  }
+  const underRead = formatUnderRead(manifest);
+  if (underRead !== undefined) printStderr(underRead);
+}
+
+function warnAboutKeys(report: RestoreReport, flags: RestoreFlags): void {
+  const { keys, byReplicaCount, rejections, unresponsive } = report;
+  const { counts } = keys;
+  if (matchesNothing(report, flags)) {
+    printStderr("no live key in the backup matches; check --bucket and --prefix");
+  }
+  listKeys(keys.skippedKeys, (reason) => `skipped: ${SKIP_MESSAGES[reason]}`);
+  if (counts.changed + counts.deleted > 0) {
+    printStderr("to replace changed and deleted keys with the backup's values, add --overwrite");
+  }
+  if (counts["other-mode"] > 0) {
+    printStderr("a key cannot change between cas and other modes: restore it into another cluster");
+  }
   for (const [node, problem] of unresponsive) {
     printStderr(`${node} was unreachable at times: ${problem}`);
   }
   for (const [reason, count] of rejections) {
-    if (reason !== "no-response") printStderr(`rejected as ${reason}: ${count}`);
+    if (reason !== "no-response") printStderr(`rejected by a replica as ${reason}: ${count}`);
   }
-  if (backup.missing.length > 0) {
-    printStderr(`the backup is partial: missing partitions ${backup.missing.join(" ")}`);
-  }
-  const underRead = formatUnderRead(backup.manifest);
-  if (underRead !== undefined) printStderr(underRead);
-  if (byReplicaCount[replicas] === records) return;
-  const warning = colorize("yellow", "warning:", process.stderr);
-  if (belowQuorum === 0) {
+  const replicas = byReplicaCount.length - 1;
+  for (const [stored, count] of byReplicaCount.entries()) {
+    if (count === 0 || stored === replicas || stored <= replicas / 2) continue;
     printStderr(
-      `${warning} some keys did not reach all replicas, but each reached at least ${quorum}`,
-    );
-  } else {
-    printStderr(
-      `${warning} ${formatCount(belowQuorum, "key")} reached fewer than ` +
-        `${quorum} of ${formatCount(replicas, "replica")}`,
+      `${formatCount(count, "restored key")} reached only ${stored} of ${replicas} replicas; ` +
+        "run gramme repair when all nodes are up",
     );
   }
-  printStderr("run the restore again when all nodes are up; repeating it is safe");
+  if (counts.failed === 0) return;
+  listKeys(keys.failedKeys, (reason) => `failed: ${reason}`);
+  printStderr(
+    "a failed key may or may not be stored; check gramme status, then run the restore again",
+  );
 }
 
-function warnAboutRegisters({ backup, registers }: RestoreReport, clusterId: string): void {
-  const { created, skipped, failures } = registers;
-  // A new cluster may reuse the id, so only the operator knows whether this is the source cluster.
-  if (created > 0 && backup.manifest.cluster.id === clusterId) {
-    printStderr(
-      `if this backup came from this cluster, some of the ${created} restored cas keys may`,
-    );
-    printStderr("have been deleted since: the cluster keeps a cas delete for only about a minute");
+function listKeys<Reason extends string>(
+  listed: readonly ListedKey<Reason>[],
+  describe: (reason: Reason) => string,
+): void {
+  for (const { bucket, key, reason } of listed.slice(0, LISTED_MAX)) {
+    printStderr(`  ${bucket}/${JSON.stringify(key)} ${describe(reason)}`);
   }
-  const incomplete = missingRegisters(backup.manifest);
-  if (incomplete.length > 0) {
-    printStderr(`the backup is partial: missing cas keys in partitions ${incomplete.join(" ")}`);
-  }
-  for (const { bucket, key, reason } of skipped.rows.slice(0, LISTED_MAX)) {
-    printStderr(`  ${bucket}/${JSON.stringify(key)}: ${SKIP_MESSAGES[reason]}`);
-  }
-  if (skipped.count > LISTED_MAX) printStderr("  and more: --json lists up to 1000");
-  for (const [code, count] of failures) {
-    printStderr(
-      `${formatCount(count, "cas key")} may not be restored (${code}): retry when a majority of ` +
-        "replicas is up",
-    );
-  }
+  if (listed.length > LISTED_MAX) printStderr("  and more: --json lists up to 1000");
 }

@@ -1,14 +1,18 @@
 /**
- * Reads and writes registers (keys of `cas` buckets) for backup and restore. It uses ordinary
- * client requests with many more retries, because a majority of replicas may be restarting. Once
- * the retries run out, later requests get one attempt each until one succeeds.
+ * Reads and writes single keys for backup and restore, mostly registers (keys of `cas` buckets). It
+ * uses ordinary client requests with many more retries, because a majority of replicas may be
+ * restarting. Once the retries run out, later requests get one attempt each until one succeeds.
  */
 import type { Backend } from "../../../client/request/backend.ts";
 import { Call, type SuccessOutcome, type CallScope } from "../../../client/request/call.ts";
 import { GrammeError } from "../../../client/request/gramme-error.ts";
 import { requestContext } from "../../../client/request/version.ts";
 import type { RowBackend } from "../../../client/scan/row-backend.ts";
+import { assert } from "../../../core/base/assert.ts";
 import { RatioBudget } from "../../../core/base/ratio-budget.ts";
+import { decodeRecord } from "../../../core/model/causality/record-codec.ts";
+import type { CausalRecord } from "../../../core/model/causality/record.ts";
+import { encodeQuery } from "../../../core/model/crdt/query.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import { ABSENT, decodeVersion } from "../../../core/protocol/cas-options.ts";
 import { clientRequest, type ClientRequest } from "../../../core/protocol/requests.ts";
@@ -27,6 +31,7 @@ export interface FoundRegister {
 
 type RequestFields = Pick<ClientRequest, "operation" | "key"> & Partial<ClientRequest>;
 
+const ALL_PARTS = encodeQuery({ dataType: undefined, paths: undefined });
 const TIMEOUT_MS = 5_000;
 const FAIL_FAST_TIMEOUT_MS = 1_000;
 const RETRIES = 50;
@@ -47,15 +52,28 @@ export class BackupRegisterClient {
   async get(key: Key): Promise<FoundRegister> {
     const done = await this.#send({ operation: "get", key });
     const { counter, expiresAtMs } = decodeVersion(done.context) ?? ABSENT;
-    if (done.kind === "found")
+    if (done.kind === "found") {
       return { value: done.siblings[0]!.value, expiresAtMs, isDeleted: false };
+    }
     // A register that never existed has ballot counter 0.
     return { value: undefined, expiresAtMs, isDeleted: counter > 0 };
   }
 
-  /** Returns false if the key already has a value. Other failures reject with a GrammeError. */
-  async create(key: Key, value: Uint8Array, ttlMs: number): Promise<boolean> {
-    const context = requestContext("cas", "put", { ifAbsent: true });
+  /** Returns the live part of an ordinary key's record, once a majority of replicas stores it. */
+  async getRecord(key: Key): Promise<CausalRecord> {
+    const request = { operation: "query", key, value: ALL_PARTS, session: true } as const;
+    const done = await this.#send({ ...request, mode: "siblings" });
+    const record = done.kind === "parts" ? decodeRecord(done.parts) : undefined;
+    assert(record !== undefined, "the response to a query has no valid record");
+    return record;
+  }
+
+  /**
+   * Returns false if `ifAbsent` is set and the key has a value. Other failures reject with a
+   * GrammeError.
+   */
+  async put(key: Key, value: Uint8Array, ttlMs: number, ifAbsent: boolean): Promise<boolean> {
+    const context = requestContext("cas", "put", { ifAbsent });
     try {
       await this.#send({ operation: "put", key, value, context, ttlMs });
       return true;
@@ -70,7 +88,7 @@ export class BackupRegisterClient {
       this.#isFailingFast ? FAIL_FAST_TIMEOUT_MS : TIMEOUT_MS,
       this.#timeoutMsMax,
     );
-    const request = clientRequest({ ...fields, mode: "cas", timeoutMs });
+    const request = clientRequest({ mode: "cas", ...fields, timeoutMs });
     const retries = this.#isFailingFast ? 0 : RETRIES;
     try {
       const done = await new Promise<SuccessOutcome>((resolve, reject) => {

@@ -1,14 +1,21 @@
 /**
- * Restores a backup into a running cluster of any size. The backup is verified first. Each record
- * is then sent to all replicas of its key, which merge it with their own copy.
+ * Restores a backup into a running cluster of any size. The backup is verified first.
  *
- * Merging never undoes a write: newer data stays, concurrent values become siblings, and known data
- * changes nothing. An interrupted restore can therefore be run again from the start. A replica
- * acknowledges a record once it is durable. Registers of `cas` buckets are written through ordinary
- * requests instead; see `restore-registers.ts`.
+ *     entry ─▶ selected? ─▶ read the key from a majority ─▶ compare ─▶ write, or report why not
+ *
+ * An ordinary key is compared in `restore-plan.ts`, and its record is sent to all its replicas,
+ * which acknowledge it once it is durable. A register (a key of a `cas` bucket) is written through
+ * consensus. A key that already has the backup's content is not written, so an interrupted restore
+ * can be run again. A restore never deletes a key, so it only counts the backup's tombstones.
  */
+import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
+import { GrammeError } from "../../../client/request/gramme-error.ts";
 import type { RetryingCalls, NoResponse } from "../../../client/scan/retrying-calls.ts";
+import type { Actor } from "../../../core/model/causality/actor.ts";
+import { decodeRecord, encodeRecord } from "../../../core/model/causality/record-codec.ts";
+import { isDead } from "../../../core/model/causality/register.ts";
+import type { Key } from "../../../core/model/ring/key.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
 import { DEFAULT_CONFIG } from "../../../core/protocol/config.ts";
 import {
@@ -19,35 +26,48 @@ import {
 } from "../../../core/wire/bulk-codec.ts";
 import { FRAME_OVERHEAD_BYTES } from "../../../core/wire/frame.ts";
 import { BackupError } from "./backup-error.ts";
-import { decodeEntries } from "./backup-format.ts";
+import { type BlockContent, decodeBackedUpValue, decodeEntries } from "./backup-format.ts";
 import { readBlocks } from "./backup-reader.ts";
-import { type VerifiedBackup, verifyBackup } from "./verify-backup.ts";
+import type { Manifest } from "./manifest.ts";
 import { FRAGMENT_BYTES_MAX, splitRecord } from "./record-fragments.ts";
-import type { BackupBackend } from "./register-client.ts";
-import { type RegisterRestoreReport, RegisterRestore } from "./restore-registers.ts";
+import { type BackupBackend, BackupRegisterClient } from "./register-client.ts";
+import { planRestore } from "./restore-plan.ts";
+import { type KeyRestoreResult, RestoreTally } from "./restore-tally.ts";
+import { type VerifiedBackup, verifyBackup } from "./verify-backup.ts";
 
 export interface RestoreOptions {
+  /** Replaces the current state of keys that were changed or deleted since the backup. */
+  readonly overwrite?: boolean | undefined;
+  /** Reports the results without writing. */
+  readonly dryRun?: boolean | undefined;
+  /** Selects the keys to restore. The default is all keys. */
+  readonly selects?: (key: Key) => boolean;
   readonly onVerified: (bytes: number, totalBytes: number) => void;
   readonly onSent: (bytes: number, totalBytes: number) => void;
 }
 
 export interface RestoreReport {
   readonly backup: VerifiedBackup;
-  /** The number of records sent: one per key, or more for some keys of very large partitions. */
-  readonly records: number;
-  /** At index n, the number of records that exactly n replicas stored. */
+  readonly keys: RestoreTally;
+  /** The number of selected keys that were already deleted when the backup was taken. */
+  readonly tombstones: number;
+  /** At index n, the number of written records that exactly n replicas stored. */
   readonly byReplicaCount: readonly number[];
-  /** The number of replicas per key in the target cluster. */
-  readonly replicas: number;
-  /** A majority of `replicas`. */
-  readonly quorum: number;
-  /** The number of records that fewer than `quorum` replicas stored. */
-  readonly belowQuorum: number;
   /** How often a replica did not store a record, by reason. */
   readonly rejections: ReadonlyMap<Exclude<RestoreResult, "held">, number>;
   readonly unresponsive: ReadonlyMap<NodeId, string>;
-  readonly registers: RegisterRestoreReport;
 }
+
+interface BackupEntry extends KeyRecord {
+  readonly content: BlockContent;
+  readonly partition: number;
+}
+
+/** The limits of a group of keys that are read concurrently. */
+const GROUP_KEYS_MAX = 64;
+const GROUP_BYTES_MAX: number = 4 * 1024 * 1024;
+/** A register is restored with a relative TTL, so latency and clock skew shift its expiry time. */
+const EXPIRY_DRIFT_MS_MAX = 10_000;
 
 /** Rejects with a BackupError, before sending any record, if the backup fails verification. */
 export async function restoreBackup(
@@ -67,22 +87,168 @@ export async function restoreBackup(
       "restore another copy of the backup; run gramme verify to list all corruption",
     );
   }
-  const restore = new Restore(calls);
-  const registers = new RegisterRestore(calls.backend);
-  const totalBytes = backup.manifest.files.reduce((sum, { bytes }) => sum + bytes, 0);
-  for await (const block of readBlocks(dir, backup.manifest)) {
-    const entries =
-      block.kind === "block" ? [...decodeEntries(block.body, block.length)] : [undefined];
-    for (const entry of entries) {
-      // The file passed verification, so it must have changed since.
-      if (entry === undefined) throw changedError(dir, block.file);
-      const isRegister = block.kind === "block" && block.content === "registers";
-      if (isRegister) await registers.add(entry.key, entry.record);
-      else await restore.send(entry);
-    }
-    if (block.kind === "block") options.onSent(block.body.length, totalBytes);
+  const restore = new KeyRestore(calls, options);
+  for await (const entry of readKeys(dir, backup.manifest, options.onSent)) {
+    if (options.selects?.(entry.key) !== false) await restore.add(entry);
   }
-  return { ...(await restore.end()), backup, registers: await registers.end() };
+  return { ...(await restore.end()), backup };
+}
+
+/** Yields each key once. A key of a very large partition may have several entries to merge. */
+async function* readKeys(
+  dir: string,
+  manifest: Manifest,
+  onRead: RestoreOptions["onSent"],
+): AsyncGenerator<BackupEntry> {
+  const repeats = await countRepeats(dir, manifest);
+  const merged = new Map<Key, Uint8Array>();
+  for await (const entry of readEntries(dir, manifest, onRead)) {
+    const { key } = entry;
+    const remaining = entry.content === "records" ? repeats.get(key) : undefined;
+    if (remaining === undefined) {
+      yield entry;
+      continue;
+    }
+    const earlier = decodeRecord(merged.get(key) ?? entry.record)!;
+    const record = encodeRecord(earlier.join(decodeRecord(entry.record)!));
+    repeats.set(key, remaining - 1);
+    merged.set(key, record);
+    if (remaining > 0) continue;
+    merged.delete(key);
+    yield { ...entry, record };
+  }
+}
+
+/** Returns the number of additional entries for each key that has more than one. */
+async function countRepeats(dir: string, manifest: Manifest): Promise<Map<Key, number>> {
+  const repeats = new Map<Key, number>();
+  const pending = new Map(
+    manifest.partitions
+      .filter(({ keys, entries }) => entries > keys)
+      .map(({ partition, entries }) => [partition, { entries, seen: new Set<Key>() }]),
+  );
+  if (pending.size === 0) return repeats;
+  for await (const { key, content, partition } of readEntries(dir, manifest, () => {})) {
+    const state = pending.get(partition);
+    if (state === undefined || content !== "records") continue;
+    if (state.seen.has(key)) repeats.set(key, (repeats.get(key) ?? 0) + 1);
+    state.seen.add(key);
+    if (--state.entries === 0) pending.delete(partition);
+  }
+  return repeats;
+}
+
+async function* readEntries(
+  dir: string,
+  manifest: Manifest,
+  onRead: RestoreOptions["onSent"],
+): AsyncGenerator<BackupEntry> {
+  const totalBytes = manifest.files.reduce((sum, { bytes }) => sum + bytes, 0);
+  for await (const block of readBlocks(dir, manifest)) {
+    // The file passed verification, so it must have changed since.
+    if (block.kind === "bad") throw changedError(dir, block.file);
+    const { content, partition } = block;
+    for (const entry of decodeEntries(block.body, block.length)) {
+      if (entry === undefined) throw changedError(dir, block.file);
+      yield { key: entry.key, record: entry.record, content, partition };
+    }
+    onRead(block.body.length, totalBytes);
+  }
+}
+
+/** Compares keys with the cluster, a group at a time, and writes those that need it. */
+class KeyRestore {
+  readonly #options: RestoreOptions;
+  readonly #client: BackupRegisterClient;
+  readonly #tally: RestoreTally = new RestoreTally();
+  readonly #writer: RecordWriter;
+  /** The actor of overwrites. Each of them uses the next epoch. */
+  #actor: Actor = { high: randomBytes(4).readInt32BE(), low: randomBytes(4).readInt32BE(), epoch: 0 };
+  #group: BackupEntry[] = [];
+  #groupBytes = 0;
+  #tombstones = 0;
+
+  constructor(calls: RetryingCalls<BackupBackend>, options: RestoreOptions) {
+    this.#options = options;
+    this.#client = new BackupRegisterClient(calls.backend);
+    this.#writer = new RecordWriter(calls, this.#tally);
+  }
+
+  async add(entry: BackupEntry): Promise<void> {
+    this.#group.push(entry);
+    this.#groupBytes += entry.record.length;
+    if (this.#group.length >= GROUP_KEYS_MAX || this.#groupBytes >= GROUP_BYTES_MAX) {
+      await this.#restoreGroup();
+    }
+  }
+
+  async end(): Promise<Omit<RestoreReport, "backup">> {
+    await this.#restoreGroup();
+    return { ...(await this.#writer.end()), keys: this.#tally, tombstones: this.#tombstones };
+  }
+
+  async #restoreGroup(): Promise<void> {
+    const group = this.#group;
+    this.#group = [];
+    this.#groupBytes = 0;
+    const writes = await Promise.all(group.map((entry) => this.#restore(entry)));
+    for (const write of writes) if (write !== undefined) await this.#writer.send(write);
+    // Send the writes now, to keep the interval between the read and the write of a key short.
+    await this.#writer.flush();
+  }
+
+  /** Returns a record that remains to be written, or else counts the key's result. */
+  async #restore({ key, record, content }: BackupEntry): Promise<KeyRecord | undefined> {
+    try {
+      const result = await (content === "registers"
+        ? this.#restoreRegister(key, record)
+        : this.#planRecord(key, record));
+      if (typeof result !== "string") return { key, record: result };
+      if (result === "tombstone") this.#tombstones++;
+      else this.#tally.add(key, result);
+    } catch (error) {
+      if (!(error instanceof GrammeError)) throw error;
+      // With a valid key and no options, a request is invalid only if the key has the other mode.
+      if (error.code === "INVALID_REQUEST") this.#tally.add(key, "other-mode");
+      else this.#tally.fail(key, error.code);
+    }
+    return undefined;
+  }
+
+  async #planRecord(
+    key: Key,
+    record: Uint8Array,
+  ): Promise<Uint8Array | KeyRestoreResult | "tombstone"> {
+    const saved = decodeRecord(record)!;
+    if (saved.isTombstone) return "tombstone";
+    const current = await this.#client.getRecord(key);
+    const wallMs = Date.now();
+    if (isDead(saved, wallMs)) return "expired";
+    const { overwrite, dryRun } = this.#options;
+    this.#actor = { ...this.#actor, epoch: this.#actor.epoch + 1 };
+    const overwriteAs = overwrite === true ? this.#actor : undefined;
+    const plan = planRestore({ saved, current, wallMs, overwriteAs });
+    if (typeof plan === "string") return plan;
+    if (dryRun === true) return "restored";
+    return plan === saved ? record : encodeRecord(plan);
+  }
+
+  /** By default, a recent delete stays, so that a released lock stays free. */
+  async #restoreRegister(key: Key, entry: Uint8Array): Promise<KeyRestoreResult> {
+    const { overwrite = false, dryRun = false } = this.#options;
+    const { value, expiresAtMs } = decodeBackedUpValue(entry);
+    const found = await this.#client.get(key);
+    const ttlMs = expiresAtMs === 0 ? 0 : expiresAtMs - Date.now();
+    if (expiresAtMs > 0 && ttlMs <= 0) return "expired";
+    const hasSameExpiry = Math.abs(found.expiresAtMs - expiresAtMs) <= EXPIRY_DRIFT_MS_MAX;
+    const hasSameValue = found.value !== undefined && Buffer.compare(found.value, value) === 0;
+    if (hasSameValue && hasSameExpiry) return "present";
+    if (!overwrite && found.value !== undefined) return "changed";
+    if (!overwrite && found.isDeleted) return "deleted";
+    // The write is rejected only if another client created the key first.
+    const isStored = dryRun || (await this.#client.put(key, value, ttlMs, !overwrite));
+    return isStored ? "restored" : "changed";
+  }
 }
 
 /** A record to resend because its partition moved to other replicas. */
@@ -95,21 +261,22 @@ const MOVED_MAX = 256;
 const MOVED_ATTEMPTS_MAX = 20;
 const MOVED_RETRY_DELAY_MS = 100;
 
-class Restore {
+/** Sends records to their replicas. A key is restored once a majority has stored its record. */
+class RecordWriter {
   readonly #calls: RetryingCalls;
+  readonly #tally: RestoreTally;
   readonly #senders: Map<NodeId, RecordSender> = new Map();
   readonly #byReplicaCount: number[];
   readonly #rejections: Map<Exclude<RestoreResult, "held">, number> = new Map();
   readonly #moved: MovedRecord[] = [];
-  #records = 0;
 
-  constructor(calls: RetryingCalls) {
+  constructor(calls: RetryingCalls, tally: RestoreTally) {
+    this.#tally = tally;
     this.#calls = calls;
     this.#byReplicaCount = new Array<number>(calls.backend.layout().ownersEach + 1).fill(0);
   }
 
   async send(record: KeyRecord): Promise<void> {
-    this.#records++;
     await this.#send({ record, attempts: 1 });
     if (this.#moved.length >= MOVED_MAX) await this.#sendMoved();
   }
@@ -129,6 +296,8 @@ class Restore {
         this.#moved.push({ record: { key, record }, attempts: attempts + 1 });
       } else {
         this.#count(storedCount, results);
+        if (storedCount > owners.length / 2) this.#tally.add(key, "restored");
+        else this.#tally.fail(key, results[0]!);
       }
     };
     for (const node of all) {
@@ -166,23 +335,19 @@ class Restore {
     for (const each of moved) await this.#send(each);
   }
 
-  async end(): Promise<Omit<RestoreReport, "backup" | "registers">> {
+  /** Sends incomplete batches, without waiting for the responses. */
+  async flush(): Promise<void> {
+    for (const sender of this.#senders.values()) await sender.flush();
+  }
+
+  async end(): Promise<Pick<RestoreReport, "byReplicaCount" | "rejections" | "unresponsive">> {
     for (;;) {
       await Promise.all([...this.#senders.values()].map((sender) => sender.end()));
       if (this.#moved.length === 0) break;
       await this.#sendMoved();
     }
-    const owners = this.#byReplicaCount.length - 1;
-    const quorum = Math.floor(owners / 2) + 1;
-    const belowQuorum = this.#byReplicaCount
-      .slice(0, quorum)
-      .reduce((sum, count) => sum + count, 0);
     return {
-      records: this.#records,
       byReplicaCount: this.#byReplicaCount,
-      replicas: owners,
-      quorum,
-      belowQuorum,
       rejections: this.#rejections,
       unresponsive: this.#calls.problems,
     };
@@ -245,9 +410,13 @@ class RecordSender {
     this.#bytes += bytes;
   }
 
+  async flush(): Promise<void> {
+    if (this.#records.length > 0) await this.#send();
+  }
+
   /** Resolves when every record has a result. */
   async end(): Promise<void> {
-    if (this.#records.length > 0) await this.#send();
+    await this.flush();
     await Promise.all(this.#inFlight);
   }
 
