@@ -177,8 +177,8 @@ test("backup: a restore keeps newer writes and is idempotent", async () => {
     await dev.run(["delete", "key 2"]);
     await dev.run(["put", "key 50", "new"]);
     for (let round = 0; round < 2; round++) {
- assert.equal((await dev.run(["restore", dir])).code, 7);
-}
+      assert.equal((await dev.run(["restore", dir])).code, 7);
+    }
     assert.equal((await dev.json(["get", "key 1"]))["value"], "newer");
     assert.equal((await dev.run(["get", "key 2"])).code, 1);
     assert.equal((await dev.json(["get", "key 50"]))["value"], "new");

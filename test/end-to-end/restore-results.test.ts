@@ -4,7 +4,13 @@ import { test } from "node:test";
 import { BackupWriter } from "#src/cli/backup/archive/backup-writer.ts";
 import { PartitionCopy } from "#src/cli/backup/archive/partition-copy.ts";
 import { restoreBackup } from "#src/cli/backup/archive/restore-backup.ts";
-import { buildManifest, keyRecord, newDirectory, SMALL_ID, valueOf } from "#src/cli/backup/archive/small-backup.test.ts";
+import {
+  buildManifest,
+  keyRecord,
+  newDirectory,
+  SMALL_ID,
+  valueOf,
+} from "#src/cli/backup/archive/small-backup.test.ts";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { RetryingCalls } from "#src/client/scan/retrying-calls.ts";
 import { EXPIRING, putDelta } from "#src/core/model/causality/record.ts";
@@ -33,12 +39,12 @@ test("restore: reports changed and deleted keys of every type, and --overwrite r
   };
   const none = { restored: 0, present: 0, changed: 0, deleted: 0, expired: 0, otherMode: 0 };
   const plain = store.bucket<string>("plain");
-  const carts = store.bucket<string>("carts", { mode: "siblings" });
-  const locks = store.bucket<string>("locks", { mode: "cas" });
+  const carts = store.bucket<string>("carts", undefined, { mode: "siblings" });
+  const locks = store.bucket<string>("locks", undefined, { mode: "cas" });
   const snapshot = async () => ({
     plain: await Promise.all(["same", "changed", "deleted", "ttl"].map((key) => plain.get(key))),
     siblings: (await carts.getSiblings("cart")).values,
-    count: await plain.counter("count").get(),
+    count: await plain.counter("count").value(),
     members: await Promise.all(["a", "b"].map((member) => plain.set("set").has(member))),
     locks: [await locks.get("changed"), await locks.get("deleted")],
   });
@@ -47,7 +53,7 @@ test("restore: reports changed and deleted keys of every type, and --overwrite r
   await plain.delete("gone");
   await plain.put("ttl", "old", { ttlMs: HOUR_MS });
   for (const value of ["one", "two"]) await carts.put("cart", value);
-  await plain.counter("count").increment(5);
+  await plain.counter("count").add(5);
   await plain.set("set").add("a");
   for (const key of ["changed", "deleted"]) await locks.put(key, "old");
   const before = await snapshot();
@@ -57,7 +63,7 @@ test("restore: reports changed and deleted keys of every type, and --overwrite r
   for (const key of ["changed", "gone", "later"]) await plain.put(key, "new");
   await plain.put("ttl", "old");
   await carts.put("cart", "three");
-  await plain.counter("count").increment(2);
+  await plain.counter("count").add(2);
   await plain.set("set").add("b");
   await locks.put("changed", "new");
   const after = await snapshot();
@@ -81,8 +87,8 @@ test("restore: reports changed and deleted keys of every type, and --overwrite r
   assert.deepEqual(await snapshot(), before);
   assert.deepEqual(await restore("--overwrite"), { ...none, code: 0, present: 9 });
   assert.deepEqual([await plain.get("gone"), await plain.get("later")], ["new", "new"]);
-  await plain.counter("count").increment(1);
-  assert.equal(await plain.counter("count").get(), 6);
+  await plain.counter("count").add(1);
+  assert.equal(await plain.counter("count").value(), 6);
 });
 
 test("restore: merges the entries of one key, and skips expired and cas keys", async (t) => {

@@ -60,7 +60,8 @@ export function defineRestore(command: Command): void {
     const { report, clusterId } = await withBackupErrors(() => restore(dir, flags));
     const elapsedMs = Math.round(performance.now() - startedAt);
     process.exitCode = exitCodeFor(report, flags);
-    if (flags.json) printJson({ directory: dir, clusterId, ...toDocument(report, flags), elapsedMs });
+    if (flags.json)
+      printJson({ directory: dir, clusterId, ...toDocument(report, flags), elapsedMs });
     else {
       const target = `cluster ${clusterId} at ${nodesOf(flags).join(",")}`;
       const action = flags.dryRun ? `dry run against ${target}` : `restore into ${target}`;

@@ -163,7 +163,11 @@ class KeyRestore {
   readonly #tally: RestoreTally = new RestoreTally();
   readonly #writer: RecordWriter;
   /** The actor of overwrites. Each of them uses the next epoch. */
-  #actor: Actor = { high: randomBytes(4).readInt32BE(), low: randomBytes(4).readInt32BE(), epoch: 0 };
+  #actor: Actor = {
+    high: randomBytes(4).readInt32BE(),
+    low: randomBytes(4).readInt32BE(),
+    epoch: 0,
+  };
   #group: BackupEntry[] = [];
   #groupBytes = 0;
   #tombstones = 0;
@@ -221,7 +225,9 @@ class KeyRestore {
   ): Promise<Uint8Array | KeyRestoreResult | "tombstone"> {
     const saved = decodeRecord(record)!;
     if (saved.isTombstone) return "tombstone";
+    if (isDead(saved, Date.now())) return "expired";
     const current = await this.#client.getRecord(key);
+    // A value that expired during the read must not be reported as deleted.
     const wallMs = Date.now();
     if (isDead(saved, wallMs)) return "expired";
     const { overwrite, dryRun } = this.#options;
