@@ -20,6 +20,7 @@ import { columns, recordResults } from "./record.ts";
 import { benchRedis, formatRedis } from "./redis.ts";
 import { benchStorage, formatStorage } from "./storage.ts";
 import { benchGateways, formatGateways } from "./gateways.ts";
+import { benchAttacks, formatAttacks } from "./attacks.ts";
 
 const SIMULATION_TIMEOUT_MS = 120_000;
 
@@ -29,6 +30,7 @@ const { values, positionals } = parseArgs({
     seconds: { type: "string", default: "1" },
     load: { type: "string", default: "70" },
     outage: { type: "string", default: "60" },
+    scale: { type: "string", default: "1" },
     "no-record": { type: "boolean", default: false },
   },
   allowPositionals: true,
@@ -60,13 +62,16 @@ switch (name) {
   case "gateways":
     await gateways();
     break;
+  case "attacks":
+    await attacks(positionals.slice(1));
+    break;
   case "storage":
     await storage();
     break;
   default:
     console.error(
       `unknown benchmark ${name}; use cluster, durable, failures, changes, storage, ` +
-        "redis, gateways, micro or simulation",
+        "attacks, redis, gateways, micro or simulation",
     );
     process.exitCode = 2;
 }
@@ -114,6 +119,12 @@ async function gateways(): Promise<void> {
   const cells = await benchGateways(rounds());
   console.log(formatGateways(cells));
   record("gateways", cells);
+}
+
+async function attacks(filters: readonly string[]): Promise<void> {
+  const results = await benchAttacks(positive("scale", values.scale), filters);
+  console.log(formatAttacks(results));
+  record("attacks", results);
 }
 
 async function storage(): Promise<void> {

@@ -27,7 +27,7 @@ const LONG_SUITE = [
   /^test\/chaos\/chaos\./,
   /^test\/conformance\/(log|level|lmdb)-engine\./,
   /^test\/end-to-end\/(backup-|cli-|cluster-|durable-|grpc|host-joining|overlay-kills|rolling-)/,
-  /^test\/end-to-end\/tutorials\./,
+  /^test\/end-to-end\/(memory-attacks|tutorials)\./,
   /^test\/redis\/(against-redis|clients|libraries)\./,
   /^test\/scenarios\/metastable\./,
 ];

@@ -109,6 +109,10 @@ test("coverage: every status field is accurate and has a test", async () => {
       assert.equal(node.repair.pairs, 32);
       assert.equal(node.clusterId, clusterId);
       assert.ok(node.cpuMs > 0 && node.residentBytes > 0);
+      const { memory } = node;
+      assert.ok(memory.rowBytes > 0 && memory.rowBytes < memory.rowBytesMax);
+      assert.ok(memory.rowBytesMax < memory.limitBytes);
+      assert.ok(memory.bufferBytes < memory.bufferBytesMax && memory.evictedConnections === 0);
       assert.ok(node.clients >= 1, "the status command is a client");
       assert.ok(node.log!.segments >= 1 && !node.log!.isFull);
     }

@@ -73,6 +73,11 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     ["start --virtual-nodes", "dev --virtual-nodes"],
   ],
   [
+    "test/end-to-end/memory-attacks",
+    "memory: a node survives each attack within its budget and serves new clients",
+    ["start --max-memory", "dev --max-memory"],
+  ],
+  [
     "test/end-to-end/cli-faults",
     "cli: requests succeed with one node down, and exit with 3 and the counts with two down",
     ["start --r --w", "dev --r --w"],

@@ -30,6 +30,7 @@ import {
   type LocalClusterMember,
 } from "./local-cluster.ts";
 import { addSettingFlags, checkSettings, readSettings, toArgs } from "./resolved-config.ts";
+import { defaultMaxMemory } from "../../server/config/max-memory.ts";
 
 interface DevFlags extends HttpPortFlags, GrpcPortFlags, RedisPortFlags {
   readonly dataDir: string;
@@ -83,6 +84,9 @@ export function defineDev(command: Command): void {
     checkSettings(configured, { id, listen, peers: members, ...storage });
     const httpPorts = httpPortsOf(flags);
     const redisPorts = await redisPortsOf(flags);
+    // The nodes share this machine's memory.
+    const share = ["--max-memory", `${defaultMaxMemory(members.length)}B`];
+    const shared = [...toArgs(configured), ...(configured.has("maxMemory") ? [] : share)];
     const argsFor = (member: LocalClusterMember): readonly string[] => {
       const index = members.indexOf(member);
       const dir = flags.memory === true ? [] : ["--data-dir", join(flags.dataDir, member.id)];
@@ -90,7 +94,7 @@ export function defineDev(command: Command): void {
       const http = httpPort === undefined ? [] : ["--http", `127.0.0.1:${httpPort}`];
       const redisPort = redisPorts[index];
       const redis = redisPort === undefined ? [] : ["--redis", `127.0.0.1:${redisPort}`];
-      return [...toArgs(configured), ...dir, ...http, ...grpcArgs(flags, index), ...redis];
+      return [...shared, ...dir, ...http, ...grpcArgs(flags, index), ...redis];
     };
     await dev(new LocalCluster(members, argsFor), dataDirOf(flags), { httpPorts, redisPorts });
   });

@@ -63,6 +63,7 @@ export function exitCodeOf(code: ErrorCode): ExitCode {
       return EXIT.unknownOutcome;
     case "CONFLICT":
       return EXIT.conflict;
+    case "OUT_OF_MEMORY":
     case "QUORUM_NOT_MET":
     case "OVERLOADED":
     case "NOT_OWNER":

@@ -391,6 +391,11 @@ export class Node {
     return this.#coordinator.openCount + this.#peerEvents.leaveUnackedCount;
   }
 
+  /** Whether the coordinator is at its limit of requests in flight. */
+  get isSaturated(): boolean {
+    return this.#coordinator.isSaturated;
+  }
+
   /**
    * Acknowledges or rejects a replica write after the disk has stored it or reported that it is
    * full.

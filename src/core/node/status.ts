@@ -115,6 +115,8 @@ export interface NodeStatus {
   readonly cpuMs: number;
   /** Resident memory of the whole process. */
   readonly residentBytes: number;
+  /** Use of the node's memory budget. */
+  readonly memory: MemoryStatus;
   /** Number of hints stored for unavailable replicas, one per key and target. */
   readonly hints: number;
   /** Anti-entropy progress. */
@@ -139,4 +141,20 @@ export interface NodeStatus {
   readonly uptimeMs: number;
   /** Null for a node that stores its data in memory. */
   readonly storage: StorageStatus | null;
+}
+
+/** The use of a node's memory budget. */
+export interface MemoryStatus {
+  /** The whole budget, as set by `maxMemory`. */
+  readonly limitBytes: number;
+  /** Memory for stored rows and indexes. */
+  readonly rowBytes: number;
+  /** The value of `rowBytes` at which writes fail with OUT_OF_MEMORY. */
+  readonly rowBytesMax: number;
+  /** Memory for the requests and replies of clients on all ports. */
+  readonly bufferBytes: number;
+  /** The value of `bufferBytes` above which connections are closed. */
+  readonly bufferBytesMax: number;
+  /** Number of connections closed for that reason since the node started. */
+  readonly evictedConnections: number;
 }

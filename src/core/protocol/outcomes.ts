@@ -85,6 +85,7 @@ export const FAILURE_CODES = [
   "WRONG_TYPE",
   "NOT_A_NUMBER",
   "FORBIDDEN",
+  "OUT_OF_MEMORY",
 ] as const;
 
 export type FailureCode = (typeof FAILURE_CODES)[number];

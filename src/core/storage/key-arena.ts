@@ -24,10 +24,13 @@ export class KeyArena {
   /** The offset of the first free entry, by key length. */
   readonly #free: Map<number, number> = new Map();
   #used = CHUNK_BYTES;
+  /** The total length of the stored keys. */
+  keyBytes = 0;
 
   /** Stores a key and returns its offset. */
   add(key: Key): number {
     const start = this.#allocate(key.length);
+    this.keyBytes += key.length;
     const chunk = this.#chunks[start >>> CHUNK_LOG2]!;
     const at = start & (CHUNK_BYTES - 1);
     chunk[at] = key.length >>> 8;
@@ -40,6 +43,7 @@ export class KeyArena {
     const chunk = this.#chunks[start >>> CHUNK_LOG2]!;
     const at = start & (CHUNK_BYTES - 1);
     const length = (chunk[at]! << 8) | chunk[at + 1]!;
+    this.keyBytes -= length;
     // A key has a bucket, a slash and a name, so every entry has space for a 4-byte offset.
     const next = this.#free.get(length) ?? NO_OFFSET;
     for (let i = 0; i < 4; i++) chunk[at + i] = next >>> (24 - 8 * i);

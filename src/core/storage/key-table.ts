@@ -137,6 +137,10 @@ export class KeyTable {
     this.#secret = secret;
   }
 
+  get keyBytes(): number {
+    return this.#arena.keyBytes;
+  }
+
   get count(): number {
     return this.#count;
   }

@@ -18,7 +18,7 @@
  * themselves as their rows are overwritten. When the slabs take more than three times the live
  * bytes, the live rows of slabs that are less than a quarter full are copied to the current slab.
  * This is checked when a slab fills up or a row is removed, and limits memory to about four times
- * the size of the rows.
+ * the size of the rows. Above `slabBytesMax`, fuller slabs are copied too.
  */
 import { assert } from "../base/assert.ts";
 import type { Key } from "../model/ring/key.ts";
@@ -43,6 +43,10 @@ const LARGE_ENTRY_BYTES = 16 * 1024;
 const SPACE_AMPLIFICATION_MAX = 3;
 /** A slab is a candidate for compaction when less than this share of it is live. */
 const SPARSE_SHARE = 1 / 4;
+/** Above `slabBytesMax`, a slab is compacted when less than this share of it is live. */
+const TIGHT_SHARE = 0.8;
+/** The approximate heap size of a key's string header, map entry and array elements. */
+const KEY_OVERHEAD_BYTES = 96;
 const NONE = -1;
 
 interface Partition {
@@ -73,7 +77,11 @@ export class MemoryEngine implements Engine {
   /** Candidates for compaction, in the order in which they became sparse. */
   readonly #sparse: Set<Slab> = new Set();
   readonly #events: EngineEvents;
+  readonly #slabBytesMax: number;
   #current: Slab;
+  /** The slab that `#compactToLimit` examined last. */
+  #cursor = 0;
+  #heapBytes = 0;
   #isCompacting = false;
   #slabBytes = 0;
   #liveBytes = 0;
@@ -84,7 +92,8 @@ export class MemoryEngine implements Engine {
   #lastKeyId = NONE;
 
   /** Completions are reported from inside `write`, so the listener must not reenter the node. */
-  constructor(events: EngineEvents) {
+  constructor(events: EngineEvents, slabBytesMax: number = Infinity) {
+    this.#slabBytesMax = slabBytesMax;
     this.#events = events;
     this.#current = this.#newSlab(SLAB_BYTES);
   }
@@ -121,6 +130,20 @@ export class MemoryEngine implements Engine {
     return { keys: this.#locations.length - this.#freeKeyIds.length, bytes: this.#bytes };
   }
 
+  /** Counts only live rows, so that a delete frees its bytes at once. */
+  get memoryBytes(): number {
+    return this.#liveBytes + this.#heapBytes;
+  }
+
+  get heapBytes(): number {
+    return this.#heapBytes;
+  }
+
+  rowLength(partition: number, key: Key): number {
+    const number = this.#keyIdOf(partition, key);
+    return number === NONE ? 0 : this.#rowLengthAt(this.#locations[number]!);
+  }
+
   close(onClosed: () => void): void {
     this.#partitions.length = 0;
     this.#locations.length = 0;
@@ -133,6 +156,7 @@ export class MemoryEngine implements Engine {
     this.#slabBytes = 0;
     this.#liveBytes = 0;
     this.#bytes = 0;
+    this.#heapBytes = 0;
     this.#current = this.#newSlab(SLAB_BYTES);
     onClosed();
   }
@@ -174,6 +198,7 @@ export class MemoryEngine implements Engine {
     keyIds.set(key, number);
     this.#lastKeyId = number;
     this.#bytes += key.length + row.length;
+    this.#heapBytes += key.length + KEY_OVERHEAD_BYTES;
   }
 
   #remove(partition: number, key: Key, number: number): void {
@@ -187,6 +212,7 @@ export class MemoryEngine implements Engine {
     this.#locations[number] = NONE;
     this.#freeKeyIds.push(number);
     this.#lastKeyId = NONE;
+    this.#heapBytes -= key.length + KEY_OVERHEAD_BYTES;
     this.#bytes -= key.length + this.#rowLengthAt(location);
     this.#release(location);
     this.#compactSparseSlabs();
@@ -255,7 +281,19 @@ export class MemoryEngine implements Engine {
       if (this.#slabBytes <= this.#liveBytes * SPACE_AMPLIFICATION_MAX) break;
       this.#compactSlab(slab);
     }
+    this.#compactToLimit();
     this.#isCompacting = false;
+  }
+
+  /** A third of unused space is tolerated, so a slab below `TIGHT_SHARE` is never far away. */
+  #compactToLimit(): void {
+    for (let left = this.#slabs.length; left > 0; left--) {
+      if (this.#slabBytes <= Math.max(this.#slabBytesMax, (this.#liveBytes * 4) / 3)) return;
+      this.#cursor = (this.#cursor + 1) % this.#slabs.length;
+      const slab = this.#slabs[this.#cursor];
+      if (slab === undefined || slab === this.#current) continue;
+      if (slab.live < slab.bytes.length * TIGHT_SHARE) this.#compactSlab(slab);
+    }
   }
 
   #compactSlab(slab: Slab): void {

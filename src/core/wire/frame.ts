@@ -139,6 +139,11 @@ export class FrameReader {
     this.#limit = checkedLimit(limit);
   }
 
+  /** The memory held for an incomplete frame. */
+  get bufferedBytes(): number {
+    return this.#tail.length;
+  }
+
   get limit(): number {
     return this.#limit;
   }

@@ -20,6 +20,7 @@ import type { OverlayHost } from "../../overlay/overlay-host.ts";
 import { KeyPages } from "../../client/scan/key-pages.ts";
 import { Readiness } from "./readiness.ts";
 import { ChangeFeedClient } from "../../client/api/change-feed.ts";
+import { BufferBudget } from "../../server/runtime/buffer-budget.ts";
 
 /** A running node: the result of `startNode`, or a standalone node. */
 export interface ServedNode extends LocalNodeRows {
@@ -37,6 +38,9 @@ export type WireMode = Exclude<BucketMode, "merge">;
 /** Decodes values into Buffers for writing to a socket. Small ones come from the Node.js pool. */
 const POOLED_BYTES_CODEC: Codec<Uint8Array> = { ...bytes, decode: (stored) => Buffer.from(stored) };
 
+/** The buffer budget of a gateway whose node is starting, or is an overlay node. */
+const OWN_BUFFER_BYTES = 128 * 1024 * 1024;
+
 /** A cluster call reached an overlay node, or an overlay call reached a cluster member. */
 export class WrongNodeKindError extends Error {
   override readonly name = "WrongNodeKindError";
@@ -44,6 +48,7 @@ export class WrongNodeKindError extends Error {
 
 export class GatewayBackend {
   readonly readiness: Readiness = new Readiness();
+  buffers: BufferBudget = new BufferBudget(OWN_BUFFER_BYTES);
   #node: ServedNode | undefined = undefined;
   #overlay: OverlayHost | undefined = undefined;
   #rows: MemberRows | undefined = undefined;
@@ -52,6 +57,7 @@ export class GatewayBackend {
   serve(node: ServedNode): void {
     const { host } = node;
     this.#node = node;
+    this.buffers = host.memory.buffers;
     this.#rows = new MemberRows(node);
     const ownersOf: StoreScope["ownersOf"] = (key) => host.layout().ownersOf(key);
     const changeFeed = new ChangeFeedClient(this.#rows);

@@ -12,7 +12,10 @@ import {
   type ServerResponse,
 } from "node:http";
 import {
+  constants,
   createServer as createHttp2,
+  type IncomingHttpHeaders,
+  type ServerHttp2Stream,
   type Http2Server,
   Http2ServerRequest,
   Http2ServerResponse,
@@ -32,11 +35,15 @@ import { KV } from "./generated/gramme/v1/kv_pb.ts";
 import type { GrpcLimits } from "./grpc-limits.ts";
 import { KvService } from "./kv-service.ts";
 import { registerServices } from "./services.ts";
+import { UNAUTHENTICATED } from "../../net/tcp/unauthenticated-pool.ts";
+import type { BufferLease } from "../../server/runtime/buffer-budget.ts";
+import { type GatewayConnection, type GatewayConnections, whenFirstInLine } from "../backend/gateway-connections.ts";
 
 type Handle = ReturnType<typeof connectNodeAdapter>;
 
 interface CallDeps {
   readonly backend: GatewayBackend;
+  readonly connections: GatewayConnections;
   readonly limits: GrpcLimits;
   readonly authenticator: Authenticator;
   /** True if only clients on this machine are allowed. */
@@ -53,7 +60,18 @@ const KEEP_ALIVE_MS = 60_000;
 const IDLE_MS = 120_000;
 /** Message size limit without a valid token. Connect reads the message before it authenticates. */
 const UNAUTHENTICATED_BYTES_MAX = 4_096;
+/** Concurrent calls without a valid token on one connection. */
+const UNAUTHENTICATED_CALLS_MAX = 8;
+/** The approximate size of the objects that Connect allocates for a call. */
+const CONNECT_CALL_BYTES = 64 * 1024;
+/** This call never ends, so it counts as unauthenticated even on a gateway without tokens. */
+const HEALTH_WATCH = "/grpc.health.v1.Health/Watch";
 const MISDIRECTED = 421;
+
+interface SessionState {
+  readonly connection: GatewayConnection;
+  unauthenticatedCalls: number;
+}
 
 export class GrpcCallHandler {
   readonly #deps: CallDeps;
@@ -61,7 +79,7 @@ export class GrpcCallHandler {
   readonly #handle: Handle;
   readonly #http2: Http2Server;
   readonly #http: HttpServer;
-  readonly #sessions: Set<ServerHttp2Session> = new Set();
+  readonly #sessions: Map<ServerHttp2Session, SessionState> = new Map();
   /** Connections with no call in progress. They are closed immediately at shutdown. */
   readonly #idleSockets: Set<Socket> = new Set();
 
@@ -95,11 +113,7 @@ export class GrpcCallHandler {
     });
     this.#http2.on("session", (session) => this.#onSession(session));
     this.#http2.on("sessionError", () => {});
-    this.#http2.on("stream", (stream, headers) => {
-      if (this.#fastPath.serve(stream, headers)) return;
-      const request = new Http2ServerRequest(stream, headers, {}, []);
-      this.#handle(request, new Http2ServerResponse(stream));
-    });
+    this.#http2.on("stream", (stream, headers) => this.#onStream(stream, headers));
     this.#http = createHttp((request, response) => this.#onRequest(request, response));
     this.#http.setTimeout(IDLE_MS);
   }
@@ -110,10 +124,7 @@ export class GrpcCallHandler {
     socket.once("close", () => this.#idleSockets.delete(socket));
     socket.on("error", () => {});
     socket.setKeepAlive(true, KEEP_ALIVE_MS);
-    const onTimeout = (): void => void socket.destroy();
-    socket.setTimeout(this.#deps.limits.handshakeTimeoutMs, onTimeout);
     detectHttpVersion(socket, (isHttp2) => {
-      socket.setTimeout(0).off("timeout", onTimeout);
       if (!isHttp2) {
         this.#http.emit("connection", socket);
         return socket.resume();
@@ -125,27 +136,105 @@ export class GrpcCallHandler {
 
   /** Closes each connection after its last call completes. */
   drain(): void {
-    for (const session of this.#sessions) session.close();
+    for (const session of this.#sessions.keys()) session.close();
     for (const socket of this.#idleSockets) socket.destroy();
   }
 
   #onSession(session: ServerHttp2Session): void {
-    this.#sessions.add(session);
+    const connection = this.#deps.connections.find(session.socket);
+    if (connection === undefined) return session.destroy();
+    this.#sessions.set(session, { connection, unauthenticatedCalls: 0 });
     session.once("close", () => this.#sessions.delete(session));
     session.setLocalWindowSize(SESSION_WINDOW_BYTES);
   }
 
+  #onStream(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
+    // The close event already reports a client disconnect.
+    stream.on("error", () => {});
+    const state = stream.session && this.#sessions.get(stream.session as ServerHttp2Session);
+    if (state === undefined) return void stream.destroy();
+    const { connection } = state;
+    const isAnonymous = (): boolean =>
+      (headers.authorization === undefined && headers[":path"] === HEALTH_WATCH) ||
+      this.#deps.authenticator.isUnauthenticated(headers.authorization);
+    if (!connection.isAuthenticated && !isAnonymous()) connection.authenticate();
+    const lease = connection.lease();
+    stream.on("close", () => lease.release());
+    if (!connection.isOpen) return void stream.session?.destroy();
+    if (this.#fastPath.serve(stream, headers, lease)) return;
+    if (isAnonymous() && !admitUnauthenticated(stream, state)) return;
+    const request = new Http2ServerRequest(stream, headers, {}, []);
+    const response = new Http2ServerResponse(stream);
+    countBodies(request, response, lease);
+    this.#handle(request, response);
+  }
+
   #onRequest(request: IncomingMessage, response: ServerResponse): void {
     const { socket } = request;
-    const { isLocal, backend } = this.#deps;
+    const { isLocal, backend, connections, authenticator } = this.#deps;
+    const connection = connections.find(socket);
+    if (connection === undefined) return void socket.destroy();
+    if (!authenticator.isUnauthenticated(request.headers.authorization)) connection.authenticate();
+    // An unauthenticated connection times out, so a keep-alive client must not reuse it.
+    if (!connection.isAuthenticated) response.shouldKeepAlive = false;
+    const lease = connection.lease();
+    countBodies(request, response, lease);
+    if (!connection.isOpen) return;
     this.#idleSockets.delete(socket);
     response.once("close", () => {
+      lease.release();
       if (backend.readiness.leaving.aborted) socket.end();
       else if (!socket.destroyed) this.#idleSockets.add(socket);
     });
-    if (!isLocal || isLocalHostHeader(request.headers.host)) return this.#handle(request, response);
-    response.writeHead(MISDIRECTED).end();
+    if (isLocal && !isLocalHostHeader(request.headers.host)) response.writeHead(MISDIRECTED).end();
+    else whenFirstInLine(response, () => this.#handle(request, response));
   }
+}
+
+/**
+ * Adds a call without a valid token, such as a health watch, to the unauthenticated pool. Returns
+ * false if its connection has too many of them.
+ */
+function admitUnauthenticated(stream: ServerHttp2Stream, state: SessionState): boolean {
+  const { connection } = state;
+  if (state.unauthenticatedCalls >= UNAUTHENTICATED_CALLS_MAX) {
+    // Rejecting thousands of streams one by one would delay other clients.
+    if (connection.isAuthenticated) stream.close(constants.NGHTTP2_REFUSED_STREAM);
+    else stream.session?.destroy();
+    return false;
+  }
+  state.unauthenticatedCalls++;
+  connection.extendDeadline(IDLE_MS);
+  const entry = UNAUTHENTICATED.addStream(IDLE_MS, () => stream.destroy());
+  stream.on("close", () => {
+    state.unauthenticatedCalls--;
+    UNAUTHENTICATED.remove(entry);
+  });
+  return true;
+}
+
+/**
+ * Counts the request body and the last response message of a call that Connect serves. Connect has
+ * no hook for this, and it writes a message only after the previous one has been sent.
+ */
+function countBodies(
+  request: { push(chunk: Uint8Array | null): boolean },
+  response: { write(chunk: Uint8Array, done: () => void): boolean },
+  lease: BufferLease,
+): void {
+  lease.add(CONNECT_CALL_BYTES);
+  const push = request.push.bind(request);
+  request.push = (chunk) => {
+    lease.add(chunk?.length ?? 0);
+    return push(chunk);
+  };
+  const write = response.write.bind(response);
+  let lastBytes = 0;
+  response.write = (chunk, done) => {
+    lease.add(chunk.length - lastBytes);
+    lastBytes = chunk.length;
+    return write(chunk, done);
+  };
 }
 
 /**

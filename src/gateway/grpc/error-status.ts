@@ -21,6 +21,7 @@ const STATUS_OF: { readonly [Name in ErrorCode]: Code } = {
   VALUE_TOO_LARGE: Code.InvalidArgument,
   TOO_MANY_SIBLINGS: Code.FailedPrecondition,
   WRONG_TYPE: Code.FailedPrecondition,
+  OUT_OF_MEMORY: Code.ResourceExhausted,
   NOT_A_NUMBER: Code.FailedPrecondition,
   FORBIDDEN: Code.PermissionDenied,
   // In gRPC, ABORTED means that the client should restart its read-modify-write sequence.

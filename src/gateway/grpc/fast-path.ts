@@ -18,7 +18,8 @@ import { createCallValues } from "./call-auth.ts";
 import type { GrpcCallContext } from "./request-options.ts";
 import { toConnectError } from "./error-status.ts";
 import type { GrpcLimits } from "./grpc-limits.ts";
-import { type ByteCounter, UnaryStream } from "./unary-stream.ts";
+import { UnaryStream } from "./unary-stream.ts";
+import type { BufferLease } from "../../server/runtime/buffer-budget.ts";
 
 type FastPathCall = (unary: UnaryStream, headers: IncomingHttpHeaders) => Promise<void>;
 
@@ -35,7 +36,6 @@ export class FastPath {
   readonly #authenticator: Authenticator;
   readonly #limits: GrpcLimits;
   readonly #onBug: (error: unknown) => void;
-  readonly #buffered: ByteCounter = { count: 0 };
 
   constructor({ authenticator, limits, onBug }: FastPathDeps) {
     this.#authenticator = authenticator;
@@ -64,11 +64,11 @@ export class FastPath {
   }
 
   /** Returns whether the call was handled. If false, the stream is untouched. */
-  serve(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): boolean {
+  serve(stream: ServerHttp2Stream, headers: IncomingHttpHeaders, lease: BufferLease): boolean {
     const call = this.#calls.get(headers[":path"] ?? "");
     const { "grpc-encoding": encoding = "identity", "content-type": type = "" } = headers;
     if (call === undefined || encoding !== "identity" || !CONTENT_TYPE.test(type)) return false;
-    const unary = new UnaryStream(stream, this.#limits, this.#buffered);
+    const unary = new UnaryStream(stream, this.#limits, lease);
     void call(unary, headers);
     return true;
   }

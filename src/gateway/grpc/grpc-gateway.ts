@@ -22,6 +22,7 @@ import { formatAddress } from "../../net/tcp/address.ts";
 import type { Credentials } from "../../net/tls/credentials.ts";
 import { GrpcCallHandler } from "./call-handler.ts";
 import { GRPC_LIMITS, type GrpcLimits } from "./grpc-limits.ts";
+import { GatewayConnections } from "../backend/gateway-connections.ts";
 
 type GrpcOptions = GatewayOptions<GrpcLimits>;
 
@@ -49,7 +50,6 @@ export class GrpcGateway {
     const server = credentials
       ? createTlsServer(credentials, limits.handshakeTimeoutMs)
       : createServer({ noDelay: true });
-    server.maxConnections = limits.connectionsMax;
     const { onBug = () => {} } = options;
     const found = { ...config, address: await listenAt(server, address) };
     return new GrpcGateway({ server, config: found, limits, onBug });
@@ -60,7 +60,9 @@ export class GrpcGateway {
     this.address = formatAddress(address);
     this.#server = server;
     this.#drainMs = limits.drainMs;
+    const { connectionsMax, handshakeTimeoutMs } = limits;
     this.#calls = new GrpcCallHandler({
+      connections: new GatewayConnections(server, this.#backend, connectionsMax, handshakeTimeoutMs),
       backend: this.#backend,
       authenticator,
       limits,

@@ -2,14 +2,13 @@
 import { DEFAULT_CONFIG } from "../../core/protocol/config.ts";
 
 export interface GrpcLimits {
+  /** Connections that have made a call with valid credentials. */
   readonly connectionsMax: number;
   /** Concurrent calls per connection. */
   readonly callsMax: number;
   /** Size of one request message. */
   readonly messageBytesMax: number;
-  /** Total size of the requests buffered by the fast path; see `unary-stream.ts`. */
-  readonly bufferedBytesMax: number;
-  /** Time for a new connection to send its first bytes. */
+  /** Time for a new connection to start its first call. */
   readonly handshakeTimeoutMs: number;
   /** Time that shutdown waits for calls in flight. */
   readonly drainMs: number;
@@ -22,7 +21,6 @@ export const GRPC_LIMITS: GrpcLimits = {
   callsMax: 256,
   // The largest value, plus space for the rest of the message.
   messageBytesMax: DEFAULT_CONFIG.valueBytesMax + MIB,
-  bufferedBytesMax: 256 * MIB,
   handshakeTimeoutMs: 10_000,
   drainMs: 5_000,
 };

@@ -9,11 +9,7 @@ import { setTrailerStatus } from "@connectrpc/connect/protocol-grpc";
 import { constants, type OutgoingHttpHeaders, type ServerHttp2Stream } from "node:http2";
 import { ByteWriter } from "../../core/base/bytes.ts";
 import type { GrpcLimits } from "./grpc-limits.ts";
-
-/** The request bytes buffered by all calls that have not been answered yet. */
-export interface ByteCounter {
-  count: number;
-}
+import type { BufferLease } from "../../server/runtime/buffer-budget.ts";
 
 const FRAME_HEADER_BYTES = 5;
 /** A shared buffer for encoding responses. The writer allocates a larger one when needed. */
@@ -29,15 +25,15 @@ const CONTROLLER_POOL_MAX = 1_024;
 export class UnaryStream {
   readonly #stream: ServerHttp2Stream;
   readonly #limits: GrpcLimits;
-  readonly #buffered: ByteCounter;
+  readonly #lease: BufferLease;
   readonly #abortController: AbortController = controllerPool.pop() ?? createReusableController();
   #bytes = 0;
   #isDone = false;
 
-  constructor(stream: ServerHttp2Stream, limits: GrpcLimits, buffered: ByteCounter) {
+  constructor(stream: ServerHttp2Stream, limits: GrpcLimits, lease: BufferLease) {
     this.#stream = stream;
     this.#limits = limits;
-    this.#buffered = buffered;
+    this.#lease = lease;
     // The close event already reports a client disconnect.
     stream.on("error", () => {});
     stream.on("close", () => {
@@ -58,7 +54,7 @@ export class UnaryStream {
       stream.on("data", (chunk: Buffer) => {
         chunks.push(chunk);
         this.#bytes += chunk.length;
-        this.#buffered.count += chunk.length;
+        this.#lease.add(chunk.length);
         const problem = this.#checkLimits();
         if (problem === undefined) return;
         stream.removeAllListeners("data").pause();
@@ -91,7 +87,9 @@ export class UnaryStream {
     frame.patchU32(1, frame.length - FRAME_HEADER_BYTES);
     this.#stream.respond(HEADERS, WITH_TRAILERS);
     this.#stream.on("wantTrailers", () => this.#stream.sendTrailers(TRAILERS));
-    this.#stream.end(Buffer.from(frame.bytes.subarray(0, frame.length)));
+    const bytes = frame.bytes.subarray(0, frame.length);
+    this.#stream.end(frame.bytes === SCRATCH ? Buffer.from(bytes) : bytes);
+    this.#lease.add(bytes.length);
   }
 
   /** Sends a trailers-only response and discards any request data that has not arrived yet. */
@@ -110,20 +108,17 @@ export class UnaryStream {
     if (!this.signal.aborted && controllerPool.length < CONTROLLER_POOL_MAX) {
       controllerPool.push(this.#abortController);
     }
-    this.#buffered.count -= this.#bytes;
   }
 
   #checkLimits(): string | undefined {
-    const { messageBytesMax, bufferedBytesMax } = this.#limits;
+    const { messageBytesMax } = this.#limits;
     if (this.#bytes > messageBytesMax + FRAME_HEADER_BYTES) {
       return (
         `the message exceeds the limit of ${messageBytesMax} bytes per gRPC request; ` +
         "send a smaller value"
       );
     }
-    return this.#buffered.count > bufferedBytesMax
-      ? "the node is buffering too much request data; retry later"
-      : undefined;
+    return undefined;
   }
 }
 

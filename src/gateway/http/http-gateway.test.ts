@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
+import { setTimeout as sleep } from "node:timers/promises";
 import { after, before, test } from "node:test";
 import {
   startStandaloneNode,
@@ -14,7 +15,6 @@ import { ROUTES } from "./routes.ts";
 const LOOPBACK = { listen: "127.0.0.1:0" };
 const SMALL: Partial<HttpLimits> = {
   bodyBytesMax: 1_000,
-  bufferedBytesMax: 2_000,
   headerBytesMax: 8_192,
 };
 const bugs: unknown[] = [];
@@ -216,16 +216,19 @@ test("http: a watch streams server-sent events", async () => {
 test("http: pipelined responses release their buffers when the client disconnects", async () => {
   const path = "/v1/kv/held/a";
   await request(path, { method: "PUT", body: "x".repeat(900) });
-  const statusFor = async (status: number): Promise<void> => {
-    for (let tries = 0; (await request(path)).status !== status; tries++) assert.ok(tries < 500);
+  const until = async (isHeld: boolean): Promise<void> => {
+    for (let tries = 0; node.status().memory.bufferBytes > 0 !== isHeld; tries++) {
+      assert.ok(tries < 500);
+      await sleep(10);
+    }
   };
   const socket = connect(Number(gateway.address.split(":")[1]), "127.0.0.1");
   const paths = ["/v1/watch/held", path, path];
   socket.write(paths.map((each) => `GET ${each} HTTP/1.1\r\nhost: localhost\r\n\r\n`).join(""));
   await once(socket, "data");
-  await statusFor(503);
+  await until(true);
   socket.destroy();
-  await statusFor(200);
+  await until(false);
 });
 
 test("http: admin routes validate their JSON bodies and run the command", async () => {

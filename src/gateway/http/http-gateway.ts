@@ -39,7 +39,8 @@ import {
   type GatewaySettings,
 } from "../backend/gateway-settings.ts";
 import { closeWithin, listenAt } from "../backend/listening.ts";
-import { type BufferLease, BufferBudget } from "./buffer-budget.ts";
+import { GatewayConnections, whenFirstInLine } from "../backend/gateway-connections.ts";
+import type { BufferLease } from "../../server/runtime/buffer-budget.ts";
 import { HttpError, errorResponse } from "./http-error.ts";
 import { HTTP_LIMITS, type HttpLimits } from "./http-limits.ts";
 import type { HttpResponse } from "./response.ts";
@@ -74,13 +75,9 @@ export class HttpGateway {
   readonly #httpMetrics: HttpMetrics = new HttpMetrics(this.#metrics.registry);
   readonly #backend: GatewayBackend = new GatewayBackend();
   readonly #router: Router = new Router(ROUTES);
-  readonly #bufferBudget: BufferBudget;
+  readonly #connections: GatewayConnections;
   /** Connections that have not sent a request yet. They are closed immediately at shutdown. */
   readonly #unusedSockets: Set<Socket> = new Set();
-  /**
-   * Leases by connection. A queued pipelined response gets no close event when its socket closes.
-   */
-  readonly #leases: Map<Socket, BufferLease[]> = new Map();
   /** The last `Host` header that passed the loopback check, cached to avoid parsing it again. */
   #knownHost = "";
   #closing: Promise<void> | undefined = undefined;
@@ -92,21 +89,20 @@ export class HttpGateway {
     this.#isLocal = config.isLocal;
     this.#limits = limits;
     this.#onBug = onBug;
-    this.#bufferBudget = new BufferBudget(limits.bufferedBytesMax);
+    // Node.js gets the first chance to report a header timeout with a 408 response.
+    const timeoutMs = limits.headerTimeoutMs + 2 * CHECK_EVERY_MS;
+    const { connectionsMax } = limits;
+    this.#connections = new GatewayConnections(server, this.#backend, connectionsMax, timeoutMs);
     server.on(config.credentials ? "secureConnection" : "connection", (socket: Socket) => {
-      const leases: BufferLease[] = [];
-      this.#leases.set(socket, leases);
       this.#unusedSockets.add(socket);
       this.#httpMetrics.onConnection(1);
       socket.once("close", () => {
         this.#unusedSockets.delete(socket);
-        this.#leases.delete(socket);
-        for (const lease of leases) lease.release();
         this.#httpMetrics.onConnection(-1);
       });
     });
     server.on("clientError", (error, socket) => rejectConnection(error, socket as Socket));
-    server.on("request", (request, response) => void this.#serve(request, response));
+    server.on("request", (request, response) => this.#onRequest(request, response));
   }
 
   /** Rejects with a SettingsError, or with the system error if it cannot listen. */
@@ -122,7 +118,6 @@ export class HttpGateway {
       connectionsCheckingInterval: CHECK_EVERY_MS,
     };
     const server = credentials ? createTlsServer(credentials, deps) : createServer(deps);
-    server.maxConnections = limits.connectionsMax;
     server.setTimeout(limits.idleMs);
     const { onBug = () => {} } = options;
     const found = { ...config, address: await listenAt(server, address) };
@@ -161,15 +156,20 @@ export class HttpGateway {
     this.#metrics.stop();
   }
 
-  async #serve(request: IncomingMessage, response: ServerResponse): Promise<void> {
+  #onRequest(request: IncomingMessage, response: ServerResponse): void {
     const { method = "", url = "", socket } = request;
     this.#unusedSockets.delete(socket);
     const startedAt = performance.now();
-    const lease = this.#bufferBudget.lease();
-    const leases = this.#leases.get(socket);
-    leases?.push(lease);
+    const connection = this.#connections.find(socket);
+    if (connection === undefined) return void socket.destroy();
+    const { authorization } = request.headers;
+    if (!connection.isAuthenticated && !this.#authenticator.isUnauthenticated(authorization)) {
+      connection.authenticate();
+    }
+    const lease = connection.lease();
+    lease.add(request.rawHeaders.reduce((sum, text) => sum + text.length, url.length));
+    if (!connection.isOpen) return;
     response.on("close", () => {
-      leases?.splice(leases.indexOf(lease), 1);
       lease.release();
       const route = this.#router.routeOf(method, url)?.path ?? NO_ROUTE;
       const status = response.headersSent ? String(response.statusCode) : NO_STATUS;
@@ -177,12 +177,23 @@ export class HttpGateway {
     });
     // Write errors mean that the client has disconnected, so there is nothing to report.
     response.on("error", () => {});
+    // An unauthenticated connection times out, so a keep-alive client must not reuse it.
+    if (!connection.isAuthenticated) response.shouldKeepAlive = false;
+    whenFirstInLine(response, () => void this.#serve(request, response, lease));
+  }
+
+  async #serve(
+    request: IncomingMessage,
+    response: ServerResponse,
+    lease: BufferLease,
+  ): Promise<void> {
     const result = await this.#dispatch(request, response, lease);
+    lease.add(result.body?.length ?? 0);
     if (response.destroyed) return;
     // During shutdown, close the connection so that keep-alive clients do not reuse it.
     write(response, result, this.#closing !== undefined);
     const { chunks } = result;
-    if (chunks !== undefined) this.#stream(chunks, response);
+    if (chunks !== undefined) this.#stream(leased(chunks, lease), response);
   }
 
   /** Streams the chunks with backpressure. A client disconnect stops the producer. */
@@ -214,13 +225,7 @@ export class HttpGateway {
       const ended = (): AbortSignal => createCloseSignal(response);
       const guard = this.#authenticator.authenticate(request.headers.authorization, route.auth);
       const ctx = new RouteContext(this.#backend, this.#metrics, guard);
-      const result = await route.handle(
-        { pathParams, query, header, body, closeSignal: ended },
-        ctx,
-      );
-      // Only reads can be rejected here. The result of a completed write is always returned.
-      if (route.method === "GET") lease.acquire(result.body?.length ?? 0);
-      return result;
+      return await route.handle({ pathParams, query, header, body, closeSignal: ended }, ctx);
     } catch (error) {
       const result = errorResponse(error);
       if (result !== undefined) return result;
@@ -268,18 +273,18 @@ function write(response: ServerResponse, result: HttpResponse, isLast: boolean):
   if (chunks === undefined) response.end(body);
 }
 
-/**
- * Returns the close signal for an unbounded response. Pipelined requests are rejected, because the
- * response might never start.
- */
-function createCloseSignal(response: ServerResponse): AbortSignal {
-  if (response.socket === null) {
-    throw new HttpError(
-      "MALFORMED",
-      "a request for a streaming response cannot be pipelined behind another request",
-      "Wait for the previous response, or use a new connection",
-    );
+/** Counts the two most recent chunks, which the stream and the socket may still hold. */
+async function* leased(chunks: AsyncIterable<string>, lease: BufferLease): AsyncGenerator<string> {
+  let [older, newer] = [0, 0];
+  for await (const chunk of chunks) {
+    lease.add(chunk.length - older);
+    [older, newer] = [newer, chunk.length];
+    yield chunk;
   }
+}
+
+/** Returns the close signal for an unbounded response. */
+function createCloseSignal(response: ServerResponse): AbortSignal {
   const ended = new AbortController();
   response.once("close", () => ended.abort());
   return ended.signal;
@@ -358,12 +363,8 @@ function readBody(
     const onData = (chunk: Uint8Array): void => {
       length += chunk.length;
       if (length > bytesMax) return abort(tooLong(bytesMax));
-      try {
-        lease.acquire(chunk.length);
-        chunks.push(chunk);
-      } catch (problem) {
-        abort(problem as HttpError);
-      }
+      lease.add(chunk.length);
+      chunks.push(chunk);
     };
     request.on("data", onData);
     request.on("end", () =>

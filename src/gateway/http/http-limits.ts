@@ -2,11 +2,10 @@
 import { DEFAULT_CONFIG } from "../../core/protocol/config.ts";
 
 export interface HttpLimits {
+  /** Connections that have sent a request with valid credentials. */
   readonly connectionsMax: number;
   /** Size of one request body: a value or a batch. */
   readonly bodyBytesMax: number;
-  /** Total size of all buffered requests and responses. */
-  readonly bufferedBytesMax: number;
   /** Size of the request line and headers. A context can have thousands of entries. */
   readonly headerBytesMax: number;
   readonly headerTimeoutMs: number;
@@ -23,12 +22,9 @@ export interface HttpLimits {
   readonly drainMs: number;
 }
 
-const MIB = 1024 * 1024;
-
 export const HTTP_LIMITS: HttpLimits = {
   connectionsMax: 1_024,
   bodyBytesMax: DEFAULT_CONFIG.valueBytesMax,
-  bufferedBytesMax: 256 * MIB,
   headerBytesMax: 64 * 1024,
   headerTimeoutMs: 10_000,
   requestTimeoutMs: 60_000,

@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { BufferBudget } from "./buffer-budget.ts";
 import { HttpError } from "./http-error.ts";
 import { Router } from "./router.ts";
 import { ROUTES } from "./routes.ts";
@@ -35,18 +34,4 @@ test("router: any input either matches a route or throws an HttpError", () => {
       }
     }),
   );
-});
-
-test("buffer budget: limits the total, but accepts one oversized lease", () => {
-  const budget = new BufferBudget(10);
-  const [one, other, third] = [budget.lease(), budget.lease(), budget.lease()];
-  one.acquire(12);
-  assert.throws(() => other.acquire(1), { code: "OVERLOADED" });
-  one.release();
-  other.acquire(4);
-  third.acquire(6);
-  assert.throws(() => third.acquire(1), { code: "OVERLOADED" });
-  third.release();
-  other.release();
-  assert.equal(budget.bytes, 0);
 });

@@ -11,7 +11,7 @@ import type { StoreCall } from "./session/command-spec.ts";
 import { toErrorReply } from "./resp/redis-error.ts";
 import type { RespReply } from "./resp/reply.ts";
 import type { RedisSession } from "./session/session.ts";
-import { ReplySize } from "./resp/reply-size.ts";
+import { bytesOf, ReplySize } from "./resp/reply-size.ts";
 
 /** The connection to which replies are written. */
 export interface ReplySink {
@@ -23,6 +23,8 @@ export interface ReplySink {
   writeReply(reply: RespReply): void;
   /** Called after replies have left the queue. */
   onDequeued(): void;
+  /** Called when a reply is ready but cannot be written yet. */
+  onHeld(): void;
 }
 
 /**
@@ -35,6 +37,10 @@ class ReplySlot implements ResultHandler<RespReply> {
   readonly startedAt: number | undefined;
   reply: RespReply | undefined = undefined;
   next: ReplySlot | undefined = undefined;
+  /** The size of the arguments until the reply is ready, and then the size of the reply. */
+  heldBytes = 0;
+  /** The size of the rows that the command loads, until the reply is ready. */
+  expectedBytes = 0;
   readonly #queue: ReplyQueue;
   readonly #call: StoreCall | undefined;
 
@@ -72,6 +78,9 @@ class ReplySlot implements ResultHandler<RespReply> {
 export class ReplyQueue {
   readonly session: RedisSession;
   length = 0;
+  /** The sums of the fields of the same names in all slots. */
+  heldBytes = 0;
+  expectedBytes = 0;
   readonly #sink: ReplySink;
   #first: ReplySlot | undefined = undefined;
   #last: ReplySlot | undefined = undefined;
@@ -90,11 +99,20 @@ export class ReplyQueue {
     return slot;
   }
 
+  /** Records the memory of the newest command, unless it has completed already. */
+  chargeLast(heldBytes: number, expectedBytes: number): void {
+    const slot = this.#last;
+    if (slot === undefined || slot.reply !== undefined) return;
+    this.#charge(slot, heldBytes, expectedBytes);
+  }
+
   onReady(ready: ReplySlot): void {
+    this.#charge(ready, bytesOf(ready.reply!), 0);
     if (ready.startedAt !== undefined) {
       this.session.server.concurrencyLimit.onCompleted(ready.startedAt);
     }
     if (ready === this.#first) this.flush();
+    else this.#sink.onHeld();
   }
 
   /** Writes completed replies in order for as long as the sink is writable. */
@@ -103,11 +121,20 @@ export class ReplyQueue {
     let slot = this.#first;
     while (slot?.reply !== undefined && this.#sink.isWritable) {
       if (!slot.isSuppressed) this.#sink.writeReply(slot.reply);
+      this.heldBytes -= slot.heldBytes;
       slot = slot.next;
       this.length--;
     }
     this.#first = slot;
     if (slot === undefined) this.#last = undefined;
     if (this.length < length) this.#sink.onDequeued();
+    else this.#sink.onHeld();
+  }
+
+  #charge(slot: ReplySlot, heldBytes: number, expectedBytes: number): void {
+    this.heldBytes += heldBytes - slot.heldBytes;
+    this.expectedBytes += expectedBytes - slot.expectedBytes;
+    slot.heldBytes = heldBytes;
+    slot.expectedBytes = expectedBytes;
   }
 }

@@ -7,7 +7,7 @@
  *
  * Pipelined commands run concurrently unless they conflict on a key. Commands that cannot start yet
  * stay in the receive buffer. When that buffer is full, the connection stops reading, and TCP
- * backpressure slows the client. This keeps memory use bounded.
+ * backpressure slows the client. All buffers count toward the node's `BufferBudget`.
  */
 import type { Socket } from "node:net";
 import { toFullKey } from "../../client/request/user-key.ts";
@@ -22,7 +22,7 @@ import type { ServerLimits } from "../../server/config/server-limits.ts";
 import type { RedisCommand } from "./commands/command.ts";
 import { type ReplySink, ReplyQueue } from "./reply-queue.ts";
 import { toErrorReply } from "./resp/redis-error.ts";
-import { type CommandLimits, CommandReader } from "./resp/command-reader.ts";
+import { ARG_OVERHEAD_BYTES, type CommandLimits, CommandReader } from "./resp/command-reader.ts";
 import { writeReply } from "./resp/reply-writer.ts";
 import { ErrorReply, type PushReply, type RespReply, StatusReply } from "./resp/reply.ts";
 import {
@@ -34,6 +34,7 @@ import {
 import { InFlightKeys } from "./session/in-flight-keys.ts";
 import { bucketOf } from "./session/keyspace.ts";
 import type { RedisSession } from "./session/session.ts";
+import type { BufferAccount, BufferBudget } from "../../server/runtime/buffer-budget.ts";
 
 /** Receives the events of a `CommandSocket`. */
 
@@ -70,15 +71,9 @@ const UNAUTHENTICATED_LIMITS: CommandLimits = {
 };
 /** Reading pauses when this many received bytes are unparsed. It is the size of one socket read. */
 const WAITING_BYTES_MAX = 64 * 1024;
-/**
- * The limit on incomplete commands across all connections, so that a flood of large commands cannot
- * exhaust memory.
- */
-const BUFFERED_BYTES_MAX = 512 * 1024 * 1024;
-const BUFFER_FULL = new ErrorReply(
-  "OVERLOADED too many large commands are being received at once from all clients of " +
-    "this listener; reconnect and retry",
-);
+/** The approximate memory for one subscription with a long name. */
+const SUBSCRIPTION_BYTES = 512;
+const TOO_MANY_CLIENTS = new ErrorReply("ERR max number of clients reached");
 const QUEUED = new StatusReply("QUEUED");
 const SUBSCRIBE_MODE_COMMANDS = /^(?:.*subscribe|ping|quit|reset)$/;
 const SUBSCRIBE_MODE_ERROR = new ErrorReply(
@@ -90,6 +85,11 @@ export interface RespConnectionDeps {
   readonly socketEnv: SocketEnv;
   readonly limits: ServerLimits;
   readonly commandLimits: CommandLimits;
+  readonly buffers: BufferBudget;
+  /** Returns the total size of the rows that all store requests have loaded so far. */
+  readonly loadedBytes: () => number;
+  /** Called once, when the client has authenticated. Returns false if there are too many. */
+  readonly admit: () => boolean;
   readonly onClosed: (session: RedisSession) => void;
 }
 
@@ -101,9 +101,12 @@ export class RespConnection implements CommandHandler, ReplySink {
   readonly #inFlightKeys: InFlightKeys = new InFlightKeys();
   /** The next command, if it is waiting for in-flight commands to finish. */
   #waiting: Invocation<RedisCommand> | undefined = undefined;
-  /** Closes the connection if the client does not authenticate in time. */
-  readonly #authTimer: NodeJS.Timeout | undefined = undefined;
-  #bufferedBytes = 0;
+  readonly #account: BufferAccount;
+  /** The size of the replies that commands are still building. */
+  #partialBytes = 0;
+  /** The size of the arguments of `#waiting`. */
+  #waitingBytes = 0;
+  #isAdmitted = false;
   #isServing = false;
   #isPaused = false;
 
@@ -112,7 +115,12 @@ export class RespConnection implements CommandHandler, ReplySink {
     this.#deps = deps;
     this.#socket = new CommandSocket(socket, this, deps.socketEnv, UNAUTHENTICATED_LIMITS);
     this.#replies = new ReplyQueue(session, this);
-    if (session.user === undefined) this.#authTimer = this.#startAuthTimer();
+    this.#account = deps.buffers.open((reason) => this.destroy(reason));
+    session.holdBytes = (bytes) => {
+      this.#partialBytes += bytes;
+      this.#updateAccount();
+      return !this.#account.isClosed;
+    };
     socket.once("end", () => {
       session.isInputEnded = true;
       this.#endWhenDone();
@@ -121,11 +129,6 @@ export class RespConnection implements CommandHandler, ReplySink {
 
   onCommands(): void {
     this.#serve();
-    this.#trackBufferedBytes(this.#socket.reader.bufferedBytes);
-    const isSmall = this.#bufferedBytes <= WAITING_BYTES_MAX;
-    if (isSmall || this.#session.server.bufferedBytes <= BUFFERED_BYTES_MAX) return;
-    this.#enqueueReply(BUFFER_FULL);
-    this.drain();
   }
 
   onWritten(): void {
@@ -145,9 +148,12 @@ export class RespConnection implements CommandHandler, ReplySink {
     this.#serve();
   }
 
+  onHeld(): void {
+    this.#updateAccount();
+  }
+
   onClose(): void {
-    clearTimeout(this.#authTimer);
-    this.#trackBufferedBytes(0);
+    this.#account.close();
     this.#session.isClosing = true;
     this.#deps.onClosed(this.#session);
   }
@@ -159,6 +165,7 @@ export class RespConnection implements CommandHandler, ReplySink {
   push(pushes: PushReply): void {
     if (this.isWritable) this.writeReply(pushes);
     else this.destroy("the subscriber is not reading its messages");
+    this.#updateAccount();
   }
 
   /** Stops accepting commands, sends the pending replies, and then closes. */
@@ -171,16 +178,23 @@ export class RespConnection implements CommandHandler, ReplySink {
     this.#socket.destroy(reason);
   }
 
-  #startAuthTimer(): NodeJS.Timeout {
-    const tooLate = (): void => {
-      if (this.#session.user === undefined) this.destroy("the client did not authenticate in time");
-    };
-    return setTimeout(tooLate, this.#deps.limits.handshakeTimeoutMs);
+  #updateAccount(): void {
+    const { outboundBytes, reader } = this.#socket;
+    const { transaction, subscriptions } = this.#session;
+    const subscribed = subscriptions[""].size + subscriptions.p.size + subscriptions.s.size;
+    const sessionBytes = (transaction?.bytes ?? 0) + subscribed * SUBSCRIPTION_BYTES;
+    const waitingBytes = this.#waiting === undefined ? 0 : this.#waitingBytes;
+    const commandBytes = reader.bufferedBytes + waitingBytes + this.#replies.heldBytes;
+    this.#account.set(outboundBytes + commandBytes + this.#partialBytes + sessionBytes);
   }
 
-  #trackBufferedBytes(bytes: number): void {
-    this.#session.server.bufferedBytes += bytes - this.#bufferedBytes;
-    this.#bufferedBytes = bytes;
+  /** Without tokens, a connection counts as authenticated once it has sent a command. */
+  #admit(): boolean {
+    this.#isAdmitted = this.#deps.admit();
+    if (this.#isAdmitted) return true;
+    this.#session.isClosing = true;
+    this.#enqueueReply(TOO_MANY_CLIENTS);
+    return false;
   }
 
   #serve(): void {
@@ -189,6 +203,7 @@ export class RespConnection implements CommandHandler, ReplySink {
     this.#isServing = true;
     while (this.#startNext()) continue;
     this.#isServing = false;
+    this.#updateAccount();
     this.#endWhenDone();
     const isWaiting = this.#socket.reader.waitingBytes >= WAITING_BYTES_MAX;
     if (isWaiting === this.#isPaused) return;
@@ -199,24 +214,31 @@ export class RespConnection implements CommandHandler, ReplySink {
 
   /** Starts the next command. Returns false if none can start now. */
   #startNext(): boolean {
-    if (this.#session.isClosing || this.#isFull || !this.isWritable) return false;
+    if (this.#session.isClosing || !this.#socket.isOpen || this.#isFull) return false;
     const next = this.#waiting ?? this.#readNext();
     if (next === undefined) return false;
     if (next instanceof ErrorReply) {
       this.#enqueueReply(next);
       return true;
     }
+    if (!this.#isAdmitted && this.#session.user !== undefined && !this.#admit()) return false;
     if (!this.#canStart(next)) {
+      if (this.#waiting === undefined) this.#waitingBytes = bytesOfArgs(next);
       this.#waiting = next;
       return false;
     }
     this.#waiting = undefined;
+    const loadedBefore = this.#deps.loadedBytes();
     this.#start(next);
-    return true;
+    this.#replies.chargeLast(bytesOfArgs(next), this.#deps.loadedBytes() - loadedBefore);
+    // The command may have been `AUTH`, and the client may now stay idle.
+    return this.#isAdmitted || this.#session.user === undefined || this.#admit();
   }
 
   get #isFull(): boolean {
-    const { length } = this.#replies;
+    const { length, heldBytes, expectedBytes } = this.#replies;
+    const bytes = this.#socket.outboundBytes + heldBytes + expectedBytes;
+    if (bytes >= this.#account.budget.windowBytes || !this.isWritable) return true;
     const isThrottled = length > 0 && this.#session.server.concurrencyLimit.isFull;
     return isThrottled || length >= this.#deps.limits.clientInFlightMax;
   }
@@ -301,6 +323,12 @@ export class RespConnection implements CommandHandler, ReplySink {
       this.#socket.end("the client connection ended");
     }
   }
+}
+
+function bytesOfArgs({ args }: Invocation): number {
+  let bytes = 0;
+  for (const arg of args) bytes += arg.length + ARG_OVERHEAD_BYTES;
+  return bytes;
 }
 
 /**

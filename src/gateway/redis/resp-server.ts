@@ -29,11 +29,13 @@ import { resolveRespConfig, type RespConfig, type RespSettings } from "./resp-se
 import { RedisSession, type RespServerState } from "./session/session.ts";
 import { CLUSTER_LISTENER, SlotMap } from "./session/slot-map.ts";
 import type { ResolvedSettings } from "../../server/config/node-settings.ts";
+import { WaitingBackend } from "./waiting-backend.ts";
+import type { MemoryStatus } from "../../core/node/status.ts";
+import { UNAUTHENTICATED, type UnauthenticatedEntry } from "../../net/tcp/unauthenticated-pool.ts";
 
 const ARGS_MAX = 1_048_576;
 /** The size limit for a whole command with many values, such as `MSET`. */
 const COMMAND_BYTES_MAX = 256 * 1024 * 1024;
-const TOO_MANY = "-ERR max number of clients reached\r\n";
 
 export class RespServer implements RespServerState {
   readonly scope: CallScope;
@@ -46,7 +48,6 @@ export class RespServer implements RespServerState {
   readonly sessions: Map<number, RedisSession> = new Map();
   readonly settings: ResolvedSettings;
   readonly startedAt: number = performance.now();
-  bufferedBytes = 0;
   connectionCount = 0;
   commandCount = 0;
   port = 0;
@@ -60,6 +61,8 @@ export class RespServer implements RespServerState {
   readonly #limits: CommandLimits;
   readonly #connections: Map<Subscriber, RespConnection> = new Map();
   readonly #server: Server;
+  readonly #backend: WaitingBackend;
+  #admittedCount = 0;
   #lastId = 0;
 
   /**
@@ -87,8 +90,9 @@ export class RespServer implements RespServerState {
     this.settings = node.settings;
     this.#rows = new MemberRows(node);
     this.slots = isCluster ? new SlotMap(node, this.#rows) : undefined;
+    this.#backend = new WaitingBackend(backend, ({ key }) => node.host.rowLength(key));
     // `isClosed` stays false, because the backend itself rejects requests once it is closed.
-    this.scope = { backend, retryBudget: retryBudget(), isClosed: false };
+    this.scope = { backend: this.#backend, retryBudget: retryBudget(), isClosed: false };
     this.#changeFeed = new ChangeFeedClient(this.#rows);
     this.channels = new PubSub(node.changeFeed, this.#changeFeed, (session, pushes) => {
       this.#connections.get(session)?.push(pushes);
@@ -114,6 +118,10 @@ export class RespServer implements RespServerState {
     return this.#node.host.layout();
   }
 
+  memoryStatus(): MemoryStatus {
+    return this.#node.host.memory.status();
+  }
+
   disconnect(session: RedisSession): void {
     this.#connections.get(session)?.destroy("killed by another client");
   }
@@ -132,16 +140,24 @@ export class RespServer implements RespServerState {
   }
 
   #serverFor(credentials: RespConfig["credentials"]): Server {
-    const { handshakeTimeoutMs: handshakeTimeout, clientConnectionsMax } =
+    const { handshakeTimeoutMs: handshakeTimeout } =
       this.#node.settings.limits;
     const onConnection = (socket: Socket): void => this.#onConnection(socket);
     if (credentials === undefined) return createServer({ allowHalfOpen: true }, onConnection);
     const options = { ...credentials.current.options, handshakeTimeout, allowHalfOpen: true };
     const server = createSecureServer(options, onConnection);
     server.on("tlsClientError", (_error, socket) => socket.destroy());
-    // Connections that are still in the TLS handshake have no session, so they need their own
-    // limit.
-    server.maxConnections = 2 * clientConnectionsMax;
+    // The entry is looked up by address, because TLS wraps the socket in a different object.
+    const handshakes = new Map<string, UnauthenticatedEntry>();
+    server.on("connection", (socket: Socket) => {
+      const remote = remoteOf(socket);
+      handshakes.set(remote, UNAUTHENTICATED.addConnection(socket, handshakeTimeout));
+      socket.once("close", () => handshakes.delete(remote));
+    });
+    server.prependListener("secureConnection", (socket) => {
+      const entry = handshakes.get(remoteOf(socket));
+      if (entry !== undefined) UNAUTHENTICATED.remove(entry);
+    });
     credentials.attachTo(server);
     return server;
   }
@@ -157,24 +173,31 @@ export class RespServer implements RespServerState {
   #onConnection(socket: Socket): void {
     const { socketEnv } = this.#node;
     const { limits } = this.#node.settings;
-    if (this.sessions.size >= limits.clientConnectionsMax) {
-      socket.on("error", () => undefined);
-      socket.end(TOO_MANY);
-      return;
-    }
     this.connectionCount++;
-    const remote = formatAddress({
-      host: socket.remoteAddress ?? "",
-      port: socket.remotePort ?? 0,
-    });
-    const session = new RedisSession(++this.#lastId, remote, this);
+    const session = new RedisSession(++this.#lastId, remoteOf(socket), this);
+    // Without tokens, a connection pool may open connections long before it uses them.
+    const timeoutMs = this.tokens === undefined ? Infinity : limits.handshakeTimeoutMs;
+    const entry = UNAUTHENTICATED.addConnection(socket, timeoutMs);
+    let isAdmitted = false;
+    const admit = (): boolean => {
+      if (this.#admittedCount >= limits.clientConnectionsMax) return false;
+      this.#admittedCount++;
+      UNAUTHENTICATED.remove(entry);
+      return (isAdmitted = true);
+    };
     this.sessions.set(session.id, session);
     const onClosed = (): void => {
+      if (isAdmitted) this.#admittedCount--;
       this.channels.unsubscribeAll(session);
       this.sessions.delete(session.id);
       this.#connections.delete(session);
     };
-    const deps = { socketEnv, limits, commandLimits: this.#limits, onClosed };
+    const deps = {
+ socketEnv, limits, commandLimits: this.#limits, buffers: this.#node.host.memory.buffers, loadedBytes: () => this.#backend.loadedBytes, admit, onClosed };
     this.#connections.set(session, new RespConnection(socket, session, deps));
   }
+}
+
+function remoteOf({ remoteAddress = "", remotePort = 0 }: Socket): string {
+  return formatAddress({ host: remoteAddress, port: remotePort });
 }

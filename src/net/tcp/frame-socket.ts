@@ -18,6 +18,8 @@ const TLS_RECORDS = [0x16_03, 0x15_03];
 export interface FrameHandler extends SocketHandler {
   /** Receives one frame, whose body is the view bytes[start, end). Return false to stop reading. */
   onFrame(kind: number, bytes: Uint8Array, start: number, end: number): boolean;
+  /** Called after each chunk of input, even if it completes no frame. */
+  onRead?(): void;
 }
 
 export class FrameSocket extends BatchingSocket<FrameHandler> {
@@ -40,7 +42,7 @@ export class FrameSocket extends BatchingSocket<FrameHandler> {
 
   protected onData(chunk: Uint8Array): void {
     const problem = this.reader.push(chunk, this.#onFrame);
-    if (problem === undefined) return;
+    if (problem === undefined) return this.handler.onRead?.();
     const isFirst = this.receivedBytes === chunk.length;
     if (isFirst && TLS_RECORDS.includes(chunk[0]! * 256 + (chunk[1] ?? 0))) {
       return this.destroy("the other side uses TLS, and this side does not");

@@ -11,8 +11,8 @@ import type { Socket } from "node:net";
 import { createServer, type Server, type TlsOptions } from "node:tls";
 import type { AcceptHandler, SecureAcceptor } from "../tcp/security.ts";
 import type { Credentials } from "./credentials.ts";
+import { UNAUTHENTICATED, type UnauthenticatedEntry } from "../tcp/unauthenticated-pool.ts";
 
-const PENDING_MAX = 1_024;
 /** The first byte of every TLS connection. */
 const HANDSHAKE_RECORD = 0x16;
 
@@ -22,7 +22,7 @@ export class TlsAcceptor implements SecureAcceptor {
   /** This server does not listen. `accept` passes connections to it. */
   readonly #server: Server;
   /** Indexed by remote address, because TLS wraps each socket in a different object. */
-  readonly #pending: Map<string, Socket> = new Map();
+  readonly #pending: Map<string, UnauthenticatedEntry> = new Map();
 
   constructor(credentials: Credentials, handler: AcceptHandler, timeoutMs: number) {
     this.#handler = handler;
@@ -43,8 +43,8 @@ export class TlsAcceptor implements SecureAcceptor {
 
   accept(socket: Socket): void {
     const remote = remoteOf(socket);
-    if (this.#pending.size >= PENDING_MAX) this.#dropOldest();
-    this.#pending.set(remote, socket);
+    // The wait for the first byte and the TLS handshake each have their own timeout.
+    this.#pending.set(remote, UNAUTHENTICATED.addConnection(socket, Infinity));
     socket.once("close", () => this.#pending.delete(remote));
     // Later errors are reported by the socket's next owner.
     socket.on("error", () => {});
@@ -65,20 +65,15 @@ export class TlsAcceptor implements SecureAcceptor {
   }
 
   close(): void {
-    for (const socket of this.#pending.values()) socket.destroy();
+    for (const { socket } of this.#pending.values()) socket?.destroy();
   }
 
   #handOff(socket: Socket): void {
-    this.#pending.delete(remoteOf(socket));
+    const remote = remoteOf(socket);
+    const entry = this.#pending.get(remote);
+    if (entry !== undefined) UNAUTHENTICATED.remove(entry);
+    this.#pending.delete(remote);
     this.#handler.onSocket(socket);
-  }
-
-  #dropOldest(): void {
-    for (const [remote, socket] of this.#pending) {
-      this.#pending.delete(remote);
-      socket.destroy();
-      return;
-    }
   }
 }
 

@@ -62,9 +62,11 @@ import {
   oneOf,
   powerOfTwo,
   problemOf,
+  size,
   text,
 } from "./value-schemas.ts";
 import { requirePeerAuthentication } from "./access-settings.ts";
+import { defaultMaxMemory, MAX_MEMORY_MIN } from "./max-memory.ts";
 
 /** The settings that differ from node to node, or that describe how a node finds its cluster. */
 export interface LocalSettings {
@@ -139,6 +141,11 @@ export interface SharedSettings extends ReplicationSettings {
    * Default: 256.
    */
   readonly virtualNodes: number;
+  /**
+   * Memory budget of the node for rows, indexes, requests and replies. Default: half of the cgroup
+   * limit or of the physical memory.
+   */
+  readonly maxMemory?: number;
   /** Limits on connections to peers and clients. Default: see `ServerLimits`. */
   readonly limits: ServerLimits;
   /**
@@ -208,6 +215,7 @@ export interface ResolvedSettings {
   readonly placement: StrategyName;
   readonly virtualNodes: number;
   readonly config: NodeConfig;
+  readonly maxMemory: number;
   readonly limits: ServerLimits;
   readonly storage: StorageSettings | undefined;
   readonly tls: TlsSettings | undefined;
@@ -353,6 +361,15 @@ export const SHARED_ENTRIES: SettingEntries<SharedSettings> = {
       howToChange: "`gramme layout apply --virtual-nodes`",
     },
   ),
+  maxMemory: setting(
+    size(MAX_MEMORY_MIN, 2 ** 44),
+    undefined,
+    "Memory budget of the node for rows, indexes, requests and replies",
+    {
+      flag: "--max-memory <size>",
+      defaultText: "half of the cgroup limit or of the physical memory",
+    },
+  ),
   ...REPLICATION_ENTRIES,
   limits: v.optional(LIMITS, {}),
   storage: v.optional(STORAGE, {}),
@@ -411,6 +428,7 @@ export function resolveSettings(input: NodeSettings): ResolvedSettings {
     placement,
     virtualNodes,
     config,
+    maxMemory: values.maxMemory ?? defaultMaxMemory(),
     limits,
     storage: resolveStorage(values.dataDir, values.storage, input.storage),
     tls,

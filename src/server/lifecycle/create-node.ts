@@ -27,6 +27,7 @@ import { NodeStorage } from "../disk/node-storage.ts";
 import { randomActorId } from "../disk/random-actor.ts";
 import type { NodeEvent } from "../runtime/events.ts";
 import { Host } from "../runtime/host.ts";
+import { rowBytesMaxOf } from "../runtime/memory-budget.ts";
 
 export interface CreatedNode {
   readonly host: Host;
@@ -162,10 +163,11 @@ export function createHost(
     epochs: storage?.epochs ?? EpochLease.forProcess(),
     secret: secretKey(settings),
     random: new Random(randomBytes(32).toString("hex")),
-    engine: (events, share) => storage?.engine(events, share) ?? new MemoryEngine(events),
+    engine: (events, share) => storage?.engine(events, share) ?? new MemoryEngine(events, rowBytesMaxOf(settings.maxMemory)),
     identityStore: storage,
     tick,
     drainMs: limits.drainMs,
+    maxMemory: settings.maxMemory,
   });
   return { host, advertise };
 }

@@ -32,7 +32,7 @@ export interface StandaloneNode {
 }
 
 export interface StandaloneSettings
-  extends ReplicationOptions, Pick<NodeSettings, "dataDir" | "storage"> {
+  extends ReplicationOptions, Pick<NodeSettings, "dataDir" | "storage" | "maxMemory"> {
   readonly onEvent?: (event: NodeEvent) => void;
 }
 

@@ -26,6 +26,7 @@ import { ClientConnection, type ClientConnectionDelegate } from "../transport/cl
 import type { ListenerDelegate } from "../transport/listener.ts";
 import { nodeHandshake } from "../transport/tcp-transport.ts";
 import type { StartupContext } from "./startup-context.ts";
+import type { BufferBudget } from "../runtime/buffer-budget.ts";
 
 /** The rejection code that peers receive during the restore check. */
 const UNSETTLED = "UNSETTLED";
@@ -56,6 +57,11 @@ export class StartupListener implements ListenerDelegate, ClientConnectionDelega
     this.#rejectionMessage = phase.rejectionMessage;
     this.limits = context.settings.limits;
     this.requestTimeoutMs = context.settings.config.requestTimeoutMs;
+  }
+
+  /** Client connections are accepted only in the phase that has a host. */
+  get buffers(): BufferBudget {
+    return this.#phase.host!.memory.buffers;
   }
 
   /** Disconnects all clients. When they reconnect, the started node serves them. */

@@ -81,6 +81,7 @@ function hostOf(
     identityStore: undefined,
     tick: new Tick(),
     drainMs: 20,
+    maxMemory: settings.maxMemory,
   });
   const transport = new RecordingTransport();
   host.attach(transport);

@@ -30,7 +30,6 @@ import type { Effects } from "../../core/protocol/effects.ts";
 import { located } from "../../core/protocol/messages.ts";
 import { type Outcome, failed } from "../../core/protocol/outcomes.ts";
 import {
-  type OperationKind,
   type ClientRequest,
   isReadOnly,
   withEnvelope,
@@ -62,6 +61,8 @@ import type { Tick, TickTask } from "../../net/tcp/tick.ts";
 import { recordSpan } from "../../net/telemetry.ts";
 import type { NodeEvent } from "./events.ts";
 import { RequestStats } from "./request-stats.ts";
+import { MemoryBudget } from "./memory-budget.ts";
+import { type GatedRequest, RequestGate } from "./request-gate.ts";
 
 /** Receives the outcome of a request that was submitted from this process. */
 
@@ -73,11 +74,15 @@ export type OutcomeHandler = (outcome: Outcome) => void;
  */
 export interface Requester {
   onOutcome(requestId: number, outcome: Outcome): void;
+  /**
+   * Reports the size of a request's value and of the row that it loads. The call is repeated with
+   * negative numbers just before the outcome.
+   */
+  onHeld?(valueBytes: number, rowBytes: number): void;
 }
 
 /** A request that the node has not responded to yet. It has either a requester or a callback. */
-interface OpenRequest {
-  readonly operation: OperationKind;
+interface OpenRequest extends GatedRequest {
   readonly requester: Requester | undefined;
   readonly requestId: number;
   readonly callback: OutcomeHandler | undefined;
@@ -111,6 +116,8 @@ export interface HostDeps extends Omit<NodeDeps, "rows" | "effects"> {
   readonly tick: Tick;
   /** How long `close` waits for open requests. */
   readonly drainMs: number;
+  /** The node's memory budget in bytes. */
+  readonly maxMemory: number;
 }
 
 /** Carries messages to other nodes on a best-effort basis (see `Effects.send`). */
@@ -138,6 +145,9 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   readonly generation: number;
   readonly startedAt: number = performance.now();
   readonly requests: RequestStats = new RequestStats();
+  readonly memory: MemoryBudget;
+  readonly #gate: RequestGate;
+  readonly #requestTimeoutMs: number;
   readonly #node: Node;
   readonly #engine: Engine;
   readonly #identityStore: IdentityStore | undefined;
@@ -173,6 +183,13 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#identityStore = deps.identityStore;
     const share = (): number => this.#node.background.share(performance.now(), "storage");
     this.#engine = deps.engine(this, share);
+    this.memory = new MemoryBudget(deps.maxMemory, deps.config.valueBytesMax, this.#engine);
+    this.#requestTimeoutMs = deps.config.requestTimeoutMs;
+    this.#gate = new RequestGate({
+      isSaturated: () => this.#node.isSaturated,
+      start: (id, request, timeoutMs) => this.#start(id, request, timeoutMs),
+      reject: (id, failure) => this.reply(id, failure),
+    });
     this.#node = new Node({ ...deps, rows: this.#engine, effects: this });
   }
 
@@ -242,6 +259,12 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   row(key: Key): RowRead {
     if (this.#stopped !== undefined) return undefined;
     return this.#engine.get(this.#node.layout.partitioner.of(key), key);
+  }
+
+  /** Returns about the size of a key's local row without reading it, or 0 if it is not known. */
+  rowLength(key: Key): number {
+    if (this.#stopped !== undefined) return 0;
+    return this.#engine.rowLength?.(this.#node.layout.partitioner.of(key), key) ?? 0;
   }
 
   /** Returns the Merkle tree of a partition, or undefined while it is being built. */
@@ -325,13 +348,11 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
 
   /** Handles a request from a client connection. */
   handleRequest(request: ClientRequest, requester: Requester, requestId: number): void {
-    const { operation } = request;
-    this.#run(request, { operation, requester, requestId, callback: undefined });
+    this.#run(request, requester, requestId, undefined);
   }
 
   submit(request: ClientRequest, callback: OutcomeHandler): number {
-    const { operation } = request;
-    return this.#run(request, { operation, requester: undefined, requestId: 0, callback });
+    return this.#run(request, undefined, 0, callback);
   }
 
   cancel(id: number): void {
@@ -376,11 +397,12 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   persist(writes: readonly RowWrite[], token: number): void {
-    this.#engine.write(writes, token);
+    if (this.memory.allows(writes)) this.#engine.write(writes, token);
+    else this.completed(token, "full");
   }
 
   reply(id: number, outcome: Outcome): void {
-    const open = this.#open.take(id);
+    const open = this.#take(id);
     if (open !== undefined) this.#deliver(id, open, outcome);
   }
 
@@ -396,6 +418,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
 
   onTickEnd(): void {
     this.#drainCompletions();
+    if (this.#gate.onTickEnd()) this.#tick.schedule();
     this.#engine.flush();
     this.#identityStore?.renewLease();
     if (this.#stopped === undefined) {
@@ -408,25 +431,59 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     }
     this.#callbacks.run();
     if (!this.#callbacks.isEmpty) this.#tick.schedule();
-    if (this.#closing !== undefined && this.#node.openRequests === 0) this.#drain.finish();
+    if (this.#closing !== undefined && this.#isIdle) this.#drain.finish();
   }
 
-  #run(request: ClientRequest, open: OpenRequest): number {
+  get #isIdle(): boolean {
+    return this.#node.openRequests === 0 && this.#gate.isEmpty;
+  }
+
+  #run(
+    request: ClientRequest,
+    requester: Requester | undefined,
+    requestId: number,
+    callback: OutcomeHandler | undefined,
+  ): number {
     const id = this.#open.nextId();
-    if (this.#stopped !== undefined || this.#closing !== undefined) {
-      this.#deliver(id, open, this.#rejection());
+    const rowBytes = this.rowLength(request.key);
+    const isRemote = requester !== undefined;
+    const open: OpenRequest = {
+      id,
+      request,
+      bytes: request.value.length + rowBytes,
+      waitsForCapacity: isRemote,
+      timeoutMs: request.timeoutMs || (isRemote ? this.#requestTimeoutMs : Infinity),
+      state: "new",
+      requester,
+      requestId,
+      callback,
+    };
+    requester?.onHeld?.(request.value.length, rowBytes);
+    const isRunning = this.#stopped === undefined && this.#closing === undefined;
+    const rejection = isRunning ? this.memory.checkRequest(request) : this.#rejection();
+    if (rejection !== undefined) {
+      this.#deliver(id, open, rejection);
     } else {
       this.#open.set(id, open);
-      const { timeoutMs } = request;
-      const envelope = { id, timeoutMs, wallMs: Date.now(), forwarded: false };
-      try {
-        this.#node.request(performance.now(), withEnvelope(request, envelope));
-      } catch (error) {
-        this.#crash(error);
-      }
+      this.#gate.submit(open);
     }
     this.#tick.schedule();
     return id;
+  }
+
+  #start(id: number, request: ClientRequest, timeoutMs: number): void {
+    const envelope = { id, timeoutMs, wallMs: Date.now(), forwarded: false };
+    try {
+      this.#node.request(performance.now(), withEnvelope(request, envelope));
+    } catch (error) {
+      this.#crash(error);
+    }
+  }
+
+  #take(id: number): OpenRequest | undefined {
+    const open = this.#open.take(id);
+    if (open !== undefined) this.#gate.finish(open);
+    return open;
   }
 
   /**
@@ -445,7 +502,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   #abandon(ids: readonly number[]): void {
-    for (const id of ids) this.#open.take(id);
+    for (const id of ids) this.#take(id);
     if (this.#stopped !== undefined) return;
     try {
       this.#node.abandon(performance.now(), new Set(ids));
@@ -461,7 +518,9 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   #deliver(id: number, open: OpenRequest, outcome: Outcome): void {
-    if (open.requester !== undefined) open.requester.onOutcome(open.requestId, outcome);
+    const valueBytes = open.request.value.length;
+    open.requester?.onHeld?.(-valueBytes, valueBytes - open.bytes);
+    open.requester?.onOutcome(open.requestId, outcome);
     if (open.callback !== undefined) this.#callbacks.push(id, open.callback, outcome);
   }
 
@@ -493,7 +552,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   async #close(): Promise<void> {
     this.#transport?.stopAccepting();
     if (this.#stopped === undefined && !this.#isSuspended) this.#node.leave(performance.now());
-    if (this.#stopped === undefined && this.#node.openRequests > 0) {
+    if (this.#stopped === undefined && !this.#isIdle) {
       await this.#drain.wait(this.#drainMs);
     }
     const isPoisoned = this.#stopped !== undefined;
@@ -529,8 +588,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#stopped = { reason };
     this.#alarm.stop();
     for (const id of this.#open.ids()) {
-      const open = this.#open.take(id)!;
-      const isRead = isReadOnly(open.operation);
+      const open = this.#take(id)!;
+      const isRead = isReadOnly(open.request.operation);
       // Remote clients retry an unanswered read on another node.
       if (isRead && open.requester !== undefined) continue;
       const outcome = isRead ? stoppedOutcome(reason) : failed("OUTCOME_UNKNOWN", reason);

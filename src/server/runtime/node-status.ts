@@ -47,6 +47,7 @@ export function buildNodeStatus(
     requests: host.requests.status(),
     cpuMs: Math.round((user + system) / 1_000),
     residentBytes: process.memoryUsage.rss(),
+    memory: host.memory.status(),
     hints: host.hints({ kind: "list" }).targets.reduce((sum, target) => sum + target.keys, 0),
     repair: { pairs, verified, oldestVerifiedMs: oldestMs ?? null },
     load: host.load(),

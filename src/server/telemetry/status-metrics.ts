@@ -28,6 +28,7 @@ export class StatusMetrics {
       ...load(registry),
       ...maintenance(registry),
       ...engine(registry),
+      ...memory(registry),
       single(
         registry.gauge("gramme_client_connections", "Open native client connections"),
         ({ clients }) => clients,
@@ -49,6 +50,22 @@ function single(metric: SampledMetric, value: (status: NodeStatus) => number | n
     metric.clear();
     if (now !== null) metric.set(now);
   };
+}
+
+function memory(registry: MetricRegistry): readonly Collector[] {
+  const gauge = (name: string, help: string, field: keyof NodeStatus["memory"]): Collector =>
+    single(registry.gauge(name, help), (status) => status.memory[field]);
+  return [
+    gauge("gramme_memory_limit_bytes", "The node's memory budget", "limitBytes"),
+    gauge("gramme_memory_row_bytes", "Memory for stored rows and indexes", "rowBytes"),
+    gauge("gramme_memory_row_limit_bytes", "Row memory at which writes fail", "rowBytesMax"),
+    gauge("gramme_memory_buffer_bytes", "Memory for client requests and replies", "bufferBytes"),
+    gauge(
+      "gramme_memory_buffer_limit_bytes",
+      "Buffer memory above which connections are closed",
+      "bufferBytesMax",
+    ),
+  ];
 }
 
 function node(registry: MetricRegistry): readonly Collector[] {

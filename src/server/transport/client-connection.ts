@@ -6,7 +6,8 @@
  *
  * Memory per client is bounded. With too many open requests or too many unread response bytes, the
  * node stops reading from the socket, and TCP flow control slows the client down. Requests in the
- * chunk that was already read are queued until a socket write completes.
+ * chunk that was already read are queued until a socket write completes. The rows that open
+ * requests load count as response bytes, and all buffers count toward the node's `BufferBudget`.
  */
 import { utf8Encode } from "../../core/base/utf8.ts";
 import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
@@ -45,12 +46,14 @@ import { encodeAuth, type ForbiddenResponse, UNAUTHENTICATED } from "../../core/
 import { FROM_NOW } from "../../core/wire/change-feed-codec.ts";
 import type { TokenAccess } from "../../net/auth/token-access.ts";
 import { checkBulkPermission } from "../admin/bulk-permissions.ts";
+import type { BufferAccount, BufferBudget } from "../runtime/buffer-budget.ts";
 
 const SLOW_RETRY_MS = 100;
 
 /** The services that a client connection needs from its node. */
 export interface ClientConnectionDelegate {
   readonly limits: ServerLimits;
+  readonly buffers: BufferBudget;
   /** The timeout for requests that do not set their own. */
   readonly requestTimeoutMs: number;
   readonly admin: AdminHandlers;
@@ -72,7 +75,12 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
   readonly frames: FrameSocket;
   readonly #delegate: ClientConnectionDelegate;
   readonly #queued: QueuedRequest[] = [];
+  readonly #account: BufferAccount;
   #inFlightCount = 0;
+  /** The size of the values of open and queued requests, and of the rows that open ones load. */
+  #valueBytes = 0;
+  #queuedBytes = 0;
+  #rowBytes = 0;
   #isPaused = false;
   /**
    * The socket write that carries the last response. Repeated requests share it until it is sent.
@@ -83,6 +91,7 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
   constructor(frames: FrameSocket, delegate: ClientConnectionDelegate) {
     this.frames = frames;
     this.#delegate = delegate;
+    this.#account = delegate.buffers.open((reason) => frames.destroy(reason));
     frames.handler = this;
     frames.closeWhenIdle(delegate.limits.clientIdleMs);
   }
@@ -95,15 +104,28 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
 
   /** Responses leave through socket writes, so capacity may have become available. */
   onWritten(): void {
+    this.#updateAccount();
     if (!this.#isPaused) return;
-    while (this.#queued.length > 0 && !this.#isFull(1)) this.#serveQueued(this.#queued.shift()!);
+    while (this.#queued.length > 0 && this.frames.isOpen && !this.#isFull(1)) {
+      this.#serveQueued(this.#queued.shift()!);
+    }
     // Resume only at half capacity, because pausing and resuming costs more than a request.
     if (this.#queued.length > 0 || this.#isFull(0.5)) return;
     this.#isPaused = false;
     this.frames.resume();
   }
 
+  onRead(): void {
+    this.#pauseWhenFull();
+  }
+
+  onHeld(valueBytes: number, rowBytes: number): void {
+    this.#valueBytes += valueBytes;
+    this.#rowBytes += rowBytes;
+  }
+
   onClose(reason: string): void {
+    this.#account.close();
     this.#queued.length = 0;
     this.#delegate.onClientClosed(this, reason);
   }
@@ -178,8 +200,12 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     const message = decodeMessage(kind, bytes, start, end);
     if (message?.kind === "forward-request") {
       const { request } = message;
-      if (this.#isPaused) this.#queued.push({ request, sinceMs: performance.now() });
-      else this.#serve(request);
+      if (this.#isPaused) {
+        this.#queued.push({ request, sinceMs: performance.now() });
+        this.#queuedBytes += request.value.length;
+      } else {
+        this.#serve(request);
+      }
       return true;
     }
     if (message?.kind !== "layout-request") return false;
@@ -196,7 +222,7 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
   }
 
   /**
-   * Returns false if the parameters are invalid. While the connection is paused, the method still
+   * Returns false if the parameters are invalid. While the output buffer is full, the method still
    * runs but its response is dropped, so a client that does not read cannot fill our memory.
    */
   #handleAdmin<Method extends AdminMethod>(method: Method, request: AdminFrame): boolean {
@@ -210,7 +236,8 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     }
     const respond = (result: object): void => {
       this.#inFlightCount--;
-      if (!this.frames.isOpen || this.#isPaused) return;
+      const isFull = this.frames.outboundBytes >= this.#delegate.limits.clientOutboundBytesMax;
+      if (!this.frames.isOpen || isFull) return;
       encodeAdmin(this.frames.writer, "adminResponse", {
         id,
         method,
@@ -237,6 +264,7 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
    * Deducts the time spent in the queue from the timeout, and fails the request if none is left.
    */
   #serveQueued({ request, sinceMs }: QueuedRequest): void {
+    this.#queuedBytes -= request.value.length;
     const budgetMs = request.timeoutMs === 0 ? this.#delegate.requestTimeoutMs : request.timeoutMs;
     const timeoutMs = Math.floor(budgetMs - (performance.now() - sinceMs));
     if (timeoutMs >= 1) return this.#serve(withEnvelope(request, { ...request, timeoutMs }));
@@ -281,7 +309,13 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     return { kind: "bulk-rejected", id, reason: "busy", epoch };
   }
 
+  #updateAccount(): void {
+    const { outboundBytes, reader } = this.frames;
+    this.#account.set(outboundBytes + reader.bufferedBytes + this.#valueBytes + this.#queuedBytes);
+  }
+
   #pauseWhenFull(): void {
+    this.#updateAccount();
     if (this.#isPaused || !this.#isFull(1)) return;
     this.#isPaused = true;
     this.frames.pause();
@@ -289,10 +323,9 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
 
   #isFull(share: number): boolean {
     const { clientInFlightMax, clientOutboundBytesMax } = this.#delegate.limits;
-    return (
-      this.#inFlightCount >= clientInFlightMax * share ||
-      this.frames.outboundBytes >= clientOutboundBytesMax * share
-    );
+    const bytesMax = Math.min(clientOutboundBytesMax, this.#account.budget.windowBytes);
+    const bytes = this.frames.outboundBytes + this.#valueBytes + this.#rowBytes;
+    return this.#inFlightCount >= clientInFlightMax * share || bytes >= bytesMax * share;
   }
 }
 

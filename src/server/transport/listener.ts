@@ -18,9 +18,8 @@ import { FrameSocket as Frames } from "../../net/tcp/frame-socket.ts";
 import { assert } from "../../core/base/assert.ts";
 import { encodeRejection } from "../../core/wire/rejection.ts";
 import { emitHandshakeFailure } from "./peer.ts";
+import { UNAUTHENTICATED, type UnauthenticatedEntry } from "../../net/tcp/unauthenticated-pool.ts";
 
-/** When a cluster restarts, all nodes and clients may be in their handshake at the same time. */
-const PENDING_HANDSHAKES_MAX = 1_024;
 const BACKLOG = 1_024;
 
 export interface ListenerDelegate {
@@ -39,7 +38,7 @@ export class NodeListener implements HandshakeDelegate {
   readonly #handshakeTimeoutMs: number;
   readonly #server: Server;
   readonly #tlsAcceptor: SecureAcceptor | undefined;
-  readonly #pendingHandshakes: Set<FrameSocket> = new Set();
+  readonly #pendingHandshakes: Map<FrameSocket, UnauthenticatedEntry> = new Map();
   #delegate: ListenerDelegate | undefined = undefined;
 
   constructor(socketEnv: SocketEnv, handshakeTimeoutMs: number) {
@@ -82,7 +81,7 @@ export class NodeListener implements HandshakeDelegate {
   /** Stops accepting connections. Resolves when the existing ones have closed. */
   stop(): Promise<void> {
     this.#tlsAcceptor?.close();
-    for (const frames of this.#pendingHandshakes) frames.destroy("the node is shutting down");
+    for (const frames of this.#pendingHandshakes.keys()) frames.destroy("the node is shutting down");
     return new Promise((resolve) => {
       this.#server.close(() => resolve());
     });
@@ -97,14 +96,14 @@ export class NodeListener implements HandshakeDelegate {
   }
 
   onHandshakeComplete(frames: FrameSocket, remote: HandshakeMessage): void {
-    this.#pendingHandshakes.delete(frames);
+    this.#removePending(frames);
     if (remote.role === "node") this.#activeDelegate.onNode(frames, remote);
     else if (remote.role === "probe") this.#activeDelegate.onProbe(frames, remote);
     else this.#activeDelegate.onClient(frames);
   }
 
   onFailed(frames: FrameSocket, failure: HandshakeFailure): void {
-    this.#pendingHandshakes.delete(frames);
+    this.#removePending(frames);
     emitHandshakeFailure(this.#activeDelegate, frames.remote, failure);
   }
 
@@ -113,7 +112,6 @@ export class NodeListener implements HandshakeDelegate {
       socket.destroy();
       return;
     }
-    if (this.#pendingHandshakes.size >= PENDING_HANDSHAKES_MAX) this.#dropOldest();
     const frames = new Frames(socket, DISCARD_HANDLER, this.#socketEnv);
     const rejection = this.#socketEnv.security?.checkClient(socket);
     if (rejection !== undefined) {
@@ -125,16 +123,16 @@ export class NodeListener implements HandshakeDelegate {
         rejection,
       });
     }
-    this.#pendingHandshakes.add(frames);
+    // The handshake has its own timeout.
+    const entry = UNAUTHENTICATED.addConnection(socket, Infinity, (why) => frames.destroy(why));
+    this.#pendingHandshakes.set(frames, entry);
     new Handshake(frames, this, this.#handshakeTimeoutMs);
   }
 
-  /** Evicts the oldest handshake, so that a flood of idle connections cannot lock out real ones. */
-  #dropOldest(): void {
-    for (const frames of this.#pendingHandshakes) {
-      this.#pendingHandshakes.delete(frames);
-      return frames.destroy("too many pending handshakes");
-    }
+  #removePending(frames: FrameSocket): void {
+    const entry = this.#pendingHandshakes.get(frames);
+    if (entry !== undefined) UNAUTHENTICATED.remove(entry);
+    this.#pendingHandshakes.delete( frames);
   }
 
   #onServerError(error: Error): void {

@@ -36,6 +36,7 @@ import { LAYOUT_QUERY } from "./one-shot-request.ts";
 import { Peer, type PeerDelegate } from "./peer.ts";
 import { pollMembers, queryNode } from "./poll-members.ts";
 import { SeedDiscovery, type SeedDiscoveryDelegate } from "./seed-discovery.ts";
+import type { BufferBudget } from "../runtime/buffer-budget.ts";
 
 export interface TcpTransportDeps {
   readonly host: Host;
@@ -110,6 +111,10 @@ export class TcpTransport
     const intervalMs = this.limits.peerTimeoutMs / CHECKS_PER_TIMEOUT;
     this.#checkedAt = performance.now();
     this.#livenessTimer = setInterval(() => this.#checkLiveness(intervalMs), intervalMs);
+  }
+
+  get buffers(): BufferBudget {
+    return this.#host.memory.buffers;
   }
 
   get clientCount(): number {

@@ -132,6 +132,10 @@ export class Coordinator implements CoordinatorEnv {
     return this.#limit.value;
   }
 
+  get isSaturated(): boolean {
+    return this.#inFlight >= this.#limit.value;
+  }
+
   /** The recent mean request latency. */
   get latencyMs(): number {
     return this.#limit.latencyMs;

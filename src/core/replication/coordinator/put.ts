@@ -191,7 +191,7 @@ export class PutOperation extends CoordinatorOperation {
     const { high, low } = env.identity;
     if (next !== undefined) return { high, low, epoch: next.epoch, n: next.n };
     const cause = env.localReplica.isBlockedByFullDisk(admitted.rowId.key)
-      ? "its disk is full; free up space on it"
+      ? "its disk or memory is full; free up space on it"
       : "it is waiting for its disk to reserve more version numbers (an epoch lease)";
     const detail = `node ${env.self} cannot assign a version to the write, because ${cause}`;
     return failed("OVERLOADED", detail, { retryAfterMs: 50 });

@@ -48,6 +48,9 @@ import { type ScrubResult, Scrub } from "./scrub.ts";
 import type { Segment } from "./segment.ts";
 import type { Segments } from "./segments.ts";
 
+/** The approximate memory per key for its hash table slot and its position in the log. */
+const INDEX_ENTRY_BYTES = 48;
+
 /**
  * After a job finds the disk full, background jobs pause for this many calls of `work`. The pause
  * doubles after each failure, because every attempt writes until the disk is full.
@@ -246,6 +249,16 @@ export class LogEngine implements Engine {
     }
     const next = end === NO_POSITION ? undefined : end;
     return damaged.length === 0 ? { entries, next } : { entries, next, damaged };
+  }
+
+  get memoryBytes(): number {
+    const { count, keyBytes } = this.#index.keys;
+    return keyBytes + count * INDEX_ENTRY_BYTES;
+  }
+
+  rowLength(partition: number, key: Key): number {
+    const number = this.#index.keys.find(partition, key);
+    return number === NO_KEY_ID ? 0 : this.#index.lengthOf(number);
   }
 
   stats(): EngineStats {

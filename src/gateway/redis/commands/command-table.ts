@@ -9,6 +9,10 @@ import { unsupportedError } from "./unsupported-commands.ts";
 
 const NAME_LENGTH_MAX = 64;
 const SHOWN_LENGTH_MAX = 128;
+/** A command runs without yielding, so its argument count bounds how long it delays others. */
+const ARGS_MAX = 65_538;
+/** For commands without keys or channels, such as `COMMAND INFO`, whose reply can be far larger. */
+const KEYLESS_ARGS_MAX = 1_024;
 
 export interface CommandGroup {
   readonly name: string;
@@ -50,7 +54,15 @@ export class CommandTable implements CommandLookup {
     const command = this.#byName.get(name) ?? this.#findSlow(name.toLowerCase(), args);
     if (command === undefined) return unsupportedError(name.toLowerCase()) ?? unknownCommand(args);
     if (command instanceof ErrorReply) return command;
-    const { arity } = command;
+    const { arity, keys, flags } = command;
+    if (args.length > KEYLESS_ARGS_MAX) {
+      const takesData = keys.first > 0 || keys.countAt !== undefined || flags.includes("pubsub");
+      const max = takesData ? ARGS_MAX : KEYLESS_ARGS_MAX;
+      if (args.length > max) {
+        const problem = `too many arguments for '${command.name}' command: the limit is ${max}`;
+        return new ErrorReply(`ERR ${problem}; split it into several commands`);
+      }
+    }
     if (arity > 0 ? args.length === arity : args.length >= -arity) return command;
     return new ErrorReply(`ERR wrong number of arguments for '${command.name}' command`);
   }

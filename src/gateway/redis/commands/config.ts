@@ -37,7 +37,7 @@ function effectiveSettings(server: RespServerState): ReadonlyMap<string, string>
     ["cluster-enabled", server.slots === undefined ? "no" : "yes"],
     ["databases", String(server.slots === undefined ? DATABASES : 1)],
     ["maxclients", String(limits.clientConnectionsMax)],
-    ["maxmemory", "0"],
+    ["maxmemory", String(server.settings.maxMemory)],
     ["maxmemory-policy", "noeviction"],
     ["notify-keyspace-events", ""],
     ["port", String(server.port)],

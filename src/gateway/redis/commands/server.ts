@@ -124,6 +124,7 @@ export const SERVER_COMMANDS: readonly RedisCommand[] = [
 
 function info(session: RedisSession, args: CommandArgs): string {
   const { server } = session;
+  const memory = server.memoryStatus();
   const sections = {
     Server: {
       redis_version: REDIS_VERSION,
@@ -135,11 +136,20 @@ function info(session: RedisSession, args: CommandArgs): string {
       uptime_in_seconds: Math.floor((performance.now() - server.startedAt) / 1000),
     },
     Clients: { connected_clients: server.sessions.size },
-    Memory: { used_memory: process.memoryUsage.rss(), maxmemory: 0 },
+    Memory: {
+      used_memory: memory.rowBytes + memory.bufferBytes,
+      used_memory_rss: process.memoryUsage.rss(),
+      used_memory_dataset: memory.rowBytes,
+      maxmemory: memory.limitBytes,
+      maxmemory_dataset: memory.rowBytesMax,
+      maxmemory_clients: memory.bufferBytesMax,
+      maxmemory_policy: "noeviction",
+    },
     Persistence: { loading: 0 },
     Stats: {
       total_connections_received: server.connectionCount,
       total_commands_processed: server.commandCount,
+      evicted_clients: memory.evictedConnections,
     },
     Replication: { role: "master", connected_slaves: 0 },
     Cluster: { cluster_enabled: server.slots === undefined ? 0 : 1 },

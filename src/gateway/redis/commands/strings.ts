@@ -22,7 +22,6 @@ import type { RedisSession } from "../session/session.ts";
 import { parseInteger, parseOption } from "../resp/arguments.ts";
 import { COORDINATOR_NOTE, readModifyWrite } from "./support/read-modify-write.ts";
 import { growValue, rewrite, textSteps, WHOLE_VALUE_NOTE } from "./support/replacement.ts";
-import { ReplySize } from "../resp/reply-size.ts";
 
 const NEWEST = "The newest of concurrent values wins.";
 const EMPTY = new Uint8Array(0);
@@ -215,10 +214,11 @@ function mutateReturningOld(key: Key, steps: readonly MutationStep[]): StoreCall
 }
 
 function getMany(session: RedisSession, args: CommandArgs): Promise<RespReply> {
-  const size = new ReplySize();
-  return mapConcurrent(args.slice(1), async (key) => {
-    return size.add(valueReply(await session.keyspace.send(getRequest(session, key))));
-  });
+  return session.buildReply((size) =>
+    mapConcurrent(args.slice(1), async (key) => {
+      return size.add(valueReply(await session.keyspace.send(getRequest(session, key))));
+    }),
+  );
 }
 
 interface Pair {

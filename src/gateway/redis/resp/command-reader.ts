@@ -27,7 +27,7 @@ const PARTIAL_BYTES_MIN = 1024;
 /**
  * The memory charged per argument on top of its bytes, so that a million empty ones are not free.
  */
-const ARG_OVERHEAD_BYTES = 64;
+export const ARG_OVERHEAD_BYTES = 64;
 const DIGITS_MAX = 9;
 const NOT_READY = -1;
 

@@ -9,12 +9,19 @@ const REPLY_BYTES_MAX = 256 * 1024 * 1024;
 const ELEMENT_BYTES = 16;
 
 export class ReplySize {
-  #bytes = 0;
+  bytes = 0;
+  readonly #onAdded: ((bytes: number) => void) | undefined;
+
+  constructor(onAdded?: (bytes: number) => void) {
+    this.#onAdded = onAdded;
+  }
 
   /** Counts a reply, or part of one, and returns it. Throws if the total exceeds the limit. */
   add<Piece extends RespReply>(piece: Piece): Piece {
-    this.#bytes += bytesOf(piece);
-    if (this.#bytes <= REPLY_BYTES_MAX) return piece;
+    const bytes = bytesOf(piece);
+    this.bytes += bytes;
+    this.#onAdded?.(bytes);
+    if (this.bytes <= REPLY_BYTES_MAX) return piece;
     throw new RedisError(
       `ERR the reply would have more than ${REPLY_BYTES_MAX / 2 ** 20} MiB; request ` +
         "fewer keys or elements at a time",
@@ -22,7 +29,8 @@ export class ReplySize {
   }
 }
 
-function bytesOf(reply: RespReply): number {
+/** Returns about the encoded size of a reply. */
+export function bytesOf(reply: RespReply): number {
   if (reply instanceof Uint8Array || typeof reply === "string") return ELEMENT_BYTES + reply.length;
   if (typeof reply !== "object" || reply === null || !(Symbol.iterator in reply)) {
     return ELEMENT_BYTES;

@@ -13,7 +13,7 @@ import type { Key } from "../../../core/model/ring/key.ts";
 import type { KeyPages } from "../../../client/scan/key-pages.ts";
 import type { RunnableCommand } from "./command-spec.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import type { ErrorReply } from "../resp/reply.ts";
+import type { ErrorReply, RespReply } from "../resp/reply.ts";
 import { bucketOf, Keyspace } from "./keyspace.ts";
 import { RedisError } from "../resp/redis-error.ts";
 import type { ConcurrencyLimit } from "./concurrency-limit.ts";
@@ -26,6 +26,8 @@ import { Receipts } from "./receipts.ts";
 import { type SessionOptions, DEFAULT_SESSION_OPTIONS } from "./session-options.ts";
 import type { ResolvedSettings } from "../../../server/config/node-settings.ts";
 import { TokenAccess } from "../../../net/auth/token-access.ts";
+import type { MemoryStatus } from "../../../core/node/status.ts";
+import { ReplySize } from "../resp/reply-size.ts";
 
 export const DEFAULT_USER = "default";
 
@@ -61,8 +63,7 @@ export interface RespServerState {
   readonly nodeId: NodeId;
   layout(): Layout;
   disconnect(session: RedisSession): void;
-  /** The bytes received but not yet parsed into commands, across all connections. */
-  bufferedBytes: number;
+  memoryStatus(): MemoryStatus;
   connectionCount: number;
   commandCount: number;
 }
@@ -97,6 +98,8 @@ export class RedisSession {
   isClosing = false;
   /** The client has half-closed the connection, and may still be reading replies. */
   isInputEnded = false;
+  /** Set by the connection. Adds to its buffered bytes, and returns false once it is closed. */
+  holdBytes: (bytes: number) => boolean = () => true;
   lastCommand = "";
   lastCommandAt: number = this.startedAt;
   /** The time of the last `MOVED` redirect. */
@@ -165,6 +168,23 @@ export class RedisSession {
   get isSubscriber(): boolean {
     const { "": channels, p, s } = this.subscriptions;
     return channels.size + p.size + s.size > 0;
+  }
+
+  /** Runs a command that builds its reply over time, and counts the parts as buffered bytes. */
+  async buildReply(build: (size: ReplySize) => Promise<RespReply>): Promise<RespReply> {
+    let held = 0;
+    let isDone = false;
+    const size = new ReplySize((bytes) => {
+      if (isDone) return;
+      held += bytes;
+      if (!this.holdBytes(bytes)) throw new RedisError("ERR the connection is closed");
+    });
+    try {
+      return await build(size);
+    } finally {
+      isDone = true;
+      this.holdBytes(-held);
+    }
   }
 
   /** Restores the initial state, for `RESET`. */

@@ -13,7 +13,7 @@ import { toErrorReply, RedisError } from "../resp/redis-error.ts";
 import type { RespReply } from "../resp/reply.ts";
 import type { Keyspace } from "./keyspace.ts";
 import { InFlightKeys } from "./in-flight-keys.ts";
-import { ReplySize } from "../resp/reply-size.ts";
+import type { ReplySize } from "../resp/reply-size.ts";
 
 const ARG_OVERHEAD_BYTES = 64;
 const QUEUED_BYTES_MAX = 64 * 1024 * 1024;
@@ -21,6 +21,7 @@ const QUEUED_BYTES_MAX = 64 * 1024 * 1024;
 /** The part of a session that a transaction uses. */
 interface TransactionSession {
   readonly keyspace: Keyspace;
+  buildReply(build: (size: ReplySize) => Promise<RespReply>): Promise<RespReply>;
 }
 
 export class Transaction<S extends TransactionSession> {
@@ -33,15 +34,21 @@ export class Transaction<S extends TransactionSession> {
     return this.#queued.length;
   }
 
+  get bytes(): number {
+    return this.#bytes;
+  }
+
   enqueue(invocation: Invocation<RunnableCommand<S>>): void {
-    for (const arg of invocation.args) this.#bytes += arg.length + ARG_OVERHEAD_BYTES;
-    if (this.#bytes > QUEUED_BYTES_MAX) {
+    let bytes = this.#bytes;
+    for (const arg of invocation.args) bytes += arg.length + ARG_OVERHEAD_BYTES;
+    if (bytes > QUEUED_BYTES_MAX) {
       this.isAborted = true;
       throw new RedisError(
         `ERR the transaction exceeds the limit of ${QUEUED_BYTES_MAX / 2 ** 20} MiB of ` +
           "queued commands; run DISCARD and split it into smaller transactions",
       );
     }
+    this.#bytes = bytes;
     this.#queued.push(invocation);
   }
 
@@ -51,9 +58,12 @@ export class Transaction<S extends TransactionSession> {
     return args.map((arg) => toFullKey(bucket, arg));
   }
 
-  async run(session: S): Promise<RespReply> {
+  run(session: S): Promise<RespReply> {
+    return session.buildReply((size) => this.#run(session, size));
+  }
+
+  async #run(session: S, size: ReplySize): Promise<RespReply> {
     const inFlightKeys = new InFlightKeys();
-    const size = new ReplySize();
     const replies: Promise<RespReply>[] = [];
     let open: Promise<RespReply>[] = [];
     for (const invocation of this.#queued) {

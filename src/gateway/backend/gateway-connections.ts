@@ -1,0 +1,114 @@
+/** Tracks the connections of the HTTP or gRPC gateway: their number, and the memory they hold. */
+import type { ServerResponse } from "node:http";
+import type { Server, Socket } from "node:net";
+import { UNAUTHENTICATED, type UnauthenticatedEntry } from "../../net/tcp/unauthenticated-pool.ts";
+import { type BufferAccount, BufferLease } from "../../server/runtime/buffer-budget.ts";
+import type { GatewayBackend } from "./gateway-backend.ts";
+
+/** The approximate size of the objects that Node.js and the gateway allocate for a request. */
+const REQUEST_OVERHEAD_BYTES = 8 * 1024;
+
+type Endpoint = Pick<Socket, "remoteAddress" | "remotePort" | "localAddress">;
+
+export class GatewayConnections {
+  readonly backend: GatewayBackend;
+  /** The number of further connections that may authenticate. */
+  freeSlots: number;
+  /** Indexed by address, because TLS and HTTP/2 wrap each socket in a different object. */
+  readonly #byAddress: Map<string, GatewayConnection> = new Map();
+  readonly #byWrapper: WeakMap<Endpoint, GatewayConnection> = new WeakMap();
+
+  /** A connection must authenticate within `timeoutMs`, and only then counts toward the maximum. */
+  constructor(server: Server, backend: GatewayBackend, connectionsMax: number, timeoutMs: number) {
+    this.backend = backend;
+    this.freeSlots = connectionsMax;
+    server.prependListener("connection", (socket) => {
+      const address = addressOf(socket);
+      const connection = new GatewayConnection(this, socket, timeoutMs);
+      this.#byAddress.set(address, connection);
+      socket.once("close", () => {
+        if (this.#byAddress.get(address) === connection) this.#byAddress.delete(address);
+      });
+    });
+  }
+
+  /** Returns undefined if the connection has closed. */
+  find(socket: Endpoint): GatewayConnection | undefined {
+    let connection = this.#byWrapper.get(socket);
+    if (connection !== undefined) return connection;
+    connection = this.#byAddress.get(addressOf(socket));
+    if (connection !== undefined) this.#byWrapper.set(socket, connection);
+    return connection;
+  }
+}
+
+export class GatewayConnection {
+  isAuthenticated = false;
+  readonly #owner: GatewayConnections;
+  readonly #socket: Socket;
+  readonly #entry: UnauthenticatedEntry;
+  #account: BufferAccount;
+
+  constructor(owner: GatewayConnections, socket: Socket, timeoutMs: number) {
+    this.#owner = owner;
+    this.#socket = socket;
+    this.#entry = UNAUTHENTICATED.addConnection(socket, timeoutMs);
+    this.#account = this.#openAccount();
+    socket.once("close", () => {
+      this.#account.close();
+      if (this.isAuthenticated) owner.freeSlots++;
+    });
+  }
+
+  get isOpen(): boolean {
+    return !this.#socket.destroyed;
+  }
+
+  /** Records a request with valid credentials. Closes the connection if the gateway is full. */
+  authenticate(): void {
+    if (this.isAuthenticated || !this.isOpen) return;
+    if (this.#owner.freeSlots === 0) return this.close();
+    this.#owner.freeSlots--;
+    this.isAuthenticated = true;
+    UNAUTHENTICATED.remove(this.#entry);
+  }
+
+  /** Gives an unauthenticated connection more time. It can still be evicted. */
+  extendDeadline(timeoutMs: number): void {
+    this.#entry.deadlineAt = performance.now() + timeoutMs;
+  }
+
+  /** Starts counting the memory of one request. */
+  lease(): BufferLease {
+    // The connection may be older than the node.
+    if (this.#account.budget !== this.#owner.backend.buffers && this.isOpen) {
+      this.#account.close();
+      this.#account = this.#openAccount();
+    }
+    const lease = new BufferLease(this.#account);
+    lease.add(REQUEST_OVERHEAD_BYTES);
+    return lease;
+  }
+
+  close(): void {
+    this.#socket.destroy();
+  }
+
+  #openAccount(): BufferAccount {
+    return this.#owner.backend.buffers.open(() => this.close());
+  }
+}
+
+/**
+ * Calls `serve` once the earlier responses on the connection have been sent. Pipelined HTTP/1.1
+ * requests thus run one at a time, and a client that does not read holds only one response.
+ */
+export function whenFirstInLine(response: ServerResponse, serve: () => void): void {
+  // Node.js emits the event while it is still assigning the socket.
+  if (response.socket === null) response.once("socket", () => queueMicrotask(serve));
+  else serve();
+}
+
+function addressOf({ remoteAddress, remotePort, localAddress }: Endpoint): string {
+  return `${remoteAddress} ${remotePort} ${localAddress}`;
+}

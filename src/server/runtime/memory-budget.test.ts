@@ -1,0 +1,40 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Key } from "../../core/model/ring/key.ts";
+import type { RowWrite } from "../../core/storage/engine.ts";
+import { MemoryEngine } from "../../core/storage/memory-engine.ts";
+import { MemoryBudget } from "./memory-budget.ts";
+
+const MIB = 1024 * 1024;
+const EVENTS = { completed: (): void => {}, failed: (): void => assert.fail() };
+
+function writeOf(key: string, bytes: number | undefined): RowWrite {
+  const row = bytes === undefined ? undefined : new Uint8Array(bytes).fill(1);
+  return { partition: 0, key: key as Key, row };
+}
+
+test("memory budget: a full replica rejects only writes that add data", () => {
+  const engine = new MemoryEngine(EVENTS);
+  const budget = new MemoryBudget(2 * MIB, MIB, engine);
+  assert.ok(budget.allows([writeOf("b/a", MIB)]));
+  engine.write([writeOf("b/a", MIB)], 0);
+  assert.ok(!budget.allows([writeOf("b/b", 10)]));
+  assert.ok(!budget.allows([writeOf("b/a", MIB + 1)]));
+  assert.ok(budget.allows([writeOf("b/a", 10), writeOf("b/b", undefined)]));
+  assert.ok(budget.allows([{ ...writeOf("b/b", 10), canUseReserve: true }]));
+  engine.write([writeOf("b/a", undefined)], 0);
+  assert.equal(budget.status().rowBytes, 0);
+});
+
+test("memory budget: rows survive the compaction that keeps slabs within their limit", () => {
+  const engine = new MemoryEngine(EVENTS, MIB);
+  const keys = Array.from({ length: 4_000 }, (_, index) => `b/${index}`);
+  for (const key of keys) engine.write([writeOf(key, 1_000)], 0);
+  for (const key of keys.filter((_, index) => index % 2 === 0)) {
+    engine.write([writeOf(key, undefined)], 0);
+  }
+  const rows = keys.flatMap((key) => engine.get(0, key as Key) ?? []) as Uint8Array[];
+  assert.equal(rows.filter((row) => row.length === 1_000 && row[999] === 1).length, 2_000);
+  const slabs = new Set(rows.map(({ buffer }) => buffer));
+  assert.ok(slabs.size <= 11, `${slabs.size} slabs of 256 KiB hold 2 MB`);
+});

@@ -1,0 +1,98 @@
+/**
+ * The memory budget of a node (`maxMemory`). docs/internals/memory.md explains the shares.
+ *
+ *     0 %              40 %     50 %        75 %              100 %
+ *     │ rows and indexes │ replicas │ buffers │ runtime, garbage │
+ *                        ▲          ▲
+ *                        │          writes from other nodes are rejected, as on a full disk
+ *                        writes from clients fail with OUT_OF_MEMORY
+ *
+ * The gap between the two limits lets a node store the writes that other coordinators have already
+ * accepted. Writes that add no data are never rejected, so deletes and tombstone GC go on.
+ */
+import { getHeapStatistics } from "node:v8";
+import { decodeMutation } from "../../core/model/crdt/mutation.ts";
+import { PARTITION_COUNT_MAX } from "../../core/model/ring/slot.ts";
+import type { MemoryStatus } from "../../core/node/status.ts";
+import { type Failed, failed } from "../../core/protocol/outcomes.ts";
+import type { ClientRequest } from "../../core/protocol/requests.ts";
+import { isDeadRow } from "../../core/replication/replica/row.ts";
+import { DAMAGED, type Engine, type RowWrite } from "../../core/storage/engine.ts";
+import { BufferBudget } from "./buffer-budget.ts";
+
+const CLIENT_WRITES_SHARE = 0.4;
+const ROWS_SHARE = 0.5;
+const BUFFERS_SHARE = 0.25;
+/** The buffers always have space for this many values of the maximum size. */
+const BUFFERED_VALUES_MIN = 4;
+/** Partitions from this number on hold the node's own state, such as layouts and GC epochs. */
+const SYSTEM_PARTITIONS_FROM = 2 * PARTITION_COUNT_MAX;
+
+/** Returns the most memory that stored rows and indexes may take. */
+export function rowBytesMaxOf(limitBytes: number): number {
+  return Math.floor(limitBytes * ROWS_SHARE);
+}
+
+export class MemoryBudget {
+  readonly buffers: BufferBudget;
+  readonly #limitBytes: number;
+  readonly #heapLimitBytes: number = getHeapStatistics().heap_size_limit;
+  readonly #engine: Engine;
+
+  constructor(limitBytes: number, valueBytesMax: number, engine: Engine) {
+    this.#limitBytes = limitBytes;
+    this.#engine = engine;
+    const bufferBytes = Math.max(limitBytes * BUFFERS_SHARE, BUFFERED_VALUES_MIN * valueBytesMax);
+    this.buffers = new BufferBudget(Math.floor(bufferBytes));
+  }
+
+  /** Returns a failure if the request adds data and the node has no memory for it. */
+  checkRequest(request: ClientRequest): Failed | undefined {
+    if (!this.#exceeds(CLIENT_WRITES_SHARE) || !addsData(request)) return undefined;
+    const { rowBytes, rowBytesMax } = this.status();
+    const detail =
+      rowBytes >= rowBytesMax
+        ? `rows and indexes take ${rowBytes} bytes of the node's memory, and --max-memory ` +
+          `${this.#limitBytes} allows ${rowBytesMax} for them`
+        : "the node's keys fill their share of the V8 heap; raise --max-old-space-size";
+    return failed("OUT_OF_MEMORY", detail, { needed: rowBytesMax, got: rowBytes });
+  }
+
+  /** Returns whether the engine may store the writes. */
+  allows(writes: readonly RowWrite[]): boolean {
+    return !this.#exceeds(ROWS_SHARE) || writes.every((write) => this.#isExempt(write));
+  }
+
+  status(): MemoryStatus {
+    return {
+      limitBytes: this.#limitBytes,
+      rowBytes: this.#engine.memoryBytes ?? 0,
+      rowBytesMax: Math.floor(this.#limitBytes * CLIENT_WRITES_SHARE),
+      bufferBytes: this.buffers.usedBytes,
+      bufferBytesMax: this.buffers.limitBytes,
+      evictedConnections: this.buffers.evictedCount,
+    };
+  }
+
+  /** V8 ends the process when its heap is full, so the same share of the heap is a limit too. */
+  #exceeds(share: number): boolean {
+    const { memoryBytes = 0, heapBytes = 0 } = this.#engine;
+    return memoryBytes >= this.#limitBytes * share || heapBytes >= this.#heapLimitBytes * share;
+  }
+
+  #isExempt({ partition, key, row, canUseReserve }: RowWrite): boolean {
+    if (row === undefined || canUseReserve === true) return true;
+    if (partition >= SYSTEM_PARTITIONS_FROM) return true;
+    const before = this.#engine.get(partition, key);
+    if (before === DAMAGED || (before !== undefined && row.length <= before.length)) return true;
+    // At time 0 no value has expired, so this is true only for a tombstone.
+    return partition < PARTITION_COUNT_MAX && isDeadRow(row, 0);
+  }
+}
+
+function addsData({ operation, value }: ClientRequest): boolean {
+  if (operation !== "mutate") return operation === "put";
+  // The coordinator reports a malformed mutation.
+  const steps = decodeMutation(value)?.steps ?? [];
+  return steps.some(({ kind }) => kind === "put" || kind === "add");
+}

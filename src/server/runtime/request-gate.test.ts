@@ -1,0 +1,53 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Key } from "../../core/model/ring/key.ts";
+import { clientRequest } from "../../core/protocol/requests.ts";
+import { type GatedRequest, RequestGate } from "./request-gate.ts";
+
+const LARGE = 16 * 1024 * 1024;
+
+class Fixture {
+  readonly log: (number | string)[] = [];
+  isSaturated = false;
+  readonly gate: RequestGate = new RequestGate({
+    isSaturated: () => this.isSaturated,
+    start: (id) => this.log.push(id),
+    reject: (id, { code }) => this.log.push(`${id} ${code}`),
+  });
+
+  submit(id: number, key: string, fields: Partial<GatedRequest>): GatedRequest {
+    const request = clientRequest({ operation: "get", key: key as Key });
+    const defaults = { bytes: 0, waitsForCapacity: false, timeoutMs: Infinity };
+    const gated: GatedRequest = { id, request, state: "new", ...defaults, ...fields };
+    this.gate.submit(gated);
+    return gated;
+  }
+}
+
+test("request gate: small requests pass waiting large ones, except for the same key", () => {
+  const fixture = new Fixture();
+  const first = fixture.submit(1, "b/a", { bytes: LARGE });
+  const abandoned = fixture.submit(2, "b/b", { bytes: LARGE });
+  fixture.submit(3, "b/c", { bytes: LARGE });
+  fixture.submit(4, "b/c", {});
+  fixture.submit(5, "b/d", {});
+  fixture.gate.finish(abandoned);
+  fixture.gate.onTickEnd();
+  assert.deepEqual(fixture.log, [1, 5]);
+  fixture.gate.finish(first);
+  fixture.gate.onTickEnd();
+  assert.deepEqual([fixture.log, fixture.gate.isEmpty], [[1, 5, 3, 4], true]);
+});
+
+test("request gate: a request waits for capacity until half of its timeout has passed", () => {
+  const fixture = new Fixture();
+  fixture.isSaturated = true;
+  fixture.submit(1, "b/a", { waitsForCapacity: true, timeoutMs: Number.MIN_VALUE });
+  fixture.submit(2, "b/b", { waitsForCapacity: true });
+  fixture.submit(3, "b/c", {});
+  fixture.gate.onTickEnd();
+  assert.deepEqual(fixture.log, [3, "1 OVERLOADED"]);
+  fixture.isSaturated = false;
+  fixture.gate.onTickEnd();
+  assert.deepEqual(fixture.log, [3, "1 OVERLOADED", 2]);
+});

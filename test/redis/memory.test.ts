@@ -1,0 +1,62 @@
+/** The memory budget and backpressure, as a Redis client sees them. */
+import assert from "node:assert/strict";
+import { connect } from "node:net";
+import { test } from "node:test";
+import { RespServer } from "#src/gateway/redis/resp-server.ts";
+import type { NodeSettings } from "#src/server/config/node-settings.ts";
+import { startNode } from "#src/server/lifecycle/start-node.ts";
+
+interface Served extends AsyncDisposable {
+  /** Sends inline commands on a new connection and returns the lines of the replies. */
+  run(commands: readonly string[]): Promise<readonly string[]>;
+}
+
+async function serve(settings: Partial<NodeSettings>): Promise<Served> {
+  const node = await startNode({ id: "n0", listen: "127.0.0.1:0", ...settings });
+  const server = await RespServer.start(node, node.host, { listen: "127.0.0.1:0" });
+  return {
+    run: async (commands) => {
+      const socket = connect(server.port, "127.0.0.1").end(`${commands.join("\r\n")}\r\n`);
+      return (await socket.toArray()).join("").split("\r\n").slice(0, -1);
+    },
+    [Symbol.asyncDispose]: async () => {
+      await server.close();
+      await node.stop();
+    },
+  };
+}
+
+test("memory: at the limit, writes fail with OOM while reads and deletes go on", async () => {
+  await using node = await serve({ maxMemory: 16 * 1024 * 1024 });
+  const keys = Array.from({ length: 600 }, (_, index) => `k${index}`);
+  await node.run(["HSET h a 1 b 2"]);
+  const replies = await node.run(keys.map((key) => `SET ${key} ${"x".repeat(15_000)}`));
+  assert.equal(replies[0], "+OK");
+  assert.match(replies.at(-1)!, /^-OOM .*--max-memory/);
+  assert.match((await node.run(["HSET h c 3"]))[0]!, /^-OOM /);
+  assert.deepEqual(await node.run(["STRLEN k0", "HDEL h a", "EXPIRE k0 99"]), [
+    ":15000",
+    ":1",
+    ":1",
+  ]);
+  const info = (await node.run(["INFO memory"])).join(" ");
+  const field = (name: string): number => Number(new RegExp(` ${name}:(\\d+)`).exec(info)![1]);
+  assert.equal(field("maxmemory"), 16 * 1024 * 1024);
+  assert.ok(field("used_memory_dataset") >= field("maxmemory_dataset"));
+  assert.deepEqual(await node.run([`DEL ${keys.slice(0, 200).join(" ")}`]), [":200"]);
+  assert.deepEqual(await node.run(["SET again 1"]), ["+OK"]);
+});
+
+test("memory: multi-key commands wait for capacity instead of failing halfway", async () => {
+  await using node = await serve({ request: { inFlightMax: 4 } });
+  const keys = Array.from({ length: 200 }, (_, index) => `k${index}`);
+  const replies = await node.run([`MSET ${keys.join(" 1 ")} 1`, `DEL ${keys.join(" ")}`]);
+  assert.deepEqual(replies, ["+OK", ":200"]);
+});
+
+test("memory: a command without keys has a low limit on its arguments", async () => {
+  await using node = await serve({});
+  const [tooMany, pong] = await node.run([`COMMAND INFO${" get".repeat(2_000)}`, "PING"]);
+  assert.match(tooMany!, /^-ERR too many arguments for 'command\|info'/);
+  assert.equal(pong, "+PONG");
+});
