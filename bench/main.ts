@@ -19,6 +19,7 @@ import { benchFailures, type FailureEngine, type FailureName } from "./failures.
 import { columns, recordResults } from "./record.ts";
 import { benchRedis, formatRedis } from "./redis.ts";
 import { benchStorage, formatStorage } from "./storage.ts";
+import { benchUpdates, formatUpdates } from "./updates.ts";
 import { benchGateways, formatGateways } from "./gateways.ts";
 import { benchAttacks, formatAttacks } from "./attacks.ts";
 
@@ -31,6 +32,7 @@ const { values, positionals } = parseArgs({
     load: { type: "string", default: "70" },
     outage: { type: "string", default: "60" },
     scale: { type: "string", default: "1" },
+    races: { type: "string", default: "1000" },
     "no-record": { type: "boolean", default: false },
   },
   allowPositionals: true,
@@ -65,13 +67,16 @@ switch (name) {
   case "attacks":
     await attacks(positionals.slice(1));
     break;
+  case "updates":
+    await updates();
+    break;
   case "storage":
     await storage();
     break;
   default:
     console.error(
       `unknown benchmark ${name}; use cluster, durable, failures, changes, storage, ` +
-        "attacks, redis, gateways, micro or simulation",
+        "attacks, updates, redis, gateways, micro or simulation",
     );
     process.exitCode = 2;
 }
@@ -107,6 +112,12 @@ async function changes(): Promise<void> {
   const result = await benchChanges({ loadShare: positive("load", values.load) / 100 });
   console.log(formatChanges(result));
   record("changes", [result]);
+}
+
+async function updates(): Promise<void> {
+  const result = await benchUpdates(positive("races", values.races));
+  console.log(formatUpdates(result));
+  record("updates", [result]);
 }
 
 async function redis(): Promise<void> {

@@ -8,16 +8,17 @@ import type { RemoteOptions } from "./client/remote/remote-options.ts";
 import type { Backend } from "./client/request/backend.ts";
 import { GrammeError } from "./client/request/gramme-error.ts";
 import { MemberRows } from "./client/remote/member-rows.ts";
-import { type GatewaySettings, gatewayTls } from "./gateway/backend/gateway-settings.ts";
+import { extraBodyBytes, type GatewaySettings, gatewayTls } from "./gateway/backend/gateway-settings.ts";
 import { announceListener } from "./gateway/backend/listening.ts";
 import type { HttpGateway } from "./gateway/http/http-gateway.ts";
+import { HTTP_LIMITS } from "./gateway/http/http-limits.ts";
 import type { RespSettings } from "./gateway/redis/resp-settings.ts";
 import { AnnouncedMember } from "./overlay/announced-member.ts";
 import type { OverlayEvent } from "./overlay/overlay-host.ts";
 import type { OverlaySettings } from "./overlay/overlay-settings.ts";
 import { OverlayStore } from "./overlay/overlay-store.ts";
 import { startOverlay } from "./overlay/start-overlay.ts";
-import type { NodeSettings } from "./server/config/node-settings.ts";
+import { type NodeSettings, resolveSettings } from "./server/config/node-settings.ts";
 import type { ReplicationOptions } from "./server/config/replication-settings.ts";
 import { SettingsError } from "./server/config/settings-error.ts";
 import type { StorageOptions } from "./server/config/storage-settings.ts";
@@ -202,7 +203,7 @@ async function openNode(options: NodeOptions): Promise<Store> {
   // A port without its own token file uses that of another, so that no port is left open.
   const tokens = options.node?.tokens ?? options.http?.tokens ?? redis?.tokens;
   const node = tokens === undefined ? options.node : { ...options.node, tokens };
-  const http = options.http && (await openHttp({ ...inheritedAccess(node), ...options.http }));
+  const http = options.http && (await openHttp(node, options.http));
   const handleEvent = (event: NodeEvent): void => {
     http?.onEvent(event);
     onEvent?.(event);
@@ -310,11 +311,12 @@ function capitalize(hint: string): string {
 }
 
 /** Starts the HTTP gateway of an embedded member. Its code is loaded only when it is used. */
-
-async function openHttp(settings: GatewaySettings): Promise<HttpGateway> {
+async function openHttp(node: NodeSettings, settings: GatewaySettings): Promise<HttpGateway> {
   const { HttpGateway: Gateway } = await import("./gateway/http/http-gateway.ts");
   try {
-    return await Gateway.listen(settings);
+    const { valueBytesMax } = resolveSettings(node).config;
+    const limits = { bodyBytesMax: HTTP_LIMITS.bodyBytesMax + extraBodyBytes(valueBytesMax) };
+    return await Gateway.listen({ ...inheritedAccess(node), ...settings }, { limits });
   } catch (error) {
     throw toOpenError(error);
   }

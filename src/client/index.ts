@@ -30,6 +30,8 @@ export type {
   GetOptions,
   ConsistencyLevel,
   PutOptions,
+  BatchOptions,
+  ReadWriteOptions,
   UpdateOptions,
 } from "./request/call-options.ts";
 export { bytes, text } from "./request/codec.ts";

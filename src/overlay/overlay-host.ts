@@ -110,6 +110,7 @@ const CLOSED = "this process is leaving the Kademlia overlay";
 export class OverlayHost
   implements RequestBackend, OverlayEffects, OverlayTransportDelegate, TickTask
 {
+  readonly isOverlay = true;
   readonly #deps: OverlayHostDeps;
   readonly #overlay: Overlay;
   readonly #connections: OverlayTransport;

@@ -174,18 +174,18 @@ test("forward: pings a replica without recent traffic before forwarding to it", 
   cluster.finish();
 });
 
-test("forward: an unresponsive replica costs one fallback delay, not the whole timeout", () => {
+test("forward: an unresponsive replica costs one fallback delay, or half the time of a delete", () => {
   for (const operation of ["get", "put", "delete"] as const) {
     const cluster = quietCluster();
     const id = cluster.submit("x", { operation, timeoutMs: 3_000 });
     const { fallbackDelayMs } = DEFAULT_CONFIG;
-    for (const silent of ["a", "b"]) {
+    for (const [silent, halfMs] of [["a", 1_500], ["b", 750]] as const) {
       assert.deepEqual(
         cluster.drop({ from: "x" }).map(({ to, message }) => [to, message.kind]),
         [[silent, "ping"]],
       );
       assert.ok(!cluster.replies.has(id));
-      cluster.advance(fallbackDelayMs);
+      cluster.advance(operation === "delete" ? halfMs : fallbackDelayMs);
     }
     cluster.run();
     assert.notEqual(cluster.reply(id).kind, "failed");

@@ -79,13 +79,11 @@ test("getMany returns a tuple with one value per key", () => {
   });
 });
 
-test("an update callback receives the current value and all siblings", () => {
+test("an update callback receives the current value, and merge receives all siblings", () => {
   typeChecks(
     () =>
-      users.update("ada", (user, siblings) => {
-        expectTypeOf(user).toEqualTypeOf<User | undefined>();
-        expectTypeOf(siblings).toEqualTypeOf<readonly User[]>();
-        return undefined;
+      users.update("ada", (user) => void expectTypeOf(user).toEqualTypeOf<User | undefined>(), {
+        merge: (siblings) => void expectTypeOf(siblings).toEqualTypeOf<readonly User[]>(),
       }),
     // @ts-expect-error the callback must be synchronous
     () => users.update("ada", async () => ({ name: "Ada", age: 36 })),

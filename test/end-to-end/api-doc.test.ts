@@ -166,9 +166,9 @@ test("buckets, options, contexts, update, batch, errors", () =>
     const page = users.keys({ limit: 100 });
     const keys = await page.toArray();
     const rest =
-      page.cursor === undefined ? [] : await users.keys({ cursor: page.cursor }).toArray();
+      page.isDone ? [] : await users.keys({ cursor: page.cursor }).toArray();
     assert.deepEqual(keys.map(String).toSorted(), ["ada", "bob", "session:7"]);
-    assert.equal(page.cursor, undefined);
+    assert.ok(page.isDone);
     assert.deepEqual(rest, []);
 
     try {

@@ -64,6 +64,69 @@ for (const access of ACCESS_MODES) {
       }
     });
 
+    for (const mode of ["overwrite", "cas"] as const) {
+      test(`update keeps the TTL and touch changes it, in mode ${mode}`, async () => {
+        const texts = db.bucket(`ttl-${mode}`, text, { mode });
+        const key = newKey();
+        const hours = async (): Promise<number> => Math.round((await texts.ttl(key))! / 3_600_000);
+        assert.deepEqual([await texts.has(key), await texts.ttl(key)], [false, undefined]);
+        assert.equal(await texts.touch(key, 1_000), false);
+        await texts.put(key, "a", { ttlMs: 3_600_000 });
+        await texts.update(key, (value) => `${value}b`);
+        assert.equal(await hours(), 1);
+        assert.equal(await texts.touch(key, 7_200_000), true);
+        await texts.update(key, (value) => `${value}c`);
+        assert.deepEqual([await texts.get(key), await hours()], ["abc", 2]);
+        await texts.touch(key, Infinity);
+        assert.equal(await hours(), Infinity);
+        await texts.update(key, (value) => value, { ttlMs: 3_600_000 });
+        assert.equal(await hours(), 1);
+        await texts.update(key, (value) => value, { ttlMs: Infinity });
+        assert.equal(await hours(), Infinity);
+        await texts.touch(key, 1);
+        while (await texts.has(key)) {}
+        await texts.update(key, (value = "new") => value);
+        assert.deepEqual([await texts.get(key), await hours()], ["new", Infinity]);
+      });
+    }
+
+    test("inputs either take effect or are rejected", async () => {
+      const [key, ranks] = [newKey(), db.sortedSet(newKey())];
+      await db.batch([{ type: "put", key, value: 1, ttlMs: 3_600_000 }]);
+      assert.ok((await db.ttl(key))! < Infinity);
+      for (const [score, member] of ["a", "b", "c"].entries()) await ranks.set(member, score);
+      assert.deepEqual(await ranks.entries({ offset: 1, limit: 1 }), [["b", 1]]);
+      const { context } = await db.getSiblings(key);
+      const mistakes = [
+        () => db.set(key, ...(["v"] as unknown as [])),
+        () => db.set(key).add([1 as never]),
+        () => db.batch([{ type: "delete", key, ttlMs: 1 } as never]),
+        () => db.clear({ ttlMs: 1 } as never),
+        () => db.delete(key, { context, r: "all" }),
+        () => db.getMany("ab" as never),
+        () => db.keys({ prefix: 1 as never }),
+        () => db.put(key, "v", 60_000 as never),
+        () => ranks.entries({ timeoutMs: 1 } as never),
+        () => ranks.entries({ limit: -1 }),
+      ];
+      for (const mistake of mistakes) {
+        await assert.rejects(async () => mistake(), { code: "INVALID_ARGUMENT" }, String(mistake));
+      }
+    });
+
+    test("the default bucket shares plain text with the CLI and the gateways", async () => {
+      const key = newKey();
+      const raw = db.bucket("default", text);
+      await raw.put(key, "hello");
+      assert.equal(await db.get(key), "hello");
+      await db.put(key, "hello again");
+      assert.equal(await raw.get(key), "hello again");
+      for (const value of ["42", 42, "", '"a"', "null", null, "2 cups", "\ud800", { a: "b" }]) {
+        await db.put(key, value);
+        assert.deepEqual(await db.get(key), value);
+      }
+    });
+
     test("a scan returns the existing keys and resumes from a cursor", async () => {
       const texts = db.bucket(`scanned-by-${access.name.replace(" ", "-")}`, text);
       const names = Array.from({ length: 20 }, (_, index) => `né ${index}`);
@@ -81,7 +144,8 @@ for (const access of ACCESS_MODES) {
       const others = texts.scan({ prefix: "né", cursor: first.cursor });
       for await (const entry of others) if (entries.push(entry) === 12) break;
       entries.push(...(await others.toArray()));
-      assert.equal(others.cursor, undefined);
+      assert.ok(others.isDone);
+      assert.deepEqual(await texts.keys({ cursor: others.cursor }).toArray(), []);
       assert.deepEqual(entries.map(({ key }) => String(key)).toSorted(), names.toSorted());
       for (const { key, value } of entries) assert.equal(value, `of ${String(key)}`);
 

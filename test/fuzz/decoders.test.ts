@@ -42,6 +42,7 @@ const MUTATION: CrdtMutation = {
     { kind: "require", when: "if-present" },
     { kind: "remove", path: "fa" },
     { kind: "require-unchanged", versionTag: Uint8Array.of(1) },
+    { kind: "replace", value: utf8Encode("v"), ttlMs: 5_000 },
   ],
 };
 const RECORD = (applyMutation(EMPTY_RECORD, MUTATION, AUTHOR) as MutationResult).delta;

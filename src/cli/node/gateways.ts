@@ -8,7 +8,7 @@
  */
 import { Option, type Command } from "commander";
 import { DEFAULT_CONFIG } from "../../core/protocol/config.ts";
-import { type GatewaySettings, gatewayTls } from "../../gateway/backend/gateway-settings.ts";
+import { extraBodyBytes, type GatewaySettings, gatewayTls } from "../../gateway/backend/gateway-settings.ts";
 import { announceListener } from "../../gateway/backend/listening.ts";
 import type { GrpcGateway } from "../../gateway/grpc/grpc-gateway.ts";
 import { GRPC_LIMITS } from "../../gateway/grpc/grpc-limits.ts";
@@ -42,11 +42,6 @@ export interface HttpPortFlags {
 }
 
 const HTTP_PORT_DEFAULT = 7480;
-
-/** Returns the number of bytes by which `request.valueBytesMax` exceeds its default. */
-function extraBodyBytes(valueBytesMax: number): number {
-  return Math.max(0, valueBytesMax - DEFAULT_CONFIG.valueBytesMax);
-}
 
 async function openHttp(
   id: string,

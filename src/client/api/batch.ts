@@ -4,8 +4,8 @@
  * A key may appear only once in a batch. Items are unordered, so two writes to the same key would
  * have no defined winner.
  */
-import type { UpdateOptions } from "../request/call-options.ts";
-import { checkOptions } from "../request/call-options.ts";
+import type { BatchOptions } from "../request/call-options.ts";
+import { checkNames, checkOptions, checkTtl } from "../request/call-options.ts";
 import type { Context } from "../request/context.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import { mapConcurrent } from "../request/map-concurrent.ts";
@@ -19,6 +19,8 @@ export type BatchItem<V> =
       readonly type: "put";
       readonly key: UserKey;
       readonly value: V;
+      /** Overrides the `ttlMs` of the batch. */
+      readonly ttlMs?: number | undefined;
       readonly context?: Context | undefined;
     }
   | {
@@ -33,12 +35,17 @@ export type BatchResult =
   | { readonly ok: true; readonly type: "delete"; readonly existed: boolean }
   | { readonly ok: false; readonly error: GrammeError };
 
+const ITEM_FIELDS = {
+  put: new Set(["type", "key", "value", "context", "ttlMs"]),
+  delete: new Set(["type", "key", "context"]),
+};
+
 export async function runBatch<V>(
   bucket: SingleKeyOps<V>,
   items: readonly BatchItem<V>[],
-  options: UpdateOptions | undefined,
+  options: BatchOptions | undefined,
 ): Promise<BatchResult[]> {
-  const checked: UpdateOptions = checkOptions("update", options);
+  const checked: BatchOptions = checkOptions("batch", options);
   checkItems(bucket, items);
   const budget = new TimeBudget(checked.timeoutMs);
   return mapConcurrent(items, async (item) => {
@@ -54,27 +61,29 @@ export async function runBatch<V>(
 async function runItem<V>(
   bucket: SingleKeyOps<V>,
   item: BatchItem<V>,
-  options: UpdateOptions,
+  options: BatchOptions,
 ): Promise<BatchResult> {
   const { key, context } = item;
+  const { r, pr, ttlMs, ...shared } = options;
   if (item.type === "delete") {
-    const { ttlMs: _, ...deleteOptions } = options;
-    const existed = await bucket.delete(key, { ...deleteOptions, context });
+    const existed = await bucket.delete(key, { ...shared, ...(context === undefined ? { r, pr } : { context }) });
     return { ok: true, type: "delete", existed };
   }
-  const { r: _r, pr: _pr, ...putOptions } = options;
-  const stored = await bucket.put(key, item.value, { ...putOptions, context });
-  return { ok: true, type: "put", context: stored.context, receipt: stored.receipt };
+  const stored = await bucket.put(key, item.value, { ...shared, context, ttlMs: item.ttlMs ?? ttlMs });
+  return { ok: true, type: "put", ...stored };
 }
 
 /** Validates every item before the first is sent, so that an invalid batch has no effect. */
 function checkItems<V>(bucket: SingleKeyOps<V>, items: readonly BatchItem<V>[]): void {
   const keys = new Set<string>();
-  for (const [index, { type, key }] of items.entries()) {
+  for (const [index, item] of items.entries()) {
+    const { type, key } = item;
     if (type !== "put" && type !== "delete") {
       const problem = `batch item ${index} has the unknown type ${JSON.stringify(type)}`;
       throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Use the type put or delete" });
     }
+    checkNames(`batch item ${index}`, item, ITEM_FIELDS[type]);
+    if (item.type === "put" && item.ttlMs !== undefined) checkTtl(item.ttlMs);
     keys.add(bucket.fullKey(key));
     if (keys.size > index) continue;
     const hint = "Use one item per key, because a batch is unordered";

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { retryBudget } from "../../core/retry/retries.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
 import { failed } from "../../core/protocol/outcomes.ts";
+import { decodeMutation, type MutationStep } from "../../core/model/crdt/mutation.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { BucketOptions } from "./bucket.ts";
 import { Bucket } from "./bucket.ts";
@@ -16,6 +17,7 @@ import {
   deleted,
   foundTexts,
   NOT_FOUND,
+  partsOf,
   ScriptedBackend,
   STORED,
   UNKNOWN,
@@ -128,6 +130,7 @@ test("delete: consistency sets both levels, and the result reports whether the k
 test("the session option reaches every request of reads, writes, updates and batches", async () => {
   const { bucket, backend } = createBucket(({ operation }) => {
     if (operation === "get") return foundTexts(["one"]);
+    if (operation === "query" || operation === "mutate") return partsOf([]);
     return operation === "put" ? STORED : deleted(true);
   });
   const options = { session: true };
@@ -195,71 +198,62 @@ test("ownersOf lists the replicas in preference order, and fullKey prefixes the 
   assert.equal(bucket.fullKey("k"), "texts/k");
 });
 
-test("update: reads, changes, and puts with the context of the read", async () => {
-  const { bucket, backend } = createBucket(({ operation }) =>
-    operation === "get" ? foundTexts(["b", "a"], "seen") : STORED,
-  );
-  const seen: unknown[] = [];
-  const value = await bucket.update("k", (current, siblings) => {
-    seen.push(current, siblings);
-    return "c";
-  });
-  assert.equal(value, "c");
-  assert.deepEqual(seen, ["b", ["b", "a"]]);
-  const [get, put] = backend.requests;
-  assert.equal(get!.operation, "get");
-  assert.equal(put!.operation, "put");
-  assert.deepEqual(put!.context, utf8Encode("seen"));
-  assert.deepEqual(put!.value, utf8Encode("c"));
+function lastStep({ requests }: ScriptedBackend): MutationStep | undefined {
+  return decodeMutation(requests.at(-1)!.value)?.steps.at(-1);
+}
+
+test("update: keeps the expiry unless ttlMs is set", async () => {
+  const { bucket, backend } = createBucket(() => partsOf(["a"]));
+  for (const ttlMs of [undefined, 1, Infinity]) {
+    assert.equal(await bucket.update("k", (current) => `${current}!`, { ttlMs }), "a!");
+    assert.deepEqual(lastStep(backend), { kind: "replace", ttlMs, value: utf8Encode("a!") });
+  }
 });
 
-test("update: passes the resolved value in a merge bucket", async () => {
-  const { bucket } = createBucket(
-    ({ operation }) => (operation === "get" ? foundTexts(["b", "a"]) : STORED),
-    { merge: JOINED },
-  );
-  assert.equal(await bucket.update("k", (current) => `<${current}>`), "<a+b>");
+test("update: replaces siblings only after a rule has merged them", async () => {
+  const script: Script = () => partsOf(["b", "a"]);
+  const change = (current: string | undefined): string => `<${current}>`;
+  assert.equal(await createBucket(script, { merge: JOINED }).bucket.update("k", change), "<a+b>");
+  assert.equal(await createBucket(script, { mode: "lww" }).bucket.update("k", change), "<b>");
+  for (const mode of ["overwrite", "siblings"] as const) {
+    const { bucket, backend } = createBucket(script, { mode });
+    await assert.rejects(bucket.update("k", change), { code: "UNMERGED_SIBLINGS", got: 2 });
+    assert.equal(backend.requests.length, 1);
+    assert.equal(await bucket.update("k", change, { merge: (all) => all.join("") }), "<ba>");
+  }
 });
 
 test("update: undefined deletes the values read, and sends no write for a missing key", async () => {
-  const { bucket, backend } = createBucket(({ operation }) =>
-    operation === "get" ? foundTexts(["a"], "seen") : deleted(true),
-  );
+  const { bucket, backend } = createBucket(() => partsOf(["a"]));
   assert.equal(await bucket.update("k", () => undefined), undefined);
-  assert.equal(backend.requests[1]!.operation, "delete");
-  assert.deepEqual(backend.requests[1]!.context, utf8Encode("seen"));
+  assert.deepEqual(lastStep(backend), { kind: "clear" });
 
-  const empty = createBucket(() => NOT_FOUND);
+  const empty = createBucket(() => partsOf([]));
   assert.equal(await empty.bucket.update("k", () => undefined), undefined);
   assert.equal(empty.backend.requests.length, 1);
 });
 
-test("update: reads again after TOO_MANY_SIBLINGS, a limited number of times", async () => {
-  let reads = 0;
-  const { bucket, backend } = createBucket(({ operation }, index) => {
-    if (operation === "get") return foundTexts([`v${++reads}`], `seen ${reads}`);
-    return index === 1 ? failed("TOO_MANY_SIBLINGS", "crowded", { needed: 2, got: 3 }) : STORED;
-  });
+test("update: retries with the value from a conflict, a limited number of times", async () => {
+  const { bucket, backend } = createBucket((_request, index) =>
+    index === 0 ? partsOf(["v1"]) : partsOf(["v2"], 2),
+  );
   assert.equal(await bucket.update("k", (current) => `${current}!`), "v2!");
   assert.deepEqual(
     backend.requests.map(({ operation }) => operation),
-    ["get", "put", "get", "put"],
+    ["query", "mutate", "mutate"],
   );
-  assert.deepEqual(backend.requests[3]!.context, utf8Encode("seen 2"));
-  const hopeless = createBucket(({ operation }) =>
-    operation === "get" ? foundTexts(["v"]) : failed("TOO_MANY_SIBLINGS", "crowded"),
-  );
+  const hopeless = createBucket((_request, index) => partsOf(["v"], index + 1));
   await assert.rejects(
-    hopeless.bucket.update("k", () => "v"),
-    { code: "TOO_MANY_SIBLINGS" },
+    hopeless.bucket.update("k", () => "v", { retries: 2 }),
+    { code: "CONFLICT", retryable: true },
   );
-  assert.equal(hopeless.backend.requests.length, 4);
+  assert.equal(hopeless.backend.requests.length, 5);
 });
 
 test("update: reports OUTCOME_UNKNOWN without retrying", async () => {
   let changes = 0;
   const { bucket, backend } = createBucket(({ operation }) =>
-    operation === "get" ? foundTexts(["1"], "seen") : UNKNOWN,
+    operation === "query" ? partsOf(["1"]) : UNKNOWN,
   );
   await assert.rejects(
     bucket.update("k", (n) => `${Number(n) + ++changes}`),
@@ -270,9 +264,7 @@ test("update: reports OUTCOME_UNKNOWN without retrying", async () => {
 });
 
 test("update: rejects with the callback's error and releases the key lock", async () => {
-  const { bucket, backend } = createBucket(({ operation }) =>
-    operation === "get" ? NOT_FOUND : STORED,
-  );
+  const { bucket, backend } = createBucket(() => partsOf([]));
   const broken = bucket.update("k", () => {
     throw new RangeError("not today");
   });
@@ -283,7 +275,7 @@ test("update: rejects with the callback's error and releases the key lock", asyn
 });
 
 test("update: rejects a callback that returns a promise", async () => {
-  const { bucket } = createBucket(() => NOT_FOUND);
+  const { bucket } = createBucket(() => partsOf([]));
   await assert.rejects(bucket.update("k", (async () => "v") as never), {
     code: "INVALID_ARGUMENT",
     message: /returned a promise/,
@@ -339,7 +331,7 @@ test("batch: rejects a duplicate key before sending any request", async () => {
 
 test("update and batch: pass traceparent to every request", async () => {
   const { bucket, backend } = createBucket(({ operation }) => {
-    if (operation === "get") return NOT_FOUND;
+    if (operation === "query" || operation === "mutate") return partsOf([]);
     return operation === "put" ? STORED : deleted(false);
   });
   const traceparent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";

@@ -6,22 +6,21 @@ import { AssertionFailure } from "../../core/base/assert.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import type { DataType } from "../../core/model/crdt/data-type.ts";
 import { isEmptySealedContext } from "../../core/model/causality/sealed-context.ts";
-import type { BucketMode, ClientRequest, OperationKind } from "../../core/protocol/requests.ts";
-import { clientRequest } from "../../core/protocol/requests.ts";
+import type { BucketMode, ClientRequest } from "../../core/protocol/requests.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { BatchItem, BatchResult } from "./batch.ts";
 import { runBatch } from "./batch.ts";
 import type { SuccessOutcome, CallScope } from "../request/call.ts";
 import { Call, closed } from "../request/call.ts";
 import type {
-  AnyOptions,
+  BatchOptions,
+  ReadWriteOptions,
   DeleteOptions,
   GetOptions,
   PutOptions,
   UpdateOptions,
 } from "../request/call-options.ts";
-import { checkOptions, readLevel, requestTimeoutMs, writeLevel } from "../request/call-options.ts";
-import { RETRIES_DEFAULT } from "../request/call-options.ts";
+import { checkOptions, invalidOption } from "../request/call-options.ts";
 import type { Codec } from "../request/codec.ts";
 import { decodeWith, encodeWith } from "../request/codec.ts";
 import { Counter } from "./collections/counter.ts";
@@ -48,10 +47,13 @@ import {
 import type { Siblings, SingleKeyOps, PutResult, Versioned } from "./single-key.ts";
 import { TimeBudget } from "../request/time-budget.ts";
 import type { Updater } from "./update.ts";
-import { runUpdate } from "./update.ts";
+import { hasPlainValuesOnly, readContextBase } from "./context-update.ts";
+import { hasKey, readTtl, touchKey } from "./key-ttl.ts";
+import { type KeyRef, keyRequest } from "./key-request.ts";
+import { readUpdateBase, runUpdate } from "./update.ts";
 import type { UserKey } from "../request/user-key.ts";
 import { toFullKey } from "../request/user-key.ts";
-import { requestContext, fencingTokenOf, versionOf } from "../request/version.ts";
+import { fencingTokenOf, versionOf } from "../request/version.ts";
 import type { ChangeFeedSource } from "./change-feed.ts";
 import { Watch, type WatchOptions } from "./watch.ts";
 
@@ -76,12 +78,6 @@ export type BucketOptions<V> =
       readonly merge?: undefined;
     }
   | { readonly mode?: "merge" | undefined; readonly merge: Resolver<V> };
-
-/**
- * The default retry limit of `update` in a `cas` bucket, where one of the contenders wins each
- * round.
- */
-const CAS_ATTEMPTS_DEFAULT = 100;
 
 /** A key and its value, as returned by {@link Bucket.scan}. */
 export interface ScanEntry<V> {
@@ -144,7 +140,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
   get(key: UserKey, options?: GetOptions): Promise<V | undefined> {
     return new Promise((resolve, reject) => {
       const checked = checkOptions("get", options);
-      const request = this.#request("get", toFullKey(this.name, key), EMPTY_BYTES, checked);
+      const request = keyRequest(this.mode, "get", toFullKey(this.name, key), EMPTY_BYTES, checked);
       const caller = { read: this.#readValue, resolve, reject };
       new Call(this.#scope, request, checked, caller).start();
     });
@@ -163,7 +159,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
   getSiblings(key: UserKey, options?: GetOptions): Promise<Siblings<V>> {
     return new Promise((resolve, reject) => {
       const checked = checkOptions("get", options);
-      const request = this.#request("get", toFullKey(this.name, key), EMPTY_BYTES, checked);
+      const request = keyRequest(this.mode, "get", toFullKey(this.name, key), EMPTY_BYTES, checked);
       const caller = { read: this.#readSiblings, resolve, reject };
       new Call(this.#scope, request, checked, caller).start();
     });
@@ -208,7 +204,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
     return new Promise((resolve, reject) => {
       const checked = checkOptions("put", options);
       const at = toFullKey(this.name, key);
-      const request = this.#request("put", at, encodeWith(this.#codec, value, at), checked);
+      const request = keyRequest(this.mode, "put", at, encodeWith(this.#codec, value, at), checked);
       new Call(this.#scope, request, checked, { read: readStored, resolve, reject }).start();
     });
   }
@@ -220,31 +216,57 @@ export class Bucket<V> implements SingleKeyOps<V> {
   delete(key: UserKey, options?: DeleteOptions): Promise<boolean> {
     return new Promise((resolve, reject) => {
       const checked = checkOptions("delete", options);
-      const request = this.#request("delete", toFullKey(this.name, key), EMPTY_BYTES, checked);
+      const request = keyRequest(this.mode, "delete", toFullKey(this.name, key), EMPTY_BYTES, checked);
       new Call(this.#scope, request, checked, { read: readDeleted, resolve, reject }).start();
     });
   }
 
   /**
-   * Reads a key, calls `change` to compute a new value, and writes it with the context of the read.
-   * Returns the new value. If `change` returns undefined, the key is deleted.
+   * Reads a key, calls `change` to compute a new value, and writes it if the key has not changed
+   * since the read. Otherwise it starts over. Returns the new value. If `change` returns undefined,
+   * the key is deleted. The key's expiry is kept unless you pass `ttlMs`.
    *
-   * Updates of one key through the same store run one at a time. In a `cas` bucket, updates from
-   * all stores are atomic. In other buckets this is not a compare-and-set: concurrent updates from
-   * different stores are both stored, as siblings, and the next update receives both. If several
-   * processes update a key, use a `merge` or `cas` bucket, or handle all siblings in `change`.
+   * No update is lost while all nodes agree on the key's preferred coordinator. During a network
+   * partition, updates on both sides succeed and become siblings. A later update merges them with
+   * the `merge` option or the bucket's rule, or else fails with `UNMERGED_SIBLINGS`. In a `cas`
+   * bucket, updates are always atomic.
    *
    * @example
    * ```ts
    * await users.update("ada", (user) => user && { ...user, logins: user.logins + 1 });
    * ```
    */
-  update(key: UserKey, change: Updater<V>, options?: UpdateOptions): Promise<V | undefined> {
-    const { updates } = this.#scope;
-    const fold = (siblings: readonly V[]): V | undefined =>
-      this.#fold(siblings, toFullKey(this.name, key));
-    const rounds = this.mode === "cas" ? CAS_ATTEMPTS_DEFAULT : RETRIES_DEFAULT;
-    return runUpdate({ bucket: this, queue: updates, fold, change, rounds }, key, options);
+  async update(key: UserKey, change: Updater<V>, options?: UpdateOptions<V>): Promise<V | undefined> {
+    const ref = this.#ref(key);
+    const read = hasPlainValuesOnly(ref) ? readContextBase : readUpdateBase;
+    const rules = { codec: this.#codec, resolver: this.#merge };
+    return runUpdate({ ref, queue: this.#scope.updates, ...rules, read, change }, options);
+  }
+
+  /** Returns whether the key holds a value or a collection. */
+  async has(key: UserKey, options?: GetOptions): Promise<boolean> {
+    return hasKey(this.#ref(key), checkOptions("get", options));
+  }
+
+  /**
+   * Returns the milliseconds until the key expires, `Infinity` if it has no expiry, or undefined if
+   * it does not exist. The result is measured with this process's clock, and is at least 1.
+   */
+  async ttl(key: UserKey, options?: GetOptions): Promise<number | undefined> {
+    return readTtl(this.#ref(key), checkOptions("get", options));
+  }
+
+  /**
+   * Makes the key expire after `ttlMs` milliseconds, or never for `Infinity`, without changing its
+   * value. Returns false if the key does not exist.
+   *
+   * @example
+   * ```ts
+   * const isLoggedIn = await sessions.touch(token, 30 * 60_000);
+   * ```
+   */
+  async touch(key: UserKey, ttlMs: number, options?: ReadWriteOptions): Promise<boolean> {
+    return touchKey(this.#ref(key), this.#scope.updates, ttlMs, checkOptions("touch", options));
   }
 
   /**
@@ -261,6 +283,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
     options?: GetOptions,
   ): Promise<{ -readonly [Index in keyof Keys]: V | undefined }> {
     const checked = checkOptions("get", options);
+    if (!Array.isArray(keys)) throw invalidOption("keys", "an array", keys);
     const budget = new TimeBudget(checked.timeoutMs);
     const values = await mapConcurrent<UserKey, V | undefined>(keys, async (key) =>
       this.get(key, budget.withRemaining(checked)),
@@ -282,31 +305,31 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * const failed = results.filter((result) => !result.ok);
    * ```
    */
-  batch(items: readonly BatchItem<V>[], options?: UpdateOptions): Promise<BatchResult[]> {
+  batch(items: readonly BatchItem<V>[], options?: BatchOptions): Promise<BatchResult[]> {
     return runBatch(this, items, options);
   }
 
   /** Returns a handle to the counter at this key. It sends no request. */
-  counter(key: UserKey): Counter {
-    return new Counter(this.#collection("text", key));
+  counter(key: UserKey, ...extra: []): Counter {
+    return new Counter(this.#collection("text", key, extra));
   }
 
   /**
    * Returns a handle to the set of strings at this key. It sends no request. To store a plain
    * value, use `put`.
    */
-  set(key: UserKey): MemberSet {
-    return new MemberSet(this.#collection("set", key));
+  set(key: UserKey, ...extra: []): MemberSet {
+    return new MemberSet(this.#collection("set", key, extra));
   }
 
   /** Returns a handle to the map at this key. Field values use the bucket's codec. */
-  map(key: UserKey): FieldMap<V> {
-    return new FieldMap(this.#collection("hash", key), this.#codec);
+  map(key: UserKey, ...extra: []): FieldMap<V> {
+    return new FieldMap(this.#collection("hash", key, extra), this.#codec);
   }
 
   /** Returns a handle to the sorted set at this key. It sends no request. */
-  sortedSet(key: UserKey): SortedSet {
-    return new SortedSet(this.#collection("sorted-set", key));
+  sortedSet(key: UserKey, ...extra: []): SortedSet {
+    return new SortedSet(this.#collection("sorted-set", key, extra));
   }
 
   /**
@@ -345,8 +368,8 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * Deletes every key that a scan finds and returns the number deleted. It is not atomic, so keys
    * that are written concurrently may remain.
    */
-  async clear(options: UpdateOptions = {}): Promise<number> {
-    const { ttlMs: _, ...deleteOptions } = checkOptions("update", options);
+  async clear(options: ReadWriteOptions = {}): Promise<number> {
+    const deleteOptions = checkOptions("clear", options);
     const { signal } = options;
     let count = 0;
     const cleared = this.#scan({ signal }, async (key) => {
@@ -372,6 +395,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
   async watch({ prefix, ...getOptions }: WatchOptions = {}): Promise<Watch<V>> {
     const { changeFeed } = this.#scope;
     checkOptions("get", getOptions);
+    checkScanOptions({ prefix });
     if (changeFeed === undefined) throw scanUnsupported();
     return Watch.start(changeFeed, this, { prefix, ...getOptions });
   }
@@ -389,13 +413,17 @@ export class Bucket<V> implements SingleKeyOps<V> {
     return this.#scope.ownersOf(toFullKey(this.name, key));
   }
 
-  #collection(shape: DataType, key: UserKey): CollectionHandle {
-    return new CollectionHandle({
-      scope: this.#scope,
-      mode: this.mode,
-      key: toFullKey(this.name, key),
-      shape,
-    });
+  #ref(key: UserKey): KeyRef {
+    return { scope: this.#scope, mode: this.mode, key: toFullKey(this.name, key) };
+  }
+
+  #collection(shape: DataType, key: UserKey, extra: readonly unknown[]): CollectionHandle {
+    if (extra.length > 0) {
+      const problem = "counter, set, map and sortedSet return a handle and take only a key";
+      const hint = "Use put(key, value) to store a value, or call a method of the handle";
+      throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
+    }
+    return new CollectionHandle({ ...this.#ref(key), shape });
   }
 
   #scan<Item>(options: ScanOptions, read: (key: Key) => Promise<Item | typeof GONE>): Scan<Item> {
@@ -412,35 +440,13 @@ export class Bucket<V> implements SingleKeyOps<V> {
   #valueOf(key: Key, options: GetOptions): Promise<V | typeof GONE> {
     return readListedValue(options, (getOptions) => {
       return new Promise<ListedRead<V>>((resolve, reject) => {
-        const request = this.#request("get", key, EMPTY_BYTES, getOptions);
+        const request = keyRequest(this.mode, "get", key, EMPTY_BYTES, getOptions);
         new Call(this.#scope, request, getOptions, {
           read: this.#readListed,
           resolve,
           reject,
         }).start();
       });
-    });
-  }
-
-  #request(
-    operation: OperationKind,
-    key: Key,
-    value: Uint8Array,
-    options: AnyOptions,
-  ): ClientRequest {
-    return clientRequest({
-      operation,
-      key,
-      value,
-      mode: this.mode,
-      context: requestContext(this.mode, operation, options),
-      r: readLevel(options),
-      w: writeLevel(options),
-      pr: options.pr ?? "default",
-      pw: options.pw ?? "default",
-      session: options.session ?? false,
-      timeoutMs: requestTimeoutMs(options),
-      ttlMs: options.ttlMs ?? 0,
     });
   }
 

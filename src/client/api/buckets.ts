@@ -13,7 +13,7 @@ import { closed } from "../request/call.ts";
 import type { Codec } from "../request/codec.ts";
 import type { RequestBackend } from "../request/backend.ts";
 import { GrammeError } from "../request/gramme-error.ts";
-import { json } from "../request/json-codec.ts";
+import { json, JSON_OR_TEXT } from "../request/json-codec.ts";
 import { KeyQueue } from "./key-queue.ts";
 import { toFullKey } from "../request/user-key.ts";
 import { ChangeFeedClient } from "./change-feed.ts";
@@ -53,7 +53,7 @@ export class Buckets extends Bucket<unknown> implements AsyncDisposable {
     rows?: RowBackend,
   ) {
     const scope = new OpenStoreScope(backend, ownersOf, rows);
-    super(scope, BUCKET_DEFAULT, json(), {});
+    super(scope, BUCKET_DEFAULT, JSON_OR_TEXT, {});
     this.#scope = scope;
   }
 
@@ -70,10 +70,13 @@ export class Buckets extends Bucket<unknown> implements AsyncDisposable {
    */
   bucket<V = unknown>(
     name: string,
-    codec: Codec<V> = json<V>(),
+    codec: Codec<V> = name === BUCKET_DEFAULT ? (JSON_OR_TEXT as Codec<V>) : json<V>(),
     options: BucketOptions<V> = {},
   ): Bucket<V> {
     toFullKey(name, "any");
+    if (typeof codec?.encode !== "function" || typeof codec.decode !== "function") {
+      throw invalid("the second argument of bucket is not a codec", "Pass json(), text or bytes before the options");
+    }
     checkBucketOptions(options as BucketOptions<unknown>);
     const bucket = new Bucket(this.#scope, name, codec, options);
     this.#registerRule(

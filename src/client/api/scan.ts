@@ -9,7 +9,7 @@ import { userKeyOf } from "../../core/model/ring/key.ts";
 import type { KeyPage, KeyPages } from "../scan/key-pages.ts";
 import { ScanFailure } from "../scan/scan-failure.ts";
 import { aborted } from "../request/call.ts";
-import { checkOptions, type ConsistencyLevel } from "../request/call-options.ts";
+import { checkNames, checkOptions, type ConsistencyLevel, invalidOption } from "../request/call-options.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import type { UserKey } from "../request/user-key.ts";
 
@@ -53,6 +53,7 @@ const OPTIONS: ReadonlySet<string> = new Set<keyof ScanOptions>([
   "signal",
   "r",
 ]);
+const END_CURSOR = "end";
 const PAGE_KEYS = 512;
 /** Kept low, because other callers share the cluster and values stay in memory until consumed. */
 const READ_CONCURRENCY = 16;
@@ -71,7 +72,7 @@ interface ScanCheckpoint {
  * ```ts
  * const page = users.keys({ limit: 100 });
  * const keys = await page.toArray();
- * if (page.cursor !== undefined) await users.keys({ cursor: page.cursor }).toArray();
+ * if (!page.isDone) await users.keys({ cursor: page.cursor }).toArray();
  * ```
  */
 export class Scan<Item> implements AsyncIterable<Item> {
@@ -93,12 +94,17 @@ export class Scan<Item> implements AsyncIterable<Item> {
     this.#checkpoint = cursor === undefined ? { cursor: 0 } : parseCursor(cursor, deps.bucket);
   }
 
+  /** Whether the scan has reached the end of the bucket. */
+  get isDone(): boolean {
+    return this.#checkpoint === undefined;
+  }
+
   /**
-   * The position after the last returned item, or undefined if the scan is complete. A cursor does
-   * not expire and works with any client of the same cluster.
+   * The position after the last returned item. A cursor does not expire and works with any client of
+   * the same cluster. Resuming a complete scan returns no items.
    */
-  get cursor(): string | undefined {
-    if (this.#checkpoint === undefined) return undefined;
+  get cursor(): string {
+    if (this.#checkpoint === undefined) return END_CURSOR;
     const { cursor, after } = this.#checkpoint;
     if (after === undefined) return String(cursor);
     return `${cursor}.${Buffer.from(userKeyOf(after), "latin1").toString("base64url")}`;
@@ -164,18 +170,18 @@ function scanError({ failure }: ScanFailure): GrammeError {
 
 /** Validates options at run time, for JavaScript callers. */
 export function checkScanOptions(options: ScanOptions): void {
-  const unknown = Object.keys(options).find((name) => !OPTIONS.has(name));
-  if (unknown !== undefined) {
-    const hint = `Valid options are ${[...OPTIONS].join(", ")}`;
-    throw new GrammeError("INVALID_ARGUMENT", `unknown option ${unknown} for a scan`, { hint });
+  checkNames("a scan", options, OPTIONS);
+  const { prefix = "", limit, signal, r } = options;
+  if (typeof prefix !== "string" && !(prefix instanceof Uint8Array)) {
+    throw invalidOption("prefix", "a string or a Uint8Array", prefix);
   }
-  const { limit, signal, r } = options;
   checkOptions("get", { signal, r });
   if (limit === undefined || (Number.isSafeInteger(limit) && limit > 0)) return;
   throw new GrammeError("INVALID_ARGUMENT", `limit must be an integer above 0, got ${limit}`);
 }
 
-function parseCursor(text: string, bucket: string): ScanCheckpoint {
+function parseCursor(text: string, bucket: string): ScanCheckpoint | undefined {
+  if (text === END_CURSOR) return undefined;
   const [, number, after] = /^(\d{1,16})(?:\.([A-Za-z0-9_-]+))?$/.exec(text) ?? [];
   const cursor = Number(number);
   if (!Number.isSafeInteger(cursor)) {

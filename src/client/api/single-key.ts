@@ -1,8 +1,8 @@
 /**
- * The single-key operations and their results. `batch` and `update` depend on this interface
+ * The single-key operations and their results. `batch` depends on this interface
  * instead of on `Bucket`.
  */
-import type { DeleteOptions, GetOptions, PutOptions } from "../request/call-options.ts";
+import type { DeleteOptions, PutOptions } from "../request/call-options.ts";
 import type { Context } from "../request/context.ts";
 import type { Receipt } from "../request/receipt.ts";
 import type { UserKey } from "../request/user-key.ts";
@@ -43,7 +43,6 @@ export interface Versioned<V> {
 }
 
 export interface SingleKeyOps<V> {
-  getSiblings(key: UserKey, options?: GetOptions): Promise<Siblings<V>>;
   put(key: UserKey, value: V, options?: PutOptions): Promise<PutResult>;
   delete(key: UserKey, options?: DeleteOptions): Promise<boolean>;
   fullKey(key: UserKey): string;

@@ -1,101 +1,146 @@
 /**
- * Implements `Bucket.update`: a read-modify-write that passes the read's context to the write.
- *
- *     lock the key ─▶ getSiblings ─▶ change ─▶ put or delete, with the context
- *                          ▲                        │
- *                          └──────── retry ─────────┘
- *
- * `core/retry/update-retries.ts` selects the write and decides when to retry. `OUTCOME_UNKNOWN` is
- * reported to the caller, which should read the key before updating it again.
+ * Implements `Bucket.update`: a read, the callback, and a write on the condition that the key is
+ * unchanged. `core/retry/update-retries.ts` builds the write and decides when to retry.
  */
-import { UpdateRetries, writeKindFor } from "../../core/retry/update-retries.ts";
-import type { GetOptions, PutOptions, UpdateOptions } from "../request/call-options.ts";
+import type { CausalRecord } from "../../core/model/causality/record.ts";
+import { encodeMutation } from "../../core/model/crdt/mutation.ts";
+import { encodeQuery } from "../../core/model/crdt/query.ts";
+import {
+  UPDATE_RETRIES_DEFAULT,
+  UpdateRetries,
+  updateWrite,
+  valuesToUpdate,
+} from "../../core/retry/update-retries.ts";
+import type { ReadWriteOptions, UpdateOptions } from "../request/call-options.ts";
 import { checkOptions } from "../request/call-options.ts";
 import { aborted } from "../request/call.ts";
+import { type Codec, decodeWith, encodeWith } from "../request/codec.ts";
 import { GrammeError } from "../request/gramme-error.ts";
-import type { KeyQueue } from "./key-queue.ts";
-import type { SingleKeyOps } from "./single-key.ts";
+import { type Resolver, resolveWith } from "../request/resolver.ts";
 import { TimeBudget } from "../request/time-budget.ts";
-import type { UserKey } from "../request/user-key.ts";
+import { requestParts } from "./collections/collection-handle.ts";
+import type { KeyRef } from "./key-request.ts";
+import type { KeyQueue } from "./key-queue.ts";
 
 /**
  * The callback of {@link Bucket.update}. It may run more than once, so it must be synchronous and
  * free of side effects.
  *
- * @param current The value that `get` would return.
- * @param siblings All concurrent values, newest first.
+ * @param current The key's value, or undefined if it has none.
  * @returns The new value, or undefined to delete the key.
  */
-export type Updater<V> = (current: V | undefined, siblings: readonly V[]) => V | undefined;
+export type Updater<V> = (current: V | undefined) => V | undefined;
+
+/** One version of a key, as read by an update. */
+export interface UpdateBase {
+  /** The encoded siblings, newest first. */
+  readonly values: readonly Uint8Array[];
+  /** Replaces this version with the value, or deletes it if the value is undefined. */
+  write(
+    value: Uint8Array | undefined,
+    ttlMs: number | undefined,
+    options: ReadWriteOptions,
+  ): Promise<"applied" | UpdateConflict>;
+}
+
+interface UpdateConflict {
+  /** The version that the write found instead, if the response included it. */
+  readonly current: UpdateBase | undefined;
+}
 
 export interface UpdateJob<V> {
-  readonly bucket: SingleKeyOps<V>;
+  readonly ref: KeyRef;
   readonly queue: KeyQueue;
-  readonly fold: (siblings: readonly V[]) => V | undefined;
+  readonly codec: Codec<V>;
+  readonly resolver: Resolver<V> | undefined;
+  readonly read: (ref: KeyRef, options: ReadWriteOptions) => Promise<UpdateBase>;
   readonly change: Updater<V>;
-  /** The default number of retries after a conflict with another writer. */
-  readonly rounds: number;
 }
 
 export async function runUpdate<V>(
   job: UpdateJob<V>,
-  key: UserKey,
-  options: UpdateOptions | undefined,
+  options: UpdateOptions<V> = {},
 ): Promise<V | undefined> {
-  const checked: UpdateOptions = checkOptions("update", options);
-  const { signal } = checked;
-  if (signal?.aborted === true) throw aborted(signal);
-  const budget = new TimeBudget(checked.timeoutMs);
-  const { queue } = job;
-  const lockKey = job.bucket.fullKey(key);
-  await queue.acquire(lockKey, signal, budget.deadlineAt);
-  try {
-    return await updateWithRetries(job, key, checked, budget);
-  } finally {
-    queue.release(lockKey);
+  const { signal, timeoutMs } = checkOptions("update", options);
+  const { merge = job.change } = options;
+  if (typeof job.change !== "function" || typeof merge !== "function") {
+    throw new GrammeError("INVALID_ARGUMENT", "the callback and merge must be functions");
   }
+  if (signal?.aborted === true) throw aborted(signal);
+  const budget = new TimeBudget(timeoutMs);
+  await job.queue.acquire(job.ref.key, signal, budget.deadlineAt);
+  try {
+    return await updateWithRetries(job, options, budget);
+  } finally {
+    job.queue.release(job.ref.key);
+  }
+}
+
+/** Reads the version to update, for a conditional write at the preferred coordinator. */
+export async function readUpdateBase(ref: KeyRef, options: ReadWriteOptions): Promise<UpdateBase> {
+  const query = encodeQuery({ dataType: "text", paths: undefined });
+  return updateBaseOf(ref, await requestParts(ref, "query", query, options));
+}
+
+function updateBaseOf(ref: KeyRef, seen: CausalRecord): UpdateBase {
+  return {
+    values: valuesToUpdate(seen, ref.mode),
+    write: async (value, ttlMs, options) => {
+      const write = updateWrite(seen, value, ttlMs);
+      if (write === undefined) return "applied";
+      const mutation = encodeMutation({ dataType: "text", steps: write.steps });
+      const before = await requestParts(ref, "mutate", mutation, options);
+      return write.wasApplied(before) ? "applied" : { current: updateBaseOf(ref, before) };
+    },
+  };
 }
 
 async function updateWithRetries<V>(
   job: UpdateJob<V>,
-  key: UserKey,
-  options: UpdateOptions,
+  { ttlMs, merge, ...options }: UpdateOptions<V>,
   budget: TimeBudget,
 ): Promise<V | undefined> {
-  const rounds = new UpdateRetries(options.retries ?? job.rounds);
+  const { ref, codec } = job;
+  const retries = new UpdateRetries(options.retries ?? UPDATE_RETRIES_DEFAULT);
+  let base: UpdateBase | undefined = undefined;
   for (;;) {
-    try {
-      return await updateOnce(job, key, options, budget);
-    } catch (error) {
-      if (!GrammeError.is(error) || !rounds.shouldRetry(error.code)) throw error;
-    }
+    base ??= await job.read(ref, budget.withRemaining(options));
+    const value = synchronous(job.change(currentValue(job, base, merge)));
+    const encoded = value === undefined ? undefined : encodeWith(codec, value, ref.key);
+    const result: "applied" | UpdateConflict = await base.write(encoded, ttlMs, budget.withRemaining(options));
+    if (result === "applied") return value;
+    const wait = retries.afterConflict(Math.random());
+    if (wait === undefined) throw contended(ref);
+    base = wait === "now" ? result.current : undefined;
+    if (wait === "now") continue;
+    const waitMs = Math.min(wait, Math.max(0, budget.deadlineAt - performance.now()));
+    await new Promise((resolve) => setTimeout(resolve, waitMs));
   }
 }
 
-async function updateOnce<V>(
-  { bucket, fold, change }: UpdateJob<V>,
-  key: UserKey,
-  options: UpdateOptions,
-  budget: TimeBudget,
-): Promise<V | undefined> {
-  const { signal, retries, consistency, session, traceparent, r, pr, w, pw } = options;
-  const shared = { signal, retries, consistency, session, traceparent };
-  const getOptions: GetOptions = { ...shared, r, pr };
-  const { values, context } = await bucket.getSiblings(key, budget.withRemaining(getOptions));
-  const value = change(fold(values), values);
-  const writeOptions = { ...shared, w, pw, context };
-  const putOptions: PutOptions = budget.withRemaining(writeOptions);
-  if (value instanceof Promise) throw asyncUpdaterError(value);
-  const write = writeKindFor(value !== undefined, values.length);
-  if (write === "put") await bucket.put(key, value!, { ...putOptions, ttlMs: options.ttlMs });
-  else if (write === "delete") await bucket.delete(key, putOptions);
-  return value;
+/** The write replaces all siblings, so each of them has to pass through a merge rule. */
+function currentValue<V>(
+  { ref: { key }, codec, resolver }: UpdateJob<V>,
+  { values }: UpdateBase,
+  merge: UpdateOptions<V>["merge"],
+): V | undefined {
+  const siblings = values.map((value) => decodeWith(codec, value, key));
+  if (siblings.length < 2) return siblings[0];
+  if (merge !== undefined) return synchronous(merge(siblings));
+  if (resolver !== undefined) return resolveWith(resolver, siblings, key);
+  const problem = `the key has ${siblings.length} concurrent values, so update changed nothing`;
+  throw new GrammeError("UNMERGED_SIBLINGS", problem, { key, got: siblings.length });
 }
 
-function asyncUpdaterError(value: Promise<unknown>): GrammeError {
+function contended({ key }: KeyRef): GrammeError {
+  const problem = "another client changed the key during every attempt, so update changed nothing";
+  const hint = "Retry the update, or use a counter or collection for a key with many writers";
+  return new GrammeError("CONFLICT", problem, { hint, key, retryable: true });
+}
+
+function synchronous<T>(value: T): T {
+  if (!(value instanceof Promise)) return value;
   value.catch(() => undefined);
   const hint = "Do asynchronous work before calling update, or use getSiblings and put";
-  return new GrammeError("INVALID_ARGUMENT", "the update callback returned a promise", {
-    hint,
-  });
+  throw new GrammeError("INVALID_ARGUMENT", "the update callback returned a promise", { hint });
 }

@@ -6,8 +6,8 @@
  * is therefore indexed by the node that completed its handshake, so a node that was reached through
  * a seed is not dialed again.
  */
-import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { type ClientRequest, needsSingleCoordinator } from "../../core/protocol/requests.ts";
 import type { Address } from "../../net/tcp/address.ts";
 import { formatAddress, parseAddress } from "../../net/tcp/address.ts";
 import type { ConnectionDelegate } from "./connection.ts";
@@ -43,10 +43,12 @@ export class ConnectionPool {
    * starts dialing the more preferred replicas.
    *
    * Slow replicas, and those that recently missed a quorum, are used only if no other replica is
-   * usable. The connection `justFailed` is the last resort.
+   * usable. The connection `justFailed` is the last resort. A request that needs a single
+   * coordinator does not avoid a slow one, because any other node would forward it there.
    */
-  pick(key: Key, justFailed: Connection | undefined, now: number): Connection | undefined {
-    const owners = this.#cache.ownersOf(key);
+  pick(request: ClientRequest, justFailed: Connection | undefined, now: number): Connection | undefined {
+    const owners = this.#cache.ownersOf(request.key);
+    const avoidsSlow = !needsSingleCoordinator(request);
     let slow: Connection | undefined = undefined;
     let isolated: Connection | undefined = undefined;
     for (const node of owners) {
@@ -54,7 +56,7 @@ export class ConnectionPool {
       if (connection?.isServing !== true || connection === justFailed) {
         this.connectionTo(node)?.connect();
       } else if (connection.isIsolated) isolated ??= connection;
-      else if (this.#isAvoided(connection, owners, now)) slow ??= connection;
+      else if (avoidsSlow && this.#isAvoided(connection, owners, now)) slow ??= connection;
       else return connection;
     }
     const second = slow ?? isolated;

@@ -326,7 +326,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
   }
 
   #dispatch(pending: PendingRequest, avoided: Connection | undefined, now: number): void {
-    const connection = this.#pool.pick(pending.request.key, avoided, now);
+    const connection = this.#pool.pick(pending.request, avoided, now);
     if (connection === undefined) return this.#wait(pending);
     const { inFlightBytesMax } = this.limits;
     if (connection.outboundBytes >= inFlightBytesMax) {

@@ -13,6 +13,8 @@ import type { ClientRequest } from "../../core/protocol/requests.ts";
 export type OutcomeCallback = (outcome: CallOutcome) => void;
 
 export interface RequestBackend {
+  /** Set for a Kademlia overlay, which supports neither queries nor mutations. */
+  readonly isOverlay?: true;
   /**
    * Starts a request and returns an ID that the backend assigns; `request.id` is ignored. `settle`
    * is called exactly once, and never synchronously, unless the request is canceled. An error

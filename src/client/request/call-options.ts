@@ -24,8 +24,7 @@ export interface CallOptions {
   readonly timeoutMs?: number | undefined;
   /**
    * The maximum number of retries after a failure that is safe to retry, from 0 to 100. The default
-   * is 1. It also limits how often `update` restarts after a conflict, where the default in a `cas`
-   * bucket is 100.
+   * is 1. It also limits how often `update` restarts after a conflict, where the default is 100.
    */
   readonly retries?: number | undefined;
   /** Sets both `r` and `w`. An explicit `r` or `w` takes precedence. */
@@ -88,8 +87,22 @@ export interface PutOptions extends WriteOptions, ContextOptions, VersionOptions
  */
 export interface DeleteOptions extends GetOptions, WriteOptions, ContextOptions, VersionOptions {}
 
-/** Options for `update`, `batch` and `clear`. `ttlMs` applies to the values that are written. */
-export interface UpdateOptions extends GetOptions, WriteOptions, TtlOptions {}
+/** Options for {@link Bucket.touch} and {@link Bucket.clear}, which both read and write. */
+export interface ReadWriteOptions extends GetOptions, WriteOptions {}
+
+/** Options for {@link Bucket.batch}. `ttlMs` applies to the puts that do not set their own. */
+export interface BatchOptions extends ReadWriteOptions, TtlOptions {}
+
+/** Options for {@link Bucket.update}. */
+export interface UpdateOptions<V = unknown> extends ReadWriteOptions {
+  /** A new time to live in milliseconds, or `Infinity` for none. By default the expiry is kept. */
+  readonly ttlMs?: number | undefined;
+  /**
+   * Combines siblings, newest first, into the value that the callback receives. It takes precedence
+   * over the bucket's resolver. `(siblings) => siblings[0]` discards all but the newest.
+   */
+  readonly merge?: ((siblings: readonly V[]) => V | undefined) | undefined;
+}
 
 /** Options for mutations of counters, maps, sets and sorted sets. */
 export interface ChangeOptions extends WriteOptions {}
@@ -103,7 +116,7 @@ const TIMEOUT_MS_MAX = 600_000;
 const COUNT_MAX = 16;
 const NONE: AnyOptions = {};
 
-type CallName = "get" | "put" | "delete" | "update" | "mutate";
+type CallName = "get" | "put" | "delete" | "update" | "batch" | "touch" | "clear" | "mutate";
 type OptionName = keyof AnyOptions;
 
 const CALL: readonly OptionName[] = [
@@ -132,60 +145,74 @@ const DELETE: ReadonlySet<string> = new Set<OptionName>([
   "context",
   "ifVersion",
 ]);
-const UPDATE: ReadonlySet<string> = new Set<OptionName>([...CALL, ...READ, ...WRITE, "ttlMs"]);
+const READ_WRITE: ReadonlySet<string> = new Set<OptionName>([...CALL, ...READ, ...WRITE]);
 const CHANGE: ReadonlySet<string> = new Set<OptionName>([...CALL, ...WRITE]);
 const KNOWN: { readonly [Name in CallName]: ReadonlySet<string> } = {
   get: GET,
   put: PUT,
   delete: DELETE,
-  update: UPDATE,
+  update: new Set([...READ_WRITE, "ttlMs", "merge"]),
+  batch: new Set([...READ_WRITE, "ttlMs"]),
+  touch: READ_WRITE,
+  clear: READ_WRITE,
   mutate: CHANGE,
 };
 
 /** Returns the options, or an empty object if there are none. Throws for the first invalid one. */
 export function checkOptions(call: CallName, options: AnyOptions | undefined): AnyOptions {
   if (options === undefined) return NONE;
-  const known = KNOWN[call];
-  for (const name in options) {
-    if (known.has(name)) continue;
-    const hint = `Valid options are ${[...known].join(", ")}`;
-    throw new GrammeError("INVALID_ARGUMENT", `unknown option ${name} for ${call}`, { hint });
-  }
+  checkNames(call, options, KNOWN[call]);
   const { signal, timeoutMs, retries, consistency, session, r, pr, w, pw } = options;
   // `instanceof` would fail in test environments that provide their own AbortSignal.
   if (signal !== undefined && typeof signal?.addEventListener !== "function") {
-    throw invalid("signal", "an AbortSignal", signal);
+    throw invalidOption("signal", "an AbortSignal", signal);
   }
   if (timeoutMs !== undefined && !isTimeout(timeoutMs)) {
-    throw invalid("timeoutMs", `above 0 and at most ${TIMEOUT_MS_MAX}`, timeoutMs);
+    throw invalidOption("timeoutMs", `above 0 and at most ${TIMEOUT_MS_MAX}`, timeoutMs);
   }
   if (retries !== undefined && !isIntegerIn(retries, 0, RETRIES_MAX)) {
-    throw invalid("retries", `an integer from 0 to ${RETRIES_MAX}`, retries);
+    throw invalidOption("retries", `an integer from 0 to ${RETRIES_MAX}`, retries);
   }
   if (consistency !== undefined && !isNamedLevel(consistency)) {
-    throw invalid("consistency", "one, quorum or all", consistency);
+    throw invalidOption("consistency", "one, quorum or all", consistency);
   }
   if (session !== undefined && typeof session !== "boolean") {
-    throw invalid("session", "true or false", session);
+    throw invalidOption("session", "true or false", session);
   }
   const { ttlMs, ifAbsent, ifVersion, traceparent } = options;
   if (traceparent !== undefined && !isTraceparent(traceparent)) {
-    throw invalid("traceparent", "a W3C traceparent header", traceparent);
+    throw invalidOption("traceparent", "a W3C traceparent header", traceparent);
   }
   if (ifAbsent !== undefined && typeof ifAbsent !== "boolean") {
-    throw invalid("ifAbsent", "true or false", ifAbsent);
+    throw invalidOption("ifAbsent", "true or false", ifAbsent);
   }
   if (ifAbsent === true && ifVersion !== undefined) {
-    throw invalid("ifAbsent", "used without ifVersion", ifAbsent);
+    throw invalidOption("ifAbsent", "used without ifVersion", ifAbsent);
   }
-  if (ttlMs !== undefined && !isIntegerIn(ttlMs, 1, TTL_MS_MAX)) {
-    throw invalid("ttlMs", `an integer from 1 to ${TTL_MS_MAX}`, ttlMs);
-  }
+  if (options.context !== undefined) checkContextUse(options);
+  if (ttlMs !== undefined && !(call === "update" && ttlMs === Infinity)) checkTtl(ttlMs);
   checkCount("r", r);
   checkCount("pr", pr);
   checkCount("w", w);
   checkCount("pw", pw);
   return options;
+}
+
+export function checkTtl(ttlMs: number): void {
+  if (isIntegerIn(ttlMs, 1, TTL_MS_MAX)) return;
+  throw invalidOption("ttlMs", `an integer from 1 to ${TTL_MS_MAX}`, ttlMs);
+}
+
+/** Throws unless `options` is an object whose properties are all in `known`. */
+export function checkNames(subject: string, options: object, known: ReadonlySet<string>): void {
+  if (typeof options !== "object" || options === null) {
+    throw invalidOption(`the options for ${subject}`, "an object", options);
+  }
+  for (const name in options) {
+    if (known.has(name)) continue;
+    const hint = `Valid options are ${[...known].join(", ")}`;
+    throw new GrammeError("INVALID_ARGUMENT", `unknown option ${name} for ${subject}`, { hint });
+  }
 }
 
 export function readLevel(options: AnyOptions): Level {
@@ -201,9 +228,16 @@ export function requestTimeoutMs(options: AnyOptions): ClientRequest["timeoutMs"
   return options.timeoutMs === undefined ? 0 : Math.ceil(options.timeoutMs);
 }
 
+/** A context replaces both the other conditions and the read that precedes a delete. */
+function checkContextUse({ ifVersion, ifAbsent, r, pr }: AnyOptions): void {
+  if (ifVersion === undefined && ifAbsent !== true && r === undefined && pr === undefined) return;
+  const problem = "ifVersion, ifAbsent, r and pr have no effect together with context";
+  throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Remove them, or remove context" });
+}
+
 function checkCount(name: string, count: ConsistencyLevel | undefined): void {
   if (count === undefined || isNamedLevel(count) || isIntegerIn(count, 1, COUNT_MAX)) return;
-  throw invalid(name, `one, quorum, all or an integer from 1 to ${COUNT_MAX}`, count);
+  throw invalidOption(name, `one, quorum, all or an integer from 1 to ${COUNT_MAX}`, count);
 }
 
 function isNamedLevel(value: unknown): boolean {
@@ -218,7 +252,7 @@ function isIntegerIn(value: unknown, min: number, max: number): boolean {
   return Number.isInteger(value) && (value as number) >= min && (value as number) <= max;
 }
 
-function invalid(name: string, expected: string, got: unknown): GrammeError {
+export function invalidOption(name: string, expected: string, got: unknown): GrammeError {
   const isShown = typeof got === "number" || typeof got === "boolean";
   const shown = typeof got === "string" ? JSON.stringify(got.slice(0, 40)) : kindOf(got);
   return new GrammeError(

@@ -35,7 +35,7 @@ const HINTS = {
 };
 const ENCODER = new TextEncoder();
 const DECODER = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
-const LONE_SURROGATE = /\p{Surrogate}/u;
+export const LONE_SURROGATE: RegExp = /\p{Surrogate}/u;
 
 /** A codec for raw bytes. Reads return a copy. Do not modify a value until its put has settled. */
 export const bytes: Codec<Uint8Array> = {

@@ -19,6 +19,7 @@ import type { ClientRequest } from "../../core/protocol/requests.ts";
  * - `OPEN_FAILED`: the store could not be opened. See `cause`.
  * - `CODEC_FAILED`: a codec could not encode or decode a value.
  * - `RESOLVER_FAILED`: a merge resolver threw.
+ * - `UNMERGED_SIBLINGS`: `update` found concurrent values and has no rule to merge them.
  * - `INVALID_ARGUMENT`: a key, option or setting is invalid.
  */
 export type ErrorCode =
@@ -29,6 +30,7 @@ export type ErrorCode =
   | "OPEN_FAILED"
   | "CODEC_FAILED"
   | "RESOLVER_FAILED"
+  | "UNMERGED_SIBLINGS"
   | "INVALID_ARGUMENT";
 
 export interface ErrorDetails {
@@ -126,7 +128,7 @@ const HINTS: { readonly [Code in ErrorCode]: string } = {
   VALUE_TOO_LARGE:
     "Store less data, or raise the limit named in the message (a node setting on every node)",
   TOO_MANY_SIBLINGS:
-    "Merge the siblings with update, or with getSiblings and a put with its context",
+    "Merge the siblings with the merge option of update, or with getSiblings and a put with its context",
   QUORUM_NOT_MET:
     "Retry or restart the unavailable replicas. " +
     "Outside cas buckets, you can also lower the consistency level",
@@ -148,6 +150,8 @@ const HINTS: { readonly [Code in ErrorCode]: string } = {
   OPEN_FAILED: "See the error's cause",
   CODEC_FAILED: "Use the same codec for reads and writes, and see the error's cause",
   RESOLVER_FAILED: "Make the resolver handle any list of siblings, and see the error's cause",
+  UNMERGED_SIBLINGS:
+    "Pass { merge: (siblings) => value } to update, or open the bucket with a resolver",
   INVALID_ARGUMENT: "Correct the argument",
 };
 

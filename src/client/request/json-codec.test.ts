@@ -48,6 +48,14 @@ test("json: rejects values that have no JSON representation", () => {
   assert.throws(() => encodeWith(json(), { n: 1n }, KEY), { code: "CODEC_FAILED" });
 });
 
+test("json: rejects values that JSON would lose, at any depth", () => {
+  const lossy = [new Map([[1, 2]]), new Set([1]), new Uint8Array(1), /a/, NaN, () => 1, [undefined]];
+  for (const value of lossy.flatMap((part) => [part, { a: [{ b: part }] }])) {
+    assert.throws(() => encodeWith(json(), value, KEY), { code: "CODEC_FAILED" });
+  }
+  assert.ok(encodeWith(json(), { at: new Date(0), note: undefined }, KEY));
+});
+
 test("json: rejects invalid JSON without quoting it", () => {
   assert.throws(
     () => decodeWith(json(), utf8Encode("secret"), KEY),

@@ -1,6 +1,6 @@
 /** The JSON codec, with optional validation by any library that implements Standard Schema. */
 import type { Codec } from "./codec.ts";
-import { CodecRejection, kindOf, textOf } from "./codec.ts";
+import { CodecRejection, kindOf, LONE_SURROGATE, textOf } from "./codec.ts";
 import { GrammeError } from "./gramme-error.ts";
 
 /**
@@ -87,6 +87,7 @@ const PLAIN: Codec<unknown> = {
     if (written === undefined) {
       throw new CodecRejection(`a value of type ${kindOf(value)} has no JSON representation`);
     }
+    checkLossless(value);
     return ENCODER.encode(written);
   },
   decode: (stored) => {
@@ -99,6 +100,58 @@ const PLAIN: Codec<unknown> = {
     }
   },
 };
+
+/** Matches the start of every JSON text. It saves most plain text a slow, failing parse. */
+const JSON_START = /^\s*(?:[-\d"[{]|true|false|null)/;
+const NOT_JSON: unique symbol = Symbol("not JSON");
+
+/**
+ * The codec of the default bucket, which the CLI and the gateways fill with plain text. A string is
+ * quoted only if it would otherwise be read back as another value.
+ */
+export const JSON_OR_TEXT: Codec<unknown> = {
+  name: "json",
+  encode: (value) => {
+    const isText = typeof value === "string" && !LONE_SURROGATE.test(value) && parse(value) === NOT_JSON;
+    return isText ? ENCODER.encode(value) : PLAIN.encode(value);
+  },
+  decode: (stored) => {
+    const written = textOf(stored);
+    const value = parse(written);
+    return value === NOT_JSON ? written : value;
+  },
+};
+
+function parse(written: string): unknown {
+  try {
+    return JSON_START.test(written) ? JSON.parse(written) : NOT_JSON;
+  } catch {
+    return NOT_JSON;
+  }
+}
+
+/**
+ * Rejects the parts that `stringify` drops or replaces with `{}` or `null`. An undefined property is
+ * allowed, because it reads back as undefined. `stringify` has already rejected any cycle.
+ */
+function checkLossless(value: unknown): void {
+  if (typeof value === "string" || typeof value === "boolean" || value === null) return;
+  if (typeof value === "number") {
+    if (Number.isFinite(value)) return;
+    throw new CodecRejection("JSON cannot represent NaN or an infinite number");
+  }
+  if (typeof (value as { toJSON?: unknown } | undefined)?.toJSON === "function") return;
+  if (Array.isArray(value)) {
+    for (const item of value) checkLossless(item);
+    return;
+  }
+  const tag = Object.prototype.toString.call(value);
+  if (tag !== "[object Object]") {
+    const type = tag.slice("[object ".length, -1);
+    throw new CodecRejection(`JSON cannot represent a value of type ${type}`);
+  }
+  for (const item of Object.values(value as object)) if (item !== undefined) checkLossless(item);
+}
 
 function checked(standard: StandardSchema["~standard"], value: unknown): unknown {
   const result = standard.validate(value);

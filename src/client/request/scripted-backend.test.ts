@@ -11,6 +11,10 @@ import type { Outcome } from "../../core/protocol/outcomes.ts";
 import { failed } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
+import { contextOf } from "../../core/model/causality/context.ts";
+import { encodeRecord } from "../../core/model/causality/record-codec.ts";
+import { CausalRecord, REGISTER } from "../../core/model/causality/record.ts";
+import { registerPayload } from "../../core/model/causality/register.ts";
 import { keyOf } from "../../core/model/ring/key.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
@@ -84,6 +88,16 @@ const RECEIPT = {
 export function foundTexts(texts: readonly string[], context = "seen"): Outcome {
   const siblings = texts.map((text, index) => ({ value: utf8Encode(text), writtenMs: 9 - index }));
   return { kind: "found", siblings, context: utf8Encode(context), receipt: RECEIPT };
+}
+
+/** The response to a query or mutation: siblings, newest first, whose dots start at `version`. */
+export function partsOf(texts: readonly string[], version = 1): Outcome {
+  const dots = texts.map((text, index) => {
+    const payload = registerPayload({ ms: 9 - index, tick: 0 }, utf8Encode(text));
+    return { high: 1, low: 1, epoch: 1, n: version + index, kind: REGISTER, path: "", payload };
+  });
+  const parts = encodeRecord(new CausalRecord(contextOf(dots), dots));
+  return { kind: "parts", parts, context: EMPTY_BYTES, receipt: RECEIPT };
 }
 
 export const NOT_FOUND: Outcome = { kind: "not-found", context: EMPTY_BYTES, receipt: RECEIPT };

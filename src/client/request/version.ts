@@ -20,7 +20,7 @@ import { GrammeError } from "./gramme-error.ts";
 export function requestContext(
   mode: BucketMode,
   operation: OperationKind,
-  options: Pick<AnyOptions, "context" | "ifVersion" | "ifAbsent">,
+  options: Pick<AnyOptions, "context" | "ifVersion" | "ifAbsent"> & Pick<CasOptions, "keepsTtl">,
 ): Uint8Array {
   const { context, ifVersion, ifAbsent } = options;
   if (mode !== "cas") {
@@ -31,7 +31,8 @@ export function requestContext(
   }
   if (operation === "get") return contextBytes(context);
   const expected = ifAbsent === true ? ABSENT : expectedVersion(context, ifVersion);
-  return encodeCasOptions({ operation: randomOperationId(), since: 0, expected });
+  const casOptions = { operation: randomOperationId(), since: 0, expected };
+  return encodeCasOptions(options.keepsTtl ? { ...casOptions, keepsTtl: true } : casOptions);
 }
 
 /** Returns the version token for the context of a `cas` response. */

@@ -70,6 +70,23 @@ export interface ClientRequest {
   readonly traceparent: string;
 }
 
+/**
+ * Whether the request depends on the key's current state, and can miss a concurrent write if two
+ * nodes coordinate the key. Consensus prevents that in a `cas` bucket.
+ */
+export function needsSingleCoordinator({ mode, operation, context }: ClientRequest): boolean {
+  if (mode === "cas") return false;
+  return operation === "mutate" || (operation === "delete" && context.length === 0);
+}
+
+/**
+ * Whether the request runs on the key's preferred coordinator, its first responsive replica. For a
+ * `cas` request, this only avoids contention.
+ */
+export function needsPreferredCoordinator(request: ClientRequest): boolean {
+  return request.mode === "cas" || needsSingleCoordinator(request);
+}
+
 /** The longest allowed TTL is 100 years. */
 export const TTL_MS_MAX: number = 36_525 * 24 * 60 * 60 * 1000;
 

@@ -4,6 +4,7 @@
  * Without authentication, any client that can connect controls all data. A gateway without tokens
  * therefore listens only on loopback, unless the operator allows anonymous access.
  */
+import { DEFAULT_CONFIG } from "../../core/protocol/config.ts";
 import * as v from "valibot";
 import { Authenticator } from "../auth/authenticator.ts";
 import { validateAddress } from "../../server/config/member-settings.ts";
@@ -93,4 +94,9 @@ export function gatewayTls(tls: TlsSettings | undefined): Pick<GatewaySettings, 
   if (tls === undefined || tls.optional === true) return {};
   const { cert, key, ca } = tls;
   return { tls: { cert, key, ca } };
+}
+
+/** Returns the number of bytes by which `request.valueBytesMax` exceeds its default. */
+export function extraBodyBytes(valueBytesMax: number): number {
+  return Math.max(0, valueBytesMax - DEFAULT_CONFIG.valueBytesMax);
 }

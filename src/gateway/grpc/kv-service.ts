@@ -115,11 +115,11 @@ export class KvService {
       entries.push(entry);
       bytes += entry.key.length + (entry.value?.length ?? 0);
       if (entries.length < PAGE_ENTRIES && bytes < PAGE_BYTES) continue;
-      yield { entries, cursor: scan.cursor ?? "" };
+      yield { entries, cursor: scan.isDone ? "" : scan.cursor };
       entries = [];
       bytes = 0;
     }
-    yield { entries, cursor: scan.cursor ?? "" };
+    yield { entries, cursor: scan.isDone ? "" : scan.cursor };
   }
 
   async *watch(
@@ -150,6 +150,10 @@ function scanOf(
   if (!request.keysOnly) return from.scan({ ...range, ...callOptions });
   // The deadline ends the listing through the signal. `keys` rejects other unsupported options.
   const { timeoutMs: _, traceparent: __, ...listing } = callOptions;
+  if ((request.options?.timeoutMs ?? 0) !== 0) {
+    const hint = "Set a deadline on the call instead";
+    throw new GrammeError("INVALID_ARGUMENT", "timeout_ms does not apply to keys_only", { hint });
+  }
   return from.keys({ ...range, ...listing });
 }
 

@@ -13,11 +13,12 @@ import type { JsonSchema } from "@valibot/to-json-schema";
 import * as v from "valibot";
 import type { BatchItem, BatchResult } from "../../client/api/batch.ts";
 import { Context } from "../../client/request/context.ts";
-import { errorDocument } from "./http-error.ts";
+import { errorDocument, HttpError } from "./http-error.ts";
 import { bodySchemaOf, readJsonBody } from "./json-body.ts";
 import {
   COMMON_PARAMETERS,
   parseCallOptions,
+  parsePreconditions,
   READ_QUORUM,
   TTL,
   WRITE_QUORUM,
@@ -102,6 +103,10 @@ export const BATCH_ROUTE: Route = {
 
 async function batch(request: RouteRequest, ctx: RouteContext): Promise<HttpResponse> {
   const { mode, options } = parseCallOptions(request);
+  if (Object.keys(parsePreconditions(request)).length > 0) {
+    const problem = "Gramme-Context, If-Match and If-None-Match do not apply to a batch";
+    throw new HttpError("MALFORMED", problem, "Set the context of each item in the body");
+  }
   const { bucket, items } = await readJsonBody(request, BATCH_BODY);
   const results = await ctx.bucket(bucket, mode).batch(items, options);
   return jsonResponse({ results: results.map(resultDocument) });

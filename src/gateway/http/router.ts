@@ -94,6 +94,9 @@ function parseQuery(route: Route, text: string): RouteRequest["query"] {
         names === "" ? "This route has no query parameters" : `Supported parameters: ${names}`;
       throw new HttpError("MALFORMED", `unknown query parameter ${quote(name)}`, hint);
     }
+    if (name in query) {
+      throw new HttpError("MALFORMED", `the query parameter ${name} is repeated`, "Set it once");
+    }
     query[name] = valueOf(parameter, value);
   }
   return query;

@@ -78,10 +78,10 @@ async function* lines<Item>(
       yield lineOf(documentOf(item));
       hasStarted = true;
     }
-    yield lineOf({ next: found.cursor ?? null });
+    yield lineOf({ next: found.isDone ? null : found.cursor });
   } catch (error) {
     if (!hasStarted || !GrammeError.is(error)) throw error;
-    yield lineOf({ error: errorDocument(error), next: found.cursor ?? null });
+    yield lineOf({ error: errorDocument(error), next: found.isDone ? null : found.cursor });
   }
 }
 

@@ -9,6 +9,7 @@ import { ackDurability } from "./ack-durability.ts";
 import { requestBounds } from "./request-bounds.ts";
 import { layoutTraffic } from "./layout-traffic.ts";
 import { replayedValues } from "./replayed-values.ts";
+import { conditionalWrites } from "./conditional-writes.ts";
 import { convergence } from "./convergence.ts";
 import { dotUniqueness } from "./dot-uniqueness.ts";
 import { expiry } from "./expiry.ts";
@@ -59,4 +60,5 @@ export const ALL_CHECKERS: readonly CheckerFactory[] = [
   requestLeaks,
   layoutTraffic,
   retryBudgets,
+  conditionalWrites,
 ];

@@ -141,7 +141,7 @@ export class WriteEvidence {
     const isDecided = status === "fail" || (status === "ok" && executionsMax(entry) <= 1);
     if (isDecided && isBlindDeletion(entry)) this.#addUndecided(key, -1);
     if (context === undefined) return;
-    if (status !== "ok") {
+    if (status !== "ok" && entry.returned === undefined) {
       this.#trusted.set(key, joinContexts(this.#trusted.get(key) ?? EMPTY_CONTEXT, context));
       return;
     }
@@ -151,7 +151,7 @@ export class WriteEvidence {
       returnedValues = new Set();
       this.#returnedValues.set(name, returnedValues);
     }
-    if (entry.value !== undefined) returnedValues.add(entry.value);
+    if (status === "ok" && entry.value !== undefined) returnedValues.add(entry.value);
     for (const value of entry.returned ?? []) returnedValues.add(value);
   }
 

@@ -15,7 +15,7 @@ import { Throttle } from "../../core/retry/throttle.ts";
 import type { MutationStep } from "../../core/model/crdt/mutation.ts";
 import { encodeMutation } from "../../core/model/crdt/mutation.ts";
 import type { OperationKind } from "../../core/protocol/requests.ts";
-import type { ClientState, ClientOperation } from "./client-operation.ts";
+import type { ClientState, ClientOperation, UpdateRequest } from "./client-operation.ts";
 import type { Clients, OperationOptions } from "./clients.ts";
 
 /** A simulated client. Create one with `Simulation.client`. */
@@ -62,6 +62,18 @@ export class Client implements ClientState {
   /** Resets a counter. */
   reset(key: string, options?: OperationOptions): ClientOperation {
     return this.#change(key, { kind: "clear" }, options);
+  }
+
+  /** Starts the read or the write of an `Update`. */
+  sendForUpdate(
+    operation: OperationKind,
+    target: { readonly key: string; readonly value?: string | undefined },
+    update: UpdateRequest,
+    options: OperationOptions,
+  ): ClientOperation {
+    const { key, value } = target;
+    const merged = { ...this.#defaults, ...options };
+    return this.#clients.start(this, operation, { key, value, options: merged, update });
   }
 
   /** Disables retries. Attempts that are in flight still complete. */

@@ -39,7 +39,7 @@ import {
   lostResponse,
   unavailable,
 } from "../../core/retry/call-outcome.ts";
-import { type ClientState, ClientOperation } from "./client-operation.ts";
+import { type ClientState, ClientOperation, type UpdateRequest } from "./client-operation.ts";
 import { type OperationStatus, RecordedEntry } from "./history.ts";
 import type { Recorder } from "./recorder.ts";
 import type { Scheduler } from "./scheduler.ts";
@@ -122,9 +122,10 @@ export class Clients {
       /** Text, or an encoded mutation. */
       readonly value: string | Uint8Array | undefined;
       readonly options: OperationOptions;
+      readonly update?: UpdateRequest;
     },
   ): ClientOperation {
-    const { value } = input;
+    const { value, update } = input;
     const options = input.options.mode === "cas" ? this.#casOptions(input.options) : input.options;
     const { context = EMPTY_BYTES, timeoutMs = 0, retries = 0 } = options;
     const host = this.#hostFor(options.node);
@@ -134,8 +135,14 @@ export class Clients {
     const entry = this.#entry(client.name, operation, key, { host, value: text, options });
     const { mode, r, w, session, ttlMs } = entry;
     const fields = { operation, key, value: bytes, context, mode, r, w, session, ttlMs, timeoutMs };
-    const request = clientRequest(fields);
+    const request = clientRequest(
+      update === undefined
+        ? fields
+        : { ...fields, operation: update.operation, value: update.value, context: EMPTY_BYTES },
+    );
     const started = new ClientOperation(client, entry, request, retries);
+    started.update = update;
+    entry.expectedValues = update?.expectedValues;
     this.#deps.recorder.invoke(entry);
     this.#attempt(started, host, request);
     return started;
@@ -209,6 +216,9 @@ export class Clients {
   }
 
   #onOutcome(operation: ClientOperation, outcome: CallOutcome): void {
+    if (outcome.kind === "parts" && operation.update !== undefined) {
+      return this.#finish(operation, operation.update.interpret(outcome, operation.entry));
+    }
     if (outcome.kind !== "failed") return this.#finish(operation, outcome);
     const { client, entry, retries } = operation;
     const last = entry.attempts.at(-1)!;

@@ -65,6 +65,8 @@ export interface HistoryEntry {
   readonly value: string | undefined;
   /** The decoded causal context that the request carried. */
   readonly inputContext: CausalContext | undefined;
+  /** The values that a conditional write expects the key to have. It replaces exactly these. */
+  readonly expectedValues?: readonly string[] | undefined;
   /** The conditions of an operation on a `cas` bucket, which has no contexts. */
   readonly casOptions?: CasOptions | undefined;
   /** The current version according to the response from a `cas` bucket. */
@@ -77,7 +79,7 @@ export interface HistoryEntry {
   status: OperationStatus;
   /** The failure code, if the operation did not succeed. */
   code: FailureCode | undefined;
-  /** The values that a get returned, newest first. Empty if the key was not found. */
+  /** The values that a get or a conflict returned, newest first. Empty if the key was not found. */
   returned: readonly string[] | undefined;
   /** The decoded context of the response. */
   context: CausalContext | undefined;
@@ -140,6 +142,7 @@ export class RecordedEntry implements HistoryEntry {
   code: FailureCode | undefined = undefined;
   returned: readonly string[] | undefined = undefined;
   receipt: CoreReceipt | undefined = undefined;
+  expectedValues: readonly string[] | undefined = undefined;
   /** The context of the response, still sealed. */
   sealed: Uint8Array = EMPTY_BYTES;
   readonly #secret: SipKey;

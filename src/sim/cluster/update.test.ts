@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Random } from "../../core/base/random.ts";
 import type { ClientOperation } from "./client-operation.ts";
 import type { OperationOptions } from "./clients.ts";
 import { Simulation } from "./simulation.ts";
@@ -21,7 +22,7 @@ function update(
   let ended: ClientOperation | undefined;
   const onDone = (last: ClientOperation): void => void (ended = last);
   const client = sim.client("c1");
-  new Update({ client, key: KEY, options, change, clock: sim, onDone }).start();
+  new Update({ client, key: KEY, options, change, random: new Random(1), clock: sim, onDone }).start();
   sim.runFor(100);
   return ended;
 }
@@ -58,7 +59,38 @@ test("update: starts over after concurrent writes, up to the retry limit", () =>
       if (round === 1) for (const value of ["a", "b"]) sim.client("c2").put(KEY, value, options);
       return `round ${round}`;
     });
-    assert.equal(last?.entry.code, retries === 0 ? "TOO_MANY_SIBLINGS" : undefined);
+    assert.equal(last?.entry.code, retries === 0 ? "CONFLICT" : undefined);
     assert.deepEqual(values(sim, options)?.toSorted(), retries === 0 ? ["a", "b"] : ["round 2"]);
+  }
+});
+
+test("update: concurrent increments through all nodes are all counted", () => {
+  const sim = new Simulation({ seed: 2, nodes: 5 });
+  sim.runFor(100);
+  const random = new Random(2);
+  for (let index = 0; index < 20; index++) {
+    const client = sim.client(`c${index}`);
+    const options = { node: sim.nodes[index % 5]!, retries: 100 };
+    const change = (_round: number, [count = "0"]: readonly string[]): string => `${Number(count) + 1}`;
+    new Update({ client, key: KEY, options, change, random, clock: sim, onDone: () => {} }).start();
+  }
+  sim.runFor(5_000);
+  assert.deepEqual(values(sim, {}), ["20"]);
+});
+
+test("update: never revives a key that a concurrent delete removes, through any nodes", () => {
+  const sim = cluster();
+  const random = new Random(3);
+  for (let race = 0; race < 200; race++) {
+    sim.client("c1").put(KEY, `session ${race}`, { w: "all" });
+    sim.runFor(100);
+    const options = { node: random.pick(sim.nodes), retries: 100 };
+    const change = (round: number, siblings: readonly string[]): string | undefined =>
+      siblings.length === 0 ? undefined : `refreshed ${race}.${round}`;
+    const client = sim.client("c1");
+    new Update({ client, key: KEY, options, change, random, clock: sim, onDone: () => {} }).start();
+    sim.after(random.fraction() * 8, () => sim.client("c2").delete(KEY));
+    sim.runFor(200);
+    assert.deepEqual(values(sim, {}), [], `race ${race}`);
   }
 });

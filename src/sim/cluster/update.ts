@@ -1,12 +1,21 @@
 /**
- * The client library's `update` in virtual time: read, modify, and write with the context of the
- * read.
+ * The client library's `update` in virtual time: read, modify, and write if the key is unchanged.
  *
  * The library's own rules decide which write to send and when to start over. Each read and write is
  * a separate operation in the history and may be retried.
  */
 import type { Instant } from "../../core/base/instant.ts";
-import { UpdateRetries, writeKindFor } from "../../core/retry/update-retries.ts";
+import type { Random } from "../../core/base/random.ts";
+import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
+import { decodeRecord } from "../../core/model/causality/record-codec.ts";
+import { type CausalRecord, EMPTY_RECORD } from "../../core/model/causality/record.ts";
+import { siblingsOf } from "../../core/model/causality/register.ts";
+import type { ConditionalWrite } from "../../core/model/crdt/conditional-write.ts";
+import { encodeMutation } from "../../core/model/crdt/mutation.ts";
+import { encodeQuery, NO_EXPIRY_CHECK } from "../../core/model/crdt/query.ts";
+import { failed, type Outcome, type PartsOutcome } from "../../core/protocol/outcomes.ts";
+import { UpdateRetries, updateWrite, valuesToUpdate } from "../../core/retry/update-retries.ts";
+import type { RecordedEntry } from "./history.ts";
 import type { ClientOperation } from "./client-operation.ts";
 import type { Client } from "./client.ts";
 import type { OperationOptions } from "./clients.ts";
@@ -16,7 +25,9 @@ export interface UpdateDeps {
   readonly key: string;
   readonly options: OperationOptions;
   /** Returns the value to write in this round, or undefined to delete the key. */
-  readonly change: (round: number) => string | undefined;
+  readonly change: (round: number, siblings: readonly string[]) => string | undefined;
+  /** Draws the backoff. */
+  readonly random: Random;
   readonly clock: UpdateClock;
   /** Called once with the last operation. */
   readonly onDone: (last: ClientOperation) => void;
@@ -32,6 +43,8 @@ export class Update {
   readonly #rounds: UpdateRetries;
   readonly #deadlineAt: Instant;
   #round = 0;
+  /** The state of the key according to the last read or conflict. */
+  #seen: CausalRecord = EMPTY_RECORD;
 
   constructor(deps: UpdateDeps) {
     const { options, clock } = deps;
@@ -43,27 +56,64 @@ export class Update {
 
   start(): void {
     const { client, key } = this.#deps;
-    this.#round++;
-    const read = client.get(key, this.#options());
-    this.#whenDone(read, () => this.#onRead(read));
+    const query = {
+      operation: "query",
+      value: encodeQuery({ dataType: "text", paths: undefined }),
+      interpret: (outcome: PartsOutcome, entry: RecordedEntry) => this.#asGet(outcome, entry),
+    } as const;
+    const read = client.sendForUpdate("get", { key }, query, this.#options());
+    this.#whenDone(read, () => {
+      if (read.entry.status === "ok") this.#write(read);
+      else this.#deps.onDone(read);
+    });
   }
 
-  #onRead(read: ClientOperation): void {
+  /** `source` is the read or the conflict that returned the state to update. */
+  #write(source: ClientOperation): void {
     const { client, key, change } = this.#deps;
-    if (read.entry.status !== "ok" || this.#isExpired) return this.#deps.onDone(read);
-    const value = change(this.#round);
-    const kind = writeKindFor(value !== undefined, read.entry.returned!.length);
-    if (kind === "none") return this.#deps.onDone(read);
-    const options = { ...this.#options(), context: read.context };
-    const write = kind === "put" ? client.put(key, value!, options) : client.delete(key, options);
-    this.#whenDone(write, () => this.#onWritten(write));
+    if (this.#isExpired) return this.#deps.onDone(source);
+    const value = change(++this.#round, source.entry.returned!);
+    // The checkers take the expiry of a value from its own history entry, so none is inherited.
+    const write = updateWrite(this.#seen, value === undefined ? undefined : utf8Encode(value), Infinity);
+    if (write === undefined) return this.#deps.onDone(source);
+    const mutation = {
+      operation: "mutate",
+      value: encodeMutation({ dataType: "text", steps: write.steps }),
+      expectedValues: valuesToUpdate(this.#seen, "siblings").map(textOf),
+      interpret: (outcome: PartsOutcome, entry: RecordedEntry) => this.#asWrite(write, outcome, entry),
+    } as const;
+    const options = { ...this.#options(), context: source.context };
+    const operation = value === undefined ? "delete" : "put";
+    const sent = client.sendForUpdate(operation, { key, value }, mutation, options);
+    this.#whenDone(sent, () => this.#onWritten(sent));
   }
 
   #onWritten(write: ClientOperation): void {
-    const { status, code } = write.entry;
-    const shouldRestart = status !== "ok" && this.#rounds.shouldRetry(code!);
-    if (!shouldRestart || this.#isExpired) return this.#deps.onDone(write);
-    this.start();
+    const { clock, random, onDone } = this.#deps;
+    if (write.entry.code !== "CONFLICT") return onDone(write);
+    const wait = this.#rounds.afterConflict(random.fraction());
+    if (wait === undefined) return onDone(write);
+    if (wait === "now") return this.#write(write);
+    clock.after(wait, () => (this.#isExpired ? onDone(write) : this.start()));
+  }
+
+  #asGet({ parts, context, receipt }: PartsOutcome, { mode }: RecordedEntry): Outcome {
+    this.#seen = decodeRecord(parts)!;
+    const count = valuesToUpdate(this.#seen, mode).length;
+    const siblings = siblingsOf(this.#seen, NO_EXPIRY_CHECK).slice(0, count);
+    if (count === 0) return { kind: "not-found", context, receipt };
+    return { kind: "found", siblings, context, receipt };
+  }
+
+  #asWrite(write: ConditionalWrite, outcome: PartsOutcome, entry: RecordedEntry): Outcome {
+    const { parts, context, receipt } = outcome;
+    this.#seen = decodeRecord(parts)!;
+    if (write.wasApplied(this.#seen)) {
+      if (entry.operation === "put") return { kind: "stored", context, receipt };
+      return { kind: "deleted", existed: true, context, receipt };
+    }
+    entry.returned = valuesToUpdate(this.#seen, entry.mode).map(textOf);
+    return failed("CONFLICT", "the key has changed since the read", { context });
   }
 
   /** True if the client is closed or the update's deadline has passed. */
@@ -81,4 +131,8 @@ export class Update {
     if (operation.isDone) next();
     else operation.onDone = () => this.#deps.clock.after(0, next);
   }
+}
+
+function textOf(value: Uint8Array): string {
+  return utf8Decode(value) ?? "(not text)";
 }

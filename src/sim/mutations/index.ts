@@ -15,6 +15,7 @@ import { LIVENESS_BUGS } from "./liveness-bugs.ts";
 import { RETRY_BUGS, LOAD_BUGS } from "./load-bugs.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { TOMBSTONE_GC_BUGS } from "./tombstone-gc-bugs.ts";
+import { UPDATE_BUGS } from "./update-bugs.ts";
 import { QUORUM_BUGS } from "./quorum-bugs.ts";
 import { DISK_BUGS, STORAGE_BUGS } from "./storage-bugs.ts";
 
@@ -28,6 +29,7 @@ export const INJECTED_BUGS: ReadonlyMap<string, InjectedBug> = new Map([
   ...TOMBSTONE_GC_BUGS,
   ...MERGE_BUGS,
   ...QUORUM_BUGS,
+  ...UPDATE_BUGS,
   ...DISK_BUGS,
   ...HANDOFF_BUGS,
   ...CLUSTER_BUGS,

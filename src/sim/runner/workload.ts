@@ -71,6 +71,7 @@ interface ClientLoop {
   readonly retryRandom: Random;
   readonly sessionRandom: Random;
   readonly ttlRandom: Random;
+  readonly backoffRandom: Random;
   /** The contexts received for each key, newest last. */
   readonly contexts: Map<string, Uint8Array[]>;
   steps: number;
@@ -112,6 +113,7 @@ export class RandomWorkload {
       retryRandom: random.fork(`manners ${number}`),
       sessionRandom: random.fork(`sessions ${number}`),
       ttlRandom: random.fork(`lives ${number}`),
+      backoffRandom: random.fork(`backoff ${number}`),
       contexts: new Map<string, Uint8Array[]>(),
       steps: 0,
     }));
@@ -182,7 +184,7 @@ export class RandomWorkload {
   }
 
   #update(
-    { client }: ClientLoop,
+    { client, backoffRandom: random }: ClientLoop,
     number: number,
     { operation, target, options }: Step,
     onDone: (last: ClientOperation) => void,
@@ -190,7 +192,7 @@ export class RandomWorkload {
     // A round that starts over has stored nothing, but each round still uses a unique value.
     const change = (round: number): string | undefined =>
       operation === "delete" ? undefined : `${valueOf(client, number)}+${round}`;
-    new Update({ client, key: target.key, options, change, clock: this.#sim, onDone }).start();
+    new Update({ client, key: target.key, options, change, random, clock: this.#sim, onDone }).start();
   }
 
   #drawStep(loop: ClientLoop): Step {

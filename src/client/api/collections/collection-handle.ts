@@ -8,37 +8,22 @@ import { decodeRecord } from "../../../core/model/causality/record-codec.ts";
 import type { CausalRecord } from "../../../core/model/causality/record.ts";
 import { partPath, type DataType } from "../../../core/model/crdt/data-type.ts";
 import { type MutationStep, encodeMutation } from "../../../core/model/crdt/mutation.ts";
-import { encodeQuery, visibleParts } from "../../../core/model/crdt/query.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
-import {
-  type BucketMode,
-  type OperationKind,
-  clientRequest,
-  TTL_MS_MAX,
-} from "../../../core/protocol/requests.ts";
+import { encodeQuery, NO_EXPIRY_CHECK, visibleParts } from "../../../core/model/crdt/query.ts";
+import type { OperationKind } from "../../../core/protocol/requests.ts";
 import {
   type AnyOptions,
   type ChangeOptions,
   type GetOptions,
   checkOptions,
-  readLevel,
-  requestTimeoutMs,
-  writeLevel,
+  checkTtl,
+  invalidOption,
 } from "../../request/call-options.ts";
-import { type SuccessOutcome, type CallScope, Call } from "../../request/call.ts";
-import { GrammeError } from "../../request/gramme-error.ts";
+import type { SuccessOutcome } from "../../request/call.ts";
+import { type KeyRef, sendRequest } from "../key-request.ts";
 
-export interface CollectionRef {
-  readonly scope: CallScope;
-  readonly mode: BucketMode;
-  readonly key: Key;
+export interface CollectionRef extends KeyRef {
   readonly shape: DataType;
 }
-
-/**
- * The node has already removed expired parts by its own clock, so the client must not check again.
- */
-export const NO_EXPIRY_CHECK = 0;
 
 export class CollectionHandle {
   readonly #ref: CollectionRef;
@@ -70,18 +55,11 @@ export class CollectionHandle {
 
   /** Sets the collection's TTL, or removes it if undefined. It has no effect on a missing key. */
   async expire(ttlMs: number | undefined, options: ChangeOptions | undefined): Promise<void> {
-    if (ttlMs !== undefined && !(Number.isInteger(ttlMs) && ttlMs > 0 && ttlMs <= TTL_MS_MAX)) {
-      const problem = `ttlMs must be an integer from 1 to ${TTL_MS_MAX}, got ${ttlMs}`;
-      throw new GrammeError("INVALID_ARGUMENT", problem);
-    }
-    const step =
-      ttlMs === undefined
-        ? ({ kind: "expire-at", untilMs: 0 } as const)
-        : ({ kind: "expire-after", ms: ttlMs } as const);
-    await this.mutate([step], options);
+    await this.mutate([expiryStep(ttlMs ?? Infinity)], options);
   }
 
   path(name: string): string {
+    if (typeof name !== "string") throw invalidOption("a member or field name", "a string", name);
     return partPath(this.#ref.shape, toBinary(name));
   }
 
@@ -94,23 +72,25 @@ export class CollectionHandle {
   }
 
   #send(operation: OperationKind, value: Uint8Array, options: AnyOptions): Promise<CausalRecord> {
-    const { scope, mode, key } = this.#ref;
-    const request = clientRequest({
-      operation,
-      key,
-      value,
-      mode,
-      r: readLevel(options),
-      w: writeLevel(options),
-      pr: options.pr ?? "default",
-      pw: options.pw ?? "default",
-      session: options.session ?? false,
-      timeoutMs: requestTimeoutMs(options),
-    });
-    return new Promise((resolve, reject) => {
-      new Call(scope, request, options, { read: collectionRecord, resolve, reject }).start();
-    });
+    return requestParts(this.#ref, operation, value, options);
   }
+}
+
+/** Returns the step that sets the TTL of a key, or removes it for Infinity. */
+export function expiryStep(ttlMs: number): MutationStep {
+  if (ttlMs === Infinity) return { kind: "expire-at", untilMs: 0 };
+  checkTtl(ttlMs);
+  return { kind: "expire-after", ms: ttlMs };
+}
+
+/** Sends an encoded query or mutation, and returns the parts in the response. */
+export function requestParts(
+  ref: KeyRef,
+  operation: OperationKind,
+  value: Uint8Array,
+  options: AnyOptions,
+): Promise<CausalRecord> {
+  return sendRequest(ref, { operation, value }, options, collectionRecord);
 }
 
 export function collectionRecord(done: SuccessOutcome): CausalRecord {

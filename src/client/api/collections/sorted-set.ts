@@ -1,6 +1,6 @@
 /** The client API of replicated sorted sets. Members are stored unordered and sorted here. */
 import { encodeNumber, parseNumber } from "../../../core/model/causality/counter.ts";
-import type { ChangeOptions, GetOptions } from "../../request/call-options.ts";
+import { type ChangeOptions, checkNames, type GetOptions, invalidOption } from "../../request/call-options.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
 import type { CollectionHandle } from "./collection-handle.ts";
 
@@ -8,9 +8,13 @@ import type { CollectionHandle } from "./collection-handle.ts";
 export interface OrderOptions {
   /** Returns the highest scores first. The default is false. */
   readonly reverse?: boolean;
+  /** The number of entries to skip. The default is 0. */
+  readonly offset?: number;
   /** The maximum number of entries to return. The default is all. */
   readonly limit?: number;
 }
+
+const ORDER_OPTIONS: ReadonlySet<string> = new Set<keyof OrderOptions>(["reverse", "offset", "limit"]);
 
 /**
  * A set of strings ordered by score, such as a leaderboard. Of concurrently set scores the newest
@@ -64,9 +68,11 @@ export class SortedSet {
    * set, even with a `limit`.
    */
   async entries(
-    { reverse = false, limit }: OrderOptions = {},
+    order: OrderOptions = {},
     options?: GetOptions,
   ): Promise<[member: string, score: number][]> {
+    checkOrder(order);
+    const { reverse = false, offset = 0, limit = Infinity } = order;
     const visible = await this.#collection.query(options);
     const entries = [...visible].map(([member, value]): [string, number] => [
       member,
@@ -76,12 +82,21 @@ export class SortedSet {
       return scoreA - scoreB || (memberA < memberB ? -1 : 1);
     });
     if (reverse) entries.reverse();
-    return entries.slice(0, limit);
+    return entries.slice(offset, offset + limit);
   }
 
   /** Expires the whole set after `ttlMs` milliseconds. Without `ttlMs`, it removes the expiry. */
   expire(ttlMs?: number, options?: ChangeOptions): Promise<void> {
     return this.#collection.expire(ttlMs, options);
+  }
+}
+
+function checkOrder(order: OrderOptions): void {
+  checkNames("the order of entries", order, ORDER_OPTIONS);
+  const { reverse = false, offset = 0, limit = 0 } = order;
+  if (typeof reverse !== "boolean") throw invalidOption("reverse", "true or false", reverse);
+  for (const [name, count] of Object.entries({ offset, limit })) {
+    if (!Number.isInteger(count) || count < 0) throw invalidOption(name, "an integer from 0", count);
   }
 }
 

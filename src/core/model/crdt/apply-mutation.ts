@@ -33,6 +33,7 @@ import {
 import {
   EXPIRY_MS_MAX,
   ttlPayload,
+  expiringPayload,
   expiryOf,
   isExpired,
   isDead,
@@ -48,7 +49,7 @@ import {
   pathsOf,
   type MutationStep,
 } from "./mutation.ts";
-import { versionTagOf, selectParts } from "./query.ts";
+import { effectiveExpiryOf, versionTagOf, selectParts } from "./query.ts";
 import { type DataType, dataTypeOf, dataTypeOfPath, checkDataType } from "./data-type.ts";
 
 /** The actor that applies the mutation, the number of its next dot, and its wall-clock time. */
@@ -144,8 +145,9 @@ class DeltaBuilder {
       case "remove":
         return this.#cover(step.path);
       case "clear":
-        for (const path of this.#parts.keys()) this.#cover(path);
-        return undefined;
+        return this.#coverAll();
+      case "replace":
+        return this.#replace(step);
       case "expire-at":
         return this.#setExpiry(step.untilMs);
       case "expire-after":
@@ -182,6 +184,20 @@ class DeltaBuilder {
     this.#cover(path);
     this.#mint(path, REGISTER, registerPayload(this.#time, value));
     this.#time = timeAfter(this.#author.wallMs, this.#time);
+  }
+
+  /**
+   * The value carries its own expiry, like that of a put. A key TTL would also expire concurrent
+   * values.
+   */
+  #replace({ value, ttlMs }: Extract<MutationStep, { kind: "replace" }>): undefined {
+    const { wallMs } = this.#author;
+    const currentMs = isDead(this.#record, wallMs) ? Infinity : effectiveExpiryOf(this.#record, wallMs);
+    const untilMs = ttlMs === undefined ? currentMs : wallMs + ttlMs;
+    this.#coverAll();
+    if (untilMs === Infinity) this.#mint("", REGISTER, registerPayload(this.#time, value));
+    else this.#mint("", EXPIRING, expiringPayload(this.#time, Math.min(untilMs, EXPIRY_MS_MAX), value));
+    this.#time = timeAfter(wallMs, this.#time);
   }
 
   #add({
@@ -242,6 +258,10 @@ class DeltaBuilder {
     const dot: Dot = { high, low, epoch, n: this.#n++, kind, path, payload };
     this.#minted.add(dot);
     this.#dotsAt(path).push(dot);
+  }
+
+  #coverAll(): undefined {
+    for (const path of this.#parts.keys()) this.#cover(path);
   }
 
   #cover(path: string): undefined {

@@ -14,6 +14,9 @@
  *     5 expire-after       ms varint                        sets it from the coordinator's clock
  *     6 require            when u8                          stops unless the key meets `when`
  *     7 require-unchanged  version tag                      stops if the named parts have changed
+ *     8 replace            ttl varint │ value               replaces the key with a plain value
+ *
+ *     ttl                  0 keeps the key's expiry · 1 never expires · 1 + n expires after n ms
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { type DataType, DATA_TYPES } from "./data-type.ts";
@@ -42,7 +45,9 @@ export type MutationStep =
   | { readonly kind: "expire-after"; readonly ms: number }
   | { readonly kind: "require"; readonly when: MutationCondition }
   /** `versionTag` is the `versionTagOf` the parts that the steps name. */
-  | { readonly kind: "require-unchanged"; readonly versionTag: Uint8Array };
+  | { readonly kind: "require-unchanged"; readonly versionTag: Uint8Array }
+  /** A `ttlMs` of Infinity removes the expiry, and undefined keeps it. */
+  | { readonly kind: "replace"; readonly value: Uint8Array; readonly ttlMs: number | undefined };
 
 export interface CrdtMutation {
   /** The type that the key must have if it exists, or undefined to accept any type. */
@@ -60,6 +65,7 @@ const KINDS = [
   "expire-after",
   "require",
   "require-unchanged",
+  "replace",
 ] as const satisfies readonly MutationStep["kind"][];
 
 /** Returns the paths that the steps name, or undefined if any step applies to the whole key. */
@@ -91,6 +97,11 @@ export function encodeMutation({ dataType, steps }: CrdtMutation): Uint8Array {
     else if (step.kind === "expire-after") writer.varint(step.ms);
     else if (step.kind === "require") writer.u8(MUTATION_CONDITIONS.indexOf(step.when));
     else if (step.kind === "require-unchanged") writer.blob(step.versionTag);
+    else if (step.kind === "replace") {
+      const { ttlMs } = step;
+      writer.varint(ttlMs === undefined ? 0 : ttlMs === Infinity ? 1 : 1 + ttlMs);
+      writer.blob(step.value);
+    }
   }
   return writer.finish();
 }
@@ -141,6 +152,11 @@ function readStep(reader: ByteReader): MutationStep | undefined {
     }
     case "require-unchanged":
       return { kind: "require-unchanged", versionTag: reader.blob() };
+    case "replace": {
+      const ttl = reader.varint();
+      const ttlMs = ttl === 0 ? undefined : ttl === 1 ? Infinity : ttl - 1;
+      return { kind: "replace", ttlMs, value: reader.blob() };
+    }
     default:
       return undefined;
   }

@@ -12,6 +12,11 @@ import { keyExpiryOf, expiryOf, isExpired, siblingsOf, isDead } from "../causali
 import { partName, type DataType, dataTypeOf, dataTypeOfPath } from "./data-type.ts";
 import { readDataType, writeDataType } from "./mutation.ts";
 
+/**
+ * The node has already removed expired parts by its own clock, so the client must not check again.
+ */
+export const NO_EXPIRY_CHECK = 0;
+
 export interface CrdtQuery {
   /** The type that the key must have if it exists, or undefined to accept any type. */
   readonly dataType: DataType | undefined;

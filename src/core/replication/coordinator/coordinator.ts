@@ -28,7 +28,7 @@ import {
   forwardResponse,
 } from "../../protocol/messages.ts";
 import { type Failed, type Outcome, failed } from "../../protocol/outcomes.ts";
-import { type ClientRequest, TTL_MS_MAX } from "../../protocol/requests.ts";
+import { type ClientRequest, needsPreferredCoordinator, TTL_MS_MAX } from "../../protocol/requests.ts";
 import { CasOperation, checkCasRequest, modeMismatch } from "./cas.ts";
 import { MutationRead, MutateOperation } from "./mutate.ts";
 import { DeleteOperation } from "./delete.ts";
@@ -359,9 +359,7 @@ export class Coordinator implements CoordinatorEnv {
   #shouldForward({ replicas, request }: AdmittedRequest): boolean {
     const { liveness, self } = this;
     if (request.forwarded) return false;
-    // Forward `cas` requests and mutations to the first responsive replica. Running them on one
-    // replica avoids contention, and lets each see the previous result.
-    if (request.mode === "cas" || request.operation === "mutate") {
+    if (needsPreferredCoordinator(request)) {
       return (
         replicas.find((replica) => replica === self || liveness.isResponsive(replica)) !== self
       );

@@ -7,7 +7,9 @@
  *                                                        └──▶ writing a tombstone for the dots read
  *
  * A delete without a context means "delete the current value", so it first reads R replicas.
- * Relying on the local row alone would leave any value that this node has missed.
+ * Relying on the local row alone would leave any value that this node has missed. It runs on the
+ * preferred coordinator and also covers the values written there during the read, so a conditional
+ * write is either deleted with the rest or finds the tombstone and conflicts.
  */
 import type { Instant } from "../../base/instant.ts";
 import { type CausalContext, contains } from "../../model/causality/context.ts";
@@ -174,7 +176,7 @@ export class DeleteOperation extends CoordinatorOperation {
   #proceedReading(now: Instant): void {
     const { tracker } = this.#quorumRead;
     if (tracker.isMet) {
-      const merged = this.#quorumRead.merged();
+      const merged = this.#observed();
       // Write even over a tombstone: reading it somewhere does not mean that W replicas store it.
       if (merged.context.length > 0) return this.#writeTombstone(now, merged.context);
       this.respond(now, this.#deleted(this.#quorumRead.upToDateMask()));
@@ -200,12 +202,12 @@ export class DeleteOperation extends CoordinatorOperation {
     this.#delta = deleteDelta(covered, resetsFor(deleted));
   }
 
-  /** Returns the merged read responses, or only the local row if the delete has a context. */
+  /** Returns the current local row, joined with the read responses if the delete has no context. */
   #observed(): CausalRecord {
-    if (this.admitted.context === undefined) return this.#quorumRead.merged();
     const { partition, key } = this.admitted.rowId;
     const row = this.env.localReplica.load(partition, key);
-    return row === DAMAGED ? EMPTY_RECORD : row.record;
+    const local = row === DAMAGED ? EMPTY_RECORD : row.record;
+    return this.admitted.context === undefined ? this.#quorumRead.merged().join(local) : local;
   }
 
   #proceedWriting(now: Instant): void {

@@ -7,7 +7,7 @@
  *                    └─ no pong ──▶ also ping the next replica; the first to respond is used
  *
  * A replica also forwards if its disk is degraded, or if it is not the preferred coordinator of a
- * `cas` request or mutation. It runs the request itself if no other replica takes it.
+ * request that needs one. It runs the request itself if no other replica takes it.
  *
  * If the connection to the replica is lost, a read moves on to the next replica. A write does not,
  * because it may have been applied, and only the client can decide whether to repeat it. A request
@@ -17,8 +17,8 @@
 import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { forwardRequest, ping } from "../../protocol/messages.ts";
-import { type FailureCode, type Outcome, failed } from "../../protocol/outcomes.ts";
-import { isReadOnly, withEnvelope } from "../../protocol/requests.ts";
+import { type Failed, type FailureCode, type Outcome, failed } from "../../protocol/outcomes.ts";
+import { isReadOnly, needsPreferredCoordinator, needsSingleCoordinator, withEnvelope } from "../../protocol/requests.ts";
 import { requiredReplicas, CoordinatorOperation } from "./operation.ts";
 
 /** A replica that was confirmed alive within this time is not pinged first. */
@@ -75,6 +75,7 @@ export class ForwardOperation extends CoordinatorOperation {
     if (outcome.kind === "failed" && NO_EFFECT_CODES.has(outcome.code)) {
       // The layout has changed, so the key may have replicas that were not tried.
       if (this.#hasMoved && this.#isAwaited(now)) return this.env.restart(now, this.admitted.id);
+      if (this.#mustWaitForCoordinator(outcome)) return this.#finish(now, outcome);
       this.#rejection = outcome;
       return this.#tryNext(now);
     }
@@ -157,6 +158,21 @@ export class ForwardOperation extends CoordinatorOperation {
     this.#finish(now, failed(code, detail, this.#quorumCounts()));
   }
 
+  /**
+   * A coordinator that is at an admission limit (`needed`) still runs other writes of the key, so a
+   * second coordinator could accept a conflicting one.
+   */
+  #mustWaitForCoordinator({ code, needed }: Failed): boolean {
+    return code === "OVERLOADED" && needed > 0 && needsSingleCoordinator(this.admitted.request);
+  }
+
+  /** A coordinator that is only slow must not be replaced, so it gets half of the remaining time. */
+  #pongTimeoutMs(now: Instant): number {
+    const { fallbackDelayMs } = this.env.config;
+    if (!needsSingleCoordinator(this.admitted.request)) return fallbackDelayMs;
+    return Math.max(fallbackDelayMs, this.remainingMs(now) / 2);
+  }
+
   #onPingLost(now: Instant, replica: number): void {
     const bit = 1 << replica;
     if ((this.#pinged & bit) === 0) return;
@@ -222,7 +238,7 @@ export class ForwardOperation extends CoordinatorOperation {
     }
     this.#pinged |= 1 << replica;
     env.effects.send(target, ping(admitted.id));
-    const nextAt = now + env.config.fallbackDelayMs;
+    const nextAt = now + this.#pongTimeoutMs(now);
     env.deadlines.set(deadline, Math.min(nextAt, admitted.deadlineAt));
   }
 
@@ -262,8 +278,7 @@ export class ForwardOperation extends CoordinatorOperation {
    */
   #nextReplica(): number {
     const { liveness } = this.env;
-    const { mode, operation } = this.admitted.request;
-    if (mode === "cas" || operation === "mutate") return this.#firstInOrder();
+    if (needsPreferredCoordinator(this.admitted.request)) return this.#firstInOrder();
     let best = -1;
     let bestCost = Number.POSITIVE_INFINITY;
     for (let replica = 0; replica < this.admitted.replicas.length; replica++) {
@@ -280,7 +295,7 @@ export class ForwardOperation extends CoordinatorOperation {
   }
 
   /**
-   * Selects the first untried, responsive replica, so that `cas` operations and mutations of a key
+   * Selects the first untried, responsive replica, so that the ordered requests of a key
    * meet on one node. Returns -1 on reaching this node. An unresponsive replica is the last resort.
    */
   #firstInOrder(): number {

@@ -1,12 +1,11 @@
 /** Commands that rename, copy or inspect a whole key of any type. */
 import { isDeepStrictEqual } from "node:util";
-import { NO_EXPIRY_CHECK } from "../../../client/api/collections/collection-handle.ts";
 import { toFullKey } from "../../../client/request/user-key.ts";
-import { bytesEqual } from "../../../core/base/bytes.ts";
 import { recordBytes } from "../../../core/model/causality/record-codec.ts";
 import type { DataType } from "../../../core/model/crdt/data-type.ts";
 import type { MutationCondition, MutationStep } from "../../../core/model/crdt/mutation.ts";
-import { versionTagOf, visibleParts } from "../../../core/model/crdt/query.ts";
+import { ConditionalWrite } from "../../../core/model/crdt/conditional-write.ts";
+import { NO_EXPIRY_CHECK, visibleParts } from "../../../core/model/crdt/query.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError } from "../resp/redis-error.ts";
@@ -129,12 +128,9 @@ async function clearIfUnchanged(
   key: Key,
   { record }: KeySnapshot,
 ): Promise<boolean> {
-  const versionTag = versionTagOf(record);
-  const request = mutationRequest(key, undefined, [
-    { kind: "require-unchanged", versionTag },
-    { kind: "clear" },
-  ]);
-  return bytesEqual(versionTagOf(new KeySnapshot(await keyspace.send(request)).record), versionTag);
+  const write = new ConditionalWrite(record, [{ kind: "clear" }]);
+  const before = await keyspace.send(mutationRequest(key, undefined, write.steps));
+  return write.wasApplied(new KeySnapshot(before).record);
 }
 
 /**

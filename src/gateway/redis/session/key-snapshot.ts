@@ -2,15 +2,12 @@
  * The state of a key as returned by a query, or by a mutation before it was applied. Commands build
  * their replies from it. This file also builds the query and mutation requests.
  */
-import {
-  NO_EXPIRY_CHECK,
-  collectionRecord,
-} from "../../../client/api/collections/collection-handle.ts";
+import { collectionRecord } from "../../../client/api/collections/collection-handle.ts";
 import type { SuccessOutcome } from "../../../client/request/call.ts";
 import { CausalRecord } from "../../../core/model/causality/record.ts";
 import { partPath, type DataType, dataTypeOf } from "../../../core/model/crdt/data-type.ts";
 import { encodeMutation, type MutationStep } from "../../../core/model/crdt/mutation.ts";
-import { encodeQuery, effectiveExpiryOf, visibleParts } from "../../../core/model/crdt/query.ts";
+import { NO_EXPIRY_CHECK, encodeQuery, effectiveExpiryOf, visibleParts } from "../../../core/model/crdt/query.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import { type ClientRequest, clientRequest } from "../../../core/protocol/requests.ts";
 import { isClaimed } from "./list-positions.ts";

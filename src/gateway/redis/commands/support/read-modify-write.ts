@@ -11,15 +11,13 @@
  * appends both take effect. Clients that change different parts of a key do not conflict.
  */
 import {
-  NO_EXPIRY_CHECK,
   collectionRecord,
 } from "../../../../client/api/collections/collection-handle.ts";
 import { toFullKey } from "../../../../client/request/user-key.ts";
-import { bytesEqual } from "../../../../core/base/bytes.ts";
 import { joinContexts } from "../../../../core/model/causality/context.ts";
 import { KEY_TTL, CausalRecord } from "../../../../core/model/causality/record.ts";
 import { pathsOf, type MutationStep } from "../../../../core/model/crdt/mutation.ts";
-import { versionTagOf, selectParts } from "../../../../core/model/crdt/query.ts";
+import { ConditionalWrite } from "../../../../core/model/crdt/conditional-write.ts";
 import type { DataType } from "../../../../core/model/crdt/data-type.ts";
 import type { Key } from "../../../../core/model/ring/key.ts";
 import { TWO_KEYS } from "../../session/command-spec.ts";
@@ -75,13 +73,9 @@ export function readModifyWrite<Result = RespReply>(
       const { steps, reply } = await compute(new KeySnapshot(record));
       if (steps.length === 0) return reply;
       const paths = pathsOf(steps);
-      const versionTag = versionTagOf(selectParts(record, paths, NO_EXPIRY_CHECK));
-      const guarded = mutationRequest(key, dataType, [
-        { kind: "require-unchanged", versionTag },
-        ...steps,
-      ]);
-      const parts = collectionRecord(await locked.send(guarded));
-      if (bytesEqual(versionTagOf(parts), versionTag)) return reply;
+      const write = new ConditionalWrite(record, steps);
+      const parts = collectionRecord(await locked.send(mutationRequest(key, dataType, write.steps)));
+      if (write.wasApplied(parts)) return reply;
       if (paths !== undefined) corrections.push({ paths: new Set(paths), parts });
       record = paths === undefined ? parts : corrections.reduce(applyCorrection, await read());
     } while (performance.now() < endsAt);

@@ -1,0 +1,50 @@
+/** Implements `has`, `ttl` and `touch`, for plain values, collections and `cas` buckets. */
+import { encodeMutation } from "../../core/model/crdt/mutation.ts";
+import { effectiveExpiryOf, encodeQuery, NO_EXPIRY_CHECK } from "../../core/model/crdt/query.ts";
+import { decodeVersion } from "../../core/protocol/cas-options.ts";
+import type { GetOptions, ReadWriteOptions } from "../request/call-options.ts";
+import { bytes } from "../request/codec.ts";
+import { hasPlainValuesOnly, readContextBase, readPlainValue } from "./context-update.ts";
+import { expiryStep, requestParts } from "./collections/collection-handle.ts";
+import type { KeyQueue } from "./key-queue.ts";
+import type { KeyRef } from "./key-request.ts";
+import { runUpdate } from "./update.ts";
+
+export async function hasKey(ref: KeyRef, options: GetOptions): Promise<boolean> {
+  if (hasPlainValuesOnly(ref)) return (await readPlainValue(ref, options)).kind === "found";
+  return (await readExpiry(ref, options)) !== undefined;
+}
+
+/** The node has decided that the key is alive, so the result is positive even if this clock is ahead. */
+export async function readTtl(ref: KeyRef, options: GetOptions): Promise<number | undefined> {
+  const expiresAtMs = await readExpiry(ref, options);
+  return expiresAtMs === undefined ? undefined : Math.max(1, expiresAtMs - Date.now());
+}
+
+export async function touchKey(
+  ref: KeyRef,
+  queue: KeyQueue,
+  ttlMs: number,
+  options: ReadWriteOptions,
+): Promise<boolean> {
+  const step = expiryStep(ttlMs);
+  if (ref.mode === "cas") {
+    const job = { ref, queue, codec: bytes, resolver: undefined, read: readContextBase };
+    const value = await runUpdate({ ...job, change: (current) => current }, { ...options, ttlMs });
+    return value !== undefined;
+  }
+  const mutation = encodeMutation({ dataType: undefined, steps: [step] });
+  return !(await requestParts(ref, "mutate", mutation, options)).isTombstone;
+}
+
+async function readExpiry(ref: KeyRef, options: GetOptions): Promise<number | undefined> {
+  if (ref.mode === "cas") {
+    const read = await readPlainValue(ref, options);
+    if (read.kind !== "found") return undefined;
+    const { expiresAtMs } = decodeVersion(read.context)!;
+    return expiresAtMs === 0 ? Infinity : expiresAtMs;
+  }
+  const query = encodeQuery({ dataType: undefined, paths: undefined });
+  const record = await requestParts(ref, "query", query, options);
+  return record.isTombstone ? undefined : effectiveExpiryOf(record, NO_EXPIRY_CHECK);
+}

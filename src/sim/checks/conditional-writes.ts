@@ -1,0 +1,43 @@
+/**
+ * Checker S30: a conditional write replaces exactly the values that its update has seen.
+ *
+ * When a coordinator stores a conditional put, its row must hold the expected values:
+ *
+ *     an unexpected value    the put loses another update, or drops a sibling that it has not seen
+ *     a missing value        the put revives a key that was deleted after its read
+ *
+ * The rule holds on each coordinator under all faults, so no update is lost while there is only one.
+ * A value with a TTL may be unexpected, because it stays in the row after it has expired.
+ */
+import type { Checker, RunView } from "../cluster/checker.ts";
+import { BaseChecker } from "./base-checker.ts";
+import { WriteEvidence } from "./write-evidence.ts";
+
+export function conditionalWrites(run: RunView): Checker {
+  return new ConditionalWritesChecker(run);
+}
+
+class ConditionalWritesChecker extends BaseChecker {
+  readonly id = "S30";
+  readonly rule = "a conditional write replaces exactly the values that its update has seen";
+  readonly #evidence: WriteEvidence = this.track(new WriteEvidence(this.run));
+
+  protected override checkFinalState({ history }: RunView): void {
+    const expiring = new Set(history.filter(({ ttlMs }) => ttlMs > 0).map(({ value }) => value));
+    for (const put of history) {
+      const { expectedValues, key, sequence } = put;
+      if (expectedValues === undefined || put.operation !== "put") continue;
+      for (const { priorValues } of this.#evidence.mintedOf(put)) {
+        this.checked++;
+        const isExact =
+          expectedValues.every((value) => priorValues.includes(value)) &&
+          priorValues.every((value) => expectedValues.includes(value) || expiring.has(value));
+        if (isExact) continue;
+        this.violations.push(
+          `${key}: conditional put ${sequence} expected [${expectedValues.join(", ")}], but ` +
+            `replaced [${priorValues.join(", ")}]`,
+        );
+      }
+    }
+  }
+}
