@@ -18,6 +18,7 @@ import { benchDurable, formatDurable } from "./durable.ts";
 import { benchFailures, type FailureEngine, type FailureName } from "./failures.ts";
 import { columns, recordResults } from "./record.ts";
 import { benchRedis, formatRedis } from "./redis.ts";
+import { benchRefill, formatRefill, type RefillResult } from "./refill.ts";
 import { benchStorage, formatStorage } from "./storage.ts";
 import { benchUpdates, formatUpdates } from "./updates.ts";
 import { benchGateways, formatGateways } from "./gateways.ts";
@@ -33,6 +34,7 @@ const { values, positionals } = parseArgs({
     outage: { type: "string", default: "60" },
     scale: { type: "string", default: "1" },
     races: { type: "string", default: "1000" },
+    "refill-keys": { type: "string", default: "5000,1000000" },
     "no-record": { type: "boolean", default: false },
   },
   allowPositionals: true,
@@ -58,6 +60,9 @@ switch (name) {
   case "changes":
     await changes();
     break;
+  case "refill":
+    await refill();
+    break;
   case "redis":
     await redis();
     break;
@@ -76,7 +81,7 @@ switch (name) {
   default:
     console.error(
       `unknown benchmark ${name}; use cluster, durable, failures, changes, storage, ` +
-        "attacks, updates, redis, gateways, micro or simulation",
+        "attacks, updates, refill, redis, gateways, micro or simulation",
     );
     process.exitCode = 2;
 }
@@ -118,6 +123,14 @@ async function updates(): Promise<void> {
   const result = await benchUpdates(positive("races", values.races));
   console.log(formatUpdates(result));
   record("updates", [result]);
+}
+
+async function refill(): Promise<void> {
+  const sizes = values["refill-keys"].split(",").map((size) => positive("refill-keys", size));
+  const results: RefillResult[] = [await benchRefill("memory", sizes[0]!)];
+  for (const keys of sizes) results.push(await benchRefill("log", keys));
+  console.log(formatRefill(results));
+  record("refill", results);
 }
 
 async function redis(): Promise<void> {

@@ -52,9 +52,11 @@ export async function redisPortsOf({ addresses }: Nodes): Promise<readonly numbe
 export class NodeProcess {
   readonly id: string;
   readonly #args: readonly string[];
+  readonly #readyWithinMs: number;
   #child: ChildProcess | undefined = undefined;
 
-  constructor(id: string, args: readonly string[]) {
+  constructor(id: string, args: readonly string[], readyWithinMs: number = READY_WITHIN_MS) {
+    this.#readyWithinMs = readyWithinMs;
     this.id = id;
     this.#args = args;
   }
@@ -73,7 +75,7 @@ export class NodeProcess {
     this.#child = child;
     return new Promise((resolve, reject) => {
       const late = (): void => reject(new Error(`${this.id} did not become ready in time`));
-      const timer = setTimeout(late, READY_WITHIN_MS);
+      const timer = setTimeout(late, this.#readyWithinMs);
       createInterface({ input: child.stdout! }).on("line", (line) => {
         if (!line.startsWith("ready ")) return;
         clearTimeout(timer);

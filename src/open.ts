@@ -67,7 +67,8 @@ export interface NodeOptions {
   readonly redis?: RespSettings;
   /**
    * The time to wait for connections to the other members, or 0 to not wait. The default is 1,000.
-   * Members that are still unreachable are not an error: the node continues without them.
+   * Members that are still unreachable are not an error: the node continues without them. A
+   * node that started empty also waits for its refill, for as long as that makes progress.
    */
   readonly connectTimeoutMs?: number;
   /** Receives every event of the node. It should only record them and must not call the store. */
@@ -213,11 +214,12 @@ async function openNode(options: NodeOptions): Promise<Store> {
       onEvent: handleEvent,
       ...(signal && { signal }),
     });
-    http?.serve(running);
     if (http !== undefined) announceListener(running, "http", http.address);
-    if (connectTimeoutMs > 0) await running.connected(connectTimeoutMs);
+    if (connectTimeoutMs > 0) await running.readiness.wait(connectTimeoutMs, signal);
     const inner = overlay === undefined ? running.host : await announceOnOverlay(running, overlay);
     const served = redis === undefined ? inner : await withRedis(running, inner, redis);
+    // This comes last, so that `/readyz` fails until every listener is open.
+    http?.serve(running);
     const backend = http === undefined ? served : withHttp(served, http);
     const rows = new MemberRows(running);
     return new Store({ backend, rows, status: async () => [running.status()] });

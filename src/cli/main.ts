@@ -106,6 +106,11 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
       load: async () => (await import("./cluster/hints.ts")).defineHints,
     },
     {
+      name: "safe-to-stop",
+      summary: "Check whether a node can be stopped now",
+      load: async () => (await import("./cluster/safe-to-stop.ts")).defineSafeToStop,
+    },
+    {
       name: "repair",
       summary: "Run anti-entropy repair now",
       load: async () => (await import("./cluster/repair.ts")).defineRepair,

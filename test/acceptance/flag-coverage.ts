@@ -40,6 +40,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
       "delete --tls-ca --tls-cert --tls-key",
       "batch --tls-ca --tls-cert --tls-key",
       "status --tls-ca --tls-cert --tls-key",
+      "safe-to-stop --tls-ca --tls-cert --tls-key",
       "ring --tls-ca --tls-cert --tls-key",
       "hints list|deliver|drop --tls-ca --tls-cert --tls-key",
       "cas-recovery status|force --tls-ca --tls-cert --tls-key",
@@ -181,6 +182,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
       "status --timeout --node",
       "scan --node",
       "locate --node",
+      "safe-to-stop --timeout --node",
       "ring --timeout --node",
       "hints list|deliver|drop --timeout --node",
       "cas-recovery status|force --timeout --node",
@@ -221,6 +223,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   ],
   ["test/end-to-end/cli", "cli: a value from stdin may be any bytes", ["get --raw"]],
   ["test/end-to-end/cli", "cli: status lists every node", ["status --json"]],
+  ["test/end-to-end/rolling-refill", "safe-to-stop: fails while a peer is down", ["safe-to-stop --wait --json"]],
   [
     "test/end-to-end/cli-repair",
     "repair: a node that lost its disk has all keys when the command returns",

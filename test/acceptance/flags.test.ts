@@ -103,6 +103,7 @@ test("flags: --timeout limits the wait for an unresponsive node in every command
     "batch k v",
     "status",
     "ring",
+    "safe-to-stop n0",
     ...["list", "deliver", "drop --target n1"].map((each) => `hints ${each}`),
     ...["show", "plan", "apply", "revert", "pause", "resume"].map((each) => `layout ${each}`),
     ...["status", "force"].map((each) => `cas-recovery ${each}`),

@@ -51,8 +51,11 @@ test("elastic: replaces a dead node when there are two replicas", () => {
   }
 });
 
-test("elastic: rows larger than a page are throttled like small ones", () => {
-  const sim = new Simulation({ seed: 1, nodes: 4, members: 3, rebalance: { pageBytes: 1_024 } });
+/** The lowest cap on background work, under which a transfer takes long enough to interrupt. */
+const config = { backgroundPercentMax: 1 };
+
+test("elastic: rows larger than a page are throttled by their size", () => {
+  const sim = new Simulation({ seed: 1, nodes: 4, members: 3, config });
   sim.runFor(2_000);
   const client = sim.client("c1");
   for (let i = 0; i < 10; i++) client.put(`k${i}`, "v".repeat(200_000));
@@ -62,19 +65,20 @@ test("elastic: rows larger than a page are throttled like small ones", () => {
   const isComplete = (): boolean => sim.layout.node("n3" as NodeId) === undefined;
   assert.ok(sim.runUntil(isComplete, { within: 60_000 }), sim.layoutBlockers);
   assert.ok(
-    sim.now - startedAt > 3_900,
-    "2 MB is about 2,000 pages, with a 2 ms pause between pages",
+    sim.now - startedAt > 1_200,
+    "reading 2 MB twice counts as 16 ms of work, at 1 % of the time",
   );
 });
 
 test("elastic: a page delayed across many GC epochs does not block a change", () => {
-  const rebalance = { downTimeoutMs: 3_600_000, pageBytes: 64, transfersMax: 1, pagePauseMs: 10 };
+  const rebalance = { downTimeoutMs: 3_600_000, pageBytes: 64, transfersMax: 1 };
   const tombstoneGc = { gcEpochMs: 100, intervalMs: 100, resendMs: 50 };
   const sim = new Simulation({
     seed: 1,
     nodes: 4,
     members: 3,
     rebalance,
+    config,
     tombstoneGc,
   });
   sim.runFor(2_000);
@@ -268,8 +272,8 @@ test("elastic: growing to five nodes and shrinking to three moves little more th
 });
 
 test("elastic: a paused change moves no data, serves requests and survives restarts", () => {
-  const rebalance = { pageBytes: 64, transfersMax: 1, pagePauseMs: 10 };
-  const sim = new Simulation({ seed: 1, nodes: 4, members: 3, rebalance });
+  const rebalance = { pageBytes: 64, transfersMax: 1 };
+  const sim = new Simulation({ seed: 1, nodes: 4, members: 3, config, rebalance });
   sim.runFor(2_000);
   const client = sim.client("c1");
   for (let i = 0; i < 300; i++) client.put(`k${i}`, `v${i}`);
@@ -306,8 +310,8 @@ test("elastic: a paused change moves no data, serves requests and survives resta
 });
 
 test("elastic: time spent paused does not count as transfer time", () => {
-  const rebalance = { pageBytes: 64, pagePauseMs: 10 };
-  const sim = new Simulation({ seed: 1, nodes: 4, members: 3, rebalance });
+  const rebalance = { pageBytes: 64 };
+  const sim = new Simulation({ seed: 1, nodes: 4, members: 3, config, rebalance });
   sim.runFor(2_000);
   const client = sim.client("c1", { node: "n1" });
   for (let i = 0; i < 300; i++) client.put(`k${i}`, `v${i}`);

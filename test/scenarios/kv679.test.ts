@@ -10,28 +10,35 @@ import { test } from "node:test";
 import { INJECTED_BUGS } from "#src/sim/mutations/index.ts";
 import { Scenario } from "../support/scenario.ts";
 
+/** A refill soon skips unreachable replicas, so that it recovers only part of the history. */
+const rebalance = { downTimeoutMs: 5, repeatMs: 5 };
+
 /** A coordinator that lost the key adds a sibling to the values that it lost. */
 function dataloss(): void {
   const scenario = new Scenario();
   const mode = { mode: "siblings" } as const;
   scenario.put("n1", "phil", mode);
   scenario.put("n1", "bob", mode);
+  // The put comes before the refill.
+  scenario.connectOnly("n1");
   scenario.loseData("n1");
-  scenario.put("n1", "jon", mode);
+  scenario.put("n1", "jon", { ...mode, w: 1 });
+  scenario.connectAll();
+  scenario.sim.runFor(2_000);
   assert.deepEqual(scenario.finish(mode), ["bob", "jon", "phil"]);
 }
 
 /** A node that recovers only part of its own history does not reuse the remaining dots. */
 function dataloss_fb(): void {
-  const scenario = new Scenario();
+  const scenario = new Scenario({ rebalance });
   scenario.connectOnly("n1", "n2");
   scenario.put("n1", "bob");
   scenario.connectOnly("n1", "n3");
   scenario.put("n1", "jim");
   scenario.put("n1", "joe");
-  scenario.loseData("n1");
   scenario.connectOnly("n1", "n2");
-  // Read repair restores the first of the three dots.
+  scenario.loseData("n1");
+  // The refill restores the first of the three dots.
   const { context } = scenario.get("n1");
   scenario.put("n1", "anne", { context });
   scenario.connectAll();
@@ -40,7 +47,7 @@ function dataloss_fb(): void {
 
 /** The same holds if the partial history arrives while the node has only other nodes' writes. */
 function dataloss_fb2(): void {
-  const scenario = new Scenario({ nodes: 4, replicas: 4 });
+  const scenario = new Scenario({ nodes: 4, replicas: 4, rebalance });
   const two = { r: 2, w: 2 };
   scenario.connectOnly("n1", "n4");
   scenario.put("n1", "alice", two);
@@ -49,8 +56,8 @@ function dataloss_fb2(): void {
   scenario.put("n1", "charlie", two);
   scenario.connectOnly("n2");
   scenario.put("n2", "dave", { w: 1 });
-  scenario.loseData("n1");
   scenario.connectOnly("n1", "n2");
+  scenario.loseData("n1");
   scenario.get("n2", two);
   scenario.connectOnly("n1", "n4");
   scenario.get("n1", two);

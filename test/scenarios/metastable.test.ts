@@ -4,6 +4,8 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { BackgroundScheduler } from "#src/core/base/background-scheduler.ts";
+import { patchMethod } from "#src/sim/mutations/patch.ts";
 import { scaleOutScenario } from "../support/scale-out.ts";
 import { overloadScenario } from "../support/overload.ts";
 import { costIgnored, limitFixed } from "#src/sim/mutations/load-bugs.ts";
@@ -96,9 +98,13 @@ test("scale-out: growing from three to five nodes less than doubles the p99", (t
 });
 
 test("scale-out: the p99 doubles if transfers are not throttled", () => {
-  const rebalance = { pagePauseMs: 0 };
-  const growth = scaleOutScenario({ seed: 1, perSecond: 800, valueBytes: 100, rebalance });
-  assert.ok(growth.during.p99Ms >= 2 * growth.before.p99Ms, formatP99(growth.during));
+  const undo = patchMethod(BackgroundScheduler.prototype, "share", () => () => 1);
+  try {
+    const growth = scaleOutScenario({ seed: 1, perSecond: 800, valueBytes: 100 });
+    assert.ok(growth.during.p99Ms >= 2 * growth.before.p99Ms, formatP99(growth.during));
+  } finally {
+    undo();
+  }
 });
 
 function formatP99({ p99Ms }: LoadStats): string {

@@ -57,7 +57,7 @@ test("copies: values are transferred once, however often they are verified", () 
   let bytes = 0;
   sim.observe({
     onSend: (_from, _to, message) => {
-      if (message.kind !== "rebalance" || !("rows" in message.payload)) return;
+      if (message.kind !== "rebalance" || message.payload.kind !== "rows-response") return;
       for (const { key, record } of message.payload.rows) bytes += key.length + record.length;
     },
   });
@@ -66,7 +66,7 @@ test("copies: values are transferred once, however often they are verified", () 
     sim.runUntil(() => !sim.layout.node(N3), { within: 60_000 }),
     sim.layoutBlockers,
   );
-  assert.ok(bytes > KEYS * 2_000 && bytes < 1.1 * KEYS * 2_000, `${bytes} bytes`);
+  assert.ok(bytes > KEYS * 2_000 && bytes < 1.05 * KEYS * 2_000, `${bytes} bytes`);
 });
 
 test("copies: a member does not leave while a remaining replica lacks its rows", () => {

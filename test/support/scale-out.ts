@@ -7,7 +7,6 @@
  *           ▂▂▂▂▂▂█▇██▇█▂▂▂▂▂▂     unthrottled transfers
  */
 import { Random } from "#src/core/base/random.ts";
-import type { LayoutConfig } from "#src/core/cluster/rebalance/layout-config.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { type LoadStats, SteadyLoad } from "./steady-load.ts";
 
@@ -15,7 +14,6 @@ export interface ScaleOutOptions {
   readonly seed: number;
   readonly perSecond: number;
   readonly valueBytes: number;
-  readonly rebalance?: Partial<LayoutConfig>;
 }
 
 export interface ScaleOutResult {
@@ -32,8 +30,8 @@ const BEFORE_MS = 10_000;
 const SCALE_OUT_TIMEOUT_MS = 60_000;
 
 export function scaleOutScenario(options: ScaleOutOptions): ScaleOutResult {
-  const { seed, perSecond, valueBytes, rebalance = {} } = options;
-  const sim = new Simulation({ seed, nodes: 5, members: 3, rebalance });
+  const { seed, perSecond, valueBytes } = options;
+  const sim = new Simulation({ seed, nodes: 5, members: 3 });
   sim.runFor(WARMUP_MS);
   const loader = sim.client("filler");
   for (let key = 0; key < KEYS; key++) {

@@ -127,6 +127,7 @@ function* warningsOf(node: NodeEntry): Iterable<string> {
   if (node.state === "down") return yield `is unreachable: ${node.reason}`;
   const { restoreCheck, load, tombstones, casRecovering, certificateExpiresAt } = node;
   if (restoreCheck !== null) yield `is waiting: ${restoreCheck}`;
+  for (const reason of node.notReady) yield `is not ready: ${reason}`;
   const busy = formatThrottling(load);
   if (busy !== "") yield `has slowed its background work because it is under load: ${busy}`;
   if (load.disk.isDegraded) yield `has a slow disk: ${formatSlowDisk(load)}`;

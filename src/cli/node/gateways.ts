@@ -167,12 +167,13 @@ export class Gateways {
 
   /** Routes requests to the node, which is now running. */
   async serve(node: RunningNode): Promise<void> {
-    this.#http?.serve(node);
-    this.#grpc?.serve(node);
     if (this.#http !== undefined) announceListener(node, "http", this.#http.address);
     if (this.#grpc !== undefined) announceListener(node, "grpc", this.#grpc.address);
     // The Redis protocol has no readiness probe, so this gateway opens only once the node runs.
     for (const settings of this.#redisSettings) this.#redis.push(await openRedis(node, settings));
+    // These come last, so that their probes fail until every listener is open.
+    this.#http?.serve(node);
+    this.#grpc?.serve(node);
   }
 
   /** Closes all gateways. It is safe to call more than once. */

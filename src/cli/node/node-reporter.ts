@@ -1,25 +1,16 @@
 /**
  * Prints the progress of `gramme start` from the node's events: readiness, peer changes and
  * warnings. It also notifies systemd.
- *
- * A node is ready when it is connected to all peers, or 3 s after it has enough peers for every key
- * to reach its quorum. The grace period lets the remaining peers connect, so that a rolling restart
- * can safely stop the next node.
  */
 import { execFile } from "node:child_process";
 import type { BootReason } from "../../core/cluster/identity/boot.ts";
 import { bucketOf } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { PeerStatus } from "../../core/node/status.ts";
-import type { NodeConfig } from "../../core/protocol/config.ts";
-import { levelCount } from "../../core/replication/coordinator/quorum.ts";
-import { resolveSettings, type NodeSettings } from "../../server/config/node-settings.ts";
+import type { RunningNode } from "../../server/lifecycle/start-node.ts";
 import type { NodeEvent, RestoreCheckEvent } from "../../server/runtime/events.ts";
 import { EXIT } from "../shared/exit-codes.ts";
 import { printStderr, printError, formatDuration, print } from "../shared/output.ts";
 
-/** How long a node with a quorum waits for its remaining peers before it reports ready. */
-const READY_GRACE_MS = 3_000;
 /** Maximum number of rejection messages remembered for deduplication. */
 const REJECTIONS_MAX = 256;
 
@@ -61,24 +52,17 @@ export class NodeReporter {
   /** Resolves when the node has been removed from the cluster. */
   readonly removed: Promise<void>;
   readonly #id: string;
-  readonly #config: NodeConfig;
   readonly #connected: Set<string> = new Set();
   readonly #lost: Set<string> = new Set();
   /** Rejections already printed. A rejected node retries forever and would repeat the message. */
   readonly #rejections: Set<string> = new Set();
   /** The other members. Undefined until the first `members-updated` event. */
   #peers: ReadonlySet<string> | undefined = undefined;
-  #missingMax = 0;
   #address = "";
-  #isServing = false;
-  #isReady = false;
-  #graceTimer: NodeJS.Timeout | undefined = undefined;
   #onRemoved: () => void = () => {};
 
-  constructor(settings: NodeSettings) {
-    const { id, config } = resolveSettings(settings);
+  constructor(id: string) {
     this.#id = id;
-    this.#config = config;
     this.removed = new Promise((resolve) => {
       this.#onRemoved = resolve;
     });
@@ -116,27 +100,23 @@ export class NodeReporter {
     if (event.kind === "connection-rejected") this.#onRejected(event);
   }
 
-  /** Call this once all gateways are serving. */
-  onServing(): void {
-    this.#isServing = true;
-    this.#checkReady();
+  /** Prints the `ready` line once the node is ready. Call this when all gateways are serving. */
+  async reportReady({ readiness }: RunningNode, stopping: AbortSignal): Promise<void> {
+    if (!(await readiness.wait(Infinity, stopping))) return;
+    const peers = [...(this.#peers ?? [])];
+    const connected = peers.filter((peer) => this.#connected.has(peer)).length;
+    const connections = `connected to ${connected} of ${peers.length} peers`;
+    print(`ready ${this.#id} at ${this.#address}, ${connections}`);
+    notifySupervisor("READY=1");
   }
 
-  reportWaiting(peers: readonly PeerStatus[]): void {
-    if (this.#isReady) return;
-    const missing = this.#missing().map((id) => {
-      const problem = peers.find((peer) => peer.id === id)?.problem ?? "";
-      return problem === "" ? id : `${id} (${problem})`;
-    });
-    printStderr(`not ready, waiting for ${missing.join(", ")}`);
+  reportWaiting(reasons: readonly string[]): void {
+    if (reasons.length > 0) printStderr(`not ready, ${reasons.join("; ")}`);
   }
 
-  #onMembers({ nodes, ownersEach }: Layout): void {
+  #onMembers({ nodes }: Layout): void {
     const before = this.#peers;
     const peers = new Set<string>(nodes.map(({ id }) => id).filter((id) => id !== this.#id));
-    const { r, w } = this.#config;
-    const needed = [r, w].map((each) => levelCount(each, ownersEach) ?? ownersEach);
-    this.#missingMax = ownersEach - Math.max(...needed);
     this.#peers = peers;
     for (const id of before ?? []) {
       if (peers.has(id)) continue;
@@ -146,7 +126,6 @@ export class NodeReporter {
     for (const id of before === undefined ? [] : peers) {
       if (!before!.has(id)) printStderr(`${id} was added to the cluster`);
     }
-    this.#checkReady();
   }
 
   #onNodeRemoved({ clusterId, epoch }: Extract<NodeEvent, { kind: "removed" }>): void {
@@ -181,13 +160,11 @@ export class NodeReporter {
   #onListening(address: string): void {
     this.#address = address;
     print(`listening ${this.#id} at ${address}`);
-    this.#checkReady();
   }
 
   #onConnected(peer: string): void {
     if (this.#lost.delete(peer)) printStderr(`reconnected to ${peer}`);
     this.#connected.add(peer);
-    this.#checkReady();
   }
 
   #onLost(peer: string): void {
@@ -195,34 +172,6 @@ export class NodeReporter {
     if (this.#peers?.has(peer) !== true) return;
     this.#lost.add(peer);
     printStderr(`lost ${peer}`);
-  }
-
-  #checkReady(): void {
-    const peers = this.#peers;
-    if (this.#isReady || !this.#isServing || peers === undefined) return;
-    const missing = this.#missing().length;
-    if (missing === 0) return this.#becomeReady(peers);
-    if (missing > this.#missingMax) return;
-    this.#graceTimer ??= setTimeout(() => this.#onGraceExpired(), READY_GRACE_MS).unref();
-  }
-
-  #onGraceExpired(): void {
-    this.#graceTimer = undefined;
-    const peers = this.#peers!;
-    if (this.#isReady || this.isStopping) return;
-    if (this.#missing().length <= this.#missingMax) this.#becomeReady(peers);
-  }
-
-  #becomeReady(peers: ReadonlySet<string>): void {
-    this.#isReady = true;
-    clearTimeout(this.#graceTimer);
-    const [connected, all] = [peers.size - this.#missing().length, peers.size];
-    print(`ready ${this.#id} at ${this.#address}, connected to ${connected} of ${all} peers`);
-    notifySupervisor("READY=1");
-  }
-
-  #missing(): readonly string[] {
-    return [...(this.#peers ?? [])].filter((peer) => !this.#connected.has(peer));
   }
 }
 

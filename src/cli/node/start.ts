@@ -81,7 +81,7 @@ async function run(
   gateways: Gateways,
   { stop, log }: { readonly stop: Promise<void>; readonly log: (event: NodeEvent) => void },
 ): Promise<void> {
-  const reporter = new NodeReporter(settings);
+  const reporter = new NodeReporter(settings.id);
   const startup = new AbortController();
   void stop.then(() => startup.abort());
   const onEvent = (event: NodeEvent): void => {
@@ -97,9 +97,9 @@ async function run(
     await node.stop();
     throw error;
   }
-  reporter.onServing();
+  void reporter.reportReady(node, startup.signal);
   const waiting = setInterval(
-    () => reporter.reportWaiting(node.status().peers),
+    () => reporter.reportWaiting(node.readiness.reasons),
     WAITING_REPORT_INTERVAL_MS,
   );
   node.host.onFatal((error) => {

@@ -21,6 +21,7 @@ import { Reachability } from "../cluster/membership/reachability.ts";
 import { type ChangeReport, ClusterLayout } from "../cluster/rebalance/cluster-layout.ts";
 import type { LayoutAgreement } from "../cluster/rebalance/layout-register.ts";
 import { layoutResponse } from "../cluster/rebalance/messages.ts";
+import type { RefillReport } from "../cluster/rebalance/refill.ts";
 import { LAYOUT_TOKENS_MIN } from "../cluster/rebalance/system-rows.ts";
 import { CAS_TOKENS_MIN } from "../consensus/cas/acceptor-store.ts";
 import { Registers } from "../consensus/cas/registers.ts";
@@ -144,6 +145,7 @@ export class Node {
       handoff: this.#handoff,
       layout: () => this.layout,
       now: () => this.#now,
+      isRefilling: (partition) => this.isRefilling(partition),
       onNewerEpoch: (peer, epoch) => this.#layouts.onPeerEpoch(this.#now, peer, epoch),
       hasExpired: (remainingMs) => this.#load.hasExpired(this.#now, remainingMs),
       isGcEpochExpired: (from, gcEpoch) => this.#isGcEpochExpired(from, gcEpoch),
@@ -355,6 +357,15 @@ export class Node {
     return this.#layouts.report();
   }
 
+  /** Whether this node owns the partition, but may lack writes that it once acknowledged. */
+  isRefilling(partition: number): boolean {
+    return this.#layouts.isRefilling(partition);
+  }
+
+  refillReport(now: Instant): RefillReport {
+    return this.#layouts.refillReport(now);
+  }
+
   /** The time at which the host must call `advance` next. An earlier call is harmless. */
   get nextDeadline(): Instant | undefined {
     if (!this.#isStarted) return this.#deadlines.earliest;
@@ -419,7 +430,9 @@ export class Node {
       gcEpoch: () => this.#tombstoneGc.gcEpoch,
       isGcEpochStale: (from, gcEpoch) => this.#isGcEpochExpired(from, gcEpoch),
       isUp: (peer) => this.#peers.isConnected(peer),
-      rateFactor: (now) => this.background.share(now, "transfers"),
+      job: this.background.job("transfers"),
+      onRefilled: (now, partition) => this.#antiEntropy.onRefilled(now, partition),
+      onPeerRefilling: (now, peer) => this.#antiEntropy.onPeerRefilling(now, peer),
       migrateRegisters: (now, partition, done) => this.registers.migrate(now, partition, done),
       staleRegisterPartitions: () => this.registers.stalePartitions,
       hintCount: () => this.#handoff.hintCount,
@@ -454,6 +467,7 @@ export class Node {
       layout: () => this.layout,
       isUp: (peer) => this.#peers.isConnected(peer),
       scheduler: this.background,
+      isRefilling: (partition) => this.isRefilling(partition),
       gcEpoch: () => this.#tombstoneGc.gcEpoch,
       isGcEpochExpired: (from, gcEpoch) => this.#isGcEpochExpired(from, gcEpoch),
       onGcEpoch: (now, oldest) => {
@@ -492,6 +506,7 @@ export class Node {
       wall: this.#wall,
       gcEpoch: () => this.#tombstoneGc.gcEpoch,
       mayRepair: (now) => this.#load.pressure.mayRepair(now),
+      isRefilling: (partition) => this.isRefilling(partition),
       mayBeBehind: (now) => this.#layouts.mayBeBehind(now),
     });
   }

@@ -7,6 +7,7 @@
  *     its layout epoch is older           rejected, which prompts the sender to fetch the layout
  *     its layout epoch is newer           buffered until this node has that layout
  *     this node does not own the key      rejected
+ *     it reads a refilling partition      rejected: the row may be missing or outdated
  *     the record is malformed             dropped
  *     otherwise                           served; a write is acknowledged once it is durable
  */
@@ -39,6 +40,7 @@ export interface ReplicaHandlerDeps {
   readonly handoff: Handoff;
   readonly layout: () => Layout;
   readonly now: () => Instant;
+  readonly isRefilling: (partition: number) => boolean;
   /** Called when a peer turns out to have a newer layout. */
   readonly onNewerEpoch: (peer: NodeId, epoch: number) => void;
   /** Whether a request has timed out, given the time that it had left when it was sent. */
@@ -77,6 +79,7 @@ export class ReplicaHandler {
     if (this.#bufferIfEarly(from, partition, message)) return;
     const error = this.#placementError(partition, epoch);
     if (error !== undefined) return this.#reject(from, id, error);
+    if (this.#deps.isRefilling(partition)) return this.#reject(from, id, "refilling");
     const digest = replica.digest(partition, key);
     if (digest === DAMAGED) return this.#reject(from, id, "damaged");
     if (digest.high === digestHigh && digest.low === digestLow) {

@@ -3,6 +3,7 @@
  * status` displays it. Later releases may add fields but never remove them.
  */
 import type { BootReason } from "../cluster/identity/boot.ts";
+import type { RefillReport } from "../cluster/rebalance/refill.ts";
 import type { LoadReport } from "../replication/admission/load-monitor.ts";
 import type { TombstoneGcReport } from "../replication/tombstone-gc/tombstone-gc.ts";
 import type { EngineKind, SyncKind } from "../storage/engine.ts";
@@ -97,6 +98,14 @@ export interface NodeStatus {
   readonly state: "waiting" | "running" | "stopping" | "stopped";
   /** Explains why the node is waiting for the check of its restored data. Otherwise null. */
   readonly restoreCheck: string | null;
+  /** The reasons that a running node is not ready yet. Empty when it is ready. */
+  readonly notReady: readonly string[];
+  /** The progress of the refill after a start with an empty or restored disk. */
+  readonly refill: RefillReport;
+  /** False for a layout voter that cannot vote yet. */
+  readonly hasVote: boolean;
+  /** The number of replicas that a request with the default R or W needs. */
+  readonly quorum: number;
   /** Identifies this boot of the node. A later boot has a higher generation. */
   readonly generation: number;
   /** The epoch of the node's current layout. */

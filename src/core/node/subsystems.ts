@@ -33,6 +33,7 @@ export interface BackgroundDeps {
   readonly layout: () => Layout;
   readonly isUp: (peer: NodeId) => boolean;
   readonly scheduler: BackgroundScheduler;
+  readonly isRefilling: (partition: number) => boolean;
   readonly gcEpoch: () => number;
   readonly isGcEpochExpired: (from: NodeId, gcEpoch: number) => boolean;
   readonly onGcEpoch: (now: Instant, oldest: number) => void;
@@ -44,6 +45,7 @@ export function createAntiEntropy(deps: NodeDeps, background: BackgroundDeps): A
   return new AntiEntropy({
     self: deps.id,
     secret: deps.secret,
+    isRefilling: background.isRefilling,
     config: deps.antiEntropy,
     random: deps.random.fork("repair"),
     store: antiEntropyStore(deps, keepers),

@@ -105,6 +105,7 @@ export const REJECT_REASONS = [
   "full",
   "epochs-exhausted",
   "late",
+  "refilling",
 ] as const;
 export type RejectReason = (typeof REJECT_REASONS)[number];
 

@@ -54,6 +54,11 @@ const MESSAGES = new MessageTable<Exclude<LayoutMessage, PaxosMessage>>({
   "stale-rows-ack": { code: 8, fields: { partition: u16, epoch: varint } },
   "metadata-request": { code: 10, fields: pageRequest },
   "metadata-response": { code: 11, fields: pageResponse },
+  "refill-request": { code: 12, fields: { id: u64 } },
+  "refill-response": {
+    code: 13,
+    fields: { id: u64, epoch: varint, isNewCluster: bool, partitions: restList(u16, PARTITION_COUNT_MAX) },
+  },
 });
 
 export function writeRebalance(writer: ByteWriter, message: LayoutMessage): void {

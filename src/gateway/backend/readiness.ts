@@ -2,15 +2,20 @@
  * Tracks whether this node should receive client traffic, and the reasons if it should not.
  *
  *     starting ──▶ waiting (to join the cluster, or for the restore check)
- *              ──▶ ready ──shutdown──▶ leaving
+ *              ──▶ running (see `server/lifecycle/node-readiness.ts`) ──▶ ready ──shutdown──▶ leaving
  *
- * Unreachable peers do not make a node unready. If all nodes lose contact with each other, each
+ * Losing peers does not make a node unready again. If all nodes lose contact with each other, each
  * should still serve the requests that it can.
  */
 import type { Host } from "../../server/runtime/host.ts";
 import type { NodeEvent } from "../../server/runtime/events.ts";
 
+interface StartupReadiness {
+  readonly reasons: readonly string[];
+}
+
 export class Readiness {
+  #startup: StartupReadiness | undefined = undefined;
   #host: Host | undefined = undefined;
   /** Undefined once the node is running. */
   #waitReason: string | undefined = "the node is starting";
@@ -23,7 +28,8 @@ export class Readiness {
   }
 
   /** Marks the node as running. `host` is undefined for an overlay node. */
-  serve(host: Host | undefined): void {
+  serve(host: Host | undefined, startup?: StartupReadiness): void {
+    this.#startup = startup;
     this.#host = host;
     this.#waitReason = undefined;
   }
@@ -48,7 +54,7 @@ export class Readiness {
     if (host === undefined) return [];
     if (host.state !== "running") return [`the node is ${host.state}`];
     const isMember = host.layout().node(host.id) !== undefined;
-    return isMember ? [] : [`${host.id} is not a member of the cluster`];
+    return isMember ? (this.#startup?.reasons ?? []) : [`${host.id} is not a member of the cluster`];
   }
 
   /** Liveness: false only after the node has stopped. */

@@ -176,6 +176,7 @@ const REJECTIONS: Readonly<Record<string, readonly [problem: string, hint: strin
   ],
   "stale-epoch": ["the layout or the GC epoch changed during the request", "Retry the request"],
   "unknown-position": ["the position of the scan is no longer valid", "Restart the scan"],
+  refilling: ["it is still refilling this partition", "Read another replica, or retry later"],
   busy: ["it is busy", "Retry after a short delay"],
   damaged: ["its copy of the key is corrupt", "Read the key to repair it, then retry"],
   full: ["its disk is full", "Free up disk space on the node, then retry"],

@@ -36,6 +36,20 @@ export const NODE_ROUTES: readonly Route[] = [
     handle: (_request, { node }) => jsonResponse(node.host.hints({ kind: "list" })),
   }),
   getRoute({
+    path: "/v1/safe-to-stop",
+    auth: "admin",
+    name: "getSafeToStop",
+    description: "Checks whether the cluster keeps its data and quorums if this node stops now",
+    responses: {
+      200: document("The node is safe to stop"),
+      503: document("The node is not safe to stop; the body lists the reasons"),
+    },
+    handle: async (_request, { node }) => {
+      const verdict = await node.safeToStop();
+      return jsonResponse(verdict, verdict.safe ? 200 : 503);
+    },
+  }),
+  getRoute({
     path: "/healthz",
     auth: "none",
     name: "getHealth",

@@ -17,6 +17,7 @@
  * Each request carries the client's layout epoch. A newer layout causes a rejection only if it
  * changed the partition in question.
  */
+import { assert } from "../../core/base/assert.ts";
 import { IdTable } from "../../core/base/id-table.ts";
 import { type ListRegistersResponse, casEnvelope } from "../../core/consensus/cas/messages.ts";
 import { decodeRecord } from "../../core/model/causality/record-codec.ts";
@@ -176,6 +177,7 @@ export class BulkDataService {
     const isOwner = isKnown && (isHinted || layout.isOwner(this.#host.id, partition));
     if (!isOwner) return this.#reject(request, requester, "not-owner");
     if (layout.epochOf(partition) > epoch) return this.#reject(request, requester, "stale-epoch");
+    if (!isHinted && this.#host.isRefilling(partition)) return this.#reject(request, requester, "refilling");
     const plan = scanPlanFor(request);
     const isFirst = position.length === 0;
     const from = isFirst ? undefined : this.#cursors.open(plan.enginePartition, position);
@@ -312,6 +314,7 @@ export class BulkDataService {
 
 /** An outdated GC epoch is reported like an outdated layout epoch, so that the client retries. */
 function toMergeResult(reason: RejectReason): BulkMergeResult {
+  assert(reason !== "refilling", "a refilling replica rejected a write");
   return reason === "late" ? "stale-epoch" : reason;
 }
 

@@ -10,6 +10,7 @@ import { randomUUID } from "node:crypto";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
+import { checkSafeToStop, type StopVerdict } from "../../core/node/safe-to-stop.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
 import type { BulkRequest } from "../../core/wire/bulk-codec.ts";
 import { Tick } from "../../net/tcp/tick.ts";
@@ -29,6 +30,7 @@ export interface StandaloneNode {
   /** Serves scans and other bulk requests. */
   handleBulkRequest(request: BulkRequest, requester: BulkRequester): void;
   status(): NodeStatus;
+  safeToStop(): Promise<StopVerdict>;
 }
 
 export interface StandaloneSettings
@@ -59,11 +61,13 @@ export async function startStandaloneNode({
   host.start();
   if (onEvent !== undefined) host.onEvent(onEvent);
   if (opened !== undefined) emitStorageOpened(host, opened);
+  const status = (): NodeStatus => buildNodeStatus(host, ADDRESS, [], opened);
   return {
     host,
     layout: () => host.layout(),
     handleBulkRequest: (request, requester) => transport.bulkData.handle(request, requester),
-    status: () => buildNodeStatus(host, ADDRESS, [], opened),
+    status,
+    safeToStop: async () => checkSafeToStop(host.layout(), ID, [status()]),
   };
 }
 

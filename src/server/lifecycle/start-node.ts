@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { IDENTITY_FILES } from "../../core/cluster/identity/identity-file.ts";
 import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
+import { checkSafeToStop, type StopVerdict } from "../../core/node/safe-to-stop.ts";
 import type { NodeStatus, PeerStatus } from "../../core/node/status.ts";
 import { DEFAULT_CONFIG } from "../../core/protocol/config.ts";
 import type { BulkRequest } from "../../core/wire/bulk-codec.ts";
@@ -16,6 +17,7 @@ import { loadTelemetry } from "../../net/telemetry.ts";
 import type { BulkRequester } from "../admin/bulk-data-service.ts";
 import type { ChangeFeed } from "../admin/change-feed.ts";
 import { requirePeerAuthentication } from "../config/access-settings.ts";
+import { fetchMemberHealth } from "../admin/member-health.ts";
 import { rejectInsecureListen } from "../config/exposure.ts";
 import {
   type ResolvedSettings,
@@ -35,6 +37,7 @@ import { NodeListener } from "../transport/listener.ts";
 import { TcpTransport } from "../transport/tcp-transport.ts";
 import { type CreatedNode, createNode, openStorage, resolveAdvertise } from "./create-node.ts";
 import { joinCluster, placeholderLayout, rejectIfRemoved } from "./join.ts";
+import { NodeReadiness } from "./node-readiness.ts";
 import { runRestoreCheck } from "./restore-check.ts";
 import type { StartupContext } from "./startup-context.ts";
 
@@ -55,6 +58,9 @@ export interface RunningNode {
   /** Returns the layout with the current addresses of the members. */
   layout(): Layout;
   readonly traffic: TrafficStats;
+  readonly readiness: NodeReadiness;
+  /** Queries the other members to decide whether this node can be stopped now. */
+  safeToStop(): Promise<StopVerdict>;
   /** Resolves to true once all other members are connected, or to false on timeout. */
   connected(timeoutMs: number): Promise<boolean>;
   /** Rejects new requests, waits up to `limits.drainMs` for open ones, and closes the node. */
@@ -189,16 +195,25 @@ function startupSignal(
 }
 
 async function serve(
-  { settings, socketEnv, listener, resolver, address }: StartupContext,
+  context: StartupContext,
   { host, advertise, storage }: CreatedNode,
   bound: Address,
   joined: Layout | undefined,
 ): Promise<RunningNode> {
+  const { settings, socketEnv, listener, resolver, address } = context;
+  const readiness: NodeReadiness = new NodeReadiness({
+    host,
+    config: settings.config,
+    peers: () => transport.peerStatuses(),
+    now: () => performance.now(),
+  });
   const transferStats = new RecentTransfers();
   host.onEvent((event) => transferStats.onEvent(event, performance.now()));
   const listeners = new Map<string, string>();
   const statusOf = (peers: readonly PeerStatus[]): NodeStatus =>
     buildNodeStatus(host, address, peers, storage, {
+      notReady: readiness.reasons,
+      quorum: readiness.quorum,
       lastTransfer: transferStats.status(),
       certificateExpiresAt: socketEnv.security?.expiresAt?.toISOString() ?? null,
       clients: transport.clientCount,
@@ -233,6 +248,12 @@ async function serve(
     listeners,
     layout: () => transport.layout(),
     traffic: transport.traffic,
+    readiness,
+    safeToStop: async () => {
+      const peers = transport.peerStatuses();
+      const others = await fetchMemberHealth(peers, context);
+      return checkSafeToStop(host.layout(), host.id, [statusOf(peers), ...others]);
+    },
     connected: (timeoutMs) => waitForPeers(host, transport, timeoutMs),
     stop: () => host.close(),
   };

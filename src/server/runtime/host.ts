@@ -16,6 +16,7 @@ import type { BackgroundScheduler } from "../../core/base/background-scheduler.t
 import { assert } from "../../core/base/assert.ts";
 import { IdTable } from "../../core/base/id-table.ts";
 import { type LayoutReport, emptyReport } from "../../core/cluster/rebalance/admin.ts";
+import type { RefillReport } from "../../core/cluster/rebalance/refill.ts";
 import type { LayoutAgreement } from "../../core/cluster/rebalance/layout-register.ts";
 import { statsWithoutSystemRows } from "../../core/cluster/rebalance/system-rows.ts";
 import type { Registers } from "../../core/consensus/cas/registers.ts";
@@ -277,7 +278,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   /** The state of `cas` buckets: whether any are in use, and the recovery of acceptor state. */
-  get registers(): Pick<Registers, "isUsed" | "isRecovering" | "executeRecoveryCommand"> {
+  get registers(): Pick<Registers, "isUsed" | "isIntact" | "isRecovering" | "executeRecoveryCommand"> {
     return this.#node.registers;
   }
 
@@ -314,6 +315,20 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     return this.#stopped === undefined
       ? this.#node.layoutReport()
       : emptyReport(this.#layout.epoch);
+  }
+
+  /** Whether this node owns the partition, but may lack writes that it once acknowledged. */
+  isRefilling(partition: number): boolean {
+    return this.#node.isRefilling(partition);
+  }
+
+  /** False for a layout voter whose acceptor state is or may be lost. */
+  get hasVote(): boolean {
+    return this.#node.layoutReport().hasVote;
+  }
+
+  refillReport(): RefillReport {
+    return this.#node.refillReport(performance.now());
   }
 
   /** Proposes the next layout to the voters. `done` is not called once the node has stopped. */

@@ -8,7 +8,7 @@ import { VERSION } from "../version.ts";
 /** The fields that the caller supplies because the host does not know them. */
 type StatusExtras = Pick<
   NodeStatus,
-  "restoreCheck" | "lastTransfer" | "certificateExpiresAt" | "listeners" | "clients"
+  "restoreCheck" | "notReady" | "quorum" | "lastTransfer" | "certificateExpiresAt" | "listeners" | "clients"
 >;
 
 const REPAIR_STATUS_COMMAND: RepairCommand = { kind: "status", partition: undefined, from: 0 };
@@ -20,6 +20,8 @@ export function buildNodeStatus(
   storage: NodeStorage | undefined,
   {
     restoreCheck = null,
+    notReady = [],
+    quorum = 1,
     lastTransfer = null,
     certificateExpiresAt = null,
     listeners = {},
@@ -38,6 +40,10 @@ export function buildNodeStatus(
     pid: process.pid,
     state: restoreCheck === null ? host.state : "waiting",
     restoreCheck,
+    notReady,
+    refill: host.refillReport(),
+    hasVote: host.hasVote,
+    quorum,
     generation: host.generation,
     layoutEpoch: layout.epoch,
     peers,

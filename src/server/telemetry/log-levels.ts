@@ -31,6 +31,7 @@ const KINDS_BY_LEVEL: Readonly<Record<Exclude<LogLevel, "debug">, readonly NodeE
     "member-changed",
     "layout-adopted",
     "partition-received",
+    "refill-completed",
     "stale-partition-erased",
     "removed",
     "disk-recovered",

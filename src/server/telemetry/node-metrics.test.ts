@@ -134,6 +134,8 @@ function report(n: number): MetricsSnapshot {
     repair: { pairs: 3 * n, verified: n, oldestVerifiedMs: n },
     tombstones: { tombstones: n, waitingFor: Array.from({ length: n }, () => N2) },
     casRecovering: isUp,
+    refill: { remaining: n },
+    notReady: isUp ? [] : ["refilling"],
     clients: n,
     log: {
       rowsWritten: n,

@@ -188,6 +188,11 @@ function maintenance(registry: MetricRegistry): readonly Collector[] {
     "gramme_cas_recovering",
     "1 while the node is recovering its acceptor state for cas buckets",
   );
+  const refill = registry.gauge(
+    "gramme_refill_remaining_partitions",
+    "Partitions that this node must refill before it serves their reads",
+  );
+  const ready = registry.gauge("gramme_ready", "1 once the node has finished starting and refilling");
   const scrubbed = registry.gauge(
     "gramme_scrub_damaged_rows",
     "Unreadable rows found by the last full scrub",
@@ -212,6 +217,8 @@ function maintenance(registry: MetricRegistry): readonly Collector[] {
     single(tombstones, (status) => status.tombstones.tombstones),
     single(blockers, (status) => status.tombstones.waitingFor.length),
     single(casRecovering, (status) => (status.casRecovering ? 1 : 0)),
+    single(refill, (status) => status.refill.remaining),
+    single(ready, ({ notReady }) => (notReady.length === 0 ? 1 : 0)),
     single(scrubbed, ({ storage }) => storage?.scrub?.damagedRows ?? null),
   ];
 }

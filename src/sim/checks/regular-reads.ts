@@ -6,8 +6,9 @@
  * its replacement, and no value that the write replaced or deleted. A concurrent write may or may
  * not be visible, so the guarantee is regularity, not linearizability.
  *
- * Applies if no replica of the key lost durable rows between the start of the write and the end of
- * the read. After a loss, only writes that start later are considered.
+ * The rule survives the loss of one replica's disk at a time, because that replica does not count
+ * until it is refilled. After any other loss (see `refill-tracker.ts`), only writes that start
+ * later are considered. Operations that overlap a loss are not checked.
  */
 import type { CausalContext } from "../../core/model/causality/context.ts";
 import { descends, EMPTY_CONTEXT, joinContexts } from "../../core/model/causality/context.ts";
@@ -17,11 +18,14 @@ import type { HistoryEntry } from "../cluster/history.ts";
 import { BaseChecker } from "./base-checker.ts";
 import { hintedCount, minReplicasWritten, readQuorumOf } from "./quorum-sizes.ts";
 import { DataLossTracker } from "./data-loss-tracker.ts";
+import { RefillTracker } from "./refill-tracker.ts";
 import { CollectedTombstones } from "./collected-tombstones.ts";
 
 /** The contexts acknowledged for a key since the last loss, indexed by their number of holders. */
 interface Acknowledged {
   readonly lost: number;
+  /** All losses so far, including the refilled ones. */
+  durableLosses: number;
   readonly contexts: CausalContext[];
 }
 
@@ -33,6 +37,7 @@ class RegularReadsChecker extends BaseChecker {
   readonly id = "S9";
   readonly rule = "when R + W > N, a read covers every write acknowledged before it started";
   readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
+  readonly #refills: RefillTracker = this.track(new RefillTracker(this.run));
   readonly #acknowledged: Map<Key, Acknowledged> = new Map();
   /** The context that each pending read must cover. */
   readonly #expected: Map<HistoryEntry, CausalContext> = new Map();
@@ -66,8 +71,7 @@ class RegularReadsChecker extends BaseChecker {
   }
 
   #expectedOf(read: HistoryEntry): CausalContext {
-    const acknowledged = this.#acknowledged.get(read.key);
-    if (acknowledged?.lost !== this.#losses.durableLosses(read.key)) return EMPTY_CONTEXT;
+    const acknowledged = this.#acknowledgedOf(read.key);
     const overlapMin = this.run.replicas(read.key).length + 1 - readQuorumOf(this.run, read);
     let expected = EMPTY_CONTEXT;
     for (
@@ -80,14 +84,23 @@ class RegularReadsChecker extends BaseChecker {
     return expected;
   }
 
-  #recordContext(write: HistoryEntry): void {
-    const lost = this.#losses.durableLosses(write.key);
-    let acknowledged = this.#acknowledged.get(write.key);
+  /** Returns the writes that no loss can have erased. */
+  #acknowledgedOf(key: Key): Acknowledged {
+    const lost = this.#refills.unrecoverableLosses(key);
+    const durableLosses = this.#losses.durableLosses(key);
+    let acknowledged = this.#acknowledged.get(key);
     if (acknowledged?.lost !== lost) {
-      acknowledged = { lost, contexts: [] };
-      this.#acknowledged.set(write.key, acknowledged);
+      acknowledged = { lost, durableLosses, contexts: [] };
+      this.#acknowledged.set(key, acknowledged);
     }
-    const { contexts } = acknowledged;
+    // A write with a single copy may have been on the lost disk.
+    if (acknowledged.durableLosses !== durableLosses) acknowledged.contexts.fill(EMPTY_CONTEXT, 0, 2);
+    acknowledged.durableLosses = durableLosses;
+    return acknowledged;
+  }
+
+  #recordContext(write: HistoryEntry): void {
+    const { contexts } = this.#acknowledgedOf(write.key);
     const replicaCount = minReplicasWritten(this.run, write);
     while (contexts.length <= replicaCount) contexts.push(EMPTY_CONTEXT);
     contexts[replicaCount] = joinContexts(contexts[replicaCount]!, write.context!);

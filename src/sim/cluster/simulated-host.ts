@@ -205,6 +205,10 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     return this.#node?.layoutReport().hasVote === true;
   }
 
+  isRefilling(partition: number): boolean {
+    return this.#node?.isRefilling(partition) === true;
+  }
+
   casRecovery(command: CasRecoveryCommand): CasRecoveryReport | undefined {
     return this.#node?.registers.executeRecoveryCommand(command);
   }

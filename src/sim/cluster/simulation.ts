@@ -341,6 +341,11 @@ export class Simulation implements RunView {
     return this.node(node).rows;
   }
 
+  /** Whether the node is still refilling the key's partition. */
+  isRefilling(node: NodeId, key: Key): boolean {
+    return this.#host(node).isRefilling(this.layout.partitioner.of(key));
+  }
+
   /** Returns the row as the node's next read would see it. */
   row(node: NodeId, key: Key): RowRead {
     return this.#host(node).storage.visible(this.layout.partitioner.of(key), key);

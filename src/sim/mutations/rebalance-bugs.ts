@@ -2,11 +2,13 @@
 import { bitCount, QuorumTracker } from "../../core/replication/coordinator/quorum.ts";
 import { TransferSender } from "../../core/cluster/rebalance/transfer-sender.ts";
 import { PartitionCleanup } from "../../core/cluster/rebalance/partition-cleanup.ts";
+import { ClusterLayout } from "../../core/cluster/rebalance/cluster-layout.ts";
+import { Refill } from "../../core/cluster/rebalance/refill.ts";
 import { ProgressReporter } from "../../core/cluster/rebalance/progress-reporter.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import type { Undo } from "./patch.ts";
 import { patchGetter, patchMethod, undoAll } from "./patch.ts";
-import type { InjectedBug } from "./injected-bug.ts";
+import { type InjectedBug, ISOLATION } from "./injected-bug.ts";
 
 /** During a move, any W of the old and new replicas form a write quorum. */
 function jointQuorumIgnored(): Undo {
@@ -50,6 +52,25 @@ function progressFlood(): Undo {
   );
 }
 
+/** A replica serves reads while it is being refilled. */
+function emptyReplicaCounts(): Undo {
+  return patchMethod(ClusterLayout.prototype, "isRefilling", () => () => false);
+}
+
+/** A partition counts as refilled as soon as its transfer starts. */
+function refillEndsEarly(): Undo {
+  return patchMethod(
+    Refill.prototype,
+    "take",
+    (original) =>
+      function (this: Refill, now) {
+        const plan = original.call(this, now);
+        if (plan !== undefined) this.onTransferred(now, plan, 0);
+        return undefined;
+      },
+  );
+}
+
 /** Members join and leave frequently, and all operations use quorum. */
 export function frequentRebalances(base: RunOptions): RunOptions {
   const { simulation, workload, nemesis } = base;
@@ -79,7 +100,31 @@ export function frequentRebalances(base: RunOptions): RunOptions {
   };
 }
 
+/** One of three replicas often loses its disk, and hints do not cover for missed writes. */
+function frequentDiskLosses(base: RunOptions): RunOptions {
+  const { simulation, workload, nemesis } = base;
+  const config = { ...simulation.config, hintBytesMax: 1, hintBytesPerTargetMax: 1 };
+  return {
+    ...base,
+    simulation: { ...simulation, nodes: 3, members: 3, replicas: 3, config },
+    workload: { ...workload, r: ["quorum"], w: ["quorum"], sessionRate: 0, deletes: 0, keys: 60 },
+    nemesis: {
+      ...nemesis,
+      dataLossNodes: 1,
+      damage: undefined,
+      fullDisks: undefined,
+      changes: undefined,
+      partitions: ISOLATION,
+      diskSwaps: { intervalMsMean: 1_000, durationMsMax: 100, kinds: ["new-identity"] },
+    },
+  };
+}
+
 export const REBALANCE_BUGS: readonly (readonly [string, InjectedBug])[] = [
+["empty-replica-counts", {
+description: "a replica counts toward read quorums before it is refilled", checker: "S9", apply: emptyReplicaCounts, provoke: frequentDiskLosses }],
+["refill-ends-early", {
+description: "a partition counts as refilled before its rows have arrived", checker: "S9", apply: refillEndsEarly, provoke: frequentDiskLosses }],
   [
     "joint-quorum-ignored",
     {

@@ -9,7 +9,8 @@
  * serve. A quorum read needs enough replicas in the subset with a readable row. A write needs
  * readable replicas to mint its dot, and enough replicas and fallbacks to store it. A replica with
  * a damaged row stores nothing until a read repairs it. While a key moves, the same applies to its
- * new replicas. Any other failure is a liveness violation.
+ * new replicas. A refilling replica is not readable while another replica is excluded, because it
+ * waits for that one. Any other failure is a liveness violation.
  */
 import type { Random } from "../../core/base/random.ts";
 import { MOVED } from "../../core/model/ring/layout-change.ts";
@@ -121,7 +122,11 @@ export class HealthySubset {
     const available = owners.filter((replica) => this.members.includes(replica));
     const readable = available.filter((replica) => this.#sim.row(replica, id) !== DAMAGED).length;
     const read = Math.max(quorum, resolveLevel("default", config.pr, owners.length));
-    if (goal !== "write" && readable < read) return `${readable} of ${read} copies are left`;
+    const waiting = available.length < owners.length ? available.filter((replica) => {
+      return this.#sim.isRefilling(replica, id) && this.#sim.row(replica, id) !== DAMAGED;
+    }) : [];
+    const copies = readable - waiting.length;
+    if (goal !== "write" && copies < read) return `${copies} of ${read} copies are left`;
     if (goal === "read") return undefined;
     const primaries = Math.min(quorum, resolveLevel("default", config.pw, owners.length));
     // A replica that has to read its own row first does not forward the write.

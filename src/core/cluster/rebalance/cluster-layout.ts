@@ -4,10 +4,12 @@
  *
  *     layout-response ─▶ PersistedLayout ──durable──▶ adopted by the whole node
  *                                  ├─▶ TransferReceiver   fetches the partitions it will own
+ *                                  ├─▶ Refill             plans transfers after a lost disk
  *       page requests ─────────────┼─▶ TransferSender     serves its partitions to new owners
  *                                  ├─▶ PartitionCleanup   erases partitions that it no longer owns
  *       progress reports ──────────┴─▶ RebalanceLeader    decides when to take the next step
  */
+import type { BackgroundJob } from "../../base/background-scheduler.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
 import { allVoters } from "../../consensus/paxos/joint-quorum.ts";
@@ -23,7 +25,7 @@ import { TransferReceiver, type TransferReport } from "./transfer-receiver.ts";
 import { TransferSender } from "./transfer-sender.ts";
 import { LayoutFreshness } from "./layout-freshness.ts";
 import { PersistedLayout } from "./persisted-layout.ts";
-import { type LayoutConfig, METADATA_PAGE_WEIGHT } from "./layout-config.ts";
+import type { LayoutConfig } from "./layout-config.ts";
 import { type LayoutAgreement, LayoutRegister } from "./layout-register.ts";
 import { PartitionCleanup } from "./partition-cleanup.ts";
 import {
@@ -44,6 +46,7 @@ import { SystemRows } from "./system-rows.ts";
 import { PageQueue } from "./page-queue.ts";
 import type { RowStore } from "./row-store.ts";
 import { RebalanceLeader } from "./rebalance-leader.ts";
+import { Refill, type RefillReport } from "./refill.ts";
 import { ProgressReporter } from "./progress-reporter.ts";
 
 export interface ClusterLayoutDeps {
@@ -63,8 +66,12 @@ export interface ClusterLayoutDeps {
   readonly gcEpoch: () => number;
   readonly isGcEpochStale: (from: NodeId, gcEpoch: number) => boolean;
   readonly isUp: (peer: NodeId) => boolean;
-  /** The fraction of the full transfer rate that the current load allows. */
-  readonly rateFactor: (now: Instant) => number;
+  /** Schedules transfers and partition cleanup. */
+  readonly job: BackgroundJob;
+  /** See `RefillDeps`. */
+  readonly onRefilled: (now: Instant, partition: number) => void;
+  /** Called when a peer turns out to be refilling its partitions. */
+  readonly onPeerRefilling: (now: Instant, peer: NodeId) => void;
   /** See `TransferReceiverDeps`. */
   readonly migrateRegisters: (
     now: Instant,
@@ -104,6 +111,7 @@ export class ClusterLayout {
   readonly #sender: TransferSender;
   readonly #pages: PageQueue;
   readonly #receiver: TransferReceiver;
+  readonly #refill: Refill;
   readonly #cleanup: PartitionCleanup;
   readonly #register: LayoutRegister;
   readonly #leader: RebalanceLeader;
@@ -128,24 +136,29 @@ export class ClusterLayout {
     const send = (to: NodeId, message: LayoutMessage): void => this.#send(to, message);
     const shared = { self, config, rows, systemRows: this.#systemRows, effects, send, isUp };
     this.#freshness = new LayoutFreshness(self, this.#systemRows, layout);
-    this.#sender = new TransferSender(rows, config.pageBytes, layout, deps.gcEpoch);
-    const { isGcEpochStale, rateFactor, migrateRegisters } = deps;
-    this.#pages = new PageQueue({
-      pauseMs: config.pagePauseMs,
-      rateFactor,
-      sendPage: (to, request) => this.#sendPage(to, request),
-    });
+    this.#sender = new TransferSender(rows, config.pageBytes, layout, deps.gcEpoch, (partition) => this.isRefilling(partition));
+    const { isGcEpochStale, job, migrateRegisters, onRefilled } = deps;
+    this.#pages = new PageQueue({ job, sendPage: (now, to, request) => this.#sendPage(now, to, request) });
     const onTransferred = (now: Instant): void => this.#progressReporter.scheduleNow(now);
     const firstId = random.integer(ID_START_MAX);
+    const refill = (this.#refill = new Refill({
+      ...shared,
+      downtime,
+      layout,
+      onRefilled,
+      isBehind: () => this.#freshness.isBehind,
+      isTrusted: deps.trustRestoredData === true,
+      requestId: firstId,
+    }));
     this.#receiver = new TransferReceiver(
-      { ...shared, downtime, isGcEpochStale, rateFactor, migrateRegisters, onTransferred },
+      { ...shared, downtime, isGcEpochStale, job, refill, migrateRegisters, onTransferred },
       this.current,
       firstId,
     );
     const hasSent = (partition: number, epoch: number): boolean =>
       this.#sender.hasSent(partition, epoch);
     this.#cleanup = new PartitionCleanup(
-      { ...shared, downtime, hasSent, rateFactor },
+      { ...shared, downtime, hasSent, job },
       this.current,
     );
     this.#register = new LayoutRegister({
@@ -180,7 +193,17 @@ export class ClusterLayout {
     return this.#freshness.mayBeBehind(now);
   }
 
+  /** Whether this node's rows of the partition must not count toward a read quorum yet. */
+  isRefilling(partition: number): boolean {
+    return this.#refill.isRefilling(partition);
+  }
+
+  refillReport(now: Instant): RefillReport {
+    return this.#refill.report(now);
+  }
+
   start(now: Instant): void {
+    this.#refill.start(now);
     this.#freshness.start(now);
     if (this.#deps.trustRestoredData === true) this.#freshness.trust(now);
     this.#register.start(now);
@@ -236,6 +259,7 @@ export class ClusterLayout {
   onConnected(now: Instant, peer: NodeId, epoch: number): void {
     this.onPeerEpoch(now, peer, epoch);
     this.#register.onPeerConnected(now, peer);
+    this.#refill.onConnected(now, peer);
     const { latest } = this.#persisted;
     if (latest === this.current || epoch >= latest.epoch) return;
     this.#deps.effects.send(peer, layoutResponse(latest));
@@ -243,6 +267,7 @@ export class ClusterLayout {
 
   onPeerLost(now: Instant, peer: NodeId): void {
     this.#downtime.onLost(now, peer);
+    this.#refill.onPeerLost(now, peer);
     this.#receiver.onPeerLost(peer);
     this.#cleanup.onPeerLost(peer);
     this.#register.onPeerLost(now, peer);
@@ -272,6 +297,7 @@ export class ClusterLayout {
   advance(now: Instant): void {
     this.#freshness.advance(now);
     this.#register.advance(now);
+    this.#refill.advance(now);
     this.#receiver.advance(now);
     this.#pages.advance(now);
     this.#cleanup.advance(now);
@@ -283,6 +309,7 @@ export class ClusterLayout {
   get nextDeadline(): Instant {
     return Math.min(
       this.#register.nextDeadline,
+      this.#refill.nextDeadline,
       this.#receiver.nextDeadline,
       this.#pages.nextDeadline,
       this.#cleanup.nextDeadline,
@@ -323,6 +350,13 @@ export class ClusterLayout {
         return this.#receiver.onRows(now, from, message);
       case "rows-rejected":
         return this.#receiver.onRejected(now, from, message);
+      case "refill-request":
+        this.#deps.onPeerRefilling(now, from);
+        return this.#refill.onRequest(from, message);
+      case "refill-response":
+        this.onPeerEpoch(now, from, message.epoch);
+        this.#refill.onResponse(now, from, message);
+        return this.#receiver.startRefills(now);
       case "progress-report":
         return this.#onProgress(now, from, message);
       case "stale-rows-offer":
@@ -354,11 +388,11 @@ export class ClusterLayout {
     this.#pages.enqueue(now, from, request);
   }
 
-  #sendPage(to: NodeId, request: TransferPageRequest): number {
+  #sendPage(now: Instant, to: NodeId, request: TransferPageRequest): void {
     this.#send(to, this.#sender.respond(to, request) ?? { kind: "rows-rejected", id: request.id });
-    return request.kind === "metadata-request"
-      ? METADATA_PAGE_WEIGHT * this.#sender.weightOf(to, request)
-      : 1;
+    const rows = this.#sender.lastRows(to, request);
+    const bytes = rows.reduce((sum, { record }) => sum + record.length, 0);
+    this.#deps.job.charge(now, rows.length, bytes);
   }
 
   #onProgress(now: Instant, from: NodeId, progress: ProgressMessage): void {
@@ -399,6 +433,7 @@ export class ClusterLayout {
     this.#cleanup.onLayout(now, before, layout);
     this.#receiver.onLayout(now, layout);
     this.#deps.onAdopted(now, layout);
+    this.#refill.plan(now);
     this.#progressReporter.scheduleNow(now);
   }
 

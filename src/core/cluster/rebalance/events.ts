@@ -1,4 +1,4 @@
-/** Events that a node emits during a layout change. */
+/** Events that a node emits during a layout change or a refill. */
 import type { NodeId } from "../../model/ring/node-id.ts";
 
 export type LayoutEvent =
@@ -16,5 +16,14 @@ export type LayoutEvent =
       readonly bytes: number;
       readonly elapsedMs: number;
     }
+  /** These partitions of an empty or restored node count toward read quorums again. */
+  | {
+      readonly kind: "partitions-refilled";
+      readonly partitions: readonly number[];
+      /** Replicas that were not read because they were down. */
+      readonly without: readonly NodeId[];
+    }
+  /** This node has refilled all partitions that it owns. */
+  | { readonly kind: "refill-completed"; readonly rows: number; readonly elapsedMs: number }
   /** This node has erased the rows of a partition that it no longer owns. */
   | { readonly kind: "stale-partition-erased"; readonly partition: number; readonly rows: number };

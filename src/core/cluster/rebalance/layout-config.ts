@@ -1,13 +1,9 @@
-/** Rates, limits and timeouts for layout changes. */
+/** Limits and timeouts for layout changes and refills. */
 export interface LayoutConfig {
   /** The approximate size of the rows in one page. A single record may be larger. */
   readonly pageBytes: number;
   /** The maximum number of partitions that a node receives at the same time. */
   readonly transfersMax: number;
-  /**
-   * The pause between two pages, on both the receiver and the sender, when there is no client load.
-   */
-  readonly pagePauseMs: number;
   /** The retry interval for requests and reports that may have been lost. */
   readonly repeatMs: number;
   /** How long to wait for an old owner that is down before reading from the other old owners. */
@@ -18,13 +14,9 @@ export interface LayoutConfig {
   readonly trashMs: number;
 }
 
-/** The cost of a metadata page relative to a page of rows. It is small and causes no writes. */
-export const METADATA_PAGE_WEIGHT: number = 1 / 4;
-
 export const DEFAULT_LAYOUT_CONFIG: LayoutConfig = {
-  pageBytes: 32 * 1024,
+  pageBytes: 128 * 1024,
   transfersMax: 8,
-  pagePauseMs: 2,
   repeatMs: 1_000,
   downTimeoutMs: 10_000,
   stepEveryMs: 250,

@@ -16,6 +16,10 @@
  *        │── stale-rows-offer ──────────────▶│  each reads the metadata, then any missing rows
  *        │◀───────────────── stale-rows-ack ─│
  *
+ *     empty or restored node             all members
+ *        │── refill-request ────────────────▶│  pages are then requested as above, without a fence
+ *        │◀──────────────── refill-response ─│  the shared partitions that have any rows
+ *
  * The Paxos messages of the layout register travel in the same envelope.
  *
  * Requests are repeated until they get a response, and any response may arrive twice.
@@ -62,7 +66,10 @@ export interface TransferPageResponse {
    */
   readonly gcEpoch: number;
   readonly isLast: boolean;
-  /** Some rows in this or an earlier page were unreadable and must come from another owner. */
+  /**
+   * Some rows in this or an earlier page were unreadable, or the sender is still refilling the
+   * partition. The missing rows must come from another owner.
+   */
   readonly isDamaged: boolean;
   readonly rows: readonly TransferredRow[];
 }
@@ -98,7 +105,25 @@ export interface StaleRowsAck {
   readonly epoch: number;
 }
 
+export interface RefillRequest {
+  readonly kind: "refill-request";
+  readonly id: number;
+}
+
+export interface RefillResponse {
+  readonly kind: "refill-response";
+  readonly id: number;
+  /** The sender's layout epoch. */
+  readonly epoch: number;
+  /** The sender started empty, and some member has not been connected to it since. */
+  readonly isNewCluster: boolean;
+  /** The requester's partitions for which the sender has rows. */
+  readonly partitions: readonly number[];
+}
+
 export type LayoutMessage =
+  | RefillRequest
+  | RefillResponse
   | FenceRequest
   | FenceResponse
   | TransferPageRequest

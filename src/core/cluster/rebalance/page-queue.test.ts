@@ -11,20 +11,21 @@ function request(id: number, page = 0): TransferPageRequest {
   return { kind: "rows-request", id, partition: 3, epoch: 1, page };
 }
 
-test("page queue: sends one page at a time, with longer pauses under load", () => {
-  let rateFactor = 1;
+test("page queue: sends one page at a time, when the scheduler allows it", () => {
+  let pauseMs = 2;
+  const job = { readyAt: 0 };
   const sent: string[] = [];
-  const sendPage = (to: string, { id, page }: TransferPageRequest): number => {
+  const sendPage = (now: number, to: string, { id, page }: TransferPageRequest): void => {
     sent.push(`${to}${id}/${page}`);
-    return 1;
+    job.readyAt = now + pauseMs;
   };
-  const queue = new PageQueue({ pauseMs: 2, rateFactor: () => rateFactor, sendPage });
+  const queue = new PageQueue({ job, sendPage });
   queue.enqueue(100, A, request(1));
   queue.enqueue(100, A, request(2));
   queue.enqueue(100, B, request(1));
   assert.deepEqual(sent, ["a1/0"]);
   assert.equal(queue.nextDeadline, 102);
-  rateFactor = 1 / 8;
+  pauseMs = 16;
   queue.advance(102);
   assert.deepEqual(sent, ["a1/0", "a2/0"]);
   assert.equal(queue.nextDeadline, 118);

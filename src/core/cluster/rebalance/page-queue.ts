@@ -1,21 +1,18 @@
 /**
- * Paces the pages that this node sends to new owners, one at a time.
- *
- *     requests ──▶ page ─ pause ─ page ─ pause ─ page      longer pauses under client load
+ * Queues page requests, and serves one at a time when the background scheduler allows it.
  *
  * A receiver is often a new node without clients, so it would request pages as fast as it can. The
  * senders serve clients in the meantime, so they set the pace.
  */
+import type { BackgroundJob } from "../../base/background-scheduler.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { TransferPageRequest } from "./messages.ts";
 
 export interface PageQueueDeps {
-  readonly pauseMs: number;
-  /** The fraction of the full transfer rate that the current load allows. */
-  readonly rateFactor: (now: Instant) => number;
-  /** Sends a page and returns its cost, in pages. */
-  readonly sendPage: (to: NodeId, request: TransferPageRequest) => number;
+  readonly job: Pick<BackgroundJob, "readyAt">;
+  /** Sends a page and charges it to the job. */
+  readonly sendPage: (now: Instant, to: NodeId, request: TransferPageRequest) => void;
 }
 
 interface QueuedRequest {
@@ -30,14 +27,13 @@ export class PageQueue {
   readonly #deps: PageQueueDeps;
   /** Keyed by transfer ID and sender. A repeated request replaces the queued one. */
   readonly #waiting: Map<string, QueuedRequest> = new Map();
-  #throttledUntil: Instant = Number.NEGATIVE_INFINITY;
 
   constructor(deps: PageQueueDeps) {
     this.#deps = deps;
   }
 
   get nextDeadline(): Instant {
-    return this.#waiting.size === 0 ? Number.POSITIVE_INFINITY : this.#throttledUntil;
+    return this.#waiting.size === 0 ? Number.POSITIVE_INFINITY : this.#deps.job.readyAt;
   }
 
   enqueue(now: Instant, from: NodeId, request: TransferPageRequest): void {
@@ -48,12 +44,10 @@ export class PageQueue {
   }
 
   advance(now: Instant): void {
-    if (now < this.#throttledUntil) return;
+    if (now < this.#deps.job.readyAt) return;
     for (const [name, { from, request }] of this.#waiting) {
-      const { pauseMs, rateFactor, sendPage } = this.#deps;
       this.#waiting.delete(name);
-      this.#throttledUntil = now + (sendPage(from, request) * pauseMs) / rateFactor(now);
-      return;
+      return this.#deps.sendPage(now, from, request);
     }
   }
 }

@@ -13,6 +13,7 @@
  * Rows of a partition that this node is about to receive again are not kept for a day. They may
  * hold values whose tombstones have since been collected, and would resurrect them.
  */
+import type { BackgroundJob } from "../../base/background-scheduler.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -23,7 +24,7 @@ import type { LayoutEvent } from "./events.ts";
 import type { LayoutConfig } from "./layout-config.ts";
 import type { LayoutMessage, StaleRowsAck } from "./messages.ts";
 import type { SystemRows } from "./system-rows.ts";
-import type { RowStore } from "./row-store.ts";
+import { hasRows, type RowStore } from "./row-store.ts";
 
 export interface PartitionCleanupDeps {
   readonly self: NodeId;
@@ -36,8 +37,7 @@ export interface PartitionCleanupDeps {
   readonly downtime: DowntimeTracker;
   /** Whether all rows of a partition were sent to a new owner at this epoch. */
   readonly hasSent: (partition: number, epoch: number) => boolean;
-  /** The fraction of the full rate that the current load allows. */
-  readonly rateFactor: (now: Instant) => number;
+  readonly job: Pick<BackgroundJob, "readyAt" | "charge">;
 }
 
 interface StalePartition {
@@ -58,7 +58,8 @@ interface StalePartition {
 
 const NEVER = Number.POSITIVE_INFINITY;
 const PARTITIONS_PER_TICK = 512;
-const ROWS_PER_TICK = 32;
+/** Few rows, because a scan reads them in full however large they are. */
+const ROWS_PER_SLICE = 32;
 const TICK_MS = 5;
 
 export class PartitionCleanup {
@@ -141,9 +142,10 @@ export class PartitionCleanup {
       }
       this.#at = Math.min(this.#at, eraseAt);
       if (now < eraseAt) continue;
-      // Erase only a few rows per tick in total, because a change can free hundreds of partitions.
-      this.#at = now + TICK_MS / this.#deps.rateFactor(now);
-      return this.#erase(partition, stale);
+      const { job } = this.#deps;
+      if (now >= job.readyAt) this.#erase(now, partition, stale);
+      this.#at = Math.max(now, job.readyAt);
+      return;
     }
   }
 
@@ -179,7 +181,7 @@ export class PartitionCleanup {
   }
 
   #add(now: Instant, partition: number, state: "sent" | "offered"): void {
-    if (!this.#hasRows(partition)) return;
+    if (!hasRows(this.#deps.rows, partition)) return;
     const ackedBy = new Set<NodeId>();
     this.#found.set(partition, {
       foundAt: now,
@@ -191,15 +193,6 @@ export class PartitionCleanup {
       cursor: new PartitionCursor(this.#deps.rows, partition),
     });
     if (state === "offered") this.#requestAt = Math.min(this.#requestAt, now);
-  }
-
-  #hasRows(partition: number): boolean {
-    const cursor = new PartitionCursor(this.#deps.rows, partition);
-    while (!cursor.isDone) {
-      const { entries, damaged } = cursor.read(1);
-      if (entries.length + damaged.length > 0) return true;
-    }
-    return false;
   }
 
   #scanPartitions(now: Instant): void {
@@ -245,9 +238,11 @@ export class PartitionCleanup {
     return this.#layout.willOwn(this.#deps.self, partition);
   }
 
-  #erase(partition: number, stale: StalePartition): void {
-    const { rows, systemRows, effects } = this.#deps;
-    const { entries, damaged } = stale.cursor.read(ROWS_PER_TICK);
+  #erase(now: Instant, partition: number, stale: StalePartition): void {
+    const { rows, systemRows, effects, job } = this.#deps;
+    const { entries, damaged } = stale.cursor.read(ROWS_PER_SLICE);
+    const bytes = entries.reduce((sum, { row }) => sum + row.length, 0);
+    job.charge(now, entries.length + damaged.length, bytes);
     for (const { key } of entries) rows.erase(partition, key);
     for (const key of damaged) rows.erase(partition, key);
     stale.erasedRows += entries.length + damaged.length;
@@ -259,7 +254,7 @@ export class PartitionCleanup {
     systemRows.putVital("erased", new Uint8Array(1), (at, result) => {
       if (this.#found.get(partition) !== stale) return;
       // A full disk may have rejected one of the earlier erasures.
-      if (result !== "durable" || this.#hasRows(partition)) {
+      if (result !== "durable" || hasRows(rows, partition)) {
         stale.state = "erasing";
         this.#at = at + this.#deps.config.repeatMs;
         return;

@@ -1,6 +1,7 @@
 /** The access to this node's rows that partition transfers and cleanup need. */
 import type { Key } from "../../model/ring/key.ts";
 import type { RowReader, RowScanner, RowWrite } from "../../storage/engine.ts";
+import { PartitionCursor } from "../../storage/partition-cursor.ts";
 
 export interface RowStore extends RowReader, RowScanner {
   /** Extracts the encoded record from a row, which is the part that is sent to other nodes. */
@@ -12,4 +13,14 @@ export interface RowStore extends RowReader, RowScanner {
   /** Deletes a local row that other nodes hold, without leaving a tombstone. */
   erase(partition: number, key: Key): void;
   persist(write: RowWrite, token: number): void;
+}
+
+/** Whether the partition has any row, readable or not. */
+export function hasRows(rows: RowScanner, partition: number): boolean {
+  const cursor = new PartitionCursor(rows, partition);
+  while (!cursor.isDone) {
+    const { entries, damaged } = cursor.read(1);
+    if (entries.length + damaged.length > 0) return true;
+  }
+  return false;
 }

@@ -6,6 +6,7 @@
  *     vote          the layout register's acceptor state, stamped with the node's actor ID
  *     witness       only the stamp, to show that this actor stored the layout
  *     met           only the stamp, to show that this actor has seen another member
+ *     incomplete    a stamped bitmap of the partitions that this actor has not refilled
  *     filled-12     the epoch at which the node had received all rows of partition 12
  *     erased, taken placeholders, written to learn when earlier erasures or merges are durable
  *
@@ -35,7 +36,7 @@ export const LAYOUT_TOKENS_MIN: number = 2 ** 52 + 2 ** 51;
 const SCAN_BATCH_ROWS = 256;
 
 /** The rows that are stamped with the node's actor ID. */
-export type StampedRowName = "vote" | "witness" | "met";
+export type StampedRowName = "vote" | "witness" | "met" | "incomplete";
 
 /** Returns the engine's statistics without the layout's system rows. */
 export function statsWithoutSystemRows(engine: Pick<Engine, "scan" | "stats">): EngineStats {

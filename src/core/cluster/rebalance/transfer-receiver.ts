@@ -4,8 +4,10 @@
  *     layout: 12 and 47 are transferring, and this node is one of their next owners
  *         ──▶ Transfer of 12, Transfer of 47 ──durable──▶ reported to the voters
  *
- * It also pulls the stale rows that former owners offer (see `partition-cleanup.ts`).
+ * It also pulls the stale rows that former owners offer (see `partition-cleanup.ts`), and
+ * runs the transfers of a refill (see `refill.ts`).
  */
+import type { BackgroundJob } from "../../base/background-scheduler.ts";
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import { TRANSFERRING } from "../../model/ring/layout-change.ts";
@@ -14,14 +16,15 @@ import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import type { DowntimeTracker } from "./downtime-tracker.ts";
 import type { LayoutEvent } from "./events.ts";
-import { Transfer } from "./transfer.ts";
-import { type LayoutConfig, METADATA_PAGE_WEIGHT } from "./layout-config.ts";
+import { Transfer, type TransferDeps } from "./transfer.ts";
+import type { LayoutConfig } from "./layout-config.ts";
 import type {
   FenceResponse,
   LayoutMessage,
   TransferPageRejection,
   TransferPageResponse,
 } from "./messages.ts";
+import type { Refill, RefillPlan } from "./refill.ts";
 import type { SystemRows } from "./system-rows.ts";
 import type { RowStore } from "./row-store.ts";
 import { type TransferSources, sourcesFor } from "./transfer-sources.ts";
@@ -36,7 +39,8 @@ export interface TransferReceiverDeps {
   readonly isUp: (peer: NodeId) => boolean;
   readonly downtime: DowntimeTracker;
   readonly isGcEpochStale: (from: NodeId, gcEpoch: number) => boolean;
-  readonly rateFactor: (now: Instant) => number;
+  readonly job: Pick<BackgroundJob, "readyAt" | "charge">;
+  readonly refill: Refill;
   /** Copies a partition's CAS registers to its new owners. They are stored apart from its rows. */
   readonly migrateRegisters: (
     now: Instant,
@@ -62,6 +66,11 @@ interface StalePull {
   readonly done: () => void;
 }
 
+interface RefillTransfer {
+  readonly transfer: Transfer;
+  readonly plan: RefillPlan;
+}
+
 interface Offer {
   readonly from: NodeId;
   readonly epoch: number;
@@ -79,10 +88,9 @@ export class TransferReceiver {
   readonly #pulls: Map<number, StalePull> = new Map();
   /** Offers that are waiting to start. One whose pull failed is queued behind the others. */
   readonly #offers: Map<number, Offer> = new Map();
+  readonly #refills: Map<number, RefillTransfer> = new Map();
   #waiting: readonly number[] = [];
   #startAt: Instant = NEVER;
-  /** No page is requested before this time. */
-  #throttledUntil: Instant = Number.NEGATIVE_INFINITY;
   #pausedAt: Instant = NEVER;
   #layout: Layout;
   #lastId: number;
@@ -121,6 +129,9 @@ export class TransferReceiver {
         this.#pulls.delete(transfer.partition);
       }
     }
+    for (const [partition, { transfer }] of this.#refills) {
+      if (layout.epochOf(partition) !== transfer.epoch) this.#refills.delete(partition);
+    }
     this.#transferred.clear();
     const waiting: number[] = [];
     const stages = layout.change?.stages ?? [];
@@ -154,8 +165,29 @@ export class TransferReceiver {
     }
   }
 
-  /** Drops pulls from the peer, which may have left for good. If it returns, it offers again. */
+  /** Starts the transfers that the refill has planned, as far as there are free slots. */
+  startRefills(now: Instant): void {
+    const { config, refill } = this.#deps;
+    while (this.#refills.size < config.transfersMax) {
+      const plan = refill.take(now);
+      if (plan === undefined) return;
+      const { partition, sources: all } = plan;
+      if (this.#refills.has(partition)) continue;
+      const copies = refill.startedEmpty ? "first" : "none";
+      const transfer = this.#createTransfer(now, partition, [], { all, fallbacks: [] }, copies);
+      this.#refills.set(partition, { transfer, plan });
+      transfer.advance(now);
+    }
+  }
+
+  /**
+   * Drops pulls and refills from the peer, which may have left for good. If it returns, it offers
+   * again. Refills are planned again.
+   */
   onPeerLost(peer: NodeId): void {
+    for (const [partition, { plan }] of this.#refills) {
+      if (plan.sources.includes(peer)) this.#refills.delete(partition);
+    }
     for (const { transfer } of this.#pulls.values()) {
       if (transfer.waitsFor === peer) this.#pulls.delete(transfer.partition);
     }
@@ -163,6 +195,8 @@ export class TransferReceiver {
 
   /** Restarts the transfers after a delay, because received rows may not have been stored. */
   onWriteRejected(now: Instant): void {
+    if (this.#refills.size > 0) this.#deps.refill.retryLater(now);
+    this.#refills.clear();
     if (this.#transfers.size + this.#pulls.size === 0) return;
     this.#waiting = [...this.#waiting, ...this.#transfers.keys()];
     this.#transfers.clear();
@@ -174,28 +208,18 @@ export class TransferReceiver {
 
   advance(now: Instant): void {
     if (now >= this.#startAt) this.#start(now);
+    this.startRefills(now);
     for (const transfer of this.#active()) {
       if (now < this.#dueAt(transfer)) continue;
-      if (transfer.isReading) this.#throttle(now, transfer.isVerifying ? METADATA_PAGE_WEIGHT : 1);
       transfer.advance(now);
       this.#finish(now, transfer);
     }
   }
 
-  /**
-   * Paces page requests across all transfers, because pages come from several nodes and this node
-   * may serve clients too. A row larger than a page counts as the number of pages that it would
-   * fill.
-   */
-  #throttle(now: Instant, pages: number): void {
-    const { config, rateFactor } = this.#deps;
-    const delayMs = (pages * config.pagePauseMs) / rateFactor(now);
-    this.#throttledUntil = Math.max(this.#throttledUntil, now) + delayMs;
-  }
-
+  /** Page requests wait for the scheduler, because this node may serve clients too. */
   #dueAt(transfer: Transfer): Instant {
     return transfer.isReading
-      ? Math.max(transfer.nextDeadline, this.#throttledUntil)
+      ? Math.max(transfer.nextDeadline, this.#deps.job.readyAt)
       : transfer.nextDeadline;
   }
 
@@ -211,10 +235,11 @@ export class TransferReceiver {
     }
   }
 
-  /** Yields the transfers that may proceed. While a change is paused, only pulls do. */
+  /** Yields the transfers that may proceed. While a change is paused, only pulls and refills do. */
   *#active(): Iterable<Transfer> {
     if (!this.#isPaused) yield* this.#transfers.values();
     for (const { transfer } of this.#pulls.values()) yield transfer;
+    for (const { transfer } of this.#refills.values()) yield transfer;
   }
 
   /** While paused, requested pages still arrive, but no further page is requested. */
@@ -231,7 +256,9 @@ export class TransferReceiver {
     if (transfer?.isWaitingFor(from, response) !== true) return;
     // Tombstones may have been collected since these rows were read, so restart the scan.
     if (this.#deps.isGcEpochStale(from, response.gcEpoch)) return transfer.onRejected(now, from);
-    const { rows } = this.#deps;
+    const { rows, job } = this.#deps;
+    const bytes = response.rows.reduce((sum, { record }) => sum + record.length, 0);
+    job.charge(now, response.rows.length, bytes);
     for (const { key, record } of response.rows) {
       if (response.kind === "metadata-response") {
         if (!rows.dominates(transfer.partition, key, record)) return transfer.onMissingRows(now);
@@ -240,8 +267,6 @@ export class TransferReceiver {
         return;
       }
     }
-    const bytes = response.rows.reduce((sum, { record }) => sum + record.length, 0);
-    this.#throttle(now, Math.floor(bytes / this.#deps.config.pageBytes));
     transfer.onRows(now, from, response);
     this.#finish(now, transfer);
   }
@@ -274,13 +299,17 @@ export class TransferReceiver {
     partition: number,
     before: readonly NodeId[],
     sources: TransferSources,
+    copies: TransferDeps["copies"] = this.#isOwner(partition) ? "none" : "all",
   ): Transfer {
     const { self, config, isUp, downtime, send } = this.#deps;
     const epoch = this.#layout.epochOf(partition);
     const nextId = (): number => ++this.#lastId;
-    const isAlreadyOwner = this.#layout.isOwner(self, partition);
-    const base = { nextId, partition, epoch, before, self, sources, isAlreadyOwner };
+    const base = { nextId, partition, epoch, before, self, sources, copies };
     return new Transfer(now, { ...base, config, isUp, downtime, send });
+  }
+
+  #isOwner(partition: number): boolean {
+    return this.#layout.isOwner(this.#deps.self, partition);
   }
 
   #needsNothing(partition: number): boolean {
@@ -291,6 +320,7 @@ export class TransferReceiver {
   *#all(): Iterable<Transfer> {
     yield* this.#transfers.values();
     for (const { transfer } of this.#pulls.values()) yield transfer;
+    for (const { transfer } of this.#refills.values()) yield transfer;
   }
 
   /** Completes a fully read transfer, once the registers are migrated and everything is durable. */
@@ -300,6 +330,8 @@ export class TransferReceiver {
     const { partition } = transfer;
     const pull = this.#pulls.get(partition);
     if (pull?.transfer === transfer) return this.#finishPull(partition, pull);
+    const refill = this.#refills.get(partition);
+    if (refill?.transfer === transfer) return this.#finishRefill(partition, refill);
     this.#deps.migrateRegisters(now, partition, () => {
       if (this.#transfers.get(partition) === transfer) this.#persistCompletion(transfer);
     });
@@ -328,12 +360,25 @@ export class TransferReceiver {
     });
   }
 
+  #finishRefill(partition: number, running: RefillTransfer): void {
+    const { systemRows, refill } = this.#deps;
+    const { transfer, plan } = running;
+    systemRows.putVital("taken", new Uint8Array(1), (now, result) => {
+      if (this.#refills.get(partition) !== running) return;
+      this.#refills.delete(partition);
+      const isComplete = result === "durable" && transfer.skipped.length === 0;
+      if (isComplete) refill.onTransferred(now, plan, transfer.rows);
+      this.startRefills(now);
+    });
+  }
+
   #onTransferred(
     now: Instant,
     { partition, from, skipped, rows, bytes, startedAt }: Transfer,
   ): void {
     this.#transferred.add(partition);
-    const { effects, onTransferred } = this.#deps;
+    const { effects, refill, onTransferred } = this.#deps;
+    if (!this.#isOwner(partition)) refill.onReceived(partition);
     const elapsedMs = now - startedAt;
     const read = { partition, from, without: skipped, rows, bytes };
     effects.emit({ kind: "partition-received", ...read, elapsedMs });

@@ -33,10 +33,12 @@ export class TransferSender {
   readonly #layout: () => Layout;
   readonly #gcEpoch: () => number;
   readonly #pages: PageServer<SenderScan, TransferPageResponse>;
+  readonly #isRefilling: (partition: number) => boolean;
   /** The epoch at which each partition was last sent in full. */
   readonly #sentEpochs: Map<number, number> = new Map();
 
-  constructor(rows: RowStore, pageBytes: number, layout: () => Layout, gcEpoch: () => number) {
+  constructor(rows: RowStore, pageBytes: number, layout: () => Layout, gcEpoch: () => number, isRefilling: (partition: number) => boolean) {
+    this.#isRefilling = isRefilling;
     this.#rows = rows;
     this.#pages = new PageServer(rows);
     this.#pageBytes = pageBytes;
@@ -73,7 +75,7 @@ export class TransferSender {
     if (partition >= layout.partitionCount || layout.epochOf(partition) !== epoch) return undefined;
     const known = this.#pages.find(from, id);
     if (known !== undefined && known.state.epoch !== epoch) return undefined;
-    const initial = { epoch, buffered: [], gcEpoch: 0, isDamaged: false };
+    const initial = { epoch, buffered: [], gcEpoch: 0, isDamaged: this.#isRefilling(partition) };
     return this.#pages.serve(from, request, initial, (cursor, scan) => {
       const response = this.#read(cursor, scan, request);
       if (response.isLast && !response.isDamaged) this.#sentEpochs.set(partition, epoch);
@@ -81,11 +83,9 @@ export class TransferSender {
     });
   }
 
-  /** Returns the cost of the last page, in pages. Large rows are read in full even for metadata. */
-  weightOf(from: NodeId, { id }: TransferPageRequest): number {
-    const rows = this.#pages.find(from, id)?.lastPage?.rows ?? [];
-    const bytes = rows.reduce((sum, { record }) => sum + record.length, 0);
-    return Math.max(1, Math.floor(bytes / this.#pageBytes));
+  /** Returns the rows that were read for the last page. They are read in full even for metadata. */
+  lastRows(from: NodeId, { id }: TransferPageRequest): readonly TransferredRow[] {
+    return this.#pages.find(from, id)?.lastPage?.rows ?? [];
   }
 
   /** Whether all rows of the partition were sent to some node at this epoch. */

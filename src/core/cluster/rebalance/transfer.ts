@@ -29,11 +29,15 @@ export interface TransferDeps {
   readonly nextId: () => number;
   readonly partition: number;
   readonly epoch: number;
+  /** The old owners, which must be fenced. Empty for a refill, because no owner changes. */
   readonly before: readonly NodeId[];
   readonly self: NodeId;
   readonly sources: TransferSources;
-  /** This node already owns the partition and only has to verify that no row is missing. */
-  readonly isAlreadyOwner: boolean;
+  /**
+   * The sources that are copied before they are verified. With `none`, this node is expected to
+   * have their rows already. A refill uses `first`, because its replicas are mostly identical.
+   */
+  readonly copies: "all" | "first" | "none";
   readonly config: LayoutConfig;
   readonly isUp: (peer: NodeId) => boolean;
   readonly downtime: DowntimeTracker;
@@ -154,7 +158,9 @@ export class Transfer {
     if (this.#pass === "repairing") this.#pass = "verifying";
     if (!response.isLast) return;
     if (response.isDamaged) this.#addFallbackSources();
-    if (this.#pass === "copying" && this.rows > 0) {
+    // If only the first source is copied, the next one verifies the same rows.
+    const isVerifiedByNext = this.#deps.copies === "first" && this.#remaining.length > 1;
+    if (this.#pass === "copying" && this.rows > 0 && !isVerifiedByNext) {
       this.#pass = "verifying";
       return this.#startScan();
     }
@@ -221,7 +227,9 @@ export class Transfer {
   }
 
   get #firstPass(): "copying" | "verifying" {
-    return this.#deps.isAlreadyOwner ? "verifying" : "copying";
+    const { copies } = this.#deps;
+    const isCopied = copies === "all" || (copies === "first" && this.#read.length === 0);
+    return isCopied ? "copying" : "verifying";
   }
 
   #startScan(): void {

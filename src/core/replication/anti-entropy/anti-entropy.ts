@@ -54,6 +54,8 @@ export interface AntiEntropyDeps {
   readonly mayWork: (now: Instant) => boolean;
   /** Reports a unit of work that is normally followed by a pause of `typicalMs`. */
   readonly onWorked: (now: Instant, typicalMs: number) => void;
+  /** A partition is not compared while it is refilled, because that would send its rows twice. */
+  readonly isRefilling: (partition: number) => boolean;
   readonly layout: () => Layout;
   readonly gcEpoch: () => number;
   /** Whether messages from this GC epoch are no longer accepted. If so, the sender is notified. */
@@ -112,7 +114,7 @@ export class AntiEntropy {
       hasher,
       store,
       config,
-      tree: (partition) => this.tree(partition),
+      tree: (partition) => (deps.isRefilling(partition) ? undefined : this.tree(partition)),
       isRecent: (now, key) => {
         this.#pendingUpdates.flushPartition(deps.layout().partitioner.of(key), this.#applyUpdate);
         return this.#trees.isRecent(now, key);
@@ -169,6 +171,15 @@ export class AntiEntropy {
   /** Handles a peer becoming reachable, for the first time or after an outage. */
   onPeerUp(now: Instant, peer: NodeId): void {
     this.#schedule.onPeerUp(now, peer);
+  }
+
+  /** Discards the results for a peer that has lost its rows. */
+  onPeerRefilling(now: Instant, peer: NodeId): void {
+    this.#schedule.onPeerRefilling(now, peer);
+  }
+
+  onRefilled(now: Instant, partition: number): void {
+    this.#schedule.onTree(now, partition);
   }
 
   onPeerLost(now: Instant, peer: NodeId): void {
@@ -301,7 +312,7 @@ export class AntiEntropy {
     const pair = this.#schedule.take(now);
     if (pair === undefined) return;
     const { partition, peer } = pair;
-    const tree = this.tree(partition);
+    const tree = this.#node.tree(partition);
     if (tree === undefined) {
       this.#startAt = now + config.gapMs;
       return this.#schedule.onResult(now, pair, "no-tree");

@@ -124,6 +124,7 @@ export class TestReplica implements AntiEntropyStore {
       config: cluster.config,
       random: cluster.random.fork(this.id),
       store: this,
+      isRefilling: () => false,
       effects: {
         send: (to, message) => cluster.send(this.id, to, message),
         emit: (event) => this.events.push(event),

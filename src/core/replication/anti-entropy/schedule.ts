@@ -120,6 +120,14 @@ export class RepairSchedule {
     }
   }
 
+  onPeerRefilling(now: Instant, peer: NodeId): void {
+    for (const pair of this.#pairs.get(peer)?.values() ?? []) {
+      pair.verifiedAt = undefined;
+      pair.result = undefined;
+    }
+    this.onPeerUp(now, peer);
+  }
+
   /** Handles a newly built tree, which makes the partition ready for comparison. */
   onTree(now: Instant, partition: number): void {
     for (const byPartition of this.#pairs.values()) {

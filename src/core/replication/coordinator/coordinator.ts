@@ -86,6 +86,7 @@ export class Coordinator implements CoordinatorEnv {
   readonly #gcEpoch: () => number;
   readonly mayRepair: (now: Instant) => boolean;
   readonly mayBeBehind: (now: Instant) => boolean;
+  readonly isRefilling: (partition: number) => boolean;
   readonly #operations: IdTable<CoordinatorOperation>;
   readonly #limit: InFlightLimit;
   #inFlight = 0;
@@ -111,6 +112,7 @@ export class Coordinator implements CoordinatorEnv {
     this.wall = deps.wall;
     this.#gcEpoch = deps.gcEpoch;
     this.mayRepair = deps.mayRepair;
+    this.isRefilling = deps.isRefilling;
     this.mayBeBehind = deps.mayBeBehind;
     this.#limit = new InFlightLimit(deps.config.inFlightMax);
     // Responses may arrive after a restart. A random 48-bit start keeps the IDs of two boots apart.

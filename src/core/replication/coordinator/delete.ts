@@ -87,7 +87,8 @@ export class DeleteOperation extends CoordinatorOperation {
   }
 
   override onRejected(now: Instant, replica: number, reason: RejectReason): void {
-    if (this.#isWriting) this.#quorumWrite.onRejected(now, replica);
+    // Only reads are rejected as `refilling`.
+    if (this.#isWriting && reason !== "refilling") this.#quorumWrite.onRejected(now, replica);
     else this.#quorumRead.onRejected(now, replica, reason);
     this.#proceed(now);
   }

@@ -183,4 +183,6 @@ export interface CoordinatorEnv {
   mayRepair(now: Instant): boolean;
   /** Whether other nodes may have a newer layout than this node. */
   mayBeBehind(now: Instant): boolean;
+  /** Whether this node may lack acknowledged writes of the partition, after losing its disk. */
+  isRefilling(partition: number): boolean;
 }

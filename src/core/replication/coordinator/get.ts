@@ -26,6 +26,7 @@ import { CoordinatorOperation, type AdmittedRequest } from "./operation.ts";
 
 /** The minimum delay before a hedge, however fast the replicas normally are. */
 const HEDGE_DELAY_MS_MIN = 1;
+const REFILL_RETRY_MS = { min: 10, max: 200 };
 
 export class GetOperation extends CoordinatorOperation {
   protected readonly quorumRead: QuorumRead;
@@ -58,6 +59,7 @@ export class GetOperation extends CoordinatorOperation {
 
   override onRejected(now: Instant, replica: number, reason: RejectReason): void {
     this.quorumRead.onRejected(now, replica, reason);
+    if (reason === "refilling") this.#scheduleRefillRetry(now);
     this.proceed(now);
   }
 
@@ -90,7 +92,10 @@ export class GetOperation extends CoordinatorOperation {
   }
 
   expire(now: Instant): void {
-    if (!this.hasResponded) this.fail(now, "too few replicas responded before the timeout");
+    const detail = this.quorumRead.isWaitingForRefill
+      ? "too few replicas have this key's data, because some are still refilling; retry later"
+      : "too few replicas responded before the timeout";
+    if (!this.hasResponded) this.fail(now, detail);
     this.close(now);
   }
 
@@ -110,8 +115,19 @@ export class GetOperation extends CoordinatorOperation {
     const isTimeForAll = now >= speculateAt;
     const nextAt = isTimeForAll ? admitted.deadlineAt : Math.min(speculateAt, admitted.deadlineAt);
     env.deadlines.set(this.deadline, nextAt);
-    if (isTimeForAll) this.quorumRead.speculate(now);
-    else if (!env.isBusy) this.quorumRead.hedge(now);
+    if (isTimeForAll || this.quorumRead.isWaitingForRefill) {
+      this.quorumRead.speculate(now);
+      this.#scheduleRefillRetry(now);
+      this.proceed(now);
+    } else if (!env.isBusy) this.quorumRead.hedge(now);
+  }
+
+  /** The delay grows with the time already spent, because a new cluster is complete within ms. */
+  #scheduleRefillRetry(now: Instant): void {
+    if (this.hasResponded || !this.quorumRead.isWaitingForRefill) return;
+    const { startedAt, deadlineAt } = this.admitted;
+    const delayMs = Math.min(Math.max(now - startedAt, REFILL_RETRY_MS.min), REFILL_RETRY_MS.max);
+    this.env.deadlines.set(this.deadline, Math.min(now + delayMs, deadlineAt));
   }
 
   protected proceed(now: Instant): void {

@@ -11,6 +11,9 @@
  * carry merged state and never a new dot. A replica with a damaged row does not count toward the
  * quorum, and is repaired too.
  *
+ * A replica that is refilling does not count either, but it has not failed: the read queries the
+ * other replicas, and retries this one whenever it speculates.
+ *
  * If too few replicas are reachable, the read queries the fallbacks that may hold hints for them. A
  * fallback with a hint counts in place of its replica. One without a hint does not count, because
  * that is no evidence about the key.
@@ -57,6 +60,8 @@ export class QuorumRead {
   /** The replica that received the hedge, or -1. */
   #hedge = -1;
   #damaged = 0;
+  /** The replicas that were found to be refilling. */
+  #refilling = 0;
   #digest: RecordDigest = ABSENT_DIGEST;
   #local: CausalRecord = EMPTY_RECORD;
   /** The records that other replicas returned, by replica. Undefined until one differs. */
@@ -81,14 +86,20 @@ export class QuorumRead {
    */
   start(now: Instant): void {
     const { replicas } = this.#admitted;
-    if (this.#readLocal()) this.tracker.accept(this.#self);
-    else this.#markDamaged(this.#self);
+    if (!this.#readLocal()) this.#markDamaged(this.#self);
+    else if (this.#isSelfRefilling) this.#refilling = 1 << this.#self;
+    else this.tracker.accept(this.#self);
     for (let replica = 0; replica < replicas.length; replica++) {
       if (replica !== this.#self && !this.#env.liveness.isConnected(replicas[replica]!)) {
         this.tracker.reject(replica);
       }
     }
     this.#queryMissing(now);
+  }
+
+  /** Whether a replica may still count once it is refilled. Call `speculate` again to retry it. */
+  get isWaitingForRefill(): boolean {
+    return (this.#refilling & ~(this.tracker.acked | this.tracker.failed)) !== 0;
   }
 
   /** Returns the highest p95 latency of the pending replicas, or Infinity if one is unknown. */
@@ -114,6 +125,7 @@ export class QuorumRead {
 
   /** Queries all remaining replicas, and the next fallback for each one that has not responded. */
   speculate(now: Instant): void {
+    this.#retryLocal();
     const { replicas, rowId } = this.#admitted;
     for (let replica = 0; replica < replicas.length; replica++) {
       if (!this.#canQuery(replica)) continue;
@@ -153,6 +165,7 @@ export class QuorumRead {
 
   onRejected(now: Instant, replica: number, reason: RejectReason): void {
     if (replica >= this.tracker.replicaCount) return;
+    if (reason === "refilling") return this.#onRefilling(now, replica);
     this.#onReply(now, replica);
     if (reason === "damaged") this.#markDamaged(replica);
     this.onLost(now, replica);
@@ -326,6 +339,35 @@ export class QuorumRead {
     return true;
   }
 
+  get #isSelfRefilling(): boolean {
+    return this.#env.isRefilling(this.#admitted.rowId.partition);
+  }
+
+  #onRefilling(now: Instant, replica: number): void {
+    if (!this.isAwaited(replica)) return;
+    this.#onReply(now, replica);
+    this.#queried &= ~(1 << replica);
+    this.#refilling |= 1 << replica;
+    if (!this.tracker.isMet) this.#queryMissing(now);
+  }
+
+  /**
+   * Reads the local row again once it is refilled. It is stored like a response from another
+   * replica, because pending digest matches refer to the row that was read first.
+   */
+  #retryLocal(): void {
+    const self = this.#self;
+    if (!this.tracker.isPending(self) || this.#isSelfRefilling) return;
+    const { rowId, replicas, epoch } = this.#admitted;
+    // The refill also ends if the partition moves away, and the row is then still incomplete.
+    if (this.#env.layout().epochOf(rowId.partition) !== epoch) return;
+    const row = this.#env.localReplica.load(rowId.partition, rowId.key);
+    if (row === DAMAGED) return this.#markDamaged(self);
+    this.#others ??= new Array<CausalRecord | undefined>(replicas.length).fill(undefined);
+    this.#others[self] = row.record;
+    this.tracker.accept(self);
+  }
+
   #markDamaged(replica: number): void {
     this.#damaged |= 1 << replica;
     this.tracker.reject(replica);
@@ -372,7 +414,7 @@ export class QuorumRead {
     let best = -1;
     let bestCost = Number.POSITIVE_INFINITY;
     for (let replica = 0; replica < this.#admitted.replicas.length; replica++) {
-      if (!this.#canQuery(replica)) continue;
+      if (!this.#canQuery(replica) || (this.#refilling & (1 << replica)) !== 0) continue;
       const cost = this.#env.liveness.cost(this.#admitted.replicas[replica]!);
       if (cost < bestCost) {
         best = replica;

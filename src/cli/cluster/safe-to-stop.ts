@@ -1,0 +1,59 @@
+/** `gramme safe-to-stop`: checks whether the cluster can do without one node right now. */
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Command } from "commander";
+import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
+import type { RemoteClient } from "../../client/remote/remote-client.ts";
+import { checkSafeToStop, type StopVerdict } from "../../core/node/safe-to-stop.ts";
+import { withCluster } from "../shared/cluster.ts";
+import { CommandError, EXIT } from "../shared/exit-codes.ts";
+import { addExamples, type AdminFlags, adminFlags, integerIn } from "../shared/flags.ts";
+import { print, printJson } from "../shared/output.ts";
+
+interface SafeToStopFlags extends AdminFlags {
+  readonly wait?: number;
+}
+
+const WAIT_MS_MAX = 2 ** 31 - 1;
+const POLL_INTERVAL_MS = 250;
+
+const EXTRA_HELP = `
+A node is safe to stop if all its partitions and the layout voters keep their quorums without it,
+no replica is being refilled from it, and no layout change is in progress.
+
+Exit codes: 0 safe, 2 usage error or unknown node, 3 not safe or the cluster is unreachable.`;
+
+export function defineSafeToStop(command: Command): void {
+  adminFlags(command)
+    .argument("<id>", "the node to stop")
+    .option("--wait <ms>", "wait up to this long for it to become safe", integerIn(1, WAIT_MS_MAX))
+    .addHelpText("after", EXTRA_HELP);
+  addExamples(command, [
+    ["gramme safe-to-stop n1", ""],
+    ["gramme safe-to-stop n1 --wait 600000", "wait for up to ten minutes"],
+  ]);
+  command.action(async (id: string, flags: SafeToStopFlags) => {
+    const endsAt = performance.now() + (flags.wait ?? 0);
+    const verdict = await withCluster(flags, async (client) => {
+      for (;;) {
+        const latest = await check(client, id);
+        if (latest.safe || performance.now() >= endsAt) return latest;
+        await sleep(POLL_INTERVAL_MS);
+      }
+    });
+    if (flags.json) printJson(verdict);
+    else if (verdict.safe) print(`${id} is safe to stop`);
+    if (verdict.safe) return;
+    const problem = `${id} is not safe to stop: ${verdict.reasons.join("; ")}`;
+    throw new CommandError(EXIT.unavailable, problem, "resolve the causes, or retry with --wait");
+  });
+}
+
+async function check(client: RemoteClient, id: string): Promise<StopVerdict> {
+  const layout = client.layout();
+  const ids: readonly string[] = layout.nodes.map((node) => node.id);
+  if (!ids.includes(id)) {
+    throw new CommandError(EXIT.usage, `${id} is not a member`, `use one of ${ids.join(", ")}`);
+  }
+  const replies = await queryAllNodes(layout.nodes, (node) => client.status(node));
+  return checkSafeToStop(layout, id, replies.flatMap(({ report }) => report ?? []));
+}

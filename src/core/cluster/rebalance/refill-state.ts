@@ -1,0 +1,54 @@
+/**
+ * The partitions for which this node may lack writes that it once acknowledged.
+ *
+ * The set is persisted as a bitmap in a row that is stamped with the node's actor ID. An empty,
+ * restored or copied disk has no such row, so all partitions are incomplete. The set only shrinks,
+ * so a crash before the row is durable merely repeats some work.
+ *
+ * Partitions that the node does not own stay in the set. A node with a new disk may start with an
+ * old layout, and learn only later that it owns them.
+ */
+import type { SystemRows } from "./system-rows.ts";
+
+const ROW = "incomplete";
+
+export class RefillState {
+  /** True if the node started with an empty disk, as opposed to a restored or partly filled one. */
+  readonly startedEmpty: boolean;
+  readonly #rows: SystemRows;
+  readonly #bitmap: Uint8Array;
+  #isWriting = false;
+  #isDirty = false;
+
+  constructor(rows: SystemRows, partitionCount: number) {
+    this.#rows = rows;
+    this.startedEmpty = rows.get(ROW) === undefined;
+    const length = Math.ceil(partitionCount / 8);
+    const stored = rows.getStamped(ROW);
+    this.#bitmap =
+      stored?.length === length ? Uint8Array.from(stored) : new Uint8Array(length).fill(0xff);
+  }
+
+  has(partition: number): boolean {
+    return (this.#bitmap[partition >> 3]! & (1 << (partition & 7))) !== 0;
+  }
+
+  /** The rows of these partitions must be durable already. */
+  remove(partitions: readonly number[]): void {
+    for (const partition of partitions) {
+      this.#isDirty ||= this.has(partition);
+      this.#bitmap[partition >> 3]! &= ~(1 << (partition & 7));
+    }
+    this.#persist();
+  }
+
+  #persist(): void {
+    if (this.#isWriting || !this.#isDirty) return;
+    this.#isWriting = true;
+    this.#isDirty = false;
+    this.#rows.putStamped(ROW, this.#bitmap, () => {
+      this.#isWriting = false;
+      this.#persist();
+    });
+  }
+}

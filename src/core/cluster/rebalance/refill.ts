@@ -1,0 +1,291 @@
+/**
+ * Decides which partitions a node with an empty or restored disk must fetch, and from which
+ * replicas. `TransferReceiver` runs the transfers.
+ *
+ *     incomplete ──every other replica has responded or is skipped──┬─ none has rows ─▶ complete
+ *                                                                   └─▶ transfer ─────▶ complete
+ *
+ * A write that the lost disk acknowledged may be on any one of the other replicas, so all of them
+ * are read, including those that are refilling too. No refill therefore waits for another one. See
+ * docs/internals/decisions/0023-refill.md for the rules about replicas that are down.
+ */
+import type { Instant } from "../../base/instant.ts";
+import type { Layout } from "../../model/ring/layout.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
+import type { Effects } from "../../protocol/effects.ts";
+import type { DowntimeTracker } from "./downtime-tracker.ts";
+import type { LayoutEvent } from "./events.ts";
+import type { LayoutConfig } from "./layout-config.ts";
+import type { LayoutMessage, RefillRequest, RefillResponse } from "./messages.ts";
+import { RefillState } from "./refill-state.ts";
+import { hasRows, type RowStore } from "./row-store.ts";
+import type { SystemRows } from "./system-rows.ts";
+
+export interface RefillDeps {
+  readonly self: NodeId;
+  readonly config: LayoutConfig;
+  readonly rows: RowStore;
+  readonly systemRows: SystemRows;
+  readonly effects: Pick<Effects<never, LayoutEvent>, "emit">;
+  readonly send: (to: NodeId, message: LayoutMessage) => void;
+  readonly isUp: (peer: NodeId) => boolean;
+  readonly downtime: DowntimeTracker;
+  readonly layout: () => Layout;
+  /** Whether a peer has reported a later layout. */
+  readonly isBehind: () => boolean;
+  /** The operator accepts the stored data as current, so no unreachable replica is awaited. */
+  readonly isTrusted: boolean;
+  /** Identifies the requests of this boot. */
+  readonly requestId: number;
+  /** Called when a partition starts to count toward read quorums. */
+  readonly onRefilled: (now: Instant, partition: number) => void;
+}
+
+/** The replicas from which one partition is refilled. */
+export interface RefillPlan {
+  readonly partition: number;
+  readonly sources: readonly NodeId[];
+  /** Replicas that are skipped because they are down. */
+  readonly without: readonly NodeId[];
+}
+
+/** The progress of a refill. */
+export interface RefillReport {
+  /** Number of partitions that this node owns and has yet to refill. */
+  readonly remaining: number;
+  /** Number of partitions that it has refilled since it started. */
+  readonly completed: number;
+  /** Number of rows received for those partitions. */
+  readonly rows: number;
+  /** The estimated time to completion, or null if there is no estimate. */
+  readonly etaMs: number | null;
+  /** Replicas whose response the refill is waiting for. */
+  readonly waitsFor: readonly string[];
+}
+
+interface PeerInventory {
+  readonly epoch: number;
+  readonly isNewCluster: boolean;
+  readonly partitions: ReadonlySet<number>;
+}
+
+/** The time in which a running member normally connects to a node that has just started. */
+const CONNECT_GRACE_MS = 500;
+const NEVER = Number.POSITIVE_INFINITY;
+
+export class Refill {
+  readonly #deps: RefillDeps;
+  /** Undefined until the node starts. */
+  #state: RefillState | undefined = undefined;
+  readonly #inventories: Map<NodeId, PeerInventory> = new Map();
+  /** The members that have been connected during this boot. */
+  readonly #seen: Set<NodeId>;
+  /** The plans that are ready for a transfer, last one first. */
+  #plans: RefillPlan[] = [];
+  #waitsFor: ReadonlySet<NodeId> = new Set();
+  #remaining = 0;
+  #completed = 0;
+  #rows = 0;
+  #transferredCount = 0;
+  #transfersStartedAt: Instant = NEVER;
+  #startedAt: Instant = 0;
+  #planAt: Instant = NEVER;
+
+  constructor(deps: RefillDeps) {
+    this.#deps = deps;
+    this.#seen = new Set([deps.self]);
+  }
+
+  get nextDeadline(): Instant {
+    return this.#planAt;
+  }
+
+  /** Whether the first source must be copied. Otherwise most of its rows are already here. */
+  get startedEmpty(): boolean {
+    return this.#state?.startedEmpty === true;
+  }
+
+  /** Whether this node owns the partition, and another replica may have writes that it has lost. */
+  isRefilling(partition: number): boolean {
+    if (this.#state?.has(partition) !== true) return false;
+    const owners = this.#deps.layout().owners(partition);
+    return owners.length > 1 && owners.includes(this.#deps.self);
+  }
+
+  start(now: Instant): void {
+    this.#state = new RefillState(this.#deps.systemRows, this.#deps.layout().partitionCount);
+    this.#startedAt = now;
+    this.plan(now);
+  }
+
+  report(now: Instant): RefillReport {
+    const remaining = this.#remaining;
+    const hasEstimate = remaining > 0 && this.#transferredCount > 0 && this.#waitsFor.size === 0;
+    const msEach = (now - this.#transfersStartedAt) / this.#transferredCount;
+    const etaMs = hasEstimate ? Math.round(remaining * msEach) : null;
+    const waitsFor = [...this.#waitsFor];
+    return { remaining, completed: this.#completed, rows: this.#rows, etaMs, waitsFor };
+  }
+
+  advance(now: Instant): void {
+    if (now >= this.#planAt) this.plan(now);
+  }
+
+  onConnected(now: Instant, peer: NodeId): void {
+    this.#seen.add(peer);
+    if (this.#remaining > 0) this.#planAt = now;
+  }
+
+  onPeerLost(now: Instant, peer: NodeId): void {
+    this.#inventories.delete(peer);
+    this.#plans = [];
+    if (this.#remaining > 0) this.#planAt = now;
+  }
+
+  /** Drops the plans after a full disk has rejected rows. They are made again after a delay. */
+  retryLater(now: Instant): void {
+    this.#plans = [];
+    this.#planAt = now + this.#deps.config.repeatMs;
+  }
+
+  onRequest(from: NodeId, { id }: RefillRequest): void {
+    const { rows, send } = this.#deps;
+    const layout = this.#deps.layout();
+    const partitions: number[] = [];
+    for (let partition = 0; partition < layout.partitionCount; partition++) {
+      if (layout.isOwner(from, partition) && hasRows(rows, partition)) partitions.push(partition);
+    }
+    const { epoch } = layout;
+    const isNewCluster = this.#mayBeNewCluster;
+    send(from, { kind: "refill-response", id, epoch, isNewCluster, partitions });
+  }
+
+  onResponse(now: Instant, from: NodeId, response: RefillResponse): void {
+    const { id, epoch, isNewCluster, partitions } = response;
+    if (id !== this.#deps.requestId || this.#remaining === 0) return;
+    this.#inventories.set(from, { epoch, isNewCluster, partitions: new Set(partitions) });
+    this.#plan(now);
+  }
+
+  /** Returns the next partition to transfer. A plan that is not completed is made again later. */
+  take(now: Instant): RefillPlan | undefined {
+    let plan = this.#plans.pop();
+    while (plan !== undefined && !this.isRefilling(plan.partition)) plan = this.#plans.pop();
+    if (plan !== undefined) this.#transfersStartedAt = Math.min(this.#transfersStartedAt, now);
+    return plan;
+  }
+
+  /** Call this once all rows of the plan's sources are durable on this node. */
+  onTransferred(now: Instant, { partition, without }: RefillPlan, rows: number): void {
+    this.#transferredCount++;
+    this.#rows += rows;
+    this.#complete(now, [partition], without);
+  }
+
+  /** Call this when a layout change has transferred a partition that this node does not own yet. */
+  onReceived(partition: number): void {
+    this.#state?.remove([partition]);
+  }
+
+  /** Plans the remaining partitions, and repeats the requests that have no response. */
+  plan(now: Instant): void {
+    const { self, config, isUp, send, requestId: id } = this.#deps;
+    this.#plan(now);
+    this.#planAt = NEVER;
+    if (this.#remaining === 0) return;
+    const graceEndsAt = this.#startedAt + CONNECT_GRACE_MS;
+    this.#planAt = Math.min(now + config.repeatMs, now < graceEndsAt ? graceEndsAt : NEVER);
+    for (const { id: member } of this.#deps.layout().nodes) {
+      if (member === self || !isUp(member) || this.#inventories.has(member)) continue;
+      send(member, { kind: "refill-request", id });
+    }
+  }
+
+  #plan(now: Instant): void {
+    const layout = this.#deps.layout();
+    const waitsFor = new Set<NodeId>();
+    const skipsAll = this.#skipsAllDownReplicas(now);
+    const isBehind = this.#deps.isBehind();
+    const empty: RefillPlan[] = [];
+    this.#plans = [];
+    this.#remaining = 0;
+    for (let partition = layout.partitionCount - 1; partition >= 0; partition--) {
+      if (this.#isOnlyCopyMoving(partition)) this.#state?.remove([partition]);
+      if (!this.isRefilling(partition)) continue;
+      this.#remaining++;
+      const plan = this.#planPartition(now, partition, skipsAll, waitsFor);
+      if (plan === undefined || isBehind) continue;
+      (plan.sources.length === 0 ? empty : this.#plans).push(plan);
+    }
+    this.#waitsFor = waitsFor;
+    const withAll = empty.filter(({ without }) => without.length === 0);
+    const partitions = withAll.map(({ partition }) => partition);
+    this.#complete(now, partitions, []);
+    for (const { partition, without } of empty) {
+      if (without.length > 0) this.#complete(now, [partition], without);
+    }
+  }
+
+  /** Returns undefined, and adds to `waitsFor`, if a replica has to respond first. */
+  #planPartition(
+    now: Instant,
+    partition: number,
+    skipsAll: boolean,
+    waitsFor: Set<NodeId>,
+  ): RefillPlan | undefined {
+    const { self, isUp, downtime } = this.#deps;
+    const layout = this.#deps.layout();
+    const others = layout.owners(partition).filter((owner) => owner !== self);
+    const without = others.filter((owner) => !this.#inventories.has(owner));
+    // A node that reaches no replica is probably the one that is cut off, so it keeps waiting.
+    const reachesAny = without.length < others.length;
+    const awaited = without.filter((owner) => {
+      return isUp(owner) || !(skipsAll || (downtime.isLongDown(now, owner) && reachesAny));
+    });
+    for (const owner of awaited) waitsFor.add(owner);
+    if (awaited.length > 0) return undefined;
+    const sources = others.filter((owner) => {
+      const inventory = this.#inventories.get(owner);
+      if (inventory === undefined) return false;
+      // An inventory from before the partition last moved does not show that it is empty.
+      return inventory.partitions.has(partition) || inventory.epoch < layout.epochOf(partition);
+    });
+    // Rotate the sources, so that each replica sends an equal part of the values.
+    const first = partition % Math.max(1, sources.length);
+    return { partition, sources: [...sources.slice(first), ...sources.slice(0, first)], without };
+  }
+
+  /** The rows of a sole owner are complete by definition once other nodes start to copy them. */
+  #isOnlyCopyMoving(partition: number): boolean {
+    const { owners, coOwners } = this.#deps.layout().holders(partition);
+    return owners.length === 1 && owners[0] === this.#deps.self && coOwners.length > 0;
+  }
+
+  /** Whether this node started empty, and some member has not been connected since. */
+  get #mayBeNewCluster(): boolean {
+    return this.startedEmpty && this.#deps.layout().nodes.some(({ id }) => !this.#seen.has(id));
+  }
+
+  /** A new cluster does not wait for members that have never started. */
+  #skipsAllDownReplicas(now: Instant): boolean {
+    if (now < this.#startedAt + CONNECT_GRACE_MS) return false;
+    if (this.#deps.isTrusted) return true;
+    const peers = [...this.#inventories.values()];
+    const isHalf = peers.length > 0 && 2 * (peers.length + 1) >= this.#deps.layout().nodes.length;
+    return isHalf && this.#mayBeNewCluster && peers.every(({ isNewCluster }) => isNewCluster);
+  }
+
+  #complete(now: Instant, candidates: readonly number[], without: readonly NodeId[]): void {
+    const { effects, onRefilled } = this.#deps;
+    const partitions = candidates.filter((partition) => this.isRefilling(partition));
+    if (partitions.length === 0) return;
+    this.#state?.remove(partitions);
+    this.#remaining -= partitions.length;
+    this.#completed += partitions.length;
+    for (const partition of partitions) onRefilled(now, partition);
+    effects.emit({ kind: "partitions-refilled", partitions, without });
+    if (this.#remaining > 0) return;
+    const elapsedMs = now - this.#startedAt;
+    effects.emit({ kind: "refill-completed", rows: this.#rows, elapsedMs });
+  }
+}

@@ -1,0 +1,35 @@
+/** Fetches the status of the other members, to decide whether this node can be stopped. */
+import * as v from "valibot";
+import type { MemberHealth } from "../../core/node/safe-to-stop.ts";
+import type { PeerStatus } from "../../core/node/status.ts";
+import { STATUS_QUERY } from "../transport/one-shot-request.ts";
+import { pollMembers, type PollOptions, queryNode } from "../transport/poll-members.ts";
+
+const HEALTH = v.object({
+  id: v.string(),
+  state: v.picklist(["waiting", "running", "stopping", "stopped"]),
+  notReady: v.array(v.string()),
+  hasVote: v.boolean(),
+  casRecovering: v.boolean(),
+  hints: v.number(),
+  quorum: v.number(),
+  refill: v.object({ remaining: v.number() }),
+  storage: v.nullable(v.object({})),
+});
+
+/** Omits the peers that are not connected or send no valid status. */
+export async function fetchMemberHealth(
+  peers: readonly PeerStatus[],
+  options: PollOptions,
+): Promise<readonly MemberHealth[]> {
+  const members: MemberHealth[] = [];
+  const addresses = peers.filter(({ state }) => state === "connected").map(({ address }) => address);
+  await pollMembers(addresses, options, async (endpoint) => {
+    const result = await queryNode(STATUS_QUERY, endpoint, options);
+    if ("problem" in result) return result.problem;
+    // `pollMembers` treats an exception as a problem of this endpoint.
+    members.push(v.parse(HEALTH, JSON.parse(result.response)));
+    return undefined;
+  });
+  return members;
+}

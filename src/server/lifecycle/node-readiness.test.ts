@@ -1,0 +1,65 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { RefillReport } from "../../core/cluster/rebalance/refill.ts";
+import { initialLayout, resolveSettings } from "../config/node-settings.ts";
+import { NodeReadiness } from "./node-readiness.ts";
+
+const PEERS = ["n0", "n1", "n2"].map((id, index) => ({ id, address: `127.0.0.1:740${index}` }));
+const SETTINGS = resolveSettings({ id: "n0", listen: "127.0.0.1:7400", peers: PEERS });
+const LAYOUT = initialLayout(SETTINGS);
+const REFILLED: RefillReport = { remaining: 0, completed: 0, rows: 0, etaMs: null, waitsFor: [] };
+
+class Fixture {
+  readonly state = "running";
+  readonly registers = { isUsed: false, isIntact: false };
+  hasVote = true;
+  connected: readonly string[] = [];
+  refill = REFILLED;
+  now = 0;
+  readonly layout = (): typeof LAYOUT => LAYOUT;
+  readonly refillReport = (): RefillReport => this.refill;
+  readonly #readiness = new NodeReadiness({
+    host: this,
+    config: SETTINGS.config,
+    now: () => this.now,
+    peers: () =>
+      ["n1", "n2"].map((id) => {
+        return { id, state: this.connected.includes(id) ? "connected" : "down", problem: "" };
+      }),
+  });
+
+  reasonsAt(now: number): string {
+    this.now = now;
+    return this.#readiness.reasons.join("; ");
+  }
+}
+
+test("readiness: waits 3 s for the last peer, and losing peers later has no effect", () => {
+  const node = new Fixture();
+  assert.equal(node.reasonsAt(0), "waiting for n1, n2");
+  node.connected = ["n1"];
+  assert.equal(node.reasonsAt(5_000), "waiting for n2");
+  assert.equal(node.reasonsAt(8_000), "");
+  node.connected = [];
+  assert.equal(node.reasonsAt(9_000), "");
+});
+
+test("readiness: waits for the layout vote and the acceptor state", () => {
+  const node = new Fixture();
+  node.connected = ["n1", "n2"];
+  node.hasVote = false;
+  node.registers.isUsed = true;
+  assert.match(node.reasonsAt(0), /layout voter/);
+  node.hasVote = true;
+  assert.match(node.reasonsAt(1), /acceptor state/);
+  node.registers.isIntact = true;
+  assert.equal(node.reasonsAt(2), "");
+});
+
+test("readiness: the wait for peers is bounded, but the wait for a refill is not", () => {
+  const node = new Fixture();
+  node.refill = { ...REFILLED, remaining: 6, completed: 2, etaMs: 1_500 };
+  assert.equal(node.reasonsAt(30_000), "refilling: 2 of 8 partitions done, about 2 s left");
+  node.refill = REFILLED;
+  assert.equal(node.reasonsAt(30_001), "");
+});

@@ -1,0 +1,102 @@
+/**
+ * Decides when a started node is ready. The probes, the `ready` line and `open` all use this.
+ *
+ *     all peers are connected, and the node can vote     immediately
+ *     enough peers for a quorum are connected            3 s later, so that the others can connect
+ *     otherwise                                          30 s after the start
+ *
+ * These waits are bounded and happen once, so that a cluster can start and an outage does not
+ * cascade. The wait for a refill has no bound, because the node lacks its data until then.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import type { RefillReport } from "../../core/cluster/rebalance/refill.ts";
+import type { PeerStatus } from "../../core/node/status.ts";
+import type { NodeConfig } from "../../core/protocol/config.ts";
+import { levelCount } from "../../core/replication/coordinator/quorum.ts";
+import type { Host } from "../runtime/host.ts";
+
+export interface NodeReadinessDeps {
+  readonly host: Pick<Host, "state" | "layout" | "refillReport" | "hasVote"> & {
+    readonly registers: Pick<Host["registers"], "isUsed" | "isIntact">;
+  };
+  readonly config: Pick<NodeConfig, "r" | "w">;
+  readonly peers: () => readonly Pick<PeerStatus, "id" | "state" | "problem">[];
+  readonly now: () => number;
+}
+
+const GRACE_MS = 3_000;
+const WAIT_MS_MAX = 30_000;
+const POLL_INTERVAL_MS = 10;
+
+export class NodeReadiness {
+  readonly #deps: NodeReadinessDeps;
+  readonly #startedAt: number;
+  #quorumAt: number | undefined = undefined;
+  #hasWaited = false;
+
+  constructor(deps: NodeReadinessDeps) {
+    this.#deps = deps;
+    this.#startedAt = deps.now();
+  }
+
+  /** The number of replicas that a request with the default R or W needs. */
+  get quorum(): number {
+    const { host, config } = this.#deps;
+    const { ownersEach } = host.layout();
+    return Math.max(...[config.r, config.w].map((each) => levelCount(each, ownersEach) ?? ownersEach));
+  }
+
+  /** The reasons that the node is not ready. Empty when it is ready. */
+  get reasons(): readonly string[] {
+    const waitReason = this.#hasWaited ? undefined : this.#waitReason();
+    this.#hasWaited = waitReason === undefined;
+    const refill = this.#deps.host.refillReport();
+    const reasons = waitReason === undefined ? [] : [waitReason];
+    return refill.remaining === 0 ? reasons : [...reasons, formatRefill(refill)];
+  }
+
+  /**
+   * Resolves to true when the node is ready, or to false if it stops or the signal is aborted. It
+   * also gives up after `timeoutMs`, but not while a refill is making progress.
+   */
+  async wait(timeoutMs: number, signal?: AbortSignal): Promise<boolean> {
+    const { host, now } = this.#deps;
+    const endsAt = now() + timeoutMs;
+    let progress = { completed: 0, at: now() };
+    while (host.state === "running" && signal?.aborted !== true) {
+      if (this.reasons.length === 0) return true;
+      const { remaining, completed, waitsFor } = host.refillReport();
+      if (completed > progress.completed) progress = { completed, at: now() };
+      const isRefilling = remaining > 0 && waitsFor.length === 0;
+      if (now() >= endsAt && !(isRefilling && now() < progress.at + WAIT_MS_MAX)) break;
+      await sleep(POLL_INTERVAL_MS);
+    }
+    return false;
+  }
+
+  #waitReason(): string | undefined {
+    const { host, peers } = this.#deps;
+    const now = this.#deps.now();
+    if (now >= this.#startedAt + WAIT_MS_MAX) return undefined;
+    const layout = host.layout();
+    const missing = peers().filter(({ id, state }) => {
+      return state !== "connected" && layout.nodes.some((member) => member.id === id);
+    });
+    if (missing.length === 0) {
+      if (!host.hasVote) return "waiting to become a layout voter";
+      const { isUsed, isIntact } = host.registers;
+      return !isUsed || isIntact ? undefined : "waiting for the acceptor state of cas buckets";
+    }
+    const hasQuorum = missing.length <= layout.ownersEach - this.quorum;
+    this.#quorumAt = hasQuorum ? (this.#quorumAt ?? now) : undefined;
+    if (this.#quorumAt !== undefined && now >= this.#quorumAt + GRACE_MS) return undefined;
+    const names = missing.map(({ id, problem }) => (problem === "" ? id : `${id} (${problem})`));
+    return `waiting for ${names.join(", ")}`;
+  }
+}
+
+function formatRefill({ remaining, completed, etaMs, waitsFor }: RefillReport): string {
+  const progress = `refilling: ${completed} of ${completed + remaining} partitions done`;
+  if (waitsFor.length > 0) return `${progress}, waiting for ${waitsFor.join(", ")}`;
+  return etaMs === null ? progress : `${progress}, about ${Math.ceil(etaMs / 1_000)} s left`;
+}

@@ -1,0 +1,154 @@
+/** A replica that has lost its disk fetches its rows at once, and serves no reads until then. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { Simulation } from "#src/sim/index.ts";
+import { INJECTED_BUGS } from "#src/sim/mutations/index.ts";
+import { done } from "../support/answered.ts";
+
+const KEYS = Array.from({ length: 100 }, (_, index) => `k${index}`);
+const [N1, N2, N3] = [nodeId("n1"), nodeId("n2"), nodeId("n3")];
+/** Without hints, a replica that misses a write stays behind. */
+const NO_HINTS = { hintBytesMax: 1, hintBytesPerTargetMax: 1 };
+
+function started(nodes = 3, members = nodes): Simulation {
+  const rebalance = { pageBytes: 64 };
+  const sim = new Simulation({ seed: 1, nodes, members, config: NO_HINTS, rebalance });
+  sim.runFor(2_000);
+  return sim;
+}
+
+function write(sim: Simulation, node: string): void {
+  const client = sim.client("writer", { node });
+  for (const key of KEYS) done(sim, client.put(key, key));
+  sim.runFor(100);
+}
+
+function wipe(sim: Simulation, node: string): void {
+  sim.node(node).crash();
+  sim.node(node).restart("new-identity");
+}
+
+function refills(sim: Simulation, within: number): boolean {
+  const before = sim.eventCount("refill-completed");
+  return sim.runUntil(() => sim.eventCount("refill-completed") > before, { within });
+}
+
+/** Reads all keys at once, and returns the number of successful reads that missed the value. */
+function missedReads(sim: Simulation, node: string, r: number): number {
+  const client = sim.client(`reader-${node}-${r}`, { node, r });
+  const reads = KEYS.map((key) => client.get(key).entry);
+  assert.ok(sim.runUntil(() => sim.pendingOperations.length === 0, { within: 30_000 }));
+  assert.deepEqual(new Set(reads.map(({ status }) => status)), new Set(["ok"]));
+  return reads.filter(({ returned }) => returned?.length !== 1).length;
+}
+
+/** Only n1 and n3 store the writes. n1 is then wiped, while n3 is slow to respond. */
+function missedAfterWipe(): number {
+  const sim = started();
+  sim.node(N2).crash();
+  write(sim, N1);
+  sim.node(N2).restart();
+  wipe(sim, N1);
+  sim.node(N3).slow(20);
+  sim.runFor(20);
+  return missedReads(sim, N2, 2);
+}
+
+test("refill: wiping all replicas in turn loses no acknowledged write", () => {
+  const sim = started();
+  write(sim, N1);
+  for (const node of [N1, N2, N3]) {
+    wipe(sim, node);
+    assert.ok(refills(sim, 2_000), node);
+  }
+  for (const node of [N1, N2, N3]) assert.equal(sim.contents(node).length, KEYS.length);
+});
+
+test("refill: an empty replica does not count toward a read quorum", () => {
+  assert.equal(missedAfterWipe(), 0);
+  for (const bug of ["empty-replica-counts", "refill-ends-early"]) {
+    const undo = INJECTED_BUGS.get(bug)!.apply();
+    try {
+      assert.ok(missedAfterWipe() > 0, bug);
+    } finally {
+      undo();
+    }
+  }
+});
+
+test("refill: an empty replica does not serve a read with r = 1 by itself", () => {
+  const sim = started();
+  write(sim, N1);
+  wipe(sim, N1);
+  assert.ok(sim.runUntil(() => sim.contents(N1).length > 0, { within: 1_000 }));
+  assert.equal(missedReads(sim, N1, 1), 0);
+});
+
+test("refill: reads all other replicas, because each may have the last copy", () => {
+  const sim = started();
+  sim.node(N2).crash();
+  write(sim, N1);
+  sim.node(N3).crash();
+  sim.node(N2).restart();
+  wipe(sim, N1);
+  assert.ok(!refills(sim, 3_000));
+  sim.node(N3).restart();
+  assert.ok(refills(sim, 3_000));
+  assert.equal(sim.contents(N1).length, KEYS.length);
+});
+
+test("refill: continues after a crash, and is not repeated once it is complete", () => {
+  const sim = started();
+  write(sim, N1);
+  wipe(sim, N1);
+  assert.ok(sim.runUntil(() => sim.contents(N1).length > 30, { within: 1_000 }));
+  sim.node(N1).crash({ crashScope: "machine" });
+  sim.node(N1).restart();
+  assert.ok(refills(sim, 2_000));
+  assert.equal(sim.contents(N1).length, KEYS.length);
+  sim.runFor(1_000);
+  sim.node(N1).crash();
+  sim.node(N1).restart();
+  assert.ok(!refills(sim, 3_000));
+  assert.equal(missedReads(sim, N1, 3), 0);
+});
+
+test("refill: skips a replica that stays down, but never all of them", () => {
+  const sim = started();
+  write(sim, N1);
+  for (const node of [N2, N3]) sim.node(node).crash();
+  wipe(sim, N1);
+  assert.ok(!refills(sim, 30_000));
+  sim.node(N2).restart();
+  assert.ok(refills(sim, 5_000));
+  assert.equal(missedReads(sim, N1, 2), 0);
+});
+
+test("refill: two empty replicas do not wait for each other", () => {
+  const sim = started();
+  write(sim, N1);
+  for (const node of [N1, N2]) wipe(sim, node);
+  assert.ok(sim.runUntil(() => sim.contents(N1).length > 0, { within: 2_000 }));
+  assert.equal(missedReads(sim, N1, 2), 0);
+});
+
+test("refill: a new cluster does not wait for a member that never starts", () => {
+  const sim = new Simulation({ seed: 1, nodes: 3 });
+  sim.node(N3).crash();
+  assert.ok(sim.runUntil(() => sim.eventCount("refill-completed") === 2, { within: 1_000 }));
+});
+
+test("refill: a node that replaces a refilling owner also reads the other owners", () => {
+  const sim = started(4, 3);
+  write(sim, N1);
+  wipe(sim, N3);
+  sim.node(N3).fillDisk();
+  sim.changeMembers([N1, N2, "n4"], N1, () => {});
+  const n4 = nodeId("n4");
+  const { partitionCount } = sim.layout;
+  const ownsAll = (): boolean =>
+    Array.from({ length: partitionCount }).every((_, index) => sim.layout.isOwner(n4, index));
+  assert.ok(sim.runUntil(ownsAll, { within: 60_000 }), sim.layoutBlockers);
+  assert.equal(sim.contents(n4).length, KEYS.length);
+});
