@@ -103,7 +103,16 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/end-to-end/rolling-refill",
     "safe-to-stop: fails while a peer is down",
-    ["nodes[].notReady", "nodes[].hasVote", "nodes[].quorum", "nodes[].refill.remaining", "nodes[].refill.completed", "nodes[].refill.rows", "nodes[].refill.etaMs", "nodes[].refill.waitsFor"],
+    [
+      "nodes[].notReady",
+      "nodes[].hasVote",
+      "nodes[].quorum",
+      "nodes[].refill.remaining",
+      "nodes[].refill.completed",
+      "nodes[].refill.rows",
+      "nodes[].refill.etaMs",
+      "nodes[].refill.waitsFor",
+    ],
   ],
   [
     "test/end-to-end/cas",

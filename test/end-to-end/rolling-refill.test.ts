@@ -40,7 +40,8 @@ test("safe-to-stop: fails while a peer is down, and succeeds once it is refilled
     nodes[2] = await start(2);
     assert.equal((await waiting).stdout.trim(), "n0 is safe to stop");
     const { stdout } = await gramme(["status", "--json", ...cluster]);
-    const { refill, notReady, quorum, hasVote } = (JSON.parse(stdout) as { nodes: NodeStatus[] }).nodes[2]!;
+    const { refill, notReady, quorum, hasVote } = (JSON.parse(stdout) as { nodes: NodeStatus[] })
+      .nodes[2]!;
     assert.deepEqual(refill, { remaining: 0, completed: 256, rows: 1, etaMs: null, waitsFor: [] });
     assert.deepEqual([notReady, quorum, hasVote], [[], 2, true]);
   } finally {

@@ -40,11 +40,10 @@ export function defineSafeToStop(command: Command): void {
         await sleep(POLL_INTERVAL_MS);
       }
     });
-    if (flags.json) printJson(verdict);
-    else if (verdict.safe) print(`${id} is safe to stop`);
-    if (verdict.safe) return;
-    const problem = `${id} is not safe to stop: ${verdict.reasons.join("; ")}`;
-    throw new CommandError(EXIT.unavailable, problem, "resolve the causes, or retry with --wait");
+    if (!verdict.safe) process.exitCode = EXIT.unavailable;
+    if (flags.json) return printJson(verdict);
+    print(`${id} is ${verdict.safe ? "safe" : "not safe"} to stop`);
+    for (const reason of verdict.reasons) print(`  ${reason}`);
   });
 }
 
@@ -55,5 +54,9 @@ async function check(client: RemoteClient, id: string): Promise<StopVerdict> {
     throw new CommandError(EXIT.usage, `${id} is not a member`, `use one of ${ids.join(", ")}`);
   }
   const replies = await queryAllNodes(layout.nodes, (node) => client.status(node));
-  return checkSafeToStop(layout, id, replies.flatMap(({ report }) => report ?? []));
+  return checkSafeToStop(
+    layout,
+    id,
+    replies.flatMap(({ report }) => report ?? []),
+  );
 }

@@ -23,7 +23,9 @@ function reasons(...states: readonly (Partial<MemberHealth> | null)[]): readonly
   const head = { epoch: 1, clusterId: "test", replicas: nodes.length, partitionCount: 16, nodes };
   const layout = planLayout(balancedPlacement, head);
   assert.ok(layout instanceof Layout);
-  const members = states.flatMap((state, i) => (state ? { ...HEALTHY, id: `n${i}`, ...state } : []));
+  const members = states.flatMap((state, i) =>
+    state ? { ...HEALTHY, id: `n${i}`, ...state } : [],
+  );
   return checkSafeToStop(layout, "n0", members).reasons;
 }
 

@@ -69,7 +69,8 @@ function partitionReasons(
     }
   }
   const reasons: string[] = [];
-  if (withoutCopy > 0) reasons.push(`${node} has the only usable copy of ${withoutCopy} partitions`);
+  if (withoutCopy > 0)
+    reasons.push(`${node} has the only usable copy of ${withoutCopy} partitions`);
   if (withoutQuorum > 0) reasons.push(`${withoutQuorum} partitions would lose their quorum`);
   return [...reasons, ...causes];
 }

@@ -127,7 +127,13 @@ export interface RegisterKeysResponse extends Pick<
 }
 
 /** The index is the wire code. Append only. */
-export const BULK_REJECTIONS = ["not-owner", "stale-epoch", "unknown-position", "busy", "refilling"] as const;
+export const BULK_REJECTIONS = [
+  "not-owner",
+  "stale-epoch",
+  "unknown-position",
+  "busy",
+  "refilling",
+] as const;
 export type BulkRejectionReason = (typeof BULK_REJECTIONS)[number];
 
 /** The response to a bulk request that the node did not execute. */

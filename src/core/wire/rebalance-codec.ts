@@ -57,7 +57,12 @@ const MESSAGES = new MessageTable<Exclude<LayoutMessage, PaxosMessage>>({
   "refill-request": { code: 12, fields: { id: u64 } },
   "refill-response": {
     code: 13,
-    fields: { id: u64, epoch: varint, isNewCluster: bool, partitions: restList(u16, PARTITION_COUNT_MAX) },
+    fields: {
+      id: u64,
+      epoch: varint,
+      isNewCluster: bool,
+      partitions: restList(u16, PARTITION_COUNT_MAX),
+    },
   },
 });
 

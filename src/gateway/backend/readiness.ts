@@ -54,7 +54,9 @@ export class Readiness {
     if (host === undefined) return [];
     if (host.state !== "running") return [`the node is ${host.state}`];
     const isMember = host.layout().node(host.id) !== undefined;
-    return isMember ? (this.#startup?.reasons ?? []) : [`${host.id} is not a member of the cluster`];
+    return isMember
+      ? (this.#startup?.reasons ?? [])
+      : [`${host.id} is not a member of the cluster`];
   }
 
   /** Liveness: false only after the node has stopped. */

@@ -23,7 +23,9 @@ export async function fetchMemberHealth(
   options: PollOptions,
 ): Promise<readonly MemberHealth[]> {
   const members: MemberHealth[] = [];
-  const addresses = peers.filter(({ state }) => state === "connected").map(({ address }) => address);
+  const addresses = peers
+    .filter(({ state }) => state === "connected")
+    .map(({ address }) => address);
   await pollMembers(addresses, options, async (endpoint) => {
     const result = await queryNode(STATUS_QUERY, endpoint, options);
     if ("problem" in result) return result.problem;

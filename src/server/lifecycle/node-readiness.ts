@@ -43,7 +43,9 @@ export class NodeReadiness {
   get quorum(): number {
     const { host, config } = this.#deps;
     const { ownersEach } = host.layout();
-    return Math.max(...[config.r, config.w].map((each) => levelCount(each, ownersEach) ?? ownersEach));
+    return Math.max(
+      ...[config.r, config.w].map((each) => levelCount(each, ownersEach) ?? ownersEach),
+    );
   }
 
   /** The reasons that the node is not ready. Empty when it is ready. */

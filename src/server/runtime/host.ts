@@ -278,7 +278,10 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   /** The state of `cas` buckets: whether any are in use, and the recovery of acceptor state. */
-  get registers(): Pick<Registers, "isUsed" | "isIntact" | "isRecovering" | "executeRecoveryCommand"> {
+  get registers(): Pick<
+    Registers,
+    "isUsed" | "isIntact" | "isRecovering" | "executeRecoveryCommand"
+  > {
     return this.#node.registers;
   }
 

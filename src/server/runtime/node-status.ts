@@ -8,7 +8,13 @@ import { VERSION } from "../version.ts";
 /** The fields that the caller supplies because the host does not know them. */
 type StatusExtras = Pick<
   NodeStatus,
-  "restoreCheck" | "notReady" | "quorum" | "lastTransfer" | "certificateExpiresAt" | "listeners" | "clients"
+  | "restoreCheck"
+  | "notReady"
+  | "quorum"
+  | "lastTransfer"
+  | "certificateExpiresAt"
+  | "listeners"
+  | "clients"
 >;
 
 const REPAIR_STATUS_COMMAND: RepairCommand = { kind: "status", partition: undefined, from: 0 };

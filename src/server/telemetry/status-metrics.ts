@@ -192,7 +192,10 @@ function maintenance(registry: MetricRegistry): readonly Collector[] {
     "gramme_refill_remaining_partitions",
     "Partitions that this node must refill before it serves their reads",
   );
-  const ready = registry.gauge("gramme_ready", "1 once the node has finished starting and refilling");
+  const ready = registry.gauge(
+    "gramme_ready",
+    "1 once the node has finished starting and refilling",
+  );
   const scrubbed = registry.gauge(
     "gramme_scrub_damaged_rows",
     "Unreadable rows found by the last full scrub",

@@ -121,10 +121,24 @@ function frequentDiskLosses(base: RunOptions): RunOptions {
 }
 
 export const REBALANCE_BUGS: readonly (readonly [string, InjectedBug])[] = [
-["empty-replica-counts", {
-description: "a replica counts toward read quorums before it is refilled", checker: "S9", apply: emptyReplicaCounts, provoke: frequentDiskLosses }],
-["refill-ends-early", {
-description: "a partition counts as refilled before its rows have arrived", checker: "S9", apply: refillEndsEarly, provoke: frequentDiskLosses }],
+  [
+    "empty-replica-counts",
+    {
+      description: "a replica counts toward read quorums before it is refilled",
+      checker: "S9",
+      apply: emptyReplicaCounts,
+      provoke: frequentDiskLosses,
+    },
+  ],
+  [
+    "refill-ends-early",
+    {
+      description: "a partition counts as refilled before its rows have arrived",
+      checker: "S9",
+      apply: refillEndsEarly,
+      provoke: frequentDiskLosses,
+    },
+  ],
   [
     "joint-quorum-ignored",
     {

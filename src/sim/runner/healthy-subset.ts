@@ -122,9 +122,12 @@ export class HealthySubset {
     const available = owners.filter((replica) => this.members.includes(replica));
     const readable = available.filter((replica) => this.#sim.row(replica, id) !== DAMAGED).length;
     const read = Math.max(quorum, resolveLevel("default", config.pr, owners.length));
-    const waiting = available.length < owners.length ? available.filter((replica) => {
-      return this.#sim.isRefilling(replica, id) && this.#sim.row(replica, id) !== DAMAGED;
-    }) : [];
+    const waiting =
+      available.length < owners.length
+        ? available.filter((replica) => {
+            return this.#sim.isRefilling(replica, id) && this.#sim.row(replica, id) !== DAMAGED;
+          })
+        : [];
     const copies = readable - waiting.length;
     if (goal !== "write" && copies < read) return `${copies} of ${read} copies are left`;
     if (goal === "read") return undefined;

@@ -136,9 +136,14 @@ export class ClusterLayout {
     const send = (to: NodeId, message: LayoutMessage): void => this.#send(to, message);
     const shared = { self, config, rows, systemRows: this.#systemRows, effects, send, isUp };
     this.#freshness = new LayoutFreshness(self, this.#systemRows, layout);
-    this.#sender = new TransferSender(rows, config.pageBytes, layout, deps.gcEpoch, (partition) => this.isRefilling(partition));
+    this.#sender = new TransferSender(rows, config.pageBytes, layout, deps.gcEpoch, (partition) =>
+      this.isRefilling(partition),
+    );
     const { isGcEpochStale, job, migrateRegisters, onRefilled } = deps;
-    this.#pages = new PageQueue({ job, sendPage: (now, to, request) => this.#sendPage(now, to, request) });
+    this.#pages = new PageQueue({
+      job,
+      sendPage: (now, to, request) => this.#sendPage(now, to, request),
+    });
     const onTransferred = (now: Instant): void => this.#progressReporter.scheduleNow(now);
     const firstId = random.integer(ID_START_MAX);
     const refill = (this.#refill = new Refill({
@@ -157,10 +162,7 @@ export class ClusterLayout {
     );
     const hasSent = (partition: number, epoch: number): boolean =>
       this.#sender.hasSent(partition, epoch);
-    this.#cleanup = new PartitionCleanup(
-      { ...shared, downtime, hasSent, job },
-      this.current,
-    );
+    this.#cleanup = new PartitionCleanup({ ...shared, downtime, hasSent, job }, this.current);
     this.#register = new LayoutRegister({
       self,
       systemRows: this.#systemRows,

@@ -30,7 +30,9 @@ function createCleanup(layout: Layout): { cleanup: PartitionCleanup; erased: () 
     config: { ...DEFAULT_LAYOUT_CONFIG, trashMs: 0 },
     rows: {
       scan: (partition: number, _from: unknown, limit: number) => {
-        const entries = [...rows[partition]!].slice(0, limit).map((key) => ({ key, row: new Uint8Array(1) }));
+        const entries = [...rows[partition]!]
+          .slice(0, limit)
+          .map((key) => ({ key, row: new Uint8Array(1) }));
         return { entries, next: rows[partition]!.size > limit ? 1 : undefined };
       },
       erase: (partition: number, key: Key) => void (erased += rows[partition]!.delete(key) ? 1 : 0),

@@ -38,7 +38,7 @@ test("transfer sender: a page carries the GC epoch in which its rows were read, 
     100,
     () => LAYOUT,
     () => gcEpoch,
-() => false,
+    () => false,
   );
   const request = { kind: "rows-request", id: 1, partition: 3, epoch: 1 } as const;
   assert.equal(sender.respond(B, { ...request, page: 0 })?.gcEpoch, 6);
@@ -73,7 +73,7 @@ test("transfer sender: releases sent rows when the partition's epoch changes", a
     100,
     () => layout,
     () => 1,
-() => false,
+    () => false,
   );
   const before = await heldBytes();
   const request = { kind: "rows-request", partition: 3, epoch: 1, page: 0 } as const;

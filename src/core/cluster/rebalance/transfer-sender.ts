@@ -37,7 +37,13 @@ export class TransferSender {
   /** The epoch at which each partition was last sent in full. */
   readonly #sentEpochs: Map<number, number> = new Map();
 
-  constructor(rows: RowStore, pageBytes: number, layout: () => Layout, gcEpoch: () => number, isRefilling: (partition: number) => boolean) {
+  constructor(
+    rows: RowStore,
+    pageBytes: number,
+    layout: () => Layout,
+    gcEpoch: () => number,
+    isRefilling: (partition: number) => boolean,
+  ) {
     this.#isRefilling = isRefilling;
     this.#rows = rows;
     this.#pages = new PageServer(rows);
