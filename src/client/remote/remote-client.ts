@@ -12,8 +12,8 @@
  * forwards them. Only reads and requests that had no effect are resent, a limited number of times.
  * Retrying a write with a lost response is left to the caller, which knows whether that is safe.
  *
- * `status`, `copy` and `admin` return a failure if a node is unavailable. They reject with FORBIDDEN
- * if the token lacks a grant, because neither a retry nor another node would help.
+ * `status`, `copy` and `admin` return a failure if a node is unavailable. They reject with
+ * FORBIDDEN if the token lacks a grant, because neither a retry nor another node would help.
  */
 import { assert } from "../../core/base/assert.ts";
 import { type DeadlineTarget, Deadline } from "../../core/base/deadlines.ts";

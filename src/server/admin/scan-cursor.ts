@@ -4,8 +4,8 @@
  *     nonce │ tag │ encrypted: partition u16 │ kind u8 │ varint or bytes
  *
  * An engine trusts its positions, so a forged one could make it read anywhere. A position can also
- * be a key that the client may not read. Each cursor is therefore encrypted and authenticated with a
- * secret of this process. It is rejected for another partition, by another node, and after a
+ * be a key that the client may not read. Each cursor is therefore encrypted and authenticated with
+ * a secret of this process. It is rejected for another partition, by another node, and after a
  * restart, when the engine's positions may have changed.
  */
 import { createCipheriv, createDecipheriv, randomBytes } from "node:crypto";

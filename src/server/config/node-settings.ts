@@ -176,9 +176,9 @@ export interface NodeSettings
     ReplicationOptions,
     Partial<Omit<SharedSettings, keyof ReplicationSettings | "limits" | "storage">> {
   /**
-   * Authenticates nodes to each other and protects contexts from forgery. It must be random, have at
-   * least 32 characters and be the same on all nodes. Default: none, in which case the cluster id is
-   * enough to forge a context and, without TLS, to connect as a node.
+   * Authenticates nodes to each other and protects contexts from forgery. It must be random, have
+   * at least 32 characters and be the same on all nodes. Default: none, in which case the cluster
+   * id is enough to forge a context and, without TLS, to connect as a node.
    */
   readonly secret?: string;
   /**

@@ -40,7 +40,7 @@ const DELAY = duration(0, 10 * MINUTE);
 const SECRET_FILE = setting(
   text("a path like /etc/gramme/secret"),
   undefined,
-  "File with the secret that authenticates nodes and protects contexts; alternatively set GRAMME_SECRET",
+  "File with the secret that authenticates nodes and protects contexts; or set GRAMME_SECRET",
   { flag: "--secret-file <path>", isClusterWide: true },
 );
 
