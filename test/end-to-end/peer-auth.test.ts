@@ -105,9 +105,9 @@ test("peer auth: a proof cannot be reflected to the dialer", async (t) => {
       .on("error", () => {})
       .on("data", (chunk: Uint8Array) => {
         reader.push(chunk, (kind, bytes, from, end) => {
-          if (kind === FRAME_KIND.handshake)
+          if (kind === FRAME_KIND.handshake) {
             socket.write(encodeFrame((w) => encodeHandshake(w, NODE)));
-          else if (kind !== FRAME_KIND.rejection) socket.write(bytes.slice(from - 5, end));
+          } else if (kind !== FRAME_KIND.rejection) socket.write(bytes.slice(from - 5, end));
           return true;
         });
       });

@@ -83,7 +83,9 @@ test("settings: values reach their section of the node or the process", async ()
         " ",
       ),
       ..."--set request.timeoutMs=2s --set limits.drainMs=7 --data-dir d --restored".split(" "),
-      ..."--http a:1 --shutdown-delay 5s --tls-ca ca --tls-cert cert --tls-key key".split(" "),
+      ..."--http 127.0.0.1:1 --shutdown-delay 5s --tls-ca ca --tls-cert cert --tls-key key".split(
+        " ",
+      ),
     ]),
   );
   assert.deepEqual(node, {
@@ -99,7 +101,7 @@ test("settings: values reach their section of the node or the process", async ()
     storage: { restored: true },
     tls: { ca: "ca", cert: "cert", key: "key" },
   });
-  const http = { listen: "a:1", allowAnonymous: false, shutdownDelayMs: 5_000 };
+  const http = { listen: "127.0.0.1:1", allowAnonymous: false, shutdownDelayMs: 5_000 };
   assert.deepEqual(processSettings.http, http);
 });
 

@@ -86,8 +86,9 @@ export class Handshake implements FrameHandler {
     if (kind === FRAME_KIND.rejection) {
       const rejection = decodeRejection(bytes, start, end);
       // OLDER_BOOT changes the state of this node, so it is valid only after authentication.
-      if (rejection !== undefined && rejection.code !== OLDER_BOOT)
+      if (rejection !== undefined && rejection.code !== OLDER_BOOT) {
         return this.#onRejected(rejection);
+      }
     }
     const message = decodeAuth(kind, bytes, start, end);
     const step = message && this.#authentication.onMessage(message);
