@@ -37,7 +37,11 @@ import { KvService } from "./kv-service.ts";
 import { registerServices } from "./services.ts";
 import { UNAUTHENTICATED } from "../../net/tcp/unauthenticated-pool.ts";
 import type { BufferLease } from "../../server/runtime/buffer-budget.ts";
-import { type GatewayConnection, type GatewayConnections, whenFirstInLine } from "../backend/gateway-connections.ts";
+import {
+  type GatewayConnection,
+  type GatewayConnections,
+  whenFirstInLine,
+} from "../backend/gateway-connections.ts";
 
 type Handle = ReturnType<typeof connectNodeAdapter>;
 

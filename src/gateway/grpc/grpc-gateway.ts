@@ -62,7 +62,12 @@ export class GrpcGateway {
     this.#drainMs = limits.drainMs;
     const { connectionsMax, handshakeTimeoutMs } = limits;
     this.#calls = new GrpcCallHandler({
-      connections: new GatewayConnections(server, this.#backend, connectionsMax, handshakeTimeoutMs),
+      connections: new GatewayConnections(
+        server,
+        this.#backend,
+        connectionsMax,
+        handshakeTimeoutMs,
+      ),
       backend: this.#backend,
       authenticator,
       limits,

@@ -140,8 +140,7 @@ export class RespServer implements RespServerState {
   }
 
   #serverFor(credentials: RespConfig["credentials"]): Server {
-    const { handshakeTimeoutMs: handshakeTimeout } =
-      this.#node.settings.limits;
+    const { handshakeTimeoutMs: handshakeTimeout } = this.#node.settings.limits;
     const onConnection = (socket: Socket): void => this.#onConnection(socket);
     if (credentials === undefined) return createServer({ allowHalfOpen: true }, onConnection);
     const options = { ...credentials.current.options, handshakeTimeout, allowHalfOpen: true };
@@ -193,7 +192,14 @@ export class RespServer implements RespServerState {
       this.#connections.delete(session);
     };
     const deps = {
- socketEnv, limits, commandLimits: this.#limits, buffers: this.#node.host.memory.buffers, loadedBytes: () => this.#backend.loadedBytes, admit, onClosed };
+      socketEnv,
+      limits,
+      commandLimits: this.#limits,
+      buffers: this.#node.host.memory.buffers,
+      loadedBytes: () => this.#backend.loadedBytes,
+      admit,
+      onClosed,
+    };
     this.#connections.set(session, new RespConnection(socket, session, deps));
   }
 }

@@ -30,11 +30,7 @@ import { Node } from "../../core/node/node.ts";
 import type { Effects } from "../../core/protocol/effects.ts";
 import { located } from "../../core/protocol/messages.ts";
 import { type Outcome, failed } from "../../core/protocol/outcomes.ts";
-import {
-  type ClientRequest,
-  isReadOnly,
-  withEnvelope,
-} from "../../core/protocol/requests.ts";
+import { type ClientRequest, isReadOnly, withEnvelope } from "../../core/protocol/requests.ts";
 import type { LoadReport } from "../../core/replication/admission/load-monitor.ts";
 import {
   type RepairCommand,

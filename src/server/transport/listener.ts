@@ -81,7 +81,8 @@ export class NodeListener implements HandshakeDelegate {
   /** Stops accepting connections. Resolves when the existing ones have closed. */
   stop(): Promise<void> {
     this.#tlsAcceptor?.close();
-    for (const frames of this.#pendingHandshakes.keys()) frames.destroy("the node is shutting down");
+    for (const frames of this.#pendingHandshakes.keys())
+      frames.destroy("the node is shutting down");
     return new Promise((resolve) => {
       this.#server.close(() => resolve());
     });
@@ -132,7 +133,7 @@ export class NodeListener implements HandshakeDelegate {
   #removePending(frames: FrameSocket): void {
     const entry = this.#pendingHandshakes.get(frames);
     if (entry !== undefined) UNAUTHENTICATED.remove(entry);
-    this.#pendingHandshakes.delete( frames);
+    this.#pendingHandshakes.delete(frames);
   }
 
   #onServerError(error: Error): void {
