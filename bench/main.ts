@@ -15,6 +15,7 @@ import { benchChanges, formatChanges } from "./changes.ts";
 import { benchCluster, formatCells } from "./cluster.ts";
 import { benchMicro } from "./micro.ts";
 import { benchDurable, formatDurable } from "./durable.ts";
+import { benchExpiry, formatExpiry } from "./expiry.ts";
 import { benchFailures, type FailureEngine, type FailureName } from "./failures.ts";
 import { columns, recordResults } from "./record.ts";
 import { benchRedis, formatRedis } from "./redis.ts";
@@ -35,6 +36,8 @@ const { values, positionals } = parseArgs({
     scale: { type: "string", default: "1" },
     races: { type: "string", default: "1000" },
     "refill-keys": { type: "string", default: "5000,1000000" },
+    "expired-keys": { type: "string", default: "200000" },
+    churn: { type: "string", default: "600" },
     "no-record": { type: "boolean", default: false },
   },
   allowPositionals: true,
@@ -63,6 +66,9 @@ switch (name) {
   case "refill":
     await refill();
     break;
+  case "expiry":
+    await expiry();
+    break;
   case "redis":
     await redis();
     break;
@@ -81,7 +87,7 @@ switch (name) {
   default:
     console.error(
       `unknown benchmark ${name}; use cluster, durable, failures, changes, storage, ` +
-        "attacks, updates, refill, redis, gateways, micro or simulation",
+        "attacks, updates, refill, expiry, redis, gateways, micro or simulation",
     );
     process.exitCode = 2;
 }
@@ -131,6 +137,15 @@ async function refill(): Promise<void> {
   for (const keys of sizes) results.push(await benchRefill("log", keys));
   console.log(formatRefill(results));
   record("refill", results);
+}
+
+async function expiry(): Promise<void> {
+  const result = await benchExpiry({
+    keys: positive("expired-keys", values["expired-keys"], 1e8),
+    churnSeconds: positive("churn", values.churn),
+  });
+  console.log(formatExpiry(result));
+  record("expiry", [result]);
 }
 
 async function redis(): Promise<void> {
@@ -186,9 +201,11 @@ function rounds(): { readonly rounds: number; readonly seconds: number } {
   };
 }
 
-function positive(flag: string, text: string): number {
+function positive(flag: string, text: string, max = 600): number {
   const value = Number(text);
-  if (value > 0 && value <= 600) return value;
-  console.error(`--${flag} must be a number above 0 and at most 600, got ${JSON.stringify(text)}`);
+  if (value > 0 && value <= max) return value;
+  console.error(
+    `--${flag} must be a number above 0 and at most ${max}, got ${JSON.stringify(text)}`,
+  );
   process.exit(2);
 }

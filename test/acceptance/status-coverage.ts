@@ -78,9 +78,14 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
     ["nodes[].storage.quarantined"],
   ],
   [
-    "core/replication/tombstone-gc/participant",
-    "gc participant: gcEpochAhead includes a round that awaits only step 4",
-    ["nodes[].tombstones.gcEpochAhead"],
+    "test/scenarios/gc-backlog",
+    "gc backlog: the status shows the backlog, the reason for waiting and the rate",
+    [
+      "nodes[].tombstones.state",
+      "nodes[].tombstones.blocked",
+      "nodes[].tombstones.lagMs",
+      "nodes[].tombstones.collectedPerSecond",
+    ],
   ],
   [
     "test/end-to-end/cli-repair",

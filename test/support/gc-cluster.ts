@@ -9,7 +9,7 @@ import { Simulation } from "#src/sim/cluster/simulation.ts";
 
 export const KEY = "k";
 export const ID: Key = keyIn("overwrite", KEY);
-export const FAST_GC = { intervalMs: 1_000, gcEpochMs: 500, resendMs: 100, expiryScanMs: 2_000 };
+export const FAST_GC = { intervalMs: 1_000, gcEpochMs: 500, resendMs: 100, retryMsMax: 2_000 };
 
 export function cluster(options: Partial<SimulationOptions> = {}): Simulation {
   const sim = new Simulation({ seed: 1, nodes: 5, replicas: 3, tombstoneGc: FAST_GC, ...options });

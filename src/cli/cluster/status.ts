@@ -45,6 +45,7 @@ type NodeEntry = NodeStatus | DownNode;
 const RENEW_BEFORE_MS = 30 * 24 * 60 * 60 * 1_000;
 /** The maximum number of missing connections to print. */
 const MISSING_SHOWN = 20;
+const GC_LAG_SHOWN_MS = 30_000;
 
 /** The load pressure, from 0 to 1, at which throttled background work is reported. */
 const PRESSURE_WARNING_MIN = 0.5;
@@ -157,11 +158,17 @@ function missingConnections(nodes: readonly NodeEntry[]): readonly string[] {
   );
 }
 
-/** Describes tombstones that cannot be collected while a node is down. Empty if there are none. */
-function formatBlockedGc({ tombstones, waitingFor }: TombstoneGcReport): string {
-  if (tombstones === 0 || waitingFor.length === 0) return "";
-  const count = formatCount(tombstones, "tombstone");
-  return `keeps ${count} until it can reach ${waitingFor.join(", ")}`;
+/** Describes why tombstone GC is behind. Empty if it is not. */
+function formatBlockedGc(report: TombstoneGcReport): string {
+  const { state, tombstones, isScanned, lagMs, collectedPerSecond, waitingFor } = report;
+  const count = `${isScanned ? "" : "at least "}${formatCount(tombstones, "tombstone")}`;
+  if (state === "waiting-for-members") {
+    return `keeps ${count} until it can reach ${waitingFor.join(", ")}`;
+  }
+  if (state === "blocked") return `keeps ${count} until the replicas agree and no hints remain`;
+  if (state === "idle" || lagMs < GC_LAG_SHOWN_MS) return "";
+  const seconds = Math.round(lagMs / 1_000);
+  return `is ${seconds} s behind with ${count}, and collects ${collectedPerSecond} per second`;
 }
 
 function formatSlowDisk({ disk }: LoadReport): string {

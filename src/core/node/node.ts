@@ -130,8 +130,7 @@ export class Node {
       acknowledger: this,
       onRow: ({ partition, key }, before, row) => {
         this.#antiEntropy.onRow(this.#now, partition, key, before);
-        this.#tombstoneGc.onChange(key);
-        if (row !== undefined) this.#tombstoneGc.onRow(partition, key, row);
+        this.#tombstoneGc.onRow(this.#now, partition, key, row);
       },
     });
     this.#tombstoneGc = createTombstoneGc(deps, this.#backgroundDeps());
@@ -330,7 +329,7 @@ export class Node {
 
   /** Returns the progress of tombstone GC. */
   tombstones(): TombstoneGcReport {
-    return this.#tombstoneGc.report();
+    return this.#tombstoneGc.report(this.#now);
   }
 
   /** Runs an admin command that reports on or triggers anti-entropy. */
@@ -451,7 +450,7 @@ export class Node {
       layout: () => this.layout,
       gcEpoch: () => this.#tombstoneGc.gcEpoch,
       isConnected: (node) => this.#peers.isConnected(node),
-      onHintStored: (key) => this.#tombstoneGc.onChange(key),
+      onHintStored: (key) => this.#tombstoneGc.onHintStored(key),
       share: (now) => this.background.share(now, "hints"),
       onStored: (now, to, id, answer) => this.onStored(now, to, id, answer),
       storeLocal: (id, key, record) => {

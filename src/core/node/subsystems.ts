@@ -15,13 +15,13 @@ import type { AntiEntropyStore } from "../replication/anti-entropy/store.ts";
 import { AntiEntropy } from "../replication/anti-entropy/anti-entropy.ts";
 import type { Replica } from "../replication/replica/replica.ts";
 import {
-  isDeadRow,
-  isPrunableRow,
-  mayBeDeadRow,
+  type Collectable,
+  collectableFromMs,
+  collectableKind,
   recordBytesOf,
   rowDigest,
 } from "../replication/replica/row.ts";
-import type { Collectable, TombstoneGcStore } from "../replication/tombstone-gc/store.ts";
+import type { TombstoneGcStore } from "../replication/tombstone-gc/store.ts";
 import { TombstoneGc } from "../replication/tombstone-gc/tombstone-gc.ts";
 import { DAMAGED } from "../storage/engine.ts";
 import type { NodeDeps } from "./node-deps.ts";
@@ -64,7 +64,6 @@ export function createAntiEntropy(deps: NodeDeps, background: BackgroundDeps): A
 
 export function createTombstoneGc(deps: NodeDeps, background: BackgroundDeps): TombstoneGc {
   const { keepers, layout, isUp, scheduler, onGcEpoch } = background;
-  const job = scheduler.job("tombstone-gc");
   return new TombstoneGc({
     self: deps.id,
     config: deps.tombstoneGc,
@@ -73,8 +72,8 @@ export function createTombstoneGc(deps: NodeDeps, background: BackgroundDeps): T
     effects: deps.effects,
     layout,
     isUp,
-    mayWork: (now) => now >= job.readyAt,
-    onWorked: (now) => job.charge(now, SLICE_ROWS),
+    job: scheduler.job("tombstone-gc"),
+    wallMs: keepers.wallMs,
     onGcEpoch,
   });
 }
@@ -105,20 +104,18 @@ function tombstoneGcStore(deps: NodeDeps, access: RowAccess): TombstoneGcStore {
   const { rows, effects } = deps;
   const { deadEntriesMin } = deps.tombstoneGc;
   const { replica, hasHint, wallMs } = access;
-  const kindOf = (row: Uint8Array | undefined): Collectable | undefined => {
-    if (row === undefined) return undefined;
-    if (isDeadRow(row, wallMs())) return "dead";
-    return isPrunableRow(row, deadEntriesMin) ? "prunable" : undefined;
-  };
+  const kindOf = (row: Uint8Array | undefined): Collectable | undefined =>
+    row === undefined ? undefined : collectableKind(row, wallMs(), deadEntriesMin);
   return {
     get: (partition, key) => rows.get(partition, key),
     scan: (partition, from, limit) => rows.scan(partition, from, limit),
-    mayBeCollectable: (row) => mayBeDeadRow(row) || isPrunableRow(row, deadEntriesMin),
-    collectableDigest: (row) => (kindOf(row) === undefined ? undefined : rowDigest(row)),
+    collectableInMs: (row) => Math.max(0, collectableFromMs(row, deadEntriesMin) - wallMs()),
+    kindOf,
+    digestOf: rowDigest,
     match: (partition, key, digest) => kindOf(replica().rowWithDigest({ partition, key }, digest)),
     hasHint,
-    collect: (partition, key, digest, isConfirmedDead) =>
-      replica().collect({ partition, key }, digest, isConfirmedDead, wallMs()),
+    collect: (partition, key, digest, kind, isConfirmed) =>
+      replica().collect({ partition, key }, digest, kind, isConfirmed),
     persist: (write, token) => effects.persist([write], token),
   };
 }

@@ -53,7 +53,7 @@ export interface NodeConfig {
   readonly handoffRowsPerSecond: number;
   /** The largest percentage of the node's time that background work may use, even when idle. */
   readonly backgroundPercentMax: number;
-  /** Interval between checks for tombstones that can be collected. */
+  /** Interval over which new tombstones and expired values are batched for collection. */
   readonly gcIntervalMs: number;
   /**
    * Minimum length of a GC epoch. While tombstones are being collected, work that spans two epochs
@@ -84,7 +84,7 @@ export const DEFAULT_CONFIG: NodeConfig = {
   hintDeliveryDelayMs: 1_000,
   handoffRowsPerSecond: 2_000,
   backgroundPercentMax: 100,
-  gcIntervalMs: 30_000,
+  gcIntervalMs: 1_000,
   gcEpochMs: 5_000,
 };
 

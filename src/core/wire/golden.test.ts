@@ -55,7 +55,7 @@ const fixtures: ReadonlyMap<string, string> = new Map(
 
 const BYTES = Uint8Array.of(0xde, 0xad, 0xbe, 0xef);
 const KEY = keyOf("carts", "user:7\xff\x00");
-const TOMBSTONES = [{ key: KEY, high: 0x8123_4567, low: 0x0000_0001 }];
+const GC_ROWS = [{ key: KEY, high: 0x8123_4567, low: 0x0000_0001 }];
 const ID = 0x1f_ffff_0000_0007;
 const RECEIPT: CoreReceipt = {
   coordinator: nodeId("n1"),
@@ -193,25 +193,32 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
     ),
   ],
   ["repair-talk", antiEntropyEnvelope({ kind: "root-match", id: 7 })],
-  ["purge-talk-watch", gcEnvelope({ kind: "gc-watch", id: 7, epoch: 300, tombstones: TOMBSTONES })],
   [
-    "purge-talk-step",
-    gcEnvelope({ kind: "gc-step", id: 7, watch: 0x8000_0001, step: 3, gcEpoch: 7 }),
+    "gc-watch",
+    gcEnvelope({ kind: "gc-watch", id: 7, epoch: 300, rowKind: "expired", rows: GC_ROWS }),
   ],
+  ["gc-confirm", gcEnvelope({ kind: "gc-confirm", id: 7, watch: 0x8000_0001 })],
   [
-    "purge-talk-told",
+    "gc-response",
     gcEnvelope({
       kind: "gc-response",
       id: 7,
       watch: 0x8000_0001,
-      step: 1,
-      gcEpoch: 7,
+      step: "confirm",
       blocked: [0, 4_095],
     }),
   ],
-  ["purge-talk-refused", gcEnvelope({ kind: "gc-rejected", id: 7 })],
-  ["purge-talk-now", gcEnvelope({ kind: "gc-collect", id: 7, epoch: 300, tombstones: TOMBSTONES })],
-  ["purge-talk-era", gcEnvelope({ kind: "gc-epoch-notice", gcEpoch: 300 })],
+  ["gc-rejected", gcEnvelope({ kind: "gc-rejected", id: 7 })],
+  [
+    "gc-collect",
+    gcEnvelope({ kind: "gc-collect", id: 7, epoch: 300, rowKind: "prunable", rows: GC_ROWS }),
+  ],
+  ["gc-epoch-notice", gcEnvelope({ kind: "gc-epoch-notice", gcEpoch: 300 })],
+  ["gc-epoch-request", gcEnvelope({ kind: "gc-epoch-request", id: 7, gcEpoch: 300 })],
+  [
+    "gc-epoch-response",
+    gcEnvelope({ kind: "gc-epoch-response", id: 7, gcEpoch: 300, remainingMs: 9 }),
+  ],
   ["condition", messages.diskHealthMessage(300, true)],
   [
     "layout-talk-fence",

@@ -4,7 +4,7 @@
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import {
   type GcMessage,
-  type Tombstone,
+  type GcCandidate,
   GC_KEYS_MAX,
 } from "../replication/tombstone-gc/messages.ts";
 import {
@@ -21,26 +21,26 @@ import {
   where,
 } from "./schema.ts";
 
-const tombstone = struct<Tombstone>({ key, high: u32, low: u32 });
-const tombstones = assertMaxLength(restList(tombstone, GC_KEYS_MAX), GC_KEYS_MAX);
-/** Positions in the watched list of tombstones, in strictly ascending order. */
+const candidate = struct<GcCandidate>({ key, high: u32, low: u32 });
+const rows = assertMaxLength(restList(candidate, GC_KEYS_MAX), GC_KEYS_MAX);
+const rowKind = oneOf(["tombstone", "expired", "prunable"]);
+/** Positions in the watched list of rows, in strictly ascending order. */
 const blocked = where(restList(u16, GC_KEYS_MAX), (positions) =>
   positions.every((position, i) => i === 0 || position > positions[i - 1]!),
 );
 
 const MESSAGES = new MessageTable<GcMessage>({
-  "gc-watch": { code: 1, fields: { id: u64, epoch: varint, tombstones } },
-  "gc-step": {
-    code: 2,
-    fields: { id: u64, watch: u32, step: oneOf([2, 3, 4], 2), gcEpoch: varint },
-  },
+  "gc-watch": { code: 1, fields: { id: u64, epoch: varint, rowKind, rows } },
+  "gc-confirm": { code: 2, fields: { id: u64, watch: u32 } },
   "gc-response": {
     code: 3,
-    fields: { id: u64, watch: u32, step: oneOf([1, 2, 3, 4, 5], 1), gcEpoch: varint, blocked },
+    fields: { id: u64, watch: u32, step: oneOf(["watch", "confirm", "collect"]), blocked },
   },
   "gc-rejected": { code: 4, fields: { id: u64 } },
-  "gc-collect": { code: 5, fields: { id: u64, epoch: varint, tombstones } },
+  "gc-collect": { code: 5, fields: { id: u64, epoch: varint, rowKind, rows } },
   "gc-epoch-notice": { code: 6, fields: { gcEpoch: varint } },
+  "gc-epoch-request": { code: 7, fields: { id: u64, gcEpoch: varint } },
+  "gc-epoch-response": { code: 8, fields: { id: u64, gcEpoch: varint, remainingMs: varint } },
 });
 
 export function writeTombstoneGc(writer: ByteWriter, message: GcMessage): void {

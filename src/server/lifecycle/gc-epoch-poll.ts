@@ -24,7 +24,7 @@ interface PolledStatus {
   readonly id: string;
   readonly clusterId: string;
   readonly restoreCheck?: unknown;
-  readonly tombstones: { readonly gcEpoch: number; readonly gcEpochAhead?: number };
+  readonly tombstones: { readonly gcEpoch: number };
   readonly peers: readonly { readonly id: string; readonly address: string }[];
 }
 
@@ -68,7 +68,7 @@ export class GcEpochPoll {
     // A node's data counts as verified (not restored, or already checked) unless the node reports a
     // restore check of its own.
     const isVerified = typeof restoreCheck !== "string";
-    const gcEpoch = tombstones.gcEpochAhead ?? tombstones.gcEpoch;
+    const { gcEpoch } = tombstones;
     // Combine responses with the same id. There can be two, if an old process still runs at a
     // former address.
     const before = responses.get(member) ?? { gcEpoch, isVerified };
@@ -92,9 +92,8 @@ function parseStatus(json: string): PolledStatus | undefined {
   try {
     const status = JSON.parse(json) as Partial<PolledStatus> | null;
     const { id, clusterId, tombstones, peers } = status ?? {};
-    const { gcEpoch, gcEpochAhead = gcEpoch } = tombstones ?? {};
     if (typeof id !== "string" || typeof clusterId !== "string") return undefined;
-    if (!Number.isSafeInteger(gcEpoch) || !Number.isSafeInteger(gcEpochAhead)) return undefined;
+    if (!Number.isSafeInteger(tombstones?.gcEpoch)) return undefined;
     return Array.isArray(peers) && peers.every(isPeer) ? (status as PolledStatus) : undefined;
   } catch {
     return undefined;

@@ -132,7 +132,12 @@ function report(n: number): MetricsSnapshot {
     openRequests: n,
     load,
     repair: { pairs: 3 * n, verified: n, oldestVerifiedMs: n },
-    tombstones: { tombstones: n, waitingFor: Array.from({ length: n }, () => N2) },
+    tombstones: {
+      tombstones: n,
+      blocked: n,
+      lagMs: n,
+      waitingFor: Array.from({ length: n }, () => N2),
+    },
     casRecovering: isUp,
     refill: { remaining: n },
     notReady: isUp ? [] : ["refilling"],

@@ -176,14 +176,6 @@ function maintenance(registry: MetricRegistry): readonly Collector[] {
     "gramme_anti_entropy_oldest_sync_age_seconds",
     "Time since the least recently verified pair was verified",
   );
-  const tombstones = registry.gauge(
-    "gramme_tombstones",
-    "Uncollected tombstones of keys for which this node is the preferred coordinator",
-  );
-  const blockers = registry.gauge(
-    "gramme_tombstone_gc_blocking_members",
-    "Members that must return before tombstones can be collected",
-  );
   const casRecovering = registry.gauge(
     "gramme_cas_recovering",
     "1 while the node is recovering its acceptor state for cas buckets",
@@ -217,8 +209,7 @@ function maintenance(registry: MetricRegistry): readonly Collector[] {
       oldest,
       ({ repair: { oldestVerifiedMs } }) => oldestVerifiedMs && oldestVerifiedMs / 1_000,
     ),
-    single(tombstones, (status) => status.tombstones.tombstones),
-    single(blockers, (status) => status.tombstones.waitingFor.length),
+    ...tombstoneGc(registry),
     single(casRecovering, (status) => (status.casRecovering ? 1 : 0)),
     single(refill, (status) => status.refill.remaining),
     single(ready, ({ notReady }) => (notReady.length === 0 ? 1 : 0)),
@@ -332,5 +323,30 @@ function messages(registry: MetricRegistry): readonly Collector[] {
   return [
     ({ traffic }) => copy(traffic?.sent, sent, sentBytes),
     ({ traffic }) => copy(traffic?.received, received, receivedBytes),
+  ];
+}
+
+function tombstoneGc(registry: MetricRegistry): readonly Collector[] {
+  const tombstones = registry.gauge(
+    "gramme_tombstones",
+    "Uncollected tombstones and expired keys for which this node is the preferred coordinator",
+  );
+  const blocked = registry.gauge(
+    "gramme_tombstone_gc_blocked_keys",
+    "Keys that wait for a retry because their replicas differed or had hints",
+  );
+  const lag = registry.gauge(
+    "gramme_tombstone_gc_lag_seconds",
+    "Time that the oldest collectable row has been waiting for a GC round",
+  );
+  const blockers = registry.gauge(
+    "gramme_tombstone_gc_blocking_members",
+    "Members that must return before tombstones can be collected",
+  );
+  return [
+    single(tombstones, (status) => status.tombstones.tombstones),
+    single(blocked, (status) => status.tombstones.blocked),
+    single(lag, (status) => status.tombstones.lagMs / 1_000),
+    single(blockers, (status) => status.tombstones.waitingFor.length),
   ];
 }

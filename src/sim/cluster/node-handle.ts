@@ -4,6 +4,7 @@
  *     sim.node("n2").crash()
  *     sim.node("n2").restart("lost")
  */
+import type { TombstoneGcReport } from "../../core/replication/tombstone-gc/tombstone-gc.ts";
 import { assert } from "../../core/base/assert.ts";
 import { ACCEPTOR_PARTITION_BASE } from "../../core/consensus/cas/acceptor-store.ts";
 import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
@@ -55,6 +56,11 @@ export class NodeHandle {
   /** True if the node is neither running nor starting, so it can be restarted. */
   get isDown(): boolean {
     return this.#deps.host.isDown;
+  }
+
+  /** The status of tombstone GC, or undefined if the node is not running. */
+  get tombstoneGc(): TombstoneGcReport | undefined {
+    return this.#deps.host.tombstoneGc;
   }
 
   /** True if the node is up and has all of its acceptor state for registers and layouts. */

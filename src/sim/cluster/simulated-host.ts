@@ -36,6 +36,7 @@ import { DEFAULT_ANTI_ENTROPY_CONFIG } from "../../core/replication/anti-entropy
 import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
 import { GC_EPOCH_PARTITION } from "../../core/replication/tombstone-gc/gc-epochs.ts";
 import type { TombstoneGcConfig } from "../../core/replication/tombstone-gc/config.ts";
+import type { TombstoneGcReport } from "../../core/replication/tombstone-gc/tombstone-gc.ts";
 import { GC_TOKENS_MIN } from "../../core/replication/tombstone-gc/participant.ts";
 import type { DiskWriteResult, RowWrite } from "../../core/storage/engine.ts";
 import type { LogSizes } from "../../core/storage/log/log-options.ts";
@@ -181,9 +182,13 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   get gcEpochReport(): GcEpochReport | undefined {
     if (this.#isPaused) return undefined;
     if (this.#node !== undefined) {
-      return { gcEpoch: this.#node.tombstones().gcEpochAhead, isVerified: true };
+      return { gcEpoch: this.#node.gcEpoch, isVerified: true };
     }
     return this.restoreCheck.response;
+  }
+
+  get tombstoneGc(): TombstoneGcReport | undefined {
+    return this.#node?.tombstones();
   }
 
   get isPaused(): boolean {

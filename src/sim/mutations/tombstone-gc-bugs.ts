@@ -6,6 +6,7 @@ import { WallTime } from "../../core/base/wall-time.ts";
 import { Coordinator } from "../../core/replication/coordinator/coordinator.ts";
 import { Handoff } from "../../core/replication/handoff/handoff.ts";
 import { RestoreCheck } from "../../core/cluster/identity/restore-check.ts";
+import { GcEpochBarrier } from "../../core/replication/tombstone-gc/epoch-barrier.ts";
 import { GcEpochs } from "../../core/replication/tombstone-gc/gc-epochs.ts";
 import { GcParticipant } from "../../core/replication/tombstone-gc/participant.ts";
 import { Replica } from "../../core/replication/replica/replica.ts";
@@ -22,6 +23,18 @@ import type { InjectedBug } from "./injected-bug.ts";
 /** Delayed messages from an old GC epoch are accepted. */
 function staleGcEpochAccepted(): Undo {
   return patchGetter(GcEpochs.prototype, "oldest", () => 0);
+}
+
+/** A round counts the epoch changes of earlier rounds as its own, so it waits only once. */
+function gcReusesEpochs(): Undo {
+  return patchMethod(
+    GcEpochBarrier.prototype,
+    "releaseEpoch",
+    (original) =>
+      function (this: GcEpochBarrier<unknown>, highest) {
+        return highest >= 2 ? highest : original.call(this, highest);
+      },
+  );
 }
 
 /** A pending hint does not block tombstone GC. */
@@ -41,9 +54,9 @@ function gcIgnoresReplicas(): Undo {
       Replica.prototype,
       "collect",
       (original) =>
-        function (this: Replica, rowId, digest, isConfirmedDead, wallMs) {
+        function (this: Replica, rowId, digest, kind, isConfirmed) {
           isCollecting = true;
-          original.call(this, rowId, digest, isConfirmedDead, wallMs);
+          original.call(this, rowId, digest, kind, isConfirmed);
           isCollecting = false;
         },
     ),
@@ -67,7 +80,7 @@ function prunedWithoutRound(): Undo {
       function (this: Replica, rowId, row, delta, waiter) {
         const encoded = original.call(this, rowId, row, delta, waiter);
         const digest = this.digest(rowId.partition, rowId.key);
-        if (digest !== DAMAGED) this.collect(rowId, digest, false, 0);
+        if (digest !== DAMAGED) this.collect(rowId, digest, "prunable", false);
         return encoded;
       },
   );
@@ -145,6 +158,15 @@ export const TOMBSTONE_GC_BUGS: readonly (readonly [string, InjectedBug])[] = [
       description: "a message from before a tombstone was collected is still accepted",
       checker: "S3",
       apply: staleGcEpochAccepted,
+      provoke: frequentDeletes,
+    },
+  ],
+  [
+    "gc-reuses-epochs",
+    {
+      description: "a GC round relies on epoch changes from before it started watching",
+      checker: "S3",
+      apply: gcReusesEpochs,
       provoke: frequentDeletes,
     },
   ],

@@ -156,11 +156,11 @@ function drawSimulation(seed: number, draws: Draws): SimulationOptions {
       gcEpochMs: draws.pick("eraMs", [1_000, 1_000, 3_000, 100]),
       roundTimeoutMs: draws.pick("purgeRoundMs", [2_000, 10_000]),
       resendMs: 200,
-      keysMax: draws.pick("purgeKeysMax", [4_096, 2]),
+      keysMax: draws.pick("purgeKeysMax", [128, 2, 1]),
       trackedMax: draws.pick("purgeRememberedMax", [65_536, 2]),
       deadEntriesMin: draws.pick("deadEntriesMin", [1, 1, 2, 4]),
-      expiryScanMs: draws.pick("purgeExpireMs", [1_000, 5_000]),
-      sliceRows: draws.pick("purgeSliceRows", [256, 1]),
+      retryMsMax: draws.pick("gcRetryMsMax", [1_000, 5_000]),
+      watchedBytesMax: draws.pick("gcWatchedBytesMax", [1 << 24, 1 << 24, 60_000]),
     },
     registerGc: {
       // Shorter than any practical setting, because GC must be safe at any time.

@@ -79,11 +79,20 @@ export function isExpired(dot: Dot, wallMs: number): boolean {
   return dot.kind === EXPIRING && expiryOf(dot) <= wallMs;
 }
 
-/** Returns true if the record is a tombstone or has fully expired. The empty record is not dead. */
+/**
+ * Returns the time from which the record has no live value: 0 for a tombstone, and Infinity if it
+ * does not expire completely. The empty record is never dead.
+ */
+export function deadFromMs(record: CausalRecord): number {
+  if (record.context.length === 0) return Number.POSITIVE_INFINITY;
+  let endMs = 0;
+  for (const dot of record.dots) if (dot.kind !== KEY_TTL) endMs = Math.max(endMs, expiryOf(dot));
+  return Math.min(endMs, keyExpiryOf(record));
+}
+
+/** Returns true if the record is a tombstone or has fully expired. */
 export function isDead(record: CausalRecord, wallMs: number): boolean {
-  if (record.context.length === 0) return false;
-  const isEmpty = record.dots.every((dot) => dot.kind === KEY_TTL || isExpired(dot, wallMs));
-  return isEmpty || keyExpiryOf(record) <= wallMs;
+  return deadFromMs(record) <= wallMs;
 }
 
 /**

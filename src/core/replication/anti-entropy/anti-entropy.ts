@@ -161,11 +161,10 @@ export class AntiEntropy {
   }
 
   /**
-   * Aborts rounds from earlier GC epochs. They may hold records whose tombstones are now collected.
+   * Aborts a round that has records from earlier GC epochs. Their tombstones may be collected.
    */
   abortBefore(now: Instant, gcEpoch: number): void {
-    this.#responder.abortBefore(gcEpoch);
-    if (this.#round !== undefined && this.#round.gcEpoch < gcEpoch) this.#endRound(now, "late");
+    if (this.#round?.hasRecordsBefore(gcEpoch) === true) this.#endRound(now, "late");
   }
 
   /** Handles a peer becoming reachable, for the first time or after an outage. */
@@ -323,7 +322,7 @@ export class AntiEntropy {
       peer,
       partition,
       epoch: layout().epochOf(partition),
-      gcEpoch: this.#deps.gcEpoch(),
+      gcEpoch: this.#deps.gcEpoch,
       budget: this.#budget,
       send: (request: AntiEntropyMessage) => effects.send(peer, request),
     };

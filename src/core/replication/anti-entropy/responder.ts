@@ -51,8 +51,6 @@ interface ResponderSession {
   readonly peer: NodeId;
   readonly id: number;
   readonly epoch: number;
-  /** The GC epoch in which the round started. */
-  readonly gcEpoch: number;
   readonly partition: number;
   lastRequestAt: Instant;
   listing: LeafListing | undefined;
@@ -101,7 +99,7 @@ export class AntiEntropyResponder {
   }
 
   onRequest(now: Instant, from: NodeId, request: AntiEntropyRequest): void {
-    // Reject a round from an expired GC epoch. It could transfer values whose tombstones were
+    // Reject a request from an expired GC epoch. It could transfer values whose tombstones were
     // collected since.
     const hasGcEpoch = request.kind === "root-request" || request.kind === "sync-request";
     if (hasGcEpoch && this.#deps.isGcEpochExpired(from, request.gcEpoch)) {
@@ -143,12 +141,6 @@ export class AntiEntropyResponder {
 
   onDone(from: NodeId, id: number): void {
     if (this.#sessions.get(from)?.id === id) this.#sessions.delete(from);
-  }
-
-  abortBefore(gcEpoch: number): void {
-    for (const session of this.#sessions.values()) {
-      if (session.gcEpoch < gcEpoch) this.#sessions.delete(session.peer);
-    }
   }
 
   onPeerLost(peer: NodeId): void {
@@ -280,12 +272,11 @@ export class AntiEntropyResponder {
 }
 
 function newSession(now: Instant, peer: NodeId, request: RootRequest): ResponderSession {
-  const { id, epoch, gcEpoch, partition } = request;
+  const { id, epoch, partition } = request;
   return {
     peer,
     id,
     epoch,
-    gcEpoch,
     partition,
     lastRequestAt: now,
     listing: undefined,

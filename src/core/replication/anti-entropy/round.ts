@@ -57,8 +57,7 @@ export interface AntiEntropyRoundDeps extends AntiEntropyEnv {
   readonly peer: NodeId;
   readonly partition: number;
   readonly epoch: number;
-  /** The GC epoch in which the round starts. */
-  readonly gcEpoch: number;
+  readonly gcEpoch: () => number;
   readonly budget: KeyBudget;
   send(request: AntiEntropyRequest): void;
 }
@@ -70,7 +69,6 @@ export class AntiEntropyRound {
   readonly peer: NodeId;
   readonly partition: number;
   readonly epoch: number;
-  readonly gcEpoch: number;
   readonly startedAt: Instant;
   keysCompared = 0;
   keysMoved = 0;
@@ -94,12 +92,11 @@ export class AntiEntropyRound {
   #step = 0;
 
   constructor(now: Instant, deps: AntiEntropyRoundDeps, tree: MerkleTree) {
-    const { id, peer, partition, epoch, gcEpoch } = deps;
+    const { id, peer, partition, epoch } = deps;
     this.id = id;
     this.peer = peer;
     this.partition = partition;
     this.epoch = epoch;
-    this.gcEpoch = gcEpoch;
     this.startedAt = now;
     this.#deps = deps;
     this.#lastResponseAt = now;
@@ -108,7 +105,7 @@ export class AntiEntropyRound {
       kind: "root-request",
       id,
       epoch,
-      gcEpoch,
+      gcEpoch: deps.gcEpoch(),
       partition,
       rootHigh: hi,
       rootLow: lo,
@@ -122,6 +119,15 @@ export class AntiEntropyRound {
   /** The local scan. `AntiEntropy` advances it in paced slices. */
   get listing(): LeafListing | undefined {
     return this.#keys?.listing;
+  }
+
+  /**
+   * Whether records from before this GC epoch may be in flight. Only a `sync-request` and its
+   * response carry records, and both are read after the request is stamped. The round itself may
+   * therefore last any number of epochs.
+   */
+  hasRecordsBefore(gcEpoch: number): boolean {
+    return this.#request?.kind === "sync-request" && this.#request.gcEpoch < gcEpoch;
   }
 
   /** Ends the round, unless it has already ended. */
@@ -288,7 +294,7 @@ export class AntiEntropyRound {
     this.#send(now, {
       kind: "sync-request",
       id: this.id,
-      gcEpoch: this.gcEpoch,
+      gcEpoch: this.#deps.gcEpoch(),
       step: ++this.#step,
       offers,
     });

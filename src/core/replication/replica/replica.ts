@@ -33,7 +33,6 @@ import {
 } from "../../model/causality/record-codec.ts";
 import { type CausalRecord, deleteDelta, EMPTY_RECORD } from "../../model/causality/record.ts";
 import { withoutDeadEntries } from "../../model/causality/pruning.ts";
-import { isDead } from "../../model/causality/register.ts";
 import { isSimpleOverwrite } from "../../model/causality/simple-overwrite.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -48,11 +47,11 @@ import {
 } from "../../storage/engine.ts";
 import type { EpochLease } from "../../model/causality/epoch-lease.ts";
 import {
+  type Collectable,
   type Row,
   decodeRow,
   encodeRow,
   hasReservation,
-  mayBeDeadRow,
   recordBytesOf,
   rowDigest,
   UNRESERVED_HEAD_BYTES,
@@ -244,27 +243,24 @@ export class Replica {
   }
 
   /**
-   * Removes garbage from the row with this digest, after tombstone GC has established that no node
-   * has a copy of any value that the row has replaced.
+   * Collects the row with this digest as the kind that all members confirmed in a GC round. The
+   * local clock has no part in this, because it may have changed since.
    *
-   *     tombstone        is removed
-   *     expired values   still have their dots, so they become a tombstone for a later round
-   *     live values      lose the context entries that have no live dot
-   *
-   * An unreadable row is removed only if this node confirmed it as dead earlier in the round.
+   * A tombstone that this node confirmed is removed even if it has become unreadable. It could
+   * never be repaired, because the other replicas remove theirs.
    */
-  collect(rowId: RowId, digest: RecordDigest, isConfirmedDead: boolean, wallMs: number): void {
+  collect(rowId: RowId, digest: RecordDigest, kind: Collectable, isConfirmed: boolean): void {
     const row = this.load(rowId.partition, rowId.key);
     if (row === DAMAGED) {
-      if (isConfirmedDead) this.#persist(rowId, undefined, undefined, undefined);
+      if (isConfirmed && kind === "tombstone")
+        this.#persist(rowId, undefined, undefined, undefined);
       return;
     }
-    const bytes = this.rowWithDigest(rowId, digest);
-    if (bytes === undefined) return;
-    if (!mayBeDeadRow(bytes)) return this.#prune(rowId, row);
-    if (!isDead(row.record, wallMs)) return;
+    if (this.rowWithDigest(rowId, digest) === undefined) return;
+    if (kind === "prunable") return this.#prune(rowId, row);
     const { context, dots, isTombstone } = row.record;
-    if (!isTombstone) {
+    if (isTombstone !== (kind === "tombstone")) return;
+    if (kind === "expired") {
       const deleted = row.record.join(deleteDelta(context, resetsFor(dots)));
       return this.#persist(rowId, encodeRow(row.reservedEpoch, deleted), undefined, undefined);
     }

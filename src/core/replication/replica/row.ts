@@ -11,7 +11,7 @@ import { decodeRecord, digestOf, mayBeDead } from "../../model/causality/record-
 import { withoutDeadEntries } from "../../model/causality/pruning.ts";
 import { peekEntryCount, recordBytes, writeRecord } from "../../model/causality/record-codec.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
-import { isDead } from "../../model/causality/register.ts";
+import { deadFromMs, isDead } from "../../model/causality/register.ts";
 
 export interface Row {
   readonly reservedEpoch: number;
@@ -61,7 +61,7 @@ export function rowDigest(row: Uint8Array): RecordDigest {
 }
 
 /** A fast, conservative check of whether the row is a tombstone or will expire completely. */
-export function mayBeDeadRow(row: Uint8Array): boolean {
+function mayBeDeadRow(row: Uint8Array): boolean {
   return mayBeDead(row, recordStart(row));
 }
 
@@ -73,9 +73,36 @@ export function isDeadRow(row: Uint8Array, wallMs: number): boolean {
 }
 
 /**
+ * The kinds of row that tombstone GC collects.
+ *
+ *     tombstone   has no dots, and is removed
+ *     expired     has only expired values, and becomes a tombstone
+ *     prunable    has live values, and loses the context entries that none of them needs
+ */
+export type Collectable = "tombstone" | "expired" | "prunable";
+
+export function collectableKind(
+  row: Uint8Array,
+  wallMs: number,
+  deadEntriesMin: number,
+): Collectable | undefined {
+  const record = mayBeDeadRow(row) ? decodeRow(row)?.record : undefined;
+  if (record !== undefined && isDead(record, wallMs)) {
+    return record.isTombstone ? "tombstone" : "expired";
+  }
+  return isPrunableRow(row, deadEntriesMin) ? "prunable" : undefined;
+}
+
+/** Returns the wall-clock time from which the row is collectable, or Infinity. */
+export function collectableFromMs(row: Uint8Array, deadEntriesMin: number): number {
+  if (isPrunableRow(row, deadEntriesMin)) return 0;
+  const record = mayBeDeadRow(row) ? decodeRow(row)?.record : undefined;
+  return record === undefined ? Number.POSITIVE_INFINITY : deadFromMs(record);
+}
+
+/**
  * Whether the row has at least `deadEntriesMin` context entries to prune. A row that may expire
- * completely is never pruned. Otherwise one replica could confirm it as prunable while another,
- * whose clock is ahead, confirms it as dead and deletes its values.
+ * completely is never pruned, so a row is only ever collectable as one kind.
  */
 export function isPrunableRow(row: Uint8Array, deadEntriesMin: number): boolean {
   if (peekEntryCount(row, recordStart(row)) <= deadEntriesMin || mayBeDeadRow(row)) return false;

@@ -1,8 +1,10 @@
+import { SLICE_ROWS } from "../../base/background-scheduler.ts";
+
 /** The timing and size limits of tombstone GC. */
 export interface TombstoneGcConfig {
   /**
-   * The delay between the rounds that a node leads for the keys of which it is the preferred
-   * coordinator. A new tombstone also waits one round before it is tried.
+   * Rows that become collectable within one interval enter rounds together, one interval later. By
+   * then their writes have normally reached all replicas.
    */
   readonly intervalMs: number;
   /**
@@ -14,31 +16,34 @@ export interface TombstoneGcConfig {
   readonly roundTimeoutMs: number;
   /** The interval at which a request is resent until its response arrives. */
   readonly resendMs: number;
-  /** The maximum number of tombstones per round. */
+  /** The delay before a blocked key is retried doubles with each attempt, up to this limit. */
+  readonly retryMsMax: number;
+  /** The maximum number of rows in one round, and in one slice of a scan. */
   readonly keysMax: number;
-  /** The maximum number of tombstones tracked in memory. Further ones are found by scanning. */
+  /** The maximum number of rows tracked in memory. Further ones are found by scanning. */
   readonly trackedMax: number;
+  /** The memory that a member uses for the rounds of all leaders together. */
+  readonly watchedBytesMax: number;
   /**
    * A live row is pruned once its context has this many entries without a live dot. A key that was
    * merely written through each of its replicas stays below it, and costs no GC work.
    */
   readonly deadEntriesMin: number;
-  /** The interval at which partitions with TTL values are scanned for expired ones. */
-  readonly expiryScanMs: number;
-  /** The number of rows per scan slice. A pause of `slicePauseMs` follows each slice. */
-  readonly sliceRows: number;
-  readonly slicePauseMs: number;
 }
 
 export const DEFAULT_TOMBSTONE_GC_CONFIG: TombstoneGcConfig = {
-  intervalMs: 30_000,
+  intervalMs: 1_000,
   gcEpochMs: 5_000,
   roundTimeoutMs: 60_000,
   resendMs: 1_000,
-  keysMax: 4_096,
-  trackedMax: 65_536,
+  retryMsMax: 30_000,
+  keysMax: SLICE_ROWS,
+  trackedMax: 131_072,
+  watchedBytesMax: 48 * 1024 * 1024,
   deadEntriesMin: 4,
-  expiryScanMs: 600_000,
-  sliceRows: 256,
-  slicePauseMs: 20,
 };
+
+/** Returns the time after which both the leader and the members give up a round. */
+export function roundLifetimeMs({ roundTimeoutMs, gcEpochMs }: TombstoneGcConfig): number {
+  return roundTimeoutMs + 2 * gcEpochMs;
+}

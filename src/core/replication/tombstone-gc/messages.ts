@@ -1,57 +1,63 @@
 /**
- * The messages of a tombstone GC round.
+ * The messages of tombstone GC.
  *
  *     leader (preferred coordinator)          every member
- *        │── gc-watch (tombstones) ─────────────▶│  checks its rows and hints, starts watching
- *        │── gc-step 2 ─────────────────────────▶│  reports its GC epoch
- *        │── gc-step 3 (epoch + 1) ─────────────▶│  advances to that epoch
- *        │── gc-step 4 (epoch + 2) ─────────────▶│  advances again, and checks again
- *        │◀─────────── gc-response, at each step │  lists the blocked tombstones
- *        │── gc-collect (tombstones) ───────────▶│  replicas only: removes the unchanged ones
- *        │◀─────────────────────── gc-response 5 │
+ *        │── gc-watch (rows) ───────────────────▶│  checks its rows and hints, starts watching
+ *        │── gc-epoch-request ──────────────────▶│  repeated, and shared by all waiting rounds
+ *        │◀─────────────────── gc-epoch-response │
+ *        │── gc-confirm ────────────────────────▶│  two GC epochs later
+ *        │── gc-collect (rows) ─────────────────▶│  collects the unchanged rows, stops watching
+ *        │◀─────────── gc-response, at each step │  lists the blocked rows
  *        │◀───────────────────────── gc-rejected │  the round is unknown
  *        │◀── gc-epoch-notice ──────────────────▶│  sent to a node that is behind
  *
  * The leader resends each request until its response arrives. Messages may be lost, duplicated or
- * delayed, so those of a round carry its ID, and `gc-collect` lists the exact tombstones to remove.
+ * delayed, so those of a round carry its ID, and `gc-collect` lists the exact rows to collect.
  */
 import type { Key } from "../../model/ring/key.ts";
+import type { Collectable } from "../replica/row.ts";
 
 export const GC_KEYS_MAX = 4_096;
 
-export interface Tombstone {
+/** A row to collect, identified by its key and digest. */
+export interface GcCandidate {
   readonly key: Key;
   readonly high: number;
   readonly low: number;
 }
 
-export interface GcWatchRequest {
-  readonly kind: "gc-watch";
+interface GcRowList {
   readonly id: number;
+  /** The layout epoch. */
   readonly epoch: number;
-  readonly tombstones: readonly Tombstone[];
+  readonly rowKind: Collectable;
+  readonly rows: readonly GcCandidate[];
 }
 
-export type GcStepNumber = 2 | 3 | 4;
+export interface GcWatchRequest extends GcRowList {
+  readonly kind: "gc-watch";
+}
 
-export interface GcStepRequest {
-  readonly kind: "gc-step";
+export interface GcConfirmRequest {
+  readonly kind: "gc-confirm";
   readonly id: number;
   /** The watch ID from the member's first response. It proves that the member has watched since. */
   readonly watch: number;
-  readonly step: GcStepNumber;
-  /** The GC epoch that the member must reach before it responds. */
-  readonly gcEpoch: number;
 }
+
+export interface GcCollectRequest extends GcRowList {
+  readonly kind: "gc-collect";
+}
+
+export type GcStep = "watch" | "confirm" | "collect";
 
 export interface GcResponse {
   readonly kind: "gc-response";
   readonly id: number;
   /** The watch ID, which changes each time that the member starts watching. */
   readonly watch: number;
-  readonly step: 1 | GcStepNumber | 5;
-  readonly gcEpoch: number;
-  /** The tombstones that must not be collected, as ascending indexes into the round's list. */
+  readonly step: GcStep;
+  /** The rows that must not be collected, as ascending indexes into the round's list. */
   readonly blocked: readonly number[];
 }
 
@@ -60,11 +66,20 @@ export interface GcRejected {
   readonly id: number;
 }
 
-export interface GcCollectRequest {
-  readonly kind: "gc-collect";
+export interface GcEpochRequest {
+  readonly kind: "gc-epoch-request";
   readonly id: number;
-  readonly epoch: number;
-  readonly tombstones: readonly Tombstone[];
+  /** The leader's GC epoch, which the member adopts if it is behind. */
+  readonly gcEpoch: number;
+}
+
+export interface GcEpochResponse {
+  readonly kind: "gc-epoch-response";
+  readonly id: number;
+  /** The member's GC epoch when the request arrived. It is durable by now. */
+  readonly gcEpoch: number;
+  /** The time until that epoch has lasted its minimum duration on the member. */
+  readonly remainingMs: number;
 }
 
 export interface GcEpochNotice {
@@ -74,11 +89,21 @@ export interface GcEpochNotice {
 
 export type GcMessage =
   | GcWatchRequest
-  | GcStepRequest
+  | GcConfirmRequest
+  | GcCollectRequest
   | GcResponse
   | GcRejected
-  | GcCollectRequest
+  | GcEpochRequest
+  | GcEpochResponse
   | GcEpochNotice;
+
+/** Estimates of the memory that a round and each of its rows take, excluding the key. */
+const WATCH_BYTES = { round: 1_024, row: 128 };
+
+/** Returns the memory that a member needs to watch these rows. */
+export function watchBytes(rows: readonly GcCandidate[]): number {
+  return rows.reduce((sum, { key }) => sum + key.length + WATCH_BYTES.row, WATCH_BYTES.round);
+}
 
 /** Wraps a tombstone GC message as a node-to-node message. */
 export interface GcEnvelope {

@@ -1,14 +1,15 @@
 /**
- * A member's role in tombstone GC rounds. It reports the tombstones that it cannot confirm, and
- * advances its GC epoch together with the other members.
+ * A member's role in tombstone GC rounds. It reports the rows that it cannot confirm, reports its
+ * GC epoch, and collects rows when the leader requests it.
  *
  * From a round's first request on, the member watches the keys. Any row write or hint for a key
- * blocks its tombstone, even if the hint exists only briefly. The member confirms only durable
- * state, because a crash must not restore a pre-delete row or a delivered hint. It rejects rounds
- * that it does not know, for example after a restart. Each watch has a new ID, which the leader
- * echoes, so a duplicate `gc-watch` cannot hide a period in which the member was not watching.
+ * blocks it, even if the hint exists only briefly. The member confirms only durable state, because
+ * a crash must not restore a pre-delete row or a delivered hint. It rejects rounds that it does not
+ * know, for example after a restart. Each watch has a new ID, which the leader echoes, so a
+ * duplicate `gc-watch` cannot hide a period in which the member was not watching.
  *
- * The leader of a round is the preferred coordinator of its keys. `round.ts` describes the steps.
+ * Dropping a watch is always safe, so the member drops the oldest ones when they time out or exceed
+ * its memory limit. `round.ts` describes the steps.
  */
 import type { Instant } from "../../base/instant.ts";
 import { IdTable } from "../../base/id-table.ts";
@@ -17,24 +18,26 @@ import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { DiskWriteResult } from "../../storage/engine.ts";
+import { roundLifetimeMs, type TombstoneGcConfig } from "./config.ts";
 import type { GcEpochs } from "./gc-epochs.ts";
-import type {
-  GcMessage,
-  GcStepRequest,
-  GcStepNumber,
-  GcWatchRequest,
-  Tombstone,
+import {
+  type GcCollectRequest,
+  type GcConfirmRequest,
+  type GcEpochRequest,
+  type GcMessage,
+  type GcStep,
+  type GcWatchRequest,
+  watchBytes,
 } from "./messages.ts";
 import type { TombstoneGcStore } from "./store.ts";
 
 export interface GcParticipantDeps {
   readonly self: NodeId;
+  readonly config: TombstoneGcConfig;
   readonly gcEpochs: GcEpochs;
   readonly random: Random;
-  readonly gcEpochMs: number;
-  readonly store: TombstoneGcStore;
+  readonly store: Pick<TombstoneGcStore, "get" | "match" | "hasHint" | "collect" | "persist">;
   readonly layout: () => Layout;
-  readonly advanceGcEpoch: (now: Instant, gcEpoch: number) => void;
   readonly send: (to: NodeId, message: GcMessage) => void;
 }
 
@@ -42,24 +45,16 @@ interface WatchedRound {
   readonly leader: NodeId;
   readonly id: number;
   readonly watch: number;
-  readonly tombstones: readonly Tombstone[];
-  readonly indexes: ReadonlyMap<Key, number>;
-  readonly blocked: Set<number>;
-  /** The indexes of the rows that have live values and are only pruned. */
-  readonly live: Set<number>;
-  /** The last step to which this member responded. */
-  step: 0 | 1 | GcStepNumber;
-  /** The GC epoch requested in step 3. */
-  gcEpoch: number;
+  readonly keys: readonly Key[];
+  readonly partitions: readonly number[];
+  readonly bytes: number;
+  readonly expiresAt: Instant;
+  state: "persisting" | "watching" | "confirmed";
 }
 
 interface Pending {
   readonly gcEpoch: number;
-  /**
-   * The round to respond to once the write is durable, or undefined if it only persists an epoch.
-   */
-  readonly watched: WatchedRound | undefined;
-  readonly step: 1 | GcStepNumber;
+  readonly onCompleted: ((isDurable: boolean) => void) | undefined;
 }
 
 /**
@@ -72,140 +67,174 @@ const WATCH_MAX: number = 2 ** 32;
 
 export class GcParticipant {
   readonly #deps: GcParticipantDeps;
-  readonly #rounds: Map<NodeId, WatchedRound> = new Map();
+  /** The rounds by leader and ID, oldest first. */
+  readonly #rounds: Map<string, WatchedRound> = new Map();
+  /**
+   * The round that watches each unblocked key. There is one map per partition, so that growing a
+   * map never pauses the node for long.
+   */
+  readonly #watched: (Map<Key, WatchedRound> | undefined)[] = [];
   readonly #pending: IdTable<Pending> = new IdTable(GC_TOKENS_MIN);
+  #bytes = 0;
 
   constructor(deps: GcParticipantDeps) {
     this.#deps = deps;
   }
 
-  onWatch(from: NodeId, { id, epoch, tombstones }: GcWatchRequest): void {
-    if (epoch !== this.#deps.layout().epoch) return this.#reject(from, id);
-    const known = this.#rounds.get(from);
-    if (known?.id === id) return known.step === 0 ? undefined : this.#respond(known, 1);
-    const indexes = new Map(tombstones.map(({ key }, index) => [key, index]));
-    const watched: WatchedRound = {
+  get nextDeadline(): Instant {
+    return this.#oldest?.expiresAt ?? Number.POSITIVE_INFINITY;
+  }
+
+  advance(now: Instant): void {
+    if (now >= this.nextDeadline) this.#end(this.#oldest!);
+  }
+
+  onWatch(now: Instant, from: NodeId, request: GcWatchRequest): void {
+    const { config, layout, random } = this.#deps;
+    const { id, epoch, rows } = request;
+    if (epoch !== layout().epoch) return this.#reject(from, id);
+    const known = this.#rounds.get(roundName(from, id));
+    if (known !== undefined) {
+      return known.state === "persisting" ? undefined : this.#respond(known, "watch");
+    }
+    const { partitioner } = layout();
+    const round: WatchedRound = {
       leader: from,
       id,
-      watch: this.#deps.random.integer(WATCH_MAX),
-      tombstones,
-      indexes,
-      blocked: new Set(),
-      live: new Set(),
-      step: 0,
-      gcEpoch: 0,
+      watch: random.integer(WATCH_MAX),
+      keys: rows.map(({ key }) => key),
+      partitions: rows.map(({ key }) => partitioner.of(key)),
+      bytes: watchBytes(rows),
+      expiresAt: now + roundLifetimeMs(config),
+      state: "persisting",
     };
-    this.#rounds.set(from, watched);
-    this.#verify(watched);
-    this.#respondDurably(watched, 1);
+    this.#bytes += round.bytes;
+    while (this.#bytes > config.watchedBytesMax && this.#rounds.size > 0) this.#end(this.#oldest!);
+    this.#rounds.set(roundName(from, id), round);
+    this.#watchMatching(round, request);
+    this.persistGcEpoch((isDurable) => {
+      if (this.#rounds.get(roundName(from, id)) !== round) return;
+      if (!isDurable) return this.#end(round);
+      round.state = "watching";
+      this.#respond(round, "watch");
+    });
   }
 
-  onStep(now: Instant, from: NodeId, { id, watch, step, gcEpoch }: GcStepRequest): void {
-    const watched = this.#rounds.get(from);
-    if (watched?.id !== id || watched.watch !== watch || watched.step === 0) {
-      return this.#reject(from, id);
+  /** The caller has already adopted the request's GC epoch. */
+  onEpochRequest(now: Instant, from: NodeId, { id }: GcEpochRequest): void {
+    const { gcEpochs, config, send } = this.#deps;
+    const gcEpoch = gcEpochs.current;
+    const remainingMs = Math.ceil(Math.max(0, config.gcEpochMs - gcEpochs.ageMs(now)));
+    const response = { kind: "gc-epoch-response", id, gcEpoch, remainingMs } as const;
+    if (gcEpochs.isDurable) return send(from, response);
+    this.persistGcEpoch((isDurable) => {
+      if (isDurable) send(from, response);
+    });
+  }
+
+  onConfirm(from: NodeId, { id, watch }: GcConfirmRequest): void {
+    const round = this.#rounds.get(roundName(from, id));
+    if (round?.watch !== watch || round.state === "persisting") return this.#reject(from, id);
+    round.state = "confirmed";
+    this.#respond(round, "confirm");
+  }
+
+  onCollect(from: NodeId, { id, epoch, rowKind, rows }: GcCollectRequest): void {
+    const { store, layout, send } = this.#deps;
+    if (epoch !== layout().epoch) return this.#reject(from, id);
+    const { partitioner } = layout();
+    const round = this.#rounds.get(roundName(from, id));
+    for (const row of rows) {
+      const partition = partitioner.of(row.key);
+      const isConfirmed =
+        round?.state === "confirmed" && this.#watched[partition]?.get(row.key) === round;
+      store.collect(partition, row.key, row, rowKind, isConfirmed);
     }
-    const { gcEpochs, gcEpochMs, advanceGcEpoch } = this.#deps;
-    if (step === 2 || watched.step >= step) return this.#respond(watched, step);
-    if (gcEpochs.current < gcEpoch) {
-      if (gcEpochs.ageMs(now) < gcEpochMs) return;
-      advanceGcEpoch(now, gcEpoch);
-    }
-    if (step === 3) watched.gcEpoch = gcEpoch;
-    if (step === 4) this.#verify(watched);
-    this.#respondDurably(watched, step);
+    this.endRound(from, id);
+    send(from, { kind: "gc-response", id, watch: 0, step: "collect", blocked: [] });
   }
 
-  /**
-   * The highest GC epoch in which a round may have ended by the time that a peer reads this value.
-   * A round that awaits only this member's step 4 response counts as finished.
-   */
-  get gcEpochAhead(): number {
-    let ahead = this.#deps.gcEpochs.current;
-    for (const { step, gcEpoch } of this.#rounds.values()) {
-      if (step === 3) ahead = Math.max(ahead, gcEpoch + 1);
-    }
-    return ahead;
+  /** Whether the key is in a round, and this member has not blocked it. */
+  isWatching(partition: number, key: Key): boolean {
+    return this.#watched[partition]?.has(key) === true;
   }
 
-  /**
-   * Whether this member has completed step 4 of the round without blocking the key, and its row
-   * had no live value. If so, the row may be removed even if it has since become unreadable.
-   */
-  hasConfirmedDead(leader: NodeId, id: number, key: Key): boolean {
-    const watched = this.#rounds.get(leader);
-    if (watched?.id !== id || watched.step !== 4) return false;
-    const index = watched.indexes.get(key);
-    return index !== undefined && !watched.blocked.has(index) && !watched.live.has(index);
+  /** Blocks the key, because its row was written or a hint was stored for it. */
+  onChange(partition: number, key: Key): void {
+    this.#watched[partition]?.delete(key);
   }
 
-  /** Blocks the key in all rounds, because its row was written or a hint was stored for it. */
-  onChange(key: Key): void {
-    for (const { indexes, blocked } of this.#rounds.values()) {
-      const index = indexes.get(key);
-      if (index !== undefined) blocked.add(index);
-    }
-  }
-
-  /** Stops watching for a leader whose round has ended or is no longer valid. */
-  endRound(leader: NodeId): void {
-    this.#rounds.delete(leader);
+  endRound(leader: NodeId, id: number): void {
+    const round = this.#rounds.get(roundName(leader, id));
+    if (round !== undefined) this.#end(round);
   }
 
   endAllRounds(): void {
     this.#rounds.clear();
+    this.#watched.length = 0;
+    this.#bytes = 0;
   }
 
-  /** Persists the current GC epoch, independently of any round. */
-  persistGcEpoch(): void {
-    this.#respondDurably(undefined, 1);
+  /** Persists the current GC epoch. Once it is durable, all earlier writes are durable too. */
+  persistGcEpoch(onCompleted?: (isDurable: boolean) => void): void {
+    const { store, gcEpochs } = this.#deps;
+    const token = this.#pending.nextId();
+    this.#pending.set(token, { gcEpoch: gcEpochs.current, onCompleted });
+    store.persist(gcEpochs.row(), token);
   }
 
   completed(token: number, result: DiskWriteResult): void {
     const pending = this.#pending.take(token);
     if (pending === undefined) return;
-    const { gcEpoch, watched, step } = pending;
-    if (result === "durable") this.#deps.gcEpochs.onDurable(gcEpoch);
-    if (watched === undefined) return;
-    if (this.#rounds.get(watched.leader) !== watched) return;
-    if (result === "durable") this.#respond(watched, step);
-    else if (step === 1) this.endRound(watched.leader);
+    if (result === "durable") this.#deps.gcEpochs.onDurable(pending.gcEpoch);
+    pending.onCompleted?.(result === "durable");
   }
 
-  #verify({ tombstones, blocked, live }: WatchedRound): void {
+  get #oldest(): WatchedRound | undefined {
+    return this.#rounds.values().next().value;
+  }
+
+  /** Watches the keys that this member can confirm. That blocks them in any earlier round. */
+  #watchMatching(round: WatchedRound, { rowKind, rows }: GcWatchRequest): void {
     const { store, layout, self } = this.#deps;
-    const { partitioner } = layout();
-    for (const [index, tombstone] of tombstones.entries()) {
-      if (blocked.has(index)) continue;
-      const { key } = tombstone;
-      const partition = partitioner.of(key);
-      // A former replica blocks the tombstone if it has a row, which may be the deleted value. An
+    for (const [index, row] of rows.entries()) {
+      const { key } = row;
+      const partition = round.partitions[index]!;
+      // A former replica blocks the key if it has a row, which may be the deleted value. An
       // unreadable row is harmless there, because it is never sent to another node.
-      const isHolder = layout().isHolder(self, partition);
-      const match = isHolder ? store.match(partition, key, tombstone) : undefined;
-      const isHeld = isHolder ? match !== undefined : typeof store.get(partition, key) !== "object";
-      if (match === "prunable") live.add(index);
-      if (!isHeld || store.hasHint(partition, key)) blocked.add(index);
+      const isMatch = layout().isHolder(self, partition)
+        ? store.match(partition, key, row) === rowKind
+        : typeof store.get(partition, key) !== "object";
+      if (!isMatch || store.hasHint(partition, key)) continue;
+      (this.#watched[partition] ??= new Map()).set(key, round);
     }
   }
 
-  /** Responds once all earlier writes are durable. */
-  #respondDurably(watched: WatchedRound | undefined, step: 1 | GcStepNumber): void {
-    const { store, gcEpochs } = this.#deps;
-    const token = this.#pending.nextId();
-    this.#pending.set(token, { gcEpoch: gcEpochs.current, watched, step });
-    store.persist(gcEpochs.row(), token);
+  #end(round: WatchedRound): void {
+    this.#rounds.delete(roundName(round.leader, round.id));
+    this.#bytes -= round.bytes;
+    for (const [index, key] of round.keys.entries()) {
+      const partition = round.partitions[index]!;
+      const watched = this.#watched[partition];
+      if (watched?.get(key) === round) watched.delete(key);
+      if (watched?.size === 0) this.#watched[partition] = undefined;
+    }
   }
 
-  #respond(watched: WatchedRound, step: 1 | GcStepNumber): void {
-    const { leader, id, watch } = watched;
-    if (watched.step < step) watched.step = step;
-    const blocked = [...watched.blocked].sort((left, right) => left - right);
-    const gcEpoch = this.#deps.gcEpochs.current;
-    this.#deps.send(leader, { kind: "gc-response", id, watch, step, gcEpoch, blocked });
+  #respond(round: WatchedRound, step: GcStep): void {
+    const { leader, id, watch, keys, partitions } = round;
+    const blocked: number[] = [];
+    for (const [index, key] of keys.entries()) {
+      if (this.#watched[partitions[index]!]?.get(key) !== round) blocked.push(index);
+    }
+    this.#deps.send(leader, { kind: "gc-response", id, watch, step, blocked });
   }
 
   #reject(to: NodeId, id: number): void {
     this.#deps.send(to, { kind: "gc-rejected", id });
   }
+}
+
+function roundName(leader: NodeId, id: number): string {
+  return `${id}/${leader}`;
 }

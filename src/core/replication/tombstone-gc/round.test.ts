@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { GcResponse } from "./messages.ts";
 import { keyOf } from "../../model/ring/key.ts";
 import { Layout } from "../../model/ring/layout.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
+import type { GcResponse, GcStep } from "./messages.ts";
 import { GcRound } from "./round.ts";
 
 const [A, B, C] = [nodeId("a"), nodeId("b"), nodeId("c")];
-const TOMBSTONES = ["x", "y", "z"].map((key) => ({ key: keyOf("b", key), high: 1, low: 2 }));
+const ROWS = ["x", "y", "z"].map((key) => ({ key: keyOf("b", key), high: 1, low: 2 }));
 
 /** A and B own all partitions. */
 const LAYOUT = new Layout({
@@ -20,68 +20,46 @@ const LAYOUT = new Layout({
   ownerIndexes: Uint16Array.from(Array.from({ length: 16 }, () => [0, 1]).flat()),
 });
 
-function response(
-  step: GcResponse["step"],
-  gcEpoch: number,
-  blocked: readonly number[] = [],
-): GcResponse {
-  return { kind: "gc-response", id: 1, watch: 9, step, gcEpoch, blocked };
+function response(step: GcStep, blocked: readonly number[] = []): GcResponse {
+  return { kind: "gc-response", id: 1, watch: 9, step, blocked };
 }
 
-test("gc round: runs four steps on all members and a fifth on the replicas, and advances two epochs", () => {
-  const round = new GcRound(0, 1, LAYOUT, TOMBSTONES);
-  const gcEpochs: number[] = [];
-  for (const step of [1, 2, 3, 4] as const) {
-    const request = round.requestFor(A);
-    assert.equal(request.kind, step === 1 ? "gc-watch" : "gc-step");
-    if (request.kind === "gc-step") gcEpochs.push(request.gcEpoch);
-    assert.deepEqual(round.waiting, [A, B, C]);
-    assert.equal(round.onResponse(A, response(step, 4)), false);
-    assert.equal(round.onResponse(A, response(step, 4)), false, "once");
-    assert.equal(round.onResponse(B, response(step, 6)), false);
-    assert.equal(round.onResponse(C, response(step, 5)), true);
+test("gc round: each step needs one response from every member, including non-replicas", () => {
+  const round = new GcRound(0, 1, LAYOUT, "tombstone", ROWS);
+  for (const step of ["watch", "confirm", "collect"] as const) {
+    round.startStep(step);
+    assert.equal(round.requestFor(A).kind, `gc-${step}`);
+    const results = [A, A, B, C].map((node) => round.onResponse(node, response(step)));
+    assert.deepEqual(results, [false, false, false, true]);
   }
-  assert.deepEqual(gcEpochs.slice(1), [7, 8], "the epochs follow the highest reported one");
-  assert.deepEqual(round.requestFor(A), {
-    kind: "gc-collect",
-    id: 1,
-    epoch: 7,
-    tombstones: TOMBSTONES,
-  });
-  assert.deepEqual(round.waiting, [A, B]);
-  assert.ok(!round.isDone);
-  round.onResponse(A, response(5, 8));
-  round.onResponse(B, response(5, 8));
-  assert.ok(round.isDone);
 });
 
-test("gc round: a tombstone that any member blocks at any step is kept", () => {
-  const round = new GcRound(0, 1, LAYOUT, TOMBSTONES);
-  for (const node of [A, B, C]) round.onResponse(node, response(1, 0, node === C ? [0, 9] : []));
-  for (const node of [A, B, C]) round.onResponse(node, response(2, 0));
-  for (const node of [A, B, C]) round.onResponse(node, response(3, 1));
-  for (const node of [A, B, C]) round.onResponse(node, response(4, 2, node === A ? [2] : []));
-  assert.deepEqual(round.collectable, [TOMBSTONES[1]]);
-});
-
-test("gc round: ends without collecting if all tombstones are blocked", () => {
-  const round = new GcRound(0, 1, LAYOUT, TOMBSTONES);
-  assert.equal(round.onResponse(B, response(1, 0, [0, 1, 2])), false);
-  assert.ok(round.isDone);
+test("gc round: a row that any member blocks at any step is kept", () => {
+  const round = new GcRound(0, 1, LAYOUT, "tombstone", ROWS);
+  for (const node of [A, B, C]) round.onResponse(node, response("watch", node === C ? [0, 9] : []));
+  assert.ok(round.needsEpochs);
+  round.startStep("confirm");
+  for (const node of [A, B, C]) round.onResponse(node, response("confirm", node === A ? [2] : []));
   assert.deepEqual(round.collectable, []);
+  round.startStep("collect");
+  assert.deepEqual(round.collectable, [ROWS[1]]);
 });
 
-test("gc round: ignores a response to another step", () => {
-  const round = new GcRound(0, 1, LAYOUT, TOMBSTONES);
-  assert.equal(round.onResponse(A, response(4, 9, [1])), false);
+test("gc round: needs no epochs for expired values, or if all rows are blocked", () => {
+  assert.ok(!new GcRound(0, 1, LAYOUT, "expired", ROWS).needsEpochs);
+  const round = new GcRound(0, 1, LAYOUT, "prunable", ROWS);
+  assert.ok(round.needsEpochs);
+  round.onResponse(B, response("watch", [0, 1, 2]));
+  assert.ok(!round.needsEpochs);
+});
+
+test("gc round: ignores a response to another step, or with another watch ID", () => {
+  const round = new GcRound(0, 1, LAYOUT, "tombstone", ROWS);
+  round.onResponse(A, response("confirm", [1]));
   assert.deepEqual(round.waiting, [A, B, C]);
-});
-
-test("gc round: ignores a response with another watch ID", () => {
-  const round = new GcRound(0, 1, LAYOUT, TOMBSTONES);
-  for (const node of [A, B, C]) round.onResponse(node, response(1, 0));
-  const request = round.requestFor(B);
-  assert.ok(request.kind === "gc-step" && request.watch === 9);
-  assert.equal(round.onResponse(B, { ...response(2, 0), watch: 8 }), false);
+  for (const node of [A, B, C]) round.onResponse(node, response("watch"));
+  round.startStep("confirm");
+  assert.deepEqual(round.requestFor(B), { kind: "gc-confirm", id: 1, watch: 9 });
+  round.onResponse(B, { ...response("confirm"), watch: 8 });
   assert.deepEqual(round.waiting, [A, B, C]);
 });

@@ -1,18 +1,19 @@
 /**
- * The leader's side of one GC round. It establishes that no node has an older state of some deleted
- * keys than their tombstones.
+ * The leader's side of one GC round. It establishes that no node has an older state of some keys
+ * than the rows that the leader has.
  *
- *     1  all replicas store exactly these tombstones, no member has a hint, and all start watching
- *     2  all members report their GC epoch; earlier work carries at most the highest of these
- *     3  all members advance to the next epoch
- *     4  all members advance again, so earlier work is now rejected everywhere; the replicas
- *        still store exactly these tombstones, and no member has stored a hint meanwhile
- *     5  the replicas remove the tombstones
+ *     watch     all replicas store exactly these rows, no member has a hint, and all start watching
+ *     (wait)    all members report their GC epoch, and advance to two past the highest one
+ *     confirm   no member has stored a row or a hint for the keys meanwhile
+ *     collect   the replicas remove or rewrite the rows
  *
- * Work that was in flight when step 1 completed may still hold an older state of a key, and step 2
- * bounds its epoch. Work that started later can have seen only the tombstones. After step 4, no
- * node therefore has the deleted values. The replicas may then remove the tombstones in any order,
- * and it is safe if some never do.
+ * Work that was in flight when the first step completed may still hold an older state of a key, and
+ * the wait ends all such work (see `epoch-barrier.ts`). Work that started later can have seen only
+ * these rows. Once all members have confirmed, no node therefore has the deleted values. The
+ * replicas may then collect the rows in any order, and it is safe if some never do.
+ *
+ * Expired values skip the wait and the confirmation. Collecting them is an ordinary delete, which
+ * needs only the agreement of all replicas' clocks. Another round removes the resulting tombstones.
  *
  * Every member must respond, including those that own none of the keys, because they may store
  * hints.
@@ -20,29 +21,32 @@
 import type { Instant } from "../../base/instant.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { GcMessage, GcResponse, Tombstone } from "./messages.ts";
+import type { Collectable } from "../replica/row.ts";
+import type { GcCandidate, GcMessage, GcResponse, GcStep } from "./messages.ts";
 
-export class GcRound {
+export class GcRound<Row extends GcCandidate = GcCandidate> {
   readonly id: number;
   readonly startedAt: Instant;
-  readonly tombstones: readonly Tombstone[];
+  readonly rowKind: Collectable;
+  readonly rows: readonly Row[];
   readonly #layout: Layout;
-  readonly #waiting: Set<NodeId>;
+  readonly #waiting: Set<NodeId> = new Set();
   readonly #blocked: Set<number> = new Set();
   /** The watch ID of each member. */
   readonly #watches: Map<NodeId, number> = new Map();
-  /** Set once all members have completed step 4. */
-  #collectable: readonly Tombstone[] = [];
-  #step: GcResponse["step"] = 1;
-  /** The highest GC epoch reported in steps 1 and 2, and after that the epoch to advance to. */
-  #gcEpoch = 0;
+  #step: GcStep = "watch";
 
-  constructor(now: Instant, id: number, layout: Layout, tombstones: readonly Tombstone[]) {
+  constructor(now: Instant, id: number, layout: Layout, kind: Collectable, rows: readonly Row[]) {
     this.id = id;
     this.startedAt = now;
-    this.tombstones = tombstones;
+    this.rowKind = kind;
+    this.rows = rows;
     this.#layout = layout;
-    this.#waiting = new Set(layout.nodes.map((node) => node.id));
+    this.startStep("watch");
+  }
+
+  get step(): GcStep {
+    return this.#step;
   }
 
   /** The members that have not responded to the current step. */
@@ -50,63 +54,38 @@ export class GcRound {
     return [...this.#waiting];
   }
 
-  /** The tombstones that the replicas were instructed to remove. */
-  get collectable(): readonly Tombstone[] {
-    return this.#collectable;
+  /** Whether the round must wait for two GC epochs and be confirmed before it collects. */
+  get needsEpochs(): boolean {
+    return this.rowKind !== "expired" && this.#blocked.size < this.rows.length;
   }
 
-  get isDone(): boolean {
-    return this.#waiting.size === 0 || this.#isAllBlocked;
+  /** The rows that the replicas were instructed to collect. */
+  get collectable(): readonly Row[] {
+    return this.#step === "collect" ? this.rows.filter((_, at) => !this.#blocked.has(at)) : [];
   }
 
-  get #isAllBlocked(): boolean {
-    return this.#blocked.size === this.tombstones.length;
+  startStep(step: GcStep): void {
+    this.#step = step;
+    for (const { id } of this.#layout.nodes) this.#waiting.add(id);
   }
 
   requestFor(member: NodeId): GcMessage {
-    const { id, tombstones } = this;
+    const { id, rowKind } = this;
     const { epoch } = this.#layout;
-    switch (this.#step) {
-      case 1:
-        return { kind: "gc-watch", id, epoch, tombstones };
-      case 5:
-        return { kind: "gc-collect", id, epoch, tombstones: this.#collectable };
-      default:
-        return {
-          kind: "gc-step",
-          id,
-          watch: this.#watches.get(member) ?? 0,
-          step: this.#step,
-          gcEpoch: this.#gcEpoch,
-        };
+    if (this.#step === "watch") return { kind: "gc-watch", id, epoch, rowKind, rows: this.rows };
+    if (this.#step === "confirm") {
+      return { kind: "gc-confirm", id, watch: this.#watches.get(member)! };
     }
+    return { kind: "gc-collect", id, epoch, rowKind, rows: this.collectable };
   }
 
-  /** Returns whether the round has moved to the next step. */
-  onResponse(from: NodeId, { watch, step, gcEpoch, blocked }: GcResponse): boolean {
+  /** Returns whether this response completed the current step. */
+  onResponse(from: NodeId, { watch, step, blocked }: GcResponse): boolean {
     if (step !== this.#step) return false;
-    if (step > 1 && step < 5 && this.#watches.get(from) !== watch) return false;
+    if (step === "confirm" && this.#watches.get(from) !== watch) return false;
     if (!this.#waiting.delete(from)) return false;
-    if (step === 1) this.#watches.set(from, watch);
-    for (const index of blocked) if (index < this.tombstones.length) this.#blocked.add(index);
-    if (step <= 2) this.#gcEpoch = Math.max(this.#gcEpoch, gcEpoch);
-    if (step === 5 || this.#waiting.size > 0 || this.#isAllBlocked) return false;
-    this.#startStep((step + 1) as GcResponse["step"]);
-    return true;
-  }
-
-  #startStep(step: GcResponse["step"]): void {
-    this.#step = step;
-    if (step === 3 || step === 4) this.#gcEpoch++;
-    if (step === 5) {
-      this.#collectable = this.tombstones.filter((_, index) => !this.#blocked.has(index));
-    }
-    const recipients = step === 5 ? this.#owners() : this.#layout.nodes.map((node) => node.id);
-    for (const node of recipients) this.#waiting.add(node);
-  }
-
-  #owners(): readonly NodeId[] {
-    const layout = this.#layout;
-    return this.#collectable.flatMap(({ key }) => layout.holders(layout.partitioner.of(key)).all);
+    if (step === "watch") this.#watches.set(from, watch);
+    for (const index of blocked) if (index < this.rows.length) this.#blocked.add(index);
+    return this.#waiting.size === 0;
   }
 }

@@ -2,26 +2,31 @@
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { RowReader, RowScanner, RowWrite } from "../../storage/engine.ts";
-
-/**
- * The two kinds of row that a GC round can collect. All values of a `dead` row are deleted or
- * expired. A `prunable` row has live values, and context entries that none of them needs.
- */
-export type Collectable = "dead" | "prunable";
+import type { Collectable } from "../replica/row.ts";
 
 export interface TombstoneGcStore extends RowReader, RowScanner {
-  /** A fast, conservative check of whether the row is collectable or will expire completely. */
-  mayBeCollectable(row: Uint8Array): boolean;
-  /** Returns the row's digest if it is collectable now, and undefined otherwise. */
-  collectableDigest(row: Uint8Array): RecordDigest | undefined;
+  /**
+   * Returns the time until the row is collectable: 0 if it is now, and Infinity if it never will
+   * be. This is fast for an ordinary row, because it runs for every write.
+   */
+  collectableInMs(row: Uint8Array): number;
+  /** Returns the row's kind if it is collectable now. */
+  kindOf(row: Uint8Array): Collectable | undefined;
+  digestOf(row: Uint8Array): RecordDigest;
   /** Returns the kind of this node's row if it is collectable and has exactly that digest. */
   match(partition: number, key: Key, digest: RecordDigest): Collectable | undefined;
   /** Whether this node stores a hint for the key. */
   hasHint(partition: number, key: Key): boolean;
   /**
-   * Removes or rewrites the row if it has that digest. An unreadable row is removed if
-   * `isConfirmedDead` is true.
+   * Removes or rewrites the row if it has that digest. `isConfirmed` means that this node confirmed
+   * the row in the same round, and that it has not been written since.
    */
-  collect(partition: number, key: Key, digest: RecordDigest, isConfirmedDead: boolean): void;
+  collect(
+    partition: number,
+    key: Key,
+    digest: RecordDigest,
+    kind: Collectable,
+    isConfirmed: boolean,
+  ): void;
   persist(write: RowWrite, token: number): void;
 }

@@ -1,154 +1,279 @@
 /**
- * Tracks the tombstones of the keys for which this node leads GC. Tombstones written during this
- * boot are tracked as they are stored, and older ones are found by one scan of each partition.
+ * Tracks when the rows of the partitions that this node leads become collectable. Rows are tracked
+ * as they are written, and those of earlier boots are found by one scan of each partition.
  *
- *     stored ─▶ fresh ──one round later──▶ eligible ─▶ in a round ─▶ done
- *                                             ▲                   └─ blocked: skips one round
+ *     written ─▶ tracked ──due──▶ taken ─▶ collected
+ *                 ▲   │             └─ blocked: tracked again, with a growing delay
+ *               scan  └─ no capacity: dropped, and the partition is scanned when it is due
  *
- * A round is one attempt to collect a batch of tombstones, and a tombstone is blocked if its round
- * could not collect it. The index has a fixed capacity. Keys in a round do not count toward it
- * until the next round starts, even if a scan finds them again. Blocked keys are then retried but
- * may fill only part of the index, which leaves room for new tombstones.
+ * Each partition has a queue with a fixed capacity. A full queue drops its later half and records
+ * only when the first dropped row is due. A partition is therefore scanned again only when it is
+ * known to have a collectable row, and each scan finds at least half a queue of rows.
  *
- * Values with a TTL expire without a write, so their partitions are rescanned periodically.
- * Tombstones beyond the capacity are also left to a later scan. An entry means only that the key
- * once had a tombstone, so the caller must check the row.
+ * A scan takes its turn in the same order of due times as the rows. Neither can starve the other,
+ * and a scan advances only as fast as its results are taken.
+ *
+ * An entry is not updated when its row gets a later expiry, so the caller must check the row.
  */
+import { Heap } from "../../base/heap.ts";
+import type { Instant } from "../../base/instant.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { PartitionCursor } from "../../storage/partition-cursor.ts";
+import type { TombstoneGcConfig } from "./config.ts";
 import type { TombstoneGcStore } from "./store.ts";
 
-type Rows = Pick<TombstoneGcStore, "scan" | "mayBeCollectable" | "collectableDigest">;
+type Rows = Pick<TombstoneGcStore, "scan" | "collectableInMs">;
 
-export interface TombstoneRef {
+export interface TrackedRow {
   readonly partition: number;
   readonly key: Key;
+  /** The number of rounds that failed to collect the row. */
+  readonly attempts: number;
 }
 
-/** The limits on the tombstones of one round. */
-export interface RoundSize {
-  readonly keysMax: number;
-  readonly bytesMax: number;
+/** Times are on the index's clock. See `TombstoneIndex.observeWall`. */
+interface Entry extends TrackedRow {
+  readonly collectableAt: number;
+  readonly dueAt: number;
+  readonly sequence: number;
 }
 
-/** Retried keys may fill at most this fraction of the capacity. */
-const RETRY_RATIO = 3 / 4;
+const NEVER = Number.POSITIVE_INFINITY;
+/** Bounds the time that it takes to sort a full queue. */
+const QUEUE_CAPACITY_MAX = 2_048;
+/** Bounds the exponent of the retry delay. */
+const DOUBLINGS_MAX = 20;
 
-/** The encoded size of a tombstone in a request, excluding its key. */
-const TOMBSTONE_BYTES = 10;
+function compareEntries(left: Entry, right: Entry): number {
+  return left.dueAt - right.dueAt || left.sequence - right.sequence;
+}
+
+class PartitionQueue {
+  readonly partition: number;
+  /** The current entry of each key. The heap may also contain entries that were replaced. */
+  readonly entries: Map<Key, Entry> = new Map();
+  readonly heap: Heap<Entry> = new Heap((left, right) => compareEntries(left, right) < 0);
+  /** When the next scan must start, because an untracked row may be due. */
+  rescanAt: number;
+  /** The running scan. `overdueSince` is NEVER for the first scan, which may find nothing. */
+  scan: { cursor: PartitionCursor; sliceAt: number; overdueSince: number } | undefined = undefined;
+  hasBeenScanned = false;
+
+  constructor(partition: number, scanAt: number) {
+    this.partition = partition;
+    this.rescanAt = scanAt;
+  }
+
+  get scanAt(): number {
+    return this.scan?.sliceAt ?? this.rescanAt;
+  }
+
+  get entryAt(): number {
+    return this.heap.peek()?.dueAt ?? NEVER;
+  }
+
+  get dueAt(): number {
+    return Math.min(this.entryAt, this.scanAt);
+  }
+}
 
 export class TombstoneIndex {
   readonly #store: Rows;
-  readonly #trackedMax: number;
-  #owned: ReadonlySet<number> = new Set();
-  #fresh: Map<Key, number> = new Map();
-  #eligible: Map<Key, number> = new Map();
-  readonly #inRound: Map<Key, number> = new Map();
-  /** The partitions to scan. `#cursor` is the position in the first one. */
-  #unscanned: Set<number> = new Set();
-  /** The partitions to scan again, for example because a tombstone did not fit in the index. */
-  #missed: Set<number> = new Set();
-  /** The partitions that contain values with a TTL. */
-  readonly #expiring: Set<number> = new Set();
-  /** The scan of the first unscanned partition, once it has started. */
-  #cursor: PartitionCursor | undefined = undefined;
+  readonly #config: TombstoneGcConfig;
+  #queues: readonly PartitionQueue[] = [];
+  #byPartition: (PartitionQueue | undefined)[] = [];
+  #capacity = 0;
+  #sequence = 0;
+  /** The earliest due time of any queue. */
+  #dueAt = NEVER;
+  /** The index's clock minus the node's monotonic clock. */
+  #offsetMs = 0;
+  #wallOffsetMs: number | undefined = undefined;
 
-  constructor(store: Rows, trackedMax: number) {
+  constructor(store: Rows, config: TombstoneGcConfig) {
     this.#store = store;
-    this.#trackedMax = trackedMax;
+    this.#config = config;
   }
 
-  get count(): number {
-    return this.#fresh.size + this.#eligible.size;
+  /** When `take` next has work to do. */
+  get dueAt(): Instant {
+    return this.#dueAt - this.#offsetMs;
   }
 
-  get isScanned(): boolean {
-    return this.#unscanned.size === 0 && this.#missed.size === 0;
+  /**
+   * Moves the index's clock ahead when the wall clock gains on the monotonic one, so that expiry is
+   * noticed after a clock jump. It never slows down, so a stalled wall clock delays no tombstone.
+   */
+  observeWall(now: Instant, wallMs: number): void {
+    const offsetMs = Math.floor(wallMs - now);
+    const highest = this.#wallOffsetMs ?? offsetMs;
+    this.#offsetMs += Math.max(0, offsetMs - highest);
+    this.#wallOffsetMs = Math.max(highest, offsetMs);
   }
 
   /** Sets the partitions to track. Only those that are new need a scan. */
-  setPartitions(partitions: readonly number[]): void {
-    const before = this.#owned;
-    const owned = (this.#owned = new Set(partitions));
-    for (const tombstones of [this.#fresh, this.#eligible, this.#inRound]) {
-      for (const [key, partition] of tombstones) if (!owned.has(partition)) tombstones.delete(key);
+  setPartitions(now: Instant, partitions: readonly number[]): void {
+    const scanAt = this.#batchTime(this.#clock(now));
+    this.#queues = partitions.map((at) => this.#byPartition[at] ?? new PartitionQueue(at, scanAt));
+    this.#byPartition = [];
+    for (const queue of this.#queues) this.#byPartition[queue.partition] = queue;
+    const share = Math.floor(this.#config.trackedMax / Math.max(1, partitions.length));
+    this.#capacity = Math.max(2, Math.min(share, QUEUE_CAPACITY_MAX));
+    this.#dueAt = this.#earliest()?.dueAt ?? NEVER;
+  }
+
+  isTracking(partition: number): boolean {
+    return this.#byPartition[partition] !== undefined;
+  }
+
+  /** Tracks a row if it is collectable or will expire. */
+  onRow(now: Instant, partition: number, key: Key, row: Uint8Array): void {
+    const queue = this.#byPartition[partition];
+    if (queue === undefined) return;
+    const inMs = this.#store.collectableInMs(row);
+    if (inMs !== NEVER) this.#trackFrom(queue, key, this.#clock(now) + inMs);
+  }
+
+  /** Tracks a row again after a round failed to collect it. */
+  retry(now: Instant, { partition, key, attempts }: TrackedRow): void {
+    const queue = this.#byPartition[partition];
+    if (queue === undefined) return;
+    const { intervalMs, retryMsMax } = this.#config;
+    const at = this.#clock(now);
+    const delayMs = Math.min(intervalMs * (1 << Math.min(attempts, DOUBLINGS_MAX)), retryMsMax);
+    const dueAt = Math.ceil((at + delayMs) / intervalMs) * intervalMs;
+    if (dueAt < queue.rescanAt) this.#track(queue, key, at, dueAt, attempts + 1);
+  }
+
+  /**
+   * Moves due rows to `batch`, oldest first, until it is full or a slice of work is done. Returns
+   * the cost of the scans in rows and bytes.
+   */
+  take(
+    now: Instant,
+    batch: Map<Key, TrackedRow>,
+  ): { readonly rows: number; readonly bytes: number } {
+    const { keysMax } = this.#config;
+    const at = this.#clock(now);
+    let cost = { rows: 0, bytes: 0 };
+    let steps = 0;
+    while (cost.rows === 0 && steps < keysMax && batch.size < keysMax && this.#dueAt <= at) {
+      const queue = this.#earliest()!;
+      if (queue.scanAt < queue.entryAt) cost = this.#scan(queue, at);
+      const until = Math.min(at, queue.scanAt);
+      for (; queue.entryAt <= until && steps < keysMax && batch.size < keysMax; steps++) {
+        const entry = queue.heap.pop()!;
+        if (queue.entries.get(entry.key) !== entry) continue;
+        queue.entries.delete(entry.key);
+        batch.set(entry.key, entry);
+      }
+      this.#dueAt = this.#earliest()!.dueAt;
     }
-    const [first] = this.#unscanned;
-    for (const some of [this.#unscanned, this.#missed, this.#expiring]) {
-      for (const partition of some) if (!owned.has(partition)) some.delete(partition);
+    return cost;
+  }
+
+  /** Returns how long the oldest due row has been waiting. */
+  lagMs(now: Instant): number {
+    let since = NEVER;
+    for (const { entryAt, scan, rescanAt, hasBeenScanned } of this.#queues) {
+      const scanSince = scan?.overdueSince ?? (hasBeenScanned ? rescanAt : NEVER);
+      since = Math.min(since, entryAt, scanSince);
     }
-    for (const partition of owned) if (!before.has(partition)) this.#unscanned.add(partition);
-    // Keep the cursor only if the partition that it is scanning is still tracked.
-    if (first === undefined || !owned.has(first)) this.#cursor = undefined;
+    return Math.max(0, this.#clock(now) - since);
   }
 
-  /** Tracks a row that is a tombstone or may expire completely. */
-  onRow(partition: number, key: Key, row: Uint8Array): void {
-    if (!this.#track(partition, key, row)) this.#missed.add(partition);
-  }
-
-  /** Schedules a scan of the partitions with TTL values, some of which may have expired. */
-  rescanExpiring(): void {
-    for (const partition of this.#expiring) this.#missed.add(partition);
-    this.#expiring.clear();
-  }
-
-  /** Removes a key of the current round that no longer has a tombstone. */
-  done(key: Key): void {
-    this.#inRound.delete(key);
-  }
-
-  /** Scans up to `rows` more rows for untracked tombstones. */
-  scan(rows: number): void {
-    const capacity = this.#trackedMax - this.count;
-    if (capacity <= 0) return;
-    if (this.#unscanned.size === 0) {
-      [this.#unscanned, this.#missed] = [this.#missed, this.#unscanned];
+  /** Counts the tracked rows that are collectable. There may be more unless `isScanned`. */
+  report(now: Instant): { collectable: number; blocked: number; isScanned: boolean } {
+    const at = this.#clock(now);
+    const report = { collectable: 0, blocked: 0, isScanned: true };
+    for (const { entries, scan, rescanAt, hasBeenScanned } of this.#queues) {
+      if (!hasBeenScanned || scan !== undefined || rescanAt <= at) report.isScanned = false;
+      for (const { collectableAt, attempts } of entries.values()) {
+        if (collectableAt <= at) report.collectable++;
+        if (attempts > 0) report.blocked++;
+      }
     }
-    const [partition] = this.#unscanned;
-    if (partition === undefined) return;
-    // Read no more rows than the index can take, so that no row has to be read twice.
-    const limit = Math.min(rows, capacity);
-    const cursor = this.#cursor ?? new PartitionCursor(this.#store, partition);
-    for (const { key, row } of cursor.read(limit).entries) {
-      if (this.#store.mayBeCollectable(row)) this.onRow(partition, key, row);
-    }
-    this.#cursor = cursor.isDone ? undefined : cursor;
-    if (cursor.isDone) this.#unscanned.delete(partition);
+    return report;
   }
 
-  /** Returns the next round's batch of eligible keys, and makes the fresh keys eligible. */
-  takeBatch({ keysMax, bytesMax }: RoundSize): readonly TombstoneRef[] {
-    const tried: TombstoneRef[] = [];
+  /** Due times are integers, so that converting between the clocks is exact. */
+  #clock(now: Instant): number {
+    return Math.floor(now) + this.#offsetMs;
+  }
+
+  /** Returns the due time of a row that becomes collectable at this time. */
+  #batchTime(at: number): number {
+    const { intervalMs } = this.#config;
+    return (Math.ceil(at / intervalMs) + 1) * intervalMs;
+  }
+
+  #earliest(): PartitionQueue | undefined {
+    let earliest = this.#queues[0];
+    for (const queue of this.#queues) if (queue.dueAt < earliest!.dueAt) earliest = queue;
+    return earliest;
+  }
+
+  #scan(queue: PartitionQueue, at: number): { rows: number; bytes: number } {
+    if (queue.scan === undefined) {
+      const cursor = new PartitionCursor(this.#store, queue.partition);
+      const overdueSince = queue.hasBeenScanned ? queue.rescanAt : NEVER;
+      queue.scan = { cursor, sliceAt: queue.rescanAt, overdueSince };
+      queue.rescanAt = NEVER;
+    }
+    const { scan } = queue;
+    // The collectable rows sort first and fill at most half of the queue, so none is dropped.
+    const { entries } = scan.cursor.read(Math.min(this.#config.keysMax, this.#capacity >> 1));
     let bytes = 0;
-    for (const [key, partition] of this.#eligible) {
-      bytes += key.length + TOMBSTONE_BYTES;
-      if (tried.length === keysMax || (bytes > bytesMax && tried.length > 0)) break;
-      tried.push({ partition, key });
+    for (const { key, row } of entries) {
+      bytes += row.length;
+      const inMs = this.#store.collectableInMs(row);
+      if (inMs === 0) this.#track(queue, key, at, scan.sliceAt, 0);
+      else if (inMs !== NEVER) this.#trackFrom(queue, key, at + inMs);
     }
-    for (const { key } of tried) this.#eligible.delete(key);
-    for (const [key, partition] of this.#fresh) this.#eligible.set(key, partition);
-    this.#fresh.clear();
-    this.#requeue();
-    this.#inRound.clear();
-    for (const { key, partition } of tried) this.#inRound.set(key, partition);
-    return tried;
+    scan.sliceAt = at;
+    if (scan.cursor.isDone) {
+      queue.scan = undefined;
+      queue.hasBeenScanned = true;
+      // The rows of this slice must be taken before the next scan can displace them.
+      queue.rescanAt = Math.max(queue.rescanAt, at);
+    }
+    return { rows: Math.max(1, entries.length), bytes };
   }
 
-  #track(partition: number, key: Key, row: Uint8Array): boolean {
-    if (this.#store.collectableDigest(row) === undefined) this.#expiring.add(partition);
-    else if (!this.#eligible.has(key) && !this.#inRound.has(key) && !this.#fresh.has(key)) {
-      if (this.count >= this.#trackedMax) return false;
-      this.#fresh.set(key, partition);
+  #trackFrom(queue: PartitionQueue, key: Key, collectableAt: number): void {
+    const dueAt = this.#batchTime(collectableAt);
+    if (dueAt < queue.rescanAt || !queue.hasBeenScanned) {
+      this.#track(queue, key, collectableAt, dueAt, 0);
     }
-    return true;
   }
 
-  #requeue(): void {
-    const max = Math.floor(this.#trackedMax * RETRY_RATIO);
-    for (const [key, partition] of this.#inRound) {
-      if (this.#eligible.size < max) this.#eligible.set(key, partition);
-      else this.#missed.add(partition);
+  #track(
+    queue: PartitionQueue,
+    key: Key,
+    collectableAt: number,
+    dueAt: number,
+    attempts: number,
+  ): void {
+    const known = queue.entries.get(key);
+    if (known !== undefined && (known.dueAt <= dueAt || known.attempts > 0)) return;
+    const { partition } = queue;
+    const entry = { partition, key, attempts, collectableAt, dueAt, sequence: this.#sequence++ };
+    queue.entries.set(key, entry);
+    queue.heap.push(entry);
+    if (dueAt < this.#dueAt) this.#dueAt = dueAt;
+    if (queue.heap.size > this.#capacity) this.#dropLaterHalf(queue);
+  }
+
+  #dropLaterHalf(queue: PartitionQueue): void {
+    const sorted = [...queue.entries.values()].sort(compareEntries);
+    for (const { key, dueAt, attempts } of sorted.splice(this.#capacity >> 1)) {
+      queue.entries.delete(key);
+      // A scan cannot know that a row was blocked, so it must not come sooner than any retry.
+      const scanAt = attempts === 0 ? dueAt : dueAt + this.#config.retryMsMax;
+      queue.rescanAt = Math.min(queue.rescanAt, scanAt);
     }
+    queue.heap.clear();
+    for (const entry of sorted) queue.heap.push(entry);
+    this.#dueAt = this.#earliest()!.dueAt;
   }
 }

@@ -1,0 +1,392 @@
+/**
+ * Leads the GC rounds for the keys of which this node is the preferred coordinator.
+ *
+ *     TombstoneIndex ─▶ watch ─▶ GcEpochBarrier ─▶ confirm ─▶ collect ─▶ retire
+ *            ▲                                                             │
+ *            └──────────────────── rows that are left ─────────────────────┘
+ *
+ * A round covers one slice of rows, so that none of its steps blocks a node for long. Any number of
+ * rounds wait at the barrier together, up to this leader's share of the members' memory. Only a few
+ * have requests outstanding, so the leader never runs ahead of the slowest member.
+ */
+import type { BackgroundJob } from "../../base/background-scheduler.ts";
+import type { Instant } from "../../base/instant.ts";
+import { ramp } from "../../base/ramp.ts";
+import type { Random } from "../../base/random.ts";
+import type { Key } from "../../model/ring/key.ts";
+import type { Layout } from "../../model/ring/layout.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
+import type { Collectable } from "../replica/row.ts";
+import { roundLifetimeMs, type TombstoneGcConfig } from "./config.ts";
+import { GcEpochBarrier } from "./epoch-barrier.ts";
+import type { GcEvent, GcResult } from "./events.ts";
+import type { GcEpochs } from "./gc-epochs.ts";
+import {
+  type GcCandidate,
+  type GcEpochResponse,
+  type GcMessage,
+  type GcResponse,
+  watchBytes,
+} from "./messages.ts";
+import type { GcParticipant } from "./participant.ts";
+import { GcRound } from "./round.ts";
+import type { TombstoneGcStore } from "./store.ts";
+import { TombstoneIndex, type TrackedRow } from "./tombstone-index.ts";
+
+export interface GcLeaderDeps {
+  readonly self: NodeId;
+  readonly config: TombstoneGcConfig;
+  readonly gcEpochs: GcEpochs;
+  readonly random: Random;
+  readonly store: TombstoneGcStore;
+  readonly job: BackgroundJob;
+  readonly participant: GcParticipant;
+  readonly layout: () => Layout;
+  readonly isUp: (peer: NodeId) => boolean;
+  readonly wallMs: () => number;
+  readonly advanceGcEpoch: (now: Instant, gcEpoch: number) => void;
+  readonly send: (to: NodeId, message: GcMessage) => void;
+  readonly emit: (event: GcEvent) => void;
+}
+
+/**
+ * The activity of a leader, or the reason why it waits.
+ *
+ *     idle                  no row is collectable
+ *     collecting            rounds are running, or are about to
+ *     waiting-for-epochs    all rounds wait for GC epochs to end
+ *     waiting-for-members   a member is down or does not respond
+ *     blocked               the only rows left differ between replicas, or have hints
+ */
+export type GcState =
+  | "idle"
+  | "collecting"
+  | "waiting-for-epochs"
+  | "waiting-for-members"
+  | "blocked";
+
+export interface GcLeaderReport {
+  readonly state: GcState;
+  /** The known collectable rows that this node leads. There may be more unless `isScanned`. */
+  readonly tombstones: number;
+  /** Those of them that a round has failed to collect, and that wait for a retry. */
+  readonly blocked: number;
+  readonly isScanned: boolean;
+  /** How long the oldest row has been waiting for a round. */
+  readonly lagMs: number;
+  readonly collected: number;
+  /** The average over the last `RATE_WINDOW_MS`. */
+  readonly collectedPerSecond: number;
+  /** The members that block collection, because they are down or do not respond. */
+  readonly waitingFor: readonly NodeId[];
+}
+
+type Candidate = GcCandidate & TrackedRow;
+type Round = GcRound<Candidate>;
+
+interface Request {
+  readonly round: Round;
+  readonly sentAt: Instant;
+  resendAt: Instant;
+}
+
+const NEVER = Number.POSITIVE_INFINITY;
+const ID_START_MAX: number = 2 ** 48;
+/** The number of rounds that may wait for responses at once. */
+const REQUESTS_MAX = 8;
+/** Limits the keys and rows of a round. Its key list then fits the smallest configurable frame. */
+const ROUND_BYTES_MAX: number = 64 * 1024;
+/** A member counts as unresponsive in the status after this many resends. */
+const UNRESPONSIVE_RESENDS = 5;
+/** From `urgent` on, GC gets its highest share. From `stall` on, a growing lag slows down writes. */
+const LAG_MS = { urgent: 10_000, stall: 60_000 };
+const RATE_WINDOW_MS = 30_000;
+
+export class GcLeader {
+  readonly #deps: GcLeaderDeps;
+  readonly #index: TombstoneIndex;
+  readonly #barrier: GcEpochBarrier<Round>;
+  /** Rows that were taken from the index for the next round. */
+  readonly #batch: Map<Key, TrackedRow> = new Map();
+  #batchStartedAt: Instant = 0;
+  /** The unfinished rounds, oldest first. */
+  readonly #rounds: Set<Round> = new Set();
+  readonly #requests: Map<number, Request> = new Map();
+  /** Rounds that have passed the barrier. */
+  #released: Round[] = [];
+  /** Finished rounds whose remaining rows must go back to the index. */
+  readonly #finished: Round[] = [];
+  #watchedBytes = 0;
+  #nextId: number;
+  /** Since when all members have been up, or NEVER. Lag from before then is not a backlog. */
+  #allUpSince: Instant = NEVER;
+  #checkMembersAt: Instant = Number.NEGATIVE_INFINITY;
+  #collected = 0;
+  /** The number of tombstones that were collected in each recent second. */
+  #recent: { readonly at: Instant; count: number }[] = [];
+
+  constructor(deps: GcLeaderDeps) {
+    const { config, gcEpochs, advanceGcEpoch, send } = deps;
+    this.#deps = deps;
+    this.#nextId = deps.random.integer(ID_START_MAX);
+    this.#index = new TombstoneIndex(deps.store, config);
+    this.#barrier = new GcEpochBarrier({
+      gcEpochs,
+      resendMs: config.resendMs,
+      nextId: () => ++this.#nextId,
+      members: () => deps.layout().nodes.map(({ id }) => id),
+      advanceGcEpoch,
+      send,
+    });
+  }
+
+  /** When to resend a request, poll the members or give up. */
+  get timerAt(): Instant {
+    let at = Math.min(this.#barrier.nextDeadline, this.#timeoutAt);
+    for (const { resendAt } of this.#requests.values()) at = Math.min(at, resendAt);
+    return at;
+  }
+
+  /** When the next slice of work may run. This is cheap, because it is read after every input. */
+  get sliceAt(): Instant {
+    return Math.max(this.#workAt, this.#deps.job.readyAt);
+  }
+
+  onLayout(now: Instant): void {
+    const { self, layout } = this.#deps;
+    const led: number[] = [];
+    for (let partition = 0; partition < layout().partitionCount; partition++) {
+      if (layout().owners(partition)[0] === self) led.push(partition);
+    }
+    this.#index.setPartitions(now, led);
+    this.#abortAll(now, "rejected", undefined);
+  }
+
+  onRow(now: Instant, partition: number, key: Key, row: Uint8Array): void {
+    this.#index.onRow(now, partition, key, row);
+  }
+
+  onResponse(now: Instant, from: NodeId, response: GcResponse): void {
+    const round = this.#requests.get(response.id)?.round;
+    if (round?.onResponse(from, response) !== true) return;
+    if (round.step === "collect") return this.#finish(now, round, "collected", undefined);
+    if (round.step === "watch" && round.needsEpochs) {
+      this.#requests.delete(round.id);
+      return this.#barrier.add(now, round);
+    }
+    // This step also ends the members' watches, so it runs even if all rows are blocked.
+    round.startStep("collect");
+    this.#request(now, round);
+  }
+
+  onEpochResponse(now: Instant, from: NodeId, response: GcEpochResponse): void {
+    for (const round of this.#barrier.onResponse(now, from, response)) this.#released.push(round);
+  }
+
+  onRejected(now: Instant, from: NodeId, id: number): void {
+    const round = this.#requests.get(id)?.round;
+    if (round !== undefined) this.#finish(now, round, "rejected", from);
+  }
+
+  advance(now: Instant): void {
+    this.#index.observeWall(now, this.#deps.wallMs());
+    if (now >= this.#timeoutAt) this.#abortAll(now, "unresponsive", this.#unresponsive(now)[0]);
+    for (const request of this.#requests.values()) {
+      if (now >= request.resendAt) this.#send(now, request);
+    }
+    this.#barrier.advance(now);
+    if (now >= this.sliceAt) this.#runSlice(now);
+    else if (this.#rounds.size === 0) return;
+    this.#reportBacklog(now);
+  }
+
+  report(now: Instant): GcLeaderReport {
+    const { collectable, blocked, isScanned } = this.#index.report(now);
+    let tombstones = collectable + this.#batch.size;
+    for (const { rows } of this.#rounds) tombstones += rows.length;
+    const since = now - UNRESPONSIVE_RESENDS * this.#deps.config.resendMs;
+    const waitingFor = [...new Set([...this.#downMembers(), ...this.#unresponsive(since)])];
+    let recent = 0;
+    for (const { at, count } of this.#recent) if (at > now - RATE_WINDOW_MS) recent += count;
+    return {
+      state: this.#state(tombstones, blocked, waitingFor),
+      tombstones,
+      blocked,
+      isScanned,
+      lagMs: this.#index.lagMs(now),
+      collected: this.#collected,
+      collectedPerSecond: Math.ceil((recent * 1_000) / RATE_WINDOW_MS),
+      waitingFor,
+    };
+  }
+
+  #state(tombstones: number, blocked: number, waitingFor: readonly NodeId[]): GcState {
+    if (tombstones === 0) return "idle";
+    if (waitingFor.length > 0) return "waiting-for-members";
+    if (tombstones === blocked) return "blocked";
+    const isWaiting = this.#rounds.size > 0 && this.#requests.size + this.#released.length === 0;
+    return isWaiting ? "waiting-for-epochs" : "collecting";
+  }
+
+  get #timeoutAt(): Instant {
+    if (this.#rounds.size === 0) return NEVER;
+    return this.#rounds.values().next().value!.startedAt + roundLifetimeMs(this.#deps.config);
+  }
+
+  get #workAt(): Instant {
+    if (this.#finished.length > 0) return 0;
+    if (this.#requests.size >= REQUESTS_MAX) return NEVER;
+    if (this.#released.length > 0) return 0;
+    if (this.#watchedBytes > 0 && this.#watchedBytes >= this.#watchedBytesMax) return NEVER;
+    return Math.max(this.#batch.size > 0 ? 0 : this.#index.dueAt, this.#checkMembersAt);
+  }
+
+  /** This leader's share. The rest is left for its last round, and for rounds that were given up. */
+  get #watchedBytesMax(): number {
+    const { config, layout } = this.#deps;
+    return (0.75 * config.watchedBytesMax) / layout().nodes.length;
+  }
+
+  #downMembers(): readonly NodeId[] {
+    const { self, layout, isUp } = this.#deps;
+    return layout()
+      .nodes.map(({ id }) => id)
+      .filter((id) => id !== self && !isUp(id));
+  }
+
+  /** Returns the members that have not responded to a request from before `since`. */
+  #unresponsive(since: Instant): readonly NodeId[] {
+    const old = [...this.#requests.values()].filter(({ sentAt }) => sentAt <= since);
+    return [...old.flatMap(({ round }) => round.waiting), ...this.#barrier.unresponsive(since)];
+  }
+
+  #reportBacklog(now: Instant): void {
+    const { job, config } = this.#deps;
+    // Slowing down clients does not help while a member is down or does not respond.
+    const since = now - UNRESPONSIVE_RESENDS * config.resendMs;
+    if (this.#unresponsive(since).length > 0) this.#allUpSince = NEVER;
+    const lagMs = Math.min(this.#index.lagMs(now), now - this.#allUpSince);
+    const { urgent, stall } = LAG_MS;
+    job.setBacklog((ramp(lagMs, 0, urgent) + Math.max(0, lagMs / stall - 1)) / 2);
+  }
+
+  /** Finishing rounds comes before starting new ones. */
+  #runSlice(now: Instant): void {
+    const finished = this.#finished.shift();
+    if (finished !== undefined) return this.#retire(now, finished);
+    const released = this.#released.shift();
+    if (released !== undefined) {
+      released.startStep("confirm");
+      return this.#request(now, released);
+    }
+    const { config, job } = this.#deps;
+    if (this.#downMembers().length > 0) {
+      this.#allUpSince = NEVER;
+      this.#checkMembersAt = now + config.resendMs;
+      return;
+    }
+    this.#allUpSince = Math.min(this.#allUpSince, now);
+    if (this.#batch.size === 0) this.#batchStartedAt = now;
+    const { rows, bytes } = this.#index.take(now, this.#batch);
+    job.charge(now, rows, bytes);
+    // A scan may find only a few rows per slice, so they are gathered for up to one interval.
+    const mayGrow = this.#batch.size < config.keysMax && this.#index.dueAt <= now;
+    if (!mayGrow || now >= this.#batchStartedAt + config.intervalMs) this.#startRounds(now);
+  }
+
+  /** Starts one round for each kind of row in the batch. */
+  #startRounds(now: Instant): void {
+    const { store, participant, layout, job } = this.#deps;
+    const byKind = new Map<Collectable, Candidate[]>();
+    let count = 0;
+    let bytes = 0;
+    for (const { partition, key, attempts } of this.#batch.values()) {
+      if (bytes >= ROUND_BYTES_MAX) break;
+      this.#batch.delete(key);
+      count++;
+      // A second round for a key would block the first, which tracks the key again if it fails.
+      if (!this.#index.isTracking(partition) || participant.isWatching(partition, key)) continue;
+      const row = store.get(partition, key);
+      if (typeof row !== "object") continue;
+      bytes += key.length + row.length;
+      const kind = store.kindOf(row);
+      if (kind === undefined) {
+        this.#index.onRow(now, partition, key, row);
+        continue;
+      }
+      const { high, low } = store.digestOf(row);
+      if (!byKind.has(kind)) byKind.set(kind, []);
+      byKind.get(kind)!.push({ key, high, low, partition, attempts });
+    }
+    job.charge(now, count, bytes);
+    for (const [kind, rows] of byKind) {
+      const round = new GcRound(now, ++this.#nextId, layout(), kind, rows);
+      this.#rounds.add(round);
+      this.#watchedBytes += watchBytes(rows);
+      this.#request(now, round);
+    }
+  }
+
+  #request(now: Instant, round: Round): void {
+    const request = { round, sentAt: now, resendAt: now };
+    this.#requests.set(round.id, request);
+    this.#send(now, request);
+  }
+
+  #send(now: Instant, request: Request): void {
+    const { config, send } = this.#deps;
+    request.resendAt = now + config.resendMs;
+    for (const member of request.round.waiting) send(member, request.round.requestFor(member));
+  }
+
+  /** Every round needs every member and the same layout, so they all fail together. */
+  #abortAll(now: Instant, result: GcResult, waitedFor: NodeId | undefined): void {
+    this.#barrier.clear();
+    this.#released = [];
+    this.#allUpSince = NEVER;
+    for (const round of this.#rounds) this.#finish(now, round, result, waitedFor);
+  }
+
+  #finish(now: Instant, round: Round, result: GcResult, waitedFor: NodeId | undefined): void {
+    this.#rounds.delete(round);
+    this.#requests.delete(round.id);
+    this.#finished.push(round);
+    const collected = round.collectable.length;
+    if (round.rowKind === "tombstone") this.#countCollected(now, collected);
+    this.#deps.emit({
+      kind: "gc-round-finished",
+      result,
+      candidates: round.rows.length,
+      collected,
+      waitedFor,
+      elapsedMs: now - round.startedAt,
+    });
+  }
+
+  #countCollected(now: Instant, count: number): void {
+    this.#collected += count;
+    const last = this.#recent.at(-1);
+    if (last !== undefined && now < last.at + 1_000) last.count += count;
+    else {
+      this.#recent = this.#recent.filter(({ at }) => at > now - RATE_WINDOW_MS);
+      this.#recent.push({ at: now, count });
+    }
+  }
+
+  /** Tracks the round's rows again if they still exist, for example because the disk was full. */
+  #retire(now: Instant, { id, rows, collectable }: Round): void {
+    const { self, store, participant, job } = this.#deps;
+    participant.endRound(self, id);
+    this.#watchedBytes -= watchBytes(rows);
+    const collected = new Set(collectable);
+    let bytes = 0;
+    for (const candidate of rows) {
+      const row = store.get(candidate.partition, candidate.key);
+      if (typeof row !== "object") continue;
+      bytes += row.length;
+      if (collected.has(candidate)) this.#index.onRow(now, candidate.partition, candidate.key, row);
+      else this.#index.retry(now, candidate);
+    }
+    job.charge(now, rows.length, bytes);
+  }
+}
