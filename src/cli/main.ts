@@ -10,6 +10,11 @@ import { Command, CommanderError } from "commander";
 import { VERSION } from "../server/version.ts";
 import { EXIT } from "./shared/exit-codes.ts";
 import { reportFailure } from "./shared/failure.ts";
+import {
+  dropServiceVariables,
+  warnAboutRepeatedFlags,
+  warnAboutUnknownVariables,
+} from "./shared/ignored-input.ts";
 import { addSubcommand } from "./shared/subcommands.ts";
 
 type DefineCommand = (command: Command) => void;
@@ -211,6 +216,12 @@ async function main(args: readonly string[]): Promise<void> {
     }
   }
   program.helpCommand("help [command]", "Show help for a command");
+  dropServiceVariables();
+  warnAboutRepeatedFlags(program);
+  program.hook("preAction", async (_, command) => {
+    // A warning would corrupt the prompt while the shell completes a word.
+    if (requested !== "completion") await warnAboutUnknownVariables(command);
+  });
   try {
     await program.parseAsync(args, { from: "user" });
   } catch (error) {

@@ -323,4 +323,5 @@ test("inspect: reports a corrupt identity, a copied directory and another engine
   const other = await inspected(copy, 0);
   assert.equal(other.engine, "level");
   assert.equal(other.log, null);
+  assert.equal((await gramme(["inspect", copy, "--check"])).code, 2);
 });

@@ -128,13 +128,14 @@ test("durable: dev keeps its data across a stop and a kill", async () => {
   assert.equal(await third.dev.stop(), 0);
 });
 
-test("durable: dev --memory keeps no data and creates no directory", async () => {
-  const dir = join(root, "never");
-  const first = await startDev("--memory", "--data-dir", dir);
+test("durable: dev --memory keeps no data and creates no directory", async (t) => {
+  process.env["GRAMME_DATA_DIR"] = join(root, "never");
+  t.after(() => delete process.env["GRAMME_DATA_DIR"]);
+  const first = await startDev("--memory");
   assert.equal((await gramme(["put", "key", "value", "--node", first.node])).code, 0);
   assert.match(first.dev.stdout, /stop the cluster and discard its data/);
   assert.equal(await first.dev.stop(), 0);
-  const second = await startDev("--memory", "--data-dir", dir);
+  const second = await startDev("--memory");
   assert.equal((await gramme(["get", "key", "--node", second.node])).code, 1);
   assert.equal(await second.dev.stop(), 0);
   assert.equal(readdirSync(root).includes("never"), false);

@@ -142,8 +142,14 @@ export class Dev {
   static async start(args: readonly string[] = [], nodes = 3): Promise<Dev> {
     const basePort = await freeBasePort(nodes);
     const dir = mkdtempSync(join(tmpdir(), "gramme-dev-"));
-    const flags = ["--base-port", `${basePort}`, "--nodes", `${nodes}`, "--data-dir", dir];
-    const running = await RunningProcess.start(["dev", ...flags, ...SMALL_RING, ...args]);
+    const flags = ["--base-port", `${basePort}`, "--nodes", `${nodes}`];
+    if (!args.includes("--memory")) flags.push("--data-dir", dir);
+    const running = await RunningProcess.start([
+      "dev",
+      ...flags,
+      ...(args.includes("--partitions") ? [] : SMALL_RING),
+      ...args,
+    ]);
     running.process.once("exit", () => rmSync(dir, { recursive: true, force: true }));
     return new Dev(running, basePort, nodes);
   }

@@ -23,6 +23,7 @@ import {
   tlsOf,
   tokenOf,
 } from "../shared/flags.ts";
+import { rejectFlags } from "../shared/ignored-input.ts";
 import { formatCount, print, printJson, printStderr, formatTable } from "../shared/output.ts";
 import { Progress } from "../shared/progress.ts";
 import { waitForStopSignal } from "../shared/stop-signal.ts";
@@ -80,6 +81,13 @@ export function defineBench(command: Command): void {
     ["gramme bench --protocol redis --rate 5000 --report run.html", "measure at a fixed rate"],
   ]);
   command.action(async (flags: BenchFlags) => {
+    const remote = ["--node", "--tls-ca", "--tls-cert", "--tls-key"];
+    if (flags.local) rejectFlags(command, remote, "has no effect with --local");
+    if (flags.protocol === "native") {
+      rejectFlags(command, ["--connections"], "requires --protocol redis, http or grpc");
+    } else {
+      rejectFlags(command, ["--tls-cert", "--tls-key"], "requires --protocol native");
+    }
     await (flags.local ? benchLocalCluster(flags) : bench(flags));
   });
 }

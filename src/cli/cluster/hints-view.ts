@@ -95,6 +95,17 @@ export class HintsView {
     return backlogs.filter((each) => each.downMs === undefined || !isMember(each.target));
   }
 
+  /** Counts the hints that are gone since an earlier view. Those of an unreachable node are not. */
+  removedSince(earlier: HintsView, target: NodeId | undefined): number {
+    let removed = 0;
+    for (const backlog of earlier.forTarget(target)) {
+      if (this.nodes.find(({ id }) => id === backlog.holder)?.state !== "up") continue;
+      const now = this.forTarget(backlog.target).find(({ holder }) => holder === backlog.holder);
+      removed += Math.max(0, backlog.keys - (now?.keys ?? 0));
+    }
+    return removed;
+  }
+
   get document(): object {
     const { clusterId, epoch } = this.layout;
     return { clusterId, epoch, ...totalsOf(this.backlogs), nodes: this.nodes };

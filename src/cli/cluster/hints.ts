@@ -28,8 +28,8 @@ once the replica returns. You do not need these commands for that.`;
 const DELIVER_HELP = `
 Ctrl-C stops waiting; delivery continues in the background.
 
-Exit codes: 0 success, 2 usage error or unknown node, 3 no node is reachable or some hints could
-not be delivered.`;
+Exit codes: 0 success, 2 usage error or unknown node, 3 some hints could not be delivered, or a node
+that may store hints is unreachable.`;
 
 const DROP_HELP = `
 A dropped write is lost unless another replica has it.
@@ -169,10 +169,11 @@ async function waitForDrop(
 function printDropResult(first: HintsView, last: HintsView, target: NodeId, isJson: boolean): void {
   const { keys, bytes } = totalsOf(first.forTarget(target));
   const remaining = totalsOf(last.forTarget(target)).keys;
-  if (first.unreachable(target).length > 0) process.exitCode = EXIT.unavailable;
+  const uncertain = first.unreachable(target).length > 0 ? first : last;
+  if (uncertain.unreachable(target).length > 0) process.exitCode = EXIT.unavailable;
   if (isJson) printJson({ ...last.document, target, keys, bytes, remaining });
   else print(`dropped ${formatCount(keys, "hint")} (${formatBytes(bytes)}) for ${target}`);
-  first.warnUnreachable(target);
+  uncertain.warnUnreachable(target);
   if (remaining > 0) {
     printStderr(
       `${formatCount(remaining, "hint")} left: later writes added more, or a disk is full`,
@@ -204,13 +205,13 @@ async function deliverHints(
   const isStopped = stopSignal();
   const target = await targetOf(client, flags, timeoutMs);
   const first = await HintsView.fetch(client, { kind: "deliver", target }, timeoutMs);
-  const total = totalsOf(first.deliverable(target)).keys;
   const last = await watchDelivery(client, first, { target, timeoutMs, isStopped });
   const remaining = totalsOf(last.forTarget(target)).keys;
   const pending = totalsOf(last.deliverable(target)).keys;
-  const delivered = Math.max(0, total - pending);
+  const delivered = last.removedSince(first, target);
   const elapsedMs = Math.round(performance.now() - startedAt);
-  if (remaining > 0 && !isStopped()) process.exitCode = EXIT.unavailable;
+  const isIncomplete = remaining > 0 || last.unreachable(target).length > 0;
+  if (isIncomplete && !isStopped()) process.exitCode = EXIT.unavailable;
   if (flags.json) printJson({ ...last.document, delivered, remaining, elapsedMs });
   else {
     print(

@@ -53,6 +53,7 @@ export function desiredLayoutFrom(layout: Layout, flags: DesiredLayoutFlags): Ta
       "use a flag such as --add or --remove",
     );
   }
+  rejectContradictions(flags);
   const before = targetLayoutOf(layout);
   const nodes = new Map(before.nodes.map((node) => [node.id as string, node]));
   const removedIds: ReadonlySet<string> = new Set([
@@ -95,6 +96,22 @@ export function desiredLayoutFrom(layout: Layout, flags: DesiredLayoutFlags): Ta
     nodes: [...nodes.values()],
     isForced: flags.force === true,
   };
+}
+
+/** Rejects flags of which a later one would silently undo an earlier one. */
+function rejectContradictions(flags: DesiredLayoutFlags): void {
+  const { add = [], remove = [], replace = [], weight = [], zone = [] } = flags;
+  const added = [...add, ...replace.map(({ newMember }) => newMember)];
+  for (const [names, ids] of [
+    ["--add, --replace and --remove", [...added.map(({ id }) => id), ...new Set(remove)]],
+    ["--weight", weight.map(({ id }) => id)],
+    ["--zone", zone.map(({ id }) => id)],
+  ] as const) {
+    const repeated = ids.find((id, index) => ids.indexOf(id) !== index);
+    if (repeated === undefined) continue;
+    const problem = `${repeated} appears more than once in ${names}`;
+    throw new CommandError(EXIT.usage, problem, "name each node once");
+  }
 }
 
 /** Returns a warning for each existing member added with a different address, which is ignored. */

@@ -89,6 +89,10 @@ function nodesOf(layout: Layout, { partition, replica }: RepairFlags): readonly 
   }
   if (replica !== undefined) {
     const node = nodes.find(({ id }) => id === replica);
+    if (node !== undefined && partition !== undefined && !layout.isOwner(node.id, partition)) {
+      const problem = `--replica: ${replica} is not a replica of partition ${partition}`;
+      throw new CommandError(EXIT.usage, problem, `use ${layout.owners(partition).join(" or ")}`);
+    }
     if (node !== undefined) return [node];
     const problem = `--replica: cluster ${clusterId} has no node ${JSON.stringify(replica)}`;
     const names = nodes.map(({ id }) => id).join(" ");

@@ -11,6 +11,7 @@ import type { DataDirectory } from "../../server/disk/data-directory.ts";
 import { DirectoryError } from "../../server/disk/directory-error.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { addExamples, integerIn, jsonFlag } from "../shared/flags.ts";
+import { rejectFlags } from "../shared/ignored-input.ts";
 import { print, printJson, printStderr } from "../shared/output.ts";
 import { Progress } from "../shared/progress.ts";
 import { storeDocument, type StoreDocument } from "./inspect-document.ts";
@@ -70,6 +71,8 @@ export function defineInspect(command: Command): void {
     ["gramme inspect data/n1 --json", ""],
   ]);
   command.action(async (dir: string, flags: InspectFlags) => {
+    if (!flags.keys) rejectFlags(command, ["--limit"], "requires --keys");
+    if (!flags.acceptLosses) rejectFlags(command, ["--yes"], "requires --accept-losses");
     if (flags.acceptLosses === true) {
       await withDirectory(dir, (directory) => accept(directory, flags));
     }
@@ -84,6 +87,7 @@ async function inspect(directory: DataDirectory, flags: InspectFlags): Promise<S
     flags.check === true ? (bytes, total) => progress.add(bytes, total) : undefined;
   const found = await inspectStore(directory, onChecked);
   progress.end();
+  if (flags.check || flags.keys) requireLogEngine(found.engine, flags.check ? "--check" : "--keys");
   const store = storeDocument(found, flags.keys === true ? flags.limit : undefined);
   if (flags.json === true) printJson(store);
   else printReport(store);
@@ -92,6 +96,7 @@ async function inspect(directory: DataDirectory, flags: InspectFlags): Promise<S
 
 async function accept(directory: DataDirectory, { yes, json }: InspectFlags): Promise<void> {
   const before = storeDocument(await inspectStore(directory, undefined), undefined);
+  requireLogEngine(before.engine ?? undefined, "--accept-losses");
   if (before.log === null || before.log.loss === null) {
     return printStderr("no records are lost, so there is nothing to accept");
   }
@@ -107,6 +112,13 @@ async function accept(directory: DataDirectory, { yes, json }: InspectFlags): Pr
   }
   const { segment, offset } = (await acceptDirectoryLosses(directory)) ?? before.log.loss;
   printStderr(`accepted the loss of records before byte ${offset} of segment ${segment}`);
+}
+
+/** Without this check, rows that were never read would be reported as intact. */
+function requireLogEngine(engine: string | undefined, flag: string): void {
+  if (engine === undefined || engine === "log") return;
+  const problem = `${flag} supports only the log engine, but this directory uses ${engine}`;
+  throw new CommandError(EXIT.usage, problem, `remove ${flag}, or use the tools of that engine`);
 }
 
 /** Shows a progress bar if standard error is a terminal. */

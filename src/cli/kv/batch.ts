@@ -104,7 +104,7 @@ function report(
 /** Returns the code that most needs attention: bug, unknown outcome, unavailable, then rejected. */
 function worstExitCode(failures: readonly PairFailure[]): ExitCode {
   const codes = new Set(failures.map(({ error }) => exitCodeOfError(error)));
-  const bySeverity = [EXIT.bug, EXIT.unknownOutcome, EXIT.unavailable, EXIT.usage];
+  const bySeverity = [EXIT.bug, EXIT.unknownOutcome, EXIT.unavailable, EXIT.usage, EXIT.conflict];
   return bySeverity.find((code) => codes.has(code)) ?? EXIT.ok;
 }
 
@@ -142,10 +142,15 @@ function parsePair(line: string, index: number): Pair {
     if (bytes.toString("base64") !== text) throw invalid("expected valid base64");
     return bytes;
   };
-  const { key, keyEncoding, value, encoding } = tryParseJson(line) as Record<string, unknown>;
+  const { key, keyEncoding, value, encoding, ...rest } = tryParseJson(line) as Record<
+    string,
+    unknown
+  >;
   if (typeof key !== "string" || typeof value !== "string") {
     throw invalid('expected {"key": string, "value": string}');
   }
+  const [unknown] = Object.keys(rest);
+  if (unknown !== undefined) throw invalid(`unknown field ${JSON.stringify(unknown)}`);
   return {
     name: key,
     key: decode(key, "keyEncoding", keyEncoding),

@@ -44,7 +44,12 @@ export interface OperationResult<Receipt extends object> {
 export function definePut(command: Command): void {
   command.argument("<key>").argument("<value>", "the value, or - to read it from stdin");
   ttlFlag(versionFlag(contextFlag(requestFlags(command, ["write"]))));
-  command.option("--if-absent", "with --mode cas: write only if the key has no value");
+  command.addOption(
+    new Option("--if-absent", "with --mode cas: write only if the key has no value").conflicts([
+      "ifVersion",
+      "context",
+    ]),
+  );
   addExamples(command, [
     ["gramme put user:1 alice", ""],
     ["gramme put photo - < photo.jpg", "store binary data"],

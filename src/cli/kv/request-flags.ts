@@ -14,6 +14,7 @@ import type {
 } from "../../core/protocol/requests.ts";
 import { clientRequest, TTL_MS_MAX } from "../../core/protocol/requests.ts";
 import { clusterFlags, parseLevel, type ClusterFlags } from "../shared/flags.ts";
+import { rejectFlags } from "../shared/ignored-input.ts";
 
 export interface RequestFlags extends ClusterFlags {
   readonly bucket: string;
@@ -61,6 +62,16 @@ export function requestFlags(
       command.option(flags, description, parseLevel);
     }
   }
+  command.hook("preAction", () => {
+    const { r, w, context } = command.opts<RequestFlags>();
+    // A delete with a context writes without reading first.
+    if (context !== undefined)
+      rejectFlags(command, ["--r", "--pr"], "has no effect with --context");
+    const usesRead = accesses.includes("read") && context === undefined && r === undefined;
+    const usesWrite = accesses.includes("write") && w === undefined;
+    if (usesRead || usesWrite) return;
+    rejectFlags(command, ["--consistency"], "has no effect, because --r or --w overrides it");
+  });
   return command.option(
     "--session",
     "make every later --session read see this result or a newer one",
@@ -95,7 +106,7 @@ export function contextFlag(command: Command): Command {
 /** Adds `--if-version`, for writes with `--mode cas`. */
 export function versionFlag(command: Command): Command {
   const description = "with --mode cas: write only if this is the current version";
-  return command.option("--if-version <version>", description);
+  return command.addOption(new Option("--if-version <version>", description).conflicts("context"));
 }
 
 /** Adds `--ttl`, for puts. */

@@ -10,6 +10,7 @@ import { Option, type Command } from "commander";
 import { SHARED_SETTINGS } from "../../server/config/process-settings.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { BASE_PORT_DEFAULT, addExamples, integerIn, NODE_DEFAULT } from "../shared/flags.ts";
+import { rejectFlags } from "../shared/ignored-input.ts";
 import { colorize, formatCount, print, printStderr } from "../shared/output.ts";
 import { waitForStopSignal } from "../shared/stop-signal.ts";
 import {
@@ -76,6 +77,7 @@ export function defineDev(command: Command): void {
     ["gramme dev --placement ring --virtual-nodes 8", "use another placement strategy"],
   ]);
   command.action(async (flags: DevFlags) => {
+    if (flags.memory) rejectFlags(command, ["--data-dir"], "has no effect with --memory");
     const members = membersOf(flags);
     const configured = await readSettings(command, SHARED_SETTINGS);
     // Report an invalid setting once, before any node starts.

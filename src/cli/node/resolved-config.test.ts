@@ -159,12 +159,10 @@ test("settings: GRAMME_SECRET overrides the file's secretFile, and is not record
   assert.deepEqual(configured.get("secretFile"), { value: undefined, source: "GRAMME_SECRET" });
 });
 
-test("settings: unknown variables are rejected, except those of Kubernetes services", async () => {
+test("settings: unknown variables of a section are rejected", async () => {
   const wrong = read([], { GRAMME_REQUEST_TIMEOUT: "5" });
   await assert.rejects(wrong, /GRAMME_REQUEST_TIMEOUT: there is no such setting/);
   await assert.rejects(read([], { GRAMME_REQUEST_R: "1" }), { hint: "did you mean GRAMME_R?" });
-  const services = { GRAMME_STORAGE_PORT: "tcp://10.0.0.1:80", GRAMME_STORAGE_SERVICE_HOST: "h" };
-  assert.equal((await read([], services)).size, 0);
 });
 
 test("settings: an error names the source of the invalid value", async () => {

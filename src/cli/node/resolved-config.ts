@@ -31,6 +31,7 @@ import {
 import { SettingsError } from "../../server/config/settings-error.ts";
 import { parseSettings, SettingsFileError } from "../../server/config/settings-file.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
+import { printStderr } from "../shared/output.ts";
 
 interface SourcedValue {
   /** Undefined for a secret. */
@@ -53,8 +54,6 @@ export interface ResolvedConfig {
 type Override = readonly [name: string, text: string];
 
 const SECTION_VARIABLE = /^GRAMME_(REQUEST|HINTS|TOMBSTONES|LIMITS|STORAGE)_/;
-/** Kubernetes sets such variables for every service, and one may be named gramme-storage. */
-const SERVICE_VARIABLE = /_SERVICE_(HOST|PORT)|_PORT(_|$)/;
 /** A secret has no flag, because other users can list command lines. */
 const SECRET_VARIABLE = "GRAMME_SECRET";
 
@@ -189,12 +188,22 @@ function parseOverride(text: string, settings: readonly Setting[]): Override {
 
 function fromFlags(command: Command, setting: Setting): SourcedValue | undefined {
   const overrides = command.getOptionValue("set") as readonly Override[] | undefined;
-  const text = overrides?.findLast(([name]) => name === setting.name)?.[1];
-  if (text !== undefined) return validated(setting, setting.fromText(text), "--set");
-  if (setting.flag === undefined) return undefined;
-  const attribute = new Option(setting.flag).attributeName();
-  if (command.getOptionValueSource(attribute) !== "cli") return undefined;
-  return validated(setting, command.getOptionValue(attribute), flagName(setting)!);
+  const texts = (overrides ?? []).filter(([name]) => name === setting.name).map(([, text]) => text);
+  const attribute = setting.flag === undefined ? "" : new Option(setting.flag).attributeName();
+  const hasFlag = command.getOptionValueSource(attribute) === "cli";
+  const text = texts.at(-1);
+  if (text === undefined) {
+    if (!hasFlag) return undefined;
+    return validated(setting, command.getOptionValue(attribute), flagName(setting)!);
+  }
+  if (hasFlag) {
+    const problem = `${setting.name} is set by both --set and ${flagName(setting)!}`;
+    throw new CommandError(EXIT.usage, problem, "remove one of the two");
+  }
+  if (new Set(texts).size > 1) {
+    printStderr(`warning: --set ${setting.name} is repeated, so only its last value is used`);
+  }
+  return validated(setting, setting.fromText(text), "--set");
 }
 
 function fromEnvironment(setting: Setting): SourcedValue | undefined {
@@ -220,7 +229,7 @@ function withSource(source: string, { message, hint }: SettingsError): CommandEr
 function rejectUnknownVariables(): void {
   const known = new Set(SETTINGS.map(({ variable }) => variable));
   for (const name of Object.keys(process.env)) {
-    if (!SECTION_VARIABLE.test(name) || SERVICE_VARIABLE.test(name) || known.has(name)) continue;
+    if (!SECTION_VARIABLE.test(name) || known.has(name)) continue;
     const field = name.replace(SECTION_VARIABLE, "");
     const hint = suggestSetting(field, SETTINGS, (setting) => setting.variable ?? setting.name);
     throw new CommandError(EXIT.usage, `${name}: ${UNKNOWN_SETTING}`, hint);

@@ -159,14 +159,15 @@ function name(text: string): string {
   throw new InvalidArgumentError(`${capitalize(problem)}.`);
 }
 
-function hosts(text: string): readonly string[] {
-  return text.split(",").map((item) => {
+function hosts(text: string, before: readonly string[] = []): readonly string[] {
+  const added = text.split(",").map((item) => {
     const host = item.trim();
     if (isIP(host) > 0 || HOST.test(host)) return host;
     throw new InvalidArgumentError(
       `Expected DNS names or IP addresses, got ${JSON.stringify(host)}.`,
     );
   });
+  return [...before, ...added];
 }
 
 function oneLine(names: string): string {

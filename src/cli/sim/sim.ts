@@ -22,6 +22,7 @@ import { SweepTotals } from "../../sim/runner/sweep.ts";
 import { transcript } from "../../sim/runner/transcript.ts";
 import { EXIT, type ExitCode } from "../shared/exit-codes.ts";
 import { addExamples, integerIn, jsonFlag, numberIn } from "../shared/flags.ts";
+import { rejectFlags } from "../shared/ignored-input.ts";
 import { print, printJson, printStderr, formatTable } from "../shared/output.ts";
 import { Progress } from "../shared/progress.ts";
 import { checkedRun, optionsOf, injectBug, type SimPlan } from "./sim-plan.ts";
@@ -96,7 +97,15 @@ export function defineSim(command: Command): void {
     ["gramme sim --full --seeds 1..20000", "run the release check"],
     ["gramme sim --inject-bug newest-only --seeds 1..50 --shrink", "find and minimize a bug"],
   ]);
-  command.action(async (flags: SimFlags) => simulate(flags));
+  command.action(async (flags: SimFlags) => {
+    const runFlags = command.options
+      .map(({ long }) => long!)
+      .filter((flag) => flag !== "--list-bugs" && flag !== "--json");
+    if (flags.listBugs) rejectFlags(command, runFlags, "has no effect with --list-bugs");
+    if (flags.seeds === undefined) rejectFlags(command, ["--jobs"], "requires --seeds");
+    else rejectFlags(command, ["--trace"], "shows one run, so it requires --seed and not --seeds");
+    await simulate(flags);
+  });
 }
 
 async function simulate(flags: SimFlags): Promise<void> {

@@ -105,6 +105,10 @@ export function resolveStorage(
   if (engine === "level" && sync === "interval") {
     reject("sync", "the engine level cannot sync at an interval", "choose always or never");
   }
+  if (sync !== "interval" && fields.includes("syncIntervalMs")) {
+    const hint = "remove it, or set --sync interval (storage.sync)";
+    reject("syncIntervalMs", "applies only to the sync policy interval", hint);
+  }
   const logField = LOG_FIELDS.find((field) => fields.includes(field));
   if (engine !== "log" && logField !== undefined) {
     reject(logField, "applies only to the engine log", "remove it, or choose the engine log");

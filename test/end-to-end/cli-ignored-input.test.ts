@@ -1,0 +1,47 @@
+/** Checks that the CLI rejects, or warns about, input that would have no effect. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { gramme } from "../support/cli.ts";
+
+test("cli input: a flag that has no effect is a usage error", async () => {
+  for (const [line, message] of [
+    ["get k -c all -r 1", /--consistency has no effect/],
+    ["delete k --context AA -r 1", /--r has no effect with --context/],
+    ["put k v -m cas --if-absent --if-version AA", /cannot be used with/],
+    ["inspect dir --limit 5", /--limit requires --keys/],
+    ["inspect dir --yes", /--yes requires --accept-losses/],
+    ["sim --seed 1 --jobs 2", /--jobs requires --seeds/],
+    ["sim --seeds 1..2 --trace", /--trace shows one run/],
+    ["sim --list-bugs --full", /--full has no effect with --list-bugs/],
+    ["bench --local --node a:1", /--node has no effect with --local/],
+    ["bench --connections 2", /--connections requires --protocol/],
+    ["dev --memory --data-dir dir", /--data-dir has no effect with --memory/],
+    ["config check --id a --w 1 --set request.w=2", /request.w is set by both/],
+    ["config check --id a --data-dir d --set storage.syncIntervalMs=5", /the sync policy interval/],
+  ] as const) {
+    const { code, stderr } = await gramme(line.split(" "));
+    assert.match(stderr, message);
+    assert.equal(code, 2, line);
+  }
+  const input = '{"key":"a","value":"b","ttl":5}';
+  assert.match((await gramme(["batch", "-"], { input })).stderr, /unknown field "ttl"/);
+});
+
+test("cli input: warns about repeated flags and unknown variables, but not about Kubernetes", async () => {
+  const env = {
+    GRAMME_DIR: "/data",
+    GRAMME_NODE: "a:1",
+    GRAMME_PORT: "tcp://10.0.0.1:7400",
+    GRAMME_PORT_7400_TCP_ADDR: "10.0.0.1",
+    GRAMME_SERVICE_HOST: "10.0.0.1",
+    GRAMME_STORAGE_PORT: "tcp://10.0.0.1:80",
+    GRAMME_STORAGE_SERVICE_PORT_HTTP: "80",
+  };
+  const line = "config check --id a --id b --peers b --peers c=c:1";
+  const { code, stderr } = await gramme(line.split(" "), { env });
+  assert.deepEqual(stderr.trimEnd().split("\n"), [
+    "warning: --id is repeated, so only its last value is used",
+    "warning: the variable GRAMME_DIR is unknown and has no effect; did you mean GRAMME_DATA_DIR?",
+  ]);
+  assert.equal(code, 0);
+});
