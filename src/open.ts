@@ -8,7 +8,11 @@ import type { RemoteOptions } from "./client/remote/remote-options.ts";
 import type { Backend } from "./client/request/backend.ts";
 import { GrammeError } from "./client/request/gramme-error.ts";
 import { MemberRows } from "./client/remote/member-rows.ts";
-import { extraBodyBytes, type GatewaySettings, gatewayTls } from "./gateway/backend/gateway-settings.ts";
+import {
+  extraBodyBytes,
+  type GatewaySettings,
+  gatewayTls,
+} from "./gateway/backend/gateway-settings.ts";
 import { announceListener } from "./gateway/backend/listening.ts";
 import type { HttpGateway } from "./gateway/http/http-gateway.ts";
 import { HTTP_LIMITS } from "./gateway/http/http-limits.ts";

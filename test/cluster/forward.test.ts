@@ -179,7 +179,10 @@ test("forward: an unresponsive replica costs one fallback delay, or half the tim
     const cluster = quietCluster();
     const id = cluster.submit("x", { operation, timeoutMs: 3_000 });
     const { fallbackDelayMs } = DEFAULT_CONFIG;
-    for (const [silent, halfMs] of [["a", 1_500], ["b", 750]] as const) {
+    for (const [silent, halfMs] of [
+      ["a", 1_500],
+      ["b", 750],
+    ] as const) {
       assert.deepEqual(
         cluster.drop({ from: "x" }).map(({ to, message }) => [to, message.kind]),
         [[silent, "ping"]],

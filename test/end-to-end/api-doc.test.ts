@@ -165,8 +165,7 @@ test("buckets, options, contexts, update, batch, errors", () =>
 
     const page = users.keys({ limit: 100 });
     const keys = await page.toArray();
-    const rest =
-      page.isDone ? [] : await users.keys({ cursor: page.cursor }).toArray();
+    const rest = page.isDone ? [] : await users.keys({ cursor: page.cursor }).toArray();
     assert.deepEqual(keys.map(String).toSorted(), ["ada", "bob", "session:7"]);
     assert.ok(page.isDone);
     assert.deepEqual(rest, []);

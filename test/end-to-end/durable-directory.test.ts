@@ -28,8 +28,11 @@ after(() => {
   rmSync(root, { recursive: true, force: true });
 });
 
-async function start(args: readonly string[]): Promise<RunningProcess> {
-  const running = await RunningProcess.start(args);
+async function start(
+  args: readonly string[],
+  env: Record<string, string> = {},
+): Promise<RunningProcess> {
+  const running = await RunningProcess.start(args, env);
   started.push(running);
   return running;
 }
@@ -128,14 +131,17 @@ test("durable: dev keeps its data across a stop and a kill", async () => {
   assert.equal(await third.dev.stop(), 0);
 });
 
-test("durable: dev --memory keeps no data and creates no directory", async (t) => {
-  process.env["GRAMME_DATA_DIR"] = join(root, "never");
-  t.after(() => delete process.env["GRAMME_DATA_DIR"]);
-  const first = await startDev("--memory");
+test("durable: dev --memory keeps no data and creates no directory", async () => {
+  const startInMemory = async (): Promise<{ dev: RunningProcess; node: string }> => {
+    const basePort = await freeBasePort(3);
+    const args = ["dev", "--base-port", `${basePort}`, "--memory"];
+    return { dev: await start(args, { GRAMME_DATA_DIR: join(root, "never") }), node: at(basePort) };
+  };
+  const first = await startInMemory();
   assert.equal((await gramme(["put", "key", "value", "--node", first.node])).code, 0);
   assert.match(first.dev.stdout, /stop the cluster and discard its data/);
   assert.equal(await first.dev.stop(), 0);
-  const second = await startDev("--memory");
+  const second = await startInMemory();
   assert.equal((await gramme(["get", "key", "--node", second.node])).code, 1);
   assert.equal(await second.dev.stop(), 0);
   assert.equal(readdirSync(root).includes("never"), false);

@@ -55,7 +55,7 @@ test("restore: reports changed and deleted keys of every type, and --overwrite r
   for (const value of ["one", "two"]) await carts.put("cart", value);
   await plain.counter("count").add(5);
   await plain.set("set").add("a");
-  for (const key of ["changed", "deleted"]) await locks.put(key, "old");
+  for (const key of ["changed", "deleted"]) await locks.put(key, "old", { ttlMs: HOUR_MS });
   const before = await snapshot();
   assert.equal((await gramme(["backup", dir, ...node])).code, 0);
   assert.deepEqual(await restore(), { ...none, code: 0, present: 9 });

@@ -13,7 +13,7 @@ import { adminFlags, addExamples, nodesOf, type AdminFlags } from "../shared/fla
 import { formatCount, print, printJson, printStderr, formatDuration } from "../shared/output.ts";
 import { isIncomplete, missingRegisters } from "./archive/manifest.ts";
 import { restoreBackup, type RestoreReport } from "./archive/restore-backup.ts";
-import type { ListedKey, RestoreSkipReason } from "./archive/restore-tally.ts";
+import type { ReportedKey, RestoreSkipReason } from "./archive/restore-tally.ts";
 import { withBackupErrors, ByteProgress, formatUnderRead } from "./reporting.ts";
 
 interface RestoreFlags extends AdminFlags {
@@ -60,8 +60,9 @@ export function defineRestore(command: Command): void {
     const { report, clusterId } = await withBackupErrors(() => restore(dir, flags));
     const elapsedMs = Math.round(performance.now() - startedAt);
     process.exitCode = exitCodeFor(report, flags);
-    if (flags.json)
+    if (flags.json) {
       printJson({ directory: dir, clusterId, ...toDocument(report, flags), elapsedMs });
+    }
     else {
       const target = `cluster ${clusterId} at ${nodesOf(flags).join(",")}`;
       const action = flags.dryRun ? `dry run against ${target}` : `restore into ${target}`;
@@ -213,7 +214,7 @@ function warnAboutKeys(report: RestoreReport, flags: RestoreFlags): void {
 }
 
 function listKeys<Reason extends string>(
-  listed: readonly ListedKey<Reason>[],
+  listed: readonly ReportedKey<Reason>[],
   describe: (reason: Reason) => string,
 ): void {
   for (const { bucket, key, reason } of listed.slice(0, LISTED_MAX)) {

@@ -65,8 +65,9 @@ export function requestFlags(
   command.hook("preAction", () => {
     const { r, w, context } = command.opts<RequestFlags>();
     // A delete with a context writes without reading first.
-    if (context !== undefined)
+    if (context !== undefined) {
       rejectFlags(command, ["--r", "--pr"], "has no effect with --context");
+    }
     const usesRead = accesses.includes("read") && context === undefined && r === undefined;
     const usesWrite = accesses.includes("write") && w === undefined;
     if (usesRead || usesWrite) return;

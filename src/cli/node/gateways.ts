@@ -8,7 +8,11 @@
  */
 import { Option, type Command } from "commander";
 import { DEFAULT_CONFIG } from "../../core/protocol/config.ts";
-import { extraBodyBytes, type GatewaySettings, gatewayTls } from "../../gateway/backend/gateway-settings.ts";
+import {
+  extraBodyBytes,
+  type GatewaySettings,
+  gatewayTls,
+} from "../../gateway/backend/gateway-settings.ts";
 import { announceListener } from "../../gateway/backend/listening.ts";
 import type { GrpcGateway } from "../../gateway/grpc/grpc-gateway.ts";
 import { GRPC_LIMITS } from "../../gateway/grpc/grpc-limits.ts";

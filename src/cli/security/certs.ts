@@ -159,7 +159,7 @@ function name(text: string): string {
   throw new InvalidArgumentError(`${capitalize(problem)}.`);
 }
 
-function hosts(text: string, before: readonly string[] = []): readonly string[] {
+function hosts(text: string, before: readonly string[]): readonly string[] {
   const added = text.split(",").map((item) => {
     const host = item.trim();
     if (isIP(host) > 0 || HOST.test(host)) return host;
@@ -167,7 +167,7 @@ function hosts(text: string, before: readonly string[] = []): readonly string[] 
       `Expected DNS names or IP addresses, got ${JSON.stringify(host)}.`,
     );
   });
-  return [...before, ...added];
+  return before === HOSTS_DEFAULT ? added : [...before, ...added];
 }
 
 function oneLine(names: string): string {

@@ -17,6 +17,7 @@ const COMMAND_VARIABLES = [
   "SECRET",
   "TIMEOUT",
   "TOKEN",
+  "TOKEN_FILE",
 ].map((name) => `GRAMME_${name}`);
 
 const KNOWN: readonly string[] = [

@@ -66,10 +66,17 @@ async function runItem<V>(
   const { key, context } = item;
   const { r, pr, ttlMs, ...shared } = options;
   if (item.type === "delete") {
-    const existed = await bucket.delete(key, { ...shared, ...(context === undefined ? { r, pr } : { context }) });
+    const existed = await bucket.delete(key, {
+      ...shared,
+      ...(context === undefined ? { r, pr } : { context }),
+    });
     return { ok: true, type: "delete", existed };
   }
-  const stored = await bucket.put(key, item.value, { ...shared, context, ttlMs: item.ttlMs ?? ttlMs });
+  const stored = await bucket.put(key, item.value, {
+    ...shared,
+    context,
+    ttlMs: item.ttlMs ?? ttlMs,
+  });
   return { ok: true, type: "put", ...stored };
 }
 

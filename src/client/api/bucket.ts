@@ -216,7 +216,13 @@ export class Bucket<V> implements SingleKeyOps<V> {
   delete(key: UserKey, options?: DeleteOptions): Promise<boolean> {
     return new Promise((resolve, reject) => {
       const checked = checkOptions("delete", options);
-      const request = keyRequest(this.mode, "delete", toFullKey(this.name, key), EMPTY_BYTES, checked);
+      const request = keyRequest(
+        this.mode,
+        "delete",
+        toFullKey(this.name, key),
+        EMPTY_BYTES,
+        checked,
+      );
       new Call(this.#scope, request, checked, { read: readDeleted, resolve, reject }).start();
     });
   }
@@ -236,7 +242,11 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * await users.update("ada", (user) => user && { ...user, logins: user.logins + 1 });
    * ```
    */
-  async update(key: UserKey, change: Updater<V>, options?: UpdateOptions<V>): Promise<V | undefined> {
+  async update(
+    key: UserKey,
+    change: Updater<V>,
+    options?: UpdateOptions<V>,
+  ): Promise<V | undefined> {
     const ref = this.#ref(key);
     const read = hasPlainValuesOnly(ref) ? readContextBase : readUpdateBase;
     const rules = { codec: this.#codec, resolver: this.#merge };

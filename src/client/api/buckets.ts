@@ -75,7 +75,10 @@ export class Buckets extends Bucket<unknown> implements AsyncDisposable {
   ): Bucket<V> {
     toFullKey(name, "any");
     if (typeof codec?.encode !== "function" || typeof codec.decode !== "function") {
-      throw invalid("the second argument of bucket is not a codec", "Pass json(), text or bytes before the options");
+      throw invalid(
+        "the second argument of bucket is not a codec",
+        "Pass json(), text or bytes before the options",
+      );
     }
     checkBucketOptions(options as BucketOptions<unknown>);
     const bucket = new Bucket(this.#scope, name, codec, options);

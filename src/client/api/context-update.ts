@@ -30,7 +30,12 @@ export async function readContextBase(ref: KeyRef, options: ReadWriteOptions): P
       const expiry = value === undefined ? {} : expiryOptions(ttlMs);
       const request = { operation, value: value ?? EMPTY_BYTES } as const;
       try {
-        return await sendRequest(ref, request, { ...writeOptions, context, ...expiry }, () => "applied" as const);
+        return await sendRequest(
+          ref,
+          request,
+          { ...writeOptions, context, ...expiry },
+          () => "applied" as const,
+        );
       } catch (error) {
         if (GrammeError.is(error, "CONFLICT")) return { current: undefined };
         throw error;
@@ -39,7 +44,10 @@ export async function readContextBase(ref: KeyRef, options: ReadWriteOptions): P
   };
 }
 
-function expiryOptions(ttlMs: number | undefined): { readonly ttlMs?: number; readonly keepsTtl?: true } {
+function expiryOptions(ttlMs: number | undefined): {
+  readonly ttlMs?: number;
+  readonly keepsTtl?: true;
+} {
   if (ttlMs === undefined) return { keepsTtl: true };
   return ttlMs === Infinity ? {} : { ttlMs };
 }

@@ -1,8 +1,18 @@
 /** Builds and sends a request for one key. */
 import type { CasOptions } from "../../core/protocol/cas-options.ts";
 import type { Key } from "../../core/model/ring/key.ts";
-import { type BucketMode, type ClientRequest, clientRequest, type OperationKind } from "../../core/protocol/requests.ts";
-import { type AnyOptions, readLevel, requestTimeoutMs, writeLevel } from "../request/call-options.ts";
+import {
+  type BucketMode,
+  type ClientRequest,
+  clientRequest,
+  type OperationKind,
+} from "../../core/protocol/requests.ts";
+import {
+  type AnyOptions,
+  readLevel,
+  requestTimeoutMs,
+  writeLevel,
+} from "../request/call-options.ts";
 import { Call, type CallScope, type SuccessOutcome } from "../request/call.ts";
 import { requestContext } from "../request/version.ts";
 
@@ -12,28 +22,28 @@ export interface KeyRef {
   readonly key: Key;
 }
 
-export function keyRequest(mode: BucketMode,
-    operation: OperationKind,
-    key: Key,
-    value: Uint8Array,
-    options: AnyOptions,
-  ): ClientRequest {
-    return clientRequest({
-      operation,
-      key,
-      value,
-      mode,
-      context: requestContext(mode, operation, options),
-      r: readLevel(options),
-      w: writeLevel(options),
-      pr: options.pr ?? "default",
-      pw: options.pw ?? "default",
-      session: options.session ?? false,
-      timeoutMs: requestTimeoutMs(options),
-      ttlMs: options.ttlMs ?? 0,
-    });
-  }
-
+export function keyRequest(
+  mode: BucketMode,
+  operation: OperationKind,
+  key: Key,
+  value: Uint8Array,
+  options: AnyOptions,
+): ClientRequest {
+  return clientRequest({
+    operation,
+    key,
+    value,
+    mode,
+    context: requestContext(mode, operation, options),
+    r: readLevel(options),
+    w: writeLevel(options),
+    pr: options.pr ?? "default",
+    pw: options.pw ?? "default",
+    session: options.session ?? false,
+    timeoutMs: requestTimeoutMs(options),
+    ttlMs: options.ttlMs ?? 0,
+  });
+}
 
 export function sendRequest<T>(
   { scope, mode, key }: KeyRef,

@@ -9,7 +9,12 @@ import { userKeyOf } from "../../core/model/ring/key.ts";
 import type { KeyPage, KeyPages } from "../scan/key-pages.ts";
 import { ScanFailure } from "../scan/scan-failure.ts";
 import { aborted } from "../request/call.ts";
-import { checkNames, checkOptions, type ConsistencyLevel, invalidOption } from "../request/call-options.ts";
+import {
+  checkNames,
+  checkOptions,
+  type ConsistencyLevel,
+  invalidOption,
+} from "../request/call-options.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import type { UserKey } from "../request/user-key.ts";
 

@@ -107,7 +107,11 @@ async function updateWithRetries<V>(
     base ??= await job.read(ref, budget.withRemaining(options));
     const value = synchronous(job.change(currentValue(job, base, merge)));
     const encoded = value === undefined ? undefined : encodeWith(codec, value, ref.key);
-    const result: "applied" | UpdateConflict = await base.write(encoded, ttlMs, budget.withRemaining(options));
+    const result: "applied" | UpdateConflict = await base.write(
+      encoded,
+      ttlMs,
+      budget.withRemaining(options),
+    );
     if (result === "applied") return value;
     const wait = retries.afterConflict(Math.random());
     if (wait === undefined) throw contended(ref);

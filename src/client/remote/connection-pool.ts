@@ -46,7 +46,11 @@ export class ConnectionPool {
    * usable. The connection `justFailed` is the last resort. A request that needs a single
    * coordinator does not avoid a slow one, because any other node would forward it there.
    */
-  pick(request: ClientRequest, justFailed: Connection | undefined, now: number): Connection | undefined {
+  pick(
+    request: ClientRequest,
+    justFailed: Connection | undefined,
+    now: number,
+  ): Connection | undefined {
     const owners = this.#cache.ownersOf(request.key);
     const avoidsSlow = !needsSingleCoordinator(request);
     let slow: Connection | undefined = undefined;

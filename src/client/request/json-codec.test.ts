@@ -49,7 +49,15 @@ test("json: rejects values that have no JSON representation", () => {
 });
 
 test("json: rejects values that JSON would lose, at any depth", () => {
-  const lossy = [new Map([[1, 2]]), new Set([1]), new Uint8Array(1), /a/, NaN, () => 1, [undefined]];
+  const lossy = [
+    new Map([[1, 2]]),
+    new Set([1]),
+    new Uint8Array(1),
+    /a/,
+    NaN,
+    () => 1,
+    [undefined],
+  ];
   for (const value of lossy.flatMap((part) => [part, { a: [{ b: part }] }])) {
     assert.throws(() => encodeWith(json(), value, KEY), { code: "CODEC_FAILED" });
   }

@@ -112,7 +112,8 @@ const NOT_JSON: unique symbol = Symbol("not JSON");
 export const JSON_OR_TEXT: Codec<unknown> = {
   name: "json",
   encode: (value) => {
-    const isText = typeof value === "string" && !LONE_SURROGATE.test(value) && parse(value) === NOT_JSON;
+    const isText =
+      typeof value === "string" && !LONE_SURROGATE.test(value) && parse(value) === NOT_JSON;
     return isText ? ENCODER.encode(value) : PLAIN.encode(value);
   },
   decode: (stored) => {

@@ -22,7 +22,15 @@ function update(
   let ended: ClientOperation | undefined;
   const onDone = (last: ClientOperation): void => void (ended = last);
   const client = sim.client("c1");
-  new Update({ client, key: KEY, options, change, random: new Random(1), clock: sim, onDone }).start();
+  new Update({
+    client,
+    key: KEY,
+    options,
+    change,
+    random: new Random(1),
+    clock: sim,
+    onDone,
+  }).start();
   sim.runFor(100);
   return ended;
 }
@@ -71,7 +79,8 @@ test("update: concurrent increments through all nodes are all counted", () => {
   for (let index = 0; index < 20; index++) {
     const client = sim.client(`c${index}`);
     const options = { node: sim.nodes[index % 5]!, retries: 100 };
-    const change = (_round: number, [count = "0"]: readonly string[]): string => `${Number(count) + 1}`;
+    const change = (_round: number, [count = "0"]: readonly string[]): string =>
+      `${Number(count) + 1}`;
     new Update({ client, key: KEY, options, change, random, clock: sim, onDone: () => {} }).start();
   }
   sim.runFor(5_000);

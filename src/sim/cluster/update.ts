@@ -74,13 +74,18 @@ export class Update {
     if (this.#isExpired) return this.#deps.onDone(source);
     const value = change(++this.#round, source.entry.returned!);
     // The checkers take the expiry of a value from its own history entry, so none is inherited.
-    const write = updateWrite(this.#seen, value === undefined ? undefined : utf8Encode(value), Infinity);
+    const write = updateWrite(
+      this.#seen,
+      value === undefined ? undefined : utf8Encode(value),
+      Infinity,
+    );
     if (write === undefined) return this.#deps.onDone(source);
     const mutation = {
       operation: "mutate",
       value: encodeMutation({ dataType: "text", steps: write.steps }),
       expectedValues: valuesToUpdate(this.#seen, "siblings").map(textOf),
-      interpret: (outcome: PartsOutcome, entry: RecordedEntry) => this.#asWrite(write, outcome, entry),
+      interpret: (outcome: PartsOutcome, entry: RecordedEntry) =>
+        this.#asWrite(write, outcome, entry),
     } as const;
     const options = { ...this.#options(), context: source.context };
     const operation = value === undefined ? "delete" : "put";

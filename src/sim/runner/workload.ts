@@ -192,7 +192,15 @@ export class RandomWorkload {
     // A round that starts over has stored nothing, but each round still uses a unique value.
     const change = (round: number): string | undefined =>
       operation === "delete" ? undefined : `${valueOf(client, number)}+${round}`;
-    new Update({ client, key: target.key, options, change, random, clock: this.#sim, onDone }).start();
+    new Update({
+      client,
+      key: target.key,
+      options,
+      change,
+      random,
+      clock: this.#sim,
+      onDone,
+    }).start();
   }
 
   #drawStep(loop: ClientLoop): Step {

@@ -211,7 +211,7 @@ class KeyRestore {
       if (result === "tombstone") this.#tombstones++;
       else this.#tally.add(key, result);
     } catch (error) {
-      if (!(error instanceof GrammeError)) throw error;
+      if (!(error instanceof GrammeError) || error.code === "FORBIDDEN") throw error;
       // With a valid key and no options, a request is invalid only if the key has the other mode.
       if (error.code === "INVALID_REQUEST") this.#tally.add(key, "other-mode");
       else this.#tally.fail(key, error.code);
@@ -438,6 +438,8 @@ class RecordSender {
     const inFlight: Promise<void> = this.#sendBatch(records, waiting).then(() => {
       this.#inFlight.delete(inFlight);
     });
+    // A batch that is rejected as FORBIDDEN stays in the set, so a later wait throws its error.
+    inFlight.catch(() => {});
     this.#inFlight.add(inFlight);
   }
 

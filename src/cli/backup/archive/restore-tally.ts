@@ -9,7 +9,7 @@ import { printableKey } from "./manifest.ts";
 export type RestoreSkipReason = "changed" | "deleted" | "expired" | "other-mode";
 export type KeyRestoreResult = "restored" | "present" | RestoreSkipReason;
 
-export interface ListedKey<Reason extends string> extends ReturnType<typeof printableKey> {
+export interface ReportedKey<Reason extends string> extends ReturnType<typeof printableKey> {
   readonly reason: Reason;
 }
 
@@ -26,8 +26,8 @@ export class RestoreTally {
     failed: 0,
   };
   /** The first skipped keys. Expired keys are not listed, because they need no action. */
-  readonly skippedKeys: ListedKey<RestoreSkipReason>[] = [];
-  readonly failedKeys: ListedKey<string>[] = [];
+  readonly skippedKeys: ReportedKey<RestoreSkipReason>[] = [];
+  readonly failedKeys: ReportedKey<string>[] = [];
   /** The number of failed keys, by error code or by the reason of a replica's rejection. */
   readonly failures: Map<string, number> = new Map();
 

@@ -192,11 +192,18 @@ class DeltaBuilder {
    */
   #replace({ value, ttlMs }: Extract<MutationStep, { kind: "replace" }>): undefined {
     const { wallMs } = this.#author;
-    const currentMs = isDead(this.#record, wallMs) ? Infinity : effectiveExpiryOf(this.#record, wallMs);
+    const currentMs = isDead(this.#record, wallMs)
+      ? Infinity
+      : effectiveExpiryOf(this.#record, wallMs);
     const untilMs = ttlMs === undefined ? currentMs : wallMs + ttlMs;
     this.#coverAll();
     if (untilMs === Infinity) this.#mint("", REGISTER, registerPayload(this.#time, value));
-    else this.#mint("", EXPIRING, expiringPayload(this.#time, Math.min(untilMs, EXPIRY_MS_MAX), value));
+    else
+      this.#mint(
+        "",
+        EXPIRING,
+        expiringPayload(this.#time, Math.min(untilMs, EXPIRY_MS_MAX), value),
+      );
     this.#time = timeAfter(wallMs, this.#time);
   }
 

@@ -28,7 +28,11 @@ import {
   forwardResponse,
 } from "../../protocol/messages.ts";
 import { type Failed, type Outcome, failed } from "../../protocol/outcomes.ts";
-import { type ClientRequest, needsPreferredCoordinator, TTL_MS_MAX } from "../../protocol/requests.ts";
+import {
+  type ClientRequest,
+  needsPreferredCoordinator,
+  TTL_MS_MAX,
+} from "../../protocol/requests.ts";
 import { CasOperation, checkCasRequest, modeMismatch } from "./cas.ts";
 import { MutationRead, MutateOperation } from "./mutate.ts";
 import { DeleteOperation } from "./delete.ts";

@@ -18,7 +18,12 @@ import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { forwardRequest, ping } from "../../protocol/messages.ts";
 import { type Failed, type FailureCode, type Outcome, failed } from "../../protocol/outcomes.ts";
-import { isReadOnly, needsPreferredCoordinator, needsSingleCoordinator, withEnvelope } from "../../protocol/requests.ts";
+import {
+  isReadOnly,
+  needsPreferredCoordinator,
+  needsSingleCoordinator,
+  withEnvelope,
+} from "../../protocol/requests.ts";
 import { requiredReplicas, CoordinatorOperation } from "./operation.ts";
 
 /** A replica that was confirmed alive within this time is not pinged first. */

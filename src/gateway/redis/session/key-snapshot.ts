@@ -7,7 +7,12 @@ import type { SuccessOutcome } from "../../../client/request/call.ts";
 import { CausalRecord } from "../../../core/model/causality/record.ts";
 import { partPath, type DataType, dataTypeOf } from "../../../core/model/crdt/data-type.ts";
 import { encodeMutation, type MutationStep } from "../../../core/model/crdt/mutation.ts";
-import { NO_EXPIRY_CHECK, encodeQuery, effectiveExpiryOf, visibleParts } from "../../../core/model/crdt/query.ts";
+import {
+  NO_EXPIRY_CHECK,
+  encodeQuery,
+  effectiveExpiryOf,
+  visibleParts,
+} from "../../../core/model/crdt/query.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import { type ClientRequest, clientRequest } from "../../../core/protocol/requests.ts";
 import { isClaimed } from "./list-positions.ts";

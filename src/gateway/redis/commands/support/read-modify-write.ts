@@ -10,9 +10,7 @@
  * Two clients that pop through different nodes therefore get different elements, and two concurrent
  * appends both take effect. Clients that change different parts of a key do not conflict.
  */
-import {
-  collectionRecord,
-} from "../../../../client/api/collections/collection-handle.ts";
+import { collectionRecord } from "../../../../client/api/collections/collection-handle.ts";
 import { toFullKey } from "../../../../client/request/user-key.ts";
 import { joinContexts } from "../../../../core/model/causality/context.ts";
 import { KEY_TTL, CausalRecord } from "../../../../core/model/causality/record.ts";
@@ -74,7 +72,9 @@ export function readModifyWrite<Result = RespReply>(
       if (steps.length === 0) return reply;
       const paths = pathsOf(steps);
       const write = new ConditionalWrite(record, steps);
-      const parts = collectionRecord(await locked.send(mutationRequest(key, dataType, write.steps)));
+      const parts = collectionRecord(
+        await locked.send(mutationRequest(key, dataType, write.steps)),
+      );
       if (write.wasApplied(parts)) return reply;
       if (paths !== undefined) corrections.push({ paths: new Set(paths), parts });
       record = paths === undefined ? parts : corrections.reduce(applyCorrection, await read());
