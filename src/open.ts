@@ -41,7 +41,7 @@ import {
 import type { NodeEvent } from "./server/runtime/events.ts";
 
 /** Options for a single in-memory node in this process, without sockets or files. */
-export interface MemoryOptions extends ReplicationOptions {
+export interface MemoryOptions extends ReplicationOptions, Pick<NodeSettings, "maxMemory"> {
   /** Selects an in-memory store. Its data is lost when it closes. */
   readonly memory: true;
   /** Receives every event of the node. It should only record them and must not call the store. */
@@ -49,7 +49,7 @@ export interface MemoryOptions extends ReplicationOptions {
 }
 
 /** Options for a single durable node in this process, without sockets. */
-export interface DataDirOptions extends StorageOptions, ReplicationOptions {
+export interface DataDirOptions extends StorageOptions, ReplicationOptions, Pick<NodeSettings, "maxMemory"> {
   /** The directory that holds the data. Only one store can use it at a time. */
   readonly dataDir: string;
   /** Receives every event of the node. It should only record them and must not call the store. */
@@ -101,6 +101,7 @@ const CONNECT_TIMEOUT_MS_DEFAULT = 1_000;
 const CONNECT_TIMEOUT_MS_MAX = 600_000;
 const MEMORY_OPTION_NAMES: ReadonlySet<string> = new Set<keyof MemoryOptions>([
   "memory",
+  "maxMemory",
   "request",
   "hints",
   "tombstones",
@@ -157,6 +158,7 @@ function openDir(options: DataDirOptions): Promise<Store> {
     hints = {},
     tombstones = {},
     background = {},
+    maxMemory,
     onEvent,
     ...storage
   } = options;
@@ -167,6 +169,7 @@ function openDir(options: DataDirOptions): Promise<Store> {
     hints,
     tombstones,
     background,
+    ...(maxMemory !== undefined && { maxMemory }),
     ...(onEvent && { onEvent }),
   });
 }

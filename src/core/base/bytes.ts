@@ -73,7 +73,8 @@ export class ByteWriter {
   reserve(count: number): void {
     const needed = this.length + count;
     if (needed <= this.bytes.length) return;
-    const grown = new Uint8Array(Math.max(needed, this.bytes.length * 2));
+    // The margin keeps the few bytes that follow a large value from causing another copy.
+    const grown = new Uint8Array(Math.max(needed + (needed >>> 6), this.bytes.length * 2));
     grown.set(this.bytes.subarray(0, this.length));
     this.bytes = grown;
   }
@@ -347,6 +348,20 @@ export function varintBytes(value: number): number {
 
 export function bytesEqual(left: Uint8Array, right: Uint8Array): boolean {
   if (left.length !== right.length) return false;
-  for (let i = 0; i < left.length; i++) if (left[i] !== right[i]) return false;
+  let i = 0;
+  if (left.length >= WORDWISE_BYTES_MIN) {
+    const [one, other] = [viewOf(left), viewOf(right)];
+    for (const end = left.length - 3; i < end; i += 4) {
+      if (one.getInt32(i, true) !== other.getInt32(i, true)) return false;
+    }
+  }
+  for (; i < left.length; i++) if (left[i] !== right[i]) return false;
   return true;
+}
+
+/** From this length on, reading four bytes at a time saves more than a `DataView` costs. */
+export const WORDWISE_BYTES_MIN = 1_024;
+
+export function viewOf(bytes: Uint8Array): DataView {
+  return new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
 }

@@ -36,3 +36,11 @@ test("crc32c: detects every single-bit error", () => {
     assert.notEqual(checksum(wrong), right);
   }
 });
+
+test("crc32c: a long unaligned range has the checksum of its short pieces", () => {
+  const random = new Random("crc32c long");
+  const bytes = Uint8Array.from({ length: 5_008 }, () => random.integer(256)).subarray(1);
+  let expected = 0;
+  for (let at = 2; at < 5_007; at += 5) expected = crc32c(bytes, at, at + 5, expected);
+  assert.equal(crc32c(bytes, 2, 5_007, 0), expected);
+});

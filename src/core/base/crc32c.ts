@@ -7,6 +7,7 @@
  * bytes, and the eight remainders are combined with XOR. This takes a third of the time of a
  * bytewise loop.
  */
+import { viewOf, WORDWISE_BYTES_MIN } from "./bytes.ts";
 
 /**
  * Returns the unsigned checksum of bytes[start, end). Pass 0 as `seed` to start, or the checksum of
@@ -16,6 +17,10 @@ export function crc32c(bytes: Uint8Array, start: number, end: number, seed: numb
   let crc = ~seed;
   const wholeEnd = end - ((end - start) & 7);
   let at = start;
+  if (end - start >= WORDWISE_BYTES_MIN) {
+    crc = absorbWords(viewOf(bytes), start, wholeEnd, crc);
+    at = wholeEnd;
+  }
   for (; at < wholeEnd; at += 8) {
     crc ^= bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16) | (bytes[at + 3]! << 24);
     crc =
@@ -30,6 +35,25 @@ export function crc32c(bytes: Uint8Array, start: number, end: number, seed: numb
   }
   for (; at < end; at++) crc = (crc >>> 8) ^ TABLE_0[(crc ^ bytes[at]!) & 0xff]!;
   return ~crc >>> 0;
+}
+
+/** The same step as in `crc32c`, with two loads instead of eight. */
+function absorbWords(view: DataView, start: number, end: number, initial: number): number {
+  let crc = initial;
+  for (let at = start; at < end; at += 8) {
+    const low = crc ^ view.getInt32(at, true);
+    const high = view.getInt32(at + 4, true);
+    crc =
+      TABLE_7[low & 0xff]! ^
+      TABLE_6[(low >>> 8) & 0xff]! ^
+      TABLE_5[(low >>> 16) & 0xff]! ^
+      TABLE_4[low >>> 24]! ^
+      TABLE_3[high & 0xff]! ^
+      TABLE_2[(high >>> 8) & 0xff]! ^
+      TABLE_1[(high >>> 16) & 0xff]! ^
+      TABLE_0[high >>> 24]!;
+  }
+  return crc;
 }
 
 /** The polynomial 0x1edc6f41 (x^32 + x^28 + …) with its bits reversed. */

@@ -102,6 +102,8 @@ const LENGTH_BYTES = 4;
 export const FRAME_HEADER_BYTES = 5;
 /** The initial buffer size for a partial frame, unless the frame is smaller. */
 const TAIL_BYTES_MIN = 1024;
+const LARGE_TAIL_BYTES = 1024 * 1024;
+const LARGE_TAIL_GROWTH = 17;
 
 /**
  * Receives a frame whose body is bytes[start, end). The bytes are a view, so copy them to keep
@@ -212,8 +214,10 @@ export class FrameReader {
   #append(bytes: Uint8Array, start: number, end: number): void {
     const length = this.#tailLength + end - start;
     if (length > this.#tail.length) {
-      const doubled = Math.max(length * 2, TAIL_BYTES_MIN);
-      const grown = new Uint8Array(Math.min(doubled, this.#tailNeeded));
+      // A sender that has delivered this much is likely to finish, so skip most of the copies.
+      const factor = length < LARGE_TAIL_BYTES ? 2 : LARGE_TAIL_GROWTH;
+      const capacity = Math.max(length * factor, TAIL_BYTES_MIN);
+      const grown = new Uint8Array(Math.min(capacity, this.#tailNeeded));
       grown.set(this.#tail.subarray(0, this.#tailLength));
       this.#tail = grown;
     }

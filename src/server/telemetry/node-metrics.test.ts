@@ -142,6 +142,7 @@ function report(n: number): MetricsSnapshot {
     refill: { remaining: n },
     notReady: isUp ? [] : ["refilling"],
     clients: n,
+    memory: { limitBytes: n, rowBytes: n, rowBytesMax: n, bufferBytes: n, bufferBytesMax: n },
     log: {
       rowsWritten: n,
       writesRejected: n,
