@@ -2,11 +2,13 @@
 import assert from "node:assert/strict";
 import { connect } from "node:net";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { RespServer } from "#src/gateway/redis/resp-server.ts";
 import type { NodeSettings } from "#src/server/config/node-settings.ts";
 import { startNode } from "#src/server/lifecycle/start-node.ts";
 
 interface Served extends AsyncDisposable {
+  readonly port: number;
   /** Sends inline commands on a new connection and returns the lines of the replies. */
   run(commands: readonly string[]): Promise<readonly string[]>;
 }
@@ -15,6 +17,7 @@ async function serve(settings: Partial<NodeSettings>): Promise<Served> {
   const node = await startNode({ id: "n0", listen: "127.0.0.1:0", ...settings });
   const server = await RespServer.start(node, node.host, { listen: "127.0.0.1:0" });
   return {
+    port: server.port,
     run: async (commands) => {
       const socket = connect(server.port, "127.0.0.1").end(`${commands.join("\r\n")}\r\n`);
       return (await socket.toArray()).join("").split("\r\n").slice(0, -1);
@@ -59,4 +62,16 @@ test("memory: a command without keys has a low limit on its arguments", async ()
   const [tooMany, pong] = await node.run([`COMMAND INFO${" get".repeat(2_000)}`, "PING"]);
   assert.match(tooMany!, /^-ERR too many arguments for 'command\|info'/);
   assert.equal(pong, "+PONG");
+});
+
+test("memory: without tokens, the first command of a connection may be large and slow", async () => {
+  await using node = await serve({});
+  const value = "x".repeat(2 * 1024 * 1024);
+  const socket = connect(node.port, "127.0.0.1");
+  const replies = socket.toArray();
+  socket.write(`*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$${value.length}\r\n${value}`);
+  // The pool of unauthenticated connections checks their traffic every 100 ms.
+  await sleep(500);
+  socket.end("\r\n");
+  assert.equal((await replies).join(""), "+OK\r\n");
 });

@@ -188,7 +188,10 @@ export class RespConnection implements CommandHandler, ReplySink {
     this.#account.set(outboundBytes + commandBytes + this.#partialBytes + sessionBytes);
   }
 
-  /** Without tokens, a connection counts as authenticated once it has sent a command. */
+  /**
+   * Without tokens, a connection counts as authenticated from its first byte, because its first
+   * command may be larger than an unauthenticated client is allowed to send.
+   */
   #admit(): boolean {
     this.#isAdmitted = this.#deps.admit();
     if (this.#isAdmitted) return true;
@@ -215,13 +218,13 @@ export class RespConnection implements CommandHandler, ReplySink {
   /** Starts the next command. Returns false if none can start now. */
   #startNext(): boolean {
     if (this.#session.isClosing || !this.#socket.isOpen || this.#isFull) return false;
+    if (!this.#isAdmitted && this.#session.user !== undefined && !this.#admit()) return false;
     const next = this.#waiting ?? this.#readNext();
     if (next === undefined) return false;
     if (next instanceof ErrorReply) {
       this.#enqueueReply(next);
       return true;
     }
-    if (!this.#isAdmitted && this.#session.user !== undefined && !this.#admit()) return false;
     if (!this.#canStart(next)) {
       if (this.#waiting === undefined) this.#waitingBytes = bytesOfArgs(next);
       this.#waiting = next;

@@ -1,6 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { ACCEPTOR_PARTITION_BASE } from "../../core/consensus/cas/acceptor-store.ts";
+import { encodeAcceptorState } from "../../core/consensus/paxos/acceptor-state.ts";
+import { encodeEnvelope } from "../../core/consensus/paxos/envelope.ts";
+import { encodeMutation } from "../../core/model/crdt/mutation.ts";
+import { EMPTY_RECORD } from "../../core/model/causality/record.ts";
 import type { Key } from "../../core/model/ring/key.ts";
+import { clientRequest } from "../../core/protocol/requests.ts";
+import { updateWrite } from "../../core/retry/update-retries.ts";
 import type { RowWrite } from "../../core/storage/engine.ts";
 import { MemoryEngine } from "../../core/storage/memory-engine.ts";
 import { MemoryBudget } from "./memory-budget.ts";
@@ -37,4 +44,33 @@ test("memory budget: rows survive the compaction that keeps slabs within their l
   assert.equal(rows.filter((row) => row.length === 1_000 && row[999] === 1).length, 2_000);
   const slabs = new Set(rows.map(({ buffer }) => buffer));
   assert.ok(slabs.size <= 11, `${slabs.size} slabs of 256 KiB hold 2 MB`);
+});
+
+test("memory budget: a full node rejects the write of an update", () => {
+  const engine = new MemoryEngine(EVENTS);
+  const budget = new MemoryBudget(2 * MIB, MIB, engine);
+  engine.write([writeOf("b/a", MIB)], 0);
+  const { steps } = updateWrite(EMPTY_RECORD, new Uint8Array(10), undefined)!;
+  const value = encodeMutation({ dataType: "text", steps });
+  const request = clientRequest({ operation: "mutate", key: "b/b" as Key, value });
+  assert.equal(budget.checkRequest(request)?.code, "OUT_OF_MEMORY");
+});
+
+test("memory budget: a full replica rejects new cas values, but votes on reads and deletes", () => {
+  const registerOf = (key: string, bytes: number | undefined, counter: number): RowWrite => {
+    const value = bytes === undefined ? undefined : new Uint8Array(bytes);
+    const row = encodeAcceptorState({
+      promise: { counter, proposer: 1 },
+      accepted: { counter: 1, proposer: 1 },
+      value: encodeEnvelope({ value, operations: [], evictedCounter: 0 }),
+    });
+    return { partition: ACCEPTOR_PARTITION_BASE, key: key as Key, row };
+  };
+  const engine = new MemoryEngine(EVENTS);
+  const budget = new MemoryBudget(2 * MIB, MIB, engine);
+  engine.write([registerOf("b/a", MIB, 1)], 0);
+  assert.ok(!budget.allows([registerOf("b/b", 10, 1)]));
+  assert.ok(!budget.allows([registerOf("b/a", MIB + 1, 1)]));
+  assert.ok(budget.allows([registerOf("b/a", MIB, 1_000_000)]));
+  assert.ok(budget.allows([registerOf("b/b", undefined, 1)]));
 });

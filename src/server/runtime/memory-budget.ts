@@ -11,7 +11,9 @@
  * accepted. Writes that add no data are never rejected, so deletes and tombstone GC go on.
  */
 import { getHeapStatistics } from "node:v8";
-import { decodeMutation } from "../../core/model/crdt/mutation.ts";
+import { ACCEPTOR_PARTITION_BASE } from "../../core/consensus/cas/acceptor-store.ts";
+import { decodeAcceptorState, isEmpty } from "../../core/consensus/paxos/acceptor-state.ts";
+import { decodeMutation, type MutationStep } from "../../core/model/crdt/mutation.ts";
 import { PARTITION_COUNT_MAX } from "../../core/model/ring/slot.ts";
 import type { MemoryStatus } from "../../core/node/status.ts";
 import { type Failed, failed } from "../../core/protocol/outcomes.ts";
@@ -25,8 +27,20 @@ const ROWS_SHARE = 0.5;
 const BUFFERS_SHARE = 0.25;
 /** The buffers always have space for this many values of the maximum size. */
 const BUFFERED_VALUES_MIN = 4;
-/** Partitions from this number on hold the node's own state, such as layouts and GC epochs. */
+/** The partitions from here to the `cas` registers hold the node's own state, such as layouts. */
 const SYSTEM_PARTITIONS_FROM = 2 * PARTITION_COUNT_MAX;
+
+const ADDS_DATA: Readonly<Record<MutationStep["kind"], boolean>> = {
+  put: true,
+  add: true,
+  replace: true,
+  remove: false,
+  clear: false,
+  "expire-at": false,
+  "expire-after": false,
+  require: false,
+  "require-unchanged": false,
+};
 
 /** Returns the most memory that stored rows and indexes may take. */
 export function rowBytesMaxOf(limitBytes: number): number {
@@ -82,9 +96,11 @@ export class MemoryBudget {
 
   #isExempt({ partition, key, row, canUseReserve }: RowWrite): boolean {
     if (row === undefined || canUseReserve === true) return true;
-    if (partition >= SYSTEM_PARTITIONS_FROM) return true;
+    const isRegister = partition >= ACCEPTOR_PARTITION_BASE;
+    if (partition >= SYSTEM_PARTITIONS_FROM && !isRegister) return true;
     const before = this.#engine.get(partition, key);
     if (before === DAMAGED || (before !== undefined && row.length <= before.length)) return true;
+    if (isRegister) return registerBytes(row) <= registerBytes(before);
     // At time 0 no value has expired, so this is true only for a tombstone.
     return partition < PARTITION_COUNT_MAX && isDeadRow(row, 0);
   }
@@ -94,5 +110,11 @@ function addsData({ operation, value }: ClientRequest): boolean {
   if (operation !== "mutate") return operation === "put";
   // The coordinator reports a malformed mutation.
   const steps = decodeMutation(value)?.steps ?? [];
-  return steps.some(({ kind }) => kind === "put" || kind === "add");
+  return steps.some(({ kind }) => ADDS_DATA[kind]);
+}
+
+/** Promises and tombstones do not count, because reads and deletes of a register write them. */
+function registerBytes(row: Uint8Array | undefined): number {
+  const state = row && decodeAcceptorState(row);
+  return state === undefined || isEmpty(state) ? 0 : state.value.length;
 }

@@ -1,6 +1,11 @@
 /** The client API of replicated sorted sets. Members are stored unordered and sorted here. */
 import { encodeNumber, parseNumber } from "../../../core/model/causality/counter.ts";
-import { type ChangeOptions, checkNames, type GetOptions, invalidOption } from "../../request/call-options.ts";
+import {
+  type ChangeOptions,
+  checkNames,
+  type GetOptions,
+  invalidOption,
+} from "../../request/call-options.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
 import type { CollectionHandle } from "./collection-handle.ts";
 
@@ -14,7 +19,11 @@ export interface OrderOptions {
   readonly limit?: number;
 }
 
-const ORDER_OPTIONS: ReadonlySet<string> = new Set<keyof OrderOptions>(["reverse", "offset", "limit"]);
+const ORDER_OPTIONS: ReadonlySet<string> = new Set<keyof OrderOptions>([
+  "reverse",
+  "offset",
+  "limit",
+]);
 
 /**
  * A set of strings ordered by score, such as a leaderboard. Of concurrently set scores the newest
@@ -96,7 +105,8 @@ function checkOrder(order: OrderOptions): void {
   const { reverse = false, offset = 0, limit = 0 } = order;
   if (typeof reverse !== "boolean") throw invalidOption("reverse", "true or false", reverse);
   for (const [name, count] of Object.entries({ offset, limit })) {
-    if (!Number.isInteger(count) || count < 0) throw invalidOption(name, "an integer from 0", count);
+    if (!Number.isInteger(count) || count < 0)
+      throw invalidOption(name, "an integer from 0", count);
   }
 }
 
