@@ -14,7 +14,7 @@ import { takeBackup } from "#src/cli/backup/archive/take-backup.ts";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import type { Backend } from "#src/client/request/backend.ts";
 import { RetryingCalls } from "#src/client/scan/retrying-calls.ts";
-import { ByteWriter } from "#src/core/base/bytes.ts";
+import { encodeCasValue } from "#src/core/consensus/cas/cas-value.ts";
 import { casEnvelope } from "#src/core/consensus/cas/messages.ts";
 import { encodeEnvelope } from "#src/core/consensus/paxos/envelope.ts";
 import { EMPTY_CONTEXT } from "#src/core/model/causality/context.ts";
@@ -22,6 +22,7 @@ import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
 import { putDelta, REGISTER } from "#src/core/model/causality/record.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { decodeVersion } from "#src/core/protocol/cas-options.ts";
 import { startNode } from "#src/server/lifecycle/start-node.ts";
 import { CLI, gramme } from "../support/cli.ts";
 import { copyBackend } from "../support/copy-backend.ts";
@@ -184,11 +185,10 @@ test("backup: settles a value that only one acceptor has accepted", async () => 
     await lock(client, "a", "before");
     const key = keyOf("locks", "a");
     const ballot = { counter: 1_000, proposer: 1 };
-    const writer = new ByteWriter();
-    writer.u64(77);
-    writer.raw(Buffer.from("halfway"));
+    const version = { operationId: 77, counter: ballot.counter, expiresAtMs: 0 };
+    const halfway = encodeCasValue({ version, value: Buffer.from("halfway") });
     const operations = [{ id: 77, counter: ballot.counter }];
-    const value = encodeEnvelope({ value: writer.finish(), operations, evictedCounter: 0 });
+    const value = encodeEnvelope({ value: halfway, operations, evictedCounter: 0 });
     const { host } = cluster.nodes[0]!;
     const epoch = host.layout().epochOf(host.layout().partitioner.of(key));
     const accept = {
@@ -333,5 +333,24 @@ test("backup: the commands report cas keys in their output", async () => {
       const again = await gramme(["restore", dir, "--node", other.addresses[0]!]);
       assert.match(again.stderr, /from this cluster, restored keys may have been deleted/);
     });
+  });
+});
+
+test("backup: a lease keeps its expiry time", async () => {
+  const lease = { ...LOCK, key: keyOf("locks", "lease") };
+  const expiryOf = async (client: Submitter): Promise<number> => {
+    const outcome = await done(client, { operation: "get", ...lease });
+    assert.equal(outcome.kind, "found");
+    return decodeVersion(outcome.context)!.expiresAtMs;
+  };
+  const options = { count: 1, settings: { partitions: 16 } };
+  const { dir, expiresAtMs } = await withCluster(options, async (client) => {
+    await done(client, { operation: "put", ...lease, ttlMs: 3_600_000 });
+    return { ...(await backUp(client)), expiresAtMs: await expiryOf(client) };
+  });
+  await withCluster(options, async (client) => {
+    await restore(client, dir);
+    const driftMs = (await expiryOf(client)) - expiresAtMs;
+    assert.ok(expiresAtMs > 0 && driftMs >= 0 && driftMs < 60_000, `${driftMs} ms`);
   });
 });

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ABSENT, encodeVersion } from "#src/core/protocol/cas-options.ts";
+import { TTL_MS_MAX } from "#src/core/protocol/requests.ts";
 import type { HistoryEntry } from "#src/sim/cluster/history.ts";
 import { type ClientOperation, Simulation } from "#src/sim/index.ts";
 
@@ -20,6 +21,14 @@ test("cas expiry: a lease lasts for its TTL, and its version conflicts afterward
   const renewal = client.put("lease", "c", { ...ACQUIRE, context: first.context });
   assert.equal(ended(sim, renewal).code, "CONFLICT");
   assert.ok(ended(sim, client.put("lease", "d", ACQUIRE)).version!.counter > version!.counter);
+});
+
+test("cas expiry: an invalid TTL is rejected", () => {
+  const sim = started();
+  const client = sim.client("c1");
+  const tooLong = client.put("lease", "a", { ...CAS, ttlMs: TTL_MS_MAX + 1 });
+  assert.equal(ended(sim, tooLong).code, "INVALID_REQUEST");
+  assert.equal(ended(sim, client.delete("lease", { ...CAS, ttlMs: 5 })).code, "INVALID_REQUEST");
 });
 
 test("cas expiry: a node with a slower clock does not return a value that was seen as expired", () => {
@@ -60,6 +69,17 @@ test("cas expiry: unread values are collected, and tokens increase afterwards", 
   for (const node of sim.members) sim.node(node).restart();
   sim.runFor(2_000);
   assert.ok(ended(sim, client.put("lease", "c", ACQUIRE)).version!.counter > version!.counter);
+});
+
+test("cas expiry: values that expire during an outage are collected soon after it", () => {
+  const sim = started({ graceMs: 1_000 });
+  ended(sim, sim.client("c1").put("lease", "a", ACQUIRE));
+  const third = sim.node(sim.replicas(sim.keys[0]!)[2]!);
+  third.pause();
+  sim.runFor(30_000);
+  assert.equal(rowCount(sim), 3);
+  third.resume();
+  assert.ok(sim.runUntil(() => rowCount(sim) === 0, { within: 10_000 }));
 });
 
 test("register GC: keeps up with more deletions per grace period than it can track", () => {

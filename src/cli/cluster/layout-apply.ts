@@ -26,7 +26,7 @@ import {
   desiredLayoutFrom,
   addressMismatches,
 } from "./layout-flags.ts";
-import { formatChange, ClusterLayoutView, layoutDocument } from "./layout-view.ts";
+import { formatChange, ClusterLayoutView, LAST_COPY_HINT, layoutDocument } from "./layout-view.ts";
 import { planOrThrow } from "./layout-plan.ts";
 
 const POLL_INTERVAL_MS = 250;
@@ -221,7 +221,7 @@ function failureOf(
       return new CommandError(
         EXIT.unavailable,
         `${problem}; nothing was changed`,
-        `start ${down}, then run the command again`,
+        `start ${down}, then run the command again; ${LAST_COPY_HINT}`,
       );
     }
     case "failed":

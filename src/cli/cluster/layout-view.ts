@@ -31,6 +31,9 @@ import {
 const LAYOUT_TIMEOUT_MS = 1_000;
 const POLL_INTERVAL_MS = 10;
 const PAUSED = "no data moves until you run gramme layout resume or gramme layout revert";
+export const LAST_COPY_HINT: string =
+  "if a node is gone for good, start a new one with its id and an empty data directory, then run " +
+  "gramme cas-recovery status; writes that only the lost nodes had are lost";
 const BLOCKING_REASONS: ReadonlySet<LayoutWait["reason"]> = new Set([
   "down",
   "too-few-owners",
@@ -82,13 +85,22 @@ export class ClusterLayoutView {
   /** The same conditions as text, or a note that the change is paused. */
   get waitReasons(): readonly string[] {
     if (this.layout.change?.isPaused === true) return [PAUSED];
-    return this.waits.map((wait) => formatWait(wait, this.downVoters));
+    const reasons = this.waits.map((wait) => formatWait(wait, this.downVoters));
+    return this.#lacksMajority ? [...reasons, LAST_COPY_HINT] : reasons;
   }
 
   /** Whether the change is paused or needs a node that is down, so that its end is unknown. */
   get isBlocked(): boolean {
     if (this.layout.change?.isPaused === true) return true;
     return this.waits.some(({ reason }) => BLOCKING_REASONS.has(reason));
+  }
+
+  /** Whether the change cannot continue without a majority that is down. */
+  get #lacksMajority(): boolean {
+    return this.waits.some(
+      ({ reason }) =>
+        reason === "too-few-owners" || (reason === "voting" && this.downVoters.length > 0),
+    );
   }
 
   /** The voters that did not respond. */

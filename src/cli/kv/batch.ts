@@ -23,6 +23,8 @@ interface Pair {
   readonly name: string;
   readonly key: Uint8Array;
   readonly value: Uint8Array;
+  /** Set for a key that `gramme scan` listed as a `cas` key. */
+  readonly mode?: "cas";
 }
 
 interface PairFailure {
@@ -44,9 +46,10 @@ export function defineBatch(command: Command): void {
   command.action(async (args: readonly string[], flags: RequestFlags) => {
     const pairs =
       args.length === 1 && args[0] === "-" ? await readPairsFromStdin() : pairsFromArgs(args);
-    const requests = pairs.map(({ name, key, value }) => ({
+    const hasMode = command.getOptionValueSource("mode") !== "default";
+    const requests = pairs.map(({ name, key, value, mode = flags.mode }) => ({
       key: name,
-      request: buildRequest("put", flags, { key, value }),
+      request: buildRequest("put", hasMode ? flags : { ...flags, mode }, { key, value }),
     }));
     await withCluster(flags, async (client) => {
       const startedAt = performance.now();
@@ -142,7 +145,7 @@ function parsePair(line: string, index: number): Pair {
     if (bytes.toString("base64") !== text) throw invalid("expected valid base64");
     return bytes;
   };
-  const { key, keyEncoding, value, encoding, ...rest } = tryParseJson(line) as Record<
+  const { key, keyEncoding, value, encoding, mode, ...rest } = tryParseJson(line) as Record<
     string,
     unknown
   >;
@@ -151,7 +154,9 @@ function parsePair(line: string, index: number): Pair {
   }
   const [unknown] = Object.keys(rest);
   if (unknown !== undefined) throw invalid(`unknown field ${JSON.stringify(unknown)}`);
+  if (mode !== undefined && mode !== "cas") throw invalid('mode must be "cas" or absent');
   return {
+    ...(mode === undefined ? {} : { mode }),
     name: key,
     key: decode(key, "keyEncoding", keyEncoding),
     value: decode(value, "encoding", encoding),

@@ -24,6 +24,7 @@ import {
   parseLevel,
   type ClusterFlags,
 } from "../shared/flags.ts";
+import { printStderr } from "../shared/output.ts";
 import { bucketFlag, modeFlag } from "./request-flags.ts";
 
 interface ScanFlags extends ClusterFlags {
@@ -67,7 +68,12 @@ export function defineScan(command: Command): void {
       if (hasMode || count === flags.limit) return;
       const { r: _, limit, ...shared } = flags;
       const remaining = limit === undefined ? {} : { limit: limit - count };
-      await print(client, { ...shared, ...remaining, mode: "cas" });
+      try {
+        await print(client, { ...shared, ...remaining, mode: "cas" });
+      } catch (error) {
+        printStderr("all ordinary keys were listed; to skip cas keys, add --mode overwrite");
+        throw error;
+      }
     });
   });
 }
@@ -78,7 +84,8 @@ async function printKeys(client: RemoteClient, flags: ScanFlags): Promise<number
   let count = 0;
   for await (const key of bucketOf(client, flags).keys({ prefix, limit, r })) {
     const { text, encoding } = encodeText(key);
-    if (json) await write(`${JSON.stringify({ key: text, keyEncoding: encoding })}\n`);
+    if (json)
+      await write(`${JSON.stringify({ key: text, keyEncoding: encoding, ...modeField(flags) })}\n`);
     else await write(lineOf(key));
     count++;
   }
@@ -94,13 +101,20 @@ async function printEntries(client: RemoteClient, flags: ScanFlags): Promise<num
       const key = encodeText(entry.key);
       const value = encodeText(entry.value);
       const document = { key: key.text, keyEncoding: key.encoding, value: value.text };
-      await write(`${JSON.stringify({ ...document, encoding: value.encoding })}\n`);
+      await write(
+        `${JSON.stringify({ ...document, encoding: value.encoding, ...modeField(flags) })}\n`,
+      );
     } else {
       await write(lineOf(entry.key, entry.value));
     }
     count++;
   }
   return count;
+}
+
+/** Marks `cas` keys, so that `gramme batch` does not copy them as ordinary keys. */
+function modeField({ mode }: ScanFlags): { readonly mode?: "cas" } {
+  return mode === "cas" ? { mode } : {};
 }
 
 function bucketOf(client: RemoteClient, { bucket, mode }: ScanFlags): Bucket<Uint8Array> {

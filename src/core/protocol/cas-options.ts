@@ -3,7 +3,7 @@
  * contexts.
  *
  *     version    │ 2 │ operation u64 │ counter │ expiresAtMs │      in responses: the current value
- *     options    │ 1 │ operation u64 │ since │ expected version? │  in requests; tag 4 keeps the TTL
+ *     options    │ 1 │ operation u64 │ since │ expected version? │  in requests (4: keep the TTL)
  *     since      │ 3 │ counter │                                    in OUTCOME_UNKNOWN responses
  *
  * A version is identified by the ID of the operation that wrote the value, so versions never

@@ -7,13 +7,25 @@
  *
  * Each member counts once, even if it responds at several endpoints. Responses are not carried over
  * between polls, so every response comes from a member that is currently reachable.
+ *
+ * The restored layout may predate a membership change. A verified member with a later layout
+ * therefore replaces the list of members with its own.
  */
 import type { GcEpochReport } from "../../core/cluster/identity/restore-check.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { STATUS_QUERY } from "../transport/one-shot-request.ts";
 import { pollMembers, type PollOptions, queryNode } from "../transport/poll-members.ts";
 
+export interface PolledMembers {
+  readonly self: NodeId;
+  readonly others: readonly NodeId[];
+  /** The epoch of the layout that has these members. */
+  readonly layoutEpoch: number;
+}
+
 export interface GcEpochPollResult {
+  /** The other members, according to the latest layout seen so far. */
+  readonly others: readonly NodeId[];
   readonly responses: ReadonlyMap<NodeId, GcEpochReport>;
   /** A summary of the endpoints that failed; empty if none did. */
   readonly problem: string;
@@ -25,6 +37,7 @@ interface PolledStatus {
   readonly clusterId: string;
   readonly restoreCheck?: unknown;
   readonly tombstones: { readonly gcEpoch: number };
+  readonly layoutEpoch?: unknown;
   readonly peers: readonly { readonly id: string; readonly address: string }[];
 }
 
@@ -33,15 +46,15 @@ const ADDRESSES_PER_MEMBER = 4;
 
 export class GcEpochPoll {
   readonly #options: PollOptions;
-  readonly #others: readonly NodeId[];
+  #members: PolledMembers;
   readonly #addresses: readonly string[];
   /** Member addresses learned from earlier responses and from incoming handshakes. */
   readonly #learned: Set<string> = new Set();
 
-  /** Polls the members `others`, starting at `addresses`. */
-  constructor(options: PollOptions, others: readonly NodeId[], addresses: readonly string[]) {
+  /** Polls the other members, starting at `addresses`. */
+  constructor(options: PollOptions, members: PolledMembers, addresses: readonly string[]) {
     this.#options = options;
-    this.#others = others;
+    this.#members = members;
     this.#addresses = addresses;
   }
 
@@ -56,14 +69,19 @@ export class GcEpochPoll {
       this.#recordStatus(status, responses);
       return undefined;
     });
-    return { responses, problem };
+    const { others } = this.#members;
+    return {
+      others,
+      responses: new Map([...responses].filter(([id]) => others.includes(id))),
+      problem,
+    };
   }
 
   #recordStatus(
-    { id, clusterId, restoreCheck, tombstones, peers }: PolledStatus,
+    { id, clusterId, restoreCheck, layoutEpoch, tombstones, peers }: PolledStatus,
     responses: Map<NodeId, GcEpochReport>,
   ): void {
-    const member = this.#others.find((other) => other === id);
+    const member = this.#members.others.find((other) => other === id);
     if (member === undefined || clusterId !== this.#options.clusterId) return;
     // A node's data counts as verified (not restored, or already checked) unless the node reports a
     // restore check of its own.
@@ -76,12 +94,19 @@ export class GcEpochPoll {
       gcEpoch: Math.max(before.gcEpoch, gcEpoch),
       isVerified: before.isVerified && isVerified,
     });
+    if (isVerified && typeof layoutEpoch === "number" && layoutEpoch > this.#members.layoutEpoch) {
+      const { self } = this.#members;
+      const others = [member, ...peers.map((peer) => peer.id as NodeId)].filter(
+        (each) => each !== self,
+      );
+      this.#members = { self, others: others.toSorted(), layoutEpoch };
+    }
     for (const { id: other, address } of peers) this.addAddress(other, address);
   }
 
   /** Adds a possible address of a member to later polls. */
   addAddress(member: string, address: string): void {
-    const others = this.#others;
+    const { others } = this.#members;
     const isWanted = address !== "" && others.some((each) => each === member);
     const hasCapacity = this.#learned.size < ADDRESSES_PER_MEMBER * others.length;
     if (isWanted && hasCapacity) this.#learned.add(address);

@@ -34,8 +34,8 @@ export async function runRestoreCheck(
   const others = members.map(({ id }) => id).filter((id) => id !== settings.id);
   if (others.length === 0 || storage.settings.trustRestoredData) return "keep";
   const ownGcEpoch = storage.identity.hasLaterGcEpoch === true ? 0 : host.gcEpoch;
-  const check = new RestoreCheck(ownGcEpoch, others.length);
-  const poll = new GcEpochPoll(context, others, candidateAddresses(context, storage, members));
+  const known = { self: host.id, others, layoutEpoch: host.layout().epoch };
+  const poll = new GcEpochPoll(context, known, candidateAddresses(context, storage, members));
   let reason = `checking the restored data with ${others.join(", ")}`;
   const peers = disconnectedPeers(members, settings.id);
   const startupListener = new StartupListener(context, {
@@ -51,12 +51,13 @@ export async function runRestoreCheck(
     for (;;) {
       const result = await poll.poll();
       context.signal.throwIfAborted();
+      const check = new RestoreCheck(ownGcEpoch, result.others.length);
       const found = check.verdict([...result.responses.values()]);
       // The data may be the only copy of some keys, so only an operator may decide to discard it.
       const verdict =
         found === "discard" && !storage.settings.discardRestoredData ? "operator" : found;
       if (verdict === "keep" || verdict === "discard") return verdict;
-      const newReason = formatWaitReason(verdict, check, others, result);
+      const newReason = formatWaitReason(verdict, check, result);
       if (newReason !== reason) {
         host.emit({ kind: "restore-check-waiting", gcEpoch: host.gcEpoch, reason: newReason });
       }
@@ -99,8 +100,7 @@ function disconnectedPeers(members: readonly LayoutNode[], id: NodeId): readonly
 function formatWaitReason(
   verdict: Exclude<RestoreVerdict, "keep" | "discard">,
   { needed, staleFromGcEpoch }: RestoreCheck,
-  others: readonly NodeId[],
-  { responses: answers, problem }: GcEpochPollResult,
+  { others, responses: answers, problem }: GcEpochPollResult,
 ): string {
   const verified = [...answers.values()].filter(({ isVerified }) => isVerified).length;
   if (verdict === "operator") {

@@ -103,6 +103,7 @@ interface RemovalAttempt {
 const REMOVAL_TIMEOUT_MS = 1_000;
 /** The cost of a removal in rows: three rounds of messages and three writes. */
 const REMOVAL_ROWS = 8;
+const RESCAN_MS_MIN = 1_000;
 const NEVER = Number.POSITIVE_INFINITY;
 
 export class RegisterGc implements DeadlineTarget {
@@ -222,6 +223,7 @@ export class RegisterGc implements DeadlineTarget {
 
   #removeDueCandidates(now: Instant): void {
     const { config, job } = this.#deps;
+    const rescanAt = now + Math.max(config.graceMs, RESCAN_MS_MIN);
     let rows = 0;
     this.#nextEligibleAt = NEVER;
     for (const [key, { partition, eligibleAt }] of this.#candidates) {
@@ -231,18 +233,25 @@ export class RegisterGc implements DeadlineTarget {
         break;
       }
       this.#candidates.delete(key);
-      const canRemove = this.#canRemove(partition, key);
+      const isBlocked = this.#isBlocked(partition, key);
+      const canRemove = !isBlocked && this.#isGarbage(partition, key);
       if (canRemove) this.#remove(now, partition, key);
+      if (isBlocked) this.#scanner.request(partition, rescanAt);
       rows += canRemove ? REMOVAL_ROWS : 1;
     }
     if (rows > 0) job.charge(now, rows);
   }
 
-  #canRemove(partition: number, key: Key): boolean {
-    const { acceptorSetOf, isUp, hasPendingOperation, layout, rows, self, wallMs } = this.#deps;
-    if (layout().change !== undefined || hasPendingOperation(key)) return false;
-    if (!layout().isHolder(self, partition) || this.#removing.has(key)) return false;
-    if (!acceptorSetOf(partition).voters.flat().every(isUp)) return false;
+  /** Whether a removal must wait. A later scan then finds the register again. */
+  #isBlocked(partition: number, key: Key): boolean {
+    const { acceptorSetOf, isUp, hasPendingOperation, layout } = this.#deps;
+    if (layout().change !== undefined || hasPendingOperation(key)) return true;
+    return this.#removing.has(key) || !acceptorSetOf(partition).voters.flat().every(isUp);
+  }
+
+  #isGarbage(partition: number, key: Key): boolean {
+    const { layout, rows, self, wallMs } = this.#deps;
+    if (!layout().isHolder(self, partition)) return false;
     const stored = rows.read(partition, key);
     if (stored === DAMAGED) return true;
     return stored.vote !== undefined && garbageFromMs(stored.vote) <= wallMs();

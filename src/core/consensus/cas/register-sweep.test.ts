@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { NO_BALLOT } from "../../protocol/ballot.ts";
 import type { CasMessage, ListRegistersRequest } from "./messages.ts";
+import { BackgroundScheduler } from "../../base/background-scheduler.ts";
 import { DeadlineWheel } from "../../base/deadlines.ts";
 import { balancedPlacement } from "../../model/ring/balanced-placement.ts";
 import type { Key } from "../../model/ring/key.ts";
@@ -25,6 +26,8 @@ test("sweep: waiting partitions do not block the others", () => {
   const requests: ListRegistersRequest[] = [];
   let id = 0;
   const sweep = new RegisterSweep({
+    pacing: new BackgroundScheduler(1).job("transfers"),
+    onResumed: () => {},
     deadlines,
     layout: () => layout,
     isUp: () => true,

@@ -9,6 +9,7 @@
  *
  * A partition's floor is the highest ballot of a removed tombstone.
  */
+import type { BackgroundJob } from "../../base/background-scheduler.ts";
 import { Deadline, type DeadlineWheel, type DeadlineTarget } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Key } from "../../model/ring/key.ts";
@@ -19,11 +20,14 @@ import type { CasMessage, ListRegistersResponse } from "./messages.ts";
 
 export interface RegisterSweepDeps {
   readonly deadlines: DeadlineWheel;
+  readonly pacing: BackgroundJob;
   readonly layout: () => Layout;
   readonly isUp: (peer: NodeId) => boolean;
   readonly send: (to: NodeId, message: CasMessage) => void;
   /** Returns IDs that no earlier boot of this node has used. */
   readonly nextId: () => number;
+  /** Called after delayed visits have started, so that messages to this node itself are handled. */
+  readonly onResumed: (now: Instant) => void;
 }
 
 /** A partition to sweep. The job is dropped when the partition's epoch changes. */
@@ -63,6 +67,8 @@ interface SweepState {
 
 const CONCURRENT_SWEEPS_MAX = 8;
 const CONCURRENT_VISITS_MAX = 16;
+/** The cost of a visit in rows: up to two rounds of messages and a write. */
+const VISIT_ROWS = 4;
 const RETRY_MS = 250;
 /** After this many requests without a response, the owner is assumed to have lost the listing. */
 const ATTEMPTS_MAX = 4;
@@ -70,6 +76,13 @@ const ATTEMPTS_MAX = 4;
 export class RegisterSweep implements DeadlineTarget {
   readonly #deps: RegisterSweepDeps;
   readonly #deadline: Deadline = new Deadline(this);
+  /** Set while visits wait for the background scheduler. */
+  readonly #resume: Deadline = new Deadline({
+    onDeadline: (now) => {
+      for (const state of this.#sweeps.slice(0, CONCURRENT_SWEEPS_MAX)) this.#visit(now, state);
+      this.#deps.onResumed(now);
+    },
+  });
   /** Only the first `CONCURRENT_SWEEPS_MAX` entries are active. */
   #sweeps: SweepState[] = [];
 
@@ -162,9 +175,12 @@ export class RegisterSweep implements DeadlineTarget {
 
   #visit(now: Instant, state: SweepState): void {
     const { job, responses, keys, failed } = state;
+    const { deadlines, pacing } = this.#deps;
     if (!this.#sweeps.includes(state) || !job.hasEnoughResponses(responses)) return;
     for (const key of keys) {
       if (state.visiting >= CONCURRENT_VISITS_MAX) return;
+      if (now < pacing.readyAt) return deadlines.set(this.#resume, pacing.readyAt);
+      pacing.charge(now, VISIT_ROWS);
       keys.delete(key);
       state.visiting++;
       job.visit(now, key, (at, isDone) => {

@@ -132,7 +132,15 @@ export class Registers {
       send,
     }));
     const nextId = (): number => ++this.#lastId;
-    const sweep = (this.#sweep = new RegisterSweep({ deadlines, layout, isUp, send, nextId }));
+    const sweep = (this.#sweep = new RegisterSweep({
+      deadlines,
+      layout,
+      isUp,
+      send,
+      nextId,
+      pacing: deps.scheduler.job("transfers"),
+      onResumed: (now) => this.#drainLoopback(now),
+    }));
     const submit = (now: Instant, task: RegisterTask): void => this.#enqueue(now, task);
     this.#migration = new RegisterMigration({ sweep, rows, layout, submit });
     const acceptorSetOf = (partition: number): AcceptorSet => this.#acceptorSetOf(partition);

@@ -456,9 +456,10 @@ export class Coordinator implements CoordinatorEnv {
       const detail = `timeoutMs must be from 1 to ${requestTimeoutMsMax}, got ${timeoutMs}`;
       return failed("INVALID_REQUEST", detail, { needed: requestTimeoutMsMax, got: timeoutMs });
     }
-    return request.mode === "cas"
-      ? checkCasRequest(request)
-      : (checkTtl(request) ?? checkLevels(request));
+    return (
+      checkTtl(request) ??
+      (request.mode === "cas" ? checkCasRequest(request) : checkLevels(request))
+    );
   }
 
   #openContext(request: ClientRequest): CausalContext | Failed | undefined {

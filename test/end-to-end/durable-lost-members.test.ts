@@ -1,0 +1,121 @@
+/** Tests recovery with real processes when members are gone for good. */
+import assert from "node:assert/strict";
+import { rmSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { type Store, text } from "gramme/client";
+import { gramme } from "../support/cli.ts";
+import { copyDirectory } from "../support/copy-directory.ts";
+import { DurableCluster, SMALL_RESERVE } from "../support/durable-cluster.ts";
+
+const KEYS = Array.from({ length: 20 }, (_, index) => `key-${index}`);
+const PATIENT = { retries: 50, timeoutMs: 10_000 } as const;
+const WITHIN_MS = 90_000;
+
+test("last copy: a three-node cluster continues after two nodes are lost", async () => {
+  await withCluster(3, async (cluster, run) => {
+    await write(cluster);
+    await cluster.kill(1, 2);
+    const change = ["layout", "apply", "--replicas", "2", "--remove", "n2"];
+    const rejected = await run(change);
+    assert.equal(rejected.code, 3);
+    assert.match(rejected.text, /start n1, n2, .*with its id and an empty data directory/);
+    await declareLost(cluster, run, [1, 2]);
+    const applied = await run(change);
+    assert.equal(applied.code, 0, applied.text);
+    await verify(cluster);
+  });
+});
+
+test("last copy: a blocked change names the nodes that it needs, and then completes", async () => {
+  await withCluster(5, async (cluster, run) => {
+    await write(cluster);
+    await cluster.kill(3, 4);
+    const change = ["layout", "apply", "--remove", "n3", "--remove", "n4"];
+    assert.equal((await run([...change, "--no-wait"])).code, 0);
+    await until(run, ["layout"], /start n3: more than half .*start n4: .*empty data directory/);
+    await declareLost(cluster, run, [3, 4]);
+    const applied = await run(change);
+    assert.equal(applied.code, 0, applied.text);
+    await verify(cluster);
+  });
+});
+
+test("restored disk: the check does not wait for a member that was removed", async () => {
+  await withCluster(3, async (cluster, run) => {
+    const copy = join(cluster.root, "copy");
+    await cluster.stop(1);
+    copyDirectory(cluster.directory(1), copy);
+    await cluster.start(1);
+    const applied = await run(["layout", "apply", "--replicas", "2", "--remove", "n2"]);
+    assert.equal(applied.code, 0, applied.text);
+    await cluster.kill(1, 2);
+    rmSync(cluster.directory(1), { recursive: true });
+    copyDirectory(copy, cluster.directory(1));
+    await cluster.start(1, ["--restored", "--discard-restored-data"]);
+  });
+});
+
+/** Runs a command against n0, and returns all of its output on one line. */
+type Run = (args: readonly string[]) => Promise<{ readonly code: unknown; readonly text: string }>;
+
+async function withCluster(
+  count: number,
+  use: (cluster: DurableCluster, run: Run) => Promise<void>,
+): Promise<void> {
+  const cluster = await DurableCluster.start({ count, args: SMALL_RESERVE });
+  try {
+    await use(cluster, async (args) => {
+      const { code, stdout, stderr } = await gramme([...args, "--node", cluster.addresses[0]!]);
+      return { code, text: (stdout + stderr).replaceAll(/\s+/g, " ") };
+    });
+  } finally {
+    await cluster.end();
+  }
+}
+
+/** Follows "Continue from the last copy" in docs/how-to/recover-from-disk-loss.md. */
+async function declareLost(
+  cluster: DurableCluster,
+  run: Run,
+  lost: readonly number[],
+): Promise<void> {
+  for (const index of lost) rmSync(cluster.directory(index), { recursive: true });
+  // A node may not be ready before its recovery is forced.
+  const started = Promise.all(lost.map((index) => cluster.start(index)));
+  await until(run, ["cas-recovery", "status"], /\(no state.*\(no state/);
+  const forced = await run(["cas-recovery", "force", "--yes"]);
+  assert.equal(forced.code, 0, forced.text);
+  await started;
+}
+
+async function until(run: Run, args: readonly string[], expected: RegExp): Promise<void> {
+  const end = performance.now() + WITHIN_MS;
+  for (let result = await run(args); !expected.test(result.text); result = await run(args)) {
+    assert.ok(performance.now() < end, result.text);
+    await sleep(2_000);
+  }
+}
+
+function write(cluster: DurableCluster): Promise<void> {
+  return forEachKey(cluster, async (store, key) => {
+    await store.bucket("plain", text).put(key, key, { ...PATIENT, w: "all" });
+    await store.bucket("locks", text, { mode: "cas" }).put(key, key, PATIENT);
+  });
+}
+
+function verify(cluster: DurableCluster): Promise<void> {
+  return forEachKey(cluster, async (store, key) => {
+    assert.equal(await store.bucket("plain", text).get(key, PATIENT), key);
+    assert.equal(await store.bucket("locks", text, { mode: "cas" }).get(key, PATIENT), key);
+  });
+}
+
+async function forEachKey(
+  cluster: DurableCluster,
+  visit: (store: Store, key: string) => Promise<void>,
+): Promise<void> {
+  await using store = await cluster.connect([0]);
+  for (const key of KEYS) await visit(store, key);
+}
