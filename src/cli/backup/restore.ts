@@ -62,8 +62,7 @@ export function defineRestore(command: Command): void {
     process.exitCode = exitCodeFor(report, flags);
     if (flags.json) {
       printJson({ directory: dir, clusterId, ...toDocument(report, flags), elapsedMs });
-    }
-    else {
+    } else {
       const target = `cluster ${clusterId} at ${nodesOf(flags).join(",")}`;
       const action = flags.dryRun ? `dry run against ${target}` : `restore into ${target}`;
       print(`${action}: ${formatCount(report.keys.total, "key")} in ${formatDuration(elapsedMs)}`);
