@@ -112,7 +112,8 @@ export function formatExpiry(result: ExpiryResult): string {
     goneAfterSeconds === null
       ? `${keys} expired keys were NOT gone after ${DRAIN_MS_MAX / 1_000} s`
       : `${keys} expired keys were gone ${goneAfterSeconds.toFixed(1)} s after the last expiry`,
-    `churn: ${Math.round(result.churnWritesPerSecond)} keys/s, ${result.failedWrites} failed writes`,
+    `churn: ${Math.round(result.churnWritesPerSecond)} keys/s`,
+    `failed writes in both phases: ${result.failedWrites}`,
     columns([
       ["peak until", "rows", "disk", "RSS"],
       ...rows,

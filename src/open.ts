@@ -49,7 +49,8 @@ export interface MemoryOptions extends ReplicationOptions, Pick<NodeSettings, "m
 }
 
 /** Options for a single durable node in this process, without sockets. */
-export interface DataDirOptions extends StorageOptions, ReplicationOptions, Pick<NodeSettings, "maxMemory"> {
+export interface DataDirOptions
+  extends StorageOptions, ReplicationOptions, Pick<NodeSettings, "maxMemory"> {
   /** The directory that holds the data. Only one store can use it at a time. */
   readonly dataDir: string;
   /** Receives every event of the node. It should only record them and must not call the store. */

@@ -45,7 +45,13 @@ const UNCOPIED_BYTES_MIN = 1024 * 1024;
  * Decodes values into Buffers for writing to a socket. Small ones come from the Node.js pool, and
  * large ones are not copied, because stored bytes never change.
  */
-const POOLED_BYTES_CODEC: Codec<Uint8Array> = { ...bytes, decode: (stored) => stored.length < UNCOPIED_BYTES_MIN ? Buffer.from(stored) : Buffer.from(stored.buffer, stored.byteOffset, stored.length) };
+const POOLED_BYTES_CODEC: Codec<Uint8Array> = {
+  ...bytes,
+  decode: (stored) =>
+    stored.length < UNCOPIED_BYTES_MIN
+      ? Buffer.from(stored)
+      : Buffer.from(stored.buffer, stored.byteOffset, stored.length),
+};
 
 /** The buffer budget of a gateway whose node is starting, or is an overlay node. */
 const OWN_BUFFER_BYTES = 128 * 1024 * 1024;

@@ -100,7 +100,10 @@ export interface HintSettings {
 
 /** Settings of tombstone GC. */
 export interface TombstoneSettings {
-  /** Interval over which new tombstones and expired values are batched for collection. Default: 30000 (30 s). */
+  /**
+   * Interval over which new tombstones and expired values are batched for collection. Default: 1000
+   * (1 s).
+   */
   readonly gcIntervalMs: number;
   /** Minimum length of a GC epoch; collecting a tombstone takes two epochs. Default: 5000 (5 s). */
   readonly gcEpochMs: number;

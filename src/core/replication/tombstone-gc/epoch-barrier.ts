@@ -123,7 +123,7 @@ export class GcEpochBarrier<Item> {
     return released;
   }
 
-  /** Returns the time of the next poll. That poll also brings members that are behind up to date. */
+  /** Returns the time of the next poll, which also updates the members that are behind. */
   #advanceIfDue(now: Instant, { lowest, remainingMs }: Poll<Item>): Instant {
     const { gcEpochs, advanceGcEpoch } = this.#deps;
     if (lowest < gcEpochs.current) return now;

@@ -98,7 +98,7 @@ const REQUESTS_MAX = 8;
 const ROUND_BYTES_MAX: number = 64 * 1024;
 /** A member counts as unresponsive in the status after this many resends. */
 const UNRESPONSIVE_RESENDS = 5;
-/** From `urgent` on, GC gets its highest share. From `stall` on, a growing lag slows down writes. */
+/** GC gets its highest share from `urgent` on. From `stall` on, a growing lag slows writes. */
 const LAG_MS = { urgent: 10_000, stall: 60_000 };
 const RATE_WINDOW_MS = 30_000;
 
@@ -241,7 +241,7 @@ export class GcLeader {
     return Math.max(this.#batch.size > 0 ? 0 : this.#index.dueAt, this.#checkMembersAt);
   }
 
-  /** This leader's share. The rest is left for its last round, and for rounds that were given up. */
+  /** This leader's share. The rest is left for its last round and for abandoned rounds. */
   get #watchedBytesMax(): number {
     const { config, layout } = this.#deps;
     return (0.75 * config.watchedBytesMax) / layout().nodes.length;
