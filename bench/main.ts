@@ -14,6 +14,7 @@ import { parseArgs } from "node:util";
 import { benchChanges, formatChanges } from "./changes.ts";
 import { benchCluster, formatCells } from "./cluster.ts";
 import { benchMicro } from "./micro.ts";
+import { benchDrain, formatDrain } from "./drain.ts";
 import { benchDurable, formatDurable } from "./durable.ts";
 import { benchExpiry, formatExpiry } from "./expiry.ts";
 import { benchFailures, type FailureEngine, type FailureName } from "./failures.ts";
@@ -38,6 +39,7 @@ const { values, positionals } = parseArgs({
     "refill-keys": { type: "string", default: "5000,1000000" },
     "expired-keys": { type: "string", default: "200000" },
     churn: { type: "string", default: "600" },
+    backlog: { type: "string", default: "200" },
     "no-record": { type: "boolean", default: false },
   },
   allowPositionals: true,
@@ -53,6 +55,9 @@ switch (name) {
     break;
   case "simulation":
     simulation();
+    break;
+  case "drain":
+    await drain();
     break;
   case "durable":
     await durable();
@@ -86,7 +91,7 @@ switch (name) {
     break;
   default:
     console.error(
-      `unknown benchmark ${name}; use cluster, durable, failures, changes, storage, ` +
+      `unknown benchmark ${name}; use cluster, drain, durable, failures, changes, storage, ` +
         "attacks, updates, refill, expiry, redis, gateways, micro or simulation",
     );
     process.exitCode = 2;
@@ -97,6 +102,12 @@ async function cluster(): Promise<void> {
   const cells = await benchCluster(plan);
   console.log(formatCells(cells));
   record("cluster", cells);
+}
+
+async function drain(): Promise<void> {
+  const results = await benchDrain(Math.ceil(positive("backlog", values.backlog) * 1_000));
+  console.log(formatDrain(results));
+  record("drain", results);
 }
 
 async function durable(): Promise<void> {

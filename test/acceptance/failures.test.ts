@@ -30,6 +30,8 @@ interface RepairDocument {
 const BUCKET = "failures";
 /** More than the initial burst of hint delivery, so that the rate limit applies. */
 const KEYS = 200;
+/** Delivering this many hints takes several seconds at the lowest background share. */
+const HINTED_KEYS = 2_000;
 const SOON_MS = 30_000;
 
 function runJson(cluster: DurableCluster, args: readonly string[]): Promise<unknown> {
@@ -89,16 +91,16 @@ async function assertEverywhere(store: Store, value: string, count: number): Pro
 test("hinted handoff: hints target the failed node, survive a restart, and are removed as delivered", async () => {
   // A replica that is slower than this gets a hint. The long delay prevents that on a busy machine.
   const longFallbackDelay = ["--set", "request.fallbackDelayMs=30000"];
-  const cluster = await started([...longFallbackDelay, "--set", "hints.rowsPerSecond=5"]);
+  const cluster = await started([...longFallbackDelay, "--set", "background.percentMax=1"]);
   const store = await cluster.connect();
   try {
     await putAll(store, "before", KEYS, "all");
     assert.equal((await hintsOf(cluster)).keys, 0, "no node has failed yet");
 
     await cluster.kill(2);
-    await putAll(store, "while it was away", KEYS, 2);
+    await putAll(store, "while it was away", HINTED_KEYS, 2);
     const stored = await hintsOf(cluster);
-    assert.ok(stored.keys >= KEYS, `${stored.keys} hints`);
+    assert.ok(stored.keys >= HINTED_KEYS, `${stored.keys} hints`);
     const targets = stored.nodes.flatMap((node) => node.targets);
     assert.deepEqual(new Set(targets.map(({ target }) => target)), new Set(["n2"]));
 
@@ -120,10 +122,10 @@ test("hinted handoff: hints target the failed node, survive a restart, and are r
       `${rest} hints remain, ${some} before the kill, ${stored.keys} at first`,
     );
     await cluster.kill(0, 1);
-    const quickly = ["--set", "hints.rowsPerSecond=1000"];
+    const quickly = ["--set", "background.percentMax=100"];
     await Promise.all(cluster.indices.map((index) => cluster.start(index, quickly)));
     await hintsBecome(cluster, (keys) => keys === 0);
-    await assertEverywhere(store, "while it was away", KEYS);
+    await assertEverywhere(store, "while it was away", HINTED_KEYS);
   } finally {
     await store.close();
     await cluster.end();

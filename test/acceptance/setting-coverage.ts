@@ -3,8 +3,8 @@ import { byName, type CoveringTest } from "./covering-test.ts";
 
 export const SETTINGS: Readonly<Record<string, CoveringTest>> = byName([
   [
-    "core/base/background-scheduler",
-    "background scheduler: the cap applies to an idle node, and to all kinds together",
+    "core/replication/handoff/delivery",
+    "hint delivery: keeps to the operator's cap, and reports its rate",
     ["background.percentMax"],
   ],
   [
@@ -81,11 +81,6 @@ export const SETTINGS: Readonly<Record<string, CoveringTest>> = byName([
     "test/end-to-end/cli-hints",
     "hints: deliver skips the delivery delay and reports unreachable targets",
     ["hints.deliveryDelayMs"],
-  ],
-  [
-    "core/replication/handoff/delivery",
-    "hint delivery: keeps to the configured rate after an initial burst",
-    ["hints.rowsPerSecond"],
   ],
   [
     "test/end-to-end/cli-tombstones",

@@ -117,7 +117,7 @@ test("settings: every setting rejects an invalid value and is named in the error
     return { memory: true, [section]: fields };
   };
   const known = SHARED_SETTINGS.filter(({ section }) => section !== "");
-  const unknown = ["", "request", "hints", "tombstones", "limits", "storage"].map((section) => ({
+  const unknown = ["", "request", "hints", "tombstones", "background", "limits", "storage"].map((section) => ({
     section,
     field: "quickly",
   }));

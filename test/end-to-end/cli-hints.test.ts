@@ -58,9 +58,9 @@ function keysForN2({ nodes }: HintsDocument): number {
   return nodes.reduce((sum, node) => sum + (forN2(node)?.keys ?? 0), 0);
 }
 
-async function writeAll(store: Store, round: string): Promise<void> {
+async function writeAll(store: Store, round: string, keys = KEYS): Promise<void> {
   const bucket = store.bucket("load", text);
-  await Promise.all(Array.from({ length: KEYS }, (_, n) => bucket.put(`k${n}`, `${round} ${n}`)));
+  await Promise.all(Array.from({ length: keys }, (_, n) => bucket.put(`k${n}`, `${round} ${n}`)));
 }
 
 /** Kills a node and waits until the others notice. */
@@ -178,13 +178,13 @@ test("hints: deliver skips the delivery delay and reports unreachable targets", 
 });
 
 test("hints: delivery continues after the command is interrupted", async () => {
-  const slow = ["hints.deliveryDelayMs=600000", "hints.rowsPerSecond=40"];
+  const slow = ["hints.deliveryDelayMs=600000", "background.percentMax=1"];
   const dev = await Dev.start([...QUORUM, ...slow.flatMap((each) => ["--set", each])]);
   const store = await connect(dev.addresses);
   let again: RunningProcess | undefined = undefined;
   try {
     await kill(dev, "n2");
-    await writeAll(store, "while");
+    await writeAll(store, "while", 5 * KEYS);
     again = await startAgain(dev, "n2");
     await hintsBecome(dev, ({ nodes }) =>
       nodes.every(({ targets }) => targets.every(({ downMs }) => downMs === null)),

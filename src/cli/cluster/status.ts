@@ -131,6 +131,10 @@ function* warningsOf(node: NodeEntry): Iterable<string> {
   for (const reason of node.notReady) yield `is not ready: ${reason}`;
   const busy = formatThrottling(load);
   if (busy !== "") yield `has slowed its background work because it is under load: ${busy}`;
+  for (const { kind, writeStall } of load.shares) {
+    if (writeStall === 0) continue;
+    yield `is slowing down writes because its ${kind} backlog keeps growing: write less, or add nodes`;
+  }
   if (load.disk.isDegraded) yield `has a slow disk: ${formatSlowDisk(load)}`;
   const blockedGc = formatBlockedGc(tombstones);
   if (blockedGc !== "") yield blockedGc;
@@ -179,10 +183,10 @@ function formatSlowDisk({ disk }: LoadReport): string {
 /** Describes the background work that is throttled in favor of clients. Empty if there is none. */
 function formatThrottling({ pressure, shares }: LoadReport): string {
   const waiting = shares.filter(({ share }) => share < 1);
-  // Hints and transfers always run slower while a node serves clients, which needs no warning.
+  // Background work always runs slower while a node serves clients, which needs no warning.
   if (pressure < PRESSURE_WARNING_MIN || waiting.length === 0) return "";
   const slowed = waiting.map(({ kind, share }) => `${kind} at ${Math.round(share * 100)} %`);
-  return `${slowed.join(", ")} of full speed; no action is needed unless this persists`;
+  return `${slowed.join(", ")} of its time; no action is needed unless this persists`;
 }
 
 function tableRow(node: NodeEntry): readonly string[] {

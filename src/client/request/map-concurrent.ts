@@ -12,6 +12,7 @@ export const CONCURRENCY_MAX = 64;
 export async function mapConcurrent<Item, Result>(
   items: readonly Item[],
   run: (item: Item, index: number) => Promise<Result>,
+  concurrency: number = CONCURRENCY_MAX,
 ): Promise<Result[]> {
   const results = new Array<Result>(items.length);
   let next = 0;
@@ -26,6 +27,6 @@ export async function mapConcurrent<Item, Result>(
       }
     }
   };
-  await Promise.all(Array.from({ length: Math.min(CONCURRENCY_MAX, items.length) }, worker));
+  await Promise.all(Array.from({ length: Math.min(concurrency, items.length) }, worker));
   return results;
 }

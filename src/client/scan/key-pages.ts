@@ -23,6 +23,8 @@ import { ScanFailure } from "./scan-failure.ts";
 
 export interface KeyQuery {
   readonly bucket: string;
+  /** Selects all buckets whose names start with `bucket`, and all of their keys. */
+  readonly isBucketPrefix?: boolean;
   /** The key prefix, as a binary string. */
   readonly prefix?: string;
   /** The number of replicas that suffices. The default is as many as needed to miss no key. */
@@ -178,8 +180,8 @@ export class KeyPages {
   }
 }
 
-function keyPrefixOf({ bucket, prefix = "" }: KeyQuery): string {
-  return `${bucket}/${prefix}`;
+function keyPrefixOf({ bucket, isBucketPrefix = false, prefix = "" }: KeyQuery): string {
+  return isBucketPrefix ? bucket : `${bucket}/${prefix}`;
 }
 
 async function countIn(list: ListKeys, partition: number, from = 0): Promise<number> {

@@ -46,3 +46,30 @@ test("background scheduler: the cap applies to an idle node, and to all kinds to
   assert.deepEqual(percentages(new BackgroundScheduler(0.2), ["hints"], 0), [20]);
   assert.deepEqual(percentages(new BackgroundScheduler(0.2), ["hints", "scans"], 0), [10, 10]);
 });
+
+/** Reports one backlog level per second, and returns the stall after each. */
+function stalls(scheduler: BackgroundScheduler, levels: readonly number[]): number[] {
+  return levels.map((level, second) => {
+    scheduler.job("storage").setBacklog(level);
+    return scheduler.report((second + 1) * 1_000).find(({ kind }) => kind === "storage")!.writeStall;
+  });
+}
+
+test("write stall: rises gradually while a backlog grows, and ends when it shrinks", () => {
+  const levels = [0.25, 0.5, 0.5625, 1, 2, 3, 4, 3, 2, 0.5];
+  const expected = [0, 0, 0.125, 0.375, 0.625, 0.875, 1, 0.875, 0.75, 0];
+  assert.deepEqual(stalls(new BackgroundScheduler(1), levels), expected);
+});
+
+test("write stall: a large backlog that does not grow stalls nothing", () => {
+  assert.deepEqual(stalls(new BackgroundScheduler(1), [0, 5, 5, 4, 3]), [0, 0, 0, 0, 0]);
+});
+
+test("write stall: spaces writes apart, and large writes further", () => {
+  const scheduler = new BackgroundScheduler(1);
+  stalls(scheduler, [1, 2, 3, 4, 5]);
+  for (let count = 0; count < 100; count++) scheduler.onClientWrite(5_000, 0);
+  assert.equal(scheduler.writeDelayMs(5_000), 99);
+  scheduler.onClientWrite(5_000, 1024 * 1024);
+  assert.equal(scheduler.writeDelayMs(5_000), 164);
+});

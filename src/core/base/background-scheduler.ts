@@ -9,6 +9,8 @@
  * A job runs a slice of about 1 ms of CPU time and charges the rows and bytes that it processed.
  * The core cannot read a clock, so the scheduler estimates the time from those. The kinds of work
  * that are running divide the share equally.
+ *
+ * If a backlog still grows at the highest share, the scheduler stalls client writes.
  */
 import type { Instant } from "./instant.ts";
 import { ramp } from "./ramp.ts";
@@ -28,6 +30,9 @@ export type BackgroundKind = (typeof BACKGROUND_KINDS)[number];
 export const SLICE_ROWS = 128;
 export const SLICE_BYTES: number = 256 * 1024;
 
+/** The cost, in rows, of sending or merging a record, which takes longer than scanning it. */
+export const RECORD_ROWS = 4;
+
 /** The interface through which one kind of background work is scheduled. */
 export interface BackgroundJob {
   /**
@@ -39,7 +44,8 @@ export interface BackgroundJob {
   charge(now: Instant, rows: number, bytes?: number): void;
   /**
    * Reports the backlog as a fraction of the most that is acceptable. The share is highest from 0.5
-   * on. Work that this node cannot do now, for example because a peer is down, must be left out.
+   * on, and client writes slow down while the level keeps growing beyond that, so it must not be
+   * clamped. Work that this node cannot do now, for example because a peer is down, is left out.
    */
   setBacklog(level: number): void;
 }
@@ -48,13 +54,15 @@ export interface BackgroundShare {
   readonly kind: BackgroundKind;
   /** The fraction of the node's time that this kind may use, in (0, 1]. */
   readonly share: number;
-  /** The reported backlog, from 0 to 1. */
+  /** The reported backlog, as a fraction of the most that is acceptable. */
   readonly backlog: number;
+  /** How much this backlog slows down client writes, from 0 to 1. */
+  readonly writeStall: number;
 }
 
 /** The share under client load, without a backlog and from `BACKLOG_URGENT` on. */
 const LOADED_SHARE = { min: 0.1, max: 0.5 };
-const BACKLOG_URGENT = 0.5;
+export const BACKLOG_URGENT = 0.5;
 const WINDOW_MS = 100;
 /** The client operations per window up to which a node is idle, and from which it is loaded. */
 const OPERATIONS = { idle: 5, loaded: 50 };
@@ -62,10 +70,18 @@ const OPERATIONS = { idle: 5, loaded: 50 };
 const TIMER_RESOLUTION_MS = 1;
 /** Bounds the wait after a very large row, or after much work on behalf of peers. */
 const WAIT_MS_MAX = 1_000;
+/** The stall is adjusted once per period, by one of these steps. */
+const STALL = { periodMs: 1_000, up: 1 / 4, down: 1 / 8 };
+/** The time between two writes at the weakest and at the strongest stall. */
+const WRITE_INTERVAL_MS = { min: 0.01, max: 1 };
+/** A stalled write counts once more for each multiple of this size. */
+const WRITE_BYTES = 16 * 1024;
 
 class Job implements BackgroundJob {
   readonly kind: BackgroundKind;
   backlog = 0;
+  writeStall = 0;
+  #backlogBefore = 0;
   /** The time at which the work done so far no longer exceeds the share. */
   paidUntil: Instant = Number.NEGATIVE_INFINITY;
   readonly #scheduler: BackgroundScheduler;
@@ -86,7 +102,16 @@ class Job implements BackgroundJob {
   }
 
   setBacklog(level: number): void {
-    this.backlog = ramp(level, 0, 1);
+    this.backlog = level;
+  }
+
+  /** A backlog that appears at once, as when a peer returns, has not grown at the highest share. */
+  adjustStall(periods: number): void {
+    const isGrowing = this.#backlogBefore >= BACKLOG_URGENT && this.backlog > this.#backlogBefore;
+    const step = isGrowing && periods === 1 ? STALL.up : -STALL.down * periods;
+    const ceiling = ramp(this.backlog, BACKLOG_URGENT, 1);
+    this.writeStall = Math.max(0, Math.min(this.writeStall + step, ceiling));
+    this.#backlogBefore = this.backlog;
   }
 }
 
@@ -96,6 +121,10 @@ export class BackgroundScheduler {
   #windowEndsAt: Instant = Number.NEGATIVE_INFINITY;
   #operations = 0;
   #operationsBefore = 0;
+  #stallPeriod = 0;
+  /** The time between two writes, or 0 if they are not stalled. */
+  #writeIntervalMs = 0;
+  #nextWriteAt: Instant = Number.NEGATIVE_INFINITY;
 
   /** `shareMax` is the operator's cap on the share of all kinds together, in (0, 1]. */
   constructor(shareMax: number) {
@@ -124,8 +153,24 @@ export class BackgroundScheduler {
     return total / running;
   }
 
+  /** Returns how long a client write that arrives now must wait. */
+  writeDelayMs(now: Instant): number {
+    return Math.max(0, this.#nextWriteAt - now);
+  }
+
+  /** Records an admitted client write, which delays the next one during a stall. */
+  onClientWrite(now: Instant, bytes: number): void {
+    if (this.#writeIntervalMs === 0) return;
+    const intervalMs = Math.min(this.#writeIntervalMs * (1 + bytes / WRITE_BYTES), WAIT_MS_MAX);
+    // Starting in the past lets the writes that arrive in one tick pass together at a low rate.
+    this.#nextWriteAt = Math.max(this.#nextWriteAt, now - TIMER_RESOLUTION_MS) + intervalMs;
+  }
+
   report(now: Instant): readonly BackgroundShare[] {
-    return this.#jobs.map(({ kind, backlog }) => ({ kind, share: this.share(now, kind), backlog }));
+    if (now >= this.#windowEndsAt) this.#startWindow(now);
+    return this.#jobs.map(({ kind, backlog, writeStall }) => {
+      return { kind, share: this.share(now, kind), backlog, writeStall };
+    });
   }
 
   #job(kind: BackgroundKind): Job {
@@ -143,5 +188,16 @@ export class BackgroundScheduler {
     this.#operationsBefore = now < this.#windowEndsAt + WINDOW_MS ? this.#operations : 0;
     this.#operations = 0;
     this.#windowEndsAt = (Math.floor(now / WINDOW_MS) + 1) * WINDOW_MS;
+    const period = Math.floor(now / STALL.periodMs);
+    if (period > this.#stallPeriod) this.#adjustStall(period);
+  }
+
+  #adjustStall(period: number): void {
+    for (const job of this.#jobs) job.adjustStall(period - this.#stallPeriod);
+    this.#stallPeriod = period;
+    const stall = Math.max(...this.#jobs.map(({ writeStall }) => writeStall));
+    const { min, max } = WRITE_INTERVAL_MS;
+    // The cubic curve gives fine steps at high write rates.
+    this.#writeIntervalMs = stall === 0 ? 0 : min + (max - min) * stall * stall * stall;
   }
 }

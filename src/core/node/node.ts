@@ -451,7 +451,7 @@ export class Node {
       gcEpoch: () => this.#tombstoneGc.gcEpoch,
       isConnected: (node) => this.#peers.isConnected(node),
       onHintStored: (key) => this.#tombstoneGc.onHintStored(key),
-      share: (now) => this.background.share(now, "hints"),
+      job: this.background.job("hints"),
       onStored: (now, to, id, answer) => this.onStored(now, to, id, answer),
       storeLocal: (id, key, record) => {
         const partition = this.layout.partitioner.of(key);
@@ -504,6 +504,7 @@ export class Node {
       layout: () => this.layout,
       wall: this.#wall,
       gcEpoch: () => this.#tombstoneGc.gcEpoch,
+      scheduler: this.background,
       mayRepair: (now) => this.#load.pressure.mayRepair(now),
       isRefilling: (partition) => this.isRefilling(partition),
       mayBeBehind: (now) => this.#layouts.mayBeBehind(now),

@@ -41,7 +41,6 @@ export interface BackgroundDeps {
 
 export function createAntiEntropy(deps: NodeDeps, background: BackgroundDeps): AntiEntropy {
   const { keepers, layout, isUp, scheduler, gcEpoch, isGcEpochExpired } = background;
-  const job = scheduler.job("anti-entropy");
   return new AntiEntropy({
     self: deps.id,
     secret: deps.secret,
@@ -54,8 +53,8 @@ export function createAntiEntropy(deps: NodeDeps, background: BackgroundDeps): A
       emit: (event) => deps.effects.emit(event),
     },
     isUp,
-    mayWork: (now) => now >= job.readyAt,
-    onWorked: (now) => job.charge(now, SLICE_ROWS),
+    job: scheduler.job("anti-entropy"),
+    isThrottled: (now) => scheduler.share(now, "anti-entropy") < 1,
     layout,
     gcEpoch,
     isGcEpochExpired,

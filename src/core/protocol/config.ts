@@ -49,8 +49,6 @@ export interface NodeConfig {
   readonly hintWindowMs: number;
   /** Delay between a replica reconnecting and the start of hint delivery. */
   readonly hintDeliveryDelayMs: number;
-  /** Maximum number of hints delivered to one replica per second. */
-  readonly handoffRowsPerSecond: number;
   /** The largest percentage of the node's time that background work may use, even when idle. */
   readonly backgroundPercentMax: number;
   /** Interval over which new tombstones and expired values are batched for collection. */
@@ -82,7 +80,6 @@ export const DEFAULT_CONFIG: NodeConfig = {
   hintBytesMax: 1024 * 1024 * 1024,
   hintWindowMs: 3 * 60 * 60 * 1000,
   hintDeliveryDelayMs: 1_000,
-  handoffRowsPerSecond: 2_000,
   backgroundPercentMax: 100,
   gcIntervalMs: 1_000,
   gcEpochMs: 5_000,
@@ -112,7 +109,6 @@ export const CONFIG_BOUNDS: Readonly<Record<IntegerField, readonly [min: number,
   hintBytesMax: [0, 1024 * GIB],
   hintWindowMs: [1_000, 30 * DAY],
   hintDeliveryDelayMs: [1, 10 * MINUTE],
-  handoffRowsPerSecond: [1, 1_000_000],
   backgroundPercentMax: [1, 100],
   gcIntervalMs: [10, DAY],
   gcEpochMs: [10, 10 * MINUTE],

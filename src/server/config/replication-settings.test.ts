@@ -23,7 +23,6 @@ const BOUNDS: Readonly<Record<string, readonly [keyof NodeConfig, number, number
   "hints.bytesMax": ["hintBytesMax", 0, 1024 ** 4],
   "hints.windowMs": ["hintWindowMs", 1_000, 30 * 86_400_000],
   "hints.deliveryDelayMs": ["hintDeliveryDelayMs", 1, 600_000],
-  "hints.rowsPerSecond": ["handoffRowsPerSecond", 1, 1_000_000],
   "background.percentMax": ["backgroundPercentMax", 1, 100],
   "tombstones.gcIntervalMs": ["gcIntervalMs", 10, 86_400_000],
   "tombstones.gcEpochMs": ["gcEpochMs", 10, 600_000],

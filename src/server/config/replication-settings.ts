@@ -94,8 +94,6 @@ export interface HintSettings {
   readonly windowMs: number;
   /** Delay between a replica reconnecting and the start of hint delivery. Default: 1000 (1 s). */
   readonly deliveryDelayMs: number;
-  /** Maximum number of hints delivered to one replica per second. Default: 2000. */
-  readonly rowsPerSecond: number;
 }
 
 /** Settings of tombstone GC. */
@@ -230,11 +228,6 @@ const HINTS = section<HintSettings>({
     "hintDeliveryDelayMs",
     duration,
     "Delay between a replica reconnecting and the start of hint delivery",
-  ),
-  rowsPerSecond: boundedSetting(
-    "handoffRowsPerSecond",
-    integer,
-    "Maximum number of hints delivered to one replica per second",
   ),
 });
 

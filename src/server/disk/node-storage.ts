@@ -20,6 +20,7 @@
 import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
+import type { BackgroundJob } from "../../core/base/background-scheduler.ts";
 import {
   type BootDecision,
   type BootReason,
@@ -207,13 +208,13 @@ export class NodeStorage {
   }
 
   /** Starts the engine. Call it once. See `OpenedEngine.start`. */
-  engine(events: EngineEvents, share?: () => number): Engine {
+  engine(events: EngineEvents, job?: () => BackgroundJob): Engine {
     this.#events = events;
     const own: EngineEvents = {
       completed: (token, result) => events.completed(token, result),
       failed: (problem) => this.#fail(problem),
     };
-    return this.#engine.start(own, share);
+    return this.#engine.start(own, job);
   }
 
   /** The last known addresses of other members, for use as additional seeds. */
@@ -407,7 +408,7 @@ class LazyEngine implements EngineEvents {
   readonly #opened: Pick<OpenedEngine, "start">;
   #engine: Engine | undefined = undefined;
   #events: EngineEvents | undefined = undefined;
-  #share: () => number = () => 1;
+  #job: (() => BackgroundJob) | undefined = undefined;
   #problem: string | undefined = undefined;
 
   constructor(opened: Pick<OpenedEngine, "start">) {
@@ -416,15 +417,15 @@ class LazyEngine implements EngineEvents {
 
   /** The engine, for reading only until `start` is called. */
   get rows(): Engine {
-    this.#engine ??= this.#opened.start(this, () => this.#share());
+    this.#engine ??= this.#opened.start(this, () => this.#job?.());
     return this.#engine;
   }
 
   /** Attaches the listener. Call it once. See `OpenedEngine.start`. */
-  start(events: EngineEvents, share: () => number = () => 1): Engine {
+  start(events: EngineEvents, job?: () => BackgroundJob): Engine {
     const { rows } = this;
     this.#events = events;
-    this.#share = share;
+    this.#job = job;
     const problem = this.#problem;
     if (problem !== undefined) setImmediate(() => events.failed(problem));
     return rows;

@@ -5,6 +5,7 @@
 import { randomBytes } from "node:crypto";
 import { rmSync, statSync } from "node:fs";
 import { join } from "node:path";
+import type { BackgroundJob } from "../../core/base/background-scheduler.ts";
 import type { DiskError } from "../../core/storage/disk.ts";
 import type { Engine, EngineEvents } from "../../core/storage/engine.ts";
 import { type LogActivity, LogEngine } from "../../core/storage/log/log-engine.ts";
@@ -25,7 +26,7 @@ import type { NativeEngine, OpenedNativeEngine } from "./engines/native-engine.t
 import { FileDisk } from "./file-disk.ts";
 import { ensureDirectory } from "./ensure-directory.ts";
 import type { StorageSettings } from "./storage-settings.ts";
-import { CompactionThrottle } from "./compaction-throttle.ts";
+import { LogWorker } from "./log-worker.ts";
 
 export interface OpenedEngine {
   /** A description of the problems found during recovery, or an empty string. */
@@ -42,10 +43,10 @@ export interface OpenedEngine {
   /** Available for the `log` engine after `start`. */
   readonly activity?: LogActivity | undefined;
   /**
-   * Creates the engine. Call it once. `share` scales the pace of background work, from above 0 to
-   * the default of 1. It is not called before `start` returns.
+   * Creates the engine. Call it once. `job` returns the job that schedules background work, if
+   * there is one yet. It is not called before `start` returns.
    */
-  start(events: EngineEvents, share?: () => number): Engine;
+  start(events: EngineEvents, job?: () => BackgroundJob | undefined): Engine;
   /**
    * Stops background work, and resolves when no operation is pending. Call it after the engine has
    * closed or failed, or instead of `start`. It may be called more than once.
@@ -55,10 +56,6 @@ export interface OpenedEngine {
 
 /** The unit of `stat.blocks`, regardless of the file system's block size. */
 const BLOCK_BYTES = 512;
-/** The delay between slices (short runs) of background work, such as compaction. */
-const BUSY_INTERVAL_MS = 10;
-/** The delay before checking for background work again when there was none. */
-const IDLE_INTERVAL_MS = 250;
 /** The delay from the end of one scrub to the start of the next. */
 const SCRUB_INTERVAL_MS = 24 * 60 * 60 * 1000;
 
@@ -163,7 +160,7 @@ class OpenedLog implements OpenedEngine {
   readonly #log: RecoveredLog;
   readonly #settings: StorageSettings;
   #engine: LogEngine | undefined = undefined;
-  #workTimer: NodeJS.Timeout | undefined = undefined;
+  #worker: LogWorker | undefined = undefined;
   #syncTimer: NodeJS.Timeout | undefined = undefined;
   #scrubTimer: NodeJS.Timeout | undefined = undefined;
   #closing: Promise<"done" | DiskError> | undefined = undefined;
@@ -189,17 +186,10 @@ class OpenedLog implements OpenedEngine {
     return this.#log.segments.last === undefined;
   }
 
-  start(events: EngineEvents, share: () => number = () => 1): Engine {
+  start(events: EngineEvents, job: () => BackgroundJob | undefined = () => undefined): Engine {
     const engine = new LogEngine(this.#disk, this.#options, this.#log, events);
     this.#engine = engine;
-    const throttle = new CompactionThrottle();
-    const work = (): void => {
-      const hasMore = engine.work(throttle.next(performance.now(), engine.activity));
-      if (!hasMore) throttle.onCaughtUp();
-      const afterMs = hasMore ? BUSY_INTERVAL_MS / share() : IDLE_INTERVAL_MS;
-      this.#workTimer = setTimeout(work, afterMs).unref();
-    };
-    this.#workTimer = setTimeout(work, BUSY_INTERVAL_MS).unref();
+    this.#worker = new LogWorker(engine, job);
     const scrub = (): void => {
       engine.scrub((result) => {
         this.lastScrub = result;
@@ -214,7 +204,7 @@ class OpenedLog implements OpenedEngine {
   }
 
   close(): Promise<"done" | DiskError> {
-    clearTimeout(this.#workTimer);
+    this.#worker?.stop();
     clearInterval(this.#syncTimer);
     clearTimeout(this.#scrubTimer);
     this.#closing ??= new Promise((closed) => this.#disk.close(closed));

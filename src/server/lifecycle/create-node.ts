@@ -149,7 +149,7 @@ export function createHost(
     generation: storage?.identity.generation ?? Date.now(),
     config,
     membership: LAN_MEMBERSHIP,
-    antiEntropy: { ...DEFAULT_ANTI_ENTROPY_CONFIG, settleMs: 2 * config.requestTimeoutMs },
+    antiEntropy: DEFAULT_ANTI_ENTROPY_CONFIG,
     rebalance: DEFAULT_LAYOUT_CONFIG,
     tombstoneGc: {
       ...DEFAULT_TOMBSTONE_GC_CONFIG,
@@ -163,8 +163,7 @@ export function createHost(
     epochs: storage?.epochs ?? EpochLease.forProcess(),
     secret: secretKey(settings),
     random: new Random(randomBytes(32).toString("hex")),
-    engine: (events, share) =>
-      storage?.engine(events, share) ?? new MemoryEngine(events, rowBytesMaxOf(settings.maxMemory)),
+    engine: (events, job) => storage?.engine(events, job) ?? new MemoryEngine(events, rowBytesMaxOf(settings.maxMemory)),
     identityStore: storage,
     tick,
     drainMs: limits.drainMs,

@@ -12,7 +12,7 @@
  * state is unknown: the host stops everything, reports the error, and gives the node no further
  * input (fail stop).
  */
-import type { BackgroundScheduler } from "../../core/base/background-scheduler.ts";
+import type { BackgroundJob, BackgroundScheduler } from "../../core/base/background-scheduler.ts";
 import { assert } from "../../core/base/assert.ts";
 import { IdTable } from "../../core/base/id-table.ts";
 import { type LayoutReport, emptyReport } from "../../core/cluster/rebalance/admin.ts";
@@ -105,9 +105,9 @@ const REQUEST_ID_END = 2 ** 30;
 export interface HostDeps extends Omit<NodeDeps, "rows" | "effects"> {
   /**
    * Creates the storage engine, which may report completions inside `write` or at any later time.
-   * `share` returns the fraction of its full rate, in (0, 1], that background work may use.
+   * `job` returns the job that schedules the engine's background work.
    */
-  readonly engine: (events: EngineEvents, share: () => number) => Engine;
+  readonly engine: (events: EngineEvents, job: () => BackgroundJob) => Engine;
   /** Persists the node's identity. Without it, the identity ends with the process. */
   readonly identityStore: IdentityStore | undefined;
   readonly tick: Tick;
@@ -178,8 +178,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#layout = deps.layout;
     this.#alarm = new DeadlineTimer(() => this.#onAlarm());
     this.#identityStore = deps.identityStore;
-    const share = (): number => this.#node.background.share(performance.now(), "storage");
-    this.#engine = deps.engine(this, share);
+    this.#engine = deps.engine(this, () => this.background.job("storage"));
     this.memory = new MemoryBudget(deps.maxMemory, deps.config.valueBytesMax, this.#engine);
     this.#requestTimeoutMs = deps.config.requestTimeoutMs;
     this.#gate = new RequestGate({

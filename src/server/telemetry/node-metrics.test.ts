@@ -110,7 +110,7 @@ function report(n: number): MetricsSnapshot {
     inFlightLimit: n,
     latencyMs: n,
     pressure: n,
-    shares: [{ kind: "hints", share: n, backlog: n }],
+    shares: [{ kind: "hints", share: n, backlog: n, writeStall: n }],
     readRepairsSkipped: n,
     disk: { latencyMs: n, isDegraded: isUp, degraded: [] },
   };
@@ -146,7 +146,6 @@ function report(n: number): MetricsSnapshot {
     log: {
       rowsWritten: n,
       writesRejected: n,
-      bytesChanged: n,
       memoryReads: n,
       diskReads: n,
       compactions: n,

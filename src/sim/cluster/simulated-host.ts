@@ -391,7 +391,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
       generation,
       ...shared,
       membership: LAN_MEMBERSHIP,
-      antiEntropy: { ...DEFAULT_ANTI_ENTROPY_CONFIG, settleMs: 2 * config.requestTimeoutMs },
+      antiEntropy: DEFAULT_ANTI_ENTROPY_CONFIG,
       seeds: [],
       epochs,
       random: bootRandom.fork("node"),

@@ -2,6 +2,7 @@
  * Injected bugs in admission control, replica selection and the client library's retry policy,
  * which simulated clients also use.
  */
+import { BackgroundScheduler } from "../../core/base/background-scheduler.ts";
 import { RatioBudget } from "../../core/base/ratio-budget.ts";
 import { Reachability } from "../../core/cluster/membership/reachability.ts";
 import { InFlightLimit } from "../../core/replication/coordinator/in-flight-limit.ts";
@@ -39,6 +40,21 @@ export function limitFixed(): Undo {
     "onCompleted",
     () => function (this: InFlightLimit) {},
   );
+}
+
+/** A reduced in-flight limit rises only while requests use it. */
+export function limitNeverRecovers(): Undo {
+  const undoTime = patchMethod(InFlightLimit.prototype, "valueAt", () => function (this: InFlightLimit) { return this.value; });
+  const undoIdle = patchMethod(InFlightLimit.prototype, "admits", () => function (this: InFlightLimit, _now, inFlight) { return inFlight < this.value; });
+  return () => {
+    undoIdle();
+    undoTime();
+  };
+}
+
+/** Background work gets a small fixed share, even on an idle node. */
+export function backgroundShareFixed(): Undo {
+  return patchMethod(BackgroundScheduler.prototype, "share", () => () => 0.01);
 }
 
 /** All peers have the same cost, regardless of their load. */

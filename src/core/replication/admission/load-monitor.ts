@@ -47,11 +47,11 @@ export class LoadMonitor {
   }
 
   report(now: Instant): LoadReport {
-    const { inFlight, inFlightLimit, latencyMs } = this.#foreground;
+    const { inFlight, latencyMs } = this.#foreground;
     const disk = this.disk.report(now);
     return {
       inFlight,
-      inFlightLimit,
+      inFlightLimit: this.#foreground.inFlightLimit(now),
       latencyMs,
       pressure: this.pressure.value(now),
       shares: this.#background.report(now),

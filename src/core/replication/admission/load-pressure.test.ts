@@ -5,7 +5,7 @@ import { LoadPressure } from "./load-pressure.ts";
 
 class Requests implements ForegroundLoad {
   inFlight = 0;
-  inFlightLimit = 4_096;
+  inFlightLimit = (): number => 4_096;
   latencyMs = 1;
   bestLatencyMs = 1;
 }

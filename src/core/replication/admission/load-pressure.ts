@@ -15,7 +15,7 @@ import { ramp } from "../../base/ramp.ts";
 /** The coordinator's statistics about client requests. */
 export interface ForegroundLoad {
   readonly inFlight: number;
-  readonly inFlightLimit: number;
+  inFlightLimit(now: Instant): number;
   /**
    * The recent mean latency. `bestLatencyMs` is the best of the last seconds, or Infinity if
    * unknown.
@@ -67,12 +67,12 @@ export class LoadPressure {
   }
 
   value(now: Instant): number {
-    return Math.max(this.#queuePressure, this.#latencyPressure, this.#lagPressure(now));
+    return Math.max(this.#queuePressure(now), this.#latencyPressure, this.#lagPressure(now));
   }
 
-  get #queuePressure(): number {
-    const { inFlight, inFlightLimit } = this.#foreground;
-    return Math.min(1, inFlight / Math.min(IN_FLIGHT_FULL, inFlightLimit));
+  #queuePressure(now: Instant): number {
+    const limit = Math.min(IN_FLIGHT_FULL, this.#foreground.inFlightLimit(now));
+    return Math.min(1, this.#foreground.inFlight / limit);
   }
 
   /** Zero if no request is in flight, because old latencies do not describe the current load. */

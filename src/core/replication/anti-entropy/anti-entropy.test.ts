@@ -52,7 +52,7 @@ function unchangedKeys(cluster: Cluster): number {
 }
 
 test("anti-entropy: identical replicas transfer no keys and exchange one small message each way", () => {
-  const cluster = identicalCluster("same", 10_000, { owners: 2, config: { gapMs: 5 } });
+  const cluster = identicalCluster("same", 10_000, { owners: 2 });
   cluster.run(5_000);
   // Each of the 16 partitions is compared once, because the result counts for both sides.
   assert.ok(cluster.sent <= 2 * 2 * 16, `${cluster.sent} messages`);
@@ -145,9 +145,8 @@ test("anti-entropy: differences that exceed one round are repaired over several 
   assert.deepEqual([done, total], [16, 16]);
 });
 
-test("anti-entropy: large records are sent in separate messages, within the key rate limit", () => {
-  for (const keysPerSecond of [20, 1_000]) {
-    const config = { messageBytesMax: 1_000, keysPerSecond };
+test("anti-entropy: large records are sent in separate messages", () => {
+    const config = { messageBytesMax: 1_000 };
     const cluster = new Cluster("large", { owners: 2, config });
     const [left, right] = cluster.owners;
     for (let n = 0; n < 200; n++) {
@@ -160,19 +159,12 @@ test("anti-entropy: large records are sent in separate messages, within the key 
     assert.ok(cluster.largest.get("leaf-keys-response")! <= 1_100);
     assert.ok(cluster.largest.get("sync-request")! <= 1_300);
     assert.ok(cluster.largest.get("sync-response")! <= 2_000);
-    const durations = cluster.owners.flatMap((owner) => {
-      return owner.finished().map(({ elapsedMs }) => elapsedMs);
-    });
-    const longest = Math.max(...durations);
-    if (keysPerSecond === 20) assert.ok(longest >= 8_000, `${longest} ms`);
-    else assert.ok(longest < 4_000, `${longest} ms`);
-  }
 });
 
 test("anti-entropy: duplicated and reordered messages transfer no key twice", () => {
   for (let seed = 0; seed < 10; seed++) {
     const network = { ...RELIABLE, duplication: 0.7, delayMs: 400 };
-    const config = { messageBytesMax: 100, gapMs: 60_000, resendMs: 100 };
+    const config = { messageBytesMax: 100, resendMs: 100 };
     const cluster = new Cluster(`doubled ${seed}`, { owners: 2, network, config });
     const [left, right] = cluster.owners;
     for (let n = 0; n < 60; n++) (n % 2 === 0 ? left! : right!).put(taggedKey(n), `value ${n}`);
@@ -184,7 +176,8 @@ test("anti-entropy: duplicated and reordered messages transfer no key twice", ()
     const results = cluster.owners.flatMap((owner) => {
       return owner.finished().map(({ result }) => result);
     });
-    const expected = new Set(["repaired", "in-sync", "busy"]);
+    // The first rounds start while the writes are still recent.
+    const expected = new Set(["unstable", "repaired", "in-sync", "busy"]);
     for (const result of results) assert.ok(expected.has(result), result);
     for (let n = 0; n < 60; n++) {
       const [dot] = left!.get(taggedKey(n)).dots;
@@ -210,8 +203,9 @@ test("anti-entropy: keys that cannot be repaired do not block the others", () =>
 });
 
 test("anti-entropy: a round that takes too long ends, and the next round continues", () => {
-  const config = { keysPerSecond: 5, roundTimeoutMs: 4_000, retryMs: 1_000 };
-  const cluster = new Cluster("late", { owners: 2, config });
+  const config = { messageBytesMax: 100, roundTimeoutMs: 4_000, retryMs: 1_000 };
+  const network = { ...RELIABLE, delayMs: 400 };
+  const cluster = new Cluster("late", { owners: 2, config, network });
   for (let n = 0; n < 40; n++) cluster.owners[n % 2]!.put(taggedKey(n), `${n}`);
   cluster.build();
   cluster.run(MINUTE_MS);
@@ -333,13 +327,22 @@ test("anti-entropy: writes in flight are not repaired", () => {
   assert.equal(movedKeys(cluster), 0);
 });
 
-test("anti-entropy: without the settle delay and the recent-write filter, writes in flight are repaired", () => {
-  const cluster = inFlightWrites({ settleMs: 0, recentMs: 1 });
+test("anti-entropy: without the recent-write filter, writes in flight are repaired", () => {
+  const cluster = inFlightWrites({ recentMs: 1 });
   assert.ok(movedKeys(cluster) > 0);
 });
 
-test("anti-entropy: comparing twice is enough to leave writes in flight alone", () => {
-  assert.equal(movedKeys(inFlightWrites({ recentMs: 1 })), 0);
+test("anti-entropy: a round does not wait for writes to settle", () => {
+  const cluster = identicalCluster("no wait", 10_000, { owners: 2 });
+  cluster.run(5_000);
+  differ(cluster, 2_000, 10_000);
+  cluster.run(10_000);
+  cluster.owners[0]!.repair.requestRepair(cluster.now, cluster.partition);
+  cluster.run(1_900);
+  // A few keys collide with repaired ones in the recent-write filter, and are repaired later.
+  assert.ok(movedKeys(cluster) > 1_980, `${movedKeys(cluster)} keys`);
+  cluster.run(10_000);
+  assert.ok(cluster.areEqual);
 });
 
 /** Injects lost writes, replica outages and corrupted rows, then lets the cluster recover. */
@@ -482,8 +485,9 @@ test("anti-entropy: a key recently written on either side is left for a later ro
     cluster.owners[writer]!.put(taggedKey(7), "just now");
     cluster.owners[0]!.repair.requestRepair(cluster.now, cluster.partition);
     cluster.run(3_000);
+    // The initiator skips a leaf that it wrote itself, before any key is listed.
     const { result, keysRecent, keysMoved } = cluster.owners[0]!.finished().at(-1)!;
-    assert.deepEqual([result, keysRecent, keysMoved], ["unstable", 1, 0]);
+    assert.deepEqual([result, keysRecent, keysMoved], ["unstable", writer, 0]);
     cluster.run(20_000);
     assert.ok(cluster.areEqual);
   }
@@ -496,8 +500,7 @@ test("anti-entropy: an initiator with a long scan keeps the round open", () => {
   right!.put(taggedKey(7), "new");
   cluster.run(10_000);
   left!.repair.requestRepair(cluster.now, cluster.partition);
-  cluster.run(1_990);
-  for (let step = 0; step < 100 && left!.finished().at(-1)!.keysMoved === 0; step++) {
+  for (let step = 0; step < 100 && !left!.isBusy && left!.finished().at(-1)!.keysMoved === 0; step++) {
     // The initiator becomes busy as soon as both comparisons are done.
     cluster.run(1);
     if (cluster.largest.has("leaf-keys-request")) left!.isBusy = true;
@@ -506,7 +509,7 @@ test("anti-entropy: an initiator with a long scan keeps the round open", () => {
   cluster.run(MINUTE_MS);
   left!.isBusy = false;
   cluster.run(1_000);
-  const { result, elapsedMs } = left!.finished().at(-1)!;
+  const { result, elapsedMs } = left!.finished().findLast(({ keysMoved }) => keysMoved > 0)!;
   assert.ok(result === "repaired" && elapsedMs > MINUTE_MS, result);
   assert.ok(cluster.areEqual);
 });
@@ -531,6 +534,8 @@ test("anti-entropy: a busy node starts no round, and resumes when it is idle", (
   left!.isBusy = true;
   right!.isBusy = true;
   left!.put(taggedKey(1), "new");
+  cluster.run(100);
+  left!.repair.requestRepair(cluster.now);
   const { sent } = cluster;
   cluster.run(MINUTE_MS);
   assert.equal(cluster.sent, sent);
@@ -540,16 +545,16 @@ test("anti-entropy: a busy node starts no round, and resumes when it is idle", (
   assert.ok(cluster.areEqual);
 });
 
-test("anti-entropy: scan slices, rounds and record transfers are reported to the background budget", () => {
+test("anti-entropy: scan slices, rounds and record transfers are charged to the scheduler", () => {
   const cluster = identicalCluster("paced", 2_000, { owners: 2 });
   cluster.run(MINUTE_MS);
   const [left, right] = cluster.owners;
-  assert.ok(left!.pausedMs >= 5 * (2_000 / 256), `${left!.pausedMs} ms for the scan`);
-  const before = left!.pausedMs + right!.pausedMs;
+  assert.ok(left!.chargedRows >= 2_000, `${left!.chargedRows} rows for the scan`);
+  const before = left!.chargedRows + right!.chargedRows;
   for (let n = 0; n < 10; n++) left!.put(taggedKey(n), "new");
   cluster.run(20 * MINUTE_MS);
   assert.ok(cluster.areEqual);
-  assert.ok(left!.pausedMs + right!.pausedMs >= before + 2 * 20);
+  assert.ok(left!.chargedRows + right!.chargedRows >= before + 2 * 2_000);
 });
 
 test("anti-entropy: a stale layout epoch is rejected, and a new layout ends open rounds", () => {
@@ -559,7 +564,7 @@ test("anti-entropy: a stale layout epoch is rejected, and a new layout ends open
   left!.put(taggedKey(1), "new");
   cluster.run(5_000);
   left!.repair.requestRepair(cluster.now, cluster.partition);
-  cluster.run(100);
+  cluster.run(0);
   cluster.setLayout(2);
   assert.equal(left!.finished().at(-1)?.result, "moved");
   left!.repair.receive(cluster.now, cluster.owners[1]!.id, {

@@ -7,13 +7,14 @@
  *     schedule ─▶ round ⇄ the peer's responder
  *                  └── records, merged on both sides
  *
- * A node initiates one round at a time and responds to a few. Its own work is paced: scans run in
- * slices, key transfers are rate-limited, and both wait while the background budget is exhausted.
+ * A node initiates one round at a time and responds to a few. Rounds, scans and key transfers
+ * run in slices, at the pace that the background scheduler allows.
  * The only change that it makes is to merge records, so a lost message cannot affect correctness.
  *
  * A round is one comparison of one partition with one peer (see `round.ts`).
  */
 import { unreachable } from "../../base/assert.ts";
+import { type BackgroundJob, RECORD_ROWS, SLICE_ROWS } from "../../base/background-scheduler.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
 import type { SipKey } from "../../base/siphash.ts";
@@ -24,7 +25,7 @@ import type { RowRead } from "../../storage/engine.ts";
 import type { RepairCommand, RepairReport } from "./admin.ts";
 import type { AntiEntropyResult, AntiEntropyEvent } from "./events.ts";
 import type { AntiEntropyEnv } from "./env.ts";
-import { AntiEntropyRound, KeyBudget } from "./round.ts";
+import { AntiEntropyRound } from "./round.ts";
 import { KeyHasher } from "./key-hasher.ts";
 import type { LeafListing } from "./leaf-listing.ts";
 import type { MerkleTree } from "./merkle-tree.ts";
@@ -50,10 +51,9 @@ export interface AntiEntropyDeps {
   readonly store: AntiEntropyStore;
   readonly effects: AntiEntropyEffects;
   readonly isUp: (peer: NodeId) => boolean;
-  /** Whether the background budget allows work now. */
-  readonly mayWork: (now: Instant) => boolean;
-  /** Reports a unit of work that is normally followed by a pause of `typicalMs`. */
-  readonly onWorked: (now: Instant, typicalMs: number) => void;
+  readonly job: BackgroundJob;
+  /** Whether background work has to share this node with clients. */
+  readonly isThrottled: (now: Instant) => boolean;
   /** A partition is not compared while it is refilled, because that would send its rows twice. */
   readonly isRefilling: (partition: number) => boolean;
   readonly layout: () => Layout;
@@ -70,6 +70,8 @@ const NEVER = Number.POSITIVE_INFINITY;
 const FLUSH_DELAY_MS = 2_000;
 const FLUSH_BATCH = 256;
 const PENDING_UPDATES_MAX = 65_536;
+/** The cost, in rows, of handling a message and the tree hashes in it. */
+const MESSAGE_ROWS = 16;
 const ID_START_MAX: number = 2 ** 48;
 
 export class AntiEntropy {
@@ -78,13 +80,8 @@ export class AntiEntropy {
   readonly #trees: PartitionTrees;
   readonly #schedule: RepairSchedule;
   readonly #responder: AntiEntropyResponder;
-  readonly #budget: KeyBudget;
   #round: AntiEntropyRound | undefined = undefined;
   #nextId: number;
-  /** The earliest start of the next round. */
-  #startAt: Instant = 0;
-  /** The earliest time for the next slice of a scan. A slice is a batch of `sliceRows` rows. */
-  #sliceAt: Instant = 0;
   /** The round-robin position among the active scans. */
   #scanCursor = 0;
   readonly #pendingUpdates: PendingTreeUpdates;
@@ -97,7 +94,6 @@ export class AntiEntropy {
     this.#deps = deps;
     const hasher = new KeyHasher(deps.secret);
     this.#nextId = random.integer(ID_START_MAX);
-    this.#budget = new KeyBudget(config.keysPerSecond, config.keysPerSecond);
     this.#schedule = new RepairSchedule(config, random, deps.isUp);
     this.#trees = new PartitionTrees({
       hasher,
@@ -188,6 +184,7 @@ export class AntiEntropy {
 
   receive(now: Instant, from: NodeId, message: AntiEntropyMessage): void {
     this.#now = now;
+    this.#chargeFor(now, message);
     switch (message.kind) {
       case "root-request":
       case "leaves-request":
@@ -212,17 +209,19 @@ export class AntiEntropy {
     this.#now = now;
     if (now >= this.#nextFlush) this.#flushSome(now);
     this.#responder.advance(now);
-    const mayWork = this.#deps.mayWork(now);
-    this.#round?.advance(now, mayWork);
+    const { readyAt } = this.#deps.job;
+    this.#round?.advance(now, readyAt);
     this.#finishRound(now);
-    if (this.#round === undefined && now >= this.#nextStart) this.#start(now, mayWork);
-    if (now >= this.#nextSlice) this.#slice(now, mayWork);
+    if (now < readyAt) return;
+    if (this.#round === undefined) this.#start(now);
+    if (now >= this.#nextSlice) this.#slice(now);
   }
 
   /** When to call `advance` next. An early call is harmless. */
   get nextDeadline(): Instant | undefined {
-    const own = this.#round?.nextDeadline ?? this.#nextStart;
-    const background = Math.min(this.#nextSlice, this.#nextFlush);
+    const { readyAt } = this.#deps.job;
+    const own = this.#round?.nextDeadline ?? Math.max(this.#schedule.nextDue, readyAt);
+    const background = Math.min(Math.max(this.#nextSlice, readyAt), this.#nextFlush);
     const at = Math.min(own, this.#responder.nextDeadline, background);
     return at === NEVER ? undefined : at;
   }
@@ -276,10 +275,10 @@ export class AntiEntropy {
     return this.#pendingUpdates.count === 0 ? NEVER : this.#flushAt;
   }
 
+  /** This is a deferred part of each write, so it does not wait for the scheduler. */
   #flushSome(now: Instant): void {
     this.#now = now;
     this.#pendingUpdates.flushSome(FLUSH_BATCH, this.#applyUpdate);
-    this.#flushAt = now + this.#deps.config.slicePauseMs;
   }
 
   readonly #applyUpdate: ApplyTreeUpdate = (partition, key, before) => {
@@ -287,13 +286,9 @@ export class AntiEntropy {
     this.#trees.onWrite(this.#now, partition, key, before, after);
   };
 
-  get #nextStart(): Instant {
-    return Math.max(this.#schedule.nextDue, this.#startAt);
-  }
-
   get #nextSlice(): Instant {
     const isListing = this.#listings().length > 0;
-    return Math.max(isListing ? 0 : this.#trees.nextDue, this.#sliceAt);
+    return isListing ? 0 : this.#trees.nextDue;
   }
 
   #listings(): readonly LeafListing[] {
@@ -302,20 +297,23 @@ export class AntiEntropy {
     return own === undefined || own.isComplete ? others : [own, ...others];
   }
 
-  #start(now: Instant, mayWork: boolean): void {
-    const { config, effects, layout } = this.#deps;
-    if (!mayWork) {
-      this.#startAt = now + config.busyPauseMs;
-      return;
-    }
+  #chargeFor(now: Instant, message: AntiEntropyMessage): void {
+    let records: readonly { readonly record: Uint8Array }[] = [];
+    if (message.kind === "sync-request") records = message.offers;
+    if (message.kind === "sync-response") records = message.results;
+    const bytes = records.reduce((sum, { record }) => sum + record.length, 0);
+    this.#deps.job.charge(now, MESSAGE_ROWS + records.length * RECORD_ROWS, bytes);
+  }
+
+  #start(now: Instant): void {
+    const { effects, layout } = this.#deps;
     const pair = this.#schedule.take(now);
     if (pair === undefined) return;
     const { partition, peer } = pair;
     const tree = this.#node.tree(partition);
-    if (tree === undefined) {
-      this.#startAt = now + config.gapMs;
-      return this.#schedule.onResult(now, pair, "no-tree");
-    }
+    if (tree === undefined) return this.#schedule.onResult(now, pair, "no-tree");
+    // The peer is already comparing this pair, and a second round would transfer the same records.
+    if (this.#responder.isOpen(partition, peer)) return this.#schedule.onResult(now, pair, "busy");
     const deps = {
       ...this.#node,
       id: ++this.#nextId,
@@ -323,18 +321,18 @@ export class AntiEntropy {
       partition,
       epoch: layout().epochOf(partition),
       gcEpoch: this.#deps.gcEpoch,
-      budget: this.#budget,
+      isThrottled: this.#deps.isThrottled,
+      // A delay means that one of the two nodes is slower or busier than the estimates assume.
+      onBatchDelay: (at: Instant, ms: number) => this.#deps.job.charge(at, ms * SLICE_ROWS),
+      isLeafRecent: (at: Instant, leaf: number) => this.#trees.isLeafRecent(at, partition, leaf),
       send: (request: AntiEntropyMessage) => effects.send(peer, request),
     };
-    this.#deps.onWorked(now, config.gapMs);
     this.#round = new AntiEntropyRound(now, deps, tree);
   }
 
-  #slice(now: Instant, mayWork: boolean): void {
-    const { sliceRows, slicePauseMs, busyPauseMs } = this.#deps.config;
-    this.#sliceAt = now + (mayWork ? slicePauseMs : busyPauseMs);
-    if (!mayWork) return;
-    this.#deps.onWorked(now, slicePauseMs);
+  #slice(now: Instant): void {
+    const { sliceRows } = this.#deps.config;
+    this.#deps.job.charge(now, sliceRows);
     const listings = this.#listings();
     const isBuilding = this.#trees.nextDue <= now;
     const index = this.#scanCursor++ % (listings.length + (isBuilding ? 1 : 0));
@@ -357,7 +355,6 @@ export class AntiEntropy {
     const round = this.#round;
     if (round !== undefined && round.id === response.id && round.peer === from) {
       round.onResponse(now, response);
-      if (response.kind === "sync-response") this.#deps.onWorked(now, this.#deps.config.gapMs);
       return this.#finishRound(now);
     }
     // A delayed request reopened a finished round on the peer. Close it, since nothing will follow.
@@ -375,7 +372,6 @@ export class AntiEntropy {
     if (round?.result === undefined) return;
     const { id, peer, partition, startedAt, result } = round;
     this.#round = undefined;
-    this.#startAt = now + this.#deps.config.gapMs;
     if (result !== "in-sync") this.#deps.effects.send(peer, { kind: "round-done", id });
     this.#deps.effects.emit({
       kind: "anti-entropy-finished",

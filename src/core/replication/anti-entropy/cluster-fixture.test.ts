@@ -97,8 +97,8 @@ export class TestReplica implements AntiEntropyStore {
   readonly #actor: ActorId;
   #epoch = 1;
   isBusy = false;
-  /** The total pause that this replica's work would incur at full speed. */
-  pausedMs = 0;
+  /** The rows charged to the background scheduler. */
+  chargedRows = 0;
   /** Keys whose writes are rejected, as if the disk were full. */
   readonly rejected: Set<Key> = new Set();
 
@@ -118,6 +118,7 @@ export class TestReplica implements AntiEntropyStore {
 
   #newRepair(): AntiEntropy {
     const cluster = this.#cluster;
+    const readyAt = (): number => (this.isBusy ? cluster.now + 100 : 0);
     return new AntiEntropy({
       self: this.id,
       secret: SECRET,
@@ -130,8 +131,14 @@ export class TestReplica implements AntiEntropyStore {
         emit: (event) => this.events.push(event),
       },
       isUp: (peer) => !cluster.down.has(peer),
-      mayWork: () => !this.isBusy,
-      onWorked: (_now, typicalMs) => (this.pausedMs += typicalMs),
+      job: {
+        get readyAt() {
+          return readyAt();
+        },
+        charge: (_now, rows) => (this.chargedRows += rows),
+        setBacklog: () => {},
+      },
+      isThrottled: () => false,
       layout: () => cluster.layout,
       gcEpoch: () => 0,
       isGcEpochExpired: () => false,

@@ -1,11 +1,11 @@
 /** The timing and size limits of anti-entropy. */
+import { SLICE_ROWS } from "../../base/background-scheduler.ts";
+
 export interface AntiEntropyConfig {
   /**
-   * The delay between the two comparisons of a round. It is twice the write timeout, so a write
-   * that was in flight at the first comparison has either arrived by the second or is lost.
+   * Leaves and keys written within this time are skipped. It is twice the default write timeout,
+   * so an older write has most likely arrived or is lost.
    */
-  readonly settleMs: number;
-  /** Keys written within this time are skipped. */
   readonly recentMs: number;
   /** The interval at which a request is resent until its response arrives. */
   readonly resendMs: number;
@@ -17,22 +17,16 @@ export interface AntiEntropyConfig {
   readonly intervalMs: number;
   /** A pair that is repeatedly in sync backs off to at most this many intervals. */
   readonly intervalsMax: number;
-  /** The minimum delay between two rounds. */
-  readonly gapMs: number;
   /** The initial delay before retrying a pair that could not be verified. */
   readonly retryMs: number;
   /** The maximum number of rounds that other nodes may have open with this node. */
   readonly respondersMax: number;
-  readonly keysPerSecond: number;
   /** The maximum number of keys in one listing of the keys in differing Merkle leaves. */
   readonly listingKeysMax: number;
   /** The approximate limit on keys or records per message, in bytes. One record may exceed it. */
   readonly messageBytesMax: number;
-  /** The number of rows per slice (one batch of a scan). A pause of `slicePauseMs` follows each. */
+  /** The number of rows per slice (one batch of a scan). */
   readonly sliceRows: number;
-  readonly slicePauseMs: number;
-  /** The delay before checking again whether the node is still busy. */
-  readonly busyPauseMs: number;
   readonly rebuildMs: number;
   readonly suspectRebuildMs: number;
   /** The maximum number of keys that a tree build tracks in memory. */
@@ -42,22 +36,17 @@ export interface AntiEntropyConfig {
 const DAY_MS = 86_400_000;
 
 export const DEFAULT_ANTI_ENTROPY_CONFIG: AntiEntropyConfig = {
-  settleMs: 2_000,
   recentMs: 2_000,
   resendMs: 1_000,
   responseTimeoutMs: 10_000,
   roundTimeoutMs: 600_000,
   intervalMs: 600_000,
   intervalsMax: 8,
-  gapMs: 20,
   retryMs: 5_000,
   respondersMax: 2,
-  keysPerSecond: 2_000,
   listingKeysMax: 16_384,
   messageBytesMax: 256 * 1024,
-  sliceRows: 256,
-  slicePauseMs: 5,
-  busyPauseMs: 100,
+  sliceRows: SLICE_ROWS,
   rebuildMs: 7 * DAY_MS,
   suspectRebuildMs: 60_000,
   seenMax: 131_072,

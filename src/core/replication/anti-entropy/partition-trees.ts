@@ -16,11 +16,11 @@ import { crc32c } from "../../base/crc32c.ts";
 import { Heap } from "../../base/heap.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
-import type { SipHash } from "../../base/siphash.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { AntiEntropyEvent } from "./events.ts";
-import type { KeyHasher } from "./key-hasher.ts";
+import { type KeyHasher, leafOfHash } from "./key-hasher.ts";
 import { MerkleTree } from "./merkle-tree.ts";
+import { LEAVES } from "./messages.ts";
 import { type DigestRead, type RowScan, isSameDigest } from "./store.ts";
 import { CountedTree, type BuildLimits, TreeBuild } from "./tree-build.ts";
 
@@ -55,7 +55,9 @@ const SNAPSHOT_BYTES_MAX: number = 64 * 1024 * 1024;
 
 export class PartitionTrees {
   readonly #deps: PartitionTreesDeps;
+  /** Indexed by the low half of the key hash, because the high half selects the leaf. */
   readonly #recent: RecentWrites;
+  readonly #recentLeaves: RecentWrites;
   readonly #known: Map<number, CountedTree> = new Map();
   /** The next build time of each owned partition. */
   readonly #dueAt: Map<number, Instant> = new Map();
@@ -66,6 +68,7 @@ export class PartitionTrees {
   constructor(deps: PartitionTreesDeps) {
     this.#deps = deps;
     this.#recent = new RecentWrites(deps.recentMs);
+    this.#recentLeaves = new RecentWrites(deps.recentMs);
   }
 
   /** Returns the partition's tree, or undefined if it is not built yet. */
@@ -80,7 +83,11 @@ export class PartitionTrees {
   }
 
   isRecent(now: Instant, key: Key): boolean {
-    return this.#recent.has(now, this.#deps.hasher.of(key));
+    return this.#recent.has(now, this.#deps.hasher.of(key).lo);
+  }
+
+  isLeafRecent(now: Instant, partition: number, leaf: number): boolean {
+    return this.#recentLeaves.has(now, partition * LEAVES + leaf);
   }
 
   /**
@@ -93,7 +100,8 @@ export class PartitionTrees {
     const building = this.#building?.build;
     if (building?.partition === partition) building.onWrite(key, hash, before, after);
     if (isSameDigest(before, after)) return;
-    this.#recent.onWrite(now, hash);
+    this.#recent.onWrite(now, hash.lo);
+    this.#recentLeaves.onWrite(now, partition * LEAVES + leafOfHash(hash));
     const known = this.#known.get(partition);
     if (known === undefined) return;
     const wasSuspect = known.isSuspect;
@@ -245,13 +253,14 @@ function isBefore(left: DueEntry, right: DueEntry): boolean {
 }
 
 const BITS_LOG2 = 20;
+const BIT_MASK: number = (1 << BITS_LOG2) - 1;
 const WORDS: number = 1 << (BITS_LOG2 - 5);
 
 /**
- * Tracks the keys written in the last few seconds. They are probably still replicating, so
+ * Tracks the keys or leaves written in the last few seconds. They are probably still replicating, so
  * anti-entropy should not repair them.
  *
- * There are two bitmaps indexed by key hash, one for the current window and one for the previous
+ * There are two bitmaps indexed by an ID, one for the current window and one for the previous
  * one, and they rotate every `windowMs`. A key counts as recent for one to two windows. A false
  * positive only defers a key to a later round. Each bitmap takes 128 KiB, regardless of the load.
  */
@@ -265,15 +274,15 @@ class RecentWrites {
     this.#windowMs = windowMs;
   }
 
-  onWrite(now: Instant, key: SipHash): void {
+  onWrite(now: Instant, id: number): void {
     this.#rotate(now);
-    const bit = bitOf(key);
+    const bit = id & BIT_MASK;
     this.#filling[bit >>> 5]! |= 1 << (bit & 31);
   }
 
-  has(now: Instant, key: SipHash): boolean {
+  has(now: Instant, id: number): boolean {
     this.#rotate(now);
-    const bit = bitOf(key);
+    const bit = id & BIT_MASK;
     return (((this.#filling[bit >>> 5]! | this.#before[bit >>> 5]!) >>> (bit & 31)) & 1) === 1;
   }
 
@@ -285,9 +294,4 @@ class RecentWrites {
     this.#before = elapsedMs < this.#windowMs * 2 ? filled : filled.fill(0);
     this.#startedAt = now;
   }
-}
-
-/** Uses the low half of the hash, because the high half selects the leaf. */
-function bitOf({ lo }: SipHash): number {
-  return lo & ((1 << BITS_LOG2) - 1);
 }

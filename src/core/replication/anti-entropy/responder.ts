@@ -80,6 +80,10 @@ export class AntiEntropyResponder {
     return this.#sessions.size;
   }
 
+  isOpen(partition: number, peer: NodeId): boolean {
+    return this.#sessions.get(peer)?.partition === partition;
+  }
+
   /** The incomplete scans. `AntiEntropy` advances them in paced slices. */
   listings(): readonly LeafListing[] {
     if (this.#sessions.size === 0) return NO_LISTINGS;
@@ -153,13 +157,10 @@ export class AntiEntropyResponder {
     }
   }
 
-  /**
-   * The idle timeout of a session. It exceeds an initiator's longest pause, which is the wait for
-   * writes in flight (`settleMs`).
-   */
+  /** The idle timeout of a session. By then, an initiator that is waiting has given up. */
   get #idleMs(): number {
-    const { settleMs, responseTimeoutMs } = this.#deps.config;
-    return settleMs + responseTimeoutMs;
+    const { resendMs, responseTimeoutMs } = this.#deps.config;
+    return responseTimeoutMs + resendMs;
   }
 
   #onRoots(now: Instant, from: NodeId, request: RootRequest): void {

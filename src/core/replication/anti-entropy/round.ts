@@ -2,13 +2,14 @@
  * The initiator's side of one anti-entropy round. It checks whether a peer stores the same data for
  * a partition, and syncs the keys that differ.
  *
- *     roots ─▶ first ─▶ settling ─▶ second ─▶ keys ─▶ sync-request ─▶ done
+ *     roots ─▶ first ─▶ second ─▶ keys ─▶ sync-request ─▶ done
  *       └─ equal: in sync
  *
  * Most differences between two replicas are writes in flight, and repairing those would double the
- * write traffic. The round therefore compares the leaves twice, with enough time in between for any
- * write to arrive, and examines only leaves that differ with the same two hashes both times. Even
- * then, it skips keys that either side wrote in the last few seconds.
+ * write traffic. The round therefore skips leaves that this node wrote in the last few seconds. To
+ * exclude writes on their way to this node, it compares the other leaves twice, and examines only
+ * those that differ with the same two hashes both times. Even then, it skips keys that either side
+ * wrote in the last few seconds. A round never waits for writes to arrive.
  *
  * Records flow in both directions, and the receiver merges them. The initiator offers its record.
  * The responder merges it, and returns its own record if that still differs:
@@ -58,11 +59,19 @@ export interface AntiEntropyRoundDeps extends AntiEntropyEnv {
   readonly partition: number;
   readonly epoch: number;
   readonly gcEpoch: () => number;
-  readonly budget: KeyBudget;
+  /** Whether this node wrote a key of the leaf in the last few seconds. */
+  isLeafRecent(now: Instant, leaf: number): boolean;
+  /** Whether background work has to share this node with clients. */
+  isThrottled(now: Instant): boolean;
+  /** Reports by how much a batch took longer than the fastest response of this round. */
+  onBatchDelay(now: Instant, delayMs: number): void;
   send(request: AntiEntropyRequest): void;
 }
 
-type Phase = "roots" | "first" | "settling" | "second" | "keys" | "sync-request";
+/** A batch is merged without interruption, so it is smaller while clients may be waiting. */
+const SYNC_KEYS_THROTTLED = 16;
+
+type Phase = "roots" | "first" | "second" | "keys" | "sync-request";
 
 export class AntiEntropyRound {
   readonly id: number;
@@ -84,6 +93,8 @@ export class AntiEntropyRound {
   /** When to resend the request or take the next step. */
   #wakeAt: Instant = Number.POSITIVE_INFINITY;
   #lastResponseAt: Instant;
+  #sentAt: Instant = 0;
+  #fastestMs = Number.POSITIVE_INFINITY;
   #branches: readonly number[] = [];
   #differences: readonly LeafDifference[] = [];
   #keys: KeyComparison | undefined = undefined;
@@ -138,6 +149,7 @@ export class AntiEntropyRound {
   onResponse(now: Instant, response: AntiEntropyResponse): void {
     if (this.result !== undefined) return;
     this.#lastResponseAt = now;
+    this.#fastestMs = Math.min(this.#fastestMs, now - this.#sentAt);
     switch (response.kind) {
       case "root-match":
         return this.#phase === "roots" ? this.end("in-sync") : undefined;
@@ -156,16 +168,15 @@ export class AntiEntropyRound {
     }
   }
 
-  /** If `mayWork` is false, the round handles timeouts and resends but starts no new step. */
-  advance(now: Instant, mayWork: boolean): void {
+  /** Before `readyAt`, the round handles timeouts and resends but starts no new step. */
+  advance(now: Instant, readyAt: Instant): void {
     if (this.result !== undefined) return;
     if (now >= this.#roundDeadline) return this.end("late");
     if (now >= this.#responseDeadline) return this.end("unresponsive");
     if (now < this.#wakeAt) return;
     if (this.#request !== undefined) return this.#send(now, this.#request);
     if (this.#phase === "keys") this.#keepAlive(now);
-    else if (!mayWork) this.#pauseUntil(now + this.#deps.config.busyPauseMs);
-    else if (this.#phase === "settling") this.#compareAgain(now);
+    else if (now < readyAt) this.#pauseUntil(readyAt);
     else this.#syncNext(now);
   }
 
@@ -188,6 +199,7 @@ export class AntiEntropyRound {
   #send(now: Instant, request: AntiEntropyRequest): void {
     if (this.#request === undefined) this.#lastResponseAt = now;
     this.#request = request;
+    this.#sentAt = now;
     this.#wakeAt = now + this.#deps.config.resendMs;
     this.#deps.send(request);
   }
@@ -221,16 +233,12 @@ export class AntiEntropyRound {
    * If too many leaves differ, each round selects a different subset, so that leaves that cannot be
    * repaired do not starve the others.
    */
-  #onFirstPass(now: Instant, differing: readonly LeafDifference[]): void {
+  #onFirstPass(now: Instant, all: readonly LeafDifference[]): void {
+    const differing = all.filter(({ leaf }) => !this.#deps.isLeafRecent(now, leaf));
     if (differing.length === 0) return this.end("unstable");
     const start = ((this.id % differing.length) * ROUND_LEAVES_MAX) % differing.length;
     const rotated = [...differing.slice(start), ...differing.slice(0, start)];
     this.#differences = rotated.slice(0, ROUND_LEAVES_MAX);
-    this.#phase = "settling";
-    this.#pauseUntil(now + this.#deps.config.settleMs);
-  }
-
-  #compareAgain(now: Instant): void {
     this.#branches = branchesOf(this.#differences);
     this.#phase = "second";
     this.#send(now, { kind: "leaves-request", id: this.id, pass: 2, branches: this.#branches });
@@ -278,19 +286,17 @@ export class AntiEntropyRound {
   #syncNext(now: Instant): void {
     const left = this.#keysToSync.length - this.#syncedCount;
     if (left === 0) return this.end(this.#finalResult());
-    const { budget, config } = this.#deps;
-    const allowed = budget.take(now, Math.min(left, SYNC_KEYS_MAX));
-    if (allowed === 0) return this.#pauseUntil(budget.nextAt(now));
+    const { config } = this.#deps;
+    const keysMax = this.#deps.isThrottled(now) ? SYNC_KEYS_THROTTLED : SYNC_KEYS_MAX;
     const offers: SyncOffer[] = [];
     let bytes = 0;
-    for (const key of this.#keysToSync.slice(this.#syncedCount, this.#syncedCount + allowed)) {
+    for (const key of this.#keysToSync.slice(this.#syncedCount, this.#syncedCount + keysMax)) {
       const stored = this.#deps.store.record(this.partition, key);
       const record = stored === undefined || stored === DAMAGED ? EMPTY_BYTES : stored;
       bytes += key.length + record.length;
       if (offers.length > 0 && bytes > config.messageBytesMax) break;
       offers.push({ key, record });
     }
-    budget.release(allowed - offers.length);
     this.#send(now, {
       kind: "sync-request",
       id: this.id,
@@ -304,7 +310,7 @@ export class AntiEntropyRound {
     const request = this.#request;
     if (request?.kind !== "sync-request" || step !== this.#step) return;
     const { offers } = request;
-    const { store, budget } = this.#deps;
+    const { store } = this.#deps;
     if (results.length === 0 || results.length > offers.length) return this.end("ended");
     for (const [index, { changed, record }] of results.entries()) {
       const changedHere = mergeInto(store, this.partition, offers[index]!.key, record);
@@ -312,7 +318,7 @@ export class AntiEntropyRound {
       this.keysMoved++;
     }
     this.#syncedCount += results.length;
-    budget.release(offers.length - results.length);
+    this.#deps.onBatchDelay(now, now - this.#sentAt - this.#fastestMs);
     this.#pauseUntil(now);
   }
 
@@ -334,52 +340,9 @@ function isSameList(left: readonly number[], right: readonly number[]): boolean 
 }
 
 /**
- * A token bucket that limits the keys that anti-entropy transfers, to protect client traffic. It
- * allows `perSecond` keys per second and bursts of up to `burst`.
- */
-
-export class KeyBudget {
-  readonly #perSecond: number;
-  readonly #burst: number;
-  #keys: number;
-  #at: Instant = 0;
-
-  constructor(perSecond: number, burst: number) {
-    this.#perSecond = perSecond;
-    this.#burst = burst;
-    this.#keys = burst;
-  }
-
-  /** Takes up to `requested` keys and returns the number granted. */
-  take(now: Instant, requested: number): number {
-    this.#refill(now);
-    const taken = Math.min(requested, Math.floor(this.#keys));
-    this.#keys -= taken;
-    return taken;
-  }
-
-  /** Returns unused keys to the budget. */
-  release(count: number): void {
-    this.#keys = Math.min(this.#burst, this.#keys + count);
-  }
-
-  /** Returns when the next key becomes available. */
-  nextAt(now: Instant): Instant {
-    this.#refill(now);
-    return this.#keys >= 1 ? now : now + Math.ceil(((1 - this.#keys) * 1000) / this.#perSecond);
-  }
-
-  #refill(now: Instant): void {
-    const elapsedMs = Math.max(0, now - this.#at);
-    this.#keys = Math.min(this.#burst, this.#keys + (elapsedMs * this.#perSecond) / 1000);
-    this.#at = Math.max(this.#at, now);
-  }
-}
-
-/**
  * A leaf whose local hash differs from the peer's.
  *
- * If both hashes are unchanged after a delay, the difference is not a write in flight, because its
+ * If both hashes are unchanged later, the difference is probably not a write in flight, because its
  * arrival would have changed one of them.
  */
 

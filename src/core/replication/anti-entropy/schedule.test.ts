@@ -3,7 +3,6 @@ import { test } from "node:test";
 import { Random } from "../../base/random.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
 import { pendingPairCount, emptyRepairReport, PAIRS_PER_PAGE_MAX } from "./admin.ts";
-import { KeyBudget } from "./round.ts";
 import { DEFAULT_ANTI_ENTROPY_CONFIG } from "./config.ts";
 import { type Pair, RepairSchedule } from "./schedule.ts";
 
@@ -15,7 +14,6 @@ const config = {
   intervalMs: 1000,
   intervalsMax: 4,
   retryMs: 10,
-  settleMs: 20,
 };
 
 function createSchedule(partitions: number): RepairSchedule {
@@ -52,13 +50,13 @@ test("schedule: each pair is compared once per interval, and less often while it
   assert.ok(gaps.slice(-40).every((gap) => gap >= 3000 && gap <= 4000));
 });
 
-test("schedule: a repaired pair is verified soon, and a failing pair backs off", () => {
+test("schedule: a repaired pair is verified immediately, and a failing pair backs off", () => {
   const schedule = createSchedule(1);
   const pair = schedule.take(0)!;
   const other = schedule.take(0)!;
   schedule.onInSync(0, other, 0);
   schedule.onResult(0, pair, "repaired");
-  assert.ok(schedule.nextDue >= 15 && schedule.nextDue <= 20);
+  assert.equal(schedule.nextDue, 0);
   const waits: number[] = [];
   for (let now = schedule.nextDue; now < 700; now = schedule.nextDue) {
     assert.equal(schedule.take(now), pair);
@@ -159,7 +157,7 @@ test("schedule: a report has counters and the status of each pair", () => {
   down.add(B);
   const first = schedule.take(0)!;
   schedule.onMoved(first, 7, 1);
-  schedule.onResult(0, first, "repaired");
+  schedule.onResult(1, first, "repaired");
   const second = schedule.take(0)!;
   schedule.onInSync(10, second, 4);
   const third = schedule.take(0)!;
@@ -204,16 +202,4 @@ test("schedule: a long list is paginated by whole partitions", () => {
     seen,
     pairs(count).map(({ partition }) => partition),
   );
-});
-
-test("key budget: allows a burst, then a fixed rate", () => {
-  const budget = new KeyBudget(100, 20);
-  assert.equal(budget.take(1000, 50), 20);
-  assert.equal(budget.take(1000, 1), 0);
-  assert.equal(budget.nextAt(1000), 1010);
-  assert.equal(budget.take(1010, 5), 1);
-  assert.equal(budget.take(1110, 50), 10);
-  budget.release(4);
-  assert.equal(budget.take(1110, 50), 4);
-  assert.equal(budget.take(60_000, 50), 20);
 });

@@ -6,7 +6,7 @@
  * result:
  *
  *     in-sync           after one interval, then 2, 4, … intervals while it stays in sync
- *     repaired          soon, to verify the repair and to find any remaining differences
+ *     repaired          immediately, to verify the repair and to find any remaining differences
  *     unstable, busy    soon, without backoff, because neither indicates a problem with the pair
  *     any other         soon, with exponential backoff
  *
@@ -161,7 +161,7 @@ export class RepairSchedule {
     pair.cleanCount = 0;
     if (result === "repaired") {
       pair.failedCount = 0;
-      return this.#setDue(pair, now + this.#jitter(this.#config.settleMs));
+      return this.#setDue(pair, now);
     }
     const { retryMs, intervalMs } = this.#config;
     const isTransient = result === "unstable" || result === "busy";

@@ -7,6 +7,7 @@
  * state.
  */
 import { assert } from "../../base/assert.ts";
+import type { BackgroundScheduler } from "../../base/background-scheduler.ts";
 import type { DeadlineWheel } from "../../base/deadlines.ts";
 import { IdTable } from "../../base/id-table.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -28,11 +29,7 @@ import {
   forwardResponse,
 } from "../../protocol/messages.ts";
 import { type Failed, type Outcome, failed } from "../../protocol/outcomes.ts";
-import {
-  type ClientRequest,
-  needsPreferredCoordinator,
-  TTL_MS_MAX,
-} from "../../protocol/requests.ts";
+import { type ClientRequest, isReadOnly, needsPreferredCoordinator, TTL_MS_MAX } from "../../protocol/requests.ts";
 import { CasOperation, checkCasRequest, modeMismatch } from "./cas.ts";
 import { MutationRead, MutateOperation } from "./mutate.ts";
 import { DeleteOperation } from "./delete.ts";
@@ -52,6 +49,7 @@ import type { AdmittedRequest, CoordinatorOperation } from "./operation.ts";
 import { resolveReplicaSet } from "./replica-set.ts";
 import { PutOperation } from "./put.ts";
 import { SessionGetOperation } from "./session-get.ts";
+import { StalledWrite } from "./stalled-write.ts";
 
 /** The members of `CoordinatorEnv` that the coordinator does not implement itself. */
 export interface CoordinatorDeps extends Omit<
@@ -66,6 +64,7 @@ export interface CoordinatorDeps extends Omit<
   | "restart"
 > {
   readonly random: Random;
+  readonly scheduler: BackgroundScheduler;
   readonly gcEpoch: () => number;
 }
 
@@ -93,6 +92,7 @@ export class Coordinator implements CoordinatorEnv {
   readonly isRefilling: (partition: number) => boolean;
   readonly #operations: IdTable<CoordinatorOperation>;
   readonly #limit: InFlightLimit;
+  readonly #scheduler: BackgroundScheduler;
   #inFlight = 0;
   #inFlightBytes = 0;
   /**
@@ -118,6 +118,7 @@ export class Coordinator implements CoordinatorEnv {
     this.mayRepair = deps.mayRepair;
     this.isRefilling = deps.isRefilling;
     this.mayBeBehind = deps.mayBeBehind;
+    this.#scheduler = deps.scheduler;
     this.#limit = new InFlightLimit(deps.config.inFlightMax);
     // Responses may arrive after a restart. A random 48-bit start keeps the IDs of two boots apart.
     this.#operations = new IdTable(deps.random.next() * 0x1_0000 + deps.random.integer(0x1_0000));
@@ -134,8 +135,8 @@ export class Coordinator implements CoordinatorEnv {
   }
 
   /** The current adaptive limit on requests in flight. */
-  get inFlightLimit(): number {
-    return this.#limit.value;
+  inFlightLimit(now: Instant): number {
+    return this.#limit.valueAt(now);
   }
 
   get isSaturated(): boolean {
@@ -164,9 +165,18 @@ export class Coordinator implements CoordinatorEnv {
   request(now: Instant, request: ClientRequest, forwarder: NodeId | undefined): void {
     const admitted = this.#admit(now, request, forwarder);
     if ("kind" in admitted) return this.#reject(request, forwarder, admitted);
-    const operation = this.#operationFor(now, admitted);
+    let operation = this.#operationFor(now, admitted);
     if (operation === undefined) {
       return this.#reject(request, forwarder, this.#notOwner(admitted.epoch));
+    }
+    // A forwarded write is stalled by the node that runs it.
+    if (!isReadOnly(request.operation) && !(operation instanceof ForwardOperation)) {
+      const delayMs = this.#scheduler.writeDelayMs(now);
+      if (!StalledWrite.canWait(admitted, delayMs)) {
+        return this.#reject(request, forwarder, StalledWrite.rejection(this.self, delayMs));
+      }
+      this.#scheduler.onClientWrite(now, admitted.bytes);
+      if (delayMs > 0) operation = new StalledWrite(this, admitted, now + delayMs);
     }
     this.#limit.onAdmitted(++this.#inFlight);
     this.#inFlightBytes += admitted.bytes;
@@ -385,7 +395,8 @@ export class Coordinator implements CoordinatorEnv {
     this.wall.observe(request.wallMs);
     const partition = this.layout().partitioner.of(key);
     const bytes = key.length + request.value.length + request.context.length;
-    const problem = this.#checkOverload(bytes) ?? this.#checkLimits(request);
+    const timeoutMs = request.timeoutMs === 0 ? this.config.requestTimeoutMs : request.timeoutMs;
+    const problem = this.#checkOverload(now, bytes, timeoutMs) ?? this.#checkLimits(request);
     if (problem !== undefined) return problem;
     const replicaSet = resolveReplicaSet(this.layout(), partition, request, this.config);
     if ("kind" in replicaSet) return replicaSet;
@@ -394,7 +405,6 @@ export class Coordinator implements CoordinatorEnv {
     }
     const context = this.#openContext(request);
     if (context !== undefined && "kind" in context) return context;
-    const timeoutMs = request.timeoutMs === 0 ? this.config.requestTimeoutMs : request.timeoutMs;
     return {
       id: this.#operations.nextId(),
       request,
@@ -417,15 +427,15 @@ export class Coordinator implements CoordinatorEnv {
     };
   }
 
-  #checkOverload(bytes: number): Failed | undefined {
+  #checkOverload(now: Instant, bytes: number, timeoutMs: number): Failed | undefined {
     const { inFlightMax, inFlightBytesMax } = this.config;
-    const { value } = this.#limit;
-    if (this.#inFlight >= value) {
+    if (!this.#limit.admits(now, this.#inFlight, timeoutMs)) {
+      const value = this.#inFlight >= inFlightMax ? inFlightMax : this.#limit.value;
       const limitText =
         value === inFlightMax
           ? `request.inFlightMax is ${value}`
           : `its limit is temporarily reduced from ${inFlightMax} (request.inFlightMax) to ` +
-            `${value} because of overload`;
+            `${value}, because more would not complete within the timeout of ${timeoutMs} ms`;
       const detail =
         `node ${this.self} is already coordinating ${this.#inFlight} requests for all of its ` +
         `clients, and ${limitText}`;

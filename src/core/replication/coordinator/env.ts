@@ -179,7 +179,7 @@ export interface CoordinatorEnv {
   close(id: number): void;
   /** Records that the operation has responded and no longer counts as in flight. */
   onResponded(now: Instant, request: RequestSpan): void;
-  /** Whether the background budget allows a read repair now. */
+  /** Whether the load allows a read repair now. */
   mayRepair(now: Instant): boolean;
   /** Whether other nodes may have a newer layout than this node. */
   mayBeBehind(now: Instant): boolean;

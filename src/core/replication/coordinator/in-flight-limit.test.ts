@@ -91,3 +91,36 @@ test("in-flight limit: retryAfterMs estimates how long the requests ahead will t
   load.windows(3, 4_096, () => 0.1);
   assert.equal(load.limit.retryAfterMs, 5);
 });
+
+/** Returns a model whose limit has just fallen to its floor. */
+function afterStall(): LoadModel {
+  const load = new LoadModel();
+  load.windows(10, 10, () => 2);
+  load.windows(3, 10, () => 700);
+  assert.equal(load.limit.value, 32);
+  return load;
+}
+
+test("in-flight limit: returns to its maximum with time, with or without light traffic", () => {
+  const quiet = afterStall();
+  assert.equal(quiet.limit.valueAt(quiet.now + 500), 4_096);
+  assert.ok(quiet.limit.admits(quiet.now + 500, 4_000, TIMEOUT_MS));
+  const light = afterStall();
+  light.windows(7, 3, () => 2);
+  assert.equal(light.limit.value, 4_096);
+});
+
+test("in-flight limit: an idle node admits a burst immediately after a stall", () => {
+  const { limit, now } = afterStall();
+  for (let inFlight = 0; inFlight < 4_096; inFlight++) {
+    assert.ok(limit.admits(now, inFlight, TIMEOUT_MS), `request ${inFlight}`);
+    limit.onAdmitted(inFlight + 1);
+  }
+  assert.equal(limit.admits(now, 4_096, 60_000), false);
+});
+
+test("in-flight limit: a reduced limit rejects only requests whose timeout is too short", () => {
+  const { limit, now } = afterStall();
+  assert.equal(limit.admits(now, 100, TIMEOUT_MS), false);
+  assert.equal(limit.admits(now, 100, 10_000), true);
+});

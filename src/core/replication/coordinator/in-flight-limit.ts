@@ -14,6 +14,10 @@
  * requests are as slow as many, as with a slow disk, that latency becomes the new best and the
  * limit rises again.
  *
+ * A reduced limit lasts only as long as the overload. It returns to the maximum when the node is
+ * idle, or has not needed it for half a second. A request above it is still admitted if its own
+ * timeout leaves enough time.
+ *
  * The limit starts at its maximum, because a burst on a healthy cluster is not an overload. See
  * `docs/internals/decisions/0013-in-flight-limit.md`.
  */
@@ -27,6 +31,7 @@ const SLOW_FACTOR = 4;
 const SLOW_TIMEOUT_RATIO = 1 / 2;
 const DECREASE_FACTOR = 0.75;
 const INCREASE_RATIO = 1 / 8;
+const RECOVERY_MS = 500;
 const FLOOR = 32;
 const RETRY_MS_MIN = 5;
 const RETRY_MS_MAX = 1_000;
@@ -49,6 +54,10 @@ export class InFlightLimit {
   #bestMs = Infinity;
   #bestMsBefore = Infinity;
   #periodEndsAt: Instant = 0;
+  /** The end of the last window that was slow, or in which more than half of the limit was used. */
+  #neededAt: Instant = 0;
+  /** The end of the last window in which the limit was reached. */
+  #reachedAt: Instant = Number.NEGATIVE_INFINITY;
 
   constructor(max: number) {
     this.#max = max;
@@ -56,9 +65,29 @@ export class InFlightLimit {
     this.value = max;
   }
 
+  /** Returns the limit, taking into account the time that has passed without requests. */
+  valueAt(now: Instant): number {
+    return now >= this.#neededAt + RECOVERY_MS ? this.#max : this.value;
+  }
+
+  /** Whether a request with this timeout may join `inFlight` others. */
+  admits(now: Instant, inFlight: number, timeoutMs: number): boolean {
+    if (now >= this.#windowEndsAt) this.#closeWindow(now);
+    // If the limit was just reached, an empty node may be between two batches of one overload.
+    if (inFlight === 0 && now >= this.#reachedAt + WINDOW_MS) {
+      this.value = this.#max;
+      this.#sumRatios = 0;
+    }
+    if (inFlight < this.value) return true;
+    const expectedMs = (this.#meanMs * inFlight) / this.value;
+    return inFlight < this.#max && expectedMs < timeoutMs * SLOW_TIMEOUT_RATIO;
+  }
+
   /** Records an admission. `inFlight` includes the new request. */
   onAdmitted(inFlight: number): void {
     if (inFlight > this.#peak) this.#peak = inFlight;
+    if (inFlight * 2 > this.value) this.#neededAt = this.#windowEndsAt;
+    if (inFlight >= this.value) this.#reachedAt = this.#windowEndsAt;
   }
 
   /** Records a request that took `elapsedMs` and had a timeout of `limitMs`. */
@@ -71,6 +100,7 @@ export class InFlightLimit {
 
   onRejected(): void {
     this.#rejected++;
+    this.#reachedAt = this.#neededAt = this.#windowEndsAt;
   }
 
   /**
@@ -95,6 +125,7 @@ export class InFlightLimit {
   #closeWindow(now: Instant): void {
     const samples = this.#samples;
     if (samples > 0) this.#adjust(this.#sumMs / samples, this.#sumRatios / samples);
+    this.value = this.valueAt(now);
     this.#windowEndsAt = now + WINDOW_MS;
     this.#samples = 0;
     this.#sumMs = 0;
@@ -113,6 +144,7 @@ export class InFlightLimit {
     const isSlow = meanRatio > SLOW_TIMEOUT_RATIO && meanMs > SLOW_FACTOR * this.bestMs;
     if (this.#samples >= SAMPLES_MIN) this.#bestMs = Math.min(this.#bestMs, meanMs);
     if (isSlow) {
+      this.#neededAt = this.#windowEndsAt;
       const used = Math.min(this.value, Math.max(this.#peak, this.#floor));
       this.value = Math.max(this.#floor, Math.floor(used * DECREASE_FACTOR));
     } else if (this.#peak * 2 > this.value) {

@@ -81,29 +81,36 @@ test("hint delivery: the byte limit restricts large records to a few at a time",
   assert.equal(fixture.serve(1_000).length, 1, "a record larger than the byte limit is sent too");
 });
 
-test("hint delivery: keeps to the configured rate after an initial burst", () => {
-  const fixture = withHints(600, { config: { handoffRowsPerSecond: 100 } });
+test("hint delivery: an idle node has no rate limit", () => {
+  const fixture = withHints(3_000);
   fixture.connect("a");
   fixture.deliver();
-  const first = fixture.serve(1_000).length;
-  assert.ok(first >= 100 && first <= 100 + WINDOW, `${first} in the first second`);
-  const second = fixture.serve(1_000).length;
-  assert.ok(Math.abs(second - 100) <= 3, `${second} in the next second`);
-  const rate = fixture.hintsFor("a")!.rowsPerSecond;
-  assert.ok(Math.abs(rate - 100) <= 5, `reported ${rate} per second`);
-  assert.ok(fixture.hintsFor("a")!.keys > 0);
+  assert.equal(fixture.serve(200).length, 3_000);
 });
 
-test("hint delivery: the rate scales with the background share", () => {
-  const fixture = withHints(300, { config: { handoffRowsPerSecond: 100 } });
+test("hint delivery: keeps to the operator's cap, and reports its rate", () => {
+  const fixture = withHints(1_500, { config: { backgroundPercentMax: 1 } });
   fixture.connect("a");
   fixture.deliver();
-  fixture.serve(1_000);
-  fixture.share = 0.25;
-  const slowed = fixture.serve(2_000).length;
-  assert.ok(Math.abs(slowed - 50) <= 3, `${slowed} in two seconds`);
-  fixture.share = 1;
-  assert.ok(fixture.serve(1_000).length >= 97);
+  const perSecond = fixture.serve(3_000).length / 3;
+  assert.ok(perSecond > 150 && perSecond < 330, `${perSecond} per second`);
+  const rate = fixture.hintsFor("a")!.rowsPerSecond;
+  assert.ok(rate > 150 && rate < 330, `reported ${rate} per second`);
+});
+
+test("hint delivery: only hints that are being delivered count as a backlog", () => {
+  const fixture = withHints(100, { config: { hintBytesPerTargetMax: 10_000 } });
+  const backlog = (): number => {
+    return fixture.scheduler.report(fixture.now).find(({ kind }) => kind === "hints")!.backlog;
+  };
+  assert.equal(backlog(), 0, "the target is down");
+  fixture.connect("a");
+  fixture.pass(1_000);
+  assert.equal(backlog(), fixture.count("a")[1] / 10_000);
+  fixture.pass(6_000);
+  assert.equal(backlog(), 0, "the target does not respond");
+  fixture.serve(11_000);
+  assert.deepEqual([backlog(), fixture.count("a")[0]], [0, 0]);
 });
 
 test("hint delivery: backs off after a timeout, and retries later", () => {

@@ -6,7 +6,7 @@
  *                    └──── backoff ◀──────┘
  *
  * A hint is removed only after the target has acknowledged that hint as durable, and delivering it
- * twice is harmless. A window and a rate limit protect the target, which is busy after a restart.
+ * twice is harmless. The background scheduler sets the pace, and a window protects the target.
  * The window shrinks as the target slows down. If the target stops responding, delivery backs off,
  * because the hints themselves could otherwise keep it overloaded.
  *
@@ -17,6 +17,7 @@
  *
  * The target of a hint is the replica for which it is stored.
  */
+import { type BackgroundJob, RECORD_ROWS, SLICE_BYTES, SLICE_ROWS } from "../../base/background-scheduler.ts";
 import { bytesEqual } from "../../base/bytes.ts";
 import { Deadline, type DeadlineWheel, type DeadlineTarget } from "../../base/deadlines.ts";
 import type { IdTable } from "../../base/id-table.ts";
@@ -38,22 +39,16 @@ export interface HintDeliveryDeps {
   readonly deadlines: DeadlineWheel;
   /** The hints in flight, by the write ID that their responses carry. */
   readonly inFlightById: IdTable<InFlightHint>;
-  readonly config: DeliveryConfig;
+  readonly job: BackgroundJob;
   layout(): Layout;
   gcEpoch(): number;
   isConnected(node: NodeId): boolean;
-  /** The fraction of the delivery rate that the background budget allows, in (0, 1]. */
-  share(now: Instant): number;
+  /** Called when the state or the remaining work of a delivery may have changed. */
+  onProgress(): void;
   /**
    * Merges a record into the local row. Returns a rejection, or acknowledges later as a peer would.
    */
   storeLocal(id: number, key: Key, record: Uint8Array): RejectReason | "malformed" | undefined;
-}
-
-export interface DeliveryConfig {
-  /** The minimum delay between a target reconnecting and the start of delivery. */
-  readonly hintDeliveryDelayMs: number;
-  readonly handoffRowsPerSecond: number;
 }
 
 /** A hint that was sent and is not fully acknowledged yet. */
@@ -86,12 +81,8 @@ const SLOW_ACK_MS = 10;
  * No more hints are sent once this many bytes are in flight, because peers limit their input too.
  */
 const WINDOW_BYTES: number = 4 * 1024 * 1024;
-const TICK_MS = 20;
 const ACK_TIMEOUT_MS = 5_000;
 const BACKOFF_MS = 10_000;
-/** The maximum number of partition scan steps per tick. */
-const PARTITIONS_PER_TICK = 64;
-const BURST_ROWS = 32;
 
 export class HintDelivery implements DeadlineTarget {
   readonly target: NodeId;
@@ -118,8 +109,6 @@ export class HintDelivery implements DeadlineTarget {
   #hasDeferred = false;
   /** This pass skipped partitions that the target owns, because the target is disconnected. */
   #hasSkipped = false;
-  #tokens = BURST_ROWS;
-  #tickedAt: Instant = 0;
 
   constructor(target: NodeId, deps: HintDeliveryDeps) {
     this.target = target;
@@ -149,6 +138,7 @@ export class HintDelivery implements DeadlineTarget {
     this.#deps.deadlines.cancel(this.#deadline);
     this.#clearInFlight();
     this.#restart();
+    this.#deps.onProgress();
   }
 
   /** Forces another pass, because the scan may already be past the new hint. */
@@ -156,15 +146,16 @@ export class HintDelivery implements DeadlineTarget {
     this.#foundCount++;
   }
 
+  /** Runs one slice. It does not check `readyAt` again, so that several deliveries take turns. */
   onDeadline(now: Instant): void {
-    const { config, deadlines } = this.#deps;
-    if (this.#hasTimedOut(now)) return this.#backOff(now);
+    if (now >= this.#timeoutAt) return this.#backOff(now);
     this.#state = "delivering";
-    const perSecond = config.handoffRowsPerSecond * this.#deps.share(now);
-    const earned = ((now - this.#tickedAt) * perSecond) / 1000;
-    this.#tokens = Math.min(this.#tokens + Math.max(0, earned), BURST_ROWS);
-    this.#tickedAt = now;
-    if (this.#pump(now) && !this.#deadline.isSet) deadlines.set(this.#deadline, now + TICK_MS);
+    const next = this.#runSlice(now);
+    if (!this.#deadline.isSet) {
+      if (next === "slice") this.#scheduleSlice(now);
+      if (next === "ack") this.#deps.deadlines.set(this.#deadline, this.#timeoutAt);
+    }
+    this.#deps.onProgress();
   }
 
   onWriteAck(now: Instant, from: NodeId, id: number, inFlight: InFlightHint): void {
@@ -175,12 +166,12 @@ export class HintDelivery implements DeadlineTarget {
     const { partition, key, record } = inFlight;
     // If a newer write was merged into the hint meanwhile, it stays and is delivered again.
     const isSame = (hinted: Uint8Array): boolean => bytesEqual(hinted, record);
-    const { hints, effects, deadlines } = this.#deps;
+    const { hints, effects } = this.#deps;
     hints.removeTarget(partition, key, this.target, isSame, (at, result) =>
       this.#onDone(at, result),
     );
     effects.emit({ kind: "hint-delivered", key, target: this.target });
-    if (this.#deadline.isSet) deadlines.set(this.#deadline, now);
+    if (this.state === "delivering") this.#scheduleSlice(now);
   }
 
   onRejected(
@@ -194,31 +185,42 @@ export class HintDelivery implements DeadlineTarget {
     if (inFlight.awaiting.size >= inFlight.needed) return;
     this.#untrack(id, inFlight);
     // A damaged row must first be repaired from other replicas. Delivery of other rows continues.
-    if (reason === "damaged") this.#hasDeferred = true;
-    else this.#backOff(now);
+    if (reason !== "damaged") return this.#backOff(now);
+    this.#hasDeferred = true;
+    this.#scheduleSlice(now);
   }
 
-  /** Sends as many hints as the limits allow. Returns whether work remains. */
-  #pump(now: Instant): boolean {
-    let partitions = PARTITIONS_PER_TICK;
-    while (this.#hasCapacity()) {
+  #scheduleSlice(now: Instant): void {
+    this.#deps.deadlines.set(this.#deadline, Math.max(now, this.#deps.job.readyAt));
+  }
+
+  /** Scans and sends hints, and returns the event that the delivery waits for next. */
+  #runSlice(now: Instant): "slice" | "ack" | "none" {
+    const { hints, job } = this.#deps;
+    const bytesBefore = this.#inFlightBytes;
+    let rows = 0;
+    let bytes = 0;
+    while (rows < SLICE_ROWS && bytes < SLICE_BYTES && this.#hasCapacity() && !this.#isScanDone) {
       const next = this.#queue.pop();
-      if (next !== undefined) {
-        this.#sendHint(now, next);
-      } else if (!this.#cursor.isDone) {
-        if (partitions-- === 0) return true;
-        this.#scanNext();
-      } else {
-        // Wait for the hints in flight, because they may have to be sent again.
-        return this.#inFlight.size > 0 || this.#finishPass(now);
-      }
+      if (next === undefined) this.#scanNext();
+      else this.#sendHint(now, next);
+      rows += next === undefined ? hints.takeScanCost() : RECORD_ROWS;
+      bytes = Math.max(0, this.#inFlightBytes - bytesBefore);
     }
-    return true;
+    job.charge(now, rows, bytes);
+    if (!this.#isScanDone) return this.#hasCapacity() ? "slice" : "ack";
+    // Wait for the hints in flight, because they may have to be sent again.
+    if (this.#inFlight.size > 0) return "ack";
+    return this.#finishPass(now) ? "slice" : "none";
+  }
+
+  get #isScanDone(): boolean {
+    return this.#queue.length === 0 && this.#cursor.isDone;
   }
 
   #hasCapacity(): boolean {
     const { size } = this.#inFlight;
-    return size < this.#windowRows && this.#inFlightBytes < WINDOW_BYTES && this.#tokens >= 1;
+    return size < this.#windowRows && this.#inFlightBytes < WINDOW_BYTES;
   }
 
   /** Ends a pass. Returns false if it found no hints, so that delivery can stop. */
@@ -289,7 +291,6 @@ export class HintDelivery implements DeadlineTarget {
     inFlightById.set(id, inFlight);
     this.#inFlight.set(id, inFlight);
     this.#inFlightBytes += record.length;
-    this.#tokens--;
     const epoch = this.#deps.layout().epochOf(partition);
     const message = write(id, epoch, this.#deps.gcEpoch(), ACK_TIMEOUT_MS, key, record);
     for (const owner of recipients) if (owner !== self) effects.send(owner, message, true);
@@ -314,9 +315,10 @@ export class HintDelivery implements DeadlineTarget {
     if (result === "full") this.#backOff(now);
   }
 
-  #hasTimedOut(now: Instant): boolean {
-    for (const { sentAt } of this.#inFlight.values()) return now - sentAt > ACK_TIMEOUT_MS;
-    return false;
+  /** When the oldest hint in flight times out. */
+  get #timeoutAt(): Instant {
+    for (const { sentAt } of this.#inFlight.values()) return sentAt + ACK_TIMEOUT_MS;
+    return Number.POSITIVE_INFINITY;
   }
 
   #backOff(now: Instant): void {
@@ -327,8 +329,8 @@ export class HintDelivery implements DeadlineTarget {
     this.#clearInFlight();
     this.#restart();
     this.#state = state;
-    this.#tickedAt = until;
     this.#deps.deadlines.set(this.#deadline, until);
+    this.#deps.onProgress();
   }
 
   #restart(): void {

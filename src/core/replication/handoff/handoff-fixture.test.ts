@@ -3,6 +3,7 @@
  * `me` stores the hints, and by default `a`, `b` and `c` own every key.
  */
 import assert from "node:assert/strict";
+import { BackgroundScheduler } from "../../base/background-scheduler.ts";
 import { DeadlineWheel } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import { Random } from "../../base/random.ts";
@@ -56,8 +57,7 @@ export class HandoffFixture {
   /** The result of subsequent disk writes. */
   disk: DiskWriteResult = "durable";
   ownRejection: RejectReason | undefined = undefined;
-  /** The background share of hint delivery. */
-  share = 1;
+  readonly scheduler: BackgroundScheduler;
   readonly handoff: Handoff;
   #completions: { readonly token: number; readonly answer: DiskWriteResult }[] = [];
   #lastId = 0;
@@ -65,6 +65,7 @@ export class HandoffFixture {
   constructor({ owners = ["a", "b", "c"], config = {}, engine }: FixtureOptions = {}) {
     this.engine = engine ?? new MemoryEngine({ completed: () => {}, failed: () => {} });
     this.layout = layoutOf(1, owners);
+    this.scheduler = new BackgroundScheduler((config.backgroundPercentMax ?? 100) / 100);
     this.handoff = new Handoff({
       self: SELF,
       config: { ...DEFAULT_CONFIG, hintDeliveryDelayMs: 100, ...config },
@@ -82,7 +83,7 @@ export class HandoffFixture {
       gcEpoch: () => 0,
       onHintStored: () => {},
       isConnected: (node) => this.connected.has(node),
-      share: () => this.share,
+      job: this.scheduler.job("hints"),
       onStored: (_now, _to, id, result) => this.stored.set(id, result),
       storeLocal: (id, key) => {
         this.ownStored.push({ id, key });

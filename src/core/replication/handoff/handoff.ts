@@ -11,6 +11,7 @@
  *
  * The target of a hint is the replica for which it is stored.
  */
+import { type BackgroundJob, RECORD_ROWS, SLICE_ROWS } from "../../base/background-scheduler.ts";
 import { Deadline, type DeadlineWheel, type DeadlineTarget } from "../../base/deadlines.ts";
 import { IdTable } from "../../base/id-table.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -25,14 +26,15 @@ import type { DiskWriteResult } from "../../storage/engine.ts";
 import type { PartitionCursor } from "../../storage/partition-cursor.ts";
 import type { HintCommand, HintReport, TargetHints } from "./admin.ts";
 import {
-  type DeliveryConfig,
   type HintDeliveryDeps,
   type InFlightHint,
   HintDelivery,
 } from "./delivery.ts";
 import { type HintLimits, HintStore, type HintRejectReason, type HintRows } from "./hint-store.ts";
 
-export interface HandoffConfig extends DeliveryConfig, HintLimits {
+export interface HandoffConfig extends HintLimits {
+  /** The minimum delay between a target reconnecting and the start of delivery. */
+  readonly hintDeliveryDelayMs: number;
   /** No new hints are stored for a target that has been down for longer than this. */
   readonly hintWindowMs: number;
 }
@@ -44,13 +46,12 @@ export interface HandoffDeps {
   readonly random: Random;
   readonly effects: Effects;
   readonly deadlines: DeadlineWheel;
+  readonly job: BackgroundJob;
   layout(): Layout;
   gcEpoch(): number;
   isConnected(node: NodeId): boolean;
   /** Called when a hint is stored for this key, however briefly it will exist. */
   onHintStored(key: Key): void;
-  /** The fraction of the delivery rate that the background budget allows. */
-  share(now: Instant): number;
   /** Reports to the coordinator `to` that its hint is durable, or that the disk was full. */
   onStored(now: Instant, to: NodeId, id: number, result: DiskWriteResult): void;
   /**
@@ -59,14 +60,6 @@ export interface HandoffDeps {
    */
   storeLocal(id: number, key: Key, record: Uint8Array): RejectReason | "malformed" | undefined;
 }
-
-/**
- * The limits per tick of the startup count (the scan that counts the hints left by previous boots),
- * in slices (batches of rows) and in bytes.
- */
-const SLICES_PER_TICK = 64;
-const COUNTED_BYTES_PER_TICK: number = 1024 * 1024;
-const COUNT_TICK_MS = 5;
 
 export class Handoff implements DeadlineTarget {
   readonly #deps: HandoffDeps;
@@ -95,11 +88,11 @@ export class Handoff implements DeadlineTarget {
       effects,
       deadlines,
       inFlightById: this.#inFlight,
-      config,
+      job: deps.job,
       layout: () => deps.layout(),
       gcEpoch: () => deps.gcEpoch(),
       isConnected: (node) => deps.isConnected(node),
-      share: (now) => deps.share(now),
+      onProgress: () => this.#reportBacklog(),
       storeLocal: (id, key, record) => deps.storeLocal(id, key, record),
     };
   }
@@ -194,18 +187,29 @@ export class Handoff implements DeadlineTarget {
 
   /** Continues the startup count, and schedules the deliveries when it finishes. */
   onDeadline(now: Instant): void {
-    let bytes = 0;
-    for (let i = 0; i < SLICES_PER_TICK && bytes < COUNTED_BYTES_PER_TICK; i++) {
-      if (!this.#hints.isCounted) bytes += this.#hints.countNextSlice();
+    const { deadlines, job } = this.#deps;
+    let rows = 0;
+    while (rows < SLICE_ROWS && !this.#hints.isCounted) {
+      this.#hints.countNextSlice();
+      rows += this.#hints.takeScanCost();
     }
-    if (!this.#hints.isCounted) {
-      this.#deps.deadlines.set(this.#counting, now + COUNT_TICK_MS);
-      return;
-    }
+    job.charge(now, rows);
+    if (!this.#hints.isCounted) return deadlines.set(this.#counting, Math.max(now, job.readyAt));
     for (const target of this.#hints.targets) {
       this.#trackDown(now, target);
       this.#scheduleDelivery(now, target);
     }
+  }
+
+  /** Only hints that are being delivered count. The others cannot be reduced by this node. */
+  #reportBacklog(): void {
+    let bytes = 0;
+    for (const { target, state } of this.#deliveries.values()) {
+      if (state !== "delivering" || !this.#deps.isConnected(target)) continue;
+      bytes = Math.max(bytes, this.#hints.countFor(target).bytes);
+    }
+    const { job, config } = this.#deps;
+    job.setBacklog(bytes / Math.max(1, config.hintBytesPerTargetMax));
   }
 
   #store(
@@ -270,8 +274,8 @@ export class Handoff implements DeadlineTarget {
     const isNone = this.#hints.isCounted && this.#hints.countFor(target).keys === 0;
     if (isNone || this.#drops.has(target)) return;
     this.#deliveries.get(target)?.stop();
-    const { deadlines } = this.#deps;
-    const drop = new HintDrop(target, { hints: this.#hints, deadlines }, (at) => {
+    const { deadlines, job } = this.#deps;
+    const drop = new HintDrop(target, { hints: this.#hints, deadlines, job }, (at) => {
       this.#drops.delete(target);
       if (this.#hints.mayHaveHintsFor(target)) this.#scheduleDelivery(at, target);
     });
@@ -321,11 +325,8 @@ export class Handoff implements DeadlineTarget {
 interface HintDropDeps {
   readonly hints: HintStore;
   readonly deadlines: DeadlineWheel;
+  readonly job: BackgroundJob;
 }
-
-const DROP_TICK_MS = 5;
-const DROP_SLICES_PER_TICK = 64;
-const ROWS_PER_TICK = 256;
 
 /**
  * Deletes the hints for one target at an operator's request, in paced batches. Hints that a full
@@ -350,13 +351,14 @@ class HintDrop implements DeadlineTarget {
   }
 
   onDeadline(now: Instant): void {
-    const { deadlines } = this.#deps;
+    const { deadlines, hints, job } = this.#deps;
     let rows = 0;
-    for (let i = 0; i < DROP_SLICES_PER_TICK && rows < ROWS_PER_TICK; i++) {
-      if (this.#cursor.isDone) return this.#onEnd(now);
-      rows += this.#dropSlice();
+    while (rows < SLICE_ROWS && !this.#cursor.isDone) {
+      rows += this.#dropSlice() * RECORD_ROWS + hints.takeScanCost();
     }
-    deadlines.set(this.#deadline, now + DROP_TICK_MS);
+    job.charge(now, rows);
+    if (this.#cursor.isDone) this.#onEnd(now);
+    else deadlines.set(this.#deadline, Math.max(now, job.readyAt));
   }
 
   #dropSlice(): number {

@@ -10,6 +10,7 @@
  * A hint that exceeds a limit is rejected. A write that needed it for its quorum fails; otherwise
  * anti-entropy repairs the replica later.
  */
+import { SLICE_BYTES, SLICE_ROWS } from "../../base/background-scheduler.ts";
 import { IdTable } from "../../base/id-table.ts";
 import type { Instant } from "../../base/instant.ts";
 import { decodeRecord, encodeRecord } from "../../model/causality/record-codec.ts";
@@ -59,7 +60,7 @@ export type HintRejectReason = "full" | "malformed" | "not-owner";
 
 const SLICE_ROWS_MAX = 64;
 /** The target size of a scan slice, whose rows are all in memory at once. */
-const SLICE_BYTES: number = 1024 * 1024;
+const SCAN_BYTES: number = 1024 * 1024;
 
 export class HintStore {
   readonly #deps: HintStoreDeps;
@@ -72,6 +73,7 @@ export class HintStore {
   readonly #pending: IdTable<Pending> = new IdTable();
   /** Whether some row was unreadable. It may become readable again, and its targets are unknown. */
   #hasUnreadable = false;
+  #scanCost = 0;
 
   constructor(deps: HintStoreDeps) {
     this.#deps = deps;
@@ -98,17 +100,21 @@ export class HintStore {
     return this.#countCursor.isDone;
   }
 
-  /** Runs one slice of the startup count and returns the bytes read. */
-  countNextSlice(): number {
+  /** Runs one slice of the startup count. */
+  countNextSlice(): void {
     const { partition } = this.#countCursor;
-    let bytes = 0;
     for (const { key, row } of this.#readSlice(this.#countCursor)) {
-      bytes += row.length;
       const hint = this.#decode(row);
       if (hint !== undefined && this.#markCounted(key)) this.#usage.add(key, hint);
     }
     if (this.#countCursor.partition !== partition) this.#countedKeys.clear();
-    return bytes;
+  }
+
+  /** Returns the cost of the scans since the last call, in rows (see `BackgroundJob.charge`). */
+  takeScanCost(): number {
+    const rows = this.#scanCost;
+    this.#scanCost = 0;
+    return rows;
   }
 
   /**
@@ -210,6 +216,8 @@ export class HintStore {
   #readSlice(cursor: PartitionCursor): readonly RowEntry[] {
     const { entries, damaged } = cursor.read(this.#sliceRows());
     if (damaged.length > 0) this.#hasUnreadable = true;
+    this.#scanCost += 1 + damaged.length;
+    for (const { row } of entries) this.#scanCost += 1 + (row.length * SLICE_ROWS) / SLICE_BYTES;
     return entries;
   }
 
@@ -229,7 +237,7 @@ export class HintStore {
   #sliceRows(): number {
     const { meanBytes } = this.#usage;
     if (meanBytes === undefined) return 1;
-    return Math.max(1, Math.min(SLICE_ROWS_MAX, Math.floor(SLICE_BYTES / meanBytes)));
+    return Math.max(1, Math.min(SLICE_ROWS_MAX, Math.floor(SCAN_BYTES / meanBytes)));
   }
 
   #replace(

@@ -22,7 +22,7 @@ import type { Key } from "../../model/ring/key.ts";
 import { type AppendResult, type Disk, UNREADABLE } from "../disk.ts";
 import { NO_KEY_ID } from "../key-table.ts";
 import { skipCorruptRegion, rereadRow } from "./corrupt-region.ts";
-import type { BackgroundJob } from "./disk-task.ts";
+import type { LogJob } from "./disk-task.ts";
 import { type LogIndex, DAMAGED_LENGTH } from "./log-index.ts";
 import { KIND_DAMAGED, KIND_REMOVED, KIND_ROW, recordLength } from "./log-record.ts";
 import type { LogWriter } from "./log-writer.ts";
@@ -82,12 +82,27 @@ export function pickCompactionTarget(
   return movedBytes(target, segments) <= (freeBytes ?? Infinity) ? target : undefined;
 }
 
+/**
+ * Returns the dead bytes above the threshold for compaction, as a fraction of the live bytes, or of
+ * `bytesMin` in a small store.
+ */
+export function compactionDebt(segments: Segments, bytesMin: number): number {
+  let bytes = 0;
+  let live = 0;
+  for (const segment of segments) {
+    if (segment === segments.lastCreated || !segments.isReplaceable(segment)) continue;
+    bytes += segment.end;
+    live += segments.loss === undefined ? segment.liveBytes : movedBytes(segment, segments);
+  }
+  return Math.max(0, bytes - live - bytes * DEAD_RATIO) / Math.max(live, bytesMin);
+}
+
 /** Returns an upper bound of the bytes that compacting this segment appends. */
 export function movedBytes(segment: Segment, segments: Segments): number {
   return segments.isFirst(segment) ? segment.liveBytes : segment.liveBytes + segment.removalBytes;
 }
 
-export function* compactionJob(segment: Segment, deps: CompactionDeps): BackgroundJob {
+export function* compactionJob(segment: Segment, deps: CompactionDeps): LogJob {
   const { disk, segments, writer, manifest, reserve } = deps;
   const { hasCorruptRegion, isUnreadable } = yield* moveLiveRecords(segment, deps);
   segment.isUnreadable = isUnreadable;

@@ -31,19 +31,24 @@ export function runTask<Result>(task: DiskTask<Result>, onDone: (result: Result)
  * disk operation, and is resumed with its result.
  */
 
-export type BackgroundJob = Generator<number | DiskStep, AppendResult, AppendResult>;
+export type LogJob = Generator<number | DiskStep, AppendResult, AppendResult>;
 
 export class JobRunner {
-  readonly #next: () => BackgroundJob | undefined;
+  readonly #next: () => LogJob | undefined;
   readonly #onEnd: (result: AppendResult) => void;
-  #job: BackgroundJob | undefined = undefined;
+  #job: LogJob | undefined = undefined;
   #isWaiting = false;
   #result: AppendResult = "done";
 
   /** `next` returns the next job, if there is one. `onEnd` receives the result of each job. */
-  constructor(next: () => BackgroundJob | undefined, onEnd: (result: AppendResult) => void) {
+  constructor(next: () => LogJob | undefined, onEnd: (result: AppendResult) => void) {
     this.#next = next;
     this.#onEnd = onEnd;
+  }
+
+  /** Whether the current job is waiting for the disk. */
+  get isWaiting(): boolean {
+    return this.#isWaiting;
   }
 
   /** Performs about `budgetBytes` of work, and returns whether work remains. */

@@ -12,7 +12,7 @@ import type { Key } from "../../model/ring/key.ts";
 import { type AppendResult, type Disk, UNREADABLE } from "../disk.ts";
 import { NO_KEY_ID } from "../key-table.ts";
 import { skipCorruptRegion, rereadRow } from "./corrupt-region.ts";
-import type { BackgroundJob, DiskTask } from "./disk-task.ts";
+import type { LogJob, DiskTask } from "./disk-task.ts";
 import { HintWriter } from "./hint-file.ts";
 import { type LogIndex, DAMAGED_LENGTH, REMOVED_LENGTH } from "./log-index.ts";
 import { KIND_REMOVED, KIND_ROW, recordLength } from "./log-record.ts";
@@ -43,7 +43,7 @@ export interface CollectedHints {
 export function* hintJob(
   segment: Segment,
   { disk, segments, index, writer }: HintDeps,
-): BackgroundJob {
+): LogJob {
   const { bytes, hasCorruptRegion, isUnreadable } = yield* collectHints(disk, segment, index);
   segment.isUnreadable = isUnreadable;
   if (isUnreadable) return "done";

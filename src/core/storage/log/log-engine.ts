@@ -11,6 +11,7 @@
  * The file format is described in `docs/internals/formats/log.md`.
  */
 import { assert } from "../../base/assert.ts";
+import { BACKLOG_URGENT } from "../../base/background-scheduler.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { type AppendResult, type Disk, UNREADABLE } from "../disk.ts";
@@ -27,8 +28,8 @@ import {
 } from "../engine.ts";
 import { FIRST_POSITION, NO_KEY_ID, NO_POSITION } from "../key-table.ts";
 import type { StoreMark } from "../store-mark.ts";
-import { compactionJob, movedBytes, pickCompactionTarget } from "./compaction.ts";
-import { type BackgroundJob, JobRunner } from "./disk-task.ts";
+import { compactionDebt, compactionJob, movedBytes, pickCompactionTarget } from "./compaction.ts";
+import { type LogJob, JobRunner } from "./disk-task.ts";
 import { hintJob } from "./hint-job.ts";
 import { type LogIndex, DAMAGED_LENGTH } from "./log-index.ts";
 import type { LogOptions } from "./log-options.ts";
@@ -63,8 +64,6 @@ export interface LogActivity {
   readonly rowsWritten: number;
   /** Writes rejected because the disk was full. */
   readonly writesRejected: number;
-  /** The bytes written, or the bytes they replaced if that is more. It predicts compaction work. */
-  readonly bytesChanged: number;
   /** Rows read from the tail cache; `diskReads` counts those read from files. */
   readonly memoryReads: number;
   readonly diskReads: number;
@@ -73,6 +72,9 @@ export interface LogActivity {
   readonly segments: number;
   readonly isFull: boolean;
 }
+
+/** Compaction frees whole segments, so a debt of a few segments is normal in a small store. */
+const DEBT_SEGMENTS_MIN = 8;
 
 export class LogEngine implements Engine {
   readonly findings: RecoveryFindings;
@@ -84,7 +86,6 @@ export class LogEngine implements Engine {
   readonly #counts = {
     rowsWritten: 0,
     writesRejected: 0,
-    bytesChanged: 0,
     memoryReads: 0,
     diskReads: 0,
     compactions: 0,
@@ -95,6 +96,7 @@ export class LogEngine implements Engine {
   readonly #reserve: DiskReserve;
   readonly #writer: LogWriter;
   readonly #jobs: JobRunner;
+  readonly #debtBytesMin: number;
   #scrub: Scrub | undefined = undefined;
   /**
    * The tokens (caller-chosen write IDs) of writes rejected for lack of space. The next flush
@@ -117,6 +119,7 @@ export class LogEngine implements Engine {
   constructor(disk: Disk, options: LogOptions, log: RecoveredLog, events: EngineEvents) {
     this.findings = log.findings;
     this.#disk = disk;
+    this.#debtBytesMin = DEBT_SEGMENTS_MIN * options.segmentBytes;
     this.#events = events;
     this.#store = log.store;
     this.#segments = log.segments;
@@ -152,6 +155,23 @@ export class LogEngine implements Engine {
     return !this.#reserve.isAllocated;
   }
 
+  /** Whether `work` has to wait for the disk before it can continue. */
+  get isWaitingForDisk(): boolean {
+    return this.#jobs.isWaiting;
+  }
+
+  /** Whether a scrub has slices left. It yields to a backoff, which is counted in calls of `work`. */
+  get isScrubbing(): boolean {
+    return this.#scrub !== undefined && this.#backoffRounds === 0 && !this.#isClosed;
+  }
+
+  /** The compaction debt, for `BackgroundJob.setBacklog`. A lack of space makes it urgent. */
+  get backlog(): number {
+    if (this.isFull) return BACKLOG_URGENT;
+    const debt = compactionDebt(this.#segments, this.#debtBytesMin);
+    return this.#isLowOnSpace ? Math.max(debt, BACKLOG_URGENT) : debt;
+  }
+
   get activity(): LogActivity {
     return {
       ...this.#counts,
@@ -176,7 +196,6 @@ export class LogEngine implements Engine {
       return;
     }
     this.#counts.rowsWritten += writes.length;
-    const liveBefore = this.#index.bytes;
     for (const [index, { partition, key, row }] of writes.entries()) {
       const hasMore = index < writes.length - 1;
       if (row === undefined) {
@@ -191,7 +210,6 @@ export class LogEngine implements Engine {
       const length = recordLength(key, row.length);
       this.#index.set(partition, key, this.#writer.segment.number, offset, length);
     }
-    this.#counts.bytesChanged += bytes + Math.max(0, liveBefore - this.#index.bytes);
     this.#writer.complete(token);
   }
 
@@ -351,7 +369,7 @@ export class LogEngine implements Engine {
     return this.#reserve.tryConsume(bytes);
   }
 
-  #nextJob(): BackgroundJob | undefined {
+  #nextJob(): LogJob | undefined {
     if (this.#backoffRounds > 0) {
       this.#backoffRounds--;
       return undefined;
@@ -382,7 +400,7 @@ export class LogEngine implements Engine {
    * Tries to refill the reserve after every compaction, and periodically, because other processes
    * may free space too.
    */
-  #nextWhenFull(): BackgroundJob | undefined {
+  #nextWhenFull(): LogJob | undefined {
     if (this.#isRefillDue) return this.#refill();
     this.#isRefillDue = true;
     const target = pickCompactionTarget(this.#segments, this.#reserve.compactionBudget);
@@ -391,13 +409,13 @@ export class LogEngine implements Engine {
     return undefined;
   }
 
-  *#refill(): BackgroundJob {
+  *#refill(): LogJob {
     this.#isRefillDue = false;
     const result = yield* this.#reserve.fill();
     return result === "full" ? "done" : result;
   }
 
-  #createHintJob(segment: Segment): BackgroundJob {
+  #createHintJob(segment: Segment): LogJob {
     return hintJob(segment, {
       disk: this.#disk,
       segments: this.#segments,
@@ -406,7 +424,7 @@ export class LogEngine implements Engine {
     });
   }
 
-  *#compactWhenFull(segment: Segment): BackgroundJob {
+  *#compactWhenFull(segment: Segment): LogJob {
     this.#reserve.beginMove(movedBytes(segment, this.#segments));
     const result = yield* this.#compact(segment);
     const isGone = result === "done" && !this.#segments.has(segment.number);
@@ -420,7 +438,7 @@ export class LogEngine implements Engine {
     this.#nextBackoffRounds = Math.min(this.#nextBackoffRounds * 2, BACKOFF_ROUNDS_MAX);
   }
 
-  *#compact(segment: Segment): BackgroundJob {
+  *#compact(segment: Segment): LogJob {
     this.#compacting = segment;
     const result = yield* compactionJob(segment, {
       disk: this.#disk,

@@ -3,14 +3,14 @@ import { toFullKey } from "../../../client/request/user-key.ts";
 import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
 import { clientRequest } from "../../../core/protocol/requests.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
-import { userKeyOf } from "../../../core/model/ring/key.ts";
+import { bucketOf, userKeyOf } from "../../../core/model/ring/key.ts";
 import { bytesToBinary } from "../../../core/base/utf8.ts";
-import type { KeyPageQuery } from "../../../client/scan/key-pages.ts";
+import type { KeyPage, KeyPageQuery } from "../../../client/scan/key-pages.ts";
 import { NO_KEYS } from "../session/command-spec.ts";
 import { type RedisCommand, readCommand, writeCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { Glob } from "../session/glob.ts";
-import { bucketOf, DATABASES } from "../session/keyspace.ts";
+import { BUCKETS, BUCKETS_PREFIX } from "../session/keyspace.ts";
 import { parseCursor, nameReply, parseScanOptions } from "./support/collection-ops.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { OK, type RespReply } from "../resp/reply.ts";
@@ -21,8 +21,10 @@ import { TYPES } from "./keys.ts";
 
 /** The page size for commands that visit every key. */
 const PAGE = 1_000;
+/** Enough deletes in flight to fill the batches of the network and the disk. */
+const FLUSH_CONCURRENCY = 256;
 
-type Listing = Pick<KeyPageQuery, "bucket" | "prefix" | "isCas" | "isCoordinator">;
+type Listing = Pick<KeyPageQuery, "bucket" | "isBucketPrefix" | "prefix" | "isCas" | "isCoordinator">;
 const EXCLUSIVE = { keys: NO_KEYS, isExclusive: true } as const;
 const MEANWHILE = {
   concurrencyNote:
@@ -85,7 +87,8 @@ async function ofType(session: RedisSession, all: readonly Key[], type: string):
 async function keys(session: RedisSession, args: CommandArgs): Promise<RespReply> {
   const glob = new Glob(bytesToBinary(args[1]!));
   const found: Uint8Array[] = [];
-  for await (const page of allPages(session, session.bucket, glob.prefix)) {
+  const part = await listing(session, session.bucket, glob.prefix);
+  for await (const page of allPages(session, part)) {
     for (const key of page) if (glob.matches(userKeyOf(key))) found.push(keyReply(key));
   }
   return found;
@@ -112,15 +115,18 @@ async function randomKey(session: RedisSession): Promise<RespReply> {
 
 async function flush(session: RedisSession, args: CommandArgs): Promise<RespReply> {
   assertFlushMode(args);
-  await flushDatabase(session, session.bucket);
+  await deleteAll(session, await listing(session, session.bucket));
   return OK;
 }
 
 async function flushAll(session: RedisSession, args: CommandArgs): Promise<RespReply> {
   assertFlushMode(args);
-  for (let database = 0; database < DATABASES; database++) {
-    await flushDatabase(session, bucketOf(database));
+  for (const bucket of BUCKETS) {
+    if (bucket !== session.bucket) session.assertAllowed("read", `${bucket}/`);
   }
+  // A listing visits every row regardless of its prefix, so all databases share one.
+  const part = await listing(session, session.bucket);
+  await deleteAll(session, { ...part, bucket: BUCKETS_PREFIX, isBucketPrefix: true });
   return OK;
 }
 
@@ -130,26 +136,30 @@ function assertFlushMode(args: CommandArgs): void {
   if (!isKnown || args.length > 2) throw new RedisError(SYNTAX_ERROR);
 }
 
-async function flushDatabase(session: RedisSession, bucket: string): Promise<void> {
-  for await (const page of allPages(session, bucket, "")) {
-    await mapConcurrent(page, async (key) => {
-      await session.keyspace.send(clientRequest({ operation: "delete", key }));
-    });
+/** Deletes the listed keys that belong to a Redis database. */
+async function deleteAll(session: RedisSession, part: Listing): Promise<void> {
+  const remove = (key: Key): Promise<unknown> => {
+    return session.keyspace.send(clientRequest({ operation: "delete", key }));
+  };
+  for await (const page of allPages(session, part)) {
+    const own = page.filter((key) => BUCKETS.includes(bucketOf(key)));
+    await mapConcurrent(own, remove, FLUSH_CONCURRENCY);
   }
 }
 
-async function* allPages(
-  session: RedisSession,
-  bucket: string,
-  prefix: string,
-): AsyncGenerator<readonly Key[]> {
-  const part = await listing(session, bucket, prefix);
-  let cursor = 0;
-  do {
-    const page = await session.server.pages.page({ ...part, cursor, count: PAGE });
+/** Reads each page while the caller processes the previous one. */
+async function* allPages(session: RedisSession, part: Listing): AsyncGenerator<readonly Key[]> {
+  const read = (cursor: number): Promise<KeyPage> => {
+    const page = session.server.pages.page({ ...part, cursor, count: PAGE });
+    // A failure is thrown when the page is awaited, and is irrelevant if the caller stops earlier.
+    page.catch(() => {});
+    return page;
+  };
+  for (let reading: Promise<KeyPage> | undefined = read(0); reading !== undefined; ) {
+    const page: KeyPage = await reading;
+    reading = page.next === 0 ? undefined : read(page.next);
     yield page.keys;
-    cursor = page.next;
-  } while (cursor !== 0);
+  }
 }
 
 /**

@@ -27,9 +27,11 @@ import { type SessionOptions, DEFAULT_SESSION_OPTIONS } from "./session-options.
 
 export const DATABASES = 16;
 
-const BUCKETS: readonly string[] = Array.from({ length: DATABASES }, (_, database) =>
+export const BUCKETS: readonly string[] = Array.from({ length: DATABASES }, (_, database) =>
   database === 0 ? BUCKET_DEFAULT : `db${database}`,
 );
+/** The names of all `BUCKETS` start with this, so one scan can list every database. */
+export const BUCKETS_PREFIX = "d";
 /** A command that waits this long for a key lock fails, so the queue of a hot key stays bounded. */
 const LOCK_TIMEOUT_MS = 10_000;
 /** The gateway retries requests because Redis applications rarely do. */

@@ -1,0 +1,54 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { keyOf } from "#src/core/model/ring/key.ts";
+import { bytesOf, kindOrCode, SmallCluster } from "../support/small-cluster.ts";
+
+/** Returns a cluster in which node `a` admits one write per millisecond. */
+function stalledCluster(): SmallCluster {
+  const cluster = new SmallCluster();
+  const { node } = cluster.at("a");
+  for (let level = 1; level <= 5; level++) {
+    node.background.job("storage").setBacklog(level);
+    cluster.runFor(1_000);
+    node.load(cluster.now);
+  }
+  return cluster;
+}
+
+function submitPuts(cluster: SmallCluster, count: number): number[] {
+  return Array.from({ length: count }, (_, index) => {
+    const key = keyOf("b", `k${index}`);
+    return cluster.submit("a", { operation: "put", key, value: bytesOf("v"), timeoutMs: 100 });
+  });
+}
+
+test("write stall: writes wait their turn, and reads do not", () => {
+  const cluster = stalledCluster();
+  const puts = submitPuts(cluster, 50);
+  assert.equal(kindOrCode(cluster.get("a")), "not-found");
+  cluster.runFor(20);
+  const done = puts.filter((id) => cluster.replies.has(id)).length;
+  assert.ok(done > 10 && done < 30, `${done} writes in 20 ms`);
+  cluster.runFor(40);
+  for (const id of puts) assert.equal(kindOrCode(cluster.reply(id)), "stored");
+  cluster.finish();
+});
+
+test("write stall: a write that cannot meet its deadline is rejected and has no effect", () => {
+  const cluster = stalledCluster();
+  const last = cluster.reply(submitPuts(cluster, 100).at(-1)!);
+  assert.ok(last.kind === "failed" && last.code === "OVERLOADED");
+  assert.match(last.detail, /background work/);
+  cluster.runFor(200);
+  assert.deepEqual(cluster.at("a").values(keyOf("b", "k99")), []);
+  cluster.finish();
+});
+
+test("write stall: a waiting write is dropped when its client disconnects", () => {
+  const cluster = stalledCluster();
+  const id = submitPuts(cluster, 50).at(-1)!;
+  cluster.at("a").node.abandon(cluster.now, new Set([id]));
+  cluster.runFor(200);
+  assert.deepEqual(cluster.at("a").values(keyOf("b", "k49")), []);
+  cluster.finish();
+});
