@@ -28,15 +28,17 @@ const VALUE = "v".repeat(100);
 const WRITE_CONCURRENCY = 256;
 
 export async function benchDrain(keys: number): Promise<readonly DrainResult[]> {
-  const catchUp = (command: readonly string[]) => async (nodes: Nodes): Promise<number> => {
-    const [, , missing] = nodes.processes;
-    await missing!.kill();
-    await fill(nodes, keys);
-    await missing!.start();
-    // Both commands return when the backlog is gone.
-    const args = [CLI, ...command, "--node", nodes.addresses[0]!];
-    return secondsOf(() => promisify(execFile)(process.execPath, args));
-  };
+  const catchUp =
+    (command: readonly string[]) =>
+    async (nodes: Nodes): Promise<number> => {
+      const [, , missing] = nodes.processes;
+      await missing!.kill();
+      await fill(nodes, keys);
+      await missing!.start();
+      // Both commands return when the backlog is gone.
+      const args = [CLI, ...command, "--node", nodes.addresses[0]!];
+      return secondsOf(() => promisify(execFile)(process.execPath, args));
+    };
   const flush = async (nodes: Nodes): Promise<number> => {
     await fill(nodes, keys);
     const [port] = await redisPortsOf(nodes);
@@ -61,7 +63,10 @@ export function formatDrain(results: readonly DrainResult[]): string {
   return columns([["backlog", "keys", "seconds", "keys/s"], ...rows]);
 }
 
-async function withNodes(args: readonly string[], run: (nodes: Nodes) => Promise<number>): Promise<number> {
+async function withNodes(
+  args: readonly string[],
+  run: (nodes: Nodes) => Promise<number>,
+): Promise<number> {
   const dir = await mkdtemp(join(tmpdir(), "gramme-drain-"));
   let nodes: Nodes | undefined = undefined;
   try {
@@ -76,7 +81,11 @@ async function withNodes(args: readonly string[], run: (nodes: Nodes) => Promise
 async function fill({ addresses }: Nodes, keys: number): Promise<void> {
   await using store = await connect(addresses.slice(0, 2));
   const names = Array.from({ length: keys }, (_, index) => `key:${index}`);
-  await mapConcurrent(names, (key) => store.put(key, VALUE, { timeoutMs: 10_000 }), WRITE_CONCURRENCY);
+  await mapConcurrent(
+    names,
+    (key) => store.put(key, VALUE, { timeoutMs: 10_000 }),
+    WRITE_CONCURRENCY,
+  );
 }
 
 async function flushAll(port: number): Promise<void> {

@@ -117,10 +117,12 @@ test("settings: every setting rejects an invalid value and is named in the error
     return { memory: true, [section]: fields };
   };
   const known = SHARED_SETTINGS.filter(({ section }) => section !== "");
-  const unknown = ["", "request", "hints", "tombstones", "background", "limits", "storage"].map((section) => ({
-    section,
-    field: "quickly",
-  }));
+  const unknown = ["", "request", "hints", "tombstones", "background", "limits", "storage"].map(
+    (section) => ({
+      section,
+      field: "quickly",
+    }),
+  );
   for (const { section, field } of [...known, ...unknown]) {
     const name = section === "" ? field : `${section}.${field}`;
     const options = optionsWith(section, { [field]: "perhaps" });

@@ -150,7 +150,11 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
     "background scheduler: under client load, the share rises with the backlog",
     ["nodes[].load.shares[].kind", "nodes[].load.shares[].share", "nodes[].load.shares[].backlog"],
   ],
-  ["core/base/background-scheduler", "write stall: rises gradually while a backlog grows, and ends when it shrinks", ["nodes[].load.shares[].writeStall"]],
+  [
+    "core/base/background-scheduler",
+    "write stall: rises gradually while a backlog grows, and ends when it shrinks",
+    ["nodes[].load.shares[].writeStall"],
+  ],
   [
     "core/replication/admission/disk-health",
     "disk health: a disk that is slow for ten seconds",

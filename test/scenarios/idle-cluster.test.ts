@@ -45,7 +45,10 @@ function drainMs(config: Partial<NodeConfig>): number {
 const HINTS_AT_ONCE = { hintDeliveryDelayMs: 1 };
 const NO_HINTS = { hintBytesMax: 0, hintBytesPerTargetMax: 0 };
 
-for (const [name, config] of [["hints", HINTS_AT_ONCE], ["anti-entropy", NO_HINTS]] as const) {
+for (const [name, config] of [
+  ["hints", HINTS_AT_ONCE],
+  ["anti-entropy", NO_HINTS],
+] as const) {
   test(`idle cluster: the backlog of ${name} drains in proportion to its size`, () => {
     const ms = drainMs(config);
     assert.ok(ms < MISSED * MS_PER_KEY, `${ms} ms`);

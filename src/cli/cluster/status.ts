@@ -133,7 +133,7 @@ function* warningsOf(node: NodeEntry): Iterable<string> {
   if (busy !== "") yield `has slowed its background work because it is under load: ${busy}`;
   for (const { kind, writeStall } of load.shares) {
     if (writeStall === 0) continue;
-    yield `is slowing down writes because its ${kind} backlog keeps growing: write less, or add nodes`;
+    yield `is slowing down writes as its ${kind} backlog keeps growing: write less, or add nodes`;
   }
   if (load.disk.isDegraded) yield `has a slow disk: ${formatSlowDisk(load)}`;
   const blockedGc = formatBlockedGc(tombstones);

@@ -51,7 +51,8 @@ test("background scheduler: the cap applies to an idle node, and to all kinds to
 function stalls(scheduler: BackgroundScheduler, levels: readonly number[]): number[] {
   return levels.map((level, second) => {
     scheduler.job("storage").setBacklog(level);
-    return scheduler.report((second + 1) * 1_000).find(({ kind }) => kind === "storage")!.writeStall;
+    return scheduler.report((second + 1) * 1_000).find(({ kind }) => kind === "storage")!
+      .writeStall;
   });
 }
 

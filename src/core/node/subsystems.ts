@@ -9,7 +9,7 @@ import { decodeRecord } from "../model/causality/record-codec.ts";
 import type { Key } from "../model/ring/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
-import { type BackgroundScheduler, SLICE_ROWS } from "../base/background-scheduler.ts";
+import { type BackgroundScheduler } from "../base/background-scheduler.ts";
 import { antiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
 import type { AntiEntropyStore } from "../replication/anti-entropy/store.ts";
 import { AntiEntropy } from "../replication/anti-entropy/anti-entropy.ts";

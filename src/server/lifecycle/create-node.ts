@@ -163,7 +163,8 @@ export function createHost(
     epochs: storage?.epochs ?? EpochLease.forProcess(),
     secret: secretKey(settings),
     random: new Random(randomBytes(32).toString("hex")),
-    engine: (events, job) => storage?.engine(events, job) ?? new MemoryEngine(events, rowBytesMaxOf(settings.maxMemory)),
+    engine: (events, job) =>
+      storage?.engine(events, job) ?? new MemoryEngine(events, rowBytesMaxOf(settings.maxMemory)),
     identityStore: storage,
     tick,
     drainMs: limits.drainMs,

@@ -124,8 +124,16 @@ function load(registry: MetricRegistry): readonly Collector[] {
     "Fraction of the node's time that each kind of background work may use",
     "kind",
   );
-  const backlogs = registry.gauge("gramme_background_backlog_ratio", "Backlog of each kind of background work, relative to the most that is acceptable", "kind");
-  const stalls = registry.gauge("gramme_write_stall_ratio", "How much each kind's growing backlog slows down client writes, from 0 to 1", "kind");
+  const backlogs = registry.gauge(
+    "gramme_background_backlog_ratio",
+    "Backlog of each kind of background work, relative to the most that is acceptable",
+    "kind",
+  );
+  const stalls = registry.gauge(
+    "gramme_write_stall_ratio",
+    "How much each kind's growing backlog slows down client writes, from 0 to 1",
+    "kind",
+  );
   const skipped = registry.sampledCounter(
     "gramme_read_repairs_skipped_total",
     "Read repairs skipped because of load",
@@ -145,10 +153,10 @@ function load(registry: MetricRegistry): readonly Collector[] {
     single(pressure, (status) => status.load.pressure),
     ({ status }) => {
       for (const { kind, share, backlog, writeStall } of status.load.shares) {
-shares.set(share, kind);
-backlogs.set(backlog, kind);
-stalls.set(writeStall, kind);
-}
+        shares.set(share, kind);
+        backlogs.set(backlog, kind);
+        stalls.set(writeStall, kind);
+      }
     },
     single(skipped, (status) => status.load.readRepairsSkipped),
     single(latency, (status) => status.load.disk.latencyMs / 1_000),

@@ -44,8 +44,22 @@ export function limitFixed(): Undo {
 
 /** A reduced in-flight limit rises only while requests use it. */
 export function limitNeverRecovers(): Undo {
-  const undoTime = patchMethod(InFlightLimit.prototype, "valueAt", () => function (this: InFlightLimit) { return this.value; });
-  const undoIdle = patchMethod(InFlightLimit.prototype, "admits", () => function (this: InFlightLimit, _now, inFlight) { return inFlight < this.value; });
+  const undoTime = patchMethod(
+    InFlightLimit.prototype,
+    "valueAt",
+    () =>
+      function (this: InFlightLimit) {
+        return this.value;
+      },
+  );
+  const undoIdle = patchMethod(
+    InFlightLimit.prototype,
+    "admits",
+    () =>
+      function (this: InFlightLimit, _now, inFlight) {
+        return inFlight < this.value;
+      },
+  );
   return () => {
     undoIdle();
     undoTime();

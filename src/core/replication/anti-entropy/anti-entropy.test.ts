@@ -146,19 +146,19 @@ test("anti-entropy: differences that exceed one round are repaired over several 
 });
 
 test("anti-entropy: large records are sent in separate messages", () => {
-    const config = { messageBytesMax: 1_000 };
-    const cluster = new Cluster("large", { owners: 2, config });
-    const [left, right] = cluster.owners;
-    for (let n = 0; n < 200; n++) {
-      (n % 2 === 0 ? left! : right!).put(taggedKey(n), "x".repeat(700));
-    }
-    cluster.build();
-    cluster.run(MINUTE_MS);
-    assert.ok(cluster.areEqual);
-    assert.equal(movedKeys(cluster), 200);
-    assert.ok(cluster.largest.get("leaf-keys-response")! <= 1_100);
-    assert.ok(cluster.largest.get("sync-request")! <= 1_300);
-    assert.ok(cluster.largest.get("sync-response")! <= 2_000);
+  const config = { messageBytesMax: 1_000 };
+  const cluster = new Cluster("large", { owners: 2, config });
+  const [left, right] = cluster.owners;
+  for (let n = 0; n < 200; n++) {
+    (n % 2 === 0 ? left! : right!).put(taggedKey(n), "x".repeat(700));
+  }
+  cluster.build();
+  cluster.run(MINUTE_MS);
+  assert.ok(cluster.areEqual);
+  assert.equal(movedKeys(cluster), 200);
+  assert.ok(cluster.largest.get("leaf-keys-response")! <= 1_100);
+  assert.ok(cluster.largest.get("sync-request")! <= 1_300);
+  assert.ok(cluster.largest.get("sync-response")! <= 2_000);
 });
 
 test("anti-entropy: duplicated and reordered messages transfer no key twice", () => {
@@ -500,7 +500,11 @@ test("anti-entropy: an initiator with a long scan keeps the round open", () => {
   right!.put(taggedKey(7), "new");
   cluster.run(10_000);
   left!.repair.requestRepair(cluster.now, cluster.partition);
-  for (let step = 0; step < 100 && !left!.isBusy && left!.finished().at(-1)!.keysMoved === 0; step++) {
+  for (
+    let step = 0;
+    step < 100 && !left!.isBusy && left!.finished().at(-1)!.keysMoved === 0;
+    step++
+  ) {
     // The initiator becomes busy as soon as both comparisons are done.
     cluster.run(1);
     if (cluster.largest.has("leaf-keys-request")) left!.isBusy = true;

@@ -257,8 +257,8 @@ const BIT_MASK: number = (1 << BITS_LOG2) - 1;
 const WORDS: number = 1 << (BITS_LOG2 - 5);
 
 /**
- * Tracks the keys or leaves written in the last few seconds. They are probably still replicating, so
- * anti-entropy should not repair them.
+ * Tracks the keys or leaves written in the last few seconds. They are probably still
+ * replicating, so anti-entropy should not repair them.
  *
  * There are two bitmaps indexed by an ID, one for the current window and one for the previous
  * one, and they rotate every `windowMs`. A key counts as recent for one to two windows. A false

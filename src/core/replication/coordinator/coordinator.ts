@@ -29,7 +29,12 @@ import {
   forwardResponse,
 } from "../../protocol/messages.ts";
 import { type Failed, type Outcome, failed } from "../../protocol/outcomes.ts";
-import { type ClientRequest, isReadOnly, needsPreferredCoordinator, TTL_MS_MAX } from "../../protocol/requests.ts";
+import {
+  type ClientRequest,
+  isReadOnly,
+  needsPreferredCoordinator,
+  TTL_MS_MAX,
+} from "../../protocol/requests.ts";
 import { CasOperation, checkCasRequest, modeMismatch } from "./cas.ts";
 import { MutationRead, MutateOperation } from "./mutate.ts";
 import { DeleteOperation } from "./delete.ts";

@@ -17,7 +17,12 @@
  *
  * The target of a hint is the replica for which it is stored.
  */
-import { type BackgroundJob, RECORD_ROWS, SLICE_BYTES, SLICE_ROWS } from "../../base/background-scheduler.ts";
+import {
+  type BackgroundJob,
+  RECORD_ROWS,
+  SLICE_BYTES,
+  SLICE_ROWS,
+} from "../../base/background-scheduler.ts";
 import { bytesEqual } from "../../base/bytes.ts";
 import { Deadline, type DeadlineWheel, type DeadlineTarget } from "../../base/deadlines.ts";
 import type { IdTable } from "../../base/id-table.ts";

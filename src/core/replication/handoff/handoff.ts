@@ -25,11 +25,7 @@ import type { HintMessage, RejectReason } from "../../protocol/messages.ts";
 import type { DiskWriteResult } from "../../storage/engine.ts";
 import type { PartitionCursor } from "../../storage/partition-cursor.ts";
 import type { HintCommand, HintReport, TargetHints } from "./admin.ts";
-import {
-  type HintDeliveryDeps,
-  type InFlightHint,
-  HintDelivery,
-} from "./delivery.ts";
+import { type HintDeliveryDeps, type InFlightHint, HintDelivery } from "./delivery.ts";
 import { type HintLimits, HintStore, type HintRejectReason, type HintRows } from "./hint-store.ts";
 
 export interface HandoffConfig extends HintLimits {

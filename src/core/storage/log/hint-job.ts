@@ -40,10 +40,7 @@ export interface CollectedHints {
   readonly isUnreadable: boolean;
 }
 
-export function* hintJob(
-  segment: Segment,
-  { disk, segments, index, writer }: HintDeps,
-): LogJob {
+export function* hintJob(segment: Segment, { disk, segments, index, writer }: HintDeps): LogJob {
   const { bytes, hasCorruptRegion, isUnreadable } = yield* collectHints(disk, segment, index);
   segment.isUnreadable = isUnreadable;
   if (isUnreadable) return "done";

@@ -160,7 +160,7 @@ export class LogEngine implements Engine {
     return this.#jobs.isWaiting;
   }
 
-  /** Whether a scrub has slices left. It yields to a backoff, which is counted in calls of `work`. */
+  /** Whether a scrub can continue. It yields to a backoff, which is counted in calls of `work`. */
   get isScrubbing(): boolean {
     return this.#scrub !== undefined && this.#backoffRounds === 0 && !this.#isClosed;
   }

@@ -24,7 +24,10 @@ const PAGE = 1_000;
 /** Enough deletes in flight to fill the batches of the network and the disk. */
 const FLUSH_CONCURRENCY = 256;
 
-type Listing = Pick<KeyPageQuery, "bucket" | "isBucketPrefix" | "prefix" | "isCas" | "isCoordinator">;
+type Listing = Pick<
+  KeyPageQuery,
+  "bucket" | "isBucketPrefix" | "prefix" | "isCas" | "isCoordinator"
+>;
 const EXCLUSIVE = { keys: NO_KEYS, isExclusive: true } as const;
 const MEANWHILE = {
   concurrencyNote:
@@ -155,7 +158,7 @@ async function* allPages(session: RedisSession, part: Listing): AsyncGenerator<r
     page.catch(() => {});
     return page;
   };
-  for (let reading: Promise<KeyPage> | undefined = read(0); reading !== undefined; ) {
+  for (let reading: Promise<KeyPage> | undefined = read(0); reading !== undefined;) {
     const page: KeyPage = await reading;
     reading = page.next === 0 ? undefined : read(page.next);
     yield page.keys;
