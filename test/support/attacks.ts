@@ -79,7 +79,8 @@ export const ATTACKS: Readonly<Record<string, Attack>> = {
   },
   "COMMAND INFO of 9 MB": async ({ ports, token }) => {
     const names = 1_000_000;
-    const command = `*${names + 2}\r\n$7\r\nCOMMAND\r\n$4\r\nINFO\r\n${"$3\r\nget\r\n".repeat(names)}`;
+    const head = `*${names + 2}\r\n$7\r\nCOMMAND\r\n$4\r\nINFO\r\n`;
+    const command = `${head}${"$3\r\nget\r\n".repeat(names)}`;
     return [await send(ports.redis, `AUTH ${token}\r\n${command}`)];
   },
   "one value of 16 MiB": async ({ ports, token }) => {

@@ -104,11 +104,11 @@ export interface Engine extends RowReader, RowScanner {
    */
   flush(): void;
   stats(): EngineStats;
-  /** An estimate of the memory for rows and indexes. Undefined if it does not grow with the rows. */
+  /** The approximate memory for rows and indexes. Undefined if it does not grow with the rows. */
   readonly memoryBytes?: number;
   /** The part of `memoryBytes` that is on the JavaScript heap. */
   readonly heapBytes?: number;
-  /** Returns about the length of a row, or 0. An engine that would have to read the row omits it. */
+  /** Returns about the length of a row, or 0. Omitted if that requires reading the row. */
   rowLength?(partition: number, key: Key): number;
   /** Completes the pending writes, and then stops accessing the disk. */
   close(onClosed: () => void): void;
