@@ -2,7 +2,7 @@
  * Tracks whether this node should receive client traffic, and the reasons if it should not.
  *
  *     starting ──▶ waiting (to join the cluster, or for the restore check)
- *              ──▶ running (see `server/lifecycle/node-readiness.ts`) ──▶ ready ──shutdown──▶ leaving
+ *              ──▶ running (see `node-readiness.ts`) ──▶ ready ──shutdown──▶ leaving
  *
  * Losing peers does not make a node unready again. If all nodes lose contact with each other, each
  * should still serve the requests that it can.

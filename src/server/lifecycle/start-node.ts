@@ -17,7 +17,6 @@ import { loadTelemetry } from "../../net/telemetry.ts";
 import type { BulkRequester } from "../admin/bulk-data-service.ts";
 import type { ChangeFeed } from "../admin/change-feed.ts";
 import { requirePeerAuthentication } from "../config/access-settings.ts";
-import { fetchMemberHealth } from "../admin/member-health.ts";
 import { rejectInsecureListen } from "../config/exposure.ts";
 import {
   type ResolvedSettings,
@@ -37,6 +36,7 @@ import { NodeListener } from "../transport/listener.ts";
 import { TcpTransport } from "../transport/tcp-transport.ts";
 import { type CreatedNode, createNode, openStorage, resolveAdvertise } from "./create-node.ts";
 import { joinCluster, placeholderLayout, rejectIfRemoved } from "./join.ts";
+import { fetchMemberHealth } from "./member-health.ts";
 import { NodeReadiness } from "./node-readiness.ts";
 import { runRestoreCheck } from "./restore-check.ts";
 import type { StartupContext } from "./startup-context.ts";
