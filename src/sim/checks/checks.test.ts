@@ -665,7 +665,7 @@ test("S9: requires a read to cover every write acknowledged before it started", 
   fails(run, /get 1 at a with r quorum misses a write that was acknowledged/);
 });
 
-test("S9: exempts a read that started earlier, has a small R, or follows data loss", () => {
+test("S9: exempts a read that started earlier, has a small R, or follows two disk losses", () => {
   const early = new ScriptedRun(regularReads);
   const read = early.begin({ operation: "get" });
   early.put("one", A, [B], EMPTY_CONTEXT, 1);
@@ -681,8 +681,21 @@ test("S9: exempts a read that started earlier, has a small R, or follows data lo
   const lost = new ScriptedRun(regularReads);
   lost.put("one", A, [B], EMPTY_CONTEXT, 1);
   lost.hooks.onRestart?.(B, "lost", lost.now);
+  lost.hooks.onRestart?.(A, "lost", lost.now);
   lost.get(EMPTY_RECORD, []);
   passes(lost, 0);
+});
+
+test("S9: one lost disk excuses a read only if its refill skipped a replica", () => {
+  for (const without of [[], [A]]) {
+    const run = new ScriptedRun(regularReads);
+    run.put("one", A, [B], EMPTY_CONTEXT, 1);
+    run.hooks.onRestart?.(B, "lost", run.now);
+    const partitions = Array.from({ length: 256 }, (_, partition) => partition);
+    run.hooks.onEvent?.(B, { kind: "partitions-refilled", partitions, without }, run.now);
+    run.get(EMPTY_RECORD, []);
+    assert.equal(run.findings().violations.length, 1 - without.length);
+  }
 });
 
 test("S9: a damaged row on a replica excuses only writes to its own key", () => {
