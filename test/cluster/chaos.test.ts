@@ -157,6 +157,11 @@ class Chaos {
   #heal(): void {
     const { cluster } = this;
     for (const name of this.#cut) cluster.connect(name[0]!, name[1]!);
+    // A delete whose ping was lost starts late. Its disk write must not stall during `finish`.
+    for (let step = 0; step < 10; step++) {
+      cluster.run();
+      cluster.advance(100);
+    }
     cluster.finish();
     for (const { id } of this.#submitted) assert.ok(cluster.replies.has(id));
     for (let round = 0; round < 3; round++) {

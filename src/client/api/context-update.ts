@@ -1,6 +1,7 @@
 /**
- * The read and the write of `update` where mutations are unavailable: a get, and a put or delete with
- * its context. A `cas` bucket treats the context as a condition. An overlay creates siblings instead.
+ * The read and the write of `update` where mutations are unavailable: a get, and a put or delete
+ * with its context. A `cas` bucket treats the context as a condition. An overlay creates siblings
+ * instead.
  */
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import type { ReadWriteOptions } from "../request/call-options.ts";

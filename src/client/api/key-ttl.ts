@@ -15,7 +15,10 @@ export async function hasKey(ref: KeyRef, options: GetOptions): Promise<boolean>
   return (await readExpiry(ref, options)) !== undefined;
 }
 
-/** The node has decided that the key is alive, so the result is positive even if this clock is ahead. */
+/**
+ * The node has decided that the key is alive, so the result is positive even if this clock is
+ * ahead.
+ */
 export async function readTtl(ref: KeyRef, options: GetOptions): Promise<number | undefined> {
   const expiresAtMs = await readExpiry(ref, options);
   return expiresAtMs === undefined ? undefined : Math.max(1, expiresAtMs - Date.now());

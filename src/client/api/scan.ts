@@ -105,8 +105,8 @@ export class Scan<Item> implements AsyncIterable<Item> {
   }
 
   /**
-   * The position after the last returned item. A cursor does not expire and works with any client of
-   * the same cluster. Resuming a complete scan returns no items.
+   * The position after the last returned item. A cursor does not expire and works with any client
+   * of the same cluster. Resuming a complete scan returns no items.
    */
   get cursor(): string {
     if (this.#checkpoint === undefined) return END_CURSOR;

@@ -128,7 +128,7 @@ const HINTS: { readonly [Code in ErrorCode]: string } = {
   VALUE_TOO_LARGE:
     "Store less data, or raise the limit named in the message (a node setting on every node)",
   TOO_MANY_SIBLINGS:
-    "Merge the siblings with the merge option of update, or with getSiblings and a put with its context",
+    "Merge the siblings with update and its merge option, or with getSiblings and put",
   QUORUM_NOT_MET:
     "Retry or restart the unavailable replicas. " +
     "Outside cas buckets, you can also lower the consistency level",

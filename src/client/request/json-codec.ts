@@ -132,8 +132,8 @@ function parse(written: string): unknown {
 }
 
 /**
- * Rejects the parts that `stringify` drops or replaces with `{}` or `null`. An undefined property is
- * allowed, because it reads back as undefined. `stringify` has already rejected any cycle.
+ * Rejects the parts that `stringify` drops or replaces with `{}` or `null`. An undefined property
+ * is allowed, because it reads back as undefined. `stringify` has already rejected any cycle.
  */
 function checkLossless(value: unknown): void {
   if (typeof value === "string" || typeof value === "boolean" || value === null) return;
@@ -141,7 +141,7 @@ function checkLossless(value: unknown): void {
     if (Number.isFinite(value)) return;
     throw new CodecRejection("JSON cannot represent NaN or an infinite number");
   }
-  if (typeof (value as { toJSON?: unknown } | undefined)?.toJSON === "function") return;
+  if (typeof value === "object" && "toJSON" in value && typeof value.toJSON === "function") return;
   if (Array.isArray(value)) {
     for (const item of value) checkLossless(item);
     return;

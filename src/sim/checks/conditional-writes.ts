@@ -6,8 +6,8 @@
  *     an unexpected value    the put loses another update, or drops a sibling that it has not seen
  *     a missing value        the put revives a key that was deleted after its read
  *
- * The rule holds on each coordinator under all faults, so no update is lost while there is only one.
- * A value with a TTL may be unexpected, because it stays in the row after it has expired.
+ * The rule holds on each coordinator under all faults, so no update is lost while there is only
+ * one. A value with a TTL may be unexpected, because it stays in the row after it has expired.
  */
 import type { Checker, RunView } from "../cluster/checker.ts";
 import { BaseChecker } from "./base-checker.ts";

@@ -171,7 +171,9 @@ export class ForwardOperation extends CoordinatorOperation {
     return code === "OVERLOADED" && needed > 0 && needsSingleCoordinator(this.admitted.request);
   }
 
-  /** A coordinator that is only slow must not be replaced, so it gets half of the remaining time. */
+  /**
+   * A coordinator that is only slow must not be replaced, so it gets half of the remaining time.
+   */
   #pongTimeoutMs(now: Instant): number {
     const { fallbackDelayMs } = this.env.config;
     if (!needsSingleCoordinator(this.admitted.request)) return fallbackDelayMs;
