@@ -60,7 +60,11 @@ function keysForN2({ nodes }: HintsDocument): number {
 
 async function writeAll(store: Store, round: string, keys = KEYS): Promise<void> {
   const bucket = store.bucket("load", text);
-  await Promise.all(Array.from({ length: keys }, (_, n) => bucket.put(`k${n}`, `${round} ${n}`)));
+  await Promise.all(
+    Array.from({ length: keys }, (_, n) =>
+      bucket.put(`k${n}`, `${round} ${n}`, { timeoutMs: 10_000 }),
+    ),
+  );
 }
 
 /** Kills a node and waits until the others notice. */
