@@ -143,7 +143,10 @@ async function updates(): Promise<void> {
 }
 
 async function refill(): Promise<void> {
-  const sizes = values["refill-keys"].split(",").map((size) => positive("refill-keys", size));
+  const sizes = values["refill-keys"].split(",").map(Number);
+  if (!sizes.every((size) => Number.isSafeInteger(size) && size > 0)) {
+    throw new Error("--refill-keys must be positive integers, separated by commas");
+  }
   const results: RefillResult[] = [await benchRefill("memory", sizes[0]!)];
   for (const keys of sizes) results.push(await benchRefill("log", keys));
   console.log(formatRefill(results));
