@@ -14,8 +14,8 @@ import { antiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
 import type { AntiEntropyStore } from "../replication/anti-entropy/store.ts";
 import { AntiEntropy } from "../replication/anti-entropy/anti-entropy.ts";
 import type { Replica } from "../replication/replica/replica.ts";
+import type { Collectable } from "../model/causality/collectable.ts";
 import {
-  type Collectable,
   collectableFromMs,
   collectableKind,
   recordBytesOf,

@@ -18,6 +18,10 @@ export class TokenAccess {
     this.#presented = presented;
   }
 
+  get tokenName(): string {
+    return this.#presented.name;
+  }
+
   /** Checks only that the token is still valid. */
   checkToken(): Failed | undefined {
     return this.#file.revalidate(this.#presented) === undefined ? this.#invalid() : undefined;

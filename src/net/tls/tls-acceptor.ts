@@ -21,7 +21,7 @@ export class TlsAcceptor implements SecureAcceptor {
   readonly #timeoutMs: number;
   /** This server does not listen. `accept` passes connections to it. */
   readonly #server: Server;
-  /** Indexed by remote address, because TLS wraps each socket in a different object. */
+  /** Indexed by `endpointsOf`, because TLS wraps each socket in a different object. */
   readonly #pending: Map<string, UnauthenticatedEntry> = new Map();
 
   constructor(credentials: Credentials, handler: AcceptHandler, timeoutMs: number) {
@@ -42,10 +42,14 @@ export class TlsAcceptor implements SecureAcceptor {
   }
 
   accept(socket: Socket): void {
-    const remote = remoteOf(socket);
+    const endpoints = endpointsOf(socket);
     // The wait for the first byte and the TLS handshake each have their own timeout.
-    this.#pending.set(remote, UNAUTHENTICATED.addConnection(socket, Infinity));
-    socket.once("close", () => this.#pending.delete(remote));
+    const entry = UNAUTHENTICATED.addConnection(socket, Infinity);
+    this.#pending.set(endpoints, entry);
+    socket.once("close", () => {
+      // A new connection can reuse the endpoints before this event is emitted.
+      if (this.#pending.get(endpoints) === entry) this.#pending.delete(endpoints);
+    });
     // Later errors are reported by the socket's next owner.
     socket.on("error", () => {});
     const onTimeout = (): void => void socket.destroy();
@@ -69,12 +73,17 @@ export class TlsAcceptor implements SecureAcceptor {
   }
 
   #handOff(socket: Socket): void {
-    const remote = remoteOf(socket);
-    const entry = this.#pending.get(remote);
+    const endpoints = endpointsOf(socket);
+    const entry = this.#pending.get(endpoints);
     if (entry !== undefined) UNAUTHENTICATED.remove(entry);
-    this.#pending.delete(remote);
+    this.#pending.delete(endpoints);
     this.#handler.onSocket(socket);
   }
+}
+
+/** One remote port can connect to several local addresses, so a connection needs both ends. */
+function endpointsOf(socket: Socket): string {
+  return `${remoteOf(socket)} ${socket.localAddress}:${socket.localPort}`;
 }
 
 function remoteOf({ remoteAddress, remotePort }: Socket): string {

@@ -56,6 +56,8 @@ export const BULK_SENDER_ID: NodeId = "(copier)" as NodeId;
  * call back into the host.
  */
 export interface BulkRequester {
+  /** Requesters with the same token count as one client of the change feed. */
+  readonly tokenName?: string;
   respond(answer: BulkResponse): void;
 }
 
@@ -115,8 +117,9 @@ export class BulkDataService {
   handle(request: BulkRequest, requester: BulkRequester): void {
     if (request.kind === "merge-request") return this.#merge(request, requester);
     if (request.kind === "change-feed-request") {
-      if (this.changeFeed.isFull) return this.#reject(request, requester, "busy");
-      return this.changeFeed.poll(request, (response) => requester.respond(response));
+      return this.changeFeed.poll(request, requester.tokenName ?? requester, (response) =>
+        requester.respond(response ?? this.#rejection(request, "busy")),
+      );
     }
     if (!this.#hasCapacityFor(requester)) return this.#reject(request, requester, "busy");
     this.#queue.push({ request, requester });

@@ -9,7 +9,9 @@ const HOST = { layout: () => LAYOUT, onEvent: () => () => {} };
 
 function request(feed: ChangeFeed, from: number): Promise<ChangeFeedResponse> {
   return new Promise((respond) =>
-    feed.poll({ kind: "change-feed-request", id: 0, from, prefix: "a" }, respond),
+    feed.poll({ kind: "change-feed-request", id: 0, from, prefix: "a" }, "client", (response) =>
+      respond(response!),
+    ),
   );
 }
 
@@ -28,4 +30,28 @@ test("change feed: repeats a lost response, and reports a gap once the items are
   for (let i = 0; i < 40; i++) feed.publish({ topic: "b", body });
   assert.ok((await request(feed, next)).hasGap);
   assert.ok((await request(new ChangeFeed(HOST), next)).hasGap, "after a restart");
+});
+
+test("change feed: a client that holds every poll cannot lock out another", async () => {
+  const feed = new ChangeFeed(HOST);
+  const { next: from } = await request(feed, FROM_NOW);
+  const rejected: string[] = [];
+  const poll = (client: string, count: number): void => {
+    for (let id = 0; id < count; id++) {
+      feed.poll({ kind: "change-feed-request", id, from, prefix: "a" }, client, (response) => {
+        if (response === undefined) rejected.push(client);
+      });
+    }
+  };
+  poll("greedy", 4_096);
+  assert.equal(rejected.length, 0);
+  const waiting = request(feed, from);
+  poll("greedy", 1);
+  assert.deepEqual(rejected, ["greedy", "greedy"]);
+  feed.publish({ topic: "a1", body: new Uint8Array(0) });
+  const { items, next } = await waiting;
+  assert.equal(items.length, 1);
+  feed.poll({ kind: "change-feed-request", id: 0, from: next, prefix: "a" }, "greedy", (response) =>
+    assert.ok(response, "answered polls free their slots"),
+  );
 });

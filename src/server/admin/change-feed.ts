@@ -8,6 +8,9 @@
  *
  * All clients share one buffer, so a slow client costs no extra memory and a client that reconnects
  * resumes where it left off. Without clients, nothing is buffered.
+ *
+ * The number of waiting polls is limited. At the limit, the client with the most polls loses one,
+ * so that it cannot lock out the others.
  */
 import { randomInt } from "node:crypto";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
@@ -22,9 +25,13 @@ import {
 import type { NodeEvent } from "../runtime/events.ts";
 import type { Host } from "../runtime/host.ts";
 
+/** The name of a token, or the connection of a client without one. */
+type PollingClient = string | object;
+
 interface LongPoll {
   readonly request: ChangeFeedRequest;
-  readonly respond: (response: ChangeFeedResponse) => void;
+  /** Receives undefined if the poll is rejected because too many are waiting. */
+  readonly respond: (response: ChangeFeedResponse | undefined) => void;
   /** The next sequence number to examine. */
   from: number;
 }
@@ -46,7 +53,8 @@ export class ChangeFeed {
    * earlier run are recognized as a gap.
    */
   #firstSequence = FROM_NOW;
-  #polls: LongPoll[] = [];
+  readonly #polls: Map<PollingClient, LongPoll[]> = new Map();
+  #pollCount = 0;
   #isScheduled = false;
   #idleHeartbeats = 0;
   /** Stops the recording. Undefined while the feed is inactive. */
@@ -56,15 +64,18 @@ export class ChangeFeed {
     this.#host = host;
   }
 
-  get isFull(): boolean {
-    return this.#polls.length >= POLLS_MAX;
-  }
-
-  poll(request: ChangeFeedRequest, respond: LongPoll["respond"]): void {
+  poll(request: ChangeFeedRequest, client: PollingClient, respond: LongPoll["respond"]): void {
     this.#stop ??= this.#start();
     this.#idleHeartbeats = 0;
     const poll = { request, respond, from: request.from };
-    if (!this.#tryRespond(poll, false)) this.#polls.push(poll);
+    if (this.#tryRespond(poll, false)) return;
+    const polls = this.#polls.get(client) ?? [];
+    if (this.#pollCount >= POLLS_MAX && !this.#tryEvict(polls.length + 1)) {
+      return respond(undefined);
+    }
+    polls.push(poll);
+    this.#polls.set(client, polls);
+    this.#pollCount++;
   }
 
   publish(item: ChangeFeedItem): void {
@@ -107,8 +118,23 @@ export class ChangeFeed {
     this.#trimTo(0);
   }
 
+  /** Rejects the newest poll of the client with the most polls, if it has more than `count`. */
+  #tryEvict(count: number): boolean {
+    let longest: LongPoll[] = [];
+    for (const polls of this.#polls.values()) if (polls.length > longest.length) longest = polls;
+    if (longest.length <= count) return false;
+    this.#pollCount--;
+    longest.pop()!.respond(undefined);
+    return true;
+  }
+
   #respondToAll(isDue: boolean): void {
-    this.#polls = this.#polls.filter((poll) => !this.#tryRespond(poll, isDue));
+    for (const [client, polls] of this.#polls) {
+      const waiting = polls.filter((poll) => !this.#tryRespond(poll, isDue));
+      this.#pollCount -= polls.length - waiting.length;
+      if (waiting.length === 0) this.#polls.delete(client);
+      else this.#polls.set(client, waiting);
+    }
   }
 
   /** Returns false if the poll must keep waiting. */

@@ -127,10 +127,11 @@ export class StartupListener implements ListenerDelegate, ClientConnectionDelega
     else this.#phase.host.emit(event);
   }
 
-  handleRequest(_request: ClientRequest, requester: Requester, requestId: number): void {
+  handleRequest(request: ClientRequest, requester: Requester, requestId: number): void {
     requester.onOutcome(
       requestId,
       failed("QUORUM_NOT_MET", this.#rejectionMessage, { needed: 1, got: 0 }),
+      request.operation,
     );
   }
 

@@ -30,7 +30,12 @@ import { Node } from "../../core/node/node.ts";
 import type { Effects } from "../../core/protocol/effects.ts";
 import { located } from "../../core/protocol/messages.ts";
 import { type Outcome, failed } from "../../core/protocol/outcomes.ts";
-import { type ClientRequest, isReadOnly, withEnvelope } from "../../core/protocol/requests.ts";
+import {
+  type ClientRequest,
+  isReadOnly,
+  withEnvelope,
+  type OperationKind,
+} from "../../core/protocol/requests.ts";
 import type { LoadReport } from "../../core/replication/admission/load-monitor.ts";
 import {
   type RepairCommand,
@@ -70,7 +75,7 @@ export type OutcomeHandler = (outcome: Outcome) => void;
  * is called while the node is running, so it must not call back into the host.
  */
 export interface Requester {
-  onOutcome(requestId: number, outcome: Outcome): void;
+  onOutcome(requestId: number, outcome: Outcome, operation: OperationKind): void;
   /**
    * Reports the size of a request's value and of the row that it loads. The call is repeated with
    * negative numbers just before the outcome.
@@ -533,7 +538,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   #deliver(id: number, open: OpenRequest, outcome: Outcome): void {
     const valueBytes = open.request.value.length;
     open.requester?.onHeld?.(-valueBytes, valueBytes - open.bytes);
-    open.requester?.onOutcome(open.requestId, outcome);
+    open.requester?.onOutcome(open.requestId, outcome, open.request.operation);
     if (open.callback !== undefined) this.#callbacks.push(id, open.callback, outcome);
   }
 

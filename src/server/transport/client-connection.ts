@@ -14,7 +14,12 @@ import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { forwardResponse } from "../../core/protocol/messages.ts";
 import { type Failed, failed, type Outcome } from "../../core/protocol/outcomes.ts";
-import { type ClientRequest, withEnvelope } from "../../core/protocol/requests.ts";
+import {
+  type ClientRequest,
+  isReadOnly,
+  type OperationKind,
+  withEnvelope,
+} from "../../core/protocol/requests.ts";
 import {
   type AdminFrame,
   decodeAdmin,
@@ -43,10 +48,10 @@ import type { BulkRequester } from "../admin/bulk-data-service.ts";
 import type { ServerLimits } from "../config/server-limits.ts";
 import type { Requester } from "../runtime/host.ts";
 import { encodeAuth, type ForbiddenResponse, UNAUTHENTICATED } from "../../core/wire/auth-codec.ts";
-import { FROM_NOW } from "../../core/wire/change-feed-codec.ts";
 import type { TokenAccess } from "../../net/auth/token-access.ts";
 import { checkBulkPermission } from "../admin/bulk-permissions.ts";
 import type { BufferAccount, BufferBudget } from "../runtime/buffer-budget.ts";
+import { WatchPositions } from "./watch-positions.ts";
 
 const SLOW_RETRY_MS = 100;
 
@@ -76,6 +81,7 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
   readonly #delegate: ClientConnectionDelegate;
   readonly #queued: QueuedRequest[] = [];
   readonly #account: BufferAccount;
+  readonly #watchPositions: WatchPositions;
   #inFlightCount = 0;
   /** The size of the values of open and queued requests, and of the rows that open ones load. */
   #valueBytes = 0;
@@ -92,6 +98,7 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     this.frames = frames;
     this.#delegate = delegate;
     this.#account = delegate.buffers.open((reason) => frames.destroy(reason));
+    this.#watchPositions = new WatchPositions(delegate.limits.clientInFlightMax);
     frames.handler = this;
     frames.closeWhenIdle(delegate.limits.clientIdleMs);
   }
@@ -130,13 +137,14 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     this.#delegate.onClientClosed(this, reason);
   }
 
-  onOutcome(requestId: number, outcome: Outcome): void {
+  onOutcome(requestId: number, outcome: Outcome, operation: OperationKind): void {
     this.#inFlightCount--;
     if (!this.frames.isOpen) return;
     const { clientOutboundBytesMax, frameBytesMax } = this.#delegate.limits;
     const isFull = this.frames.outboundBytes >= clientOutboundBytesMax;
-    // The outcome of a write is small and must be delivered. A read can safely be retried.
-    const response = isFull && outcome.kind === "found" ? slowReaderOutcome() : outcome;
+    // The outcome of a write must be delivered. A read can safely be retried.
+    const hasData = outcome.kind === "found" || outcome.kind === "parts";
+    const response = isFull && hasData && isReadOnly(operation) ? slowReaderOutcome() : outcome;
     const writer = this.frames.writer;
     const start = writer.length;
     encodeMessage(writer, forwardResponse(requestId, response));
@@ -255,7 +263,7 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
   #serve(request: ClientRequest): void {
     this.#inFlightCount++;
     const denial = this.frames.access?.checkRequest(request);
-    if (denial !== undefined) return this.onOutcome(request.id, denial);
+    if (denial !== undefined) return this.onOutcome(request.id, denial, request.operation);
     this.#delegate.handleRequest(request, this, request.id);
     this.#pauseWhenFull();
   }
@@ -269,7 +277,7 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     const timeoutMs = Math.floor(budgetMs - (performance.now() - sinceMs));
     if (timeoutMs >= 1) return this.#serve(withEnvelope(request, { ...request, timeoutMs }));
     this.#inFlightCount++;
-    this.onOutcome(request.id, queueTimeoutOutcome(budgetMs));
+    this.onOutcome(request.id, queueTimeoutOutcome(budgetMs), request.operation);
   }
 
   #handleBulkRequest(request: BulkRequest): void {
@@ -278,18 +286,21 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     if (denial !== undefined) return this.#forbid("bulk", request.id, denial);
     this.#inFlightCount++;
     // As on the gateways, only the start of a watch counts toward the rate limit.
-    const isPoll = request.kind === "change-feed-request" && request.from !== FROM_NOW;
-    if (this.#isPaused || (!isPoll && access?.checkRate() !== undefined)) {
+    const isWatched = access !== undefined && request.kind === "change-feed-request";
+    if (this.#isPaused) return this.respond(this.#busy(request.id));
+    const isContinued = isWatched && this.#watchPositions.take(request.from);
+    if (!isContinued && access?.checkRate() !== undefined) {
       return this.respond(this.#busy(request.id));
     }
-    const isWatched = access !== undefined && request.kind === "change-feed-request";
     this.#delegate.handleBulkRequest(request, isWatched ? this.#rechecking(access, request) : this);
   }
 
   /** A long poll can outlast its token, so its response is checked again. */
   #rechecking(access: TokenAccess, request: BulkRequest): BulkRequester {
     return {
+      tokenName: access.tokenName,
       respond: (response) => {
+        if (response.kind === "change-feed-response") this.#watchPositions.add(response.next);
         const denial = checkBulkPermission(access, request);
         if (denial === undefined) return this.respond(response);
         this.#inFlightCount--;

@@ -172,7 +172,7 @@ export class ForwardOperation extends CoordinatorOperation {
   }
 
   /**
-   * A coordinator that is only slow must not be replaced, so it gets half of the remaining time.
+   * A merely slow coordinator must not be replaced, so it gets half of the remaining time.
    */
   #pongTimeoutMs(now: Instant): number {
     const { fallbackDelayMs } = this.env.config;

@@ -46,8 +46,8 @@ import {
   DAMAGED,
 } from "../../storage/engine.ts";
 import type { EpochLease } from "../../model/causality/epoch-lease.ts";
+import type { Collectable } from "../../model/causality/collectable.ts";
 import {
-  type Collectable,
   type Row,
   decodeRow,
   encodeRow,

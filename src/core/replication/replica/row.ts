@@ -6,6 +6,7 @@
  *     record           bytes    to the end of the row
  */
 import { ByteReader, ByteWriter, allocTransient, varintBytes } from "../../base/bytes.ts";
+import type { Collectable } from "../../model/causality/collectable.ts";
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import { decodeRecord, digestOf, mayBeDead } from "../../model/causality/record-codec.ts";
 import { withoutDeadEntries } from "../../model/causality/pruning.ts";
@@ -71,15 +72,6 @@ export function isDeadRow(row: Uint8Array, wallMs: number): boolean {
   const decoded = decodeRow(row);
   return decoded !== undefined && isDead(decoded.record, wallMs);
 }
-
-/**
- * The kinds of row that tombstone GC collects.
- *
- *     tombstone   has no dots, and is removed
- *     expired     has only expired values, and becomes a tombstone
- *     prunable    has live values, and loses the context entries that none of them needs
- */
-export type Collectable = "tombstone" | "expired" | "prunable";
 
 export function collectableKind(
   row: Uint8Array,

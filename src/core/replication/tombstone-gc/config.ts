@@ -1,3 +1,4 @@
+/** The configuration of tombstone GC. */
 import { SLICE_ROWS } from "../../base/background-scheduler.ts";
 
 /** The timing and size limits of tombstone GC. */

@@ -16,7 +16,7 @@ import type { Random } from "../../base/random.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { Collectable } from "../replica/row.ts";
+import type { Collectable } from "../../model/causality/collectable.ts";
 import { roundLifetimeMs, type TombstoneGcConfig } from "./config.ts";
 import { GcEpochBarrier } from "./epoch-barrier.ts";
 import type { GcEvent, GcResult } from "./events.ts";

@@ -15,7 +15,7 @@
  * delayed, so those of a round carry its ID, and `gc-collect` lists the exact rows to collect.
  */
 import type { Key } from "../../model/ring/key.ts";
-import type { Collectable } from "../replica/row.ts";
+import type { Collectable } from "../../model/causality/collectable.ts";
 
 export const GC_KEYS_MAX = 4_096;
 

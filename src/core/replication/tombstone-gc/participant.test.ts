@@ -5,7 +5,7 @@ import { type Key, keyOf } from "../../model/ring/key.ts";
 import { Layout } from "../../model/ring/layout.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
 import type { DiskWriteResult, RowWrite } from "../../storage/engine.ts";
-import type { Collectable } from "../replica/row.ts";
+import type { Collectable } from "../../model/causality/collectable.ts";
 import { DEFAULT_TOMBSTONE_GC_CONFIG, roundLifetimeMs } from "./config.ts";
 import { GcEpochs } from "./gc-epochs.ts";
 import { type GcMessage, watchBytes } from "./messages.ts";

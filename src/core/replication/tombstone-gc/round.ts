@@ -21,7 +21,7 @@
 import type { Instant } from "../../base/instant.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { Collectable } from "../replica/row.ts";
+import type { Collectable } from "../../model/causality/collectable.ts";
 import type { GcCandidate, GcMessage, GcResponse, GcStep } from "./messages.ts";
 
 export class GcRound<Row extends GcCandidate = GcCandidate> {

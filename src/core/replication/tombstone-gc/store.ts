@@ -2,7 +2,7 @@
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { RowReader, RowScanner, RowWrite } from "../../storage/engine.ts";
-import type { Collectable } from "../replica/row.ts";
+import type { Collectable } from "../../model/causality/collectable.ts";
 
 export interface TombstoneGcStore extends RowReader, RowScanner {
   /**

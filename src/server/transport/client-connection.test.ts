@@ -1,0 +1,89 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ByteWriter, EMPTY_BYTES } from "../../core/base/bytes.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { failed, type Outcome } from "../../core/protocol/outcomes.ts";
+import { type BulkRequest, encodeBulk } from "../../core/wire/bulk-codec.ts";
+import { FROM_NOW } from "../../core/wire/change-feed-codec.ts";
+import type { FrameSocket } from "../../net/tcp/frame-socket.ts";
+import type { BulkRequester } from "../admin/bulk-data-service.ts";
+import { BufferBudget } from "../runtime/buffer-budget.ts";
+import { ClientConnection, type ClientConnectionDelegate } from "./client-connection.ts";
+
+const OUTBOUND_BYTES_MAX = 65_536;
+
+function connect(socket: object, delegate: object = {}): ClientConnection {
+  const frames = {
+    isOpen: true,
+    outboundBytes: 0,
+    writer: new ByteWriter(new Uint8Array(4_096)),
+    reader: { bufferedBytes: 0 },
+    closeWhenIdle: () => {},
+    pause: () => {},
+    ...socket,
+  };
+  const node = {
+    limits: {
+      clientInFlightMax: 64,
+      clientOutboundBytesMax: OUTBOUND_BYTES_MAX,
+      frameBytesMax: 4_096,
+    },
+    buffers: new BufferBudget(2 ** 30),
+    layout: () => ({ epoch: 1 }),
+    ...delegate,
+  };
+  return new ClientConnection(
+    frames as unknown as FrameSocket,
+    node as unknown as ClientConnectionDelegate,
+  );
+}
+
+test("client connection: a slow reader loses query results, but not mutation results", () => {
+  const counts = { needed: 1, answered: 1, stored: 1, hinted: 0, siblings: 0 };
+  const outcome: Outcome = {
+    kind: "parts",
+    parts: Buffer.from("the result"),
+    context: EMPTY_BYTES,
+    receipt: { coordinator: "n0" as NodeId, epoch: 1, ...counts },
+  };
+  for (const [operation, outboundBytes, expected] of [
+    ["query", 0, /the result/],
+    ["query", OUTBOUND_BYTES_MAX, /not reading the responses/],
+    ["mutate", OUTBOUND_BYTES_MAX, /the result/],
+  ] as const) {
+    const connection = connect({ outboundBytes });
+    connection.onOutcome(1, outcome, operation);
+    assert.match(Buffer.from(connection.frames.writer.bytes).toString("latin1"), expected);
+  }
+});
+
+test("client connection: only a poll that continues a response skips the rate limit", () => {
+  let allowance = 1;
+  const access = {
+    tokenName: "shop",
+    checkPermission: () => undefined,
+    checkRate: () => (allowance-- > 0 ? undefined : failed("OVERLOADED", "rate limit")),
+  };
+  const served: BulkRequester[] = [];
+  const handleBulkRequest = (_: BulkRequest, requester: BulkRequester): void =>
+    void served.push(requester);
+  const connection = connect({ access }, { handleBulkRequest });
+  const isServed = (from: number): boolean => {
+    const writer = new ByteWriter(new Uint8Array(64));
+    encodeBulk(writer, { kind: "change-feed-request", id: 1, from, prefix: "a" });
+    const before = served.length;
+    assert.ok(connection.onFrame(writer.bytes[4]!, writer.bytes, 5, writer.length));
+    return served.length > before;
+  };
+  assert.ok(isServed(FROM_NOW));
+  assert.equal(served[0]!.tokenName, "shop");
+  served[0]!.respond({
+    kind: "change-feed-response",
+    id: 1,
+    epoch: 1,
+    next: 7,
+    hasGap: false,
+    items: [],
+  });
+  assert.deepEqual([FROM_NOW, 99, 7, 7].map(isServed), [false, false, true, false]);
+});
