@@ -61,6 +61,7 @@ export class LocalCluster {
     }
     for (const index of peers.keys()) await cluster.startNode(index);
     await cluster.connected();
+    await Promise.all(cluster.nodes.map((node) => node.readiness.wait(CONNECTED_WITHIN_MS)));
     return cluster;
   }
 
