@@ -322,19 +322,23 @@ test("tombstones: a delayed replay of an anti-entropy round resurrects nothing",
   done(sim, client.put(KEY, "v", { w: "all" }));
   const [, , third] = sim.replicas(ID);
   sim.runFor(8_000);
-  sim.node(third!).damage(ID);
   // Every message sent now is delivered again five minutes later.
   const lateMs = 300_000;
   sim.network.options = { ...defaults, lateRate: 1, lateMsMin: lateMs, lateMsMax: lateMs + 1 };
-  sim.node(third!).crash();
-  sim.node(third!).restart();
   const findSyncRequest = (): (typeof requested)[number] | undefined =>
     requested.find(({ payload }) => {
       return (
         payload.kind === "sync-request" && payload.offers.some(({ record }) => record.length > 0)
       );
     });
-  assert.ok(sim.runUntil(() => findSyncRequest() !== undefined, { within: 250_000 }));
+  // Either side may start the round, and only the replica with the readable row offers the value.
+  for (let attempt = 1; findSyncRequest() === undefined; attempt++) {
+    assert.ok(attempt <= 20, "the damaged replica started every round");
+    sim.node(third!).damage(ID);
+    sim.node(third!).crash();
+    sim.node(third!).restart();
+    sim.runUntil(() => findSyncRequest() !== undefined, { within: 10_000 });
+  }
   const syncRequest = findSyncRequest()!;
   sim.runFor(50);
   sim.network.options = defaults;
