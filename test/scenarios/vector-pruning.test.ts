@@ -75,8 +75,9 @@ test("vector pruning: a live row that is damaged during the round is repaired, n
 
 test("vector pruning: a key written through each of its replicas starts no GC round", () => {
   const sim = cluster();
-  for (const node of sim.replicas(ID))
+  for (const node of sim.replicas(ID)) {
     done(sim, sim.client("c").put(KEY, node, { node, w: "all" }));
+  }
   sim.runFor(ROUNDS_MS);
   assert.equal(sim.eventCount("gc-epoch-started"), 0);
 });

@@ -84,9 +84,9 @@ async function printKeys(client: RemoteClient, flags: ScanFlags): Promise<number
   let count = 0;
   for await (const key of bucketOf(client, flags).keys({ prefix, limit, r })) {
     const { text, encoding } = encodeText(key);
-    if (json)
+    if (json) {
       await write(`${JSON.stringify({ key: text, keyEncoding: encoding, ...modeField(flags) })}\n`);
-    else await write(lineOf(key));
+    } else await write(lineOf(key));
     count++;
   }
   return count;

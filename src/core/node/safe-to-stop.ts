@@ -69,8 +69,9 @@ function partitionReasons(
     }
   }
   const reasons: string[] = [];
-  if (withoutCopy > 0)
+  if (withoutCopy > 0) {
     reasons.push(`${node} has the only usable copy of ${withoutCopy} partitions`);
+  }
   if (withoutQuorum > 0) reasons.push(`${withoutQuorum} partitions would lose their quorum`);
   return [...reasons, ...causes];
 }

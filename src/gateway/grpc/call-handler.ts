@@ -164,7 +164,7 @@ export class GrpcCallHandler {
     if (!connection.isAuthenticated && !isAnonymous()) connection.authenticate();
     const lease = connection.lease();
     stream.on("close", () => lease.release());
-    if (!connection.isOpen) return void stream.session?.destroy();
+    if (!connection.isOpen) return stream.session?.destroy();
     if (this.#fastPath.serve(stream, headers, lease)) return;
     if (isAnonymous() && !admitUnauthenticated(stream, state)) return;
     const request = new Http2ServerRequest(stream, headers, {}, []);

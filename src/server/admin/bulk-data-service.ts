@@ -180,8 +180,9 @@ export class BulkDataService {
     const isOwner = isKnown && (isHinted || layout.isOwner(this.#host.id, partition));
     if (!isOwner) return this.#reject(request, requester, "not-owner");
     if (layout.epochOf(partition) > epoch) return this.#reject(request, requester, "stale-epoch");
-    if (!isHinted && this.#host.isRefilling(partition))
+    if (!isHinted && this.#host.isRefilling(partition)) {
       return this.#reject(request, requester, "refilling");
+    }
     const plan = scanPlanFor(request);
     const isFirst = position.length === 0;
     const from = isFirst ? undefined : this.#cursors.open(plan.enginePartition, position);

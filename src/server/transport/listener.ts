@@ -81,8 +81,9 @@ export class NodeListener implements HandshakeDelegate {
   /** Stops accepting connections. Resolves when the existing ones have closed. */
   stop(): Promise<void> {
     this.#tlsAcceptor?.close();
-    for (const frames of this.#pendingHandshakes.keys())
+    for (const frames of this.#pendingHandshakes.keys()) {
       frames.destroy("the node is shutting down");
+    }
     return new Promise((resolve) => {
       this.#server.close(() => resolve());
     });

@@ -56,8 +56,9 @@ class RecordGrowthChecker extends BaseChecker {
       onEvent: (node, event) => {
         if (event.kind === "layout-adopted") this.#onLayout();
         if (event.kind === "dot-minted") this.#minting.set(node, event);
-        if (event.kind === "tombstone-collected" || event.kind === "vector-pruned")
+        if (event.kind === "tombstone-collected" || event.kind === "vector-pruned") {
           this.#onCollected(event.key);
+        }
       },
       onPersist: (node, writes) => this.#onPersist(node, writes),
       onRestart: (node, kind) => {

@@ -94,8 +94,9 @@ class RegularReadsChecker extends BaseChecker {
       this.#acknowledged.set(key, acknowledged);
     }
     // A write with a single copy may have been on the lost disk.
-    if (acknowledged.durableLosses !== durableLosses)
+    if (acknowledged.durableLosses !== durableLosses) {
       acknowledged.contexts.fill(EMPTY_CONTEXT, 0, 2);
+    }
     acknowledged.durableLosses = durableLosses;
     return acknowledged;
   }

@@ -105,8 +105,9 @@ function checkOrder(order: OrderOptions): void {
   const { reverse = false, offset = 0, limit = 0 } = order;
   if (typeof reverse !== "boolean") throw invalidOption("reverse", "true or false", reverse);
   for (const [name, count] of Object.entries({ offset, limit })) {
-    if (!Number.isInteger(count) || count < 0)
+    if (!Number.isInteger(count) || count < 0) {
       throw invalidOption(name, "an integer from 0", count);
+    }
   }
 }
 

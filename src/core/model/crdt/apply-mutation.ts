@@ -198,12 +198,13 @@ class DeltaBuilder {
     const untilMs = ttlMs === undefined ? currentMs : wallMs + ttlMs;
     this.#coverAll();
     if (untilMs === Infinity) this.#mint("", REGISTER, registerPayload(this.#time, value));
-    else
+    else {
       this.#mint(
         "",
         EXPIRING,
         expiringPayload(this.#time, Math.min(untilMs, EXPIRY_MS_MAX), value),
       );
+    }
     this.#time = timeAfter(wallMs, this.#time);
   }
 

@@ -252,8 +252,9 @@ export class Replica {
   collect(rowId: RowId, digest: RecordDigest, kind: Collectable, isConfirmed: boolean): void {
     const row = this.load(rowId.partition, rowId.key);
     if (row === DAMAGED) {
-      if (isConfirmed && kind === "tombstone")
+      if (isConfirmed && kind === "tombstone") {
         this.#persist(rowId, undefined, undefined, undefined);
+      }
       return;
     }
     if (this.rowWithDigest(rowId, digest) === undefined) return;
