@@ -14,6 +14,7 @@ import { CLI } from "../support/cli.ts";
 import { addressOf } from "./link-condition.ts";
 
 const SLOW_DISK = new URL("slow-disk.js", import.meta.url).href;
+const GC_RECORDER = new URL("gc-recorder.js", import.meta.url).href;
 const STORAGE_EXIT = 5;
 const PORT = 7_400;
 const KIB = 1024;
@@ -55,6 +56,11 @@ export class ChaosNode {
     return `n${this.location.host}`;
   }
 
+  /** The GC events of all boots. The file is outside the node's disk, which may be full. */
+  get gcLogFile(): string {
+    return `${this.location.disk}-gc.jsonl`;
+  }
+
   get isRunning(): boolean {
     return this.#child !== undefined;
   }
@@ -68,10 +74,18 @@ export class ChaosNode {
       "--allow-insecure",
       ...["--data-dir", this.#directory, "--engine", "log", "--sync", "always", ...SIZES],
     ];
-    const program = [process.execPath, "--import", SLOW_DISK, CLI, ...args];
+    const program = [
+      process.execPath,
+      "--import",
+      SLOW_DISK,
+      "--import",
+      GC_RECORDER,
+      CLI,
+      ...args,
+    ];
     const child = spawn("ip", ["netns", "exec", namespace, ...program], {
       stdio: ["ignore", "ignore", "pipe", "ipc"],
-      env: childEnvironment(),
+      env: { ...childEnvironment(), CHAOS_GC_LOG: this.gcLogFile },
     });
     this.#child = child;
     this.#isExpectedToEnd = false;

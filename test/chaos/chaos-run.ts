@@ -7,8 +7,8 @@
  *     read all keys and copy all rows until replicas agree      convergence
  *     check the history
  *
- * The logs (operations, faults, node stderr) are kept in a directory if the run finds a problem or
- * `keepsLogs` is set.
+ * The logs (operations, faults, GC events, node stderr) are kept in a directory if the run finds a
+ * problem or `keepsLogs` is set.
  */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -23,6 +23,7 @@ import { FaultLog } from "./fault-log.ts";
 import { type Fault, type FaultKind, planOf } from "./fault-plan.ts";
 import { differingKeys, layoutIn, openSecret, rowsIn } from "./final-rows.ts";
 import { FinalView } from "./final-view.ts";
+import { GcLog, readGcLog } from "./gc-log.ts";
 import { entriesOf, readHistory } from "./history-line.ts";
 import type { LoadResponse } from "./load-main.ts";
 import { Nemesis } from "./nemesis.ts";
@@ -201,7 +202,8 @@ class ChaosRun {
   }): Report {
     const endedAt = this.#now();
     const view = this.#view(response, statuses);
-    const findings = checkHistory(view, this.#nemesis.crashes);
+    const gcLog = this.#gcLog();
+    const findings = checkHistory(view, this.#nemesis.crashes, gcLog);
     for (const node of this.#cluster.nodes) {
       this.#problems.push(...node.problems, ...node.warnings());
       writeFileSync(join(this.#folder, `${node.id}.stderr`), node.stderrText);
@@ -221,6 +223,15 @@ class ChaosRun {
     this.#log.record("checked", { checkingMs: Math.round(this.#now() - endedAt) });
     if (report.isClean && !this.#options.keepsLogs) rmSync(this.#folder, { recursive: true });
     return report;
+  }
+
+  #gcLog(): GcLog {
+    const entries = this.#cluster.nodes.flatMap(({ gcLogFile, id }) => {
+      return readGcLog(gcLogFile, id as NodeId, this.#zeroMs);
+    });
+    const lines = entries.map((entry) => `${JSON.stringify(entry)}\n`);
+    writeFileSync(join(this.#folder, "gc.jsonl"), lines.join(""));
+    return new GcLog(entries);
   }
 
   #view(response: LoadResponse, statuses: readonly NodeStatus[]): FinalView {

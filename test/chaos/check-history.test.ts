@@ -25,6 +25,7 @@ import { nodeId } from "#src/core/model/ring/node-id.ts";
 import { planLayout } from "#src/core/model/ring/placement.ts";
 import type { HistoryEntry } from "#src/sim/cluster/history.ts";
 import { FinalView } from "./final-view.ts";
+import { GcLog, type GcLogEntry } from "./gc-log.ts";
 import { type Crash, checkHistory } from "./check-history.ts";
 
 const KEY = keyOf("overwrite", "k");
@@ -36,6 +37,9 @@ const ACTOR = { high: 1, low: 1, epoch: 1 };
 class HistoryBuilder {
   readonly history: HistoryEntry[] = [];
   readonly crashes: Crash[] = [];
+  readonly gcEntries: GcLogEntry[] = [];
+  /** The actor of the following puts. */
+  #actor = ACTOR;
   readonly rows: CausalRecord[] = REPLICAS.map(() => EMPTY_RECORD);
   #at = 0;
   #dots = 0;
@@ -49,7 +53,7 @@ class HistoryBuilder {
   ): CausalContext {
     const n = ++this.#dots;
     const payload = registerPayload({ ms: n, tick: 0 }, utf8Encode(value));
-    const delta = putDelta(replaces, { ...ACTOR, n, kind: REGISTER, path: "", payload });
+    const delta = putDelta(replaces, { ...this.#actor, n, kind: REGISTER, path: "", payload });
     for (const owner of at) this.rows[owner] = this.rows[owner]!.join(delta);
     this.#add("put", { value, context: delta.context, ...changes });
     return delta.context;
@@ -72,6 +76,30 @@ class HistoryBuilder {
     changes: Partial<HistoryEntry> = {},
   ): void {
     this.#add("get", { returned, context, ...changes });
+  }
+
+  /** Gives the following puts a new context entry, as after an unclean restart. */
+  startEpoch(): void {
+    this.#actor = { ...ACTOR, epoch: this.#actor.epoch + 1 };
+    this.#dots = 0;
+  }
+
+  /** Removes the row from all replicas, and logs that as a collection. */
+  collect(): void {
+    this.#logGc("tombstone-collected", this.rows[0]!.context);
+    this.rows.fill(EMPTY_RECORD);
+  }
+
+  /** Removes the entries and values of earlier epochs. Returns the remaining context. */
+  prune(): CausalContext {
+    const { context, dots } = this.rows[0]!;
+    const isCurrent = ({ epoch }: { epoch: number }): boolean => epoch === this.#actor.epoch;
+    this.#logGc(
+      "vector-pruned",
+      context.filter((entry) => !isCurrent(entry)),
+    );
+    this.rows.fill(new CausalRecord(context.filter(isCurrent), dots.filter(isCurrent)));
+    return this.rows[0]!.context;
   }
 
   crash(): void {
@@ -98,8 +126,14 @@ class HistoryBuilder {
       ),
       openRequests: new Map(),
     });
-    const found = checkHistory(view, this.crashes).filter(({ problems }) => problems.length > 0);
+    const found = checkHistory(view, this.crashes, new GcLog(this.gcEntries)).filter(
+      ({ problems }) => problems.length > 0,
+    );
     return found.map(({ rule }) => rule.split(":")[0]!);
+  }
+
+  #logGc(kind: GcLogEntry["event"]["kind"], context: CausalContext): void {
+    this.gcEntries.push({ node: REPLICAS[0]!, at: ++this.#at, event: { kind, key: KEY, context } });
   }
 
   #add(operation: OperationKind, changes: Partial<HistoryEntry>): void {
@@ -158,11 +192,72 @@ test("chaos checker S1: allows a deleted key to be collected, but not a later wr
   const builder = new HistoryBuilder();
   const seen = builder.put("v1", EMPTY_CONTEXT);
   builder.delete(seen);
-  builder.rows.fill(EMPTY_RECORD);
+  builder.collect();
   assert.deepEqual(builder.violatedRules(), []);
   builder.put("v2", seen);
   builder.rows.fill(EMPTY_RECORD);
   assert.deepEqual(builder.violatedRules(), ["S1"]);
+});
+
+test("chaos checkers: accept a key that is written again after it was collected", () => {
+  const builder = new HistoryBuilder();
+  builder.delete(builder.put("v1", EMPTY_CONTEXT), { client: "c" });
+  builder.collect();
+  builder.get([], EMPTY_CONTEXT, { client: "c" });
+  builder.startEpoch();
+  builder.get(["v2"], builder.put("v2", EMPTY_CONTEXT), { client: "c" });
+  assert.deepEqual(builder.violatedRules(), []);
+});
+
+test("chaos checkers: accept a context that shrinks only if a node logged the pruning", () => {
+  const builder = new HistoryBuilder();
+  const first = builder.put("v1", EMPTY_CONTEXT);
+  builder.startEpoch();
+  builder.put("v2", first, { client: "c" });
+  const pruned = builder.prune();
+  builder.get(["v2"], pruned, { client: "c" });
+  // This overwrite replaces v2, although its context lacks an entry that the put of v2 returned.
+  builder.put("v3", pruned);
+  assert.deepEqual(builder.violatedRules(), []);
+  builder.gcEntries.length = 0;
+  assert.deepEqual(builder.violatedRules(), ["S1", "S8", "S9"]);
+});
+
+test("chaos checker S1: detects a live value that GC removed, even if a write follows", () => {
+  for (const removal of ["collect", "prune"] as const) {
+    const builder = new HistoryBuilder();
+    builder.put("v1", EMPTY_CONTEXT);
+    builder.startEpoch();
+    builder[removal]();
+    assert.deepEqual(builder.violatedRules(), ["S1"], removal);
+    builder.put("v2", EMPTY_CONTEXT);
+    assert.deepEqual(builder.violatedRules(), ["S1"], removal);
+  }
+});
+
+test("chaos checker S3: detects a value that returns after its tombstone was collected", () => {
+  for (const place of ["read", "row"]) {
+    const builder = new HistoryBuilder();
+    const seen = builder.put("v1", EMPTY_CONTEXT);
+    const [live] = builder.rows;
+    builder.delete(seen, UNKNOWN);
+    builder.collect();
+    builder.crash();
+    if (place === "read") builder.get(["v1"], seen);
+    else builder.rows.fill(live!);
+    assert.deepEqual(builder.violatedRules(), ["S3"], place);
+  }
+});
+
+test("chaos checker S3: compares reads whose contexts were pruned", () => {
+  const builder = new HistoryBuilder();
+  const first = builder.put("v1", EMPTY_CONTEXT);
+  builder.startEpoch();
+  const second = builder.put("v2", first);
+  const pruned = builder.prune();
+  builder.get(["v3"], builder.put("v3", pruned, UNKNOWN));
+  builder.get(["v2"], second);
+  assert.deepEqual(builder.violatedRules(), ["S3"]);
 });
 
 test("chaos checker S1: detects a value that disappeared without being replaced", () => {

@@ -1,5 +1,6 @@
 /**
- * Checks a chaos run by replaying its operations and crashes to the checkers in time order.
+ * Checks a chaos run by replaying its operations, crashes and GC events to the checkers in time
+ * order.
  *
  * The simulator's checkers are reused where they need only the history and the final rows. A kill
  * is reported both before the signal and after the exit, because the exact moment at which the
@@ -7,7 +8,7 @@
  */
 import { unavailable } from "#src/core/retry/call-outcome.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
-import type { Checker, CheckerFactory } from "#src/sim/cluster/checker.ts";
+import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
 import { replayedValues } from "#src/sim/checks/replayed-values.ts";
 import { convergence } from "#src/sim/checks/convergence.ts";
 import { phantomValues } from "#src/sim/checks/phantom-values.ts";
@@ -15,10 +16,11 @@ import { requestLeaks } from "#src/sim/checks/request-leaks.ts";
 import { regularReads } from "#src/sim/checks/regular-reads.ts";
 import { sessions } from "#src/sim/checks/sessions.ts";
 import type { FinalView } from "./final-view.ts";
+import type { GcLog } from "./gc-log.ts";
 import { goneValues } from "./gone-values.ts";
 import { lostAcks } from "./lost-acks.ts";
 
-const CHECKERS: readonly CheckerFactory[] = [
+const CHECKERS: readonly ((run: RunView, gcLog: GcLog) => Checker)[] = [
   lostAcks,
   phantomValues,
   goneValues,
@@ -43,7 +45,7 @@ export interface Finding {
 
 interface HistoryEvent {
   readonly at: number;
-  /** Breaks ties between simultaneous events: replies, then crashes, then invocations. */
+  /** Breaks ties between simultaneous events: GC, then replies, then crashes, then invocations. */
   readonly order: number;
   readonly replay: (checker: Checker) => void;
 }
@@ -51,9 +53,13 @@ interface HistoryEvent {
 /** A placeholder outcome. These checkers read the response from the history entry instead. */
 const PLACEHOLDER_OUTCOME = unavailable("");
 
-export function checkHistory(view: FinalView, crashes: readonly Crash[]): readonly Finding[] {
-  const checkers = CHECKERS.map((make) => make(view));
-  const events = eventsOf(view, crashes);
+export function checkHistory(
+  view: FinalView,
+  crashes: readonly Crash[],
+  gcLog: GcLog,
+): readonly Finding[] {
+  const checkers = CHECKERS.map((make) => make(view, gcLog));
+  const events = eventsOf(view, crashes, gcLog);
   for (const { replay } of events) for (const checker of checkers) replay(checker);
   return checkers.map((checker) => {
     const problems = checker.finish(view);
@@ -61,7 +67,11 @@ export function checkHistory(view: FinalView, crashes: readonly Crash[]): readon
   });
 }
 
-function eventsOf(view: FinalView, crashes: readonly Crash[]): readonly HistoryEvent[] {
+function eventsOf(
+  view: FinalView,
+  crashes: readonly Crash[],
+  gcLog: GcLog,
+): readonly HistoryEvent[] {
   const events: HistoryEvent[] = [];
   for (const entry of view.history) {
     const { invokedAt, completedAt } = entry;
@@ -79,6 +89,9 @@ function eventsOf(view: FinalView, crashes: readonly Crash[]): readonly HistoryE
   }
   for (const { node, at } of crashes) {
     events.push({ at, order: 1, replay: ({ observer }) => observer?.onCrash?.(node, at) });
+  }
+  for (const { node, at, event } of gcLog.entries) {
+    events.push({ at, order: -1, replay: ({ observer }) => observer?.onEvent?.(node, event, at) });
   }
   return events.toSorted((left, right) => left.at - right.at || left.order - right.order);
 }

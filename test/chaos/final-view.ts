@@ -2,8 +2,8 @@
  * Presents the end state of a chaos run (client history, rows and node status) as the `RunView`
  * that the simulator's checkers expect.
  *
- * The messages, disks and events of a real process are not observable, so checkers that need them
- * cannot run here. Two of them are reimplemented on the history alone: `lost-acks.ts` and
+ * The messages and disks of a real process are not observable, so checkers that need them cannot
+ * run here. Two of them are reimplemented on the history and the GC log: `lost-acks.ts` and
  * `gone-values.ts`.
  */
 import assert from "node:assert/strict";

@@ -1,5 +1,5 @@
 /**
- * Checker S3 (no resurrection), using only the history and the final rows.
+ * Checker S3 (no resurrection), using the history, the GC log and the final rows.
  *
  *     put v ──▶ context C       every context that includes C has seen v
  *     get 1 ──▶ context ⊇ C, without v          v was removed
@@ -8,19 +8,28 @@
  * `ReadHistory` decides which reads are comparable. A blind overwrite that may have executed twice
  * is exempt: it replaces all existing values, so its value may legitimately reappear.
  *
- * The rule applies only if no replica of the key was killed between the first read and the end of
- * the second, because a read may return data that is not durable yet.
+ * The context of the first read is extended by the entries that GC has removed. A value that those
+ * entries cover must be absent from every later read and at the end, even after a kill.
+ *
+ * Two reads are compared only if no replica of the key was killed between the first read and the
+ * end of the second, because a read may return data that is not durable yet.
  */
-import { contains, descends } from "#src/core/model/causality/context.ts";
+import {
+  type CausalContext,
+  contains,
+  descends,
+  joinContexts,
+} from "#src/core/model/causality/context.ts";
 import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
 import { BaseChecker } from "#src/sim/checks/base-checker.ts";
 import { DataLossTracker } from "#src/sim/checks/data-loss-tracker.ts";
 import { type ObservedRead, ReadHistory } from "#src/sim/checks/read-history.ts";
 import { mergedRecord, valueOf } from "#src/sim/checks/stored-records.ts";
 import { executionsMax, type HistoryEntry } from "#src/sim/cluster/history.ts";
+import type { GcLog } from "./gc-log.ts";
 
-export function goneValues(run: RunView): Checker {
-  return new GoneValues(run);
+export function goneValues(run: RunView, gcLog: GcLog): Checker {
+  return new GoneValues(run, gcLog);
 }
 
 class GoneValues extends BaseChecker {
@@ -29,9 +38,11 @@ class GoneValues extends BaseChecker {
   readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #puts: Map<string, HistoryEntry> = new Map();
   readonly #seen: ReadHistory = new ReadHistory(this.run, this.#losses);
+  readonly #gcLog: GcLog;
 
-  constructor(run: RunView) {
+  constructor(run: RunView, gcLog: GcLog) {
     super(run);
+    this.#gcLog = gcLog;
     for (const entry of run.history) {
       if (entry.value !== undefined) this.#puts.set(entry.value, entry);
     }
@@ -45,8 +56,14 @@ class GoneValues extends BaseChecker {
   protected override checkFinalState(run: RunView): void {
     for (const key of run.keys) {
       const earlier = this.#seen.sinceLastLoss(key);
+      const removed = this.#gcLog.removedBefore(key, Infinity);
       for (const dot of mergedRecord(run, key).dots) {
         const value = valueOf(dot);
+        if (contains(removed, dot, dot.n)) {
+          this.violations.push(
+            `${key}: ${value.trim()} is present at the end, although GC removed its context`,
+          );
+        }
         const seen = earlier.find(({ read, context }) => {
           return contains(context, dot, dot.n) && !shows(read, value);
         });
@@ -60,19 +77,32 @@ class GoneValues extends BaseChecker {
   }
 
   #onRead(read: HistoryEntry): void {
+    const removed = this.#gcLog.removedBefore(read.key, read.invokedAt);
+    for (const value of this.#returnedWithin(read, removed)) {
+      this.violations.push(
+        `${read.key}: ${nameOf(read)} returned ${value.trim()} after GC removed its context`,
+      );
+    }
     for (const seen of this.#seen.add(read)) {
       this.checked++;
-      this.#compare(seen, read);
+      this.#compare(seen, read, removed);
     }
   }
 
-  #compare(seen: ObservedRead, read: HistoryEntry): void {
-    for (const value of read.returned ?? []) {
+  /** Returns the values in the read's response that `context` is certain to cover. */
+  #returnedWithin(read: HistoryEntry, context: CausalContext): readonly string[] {
+    return (read.returned ?? []).filter((value) => {
       const put = this.#puts.get(value);
-      if (put?.status !== "ok" || put.context === undefined || shows(seen.read, value)) continue;
-      if (!descends(seen.context, put.context)) continue;
+      if (put?.status !== "ok" || put.context === undefined) return false;
       const isBlind = put.mode === "overwrite" && put.inputContext === undefined;
-      if (isBlind && executionsMax(put) > 1) continue;
+      if (isBlind && executionsMax(put) > 1) return false;
+      return descends(context, put.context);
+    });
+  }
+
+  #compare(seen: ObservedRead, read: HistoryEntry, removed: CausalContext): void {
+    for (const value of this.#returnedWithin(read, joinContexts(seen.context, removed))) {
+      if (shows(seen.read, value)) continue;
       this.violations.push(
         `${read.key}: ${nameOf(read)} returned ${value.trim()}, which the earlier ` +
           `${nameOf(seen.read)} saw removed on ${seen.replicaCount} replicas`,

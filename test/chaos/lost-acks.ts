@@ -1,10 +1,10 @@
 /**
- * Checker S1 (no acknowledged write is lost), using only the history and the final rows.
+ * Checker S1 (no acknowledged write is lost), using the history, the GC log and the final rows.
  *
  * For each key, let F be the merged final record of all its replicas:
  *
- *     (a)  F's context includes the context returned by every acknowledged write, unless all
- *          writes were deleted and F is empty
+ *     (a)  F's context, together with the entries that GC removed, includes the context returned
+ *          by every acknowledged write
  *     (b)  an acknowledged value that is not in F was replaced by an entitled write
  *     (c)  no value in F was replaced by an acknowledged write
  *
@@ -14,12 +14,15 @@
  *     blind              it is not a put in a siblings bucket, it did not complete before the
  *                        value's put began, and its returned context, if known, covers the value
  *
+ * GC excuses no missing value: (b) still requires an entitled write, and one that began before GC
+ * removed the value's context.
+ *
  * The dot of a value is not known here, but the context returned by its put covers that dot. Any
  * context that includes that context has therefore seen the value.
  *
  * The rule always applies in runs where no node loses its disk.
  */
-import { contains, descends, EMPTY_CONTEXT } from "#src/core/model/causality/context.ts";
+import { contains, descends, joinContexts } from "#src/core/model/causality/context.ts";
 import type { CausalContext } from "#src/core/model/causality/context.ts";
 import type { CausalRecord } from "#src/core/model/causality/record.ts";
 import type { Key } from "#src/core/model/ring/key.ts";
@@ -27,15 +30,22 @@ import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
 import { BaseChecker } from "#src/sim/checks/base-checker.ts";
 import { mergedRecord, valueOf } from "#src/sim/checks/stored-records.ts";
 import { executionsMax, type HistoryEntry } from "#src/sim/cluster/history.ts";
+import type { GcLog } from "./gc-log.ts";
 
-export function lostAcks(run: RunView): Checker {
-  return new LostAcks(run);
+export function lostAcks(run: RunView, gcLog: GcLog): Checker {
+  return new LostAcks(run, gcLog);
 }
 
 class LostAcks extends BaseChecker {
   readonly id = "S1";
   readonly rule =
     "an acknowledged write is present at the end, unless a write that saw it replaced it";
+  readonly #gcLog: GcLog;
+
+  constructor(run: RunView, gcLog: GcLog) {
+    super(run);
+    this.#gcLog = gcLog;
+  }
 
   protected override checkFinalState(run: RunView): void {
     const ofKeys = new Map<Key, HistoryEntry[]>();
@@ -50,15 +60,15 @@ class LostAcks extends BaseChecker {
     const writes = entries.filter(({ operation, status }) => {
       return operation !== "get" && status !== "fail";
     });
-    if (final.context.length === 0 && isAllDeleted(writes)) return;
+    const known = joinContexts(final.context, this.#gcLog.removedBefore(key, Infinity));
     for (const write of writes) {
       if (write.status !== "ok" || write.context === undefined) continue;
       this.checked++;
       const label = `${key}: ${write.operation} ${write.sequence} of ${nameOf(write)}`;
-      if (!descends(final.context, write.context)) {
+      if (!descends(known, write.context)) {
         this.violations.push(`${label} was acknowledged, but no replica has it`);
       } else if (write.value !== undefined && !live.has(write.value)) {
-        const isEntitled = writes.some((other) => mayReplace(other, write, shown));
+        const isEntitled = writes.some((other) => mayReplace(other, write, shown, this.#gcLog));
         if (isEntitled) continue;
         this.violations.push(`${label} is missing, and no write that saw it replaced it`);
       }
@@ -75,28 +85,23 @@ class LostAcks extends BaseChecker {
   }
 }
 
-/** If a delete covers all acknowledged writes, tombstone GC may remove the whole record. */
-function isAllDeleted(writes: readonly HistoryEntry[]): boolean {
-  const acknowledged = writes.filter(({ status }) => status === "ok");
-  return acknowledged.some(({ operation, context }) => {
-    if (operation !== "delete" || context === undefined) return false;
-    return acknowledged.every((write) => descends(context, write.context ?? EMPTY_CONTEXT));
-  });
-}
-
 function mayReplace(
   write: HistoryEntry,
   put: HistoryEntry,
   shown: ReadonlyMap<string, ReadonlySet<string>>,
+  gcLog: GcLog,
 ): boolean {
   if (write === put) return false;
+  if (descends(gcLog.removedBefore(put.key, write.invokedAt), put.context!)) return false;
   if (write.inputContext !== undefined) {
     return shown.get(textOf(write.inputContext))?.has(put.value!) === true;
   }
   if (write.operation === "put" && write.mode !== "overwrite") return false;
   if (write.status !== "ok" || executionsMax(write) > 1) return true;
   if (write.completedAt! < put.invokedAt) return false;
-  return write.context === undefined || descends(write.context, put.context!);
+  if (write.context === undefined) return true;
+  const removed = gcLog.removedBefore(put.key, write.completedAt!);
+  return descends(joinContexts(write.context, removed), put.context!);
 }
 
 /** Maps each context to the values that were returned with it. */

@@ -11,6 +11,7 @@
  * and the exit code is 0. After an error that leaves its state unknown, it exits immediately (fail
  * stop).
  */
+import { channel } from "node:diagnostics_channel";
 import type { Command } from "commander";
 import { AnnouncedMember } from "../../overlay/announced-member.ts";
 import type { NodeSettings } from "../../server/config/node-settings.ts";
@@ -84,7 +85,10 @@ async function run(
   const reporter = new NodeReporter(settings.id);
   const startup = new AbortController();
   void stop.then(() => startup.abort());
+  // Unlike the log, this channel gives preloaded modules every event, complete and synchronously.
+  const diagnostics = channel("gramme:event");
   const onEvent = (event: NodeEvent): void => {
+    diagnostics.publish(event);
     gateways.onEvent(event);
     reporter.onEvent(event);
     log(event);
