@@ -59,7 +59,7 @@ test("background: hint delivery to a restarted node has little effect on clients
   t.diagnostic(`p99 ${p99Ms.toFixed(0)} ms; hints ${hints.join(" ")}`);
   assert.ok(hints[0]! > 2_000);
   assert.equal(failed, 0);
-  assert.ok(p99Ms < 250, `p99 is ${p99Ms} ms, with a timeout of 1 s`);
+  assert.ok(p99Ms < 100, `p99 is ${p99Ms} ms, with a timeout of 1 s`);
   // Delivery starts after a second or two, and then progresses every second.
   for (let second = 3; second < hints.length; second++) {
     const isComplete = hints[second - 1] === 0;

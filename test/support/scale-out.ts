@@ -27,6 +27,8 @@ const KEYS = 4_000;
 const PUTS_PER_MS = 10;
 const WARMUP_MS = 3_000;
 const BEFORE_MS = 10_000;
+/** The load pauses between the two measurements. It must be running again when the change starts. */
+const RESUME_MS = 50;
 const SCALE_OUT_TIMEOUT_MS = 60_000;
 
 export function scaleOutScenario(options: ScaleOutOptions): ScaleOutResult {
@@ -43,7 +45,7 @@ export function scaleOutScenario(options: ScaleOutOptions): ScaleOutResult {
   const random = new Random(seed).fork("growth");
   const load = new SteadyLoad(sim, { random, perSecond, keys: KEYS, valueBytes });
   const before = load.during(BEFORE_MS);
-  sim.changeMembers(sim.nodes, sim.nodes[0]!, () => {});
+  sim.after(RESUME_MS, () => sim.changeMembers(sim.nodes, sim.nodes[0]!, () => {}));
   const isScaledOut = (): boolean =>
     sim.members.length === sim.nodes.length && sim.layout.change === undefined;
   const during = load.until(isScaledOut, { within: SCALE_OUT_TIMEOUT_MS });

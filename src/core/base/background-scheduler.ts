@@ -40,6 +40,8 @@ export interface BackgroundJob {
    * includes it in its next deadline, and runs one slice when `now >= readyAt`.
    */
   readonly readyAt: Instant;
+  /** Whether the job has to share the node with clients, or is capped by the operator. */
+  isThrottled(now: Instant): boolean;
   /** Records finished work, including work that was done on behalf of a peer. */
   charge(now: Instant, rows: number, bytes?: number): void;
   /**
@@ -64,8 +66,11 @@ export interface BackgroundShare {
 const LOADED_SHARE = { min: 0.1, max: 0.5 };
 export const BACKLOG_URGENT = 0.5;
 const WINDOW_MS = 100;
-/** The client operations per window up to which a node is idle, and from which it is loaded. */
-const OPERATIONS = { idle: 5, loaded: 50 };
+/**
+ * The client operations per window up to which a node is idle, and from which it is loaded. Even a
+ * light load counts, because the chance that a request waits for a slice depends only on the share.
+ */
+const OPERATIONS = { idle: 5, loaded: 10 };
 /** A job may run this far ahead of its share, because timers cannot wait for less. */
 const TIMER_RESOLUTION_MS = 1;
 /** Bounds the wait after a very large row, or after much work on behalf of peers. */
@@ -93,6 +98,10 @@ class Job implements BackgroundJob {
 
   get readyAt(): Instant {
     return Math.max(0, this.paidUntil - TIMER_RESOLUTION_MS);
+  }
+
+  isThrottled(now: Instant): boolean {
+    return this.#scheduler.share(now, this.kind) < 1;
   }
 
   charge(now: Instant, rows: number, bytes = 0): void {

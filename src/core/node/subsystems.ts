@@ -54,7 +54,6 @@ export function createAntiEntropy(deps: NodeDeps, background: BackgroundDeps): A
     },
     isUp,
     job: scheduler.job("anti-entropy"),
-    isThrottled: (now) => scheduler.share(now, "anti-entropy") < 1,
     layout,
     gcEpoch,
     isGcEpochExpired,

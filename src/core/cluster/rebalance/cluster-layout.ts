@@ -22,7 +22,7 @@ import type { DiskWriteResult } from "../../storage/engine.ts";
 import { DowntimeTracker } from "./downtime-tracker.ts";
 import type { LayoutEvent } from "./events.ts";
 import { TransferReceiver, type TransferReport } from "./transfer-receiver.ts";
-import { TransferSender } from "./transfer-sender.ts";
+import { pageCost, TransferSender } from "./transfer-sender.ts";
 import { LayoutFreshness } from "./layout-freshness.ts";
 import { PersistedLayout } from "./persisted-layout.ts";
 import type { LayoutConfig } from "./layout-config.ts";
@@ -391,10 +391,12 @@ export class ClusterLayout {
   }
 
   #sendPage(now: Instant, to: NodeId, request: TransferPageRequest): void {
-    this.#send(to, this.#sender.respond(to, request) ?? { kind: "rows-rejected", id: request.id });
+    const { job } = this.#deps;
+    const response = this.#sender.respond(to, request, job.isThrottled(now));
+    this.#send(to, response ?? { kind: "rows-rejected", id: request.id });
     const rows = this.#sender.lastRows(to, request);
     const bytes = rows.reduce((sum, { record }) => sum + record.length, 0);
-    this.#deps.job.charge(now, rows.length, bytes);
+    job.charge(now, pageCost(rows.length, request.kind === "metadata-request"), bytes);
   }
 
   #onProgress(now: Instant, from: NodeId, progress: ProgressMessage): void {

@@ -27,6 +27,7 @@ import type {
 import type { Refill, RefillPlan } from "./refill.ts";
 import type { SystemRows } from "./system-rows.ts";
 import type { RowStore } from "./row-store.ts";
+import { pageCost } from "./transfer-sender.ts";
 import { type TransferSources, sourcesFor } from "./transfer-sources.ts";
 
 export interface TransferReceiverDeps {
@@ -78,6 +79,11 @@ interface Offer {
 }
 
 const NEVER = Number.POSITIVE_INFINITY;
+/**
+ * The cost of a page request, in rows. Pages are charged only when they arrive, so without it all
+ * transfers would request their pages at the same time.
+ */
+const REQUEST_ROWS = 32;
 
 export class TransferReceiver {
   readonly #deps: TransferReceiverDeps;
@@ -211,6 +217,7 @@ export class TransferReceiver {
     this.startRefills(now);
     for (const transfer of this.#active()) {
       if (now < this.#dueAt(transfer)) continue;
+      if (transfer.isReading) this.#deps.job.charge(now, REQUEST_ROWS);
       transfer.advance(now);
       this.#finish(now, transfer);
     }
@@ -258,7 +265,7 @@ export class TransferReceiver {
     if (this.#deps.isGcEpochStale(from, response.gcEpoch)) return transfer.onRejected(now, from);
     const { rows, job } = this.#deps;
     const bytes = response.rows.reduce((sum, { record }) => sum + record.length, 0);
-    job.charge(now, response.rows.length, bytes);
+    job.charge(now, pageCost(response.rows.length, response.kind === "metadata-response"), bytes);
     for (const { key, record } of response.rows) {
       if (response.kind === "metadata-response") {
         if (!rows.dominates(transfer.partition, key, record)) return transfer.onMissingRows(now);

@@ -6,6 +6,7 @@
  * Only the sender knows the scan position, and the receiver just counts pages. After a sender
  * restart, or if the scan is evicted, the receiver must start again from the first page.
  */
+import { RECORD_ROWS } from "../../base/background-scheduler.ts";
 import { recordMetadata } from "../../model/causality/record-metadata.ts";
 import type { TransferredRow, TransferPageRequest, TransferPageResponse } from "./messages.ts";
 import type { Layout } from "../../model/ring/layout.ts";
@@ -26,6 +27,13 @@ interface SenderScan {
 const SLICE_ROWS = 16;
 /** The minimum size that a row counts as, because a smaller row costs both sides as much work. */
 const ROW_BYTES_MIN = 1024;
+/** A page is merged without interruption, so it is smaller while clients may be waiting. */
+const PAGE_BYTES_THROTTLED = SLICE_ROWS * ROW_BYTES_MIN;
+
+/** Returns the cost of sending or receiving a page, in rows. Metadata is cheaper than records. */
+export function pageCost(rows: number, isMetadata: boolean): number {
+  return isMetadata ? rows : rows * RECORD_ROWS;
+}
 
 export class TransferSender {
   readonly #rows: RowStore;
@@ -68,14 +76,23 @@ export class TransferSender {
   }
 
   /** Returns undefined if the scan must restart from the first page or cannot be served at all. */
-  respond(from: NodeId, request: TransferPageRequest): TransferPageResponse | undefined {
-    const response = this.#page(from, request);
+  respond(
+    from: NodeId,
+    request: TransferPageRequest,
+    isThrottled = false,
+  ): TransferPageResponse | undefined {
+    const pageBytes = Math.min(this.#pageBytes, isThrottled ? PAGE_BYTES_THROTTLED : Infinity);
+    const response = this.#page(from, request, pageBytes);
     if (response === undefined || request.kind === "rows-request") return response;
     const rows = response.rows.map(({ key, record }) => ({ key, record: recordMetadata(record) }));
     return { ...response, kind: "metadata-response", rows };
   }
 
-  #page(from: NodeId, request: TransferPageRequest): TransferPageResponse | undefined {
+  #page(
+    from: NodeId,
+    request: TransferPageRequest,
+    pageBytes: number,
+  ): TransferPageResponse | undefined {
     const { id, partition, epoch } = request;
     const { layout } = this;
     if (partition >= layout.partitionCount || layout.epochOf(partition) !== epoch) return undefined;
@@ -83,7 +100,7 @@ export class TransferSender {
     if (known !== undefined && known.state.epoch !== epoch) return undefined;
     const initial = { epoch, buffered: [], gcEpoch: 0, isDamaged: this.#isRefilling(partition) };
     return this.#pages.serve(from, request, initial, (cursor, scan) => {
-      const response = this.#read(cursor, scan, request);
+      const response = this.#read(cursor, scan, request, pageBytes);
       if (response.isLast && !response.isDamaged) this.#sentEpochs.set(partition, epoch);
       return response;
     });
@@ -110,17 +127,18 @@ export class TransferSender {
     cursor: PartitionCursor,
     scan: SenderScan,
     { id, page }: TransferPageRequest,
+    pageBytes: number,
   ): TransferPageResponse {
     const rows: TransferredRow[] = [];
     // Rows buffered from the previous page are the oldest, so their GC epoch applies.
     const gcEpoch = scan.buffered.length > 0 ? scan.gcEpoch : this.#gcEpoch();
     let bytes = 0;
-    while (bytes < this.#pageBytes) {
+    while (bytes < pageBytes) {
       if (scan.buffered.length === 0 && cursor.isDone) break;
       if (scan.buffered.length === 0) this.#readSlice(cursor, scan);
       let taken = 0;
       for (const { key, row } of scan.buffered) {
-        if (bytes >= this.#pageBytes) break;
+        if (bytes >= pageBytes) break;
         const record = this.#rows.recordIn(row);
         rows.push({ key, record });
         bytes += Math.max(ROW_BYTES_MIN, key.length + record.length);

@@ -52,8 +52,6 @@ export interface AntiEntropyDeps {
   readonly effects: AntiEntropyEffects;
   readonly isUp: (peer: NodeId) => boolean;
   readonly job: BackgroundJob;
-  /** Whether background work has to share this node with clients. */
-  readonly isThrottled: (now: Instant) => boolean;
   /** A partition is not compared while it is refilled, because that would send its rows twice. */
   readonly isRefilling: (partition: number) => boolean;
   readonly layout: () => Layout;
@@ -321,7 +319,7 @@ export class AntiEntropy {
       partition,
       epoch: layout().epochOf(partition),
       gcEpoch: this.#deps.gcEpoch,
-      isThrottled: this.#deps.isThrottled,
+      isThrottled: (at: Instant) => this.#deps.job.isThrottled(at),
       // A delay means that one of the two nodes is slower or busier than the estimates assume.
       onBatchDelay: (at: Instant, ms: number) => this.#deps.job.charge(at, ms * SLICE_ROWS),
       isLeafRecent: (at: Instant, leaf: number) => this.#trees.isLeafRecent(at, partition, leaf),

@@ -15,6 +15,17 @@ function withHints(count: number, options = {}): HandoffFixture {
   return fixture;
 }
 
+/** Acknowledges hints immediately until the window is fully open, and returns those in flight. */
+function openWindow(fixture: HandoffFixture): readonly Sent[] {
+  for (let size = 4; size < WINDOW; size *= 2) {
+    const sent = fixture.take();
+    assert.equal(sent.length, size, "the window starts small and doubles");
+    for (const each of sent) fixture.accept(each);
+    fixture.pass(20);
+  }
+  return fixture.take();
+}
+
 function targetsOf(sent: readonly Sent[]): string[] {
   return sent.map(({ to }) => to).sort();
 }
@@ -37,7 +48,7 @@ test("hint delivery: the window limits the hints in flight", () => {
   fixture.connect("a");
   fixture.deliver();
   fixture.pass(2_000);
-  const sent = fixture.take();
+  const sent = openWindow(fixture);
   assert.equal(sent.length, WINDOW);
   assert.equal(fixture.hintsFor("a")?.state, "delivering");
   for (const each of sent.slice(0, 5)) fixture.accept(each);
@@ -50,7 +61,7 @@ test("hint delivery: the window shrinks while the target is slow, and grows agai
   fixture.connect("a");
   fixture.deliver();
   fixture.pass(2_000);
-  let sent = fixture.take();
+  let sent = openWindow(fixture);
   const ackAfter = (ms: number): number => {
     fixture.pass(ms);
     for (const each of sent) fixture.accept(each);

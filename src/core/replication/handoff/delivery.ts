@@ -78,9 +78,15 @@ interface QueuedHint {
 
 const WINDOW_ROWS = 32;
 /**
- * An acknowledgment is slow if it exceeds both this multiple of the fastest one and `SLOW_ACK_MS`.
+ * The window starts small, because several nodes start at once when a target returns. Their hints
+ * would queue at the target, and even the fastest acknowledgment would include that wait.
  */
-const SLOW_FACTOR = 4;
+const WINDOW_ROWS_INITIAL = 4;
+/**
+ * An acknowledgment is slow if it exceeds both this multiple of the fastest one and `SLOW_ACK_MS`.
+ * The multiple is lower under client load, because requests wait in the same queue at the target.
+ */
+const SLOW_FACTOR = { idle: 4, throttled: 2 };
 const SLOW_ACK_MS = 10;
 /**
  * No more hints are sent once this many bytes are in flight, because peers limit their input too.
@@ -100,7 +106,7 @@ export class HintDelivery implements DeadlineTarget {
    * The window: the limit on unacknowledged hints. It grows by one after a fast acknowledgment and
    * halves after a slow one.
    */
-  #windowRows = WINDOW_ROWS;
+  #windowRows = WINDOW_ROWS_INITIAL;
   #fastestMs = Number.POSITIVE_INFINITY;
   #state: Exclude<HintState, "dropping"> = "waiting";
   #queue: QueuedHint[] = [];
@@ -165,7 +171,7 @@ export class HintDelivery implements DeadlineTarget {
 
   onWriteAck(now: Instant, from: NodeId, id: number, inFlight: InFlightHint): void {
     if (!inFlight.awaiting.delete(from) || --inFlight.needed > 0) return;
-    this.#adjustWindow(now - inFlight.sentAt);
+    this.#adjustWindow(now, now - inFlight.sentAt);
     this.#untrack(id, inFlight);
     this.#rate.add(now);
     const { partition, key, record } = inFlight;
@@ -306,9 +312,10 @@ export class HintDelivery implements DeadlineTarget {
     this.#hasDeferred = true;
   }
 
-  #adjustWindow(elapsedMs: number): void {
+  #adjustWindow(now: Instant, elapsedMs: number): void {
     this.#fastestMs = Math.min(this.#fastestMs, elapsedMs);
-    const isSlow = elapsedMs > SLOW_ACK_MS && elapsedMs > SLOW_FACTOR * this.#fastestMs;
+    const factor = this.#deps.job.isThrottled(now) ? SLOW_FACTOR.throttled : SLOW_FACTOR.idle;
+    const isSlow = elapsedMs > SLOW_ACK_MS && elapsedMs > factor * this.#fastestMs;
     if (isSlow) this.#windowRows = Math.max(1, this.#inFlight.size >> 1);
     else this.#windowRows = Math.min(this.#windowRows + 1, WINDOW_ROWS);
   }
@@ -333,6 +340,7 @@ export class HintDelivery implements DeadlineTarget {
   #wait(until: Instant, state: "waiting" | "backing-off"): void {
     this.#clearInFlight();
     this.#restart();
+    this.#windowRows = WINDOW_ROWS_INITIAL;
     this.#state = state;
     this.#deps.deadlines.set(this.#deadline, until);
     this.#deps.onProgress();
