@@ -60,7 +60,7 @@ test("flags: request flags take effect with one of three replicas left", async (
     await run("batch side two --mode siblings -w 1");
     assert.match(await run("get side -r 1 --mode siblings"), /^0 two\none/);
     assert.match(await run("get side -r 1 --mode lww"), /^0 two\n$/);
-    await run(`delete side -r 1 -w 1 --context ${seen.context}`);
+    assert.match(await run(`delete side -w 1 --context ${seen.context}`), /^0/);
     assert.match(await run("get side -r 1"), /^0 two\n$/);
   } finally {
     await dev.stop();
