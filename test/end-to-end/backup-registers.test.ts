@@ -122,7 +122,7 @@ test("backup: registers are restored into clusters with different node and parti
     await unlock(client, "lock 2");
     await put(client, "ordinary", Uint8Array.of(1));
     const taken = await backUp(client);
-    assert.deepEqual([taken.registers, taken.manifest.version], [300, 2]);
+    assert.deepEqual([taken.registers, taken.manifest.version], [300, 3]);
     return { dir: taken.dir, names: locks.slice(3) };
   });
   for (const [count, partitions] of [

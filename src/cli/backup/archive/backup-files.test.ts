@@ -9,7 +9,7 @@ import { fileURLToPath } from "node:url";
 import { test } from "node:test";
 import { encodeRecord } from "../../../core/model/causality/record-codec.ts";
 import { BackupError } from "./backup-error.ts";
-import { decodeEntries } from "./backup-format.ts";
+import { decodeBackedUpValue, decodeEntries } from "./backup-format.ts";
 import { readBlocks } from "./backup-reader.ts";
 import { BackupWriter } from "./backup-writer.ts";
 import { verifyBackup, type VerifiedBackup } from "./verify-backup.ts";
@@ -20,13 +20,14 @@ import {
   filesIn,
   keyRecord,
   newDirectory,
+  SMALL_EXPIRY_MS,
   SMALL_ID,
   valueOf,
   writeSmall,
 } from "./small-backup.test.ts";
 
 const FIXTURE = fixture("v1");
-const FIXTURE_WITH_REGISTERS = fixture("v2");
+const FIXTURE_WITH_REGISTERS = fixture("v3");
 
 function fixture(name: string): string {
   return fileURLToPath(
@@ -91,16 +92,21 @@ test("backup: the v1 fixture decodes to its original records", async () => {
   assert.equal(records.get("b/two"), Buffer.from(encodeRecord(valueOf(4, 5))).toString("hex"));
 });
 
-test("backup: register values are not decoded as records", async () => {
-  const verified = await check(FIXTURE_WITH_REGISTERS);
-  const { manifest, entries, tombstones, registers, damage } = verified;
-  assert.deepEqual(
-    { entries, tombstones, registers, damage },
-    { entries: 4, tombstones: 1, registers: 2, damage: [] },
-  );
-  const records = await recordsIn(FIXTURE_WITH_REGISTERS, manifest);
-  assert.deepEqual([records.get("locks/one"), records.get("locks/empty")], ["010203", ""]);
-});
+for (const [name, expiresAtMs] of [["v2", 0], ["v3", SMALL_EXPIRY_MS]] as const) {
+  test(`backup: the ${name} fixture decodes to its original registers`, async () => {
+    const { manifest, entries, tombstones, registers, damage } = await check(fixture(name));
+    assert.deepEqual(
+      { entries, tombstones, registers, damage },
+      { entries: 4, tombstones: 1, registers: 2, damage: [] },
+    );
+    const records = await recordsIn(fixture(name), manifest);
+    const decoded = ["locks/one", "locks/empty"].map((key) => {
+      const register = decodeBackedUpValue(Buffer.from(records.get(key)!, "hex"), manifest.version);
+      return [Buffer.from(register.value).toString("hex"), register.expiresAtMs];
+    });
+    assert.deepEqual(decoded, [["010203", expiresAtMs], ["", 0]]);
+  });
+}
 
 test("backup: data can span several files, and swapped files are detected", async () => {
   const dir = newDirectory();
@@ -280,7 +286,7 @@ test("backup: a newer manifest version is reported as unusable, not as corrupt",
   fs.mkdirSync(dir);
   const manifest = manifestIn(FIXTURE);
   const problems = [];
-  for (const version of [3, 0]) {
+  for (const version of [4, 0]) {
     fs.writeFileSync(join(dir, "manifest.json"), encodeManifest({ ...manifest, version }));
     const error: unknown = await check(dir).catch((reason: unknown) => reason);
     assert.ok(error instanceof BackupError);
@@ -324,7 +330,7 @@ test("backup: a manifest that is inconsistent or points outside the directory is
     return "problem" in decoded ? decoded.problem : "";
   };
   assert.equal(problemOf({}), "");
-  assert.match(problemOf({ version: 3 }), /version 3; this program reads versions 1 and 2/);
+  assert.match(problemOf({ version: 4 }), /version 4; this program reads versions 1 to 3/);
   assert.match(problemOf({ id: "../../../etc" }), /field backup.id is missing or invalid/);
   const file = { name: "data-0001", bytes: 1, blocks: 1 };
   const outside = { ...file, name: "../data-0001" };

@@ -21,6 +21,7 @@ import { crc32c } from "../../../core/base/crc32c.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import { PARTITION_COUNT_MAX } from "../../../core/model/ring/slot.ts";
 import { readKey, writeKey } from "../../../core/protocol/key-codec.ts";
+import { VERSION_WITHOUT_REGISTER_TTLS } from "./manifest.ts";
 
 /** The version of the file header and block framing. The manifest has its own version. */
 const FILE_VERSION = 1;
@@ -70,7 +71,8 @@ export function encodeBackedUpValue({ value, expiresAtMs }: BackedUpValue): Uint
   return writer.finish();
 }
 
-export function decodeBackedUpValue(bytes: Uint8Array): BackedUpValue {
+export function decodeBackedUpValue(bytes: Uint8Array, manifestVersion: number): BackedUpValue {
+  if (manifestVersion === VERSION_WITHOUT_REGISTER_TTLS) return { value: bytes, expiresAtMs: 0 };
   const reader = new ByteReader(bytes);
   const expiresAtMs = reader.varint();
   return { value: reader.raw(reader.remaining), expiresAtMs };

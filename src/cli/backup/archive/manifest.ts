@@ -15,7 +15,10 @@ import { checkPartitionCount } from "../../../core/model/ring/slot.ts";
 
 /** Used for a backup without registers, so that programs that know only version 1 can read it. */
 export const VERSION_RECORDS_ONLY = 1;
-export const VERSION_WITH_REGISTERS = 2;
+/** No longer written. Its register entries have no expiry time. */
+export const VERSION_WITHOUT_REGISTER_TTLS = 2;
+export const VERSION_WITH_REGISTERS = 3;
+const VERSIONS = [VERSION_RECORDS_ONLY, VERSION_WITHOUT_REGISTER_TTLS, VERSION_WITH_REGISTERS];
 export const MANIFEST_NAME = "manifest.json";
 export const MANIFEST_BYTES_MAX: number = 64 * 1024 * 1024;
 /** The maximum number of unreadable rows that a manifest lists. */
@@ -181,9 +184,8 @@ export function decodeManifest(bytes: Uint8Array): Manifest | ManifestError {
   }
   const manifest = tryParseJson(document);
   const version = (manifest as Partial<Manifest> | null | undefined)?.version;
-  const isKnown = version === VERSION_RECORDS_ONLY || version === VERSION_WITH_REGISTERS;
-  if (typeof version === "number" && !isKnown) {
-    const problem = `unsupported format version ${version}; this program reads versions 1 and 2`;
+  if (typeof version === "number" && !VERSIONS.includes(version)) {
+    const problem = `unsupported format version ${version}; this program reads versions 1 to 3`;
     return { problem, isNewer: version > VERSION_WITH_REGISTERS };
   }
   const result = v.safeParse(MANIFEST, manifest, { abortEarly: true });

@@ -87,7 +87,7 @@ export async function restoreBackup(
       "restore another copy of the backup; run gramme verify to list all corruption",
     );
   }
-  const restore = new KeyRestore(calls, options);
+  const restore = new KeyRestore(calls, backup.manifest.version, options);
   for await (const entry of readKeys(dir, backup.manifest, options.onSent)) {
     if (options.selects?.(entry.key) !== false) await restore.add(entry);
   }
@@ -158,6 +158,7 @@ async function* readEntries(
 
 /** Compares keys with the cluster, a group at a time, and writes those that need it. */
 class KeyRestore {
+  readonly #manifestVersion: number;
   readonly #options: RestoreOptions;
   readonly #client: BackupRegisterClient;
   readonly #tally: RestoreTally = new RestoreTally();
@@ -172,7 +173,8 @@ class KeyRestore {
   #groupBytes = 0;
   #tombstones = 0;
 
-  constructor(calls: RetryingCalls<BackupBackend>, options: RestoreOptions) {
+  constructor(calls: RetryingCalls<BackupBackend>, manifestVersion: number, options: RestoreOptions) {
+    this.#manifestVersion = manifestVersion;
     this.#options = options;
     this.#client = new BackupRegisterClient(calls.backend);
     this.#writer = new RecordWriter(calls, this.#tally);
@@ -242,7 +244,7 @@ class KeyRestore {
   /** By default, a recent delete stays, so that a released lock stays free. */
   async #restoreRegister(key: Key, entry: Uint8Array): Promise<KeyRestoreResult> {
     const { overwrite = false, dryRun = false } = this.#options;
-    const { value, expiresAtMs } = decodeBackedUpValue(entry);
+    const { value, expiresAtMs } = decodeBackedUpValue(entry, this.#manifestVersion);
     const found = await this.#client.get(key);
     const ttlMs = expiresAtMs === 0 ? 0 : expiresAtMs - Date.now();
     if (expiresAtMs > 0 && ttlMs <= 0) return "expired";

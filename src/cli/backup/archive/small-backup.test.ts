@@ -13,12 +13,14 @@ import {
 } from "../../../core/model/causality/record.ts";
 import { keyOf } from "../../../core/model/ring/key.ts";
 import type { KeyRecord } from "../../../core/wire/bulk-codec.ts";
+import { encodeBackedUpValue } from "./backup-format.ts";
 import { BackupWriter } from "./backup-writer.ts";
 import { BlockBuffer } from "./block-buffer.ts";
 import type { DataFile, Manifest } from "./manifest.ts";
 import { PartitionCopy } from "./partition-copy.ts";
 
 export const SMALL_ID: Uint8Array = Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8);
+export const SMALL_EXPIRY_MS = 1_800_000_000_000;
 const PARTITIONS = 16;
 
 let root: string | undefined = undefined;
@@ -65,15 +67,15 @@ export async function writeSmall(
   await five.end();
   if (!hasRegisters) return writer.finish((files) => buildManifest([two, five], files));
   const blocks = new BlockBuffer(5, "registers", writer);
-  blocks.add(keyOf("locks", "one"), Uint8Array.of(1, 2, 3));
-  blocks.add(keyOf("locks", "empty"), new Uint8Array(0));
+  blocks.add(keyOf("locks", "one"), encodeBackedUpValue({ value: Uint8Array.of(1, 2, 3), expiresAtMs: SMALL_EXPIRY_MS }));
+  blocks.add(keyOf("locks", "empty"), encodeBackedUpValue({ value: new Uint8Array(0), expiresAtMs: 0 }));
   await blocks.write();
   const { entries: count, bytes } = blocks.sum;
   const registers = { count, bytes, digest: blocks.sum.digest(), complete: true };
   return writer.finish((files) => {
     const manifest = buildManifest([two, five], files);
     const partitions = manifest.partitions.with(5, { ...manifest.partitions[5]!, registers });
-    return { ...manifest, version: 2, partitions };
+    return { ...manifest, version: 3, partitions };
   });
 }
 
