@@ -26,6 +26,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
       "bench --token-file",
       "scan --token-file",
       "locate --token-file",
+      "safe-to-stop --token-file",
     ],
   ],
   [
@@ -74,8 +75,8 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     ["start --virtual-nodes", "dev --virtual-nodes"],
   ],
   [
-    "test/end-to-end/memory-attacks",
-    "memory: a node survives each attack within its budget and serves new clients",
+    "test/end-to-end/cli-redis",
+    "cli: start and dev apply --max-memory",
     ["start --max-memory", "dev --max-memory"],
   ],
   [

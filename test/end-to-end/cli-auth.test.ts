@@ -152,7 +152,9 @@ test("auth: rate limits and revocation apply to open connections", async () => {
 test("auth: client commands take a token from --token-file or GRAMME_TOKEN", async () => {
   const node = ["--node", at(port0)];
   const backup = ["backup", join(dir, "backup")];
-  for (const command of [["put", "a", "1"], ["layout", "apply", "--weight", "db-0=2"], backup]) {
+  const safeToStop = ["safe-to-stop", "db-0"];
+  const reweight = ["layout", "apply", "--weight", "db-0=2"];
+  for (const command of [["put", "a", "1"], reweight, backup, safeToStop]) {
     for (const env of [{}, { GRAMME_TOKEN: shop }]) {
       const { code, stderr } = await gramme([...command, ...node], { env });
       assert.equal(code, 2, stderr);
@@ -163,6 +165,8 @@ test("auth: client commands take a token from --token-file or GRAMME_TOKEN", asy
   writeFileSync(join(dir, "root"), `${root}\n`);
   const allowed = await gramme([...backup, ...node, "--token-file", join(dir, "root")]);
   assert.equal(allowed.code, 0, allowed.stderr);
+  const verdict = await gramme([...safeToStop, ...node, "--token-file", join(dir, "root")]);
+  assert.match(verdict.stdout, /^db-0 is (not )?safe to stop/, verdict.stderr);
 });
 
 test("auth: a node with a wrong secret or none cannot join, and both sides log the reason", async () => {

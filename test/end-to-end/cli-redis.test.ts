@@ -41,3 +41,17 @@ test("cli: dev serves Redis clients on --redis-port", async () => {
   payload[Symbol.dispose]();
   await dev.stop();
 });
+
+test("cli: start and dev apply --max-memory", async (t) => {
+  const [port = 0, startPort = 0, devPort = 0] = await freePorts(3);
+  const budget = ["--max-memory", "256MiB"];
+  const args = ["start", "--id", "n0", "--listen", at(port), "--redis", at(startPort)];
+  const node = await RunningProcess.start([...args, ...budget]);
+  t.after(() => node.stop());
+  const dev = await Dev.start(["--redis-port", `${devPort}`, ...budget], 1);
+  t.after(() => dev.stop());
+  for (const redisPort of [startPort, devPort]) {
+    using client = new RawRedisClient(redisPort);
+    assert.match(await client.send("CONFIG GET maxmemory"), /\r\n268435456\r\n$/);
+  }
+});

@@ -8,7 +8,7 @@ import { clientRequest } from "#src/core/protocol/requests.ts";
 import { FRAME_KIND } from "#src/core/wire/frame.ts";
 import { decodeRejection } from "#src/core/wire/rejection.ts";
 import { startNode } from "#src/server/lifecycle/start-node.ts";
-import { done, get, LocalCluster, put, until } from "../support/local-cluster.ts";
+import { done, get, LocalCluster, put, until, waitForPeers } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
 import { NODE, RawConnection } from "../support/raw-connection.ts";
 
@@ -126,7 +126,7 @@ test("host: a node of another cluster is rejected, and both sides report it", as
   assert.equal(rejection!.code, "WRONG_CLUSTER");
   assert.match(rejection!.message, /elsewhere/);
   assert.match(rejection!.message, /gramme/);
-  assert.equal(await other.connected(10), false);
+  assert.equal(await waitForPeers(other, 10), false);
   await other.stop();
   await cluster.stop();
 });
@@ -265,7 +265,7 @@ test("host: a standalone node picks a free port and reports it", async () => {
   const node = await startNode({ id: "alone", listen: "127.0.0.1:0" });
   assert.notEqual(node.address, "127.0.0.1:0");
   assert.equal(node.host.layout().nodes[0]!.address, node.address);
-  assert.equal(await node.connected(0), true);
+  assert.equal(await waitForPeers(node, 0), true);
   await put(node.host, "a", BYTES);
   await node.stop();
 });

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { resolveSeed, DnsResolver } from "#src/server/transport/dns-resolver.ts";
 import { startNode } from "#src/server/lifecycle/start-node.ts";
 import { DnsServer } from "../support/dns-server.ts";
-import { QUICK_LIMITS } from "../support/local-cluster.ts";
+import { QUICK_LIMITS, waitForPeers } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
 
 const SERVICE = "_gramme._tcp.example.test";
@@ -72,7 +72,7 @@ test("dns: three nodes find each other through one SRV record set", async () => 
       ),
     ),
   );
-  for (const node of nodes) assert.ok(await node.connected(15_000), node.host.id);
+  for (const node of nodes) assert.ok(await waitForPeers(node, 15_000), node.host.id);
   await Promise.all(nodes.map((node) => node.stop()));
   server.close();
 });

@@ -14,7 +14,7 @@ import type { NodeEvent } from "#src/server/runtime/events.ts";
 import type { NameResolver } from "#src/server/transport/dns-resolver.ts";
 import type { SrvTarget } from "#src/server/transport/srv-order.ts";
 import { type RunningNode, startNode } from "#src/server/lifecycle/start-node.ts";
-import { get, put, QUICK_LIMITS, until } from "../support/local-cluster.ts";
+import { get, put, QUICK_LIMITS, until, waitForPeers } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
 
 const NAMES = ["n1", "n2", "n3"];
@@ -101,7 +101,7 @@ async function start(
 
 async function untilConnected(nodes: readonly Started[]): Promise<void> {
   for (const { node } of nodes) {
-    assert.ok(await node.connected(20_000), JSON.stringify(node.status().peers));
+    assert.ok(await waitForPeers(node, 20_000), JSON.stringify(node.status().peers));
   }
 }
 

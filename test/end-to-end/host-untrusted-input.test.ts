@@ -206,25 +206,34 @@ test("untrusted input: the node stops reading from a client that does not read i
   await cluster.stop();
 });
 
-test("untrusted input: responses beyond the outbound limit are replaced by OVERLOADED", async () => {
+test("untrusted input: responses beyond the outbound limit are replaced by OVERLOADED", async (t) => {
   const cluster = await LocalCluster.start({
-    settings: { limits: { clientOutboundBytesMax: 1024 * 1024 } },
+    settings: {
+      replicas: 1,
+      // The 50 MiB of responses first cross a peer connection, which must not drop or expire them.
+      request: { timeoutMs: 30_000 },
+      limits: { clientOutboundBytesMax: 1024 * 1024, outboundBytesMax: 256 * 1024 * 1024 },
+    },
   });
+  t.after(() => cluster.stop());
   await put(cluster.nodes[0]!.host, "large", new Uint8Array(256 * 1024));
-  const raw = new RawConnection(cluster.addresses[0]!);
+  // A replica knows the size of the row and stops reading requests in time. Another node does not.
+  const { host, address } = cluster.nodes.find(
+    (node) => node.host.rowLength(keyOf("test", "large")) === 0,
+  )!;
+  const raw = new RawConnection(address);
+  t.after(() => raw.close());
   raw.sendHandshake();
   await until("handshake", () => raw.frames.length === 1);
   raw.socket.pause();
   raw.send((writer) => {
     for (let id = 0; id < 200; id++) encodeMessage(writer, getOf("large", id));
   });
-  await until("request sent", () => cluster.nodes[0]!.host.openRequests > 0);
-  await until("response", () => cluster.nodes[0]!.host.openRequests === 0);
+  await until("request sent", () => host.openRequests > 0);
+  await until("response", () => host.openRequests === 0);
   raw.socket.resume();
   await until("every request gets a response", () => outcomesOf(raw).length === 200);
   assert.deepEqual(new Set(outcomesOf(raw)), new Set(["found", "OVERLOADED"]));
-  raw.close();
-  await cluster.stop();
 });
 
 function getOf(name: string, id: number): Message {

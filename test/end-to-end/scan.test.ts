@@ -2,6 +2,9 @@
  * Tests scans while nodes stop and restart. Every acknowledged key must be returned exactly once.
  */
 import assert from "node:assert/strict";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { open, text, type Store } from "gramme";
 import { LocalCluster } from "../support/local-cluster.ts";
@@ -13,7 +16,8 @@ async function started(
   t: TestContext,
   count: number,
 ): Promise<{ readonly cluster: LocalCluster; readonly db: Store }> {
-  const cluster = await LocalCluster.start({ count, settings: { partitions: 16 } });
+  const settings = { partitions: 16, hints: { deliveryDelayMs: 600_000 } };
+  const cluster = await LocalCluster.start({ count, settings });
   t.after(() => cluster.stop());
   const db = await open({ cluster: cluster.addresses });
   t.after(() => db.close());
@@ -34,17 +38,38 @@ async function fill(db: Store, prefix: string): Promise<readonly string[]> {
 test("scan: writes that a restarted replica missed are found when another replica stops", async (t) => {
   const { cluster, db } = await started(t, 4);
   const texts = db.bucket("texts", text);
+  // The node needs a disk, because an empty replica serves no scan until it has been refilled.
+  const dataDir = mkdtempSync(join(tmpdir(), "gramme-scan-"));
+  t.after(() => rmSync(dataDir, { recursive: true, force: true }));
+  const restart = async (): Promise<void> => {
+    const node = await cluster.startNode(3, { dataDir, storage: { reserveBytes: 65_536 } });
+    assert.ok(await node.readiness.wait(10_000), node.readiness.reasons.join(", "));
+  };
+  await cluster.nodes[3]!.stop();
+  await restart();
   const before = await fill(db, "before");
   await cluster.nodes[3]!.stop();
   const during = await fill(db, "during");
   const keys = [...before, ...during].toSorted();
   assert.deepEqual((await texts.keys().toArray()).map(String).toSorted(), keys);
-  // The node restarts empty, and the writes it missed are still in transit.
-  await cluster.startNode(3);
+  // The hints with the writes that the node missed are not delivered yet.
+  await restart();
   await cluster.nodes[0]!.stop();
   const entries = await texts.scan().toArray();
   assert.deepEqual(entries.map(({ key }) => String(key)).toSorted(), keys);
   for (const { key, value } of entries) assert.equal(value, `of ${String(key)}`);
+});
+
+test("scan: an empty replica does not count toward the quorum", async (t) => {
+  const { cluster, db } = await started(t, 3);
+  await fill(db, "key");
+  await cluster.nodes[0]!.stop();
+  await cluster.nodes[2]!.stop();
+  await cluster.startNode(2);
+  await assert.rejects(db.bucket("texts", text).keys().toArray(), {
+    code: "QUORUM_NOT_MET",
+    message: /n3 rejected the request: refilling/,
+  });
 });
 
 test("scan: losing one node mid-scan loses no key, and losing two of three fails a quorum scan", async (t) => {

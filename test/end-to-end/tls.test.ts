@@ -27,7 +27,7 @@ import type { NodeEvent } from "#src/server/runtime/events.ts";
 import { formatHandshakeFailure } from "#src/server/transport/peer.ts";
 import { Certificates, type Files } from "../support/certificates.ts";
 import { FakeNode } from "../support/fake-node.ts";
-import { QUICK_LIMITS, until } from "../support/local-cluster.ts";
+import { QUICK_LIMITS, until, waitForPeers } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
 
 const ours = new Certificates();
@@ -72,7 +72,7 @@ async function pair(
 
 test("tls: nodes and clients with certificates from the same CA can connect", async () => {
   const [one, two] = await pair([nodeFiles["n1"], nodeFiles["n2"]]);
-  assert.equal(await one.node.connected(5_000), true);
+  assert.equal(await waitForPeers(one.node, 5_000), true);
   const store = await connect([one.node.address], { tls: app, ...QUICK });
   await store.bucket("default", text).put("key", "value", { w: "all" });
   await store.close();
@@ -92,7 +92,7 @@ test("tls: a node with optional TLS connects to both TLS and plaintext peers", a
   ];
   for (const [index, step] of steps.entries()) {
     const [one, two] = await pair(step);
-    assert.equal(await one.node.connected(5_000), true, `step ${index}`);
+    assert.equal(await waitForPeers(one.node, 5_000), true, `step ${index}`);
     await Promise.all([one.node.stop(), two.node.stop()]);
   }
 });

@@ -7,6 +7,7 @@ import { test } from "node:test";
 import { Cluster } from "ioredis";
 import { type RunningNode, startNode } from "#src/server/lifecycle/start-node.ts";
 import { RespServer } from "#src/gateway/redis/resp-server.ts";
+import { waitForPeers } from "../support/local-cluster.ts";
 import { freePorts } from "../support/ports.ts";
 import { RawRedisClient } from "../support/raw-redis-client.ts";
 
@@ -16,7 +17,7 @@ test("redis cluster: serves an ioredis cluster client before and after a node st
   const nodes: RunningNode[] = await Promise.all(
     peers.map(({ id, address }) => startNode({ id, listen: address, peers, partitions: 16 })),
   );
-  await Promise.all(nodes.map((node) => node.connected(10_000)));
+  await Promise.all(nodes.map((node) => waitForPeers(node, 10_000)));
   const listen = { listen: "127.0.0.1:0", isCluster: true };
   const servers = await Promise.all(nodes.map((node) => RespServer.start(node, node.host, listen)));
   const redis = new Cluster(servers.map(({ port }) => ({ host: "127.0.0.1", port })));

@@ -4,6 +4,7 @@ import { connect } from "node:net";
 import { test } from "node:test";
 import { startNode } from "#src/server/lifecycle/start-node.ts";
 import { RespServer } from "#src/gateway/redis/resp-server.ts";
+import { waitForPeers } from "../support/local-cluster.ts";
 import { freePorts } from "../support/ports.ts";
 import { redisNode, RawRedisClient } from "../support/raw-redis-client.ts";
 
@@ -15,7 +16,7 @@ test("redis pipeline: runs commands on a key in order, even if another node owns
       startNode({ id, listen: address, peers, replicas: 1, partitions: 16 }),
     ),
   );
-  await Promise.all([one!.connected(5_000), other!.connected(5_000)]);
+  await Promise.all([waitForPeers(one!, 5_000), waitForPeers(other!, 5_000)]);
   const server = await RespServer.start(one!, one!.host, { listen: "127.0.0.1:0" });
   try {
     using client = new RawRedisClient(server.port);

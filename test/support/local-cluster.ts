@@ -85,7 +85,7 @@ export class LocalCluster {
   async connected(): Promise<void> {
     for (const node of this.nodes) {
       assert.equal(
-        await node.connected(CONNECTED_WITHIN_MS),
+        await waitForPeers(node, CONNECTED_WITHIN_MS),
         true,
         `${node.host.id} is not connected`,
       );
@@ -103,6 +103,18 @@ export class LocalCluster {
   async stop(): Promise<void> {
     await Promise.all(this.nodes.map((node) => node.stop()));
     for (const proxy of this.proxies) proxy.close();
+  }
+}
+
+/** Resolves to true once the node is connected to all other members, or to false on timeout. */
+export async function waitForPeers(node: RunningNode, timeoutMs: number): Promise<boolean> {
+  const end = performance.now() + timeoutMs;
+  for (;;) {
+    const peers = node.status().peers.filter(({ state }) => state === "connected");
+    const connected = new Set([node.host.id, ...peers.map(({ id }) => id)]);
+    if (node.layout().nodes.every(({ id }) => connected.has(id))) return true;
+    if (performance.now() >= end) return false;
+    await sleep(5);
   }
 }
 

@@ -61,8 +61,6 @@ export interface RunningNode {
   readonly readiness: NodeReadiness;
   /** Queries the other members to decide whether this node can be stopped now. */
   safeToStop(): Promise<StopVerdict>;
-  /** Resolves to true once all other members are connected, or to false on timeout. */
-  connected(timeoutMs: number): Promise<boolean>;
   /** Rejects new requests, waits up to `limits.drainMs` for open ones, and closes the node. */
   stop(): Promise<void>;
 }
@@ -254,7 +252,6 @@ async function serve(
       const others = await fetchMemberHealth(peers, context);
       return checkSafeToStop(host.layout(), host.id, [statusOf(peers), ...others]);
     },
-    connected: (timeoutMs) => waitForPeers(host, transport, timeoutMs),
     stop: () => host.close(),
   };
 }
@@ -280,21 +277,6 @@ async function adoptLayout(host: Host, layout: Layout): Promise<void> {
       });
     });
   }
-}
-
-function waitForPeers(host: Host, transport: TcpTransport, timeoutMs: number): Promise<boolean> {
-  return new Promise((resolve) => {
-    const finish = (): void => {
-      clearTimeout(timer);
-      stopListening();
-      resolve(transport.isConnected);
-    };
-    const timer = setTimeout(finish, timeoutMs);
-    const stopListening = host.onEvent(({ kind }) => {
-      if (kind === "peer-connected" && transport.isConnected) finish();
-    });
-    if (transport.isConnected) finish();
-  });
 }
 
 /**

@@ -278,14 +278,6 @@ export class TcpTransport
     return this.#deps.status(this.peerStatuses());
   }
 
-  /** True if all other members of the layout are connected. */
-  get isConnected(): boolean {
-    for (const { isMember, state } of this.#peers.values()) {
-      if (isMember && state !== "connected") return false;
-    }
-    return true;
-  }
-
   peerStatuses(): readonly PeerStatus[] {
     const statuses: PeerStatus[] = [];
     for (const peer of this.#peers.values()) {

@@ -92,7 +92,10 @@ test("backup: the v1 fixture decodes to its original records", async () => {
   assert.equal(records.get("b/two"), Buffer.from(encodeRecord(valueOf(4, 5))).toString("hex"));
 });
 
-for (const [name, expiresAtMs] of [["v2", 0], ["v3", SMALL_EXPIRY_MS]] as const) {
+for (const [name, expiresAtMs] of [
+  ["v2", 0],
+  ["v3", SMALL_EXPIRY_MS],
+] as const) {
   test(`backup: the ${name} fixture decodes to its original registers`, async () => {
     const { manifest, entries, tombstones, registers, damage } = await check(fixture(name));
     assert.deepEqual(
@@ -104,7 +107,10 @@ for (const [name, expiresAtMs] of [["v2", 0], ["v3", SMALL_EXPIRY_MS]] as const)
       const register = decodeBackedUpValue(Buffer.from(records.get(key)!, "hex"), manifest.version);
       return [Buffer.from(register.value).toString("hex"), register.expiresAtMs];
     });
-    assert.deepEqual(decoded, [["010203", expiresAtMs], ["", 0]]);
+    assert.deepEqual(decoded, [
+      ["010203", expiresAtMs],
+      ["", 0],
+    ]);
   });
 }
 

@@ -173,7 +173,11 @@ class KeyRestore {
   #groupBytes = 0;
   #tombstones = 0;
 
-  constructor(calls: RetryingCalls<BackupBackend>, manifestVersion: number, options: RestoreOptions) {
+  constructor(
+    calls: RetryingCalls<BackupBackend>,
+    manifestVersion: number,
+    options: RestoreOptions,
+  ) {
     this.#manifestVersion = manifestVersion;
     this.#options = options;
     this.#client = new BackupRegisterClient(calls.backend);

@@ -67,8 +67,14 @@ export async function writeSmall(
   await five.end();
   if (!hasRegisters) return writer.finish((files) => buildManifest([two, five], files));
   const blocks = new BlockBuffer(5, "registers", writer);
-  blocks.add(keyOf("locks", "one"), encodeBackedUpValue({ value: Uint8Array.of(1, 2, 3), expiresAtMs: SMALL_EXPIRY_MS }));
-  blocks.add(keyOf("locks", "empty"), encodeBackedUpValue({ value: new Uint8Array(0), expiresAtMs: 0 }));
+  blocks.add(
+    keyOf("locks", "one"),
+    encodeBackedUpValue({ value: Uint8Array.of(1, 2, 3), expiresAtMs: SMALL_EXPIRY_MS }),
+  );
+  blocks.add(
+    keyOf("locks", "empty"),
+    encodeBackedUpValue({ value: new Uint8Array(0), expiresAtMs: 0 }),
+  );
   await blocks.write();
   const { entries: count, bytes } = blocks.sum;
   const registers = { count, bytes, digest: blocks.sum.digest(), complete: true };
