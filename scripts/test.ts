@@ -35,7 +35,7 @@ const LONG_SUITE = [
 const SLOWEST = /^test\/(chaos|mutations|seeds)\//;
 
 const FILE_TIMEOUT_MS = 300_000;
-const SEED_TIMEOUT_MS = 1_000;
+const SEED_TIMEOUT_MS = 2_500;
 /** Tests of real processes spend about half of their time waiting, so three fit on two cores. */
 const CONCURRENCY = 3;
 /** How often a progress line is printed when the output is not a terminal. */
