@@ -27,7 +27,7 @@ const KEYS = 4_000;
 const PUTS_PER_MS = 10;
 const WARMUP_MS = 3_000;
 const BEFORE_MS = 10_000;
-/** The load pauses between the two measurements. It must be running again when the change starts. */
+/** The load pauses between the two measurements. It must resume before the change starts. */
 const RESUME_MS = 50;
 const SCALE_OUT_TIMEOUT_MS = 60_000;
 
