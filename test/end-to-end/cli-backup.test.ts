@@ -17,13 +17,16 @@ function newDirectory(): string {
   return join(root, String(made++));
 }
 
+/** These tests count tombstones, which GC would otherwise remove within seconds. */
+const KEEP_TOMBSTONES = ["--set", "tombstones.gcIntervalMs=3600000"];
+
 /** Runs `use` with a cluster, and always stops it. */
 async function withDev<T>(
   args: readonly string[],
   nodes: number,
   use: (dev: Dev) => Promise<T>,
 ): Promise<T> {
-  const dev = await Dev.start(args, nodes);
+  const dev = await Dev.start([...KEEP_TOMBSTONES, ...args], nodes);
   try {
     return await use(dev);
   } finally {
