@@ -1,12 +1,14 @@
 /** Values with a TTL expire on every node at the right time, however they were replicated. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { isDeadRow } from "#src/core/replication/replica/row.ts";
 import type { OperationOptions } from "#src/sim/cluster/clients.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import type { Partition } from "#src/sim/cluster/network.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
-import { done } from "../support/answered.ts";
+import { answered, done } from "../support/answered.ts";
 import { cluster, ID, KEY } from "../support/gc-cluster.ts";
+import { expireAfter } from "../support/key-ttl.ts";
 
 function read(sim: Simulation, options: OperationOptions = {}): readonly string[] {
   return done(sim, sim.client("c").get(KEY, options)).entry.returned!;
@@ -161,4 +163,33 @@ test("expiry: a collected value does not reappear when the clocks are corrected"
   sim.network.heal();
   sim.runFor(10_000);
   assert.deepEqual(read(sim, { node: third!, r: "all" }), []);
+});
+
+test("expiry: a TTL extension that is delayed past the expiry fails, and has no effect", () => {
+  const sim = cluster();
+  const [node, ...others] = sim.replicas(ID);
+  const client = sim.client("c", { node: node! });
+  done(sim, client.put(KEY, "v", { ttlMs: 1_000, w: "all" }));
+  sim.runFor(900);
+  for (const other of others) sim.network.clog(other, node!, 300);
+  const extension = expireAfter(client, KEY, 60_000);
+  sim.runFor(200);
+  // A concurrent request makes the coordinator read its clock.
+  client.get(KEY);
+  assert.equal(answered(sim, extension).entry.code, "OVERLOADED");
+  assert.deepEqual(read(sim), []);
+});
+
+test("expiry: a value is collected no sooner than a second after its extended TTL", () => {
+  for (let ttlMs = 1_100; ttlMs < 3_000; ttlMs += 300) {
+    const sim = cluster();
+    const node = sim.replicas(ID)[0]!;
+    const client = sim.client("c", { node });
+    done(sim, client.put(KEY, "v", { ttlMs: 1_000 }));
+    const expiresAt = sim.now + ttlMs;
+    done(sim, expireAfter(client, KEY, ttlMs));
+    const isTombstone = (): boolean => isDeadRow(sim.row(node, ID) as Uint8Array, 0);
+    assert.ok(sim.runUntil(isTombstone, { within: 10_000 }));
+    assert.ok(sim.now - expiresAt >= 999, `collected after ${sim.now - expiresAt} ms`);
+  }
 });

@@ -72,9 +72,12 @@ function tombstone(): void {
   for (const value of ["bob", "phil", "pete"]) scenario.put("n1", value);
   scenario.sim.network.hold("n1", "n3");
   scenario.delete("n1");
+  // Otherwise n2 is refilled from n3, and n1 reads its old dots there before the put.
+  scenario.sim.network.hold("n2", "n3");
   scenario.loseData("n1");
   scenario.loseData("n2");
   scenario.put("n1", "jon");
+  scenario.sim.network.release("n2", "n3");
   scenario.sim.network.release("n1", "n3");
   scenario.sim.runFor(20);
   assert.deepEqual(scenario.finish(), ["jon"]);

@@ -1,10 +1,14 @@
 /** A replica that has lost its disk fetches its rows at once, and serves no reads until then. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { nodeId } from "#src/core/model/ring/node-id.ts";
+import type { Key } from "#src/core/model/ring/key.ts";
+import { type NodeId, nodeId } from "#src/core/model/ring/node-id.ts";
+import type { BucketMode } from "#src/core/protocol/requests.ts";
+import { keyIn } from "#src/sim/cluster/clients.ts";
 import { Simulation } from "#src/sim/index.ts";
 import { INJECTED_BUGS } from "#src/sim/mutations/index.ts";
 import { done } from "../support/answered.ts";
+import { expireAfter } from "../support/key-ttl.ts";
 
 const KEYS = Array.from({ length: 100 }, (_, index) => `k${index}`);
 const [N1, N2, N3] = [nodeId("n1"), nodeId("n2"), nodeId("n3")];
@@ -151,4 +155,68 @@ test("refill: a node that replaces a refilling owner also reads the other owners
     Array.from({ length: partitionCount }).every((_, index) => sim.layout.isOwner(n4, index));
   assert.ok(sim.runUntil(ownsAll, { within: 60_000 }), sim.layoutBlockers);
   assert.equal(sim.contents(n4).length, KEYS.length);
+});
+
+/** Wipes the node, and returns once it is connected but has not yet fetched the key. */
+function startRefill(sim: Simulation, node: NodeId, key: Key): void {
+  wipe(sim, node);
+  sim.runFor(50);
+  assert.ok(sim.isRefilling(node, key));
+  assert.equal(sim.row(node, key), undefined);
+}
+
+/** Has enough rows in the key's partition, ahead of the key, for its refill to take a while. */
+function startedWithBacklog(key: Key, mode: BucketMode = "overwrite"): Simulation {
+  const sim = started();
+  const { partitioner } = sim.layout;
+  const client = sim.client("filler", { mode });
+  for (let index = 0, count = 0; count < 300; index++) {
+    if (partitioner.of(keyIn(mode, `f${index}`)) !== partitioner.of(key)) continue;
+    done(sim, client.put(`f${index}`, "filler"));
+    count++;
+  }
+  return sim;
+}
+
+test("refill: an increment on an empty coordinator is not hidden by an expired key TTL", () => {
+  const key = keyIn("overwrite", "k");
+  const sim = startedWithBacklog(key);
+  const node = sim.replicas(key)[0]!;
+  const client = sim.client("c", { node, w: "all" });
+  done(sim, client.add("k", 5));
+  done(sim, expireAfter(client, "k", 20));
+  startRefill(sim, node, key);
+  done(sim, client.add("k", 1));
+  sim.runFor(5_000);
+  assert.deepEqual(done(sim, client.get("k")).entry.returned, ["1"]);
+});
+
+for (const mode of ["overwrite", "lww"] as const) {
+  for (const other of ["up", "down", "paused"]) {
+    test(`refill: an empty coordinator replaces a value (${mode}, one replica ${other})`, () => {
+      const key = keyIn(mode, "k");
+      const sim = startedWithBacklog(key, mode);
+      const client = sim.client("c", { node: N1, mode });
+      done(sim, client.put("k", "old", { w: "all" }));
+      if (other === "down") sim.node(N3).crash();
+      startRefill(sim, N1, key);
+      if (other === "paused") sim.node(N3).pause();
+      done(sim, client.put("k", "new", { ttlMs: 1_000 }));
+      if (other === "paused") sim.node(N3).resume();
+      sim.runFor(15_000);
+      assert.deepEqual(done(sim, client.get("k")).entry.returned, []);
+    });
+  }
+}
+
+test("refill: an empty coordinator accepts writes while no other replica responds", () => {
+  const key = keyIn("overwrite", "k");
+  const sim = startedWithBacklog(key);
+  startRefill(sim, N1, key);
+  const client = sim.client("c", { node: N1, w: "one" });
+  for (const node of [N2, N3]) sim.node(node).pause();
+  done(sim, client.put("k", "1"));
+  for (const node of [N2, N3]) sim.node(node).crash();
+  sim.runFor(100);
+  done(sim, client.add("k", 1));
 });

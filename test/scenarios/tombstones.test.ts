@@ -4,6 +4,8 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { GcEpochs } from "#src/core/replication/tombstone-gc/gc-epochs.ts";
+import { patchMethod } from "#src/sim/mutations/patch.ts";
 import type { AntiEntropyMessage } from "#src/core/replication/anti-entropy/messages.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 import { done } from "../support/answered.ts";
@@ -48,7 +50,23 @@ test("tombstones: a tombstone corrupted after all nodes confirmed it is still co
   }
 });
 
-test("tombstones: a node too full to store the GC epoch can write again once it has space", () => {
+test("tombstones: a member with a full disk does not stop collection", () => {
+  const sim = cluster({ storage: "model" });
+  sim.runFor(2_000);
+  sim.node(sim.nodes.find((node) => !sim.replicas(ID).includes(node))!).fillDisk();
+  putAndDelete(sim);
+  assert.ok(collectsAll(sim));
+});
+
+test("tombstones: a node too full to store the GC epoch can write again once it has space", (t) => {
+  // The disk's reserve is used up too.
+  t.after(
+    patchMethod(GcEpochs.prototype, "row", (original) => {
+      return function (this: GcEpochs) {
+        return { ...original.call(this), canUseReserve: false };
+      };
+    }),
+  );
   const sim = cluster({ storage: "model" });
   putAndDelete(sim);
   assert.ok(collectsAll(sim));

@@ -98,16 +98,20 @@ function antiEntropyStore({ rows }: NodeDeps, { replica, handler }: RowAccess): 
   };
 }
 
+/** Expired values are collected only after this time, so that writes in flight arrive first. */
+const EXPIRY_MARGIN_MS = 1_000;
+
 function tombstoneGcStore(deps: NodeDeps, access: RowAccess): TombstoneGcStore {
   const { rows, effects } = deps;
   const { deadEntriesMin } = deps.tombstoneGc;
   const { replica, hasHint, wallMs } = access;
+  const cutoffMs = (): number => Math.max(0, wallMs() - EXPIRY_MARGIN_MS);
   const kindOf = (row: Uint8Array | undefined): Collectable | undefined =>
-    row === undefined ? undefined : collectableKind(row, wallMs(), deadEntriesMin);
+    row === undefined ? undefined : collectableKind(row, cutoffMs(), deadEntriesMin);
   return {
     get: (partition, key) => rows.get(partition, key),
     scan: (partition, from, limit) => rows.scan(partition, from, limit),
-    collectableInMs: (row) => Math.max(0, collectableFromMs(row, deadEntriesMin) - wallMs()),
+    collectableInMs: (row) => Math.max(0, collectableFromMs(row, deadEntriesMin) - cutoffMs()),
     kindOf,
     digestOf: rowDigest,
     match: (partition, key, digest) => kindOf(replica().rowWithDigest({ partition, key }, digest)),

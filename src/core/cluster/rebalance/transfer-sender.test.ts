@@ -7,7 +7,7 @@ import { type Key, keyOf } from "../../model/ring/key.ts";
 import { Layout } from "../../model/ring/layout.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
 import { planLayout } from "../../model/ring/placement.ts";
-import type { RowEntry } from "../../storage/engine.ts";
+import { DAMAGED, type RowEntry } from "../../storage/engine.ts";
 import { TransferSender } from "./transfer-sender.ts";
 import type { RowStore } from "./row-store.ts";
 
@@ -23,12 +23,14 @@ const [LAYOUT, LATER] = [1, 2].map((epoch) =>
   }),
 );
 
-test("transfer sender: a page carries the GC epoch in which its rows were read, not sent", () => {
+test("transfer sender: buffered rows are read again before they get a later GC epoch", () => {
   assert.ok(LAYOUT instanceof Layout);
   const rows = new Map<Key, Uint8Array>();
-  for (let i = 0; i < 3; i++) rows.set(keyOf("b", `k${i}`), new Uint8Array(100));
+  const damaged = keyOf("b", "k2");
+  for (let i = 0; i < 4; i++) rows.set(keyOf("b", `k${i}`), new Uint8Array(100));
   const entries = (): RowEntry[] => [...rows].map(([key, row]) => ({ key, row }));
   const store = {
+    get: (_partition: number, key: Key) => (key === damaged ? DAMAGED : rows.get(key)),
     scan: () => ({ entries: entries(), next: undefined }),
     recordIn: (row: Uint8Array) => row,
   } as unknown as RowStore;
@@ -42,10 +44,13 @@ test("transfer sender: a page carries the GC epoch in which its rows were read, 
   );
   const request = { kind: "rows-request", id: 1, partition: 3, epoch: 1 } as const;
   assert.equal(sender.respond(B, { ...request, page: 0 })?.gcEpoch, 6);
-  // The rows are deleted and their tombstones collected.
-  rows.clear();
+  // One row is deleted and its tombstone collected, one is damaged, and one is overwritten.
+  rows.delete(keyOf("b", "k1"));
+  const changed = { key: keyOf("b", "k3"), record: new Uint8Array(7) };
+  rows.set(changed.key, changed.record);
   gcEpoch = 8;
-  assert.equal(sender.respond(B, { ...request, page: 1 })?.gcEpoch, 6);
+  const page = sender.respond(B, { ...request, page: 1 })!;
+  assert.deepEqual([page.gcEpoch, page.rows, page.isDamaged], [8, [changed], true]);
 });
 
 test("transfer sender: releases sent rows when the partition's epoch changes", async () => {

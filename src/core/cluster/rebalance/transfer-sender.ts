@@ -12,7 +12,7 @@ import type { TransferredRow, TransferPageRequest, TransferPageResponse } from "
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { PageServer } from "../../protocol/page-server.ts";
-import type { RowEntry } from "../../storage/engine.ts";
+import { DAMAGED, type RowEntry } from "../../storage/engine.ts";
 import type { PartitionCursor } from "../../storage/partition-cursor.ts";
 import type { RowStore } from "./row-store.ts";
 
@@ -123,15 +123,25 @@ export class TransferSender {
     scan.gcEpoch = this.#gcEpoch();
   }
 
+  /** Reads the buffered rows again, because the receiver rejects rows from an old GC epoch. */
+  #refresh(partition: number, scan: SenderScan): void {
+    scan.buffered = scan.buffered.flatMap(({ key }) => {
+      const row = this.#rows.get(partition, key);
+      if (row === DAMAGED) scan.isDamaged = true;
+      return row === undefined || row === DAMAGED ? [] : [{ key, row }];
+    });
+    scan.gcEpoch = this.#gcEpoch();
+  }
+
   #read(
     cursor: PartitionCursor,
     scan: SenderScan,
-    { id, page }: TransferPageRequest,
+    { id, partition, page }: TransferPageRequest,
     pageBytes: number,
   ): TransferPageResponse {
     const rows: TransferredRow[] = [];
-    // Rows buffered from the previous page are the oldest, so their GC epoch applies.
-    const gcEpoch = scan.buffered.length > 0 ? scan.gcEpoch : this.#gcEpoch();
+    const gcEpoch = this.#gcEpoch();
+    if (scan.gcEpoch !== gcEpoch) this.#refresh(partition, scan);
     let bytes = 0;
     while (bytes < pageBytes) {
       if (scan.buffered.length === 0 && cursor.isDone) break;

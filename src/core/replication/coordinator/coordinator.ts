@@ -53,6 +53,7 @@ import { InFlightLimit } from "./in-flight-limit.ts";
 import type { AdmittedRequest, CoordinatorOperation } from "./operation.ts";
 import { resolveReplicaSet } from "./replica-set.ts";
 import { PutOperation } from "./put.ts";
+import { RefillRead } from "./refill-read.ts";
 import { SessionGetOperation } from "./session-get.ts";
 import { StalledWrite } from "./stalled-write.ts";
 
@@ -363,14 +364,19 @@ export class Coordinator implements CoordinatorEnv {
           ? new SessionGetOperation(this, admitted)
           : new GetOperation(this, admitted);
       case "put":
-        return new PutOperation(this, admitted);
+        return this.#refillReadFor(admitted) ?? new PutOperation(this, admitted);
       case "delete":
         return new DeleteOperation(this, admitted);
       case "mutate":
         return MutationRead.isNeeded(admitted)
           ? new MutationRead(this, admitted)
-          : new MutateOperation(this, admitted);
+          : (this.#refillReadFor(admitted) ?? new MutateOperation(this, admitted));
     }
+  }
+
+  #refillReadFor(admitted: AdmittedRequest): RefillRead | undefined {
+    const isNeeded = this.isRefilling(admitted.rowId.partition) && RefillRead.isNeeded(admitted);
+    return isNeeded ? new RefillRead(this, admitted) : undefined;
   }
 
   /**

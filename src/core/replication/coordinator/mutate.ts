@@ -11,6 +11,7 @@ import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import { encodeRecord, recordBytes } from "../../model/causality/record-codec.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
+import { isDead } from "../../model/causality/register.ts";
 import { applyMutation } from "../../model/crdt/apply-mutation.ts";
 import { decodeMutation } from "../../model/crdt/mutation.ts";
 import { type Outcome, type CoreReceipt, failed } from "../../protocol/outcomes.ts";
@@ -46,6 +47,14 @@ export class MutateOperation extends PutOperation {
         "the collection mutation cannot be decoded; check that its numbers are finite, and " +
         "that the client and the node run compatible versions";
       return failed("INVALID_REQUEST", detail);
+    }
+    // Tombstone GC may already be deleting the parts that the mutation would keep alive. This
+    // uses the last reading, so that a clock that once ran ahead does not block the key.
+    if (isDead(row.record, this.env.wall.lastReadingMs) && !isDead(row.record, this.wallMs)) {
+      const detail =
+        `the key expired on node ${this.env.self} while the mutation was waiting; nothing was ` +
+        "written, so retry it, and check the clocks of the nodes if this persists";
+      return failed("OVERLOADED", detail, { retryAfterMs: 1 });
     }
     const next = this.nextDot(row);
     if ("kind" in next) return next;
@@ -94,7 +103,7 @@ export class MutateOperation extends PutOperation {
  *
  *     reading ──R replicas responded──▶ merge into the local row ──▶ start the mutation
  *
- * Additions and unconditional puts skip this read.
+ * Additions and unconditional puts skip this read (but see `refill-read.ts`).
  */
 
 export class MutationRead extends GetOperation {

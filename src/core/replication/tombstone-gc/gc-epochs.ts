@@ -85,7 +85,13 @@ export class GcEpochs {
     const writer = new ByteWriter(ROW_BYTES);
     writer.u8(ROW_VERSION);
     writer.varint(this.#current);
-    return { partition: GC_EPOCH_PARTITION, key: GC_EPOCH_KEY, row: writer.finish() };
+    // Every round needs this write on every member, so a full disk must not reject it.
+    return {
+      partition: GC_EPOCH_PARTITION,
+      key: GC_EPOCH_KEY,
+      row: writer.finish(),
+      canUseReserve: true,
+    };
   }
 }
 
