@@ -526,7 +526,9 @@ export class Node {
     const isLate = timeoutMs > 0 && this.#load.hasExpired(this.#now, timeoutMs);
     if (isLate) return this.#drop(from, "expired");
     this.background.onClientOperation(now);
-    this.#coordinator.request(now, request, from);
+    // The bytes are views of the frame, and the operation may use them after waiting.
+    const copy = { ...request, value: request.value.slice(), context: request.context.slice() };
+    this.#coordinator.request(now, copy, from);
   }
 
   /** Notifies every subsystem of a new layout, then replays messages that were waiting for it. */
