@@ -133,16 +133,19 @@ test("bench: loads every gateway at a fixed rate, and top shows the load", async
 
 test("stop: a node delivers its hints before it exits", async () => {
   const peers = ["--peers", `n0=${at(port)},n1=${at(http)}`, "--r", "1", "--w", "1", ...SMALL_RING];
-  const member = async (id: string, place: number): Promise<RunningProcess> => {
-    started.push(
-      await RunningProcess.start(["start", "--id", id, "--listen", at(place), ...peers]),
-    );
-    return started.at(-1)!;
+  const member = async (id: string, place: number, ...more: string[]): Promise<RunningProcess> => {
+    const args = ["start", "--id", id, "--listen", at(place), ...peers, ...more];
+    const node = await RunningProcess.start(args);
+    started.push(node);
+    return node;
   };
-  const keeper = await member("n0", port);
+  // n1 has a data directory, so that it receives the keys as hints and not by a refill.
+  const durable = ["--data-dir", join(dir, "hint-target"), ...SMALL_RESERVE];
+  const [keeper, target] = await Promise.all([member("n0", port), member("n1", http, ...durable)]);
+  assert.equal(await target.stop(), 0);
   await using db = await connect([at(port)]);
   await db.batch(Array.from({ length: 800 }, (_, i) => ({ type: "put", key: `${i}`, value: i })));
-  await member("n1", http);
+  await member("n1", http, ...durable);
   assert.equal(await keeper.stop(), 0);
   await using other = await connect([at(http)]);
   assert.deepEqual(
