@@ -203,11 +203,14 @@ test("durable: a member cannot start on another member's directory", async () =>
   const dir = join(root, "swapped");
   const args = (id: string, port: number): readonly string[] => {
     const peers = `n0=${at(first)},n1=${at(second)}`;
-    return ["start", "--id", id, "--listen", at(port), "--peers", peers, "--data-dir", dir];
+    return ["start", "--id", id, "--listen", at(port), "--peers", peers];
   };
-  const n0 = await start([...args("n0", first), "--w", "1", "--r", "1", ...SMALL_RESERVE]);
-  assert.equal(await n0.stop(), 0);
-  const { code, stderr } = await gramme(args("n1", second));
+  const nodes = await Promise.all([
+    start([...args("n0", first), "--data-dir", dir, ...SMALL_RESERVE]),
+    start(args("n1", second)),
+  ]);
+  for (const node of nodes) assert.equal(await node.stop(), 0);
+  const { code, stderr } = await gramme([...args("n1", second), "--data-dir", dir]);
   assert.equal(code, 5);
   assert.match(stderr, /belongs to the node "n0", but the configuration names the node "n1"/);
 });

@@ -5,7 +5,7 @@
  *     reading ──R replicas responded, or no more will──▶ merge into the local row ──▶ write
  *
  * Writes must stay available, so this read does not need its quorum. It waits for slow replicas
- * until `fallbackDelayMs`, or for half of the remaining time if none has responded by then.
+ * until `fallbackDelayMs`, or for half of the spare time if none has responded by then.
  */
 import type { Instant } from "../../base/instant.ts";
 import { encodeRecord } from "../../model/causality/record-codec.ts";
@@ -27,8 +27,12 @@ export class RefillRead extends GetOperation {
   }
 
   override start(now: Instant): void {
-    this.#giveUpAt = now + (this.admitted.deadlineAt - now) / 2;
-    this.#speculateAt = Math.min(now + this.env.config.fallbackDelayMs, this.#giveUpAt);
+    const { fallbackDelayMs } = this.env.config;
+    const leftMs = this.admitted.deadlineAt - now;
+    // The write must keep enough time to try a fallback.
+    const spareMs = leftMs > fallbackDelayMs ? leftMs - fallbackDelayMs : leftMs;
+    this.#giveUpAt = now + spareMs / 2;
+    this.#speculateAt = Math.min(now + fallbackDelayMs, this.#giveUpAt);
     this.quorumRead.start(now);
     this.proceed(now);
   }
