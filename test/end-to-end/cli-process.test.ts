@@ -151,6 +151,7 @@ test("stop: a node delivers its hints before it exits", async () => {
   assert.deepEqual(
     (await other.status()).map(({ keys }) => keys),
     [800],
+    keeper.stderr,
   );
 });
 
