@@ -137,7 +137,7 @@ async function changes(): Promise<void> {
 }
 
 async function updates(): Promise<void> {
-  const result = await benchUpdates(positive("races", values.races));
+  const result = await benchUpdates(positive("races", values.races, 1e6));
   console.log(formatUpdates(result));
   record("updates", [result]);
 }
