@@ -27,7 +27,14 @@ test("background scheduler: a job never waits on an idle node", () => {
   assert.ok(job.readyAt <= 5);
 });
 
-test("background scheduler: under client load, the share rises with the backlog", () => {
+test("background scheduler: a job gets the time that a light load leaves", () => {
+  const shares = [0, 1, 2, 4].map((operationsPerMs) => {
+    return percentages(new BackgroundScheduler(1), ["hints"], operationsPerMs)[0];
+  });
+  assert.deepEqual(shares, [100, 81, 61, 21]);
+});
+
+test("background scheduler: under heavy load, the share rises with the backlog", () => {
   const shares = [0, 0.25, 0.5, 1].map((backlog) => {
     const scheduler = new BackgroundScheduler(1);
     scheduler.job("hints").setBacklog(backlog);

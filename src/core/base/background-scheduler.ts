@@ -3,7 +3,8 @@
  * waits only for clients, or for the operator's cap.
  *
  *     idle node       ▇▇▇▇▇▇▇▇▇▇▇▇▇▇▇▇▇▇▇▇    the next slice is due immediately
- *     client load     ▇▁▁▁▁▁▁▁▁▁▇▁▁▁▁▁▁▁▁▁    a tenth of the node's time
+ *     light load      ▇▇▇▇▇▇▇▇▇▁▇▇▇▇▇▇▇▇▇▁    the time that clients do not need
+ *     heavy load      ▇▁▁▁▁▁▁▁▁▁▇▁▁▁▁▁▁▁▁▁    a tenth of the node's time
  *     and a backlog   ▇▁▇▁▇▁▇▁▇▁▇▁▇▁▇▁▇▁▇▁    up to half of it
  *
  * A job runs a slice of about 1 ms of CPU time and charges the rows and bytes that it processed.
@@ -62,15 +63,15 @@ export interface BackgroundShare {
   readonly writeStall: number;
 }
 
-/** The share under client load, without a backlog and from `BACKLOG_URGENT` on. */
+/** The share under heavy client load, without a backlog and from `BACKLOG_URGENT` on. */
 const LOADED_SHARE = { min: 0.1, max: 0.5 };
 export const BACKLOG_URGENT = 0.5;
 const WINDOW_MS = 100;
 /**
- * The client operations per window up to which a node is idle, and from which it is loaded. Even a
- * light load counts, because the chance that a request waits for a slice depends only on the share.
+ * The client operations per window up to which a node is idle, and from which clients need all of
+ * its time. This reserves 0.2 ms per operation, about twice its cost, so that the load can grow.
  */
-const OPERATIONS = { idle: 5, loaded: 10 };
+const OPERATIONS = { idle: 5, loaded: 500 };
 /** A job may run this far ahead of its share, because timers cannot wait for less. */
 const TIMER_RESOLUTION_MS = 1;
 /** Bounds the wait after a very large row, or after much work on behalf of peers. */

@@ -9,7 +9,7 @@
  *                                  ├─▶ PartitionCleanup   erases partitions that it no longer owns
  *       progress reports ──────────┴─▶ RebalanceLeader    decides when to take the next step
  */
-import type { BackgroundJob } from "../../base/background-scheduler.ts";
+import { BACKLOG_URGENT, type BackgroundJob } from "../../base/background-scheduler.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
 import { allVoters } from "../../consensus/paxos/joint-quorum.ts";
@@ -117,6 +117,8 @@ export class ClusterLayout {
   readonly #leader: RebalanceLeader;
   readonly #progressReporter: ProgressReporter;
   #adoptedAt: Instant = Number.NEGATIVE_INFINITY;
+  /** Until this time, a peer counts as being refilled from this node. */
+  #servesRefillUntil: Instant = Number.NEGATIVE_INFINITY;
   /** Fence requests for a later layout. They get a response once that layout is adopted. */
   #earlyFences: { readonly from: NodeId; readonly request: FenceRequest }[] = [];
   /** Messages to this node itself, handled after the current input. */
@@ -300,6 +302,7 @@ export class ClusterLayout {
     this.#freshness.advance(now);
     this.#register.advance(now);
     this.#refill.advance(now);
+    this.#reportBacklog(now);
     this.#receiver.advance(now);
     this.#pages.advance(now);
     this.#cleanup.advance(now);
@@ -391,12 +394,28 @@ export class ClusterLayout {
   }
 
   #sendPage(now: Instant, to: NodeId, request: TransferPageRequest): void {
-    const { job } = this.#deps;
-    const response = this.#sender.respond(to, request, job.isThrottled(now));
+    const { config, job } = this.#deps;
+    const isRefill = this.#isRefillRequest(to, request);
+    if (isRefill) this.#servesRefillUntil = now + config.repeatMs;
+    this.#reportBacklog(now);
+    const response = this.#sender.respond(to, request, !isRefill && job.isThrottled(now));
     this.#send(to, response ?? { kind: "rows-rejected", id: request.id });
     const rows = this.#sender.lastRows(to, request);
     const bytes = rows.reduce((sum, { record }) => sum + record.length, 0);
     job.charge(now, pageCost(rows.length, request.kind === "metadata-request"), bytes);
+  }
+
+  /** An owner reads a partition that is not moving from another owner only to refill it. */
+  #isRefillRequest(from: NodeId, { partition }: TransferPageRequest): boolean {
+    if (partition >= this.current.partitionCount) return false;
+    const { owners, coOwners } = this.current.holders(partition);
+    return coOwners.length === 0 && owners.includes(from) && owners.includes(this.#deps.self);
+  }
+
+  /** A refill is urgent on both sides, because its partitions lack a replica until it ends. */
+  #reportBacklog(now: Instant): void {
+    const isUrgent = this.#receiver.hasRefills || now < this.#servesRefillUntil;
+    this.#deps.job.setBacklog(isUrgent ? BACKLOG_URGENT : 0);
   }
 
   #onProgress(now: Instant, from: NodeId, progress: ProgressMessage): void {

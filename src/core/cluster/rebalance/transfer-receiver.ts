@@ -40,7 +40,7 @@ export interface TransferReceiverDeps {
   readonly isUp: (peer: NodeId) => boolean;
   readonly downtime: DowntimeTracker;
   readonly isGcEpochStale: (from: NodeId, gcEpoch: number) => boolean;
-  readonly job: Pick<BackgroundJob, "readyAt" | "charge">;
+  readonly job: Pick<BackgroundJob, "readyAt" | "charge" | "isThrottled">;
   readonly refill: Refill;
   /** Copies a partition's CAS registers to its new owners. They are stored apart from its rows. */
   readonly migrateRegisters: (
@@ -80,10 +80,10 @@ interface Offer {
 
 const NEVER = Number.POSITIVE_INFINITY;
 /**
- * The cost of a page request, in rows. Pages are charged only when they arrive, so without it all
- * transfers would request their pages at the same time.
+ * A node with clients requests one page at a time, so that a client never queues behind several.
+ * The wait has this bound, so that a slow or distant source does not hold up the other transfers.
  */
-const REQUEST_ROWS = 32;
+const PAGE_WAIT_MS_MAX = 4;
 
 export class TransferReceiver {
   readonly #deps: TransferReceiverDeps;
@@ -98,6 +98,8 @@ export class TransferReceiver {
   #waiting: readonly number[] = [];
   #startAt: Instant = NEVER;
   #pausedAt: Instant = NEVER;
+  /** The latest page request, if the next one has to wait for its response. */
+  #awaited: { readonly transfer: Transfer; readonly until: Instant } | undefined = undefined;
   #layout: Layout;
   #lastId: number;
 
@@ -109,6 +111,10 @@ export class TransferReceiver {
 
   get transferred(): readonly number[] {
     return [...this.#transferred];
+  }
+
+  get hasRefills(): boolean {
+    return this.#refills.size > 0;
   }
 
   report(): readonly TransferReport[] {
@@ -217,7 +223,9 @@ export class TransferReceiver {
     this.startRefills(now);
     for (const transfer of this.#active()) {
       if (now < this.#dueAt(transfer)) continue;
-      if (transfer.isReading) this.#deps.job.charge(now, REQUEST_ROWS);
+      if (transfer.isReading && !this.hasRefills && this.#deps.job.isThrottled(now)) {
+        this.#awaited = { transfer, until: now + PAGE_WAIT_MS_MAX };
+      }
       transfer.advance(now);
       this.#finish(now, transfer);
     }
@@ -226,7 +234,7 @@ export class TransferReceiver {
   /** Page requests wait for the scheduler, because this node may serve clients too. */
   #dueAt(transfer: Transfer): Instant {
     return transfer.isReading
-      ? Math.max(transfer.nextDeadline, this.#deps.job.readyAt)
+      ? Math.max(transfer.nextDeadline, this.#deps.job.readyAt, this.#awaited?.until ?? 0)
       : transfer.nextDeadline;
   }
 
@@ -261,6 +269,7 @@ export class TransferReceiver {
   onRows(now: Instant, from: NodeId, response: TransferPageResponse): void {
     const transfer = this.#transferById(response.id);
     if (transfer?.isWaitingFor(from, response) !== true) return;
+    if (this.#awaited?.transfer === transfer) this.#awaited = undefined;
     // Tombstones may have been collected since these rows were read, so restart the scan.
     if (this.#deps.isGcEpochStale(from, response.gcEpoch)) return transfer.onRejected(now, from);
     const { rows, job } = this.#deps;

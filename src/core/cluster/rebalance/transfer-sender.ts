@@ -28,7 +28,7 @@ const SLICE_ROWS = 16;
 /** The minimum size that a row counts as, because a smaller row costs both sides as much work. */
 const ROW_BYTES_MIN = 1024;
 /** A page is merged without interruption, so it is smaller while clients may be waiting. */
-const PAGE_BYTES_THROTTLED = SLICE_ROWS * ROW_BYTES_MIN;
+const PAGE_BYTES_THROTTLED = 8 * ROW_BYTES_MIN;
 
 /** Returns the cost of sending or receiving a page, in rows. Metadata is cheaper than records. */
 export function pageCost(rows: number, isMetadata: boolean): number {
