@@ -99,6 +99,7 @@ const LAYOUT_CHANGE = v.strictObject({
     ),
     isForced: v.boolean(),
   }),
+  lost: v.optional(list(NODE_ID, LAYOUT_NODES_MAX)),
 });
 
 const HINT_REPORT = v.object({

@@ -163,6 +163,11 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     ["layout apply --epoch", "layout plan|apply --force"],
   ],
   [
+    "test/end-to-end/durable-lost-members",
+    "last copy: a three-node cluster continues after two nodes are lost",
+    ["layout apply --accept-data-loss"],
+  ],
+  [
     "test/end-to-end/cli-layout",
     "layout: a change continues after --no-wait, and applying it again waits for it",
     ["layout apply|revert|resume --no-wait", "layout show|plan|apply|revert|pause|resume --json"],

@@ -16,15 +16,18 @@ const WITHIN_MS = 90_000;
 test("last copy: a three-node cluster continues after two nodes are lost", async () => {
   await withCluster(3, async (cluster, run) => {
     await write(cluster);
+    const change = ["layout", "apply", "--replicas", "1", "--remove", "n1,n2"];
+    const forced = [...change, "--accept-data-loss", "n1,n2"];
+    assert.match((await run(forced)).text, /n1 is running, so it cannot be declared lost/);
     await cluster.kill(1, 2);
-    const change = ["layout", "apply", "--replicas", "2", "--remove", "n2"];
     const rejected = await run(change);
     assert.equal(rejected.code, 3);
-    assert.match(rejected.text, /start n1, n2, .*with its id and an empty data directory/);
-    await declareLost(cluster, run, [1, 2]);
-    const applied = await run(change);
+    assert.match(rejected.text, /start n1, n2, .*--accept-data-loss n1,n2; writes that only/);
+    const applied = await run(forced);
     assert.equal(applied.code, 0, applied.text);
+    assert.match(applied.text, /16 partitions of 16 .*Writes that only n1, n2 stored are lost/);
     await verify(cluster);
+    assert.match((await run(forced)).text, /nothing to change/);
   });
 });
 
@@ -34,10 +37,15 @@ test("last copy: a blocked change names the nodes that it needs, and then comple
     await cluster.kill(3, 4);
     const change = ["layout", "apply", "--remove", "n3", "--remove", "n4"];
     assert.equal((await run([...change, "--no-wait"])).code, 0);
-    await until(run, ["layout"], /start n3: more than half .*start n4: .*empty data directory/);
-    await declareLost(cluster, run, [3, 4]);
-    const applied = await run(change);
-    assert.equal(applied.code, 0, applied.text);
+    await until(run, ["layout"], /start n3: more than half .*start n4: .*--accept-data-loss n3,n4/);
+    const mistaken = await run([...change, "--accept-data-loss", "n2"]);
+    assert.equal(mistaken.code, 2);
+    assert.match(mistaken.text, /n2 cannot be declared lost: the change must remove or replace/);
+    assert.equal((await run(["layout", "pause"])).code, 0);
+    assert.equal((await run([...change, "--accept-data-loss", "n3,n4", "--no-wait"])).code, 0);
+    assert.match((await run(["layout", "revert"])).text, /because it declared n3, n4 lost/);
+    const resumed = await run(["layout", "resume"]);
+    assert.equal(resumed.code, 0, resumed.text);
     await verify(cluster);
   });
 });
@@ -73,21 +81,6 @@ async function withCluster(
   } finally {
     await cluster.end();
   }
-}
-
-/** Follows "Continue from the last copy" in docs/how-to/recover-from-disk-loss.md. */
-async function declareLost(
-  cluster: DurableCluster,
-  run: Run,
-  lost: readonly number[],
-): Promise<void> {
-  for (const index of lost) rmSync(cluster.directory(index), { recursive: true });
-  // A node may not be ready before its recovery is forced.
-  const started = Promise.all(lost.map((index) => cluster.start(index)));
-  await until(run, ["cas-recovery", "status"], /\(no state.*\(no state/);
-  const forced = await run(["cas-recovery", "force", "--yes"]);
-  assert.equal(forced.code, 0, forced.text);
-  await started;
 }
 
 async function until(run: Run, args: readonly string[], expected: RegExp): Promise<void> {

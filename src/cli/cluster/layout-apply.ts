@@ -12,12 +12,12 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type { LayoutCommandResult } from "../../core/cluster/rebalance/admin.ts";
-import { matchesTarget } from "../../core/model/ring/desired-layout.ts";
+import { matchesTarget, stepTowards } from "../../core/model/ring/desired-layout.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { CallFailure } from "../../core/retry/call-outcome.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import type { AdminFlags } from "../shared/flags.ts";
-import { print, printJson, printStderr, formatDuration } from "../shared/output.ts";
+import { print, printJson, printStderr, formatCount, formatDuration } from "../shared/output.ts";
 import { Progress } from "../shared/progress.ts";
 import { waitForStopSignal } from "../shared/stop-signal.ts";
 import {
@@ -26,7 +26,7 @@ import {
   desiredLayoutFrom,
   addressMismatches,
 } from "./layout-flags.ts";
-import { formatChange, ClusterLayoutView, LAST_COPY_HINT, layoutDocument } from "./layout-view.ts";
+import { formatChange, ClusterLayoutView, layoutDocument } from "./layout-view.ts";
 import { planOrThrow } from "./layout-plan.ts";
 
 const POLL_INTERVAL_MS = 250;
@@ -53,7 +53,9 @@ export async function applyLayout(
     }
     const isApplied = (later: Layout): boolean =>
       matchesTarget(later, desiredLayoutFrom(later, flags));
-    if (matchesTarget(layout, desired)) {
+    const { acceptDataLoss: lost = [] } = flags;
+    const step = stepTowards(layout, desired, lost);
+    if (step === layout) {
       if (layout.change !== undefined) {
         return watchChange(client, flags, baseEpoch, timeoutMs, isApplied);
       }
@@ -66,10 +68,11 @@ export async function applyLayout(
       throw staleEpochError(flags.epoch, baseEpoch);
     }
     // Reject an invalid change locally, without submitting it.
-    planOrThrow(layout, desired);
-    const change = { baseEpoch, target: desired };
+    const next = planOrThrow(layout, desired, step);
+    const change = { baseEpoch, target: desired, lost };
     const response = await client.admin(undefined, "layout.change", change, COMMAND_TIMEOUT_MS);
     if (response.kind === "agreed") {
+      if (lost.length > 0) printStderr(formatLoss(layout, next));
       return watchChange(client, flags, response.epoch, timeoutMs, isApplied);
     }
     // A cluster that has just started needs a moment before it can commit a change.
@@ -77,7 +80,7 @@ export async function applyLayout(
       await sleep(RETRY_DELAY_MS);
       continue;
     }
-    if (response.kind !== "outdated") throw failureOf(response, view.downVoters);
+    if (response.kind !== "outdated") throw failureOf(response, view);
     if (flags.epoch !== undefined || attempts >= ATTEMPTS_MAX) {
       throw staleEpochError(baseEpoch, response.epoch);
     }
@@ -195,6 +198,21 @@ async function watchChange(
   printStderr("the change continues in the background; check it with gramme layout");
 }
 
+/** States which writes the step from `before` to `after` gives up. */
+function formatLoss(before: Layout, after: Layout): string {
+  const lost = after.change!.lost.join(", ");
+  const affected = before.epochs.filter((_, partition) => {
+    return after.owners(partition).length < before.owners(partition).length;
+  }).length;
+  if (affected === 0) return `declared ${lost} lost; no partition has lost its majority`;
+  return (
+    `warning: declared ${lost} lost, so ${formatCount(affected, "partition")} of ` +
+    `${before.partitionCount} continue from a minority of their replicas. Writes that only ` +
+    `${lost} stored are lost: values may be older, deleted keys may reappear, and two clients ` +
+    "may hold the same lock"
+  );
+}
+
 function staleEpochError(expected: number, epoch: number): CommandError {
   const problem = `the change is for epoch ${expected}, but the layout is now at epoch ${epoch}`;
   return new CommandError(
@@ -206,7 +224,7 @@ function staleEpochError(expected: number, epoch: number): CommandError {
 
 function failureOf(
   response: Exclude<LayoutCommandResult, { kind: "agreed" }> | CallFailure,
-  downVoters: readonly string[] = [],
+  view?: ClusterLayoutView,
 ): CommandError {
   const hint =
     "once all voters are reachable, wait 15 seconds and run gramme layout to see the result; " +
@@ -217,11 +235,11 @@ function failureOf(
     case "unavailable": {
       const { needed, got } = response;
       const problem = `a layout change needs ${needed} voters, but only ${got} can be reached`;
-      const down = downVoters.join(", ") || "the members that gramme status shows as down";
+      const down = view?.downVoters.join(", ") || "the members that gramme status shows as down";
       return new CommandError(
         EXIT.unavailable,
         `${problem}; nothing was changed`,
-        `start ${down}, then run the command again; ${LAST_COPY_HINT}`,
+        `start ${down}, then run the command again${view ? `; ${view.lastCopyHint}` : ""}`,
       );
     }
     case "failed":

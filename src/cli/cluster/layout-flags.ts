@@ -19,6 +19,7 @@ export interface WaitFlags extends AdminFlags {
 
 export interface ApplyFlags extends PlanFlags, WaitFlags {
   readonly epoch?: number;
+  readonly acceptDataLoss?: readonly NodeId[];
 }
 
 export interface DesiredLayoutFlags {

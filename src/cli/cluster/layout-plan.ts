@@ -39,7 +39,7 @@ export async function planLayoutChange(
   const desired = desiredLayoutFrom(layout, flags);
   for (const problem of addressMismatches(layout, flags)) printStderr(problem);
   const isNoop = matchesTarget(layout, desired);
-  const planned = isNoop ? layout : planOrThrow(layout, desired);
+  const planned = isNoop ? layout : planOrThrow(layout, desired, planChange(layout, desired));
   const statuses = await fetchStatuses(client, layout);
   const down = new Set(problems.keys());
   const report = planReport(layout, planned, (node) => statuses.get(node)?.bytes, down);
@@ -58,10 +58,13 @@ export async function planLayoutChange(
 }
 
 /** Throws the same error that a node would return for an invalid change. */
-export function planOrThrow(layout: Layout, desired: TargetLayout): Layout {
-  const planned = planChange(layout, desired);
+export function planOrThrow(
+  layout: Layout,
+  desired: TargetLayout,
+  planned: Layout | { readonly problem: string },
+): Layout {
   if (!("problem" in planned)) return planned;
-  const isBusy = layout.change !== undefined;
+  const isBusy = layout.change !== undefined && !matchesTarget(layout, desired);
   throw new CommandError(isBusy ? EXIT.unavailable : EXIT.usage, planned.problem);
 }
 

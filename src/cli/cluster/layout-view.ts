@@ -31,9 +31,6 @@ import {
 const LAYOUT_TIMEOUT_MS = 1_000;
 const POLL_INTERVAL_MS = 10;
 const PAUSED = "no data moves until you run gramme layout resume or gramme layout revert";
-export const LAST_COPY_HINT: string =
-  "if a node is gone for good, start a new one with its id and an empty data directory, then run " +
-  "gramme cas-recovery status; writes that only the lost nodes had are lost";
 const BLOCKING_REASONS: ReadonlySet<LayoutWait["reason"]> = new Set([
   "down",
   "too-few-owners",
@@ -86,7 +83,19 @@ export class ClusterLayoutView {
   get waitReasons(): readonly string[] {
     if (this.layout.change?.isPaused === true) return [PAUSED];
     const reasons = this.waits.map((wait) => formatWait(wait, this.downVoters));
-    return this.#lacksMajority ? [...reasons, LAST_COPY_HINT] : reasons;
+    return this.#lacksMajority ? [...reasons, this.lastCopyHint] : reasons;
+  }
+
+  /** Explains how to continue without the members that did not respond. */
+  get lastCopyHint(): string {
+    const joining = this.layout.change?.joining ?? [];
+    const down = this.layout.nodes
+      .map(({ id }) => id)
+      .filter((id) => this.problems.has(id) && !joining.includes(id));
+    return (
+      "if they are gone for good, remove or replace them with gramme layout apply and add " +
+      `--accept-data-loss ${down.join(",") || "ID,..."}; writes that only they stored are then lost`
+    );
   }
 
   /** Whether the change is paused or needs a node that is down, so that its end is unknown. */
@@ -123,12 +132,13 @@ export class ClusterLayoutView {
     const { change } = this.layout;
     if (change === undefined) return null;
     const [waiting = 0, transferring = 0, draining = 0, moved = 0] = countStages(this.layout);
-    const { strategy, replicas, leaving, isPaused } = change;
+    const { strategy, replicas, leaving, lost, isPaused } = change;
     const stages = { waiting, transferring, draining, moved };
     return {
       ...resolveStrategy(strategy),
       replicas,
       leaving,
+      lost,
       isPaused,
       ...stages,
       waits: this.waits,

@@ -31,6 +31,10 @@ const APPLY_HELP = `
 Start a new node with gramme start --join. A removed node hands off its data and then exits. The
 id of a removed node cannot be reused. ${WAIT_HELP}
 
+A change waits if most replicas of a partition are down. If they are gone for good, name them in
+--accept-data-loss. Writes that only they stored are lost: values may be older, deleted keys may
+reappear, and two clients may hold the same lock. Such a change cannot be reverted.
+
 Exit codes: 0 success or nothing to change, 2 usage error, invalid change or --epoch mismatch, 3
 too few nodes are reachable, another change is in progress or this one was reverted, 4 it is
 unknown whether the change was committed.`;
@@ -68,16 +72,23 @@ function definePlan(command: Command): void {
 }
 
 function defineApply(command: Command): void {
-  changeFlags(command).option(
-    "--epoch <number>",
-    "apply only if the layout is still at this epoch",
-    integerIn(1, 2 ** 48),
-  );
+  changeFlags(command)
+    .option(
+      "--epoch <number>",
+      "apply only if the layout is still at this epoch",
+      integerIn(1, 2 ** 48),
+    )
+    .option(
+      "--accept-data-loss <id,...>",
+      "continue from the last copy, without these leaving members",
+      parseIds,
+    );
   waitFlag(command).addHelpText("after", APPLY_HELP);
   addExamples(command, [
     ["gramme layout apply --add n3=db3:7400", ""],
     ["gramme layout apply --remove n1", ""],
     ["gramme layout apply --replace n1=n4=db4:7400", "works even if n1 is down"],
+    ["gramme layout apply --remove n1,n2 --accept-data-loss n1,n2", "both are gone for good"],
     ["gramme layout apply --add n3=db3:7400@rack-b*2", "in zone rack-b, with weight 2"],
   ]);
   command.action((flags: ApplyFlags) =>

@@ -356,6 +356,10 @@ export class Node {
     return this.#layouts.report();
   }
 
+  isConnected(peer: NodeId): boolean {
+    return this.#peers.isConnected(peer);
+  }
+
   /** Whether this node owns the partition, but may lack writes that it once acknowledged. */
   isRefilling(partition: number): boolean {
     return this.#layouts.isRefilling(partition);

@@ -17,7 +17,7 @@
  *     │ age of the voters │ voter sets u8 │ count u16 │ ids … │ state: 0, 1 or 2 │
  *     then, for a change that is running (1) or paused (2):
  *     │ strategy │ replicas u8 │ width u8 │ owners │ stages, u8 each │ count u16 │ leaving ids │
- *     │ count u16 │ joining ids │
+ *     │ count u16 │ joining ids │ count u16 │ lost ids │
  *
  * `width` is the number of owners per partition, a stage is the progress of one partition's move,
  * and the voters are the members that agree on the next layout. An age is the layout's epoch minus
@@ -74,6 +74,7 @@ function writeHistory(writer: ByteWriter, layout: Layout): void {
   for (const stage of change.stages) writer.u8(stage);
   writeIds(writer, change.leaving);
   writeIds(writer, change.joining);
+  writeIds(writer, change.lost);
 }
 
 function writeOwners(writer: ByteWriter, ownerIndexes: Uint16Array, partitions: number): void {
@@ -142,7 +143,8 @@ function readChange(
   for (let i = 0; i < partitions; i++) stages[i] = reader.u8();
   const leaving = readIds(reader);
   const joining = readIds(reader);
-  return { strategy, replicas, ownerIndexes, stages, leaving, joining, isPaused };
+  const lost = readIds(reader);
+  return { strategy, replicas, ownerIndexes, stages, leaving, joining, lost, isPaused };
 }
 
 function readOwners(reader: ByteReader, partitions: number): Uint16Array | undefined {

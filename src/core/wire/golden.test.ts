@@ -508,6 +508,7 @@ function changingLayout(): Layout {
       stages: new Uint8Array(16).fill(1, 0, 2).fill(2, 2, 4),
       leaving: [nodeId("n2")],
       joining: [nodeId("n3")],
+      lost: [],
       isPaused: false,
     },
   });

@@ -11,8 +11,8 @@ import {
   type CasRecoveryReport,
   EMPTY_CAS_RECOVERY_REPORT,
 } from "../../core/consensus/cas/admin.ts";
-import { startChange, revertChange, withPause } from "../../core/model/ring/change-steps.ts";
-import { matchesTarget, planChange } from "../../core/model/ring/desired-layout.ts";
+import { revertChange, withPause } from "../../core/model/ring/change-steps.ts";
+import { stepTowards } from "../../core/model/ring/desired-layout.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { emptyRepairReport, type RepairReport } from "../../core/replication/anti-entropy/admin.ts";
 import type { HintReport } from "../../core/replication/handoff/admin.ts";
@@ -98,15 +98,17 @@ function rejection(problem: string): LayoutRejection {
 /** Plans the change from this node's layout and proposes it. Repeating the call is safe. */
 async function changeLayout(
   host: Host,
-  { baseEpoch, target }: LayoutChangeRequest,
+  { baseEpoch, target, lost = [] }: LayoutChangeRequest,
 ): Promise<LayoutCommandResult> {
   const layout = host.layout();
   const { epoch } = layout;
-  if (matchesTarget(layout, target)) return { kind: "agreed", epoch };
+  const next = stepTowards(layout, target, lost);
+  if (next === layout) return { kind: "agreed", epoch };
   if (epoch !== baseEpoch) return { kind: "outdated", epoch };
-  const planned = planChange(layout, target);
-  if ("problem" in planned) return rejection(planned.problem);
-  return propose(host, startChange(layout, planned));
+  if ("problem" in next) return rejection(next.problem);
+  const alive = lost.find((id) => id === host.id || host.isConnected(id));
+  if (alive !== undefined) return rejection(`${alive} is running, so it cannot be declared lost`);
+  return propose(host, next);
 }
 
 /** Repeating a pause or a resume is safe. A second revert undoes the first. */
@@ -120,6 +122,10 @@ async function controlChange(
     const { change, epoch } = layout;
     if (change === undefined) return rejection(`no layout change is in progress at epoch ${epoch}`);
     if (action !== "revert" && change.isPaused === isPause) return { kind: "agreed", epoch };
+    if (action === "revert" && change.lost.length > 0) {
+      const lost = change.lost.join(", ");
+      return rejection(`the change cannot be reverted, because it declared ${lost} lost`);
+    }
     const next = action === "revert" ? revertChange(layout) : withPause(layout, isPause);
     const result = await propose(host, next);
     if (result.kind !== "outdated" || retries === CONTROL_RETRIES_MAX) return result;

@@ -320,6 +320,10 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       : emptyReport(this.#layout.epoch);
   }
 
+  isConnected(peer: NodeId): boolean {
+    return this.#node.isConnected(peer);
+  }
+
   /** Whether this node owns the partition, but may lack writes that it once acknowledged. */
   isRefilling(partition: number): boolean {
     return this.#node.isRefilling(partition);

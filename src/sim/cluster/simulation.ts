@@ -21,7 +21,12 @@ import {
 } from "../../core/consensus/paxos/acceptor-state.ts";
 import { encodeRecord } from "../../core/model/causality/record-codec.ts";
 import { EMPTY_RECORD } from "../../core/model/causality/record.ts";
-import { startChange, revertChange, withPause } from "../../core/model/ring/change-steps.ts";
+import {
+  startChange,
+  revertChange,
+  withLost,
+  withPause,
+} from "../../core/model/ring/change-steps.ts";
 import type { PartitionHolders } from "../../core/model/ring/layout-change.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
@@ -210,6 +215,16 @@ export class Simulation implements RunView {
   ): void {
     const names = this.nodes.filter((node) => members.includes(node));
     this.#host(at as NodeId).change(planMembers(this.settings, names), done);
+  }
+
+  /** Like `changeMembers`, but declares the leaving members lost, even during that change. */
+  abandonMembers(
+    members: readonly string[],
+    at: string,
+    done: (agreement: LayoutAgreement) => void,
+  ): void {
+    const names = this.nodes.filter((node) => members.includes(node));
+    this.#host(at as NodeId).change(planLoss(planMembers(this.settings, names)), done);
   }
 
   /** Makes node `at` propose to revert the layout change in progress. */
@@ -647,6 +662,15 @@ function planMembers(settings: SimulationSettings, members: readonly NodeId[]): 
   return (layout) => {
     if (layout.change !== undefined) return undefined;
     return startChange(layout, clusterLayout(settings, members, layout));
+  };
+}
+
+/** Plans to declare the leaving members lost, in the change in progress or else in a new one. */
+function planLoss(start: LayoutPlan): LayoutPlan {
+  return (layout) => {
+    const next = start(layout) ?? layout;
+    const declared = withLost(layout, next.change!.leaving, next);
+    return "problem" in declared ? undefined : declared;
   };
 }
 

@@ -17,6 +17,8 @@ export interface LayoutChangeRequest {
   /** The epoch that the change was planned against. At any other epoch, nothing is changed. */
   readonly baseEpoch: number;
   readonly target: TargetLayout;
+  /** Leaving members that are gone for good. Writes that only they stored are given up. */
+  readonly lost?: readonly NodeId[] | undefined;
 }
 
 /** The reasons why a layout change may be waiting for a node. */

@@ -15,6 +15,8 @@
  * until every member has been up for a while and none has a later layout. Any layout that was
  * agreed and then lost never took effect, so they can vote again.
  *
+ * If an operator declares most voters lost, the others agree without them (`survivorsOf`).
+ *
  * A proposer may be the only node that knows that its layout was chosen, and may then crash. A
  * voter that accepted a layout and receives no confirmation therefore reads the register itself.
  */
@@ -34,8 +36,10 @@ import {
   type StoredRegister,
 } from "../../consensus/paxos/acceptor-state.ts";
 import { keyOf } from "../../model/ring/key.ts";
+import { survivorsOf } from "../../model/ring/layout-change.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
+import type { LayoutVoters } from "../../model/ring/voters.ts";
 import { type Ballot, NO_BALLOT, PROPOSER_ID_LIMIT } from "../../protocol/ballot.ts";
 import { decodeLayoutEpoch, encodeLayoutRow, decodeLayoutRow } from "./persisted-layout.ts";
 import type { SystemRows } from "./system-rows.ts";
@@ -144,7 +148,7 @@ export class LayoutRegister {
       // Any adopted layout was chosen. If the register holds an older one, votes were lost.
       return last <= base.epoch ? encodeLayoutRow(next) : "keep";
     };
-    this.#start(now, change, timeoutMs, done);
+    this.#start(now, change, timeoutMs, done, next.change?.lost);
   }
 
   /** Starts a proposal, or a read if `change` is undefined. */
@@ -153,13 +157,14 @@ export class LayoutRegister {
     change: Change | undefined,
     timeoutMs: number,
     done: OpenProposal["done"],
+    lost?: readonly NodeId[],
   ): void {
     const { random, isUp, send, layout } = this.#deps;
     const base = layout();
     const id = ++this.#lastId;
     const deps = { id, key: KEY, deadlineAt: now + timeoutMs, operation: change && { id, change } };
     const parts = { config: DEFAULT_REGISTER_CONFIG, proposer: this.#proposer, random };
-    const acceptorSet = { epoch: base.votersSince, voters: base.voters };
+    const acceptorSet = { epoch: base.votersSince, voters: countedVoters(base, lost) };
     const proposal = new Proposal({ ...deps, ...parts, isUp, send }, acceptorSet);
     this.#open.set(id, { proposal, done });
     proposal.start(now);
@@ -207,9 +212,10 @@ export class LayoutRegister {
     this.#scheduleRead(now);
     this.#requestAt = now;
     this.#allUpSince = NEVER;
-    const { votersSince: epoch, voters } = this.#deps.layout();
+    const layout = this.#deps.layout();
+    const acceptorSet = { epoch: layout.votersSince, voters: countedVoters(layout) };
     for (const [id, { proposal }] of this.#open) {
-      proposal.onAcceptorSet(now, { epoch, voters });
+      proposal.onAcceptorSet(now, acceptorSet);
       this.#finishProposal(now, id);
     }
   }
@@ -330,8 +336,8 @@ export class LayoutRegister {
    */
   #tryStartVoting(now: Instant): void {
     const { layout, self, firstElection } = this.#deps;
-    const { voters, votersSince } = layout();
-    const isEnough = voters.every((set) => {
+    const { votersSince } = layout();
+    const isEnough = countedVoters(layout()).every((set) => {
       const others = set.filter((voter) => voter !== self);
       const needed = Math.min(copiesNeeded(set.length), others.length);
       return others.filter((voter) => this.#copies.has(voter)).length >= needed;
@@ -362,6 +368,11 @@ export class LayoutRegister {
     this.#allUpSince = allPresent ? Math.min(this.#allUpSince, now) : NEVER;
     return now - this.#allUpSince >= NO_ELECTION_MS;
   }
+}
+
+/** The voter sets whose majorities must agree. `lost` may come from a layout that is proposed. */
+function countedVoters({ voters, change }: Layout, lost = change?.lost): LayoutVoters {
+  return voters.map((set) => survivorsOf(set, lost));
 }
 
 function voteOf(accepted: Ballot, value: Uint8Array): NonNullable<StoredRegister["vote"]> {

@@ -3,6 +3,7 @@
  *
  *     startChange ─▶ withStages ─▶ withStages … ─▶ completeChange
  *                        ├─ revertChange: reverses the direction of the change
+ *                        ├─ withLost: continues without members that are gone for good
  *                        └─ withPause: pauses or resumes the change
  *
  * Every step increments the epoch. These functions define which steps are possible. The rebalance
@@ -12,7 +13,7 @@ import { assert } from "../../base/assert.ts";
 import type { LayoutChange, MoveStage } from "./layout-change.ts";
 import { TRANSFERRING, MOVED, WAITING } from "./layout-change.ts";
 import type { LayoutData, LayoutNode } from "./layout.ts";
-import { Layout } from "./layout.ts";
+import { Layout, layoutFrom } from "./layout.ts";
 import type { NodeId } from "./node-id.ts";
 import type { LayoutVoters } from "./voters.ts";
 
@@ -51,6 +52,7 @@ export function changeFrom(from: Layout, to: Layout): LayoutData {
     stages,
     leaving: idsNotIn(from, to),
     joining: idsNotIn(to, from),
+    lost: [],
     isPaused: false,
   };
   const ownerIndexes = reindexed(from, indexes);
@@ -80,6 +82,27 @@ export function withPause(layout: Layout, isPaused: boolean): Layout {
   return new Layout({ ...layout.data, epoch: layout.epoch + 1, change });
 }
 
+/**
+ * Declares leaving members lost, in the step from `base` to `next`. That step starts a change, or
+ * is omitted if `base` has one in progress. Partitions whose holders change get a new epoch.
+ */
+export function withLost(
+  base: Layout,
+  nodes: readonly NodeId[],
+  next: Layout = base,
+): Layout | { readonly problem: string } {
+  const change = changeOf(next);
+  const epoch = base.epoch + 1;
+  const lost = [...new Set([...change.lost, ...nodes])].sort();
+  const declared = layoutFrom({ ...next.data, epoch, change: { ...change, lost } });
+  if ("problem" in declared) return declared;
+  const epochs = next.epochs.map((each, partition) => {
+    const isSame = declared.holders(partition).all.length === next.holders(partition).all.length;
+    return isSame ? each : epoch;
+  });
+  return new Layout({ ...declared.data, epochs });
+}
+
 /** Replaces the layout voters, with one set or with two during a handover. */
 export function withVoters(layout: Layout, voters: LayoutVoters): Layout {
   const epoch = layout.epoch + 1;
@@ -106,6 +129,7 @@ export function withFence(layout: Layout, node: NodeId): Layout {
  */
 export function revertChange(layout: Layout): Layout {
   const change = changeOf(layout);
+  assert(change.lost.length === 0, "lost members must not own partitions again");
   const epoch = layout.epoch + 1;
   const epochs = layout.epochs.map((each, partition) =>
     change.stages[partition] === TRANSFERRING ? epoch : each,
@@ -125,6 +149,7 @@ export function revertChange(layout: Layout): Layout {
       stages: change.stages.map((stage) => (stage === TRANSFERRING ? MOVED : MOVED - stage)),
       leaving: change.joining,
       joining: change.leaving,
+      lost: [],
       isPaused: false,
     },
   });

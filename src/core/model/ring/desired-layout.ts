@@ -7,8 +7,9 @@
  * An impossible or unsafe request is rejected with a reason. Planning changes nothing;
  * `change-steps.ts` turns the plan into the first step of a change.
  */
-import { changeFrom } from "./change-steps.ts";
+import { changeFrom, startChange, withLost } from "./change-steps.ts";
 import { type Layout, layoutFrom, type LayoutNode } from "./layout.ts";
+import type { NodeId } from "./node-id.ts";
 import { planLayout } from "./placement.ts";
 import { parseStrategy, type StrategyName, createStrategy, tokenCountOf } from "./strategies.ts";
 import { checkZoneCrowding } from "./zones.ts";
@@ -60,6 +61,30 @@ export function planChange(
   if ("problem" in planned) return planned;
   const started = layoutFrom(changeFrom(from, planned));
   return "problem" in started ? started : planned;
+}
+
+/**
+ * Returns the layout that starts the change to the target, or that declares members lost in a change
+ * that is already under way. Returns `from` itself if there is nothing to do.
+ */
+export function stepTowards(
+  from: Layout,
+  target: TargetLayout,
+  lost: readonly NodeId[],
+): Layout | { readonly problem: string } {
+  const known = [...from.removed, ...(from.change?.lost ?? [])];
+  const newlyLost = lost.filter((id) => !known.includes(id));
+  const staying = newlyLost.find((id) => target.nodes.some((node) => node.id === id));
+  if (staying !== undefined) {
+    return { problem: `${staying} cannot be declared lost: the change must remove or replace it` };
+  }
+  const unknown = newlyLost.find((id) => from.node(id) === undefined);
+  if (unknown !== undefined) return { problem: `${unknown} is not a member of the cluster` };
+  if (matchesTarget(from, target)) return newlyLost.length === 0 ? from : withLost(from, newlyLost);
+  const planned = planChange(from, target);
+  if ("problem" in planned) return planned;
+  const started = startChange(from, planned);
+  return newlyLost.length === 0 ? started : withLost(from, newlyLost, started);
 }
 
 /** Returns the reason why a valid target is unsafe, or undefined if it is safe. */

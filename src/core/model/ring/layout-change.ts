@@ -15,6 +15,9 @@
  * except that a transferring partition returns to its old owners immediately.
  *
  * While a change is paused, no partition changes stage and no data is transferred.
+ *
+ * An operator may declare leaving members lost. Where the other old owners are not a majority, they
+ * then become the only old owners, and quorums are counted among them.
  */
 import type { NodeId } from "./node-id.ts";
 
@@ -36,6 +39,8 @@ export interface LayoutChange {
   readonly leaving: readonly NodeId[];
   /** Members that the change adds. They leave if it is reverted. */
   readonly joining: readonly NodeId[];
+  /** Leaving members whose data the operator has given up. */
+  readonly lost: readonly NodeId[];
   readonly isPaused: boolean;
 }
 
@@ -63,4 +68,17 @@ export function holdersOf(
   const coOwners = stage === TRANSFERRING ? after : before;
   const all = [...owners, ...coOwners.filter((node) => !owners.includes(node))];
   return { owners, coOwners, all };
+}
+
+/**
+ * Returns the owners or voters among which a quorum is counted. A set that still has a majority
+ * stays complete, so that its quorums intersect all earlier ones.
+ */
+export function survivorsOf(
+  set: readonly NodeId[],
+  lost: readonly NodeId[] = NO_NODES,
+): readonly NodeId[] {
+  if (lost.length === 0) return set;
+  const survivors = set.filter((node) => !lost.includes(node));
+  return 2 * survivors.length > set.length ? set : survivors;
 }

@@ -162,11 +162,13 @@ test("layout: rejects a change that could never complete", () => {
     [{ ownerIndexes: rowsOf([0]) }, /needs 32 entries, got 16/],
   ];
   for (const [changes, problem] of rejections) {
-    const change = { ...defaults, leaving: [], joining: [], isPaused: false, ...changes };
+    const change = { ...defaults, leaving: [], joining: [], lost: [], isPaused: false, ...changes };
     assert.match(problemOf(sample({ change })), problem);
   }
   assert.equal(
-    problemOf(sample({ change: { ...defaults, leaving: [C], joining: [], isPaused: false } })),
+    problemOf(
+      sample({ change: { ...defaults, leaving: [C], joining: [], lost: [], isPaused: false } }),
+    ),
     "",
   );
 });

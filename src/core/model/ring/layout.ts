@@ -21,9 +21,11 @@ import { hash32, hash32OfString } from "../../base/hash.ts";
 import type { Key } from "./key.ts";
 import {
   type PartitionHolders,
+  DRAINING,
   holdersOf,
   type LayoutChange,
   MOVED,
+  survivorsOf,
   WAITING,
 } from "./layout-change.ts";
 import { checkNodeId, type NodeId } from "./node-id.ts";
@@ -245,9 +247,9 @@ function widthOf(ownerIndexes: Uint16Array, partitionCount: number): number {
 }
 
 function copyOf(change: LayoutChange): LayoutChange {
-  const { ownerIndexes, stages, leaving, joining } = change;
+  const { ownerIndexes, stages, leaving, joining, lost } = change;
   const tables = { ownerIndexes: ownerIndexes.slice(), stages: stages.slice() };
-  return { ...change, ...tables, leaving: [...leaving], joining: [...joining] };
+  return { ...change, ...tables, leaving: [...leaving], joining: [...joining], lost: [...lost] };
 }
 
 function checkLayout(data: LayoutData): string | undefined {
@@ -309,7 +311,24 @@ function checkChange(data: LayoutData, change: LayoutChange): string | undefined
   }
   const bad = stages.find((stage) => stage > MOVED);
   if (bad !== undefined) return `a stage must be ${WAITING} to ${MOVED}, got ${bad}`;
-  return checkTable(data, change, leaving) ?? checkHolders(data, change);
+  return checkTable(data, change, leaving) ?? checkHolders(data, change) ?? checkLost(data, change);
+}
+
+/** Every voter set, and every partition that its old owners still serve, needs a survivor. */
+function checkLost(data: LayoutData, { lost, leaving, stages }: LayoutChange): string | undefined {
+  if (lost.length === 0) return undefined;
+  const staying = lost.find((id) => !leaving.includes(id));
+  if (staying !== undefined) return `${staying} cannot be declared lost, because it is not leaving`;
+  const remedy = "start one of them under its old id, if necessary with an empty data directory";
+  const isLost = (id: NodeId): boolean => lost.includes(id);
+  const voters = data.voters?.find((set) => set.every(isLost));
+  if (voters !== undefined) return `all layout voters (${voters.join(", ")}) are lost: ${remedy}`;
+  for (const [partition, stage] of stages.entries()) {
+    const owners = ownerListOf(data, data.ownerIndexes, partition);
+    if (stage >= DRAINING || !owners.every(isLost)) continue;
+    return `all replicas of partition ${partition} (${owners.join(", ")}) are lost: ${remedy}`;
+  }
+  return undefined;
 }
 
 /**
@@ -417,7 +436,7 @@ function holdersByPartition(layout: Layout): readonly PartitionHolders[] {
     const isShared = (stage === WAITING || stage === MOVED) && Number.isSafeInteger(name);
     const known = isShared ? shared.get(name) : undefined;
     if (known !== undefined) return known;
-    const before = ownerListOf(layout, ownerIndexes, partition);
+    const before = survivorsOf(ownerListOf(layout, ownerIndexes, partition), change?.lost);
     const holders = holdersOf(before, ownerListOf(layout, next, partition), stage);
     if (isShared) shared.set(name, holders);
     return holders;
@@ -438,7 +457,7 @@ function ownerListKey(layout: Layout, ownerIndexes: Uint16Array, partition: numb
 }
 
 function ownerListOf(
-  layout: Layout,
+  layout: LayoutHeader,
   ownerIndexes: Uint16Array,
   partition: number,
 ): readonly NodeId[] {
@@ -461,6 +480,7 @@ function fingerprintOf(layout: Layout): string {
     lines.push(change.strategy, `${change.replicas}`, change.stages.join());
     lines.push(change.ownerIndexes.join());
     lines.push(change.leaving.join(), change.joining.join());
+    if (change.lost.length > 0) lines.push(`lost ${change.lost.join()}`);
     if (change.isPaused) lines.push("paused");
   }
   if (!layout.hasDefaultVoters) lines.push(layout.voters.join("\n"), `${layout.votersSince}`);
