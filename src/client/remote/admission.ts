@@ -5,6 +5,7 @@
 import type { Outcome } from "../../core/protocol/outcomes.ts";
 import { failed } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
+import { excessValueBytes } from "../../core/protocol/value-size.ts";
 import type { RemoteOptions } from "./remote-options.ts";
 
 /** Roughly the time that a saturated client needs to receive some responses. */
@@ -26,8 +27,8 @@ export class ClientAdmission {
   /** Returns the failure if the request cannot be admitted now, or undefined. */
   rejection(request: ClientRequest): Outcome | undefined {
     const { inFlightMax, inFlightBytesMax, valueBytesMax } = this.#limits;
-    const { length } = request.value;
-    if (length > valueBytesMax) {
+    const length = excessValueBytes(request, valueBytesMax);
+    if (length !== undefined) {
       const detail =
         `the value has ${length} bytes, ` +
         `but the client option valueBytesMax is ${valueBytesMax}`;

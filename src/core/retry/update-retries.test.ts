@@ -1,9 +1,49 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { UpdateRetries } from "./update-retries.ts";
+import { EMPTY_RECORD } from "../model/causality/record.ts";
+import { applyMutation } from "../model/crdt/apply-mutation.ts";
+import { encodeMutation, type MutationStep } from "../model/crdt/mutation.ts";
+import { keyOf } from "../model/ring/key.ts";
+import { clientRequest } from "../protocol/requests.ts";
+import { excessValueBytes } from "../protocol/value-size.ts";
+import { UpdateRetries, updateWrite, valuesToUpdate } from "./update-retries.ts";
 
 test("update retries: immediate retries alternate with a growing backoff, up to the limit", () => {
   const retries = new UpdateRetries(4);
   const waits = Array.from({ length: 5 }, () => retries.afterConflict(0.5));
   assert.deepEqual(waits, ["now", 1, "now", 2, undefined]);
+});
+
+const ONE = Uint8Array.of(1);
+const CREATE = updateWrite(EMPTY_RECORD, ONE, 60_000)!.steps;
+const PUT: readonly MutationStep[] = [{ kind: "put", path: "", value: ONE, when: "always" }];
+
+/** Applies each mutation on two coordinators, in the same millisecond, and then joins their rows. */
+function valuesAfter(...mutations: readonly (readonly MutationStep[])[]): readonly Uint8Array[] {
+  const [left, right] = [1, 2].map((low) =>
+    mutations.reduce((record, steps, index) => {
+      const author = { high: 0, low, epoch: 1, n: index + 1, wallMs: 5 };
+      const result = applyMutation(record, { dataType: "text", steps }, author);
+      assert.ok("delta" in result);
+      return record.join(result.delta);
+    }, EMPTY_RECORD),
+  );
+  return valuesToUpdate(left!.join(right!), "overwrite");
+}
+
+test("update: equal results on two coordinators are two siblings, unlike equal puts", () => {
+  assert.deepEqual(valuesAfter(CREATE), [ONE, ONE]);
+  assert.deepEqual(valuesAfter(updateWrite(EMPTY_RECORD, ONE, undefined)!.steps), [ONE, ONE]);
+  assert.deepEqual(valuesAfter(CREATE, [{ kind: "expire-after", ms: 10 }]), [ONE, ONE]);
+  assert.deepEqual(valuesAfter(PUT), [ONE]);
+});
+
+test("update: only the value counts toward the size limit", () => {
+  const value = encodeMutation({ dataType: "text", steps: CREATE });
+  const request = clientRequest({ operation: "mutate", key: keyOf("a", "b"), value });
+  assert.equal(excessValueBytes(request, 1), undefined);
+  assert.equal(excessValueBytes(request, 0), 1);
+  const steps = new Array<MutationStep>(2 ** 20).fill({ kind: "clear" });
+  const padded = { ...request, value: encodeMutation({ dataType: "text", steps }) };
+  assert.equal(excessValueBytes(padded, 1), padded.value.length);
 });

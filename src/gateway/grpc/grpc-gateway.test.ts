@@ -205,6 +205,29 @@ test("grpc: a batch returns a result for each item", async () => {
   assert.equal(summaries[2]?.case === "failure" && summaries[2].value.code, "CONTEXT_INVALID");
 });
 
+test("grpc: following page tokens lists every key once and ends, for any limit", async () => {
+  const kv = createClient(KV, grpc);
+  const keys = ["a", "b", "c", "d"];
+  for (const key of keys) await kv.put({ bucket: "paged", key: text(key), value: text(key) });
+  for (const [bucket, expected] of [
+    ["paged", keys],
+    ["unused", []],
+  ] as const) {
+    for (const limit of [0, 1, 2, 4, 5]) {
+      const seen: string[] = [];
+      const tokens: string[] = [];
+      while (tokens.at(-1) !== "") {
+        for await (const page of kv.scan({ bucket, limit, pageToken: tokens.at(-1) ?? "" })) {
+          assert.ok(!tokens.includes(page.nextPageToken), "every page makes progress");
+          tokens.push(page.nextPageToken);
+          seen.push(...page.entries.map(({ key }) => Buffer.from(key).toString()));
+        }
+      }
+      assert.deepEqual(seen.toSorted(), expected);
+    }
+  }
+});
+
 test("grpc: a scan streams pages and resumes from a cursor", async () => {
   const kv = createClient(KV, grpc);
   const keys = Array.from({ length: 300 }, (_, index) => `k${index}`).toSorted();
@@ -213,16 +236,16 @@ test("grpc: a scan streams pages and resumes from a cursor", async () => {
   });
   await kv.batch({ bucket: "scan", items });
   const seen: string[] = [];
-  let cursor = "";
+  let pageToken = "";
   do {
-    for await (const page of kv.scan({ bucket: "scan", cursor, limit: 290 })) {
-      ({ cursor } = page);
+    for await (const page of kv.scan({ bucket: "scan", pageToken, limit: 290 })) {
+      pageToken = page.nextPageToken;
       for (const { key, value } of page.entries) {
         seen.push(Buffer.from(key).toString());
         assert.equal(Buffer.from(value).toString(), `of ${seen.at(-1)}`);
       }
     }
-  } while (cursor !== "");
+  } while (pageToken !== "");
   assert.deepEqual(seen.toSorted(), keys);
   const r = { kind: { case: "level", value: Level.ONE } } as const;
   const some: string[] = [];
@@ -231,7 +254,7 @@ test("grpc: a scan streams pages and resumes from a cursor", async () => {
     for (const { key } of entries) some.push(Buffer.from(key).toString());
   }
   assert.equal(some.length, 11);
-  for (const wrong of [{ ...names, options: { w: r } }, { cursor: "somewhere" }]) {
+  for (const wrong of [{ ...names, options: { w: r } }, { pageToken: "somewhere" }]) {
     const scan = kv.scan(wrong)[Symbol.asyncIterator]();
     const [status, code] = await toFailure(scan.next());
     assert.deepEqual([status, code], [Code.InvalidArgument, "INVALID_ARGUMENT"]);

@@ -99,7 +99,7 @@ export class KvService {
   };
 
   /**
-   * Always ends with a final message, even one without entries. Its cursor is empty if the scan is
+   * Always ends with a final message, even one without entries. Its token is empty if the scan is
    * complete.
    */
   async *scan(
@@ -115,11 +115,11 @@ export class KvService {
       entries.push(entry);
       bytes += entry.key.length + (entry.value?.length ?? 0);
       if (entries.length < PAGE_ENTRIES && bytes < PAGE_BYTES) continue;
-      yield { entries, cursor: scan.isDone ? "" : scan.cursor };
+      yield { entries, nextPageToken: scan.isDone ? "" : scan.cursor };
       entries = [];
       bytes = 0;
     }
-    yield { entries, cursor: scan.isDone ? "" : scan.cursor };
+    yield { entries, nextPageToken: scan.isDone ? "" : scan.cursor };
   }
 
   async *watch(
@@ -163,11 +163,15 @@ function allowManyListeners(scope: GrpcCallContext): GrpcCallContext {
   return scope;
 }
 
-function scanRange({ prefix, limit, cursor }: ScanRequest): Parameters<Bucket<never>["keys"]>[0] {
+function scanRange({
+  prefix,
+  limit,
+  pageToken,
+}: ScanRequest): Parameters<Bucket<never>["keys"]>[0] {
   return {
     prefix,
     ...(limit === 0 ? {} : { limit }),
-    ...(cursor === "" ? {} : { cursor }),
+    ...(pageToken === "" ? {} : { cursor: pageToken }),
   };
 }
 

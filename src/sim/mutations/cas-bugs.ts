@@ -7,8 +7,11 @@
 import { RegisterMigration } from "../../core/consensus/cas/register-migration.ts";
 import { AcceptorRecovery } from "../../core/consensus/cas/acceptor-recovery.ts";
 import { AcceptorStore } from "../../core/consensus/cas/acceptor-store.ts";
+import { decodeCasValue } from "../../core/consensus/cas/cas-value.ts";
+import { Registers } from "../../core/consensus/cas/registers.ts";
 import { TombstoneScanner } from "../../core/consensus/cas/tombstone-scanner.ts";
 import { JointQuorum } from "../../core/consensus/paxos/joint-quorum.ts";
+import type { ChangeFunction } from "../../core/consensus/paxos/operation.ts";
 import { PromiseSet } from "../../core/consensus/paxos/promise-set.ts";
 import { RegisterRecovery } from "../../core/consensus/paxos/recovery.ts";
 import { NO_BALLOT } from "../../core/protocol/ballot.ts";
@@ -99,6 +102,22 @@ function registerExpiryNotAgreed(): Undo {
   return patchGetter(PromiseSet.prototype, "hasExpired", () => false);
 }
 
+/** The fencing token continues from the previous value, so it restarts after a delete or expiry. */
+function fencingTokenRestarts(): Undo {
+  return patchMethod(
+    Registers.prototype,
+    "submit",
+    (original) =>
+      function (this: Registers, now, task) {
+        const { operation } = task;
+        if (operation === undefined) return original.call(this, now, task);
+        const change: ChangeFunction = (current) =>
+          operation.change(current, decodeCasValue(current).version.counter + 1);
+        original.call(this, now, { ...task, operation: { ...operation, change } });
+      },
+  );
+}
+
 /** Most operations read, and every value has a TTL. */
 function onExpiringRegisters(base: RunOptions): RunOptions {
   const options = withRegisters(base);
@@ -149,6 +168,15 @@ export const CAS_BUGS: readonly (readonly [string, InjectedBug])[] = [
       checker: "S10",
       apply: registerExpiryNotAgreed,
       provoke: onExpiringRegisters,
+    },
+  ],
+  [
+    "fencing-token-restarts",
+    {
+      description: "the fencing tokens of a register start again after a delete or an expiry",
+      checker: "S10",
+      apply: fencingTokenRestarts,
+      provoke: onRegisters,
     },
   ],
   [

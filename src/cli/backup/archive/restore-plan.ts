@@ -18,6 +18,7 @@ import type { Actor } from "../../../core/model/causality/actor.ts";
 import { createEntry, joinContexts } from "../../../core/model/causality/context.ts";
 import { resetsFor } from "../../../core/model/causality/counter.ts";
 import { decodeRecord, encodeRecord } from "../../../core/model/causality/record-codec.ts";
+import { TICK_MAX } from "../../../core/model/causality/hybrid-time.ts";
 import {
   type Dot,
   CausalRecord,
@@ -29,6 +30,7 @@ import {
 } from "../../../core/model/causality/record.ts";
 import {
   expiringPayload,
+  markDistinct,
   expiryOf,
   isDead,
   keyExpiryOf,
@@ -53,8 +55,6 @@ interface Part extends Sibling {
   readonly path: string;
   readonly expiresMs: number;
 }
-
-const TICK_MAX = 0xffff;
 
 /** Returns the record to merge into the key's replicas, or the reason to write nothing. */
 export function planRestore(
@@ -104,6 +104,10 @@ function rewrite(
     const content = Number.isFinite(expiresMs)
       ? { kind: EXPIRING, payload: expiringPayload(time, expiresMs, value) }
       : { kind: REGISTER, payload: registerPayload(time, value) };
+    // Equal siblings come from concurrent updates, and must not be shown as one.
+    const isTwin = (other: (typeof parts)[number]): boolean =>
+      other.path === path && bytesEqual(other.value, value);
+    if (path === "" && parts.slice(0, index).some(isTwin)) markDistinct(content.payload);
     dots.push({ ...actor, n: dots.length + 1, path, ...content });
   }
   for (const dot of saved.dots) {

@@ -25,7 +25,7 @@ const B: Actor = { high: 2, low: 2, epoch: 1 };
 test("register: round-trips the time and value through a payload", () => {
   const values = fc.uint8Array({ maxLength: 50 });
   fc.assert(
-    fc.property(fc.nat({ max: 2 ** 48 - 2 }), fc.nat(0xffff), values, (ms, tick, value) => {
+    fc.property(fc.nat({ max: 2 ** 48 - 2 }), fc.nat(0x7fff), values, (ms, tick, value) => {
       const time = { ms, tick };
       const payload = registerPayload(time, value);
       assert.equal(payload.length, 8 + value.length);
@@ -37,9 +37,9 @@ test("register: round-trips the time and value through a payload", () => {
       assert.equal(expiryOf(expiring), ms + 1);
     }),
   );
-  assert.deepEqual(registerTime(registerPayload({ ms: 2 ** 48 - 1, tick: 0xffff }, bytes(""))), {
+  assert.deepEqual(registerTime(registerPayload({ ms: 2 ** 48 - 1, tick: 0x7fff }, bytes(""))), {
     ms: 2 ** 48 - 1,
-    tick: 0xffff,
+    tick: 0x7fff,
   });
 });
 

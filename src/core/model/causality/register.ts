@@ -1,13 +1,16 @@
 /**
  * Plain values and expiry: the view over the register dots of a record, and the TTL of a key.
  *
- *     payload of a REGISTER dot      milliseconds u48 | tick u16 | value bytes
- *     payload of an EXPIRING dot     milliseconds u48 | tick u16 | expires u48 | value bytes
+ *     payload of REGISTER    milliseconds u48 | distinct bit | tick u15 | value bytes
+ *     payload of EXPIRING    milliseconds u48 | distinct bit | tick u15 | expires u48 | value bytes
  *
  * Concurrent registers are siblings and are listed newest first. Siblings with equal bytes, which a
  * retried put can create, are shown once. The context still covers both dots, so the next write
  * replaces both. Only this view removes duplicates: if the join did, two copies with equal contexts
  * could keep different dots and would not converge.
+ *
+ * A distinct value is exempt from that. `update` writes those, because two equal results of
+ * concurrent updates stand for two changes, and its write is never retried once it may be applied.
  *
  * Expiry also affects only the view. The coordinator fixes the expiry time, and after that time the
  * value is hidden while its dot stays. Digests exclude payloads, so replicas with different clocks
@@ -38,6 +41,8 @@ export interface Sibling {
 
 const TIME_BYTES = 8;
 const EXPIRING_HEAD_BYTES = 14;
+const TICK_AT = 6;
+const DISTINCT = 0x80;
 const LOW_32 = 0x1_0000_0000;
 
 export function registerPayload(time: HybridTime, value: Uint8Array): Uint8Array {
@@ -61,7 +66,20 @@ export function expiringPayload(
 
 export function registerTime(payload: Uint8Array): HybridTime {
   if (payload.length < TIME_BYTES) return TIME_ZERO;
-  return { ms: millisecondsAt(payload, 0), tick: payload[6]! * 0x100 + payload[7]! };
+  return {
+    ms: millisecondsAt(payload, 0),
+    tick: (payload[TICK_AT]! & ~DISTINCT) * 0x100 + payload[TICK_AT + 1]!,
+  };
+}
+
+/** Marks a new payload, in place, as a sibling of its own even if another has the same value. */
+export function markDistinct(payload: Uint8Array): Uint8Array {
+  payload[TICK_AT]! |= DISTINCT;
+  return payload;
+}
+
+export function isDistinct({ payload }: Dot): boolean {
+  return ((payload[TICK_AT] ?? 0) & DISTINCT) !== 0;
 }
 
 export function registerValue({ kind, payload }: Dot): Uint8Array {
@@ -153,11 +171,18 @@ function valuesAt(record: CausalRecord, wallMs: number, path: string): readonly 
   if (values.length > 1) values.sort(newestFirst);
   const siblings: Sibling[] = [];
   for (const dot of values) {
+    if (siblings.length > 0 && isDuplicate(dot, values)) continue;
     const value = registerValue(dot);
-    if (siblings.some((sibling) => bytesEqual(sibling.value, value))) continue;
     siblings.push({ value, writtenMs: registerTime(dot.payload).ms });
   }
   return siblings;
+}
+
+/** Whether an earlier one of `dots` has the same value, and neither of the two is distinct. */
+function isDuplicate(dot: Dot, dots: readonly Dot[]): boolean {
+  if (isDistinct(dot)) return false;
+  const value = registerValue(dot);
+  return dots.find((each) => !isDistinct(each) && bytesEqual(registerValue(each), value)) !== dot;
 }
 
 /**
@@ -188,8 +213,8 @@ function newestFirst(left: Dot, right: Dot): number {
 
 function putTime(payload: Uint8Array, { ms, tick }: HybridTime): void {
   putMilliseconds(payload, 0, ms);
-  payload[6] = tick >>> 8;
-  payload[7] = tick;
+  payload[TICK_AT] = tick >>> 8;
+  payload[TICK_AT + 1] = tick;
 }
 
 function putMilliseconds(payload: Uint8Array, at: number, ms: number): void {

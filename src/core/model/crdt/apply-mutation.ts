@@ -37,6 +37,8 @@ import {
   expiryOf,
   isExpired,
   isDead,
+  isDistinct,
+  markDistinct,
   nextTime,
   registerPayload,
   registerTime,
@@ -197,14 +199,11 @@ class DeltaBuilder {
       : effectiveExpiryOf(this.#record, wallMs);
     const untilMs = ttlMs === undefined ? currentMs : wallMs + ttlMs;
     this.#coverAll();
-    if (untilMs === Infinity) this.#mint("", REGISTER, registerPayload(this.#time, value));
-    else {
-      this.#mint(
-        "",
-        EXPIRING,
-        expiringPayload(this.#time, Math.min(untilMs, EXPIRY_MS_MAX), value),
-      );
-    }
+    const expires = untilMs !== Infinity;
+    const payload = expires
+      ? expiringPayload(this.#time, Math.min(untilMs, EXPIRY_MS_MAX), value)
+      : registerPayload(this.#time, value);
+    this.#mint("", expires ? EXPIRING : REGISTER, markDistinct(payload));
     this.#time = timeAfter(wallMs, this.#time);
   }
 
@@ -255,7 +254,7 @@ class DeltaBuilder {
     for (const dot of texts) {
       this.#coverDot("", dot);
       const payload = registerPayload(registerTime(dot.payload), registerValue(dot));
-      this.#mint("", REGISTER, payload);
+      this.#mint("", REGISTER, isDistinct(dot) ? markDistinct(payload) : payload);
     }
     if (this.#dotsAt(TTL_PATH).length > 0) return;
     this.#mint(TTL_PATH, KEY_TTL, ttlPayload(untilMs));

@@ -35,6 +35,7 @@ import {
   needsPreferredCoordinator,
   TTL_MS_MAX,
 } from "../../protocol/requests.ts";
+import { excessValueBytes } from "../../protocol/value-size.ts";
 import { CasOperation, checkCasRequest, modeMismatch } from "./cas.ts";
 import { MutationRead, MutateOperation } from "./mutate.ts";
 import { DeleteOperation } from "./delete.ts";
@@ -467,11 +468,11 @@ export class Coordinator implements CoordinatorEnv {
 
   #checkLimits(request: ClientRequest): Failed | undefined {
     const { valueBytesMax, requestTimeoutMsMax } = this.config;
-    const { value, timeoutMs } = request;
-    if (value.length > valueBytesMax) {
-      const detail =
-        `the value has ${value.length} bytes, ` + `but request.valueBytesMax is ${valueBytesMax}`;
-      return failed("VALUE_TOO_LARGE", detail, { needed: valueBytesMax, got: value.length });
+    const { timeoutMs } = request;
+    const length = excessValueBytes(request, valueBytesMax);
+    if (length !== undefined) {
+      const detail = `the value has ${length} bytes, but request.valueBytesMax is ${valueBytesMax}`;
+      return failed("VALUE_TOO_LARGE", detail, { needed: valueBytesMax, got: length });
     }
     if (!(timeoutMs >= 0 && timeoutMs <= requestTimeoutMsMax)) {
       const detail = `timeoutMs must be from 1 to ${requestTimeoutMsMax}, got ${timeoutMs}`;
