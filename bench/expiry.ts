@@ -4,6 +4,9 @@
  *     burst   writes distinct keys with a 2 s TTL as fast as possible, which gives the top write
  *             rate, and measures the time from the last expiry until all rows are gone
  *     churn   writes such keys at a third of that rate, and samples rows, disk and RSS
+ *
+ * The churn runs on new nodes and its growth excludes their idle usage. Memory left over from the
+ * burst, the runtime and the disk reserve would otherwise hide a leak.
  */
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, readdirSync, rmSync, statSync } from "node:fs";
@@ -32,9 +35,10 @@ export interface ExpiryResult extends ExpiryPlan {
   readonly goneAfterSeconds: number | null;
   readonly churnWritesPerSecond: number;
   readonly failedWrites: number;
-  /** The peak usage in each tenth of the churn. */
+  readonly idle: Usage;
+  /** The peak usage in each period of the churn. */
   readonly peaks: readonly Usage[];
-  /** The peak of the last three tenths, divided by that of the three before. */
+  /** The peak above `idle` in the last third, divided by that in the middle third. */
   readonly growth: Usage;
 }
 
@@ -44,10 +48,20 @@ const IN_FLIGHT = 256;
 /** Bounds the memory of this process if the cluster cannot take the churn's rate. */
 const CHURN_IN_FLIGHT_MAX = 2_048;
 const DRAIN_MS_MAX = 300_000;
-const PERIODS = 10;
-/** Usage counts as level up to this growth. Linear growth from zero gives 1.43. */
+const PERIODS_PER_THIRD = 4;
+const PERIODS = 3 * PERIODS_PER_THIRD;
+/** Usage counts as level up to this growth. Linear growth from zero gives 1.5. */
 const LEVEL_GROWTH_MAX = 1.15;
+/** A churn below this fraction of its target rate proves nothing, as a stall may have slowed it. */
+const RATE_REACHED_MIN = 0.95;
 const MIB = 1024 * 1024;
+
+interface Cluster {
+  readonly writer: Writer;
+  readonly admin: Store;
+  readonly nodes: Nodes;
+  readonly dir: string;
+}
 
 class Writer {
   started = 0;
@@ -71,55 +85,76 @@ class Writer {
 }
 
 export async function benchExpiry(plan: ExpiryPlan): Promise<ExpiryResult> {
-  const dir = mkdtempSync(join(tmpdir(), "gramme-expiry-"));
-  const nodes = await startNodes(dir);
-  try {
-    await using store = await connect(nodes.addresses);
-    await using admin = await connect(nodes.addresses);
-    const writer = new Writer(store);
-    const rowsBefore = await countRows(admin);
-    const topWritesPerSecond = await burst(writer, plan.keys);
-    // Each node adds the row that stores its GC epoch.
-    const goneAfterSeconds = await drain(admin, rowsBefore + nodes.processes.length);
-    const [storedBefore, startedAt] = [writer.stored, performance.now()];
-    const [peaks] = await Promise.all([
-      samplePeaks(plan.churnSeconds, () => usageOf(admin, nodes, dir)),
-      churn(writer, topWritesPerSecond / 3, plan.churnSeconds),
-    ]);
-    const churnWritesPerSecond = (writer.stored - storedBefore) / secondsSince(startedAt);
-    const [before, last] = [peakOf(peaks.slice(-6, -3)), peakOf(peaks.slice(-3))];
-    const growth = mapUsage((field) => last[field] / before[field]);
-    const rates = { topWritesPerSecond, churnWritesPerSecond, failedWrites: writer.failed };
-    return { ...plan, ...rates, goneAfterSeconds, peaks, growth };
-  } finally {
-    await nodes.stop();
-    rmSync(dir, { recursive: true, force: true });
-  }
+  const { failed: failedInBurst, ...burstResult } = await withCluster((cluster) => {
+    return measureBurst(cluster, plan.keys);
+  });
+  const { failed: failedInChurn, ...churnResult } = await withCluster((cluster) => {
+    return measureChurn(cluster, burstResult.topWritesPerSecond / 3, plan.churnSeconds);
+  });
+  return { ...plan, ...burstResult, ...churnResult, failedWrites: failedInBurst + failedInChurn };
 }
 
 export function formatExpiry(result: ExpiryResult): string {
-  const { keys, goneAfterSeconds, churnSeconds, peaks, growth } = result;
+  const { keys, goneAfterSeconds, churnSeconds, idle, peaks, growth } = result;
   const verdict = (ratio: number): string =>
     `${ratio <= LEVEL_GROWTH_MAX ? "level" : "GROWING"} (x${ratio.toFixed(2)})`;
-  const rows = peaks.map((peak, index) => [
-    `${((index + 1) * churnSeconds) / PERIODS} s`,
+  const rows = [idle, ...peaks].map((peak, index) => [
+    `${Math.round((index * churnSeconds) / PERIODS)} s`,
     `${peak.rows}`,
     `${Math.round(peak.diskBytes / MIB)} MiB`,
     `${Math.round(peak.rssBytes / MIB)} MiB`,
   ]);
+  const reached = result.churnWritesPerSecond / (result.topWritesPerSecond / 3);
+  const shortfall = reached < RATE_REACHED_MIN ? ", which is BELOW a third of the top rate" : "";
   return [
     `top write rate: ${Math.round(result.topWritesPerSecond)} keys/s`,
     goneAfterSeconds === null
       ? `${keys} expired keys were NOT gone after ${DRAIN_MS_MAX / 1_000} s`
       : `${keys} expired keys were gone ${goneAfterSeconds.toFixed(1)} s after the last expiry`,
-    `churn: ${Math.round(result.churnWritesPerSecond)} keys/s`,
+    `churn: ${Math.round(result.churnWritesPerSecond)} keys/s${shortfall}`,
     `failed writes in both phases: ${result.failedWrites}`,
     columns([
       ["peak until", "rows", "disk", "RSS"],
       ...rows,
       ["trend", verdict(growth.rows), verdict(growth.diskBytes), verdict(growth.rssBytes)],
     ]),
+    "The trend compares the last third with the middle third, without the usage at 0 s.",
   ].join("\n");
+}
+
+async function withCluster<Result>(run: (cluster: Cluster) => Promise<Result>): Promise<Result> {
+  const dir = mkdtempSync(join(tmpdir(), "gramme-expiry-"));
+  let nodes: Nodes | undefined = undefined;
+  try {
+    nodes = await startNodes(dir);
+    await using store = await connect(nodes.addresses);
+    await using admin = await connect(nodes.addresses);
+    return await run({ writer: new Writer(store), admin, nodes, dir });
+  } finally {
+    await nodes?.stop();
+    rmSync(dir, { recursive: true, force: true });
+  }
+}
+
+async function measureBurst({ writer, admin, nodes }: Cluster, keys: number) {
+  const rowsBefore = await countRows(admin);
+  const topWritesPerSecond = await burst(writer, keys);
+  // Each node adds the row that stores its GC epoch.
+  const goneAfterSeconds = await drain(admin, rowsBefore + nodes.processes.length);
+  return { topWritesPerSecond, goneAfterSeconds, failed: writer.failed };
+}
+
+async function measureChurn(cluster: Cluster, perSecond: number, seconds: number) {
+  const { writer } = cluster;
+  const idle = await usageOf(cluster);
+  const [peaks, churnWritesPerSecond] = await Promise.all([
+    samplePeaks(seconds, () => usageOf(cluster)),
+    churn(writer, perSecond, seconds),
+  ]);
+  const middle = peakOf(peaks.slice(PERIODS_PER_THIRD, -PERIODS_PER_THIRD));
+  const last = peakOf(peaks.slice(-PERIODS_PER_THIRD));
+  const growth = mapUsage((field) => (last[field] - idle[field]) / (middle[field] - idle[field]));
+  return { churnWritesPerSecond, idle, peaks, growth, failed: writer.failed };
 }
 
 /** Returns the writes per second. */
@@ -141,15 +176,17 @@ async function drain(admin: Store, rowsLeft: number): Promise<number | null> {
   return secondsSince(expiredAt);
 }
 
-async function churn(writer: Writer, perSecond: number, seconds: number): Promise<void> {
-  const [first, startedAt] = [writer.started, performance.now()];
+/** Returns the writes per second that succeeded. */
+async function churn(writer: Writer, perSecond: number, seconds: number): Promise<number> {
+  const startedAt = performance.now();
   const inFlight = (): number => writer.started - writer.stored - writer.failed;
   while (secondsSince(startedAt) < seconds) {
-    const due = first + perSecond * secondsSince(startedAt);
+    const due = perSecond * secondsSince(startedAt);
     while (writer.started < due && inFlight() < CHURN_IN_FLIGHT_MAX) void writer.put();
     await sleep(5);
   }
   while (inFlight() > 0) await sleep(5);
+  return writer.stored / secondsSince(startedAt);
 }
 
 async function samplePeaks(seconds: number, sample: () => Promise<Usage>): Promise<Usage[]> {
@@ -166,8 +203,8 @@ async function samplePeaks(seconds: number, sample: () => Promise<Usage>): Promi
   return peaks;
 }
 
-async function usageOf(admin: Store, { processes }: Nodes, dir: string): Promise<Usage> {
-  const pids = processes.map(({ pid }) => pid).join(",");
+async function usageOf({ admin, nodes, dir }: Cluster): Promise<Usage> {
+  const pids = nodes.processes.map(({ pid }) => pid).join(",");
   const rssKib = execFileSync("ps", ["-o", "rss=", "-p", pids], { encoding: "utf8" });
   const sizes = readdirSync(dir, { recursive: true, encoding: "utf8" }).map(
     // Compaction may have removed the file.
