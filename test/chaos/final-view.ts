@@ -32,6 +32,7 @@ export class FinalView implements RunView {
   readonly now: number;
   readonly phase: Phase = "done";
   readonly history: readonly HistoryEntry[];
+  readonly mutationHistory: readonly HistoryEntry[] = [];
   readonly registerHistory: readonly HistoryEntry[] = [];
   readonly nodes: readonly NodeId[];
   readonly layout: Layout;

@@ -4,29 +4,21 @@ import { test } from "node:test";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { recordOf } from "#src/sim/checks/stored-records.ts";
 import { Simulation } from "#src/sim/index.ts";
-import { counterOverwritesSiblings } from "#src/sim/mutations/merge-bugs.ts";
-import { runCounters } from "#src/sim/runner/counter-run.ts";
+import { withCounters } from "#src/sim/runner/counter-run.ts";
+import { runSeed } from "#src/sim/runner/run.ts";
+import { drawRun } from "#src/sim/runner/swarm.ts";
 
 const SEEDS = 8;
 
 test("counters: concurrent additions are each counted exactly once", (t) => {
   let additions = 0;
   for (let seed = 1; seed <= SEEDS; seed++) {
-    const { findings, checked } = runCounters(seed);
+    const { findings, checked } = runSeed(seed, withCounters(drawRun(seed)));
     assert.deepEqual(findings, [], `seed ${seed}`);
     additions += checked.get("S22") ?? 0;
   }
   t.diagnostic(`${additions} additions in ${SEEDS} runs`);
   assert.ok(additions > 50 * SEEDS);
-});
-
-test("counters: the checker detects a mutation that overwrites other nodes' counts", () => {
-  const undo = counterOverwritesSiblings();
-  try {
-    assert.ok(runCounters(1).findings.some(({ checker }) => checker === "S22"));
-  } finally {
-    undo();
-  }
 });
 
 test("counters: additions run on the preferred coordinator even if other replicas are faster", () => {

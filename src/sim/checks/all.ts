@@ -11,6 +11,7 @@ import { layoutTraffic } from "./layout-traffic.ts";
 import { replayedValues } from "./replayed-values.ts";
 import { conditionalWrites } from "./conditional-writes.ts";
 import { convergence } from "./convergence.ts";
+import { counters } from "./counters.ts";
 import { dotUniqueness } from "./dot-uniqueness.ts";
 import { expiry } from "./expiry.ts";
 import { retryBudgets } from "./retry-budgets.ts";
@@ -38,7 +39,22 @@ export const REGISTER_CHECKERS: readonly CheckerFactory[] = [
   requestLeaks,
 ];
 
-/** The default checkers for a run that does not use `cas` buckets. */
+/**
+ * The checkers for a counter run. Most default checkers assume that each stored value comes from
+ * one put, which does not hold for a counter.
+ */
+export const COUNTER_CHECKERS: readonly CheckerFactory[] = [
+  counters,
+  convergence,
+  placement,
+  fencing,
+  monotonicIdentity,
+  requestBounds,
+  layoutTraffic,
+  requestLeaks,
+];
+
+/** The default checkers for all other runs. */
 export const ALL_CHECKERS: readonly CheckerFactory[] = [
   lostWrites,
   phantomValues,

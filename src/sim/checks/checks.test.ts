@@ -79,6 +79,7 @@ class ScriptedRun implements RunView {
   phase: Phase = "done";
   readonly history: HistoryEntry[] = [];
   readonly registerHistory: readonly HistoryEntry[] = [];
+  readonly mutationHistory: readonly HistoryEntry[] = [];
   readonly nodes: readonly NodeId[] = [A, B, C, D];
   readonly members = this.nodes;
   readonly layout: Layout = LAYOUT;

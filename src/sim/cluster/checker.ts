@@ -34,6 +34,8 @@ export interface RunView {
   readonly history: readonly HistoryEntry[];
   /** Operations on `cas` buckets, which are not included in `history`. */
   readonly registerHistory: readonly HistoryEntry[];
+  /** Mutations of counters, which are not included in `history` either. */
+  readonly mutationHistory: readonly HistoryEntry[];
   /** All nodes, up or down, in creation order. */
   readonly nodes: readonly NodeId[];
   /** The nodes that are currently members of the cluster. */

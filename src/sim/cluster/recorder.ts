@@ -45,6 +45,8 @@ export class Recorder {
   readonly history: HistoryEntry[] = [];
   /** Operations on `cas` buckets, which have no contexts or siblings and use their own checker. */
   readonly registerHistory: HistoryEntry[] = [];
+  /** Mutations of counters, whose values do not identify a write. They use their own checker. */
+  readonly mutationHistory: HistoryEntry[] = [];
   /** Event counts by kind, or by kind and detail where the detail matters. */
   readonly eventDetails: Map<EventName, number> = new Map();
   readonly faults: Map<FaultKind, number> = new Map();
@@ -92,7 +94,7 @@ export class Recorder {
 
   invoke(entry: HistoryEntry): void {
     if (entry.mode === "cas") return void this.registerHistory.push(entry);
-    if (entry.operation === "mutate") return;
+    if (entry.operation === "mutate") return void this.mutationHistory.push(entry);
     this.history.push(entry);
     for (const hook of this.#hooks.onInvoke) hook(entry, this.#clock.now);
   }

@@ -286,6 +286,11 @@ export class Simulation implements RunView {
     return this.#recorder.registerHistory;
   }
 
+  /** Mutations of counters, which are not included in `history` either. */
+  get mutationHistory(): readonly HistoryEntry[] {
+    return this.#recorder.mutationHistory;
+  }
+
   /** Client operations in invocation order. */
   get history(): readonly HistoryEntry[] {
     return this.#recorder.history;

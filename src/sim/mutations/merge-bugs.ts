@@ -5,6 +5,7 @@ import { CausalRecord } from "../../core/model/causality/record.ts";
 import { registerTime } from "../../core/model/causality/register.ts";
 import { MutateOperation } from "../../core/replication/coordinator/mutate.ts";
 import { Replica } from "../../core/replication/replica/replica.ts";
+import { withCounters } from "../runner/counter-run.ts";
 import { type Undo, patchMethod } from "./patch.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 
@@ -48,6 +49,20 @@ function repairIgnored(): Undo {
   return patchMethod(Replica.prototype, "repair", () => () => true);
 }
 
+/** A counter mutation replaces all siblings on its coordinator, as a put does. */
+function counterOverwritesSiblings(): Undo {
+  return patchMethod(
+    MutateOperation.prototype,
+    "buildDelta",
+    (deltaOver) =>
+      function (this: MutateOperation, row) {
+        const delta = deltaOver.call(this, row);
+        if (!(delta instanceof CausalRecord)) return delta;
+        return new CausalRecord(joinContexts(row.record.context, delta.context), delta.dots);
+      },
+  );
+}
+
 export const MERGE_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "newest-only",
@@ -73,18 +88,13 @@ export const MERGE_BUGS: readonly (readonly [string, InjectedBug])[] = [
       apply: repairIgnored,
     },
   ],
+  [
+    "counter-overwrites-siblings",
+    {
+      description: "an addition to a counter replaces the counts of other nodes",
+      checker: "S22",
+      apply: counterOverwritesSiblings,
+      provoke: withCounters,
+    },
+  ],
 ];
-
-/** A counter mutation replaces all siblings on its coordinator, as a put does. */
-export function counterOverwritesSiblings(): Undo {
-  return patchMethod(
-    MutateOperation.prototype,
-    "buildDelta",
-    (deltaOver) =>
-      function (this: MutateOperation, row) {
-        const delta = deltaOver.call(this, row);
-        if (!(delta instanceof CausalRecord)) return delta;
-        return new CausalRecord(joinContexts(row.record.context, delta.context), delta.dots);
-      },
-  );
-}

@@ -19,7 +19,8 @@ import { LivenessProbe } from "./liveness-probe.ts";
 import { Random } from "../../core/base/random.ts";
 import type { Checker, CheckerFactory } from "../cluster/checker.ts";
 import type { Client } from "../cluster/client.ts";
-import { ALL_CHECKERS, REGISTER_CHECKERS } from "../checks/all.ts";
+import { ALL_CHECKERS, COUNTER_CHECKERS, REGISTER_CHECKERS } from "../checks/all.ts";
+import { startCounting } from "./counter-run.ts";
 import { HealthySubset } from "./healthy-subset.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { FaultKind } from "../cluster/faults.ts";
@@ -126,8 +127,7 @@ class Run {
     this.#options = options;
     this.#sim = new Simulation({ ...options.simulation, onBug: "keep" });
     this.#reader = this.#sim.client("convergence", { bypassThrottle: true });
-    const defaults = this.#isCasRun ? REGISTER_CHECKERS : ALL_CHECKERS;
-    this.#checkers = (hooks.checkers ?? defaults).map((make) => make(this.#sim));
+    this.#checkers = (hooks.checkers ?? this.#defaultCheckers).map((make) => make(this.#sim));
     for (const { observer } of this.#checkers) {
       if (observer !== undefined) this.#sim.observe(observer);
     }
@@ -138,6 +138,7 @@ class Run {
     const random = new Random(this.#seed);
     const workload = new RandomWorkload(this.#sim, random.fork("workload"), this.#options.workload);
     const nemesis = new Nemesis(this.#sim, random.fork("nemesis"), this.#options.nemesis);
+    if (this.#options.hasCounters === true) startCounting(this.#sim, random.fork("counts"));
     workload.start();
     nemesis.start();
     const { safetyMs, hitsMin = 0 } = this.#options;
@@ -152,6 +153,11 @@ class Run {
     this.#heal();
     this.#runCheckers();
     return this.#summary(workload, nemesis);
+  }
+
+  get #defaultCheckers(): readonly CheckerFactory[] {
+    if (this.#options.hasCounters === true) return COUNTER_CHECKERS;
+    return this.#isCasRun ? REGISTER_CHECKERS : ALL_CHECKERS;
   }
 
   get #isHealthy(): boolean {

@@ -37,6 +37,8 @@ export interface RunOptions {
    * The number of nodes that stay unavailable after the fault phase while the others must serve.
    */
   readonly unavailableNodes?: number;
+  /** Whether a client also adds to counters. Such a run has its own list of checkers. */
+  readonly hasCounters?: boolean;
 }
 
 export const SAFETY_EXTENSION_MAX = 8;
