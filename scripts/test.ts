@@ -29,7 +29,7 @@ const LONG_SUITE = [
   /^test\/end-to-end\/(backup-|cli-|cluster-|durable-|grpc|host-joining|overlay-kills|rolling-)/,
   /^test\/end-to-end\/(memory-attacks|tutorials)\./,
   /^test\/redis\/(against-redis|clients|libraries)\./,
-  /^test\/scenarios\/metastable\./,
+  /^test\/scenarios\/(metastable|write-stall)\./,
 ];
 /** These take minutes. They start first so that they do not run alone at the end. */
 const SLOWEST = /^test\/(chaos|mutations|seeds)\//;

@@ -4,8 +4,8 @@ import { keyOf } from "#src/core/model/ring/key.ts";
 import { bytesOf, kindOrCode, SmallCluster } from "../support/small-cluster.ts";
 
 /** Returns a cluster in which node `a` admits one write per millisecond. */
-function stalledCluster(): SmallCluster {
-  const cluster = new SmallCluster();
+function stalledCluster(inFlightMax = 4_096): SmallCluster {
+  const cluster = new SmallCluster({ config: { inFlightMax } });
   const { node } = cluster.at("a");
   for (let level = 1; level <= 5; level++) {
     node.background.job("storage").setBacklog(level);
@@ -41,6 +41,15 @@ test("write stall: a write that cannot meet its deadline is rejected and has no 
   assert.match(last.detail, /background work/);
   cluster.runFor(200);
   assert.deepEqual(cluster.at("a").values(keyOf("b", "k99")), []);
+  cluster.finish();
+});
+
+test("write stall: waiting writes leave half of the in-flight limit for reads", () => {
+  const cluster = stalledCluster(20);
+  const last = cluster.reply(submitPuts(cluster, 50).at(-1)!);
+  assert.equal(kindOrCode(last), "OVERLOADED");
+  assert.equal(kindOrCode(cluster.get("a")), "not-found");
+  cluster.runFor(200);
   cluster.finish();
 });
 

@@ -73,6 +73,13 @@ test("write stall: a large backlog that does not grow stalls nothing", () => {
   assert.deepEqual(stalls(new BackgroundScheduler(1), [0, 5, 5, 4, 3]), [0, 0, 0, 0, 0]);
 });
 
+test("write stall: a cap on background work slows writes in proportion", () => {
+  const scheduler = new BackgroundScheduler(0.05);
+  stalls(scheduler, [1, 2, 3, 4, 5]);
+  for (let count = 0; count < 10; count++) scheduler.onClientWrite(5_000, 0);
+  assert.equal(scheduler.writeDelayMs(5_000), 99);
+});
+
 test("write stall: spaces writes apart, and large writes further", () => {
   const scheduler = new BackgroundScheduler(1);
   stalls(scheduler, [1, 2, 3, 4, 5]);

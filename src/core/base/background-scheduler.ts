@@ -207,7 +207,10 @@ export class BackgroundScheduler {
     this.#stallPeriod = period;
     const stall = Math.max(...this.#jobs.map(({ writeStall }) => writeStall));
     const { min, max } = WRITE_INTERVAL_MS;
+    // A cap slows background work, so writes must become that much slower for it to catch up.
+    const slowdown = Math.max(1, LOADED_SHARE.max / this.#shareMax);
     // The cubic curve gives fine steps at high write rates.
-    this.#writeIntervalMs = stall === 0 ? 0 : min + (max - min) * stall * stall * stall;
+    const intervalMs = min + (max - min) * stall * stall * stall;
+    this.#writeIntervalMs = stall === 0 ? 0 : intervalMs * slowdown;
   }
 }

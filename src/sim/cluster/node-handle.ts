@@ -63,6 +63,11 @@ export class NodeHandle {
     return this.#deps.host.tombstoneGc;
   }
 
+  /** How much the node slows down client writes, from 0 to 1. */
+  get writeStall(): number {
+    return this.#deps.host.writeStall;
+  }
+
   /** True if the node is up and has all of its acceptor state for registers and layouts. */
   get hasAcceptorState(): boolean {
     return this.#deps.host.hasAcceptorState;

@@ -191,6 +191,11 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     return this.#node?.tombstones();
   }
 
+  get writeStall(): number {
+    const shares = this.#node?.background.report(this.#scheduler.now + this.#originMs) ?? [];
+    return Math.max(0, ...shares.map(({ writeStall }) => writeStall));
+  }
+
   get isPaused(): boolean {
     return this.#isPaused;
   }

@@ -179,11 +179,12 @@ export class Coordinator implements CoordinatorEnv {
     // A forwarded write is stalled by the node that runs it.
     if (!isReadOnly(request.operation) && !(operation instanceof ForwardOperation)) {
       const delayMs = this.#scheduler.writeDelayMs(now);
-      if (!StalledWrite.canWait(admitted, delayMs)) {
+      // Waiting writes must leave capacity for reads.
+      if (delayMs > 0 && (this.isBusy || !StalledWrite.canWait(admitted, delayMs))) {
         return this.#reject(request, forwarder, StalledWrite.rejection(this.self, delayMs));
       }
       this.#scheduler.onClientWrite(now, admitted.bytes);
-      if (delayMs > 0) operation = new StalledWrite(this, admitted, now + delayMs);
+      if (delayMs > 0) operation = new StalledWrite(this, { ...admitted, runsAt: now + delayMs });
     }
     this.#limit.onAdmitted(++this.#inFlight);
     this.#inFlightBytes += admitted.bytes;
@@ -306,11 +307,11 @@ export class Coordinator implements CoordinatorEnv {
     this.#openBytes -= operation.admitted.bytes;
   }
 
-  onResponded(now: Instant, { startedAt, deadlineAt, bytes }: RequestSpan): void {
+  onResponded(now: Instant, { runsAt, deadlineAt, bytes }: RequestSpan): void {
     this.#inFlight--;
     this.#inFlightBytes -= bytes;
-    // An immediate rejection is not a latency sample.
-    if (now > startedAt) this.#limit.onCompleted(now, now - startedAt, deadlineAt - startedAt);
+    // An immediate rejection is not a latency sample, and neither is the wait in a write stall.
+    if (now > runsAt) this.#limit.onCompleted(now, now - runsAt, deadlineAt - runsAt);
     assert(
       this.#inFlight >= 0 && this.#inFlightBytes >= 0,
       "the coordinator has counted more responses than requests",
@@ -434,6 +435,7 @@ export class Coordinator implements CoordinatorEnv {
       context,
       forwarder,
       startedAt: now,
+      runsAt: now,
       deadlineAt: now + timeoutMs,
       bytes,
     };

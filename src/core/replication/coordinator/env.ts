@@ -141,7 +141,7 @@ export interface LocalReplica {
 
 /** The start time, deadline and size of an admitted request. */
 export interface RequestSpan {
-  readonly startedAt: Instant;
+  readonly runsAt: Instant;
   readonly deadlineAt: Instant;
   readonly bytes: number;
 }

@@ -45,6 +45,8 @@ export interface AdmittedRequest {
   /** The peer that forwarded the request, or undefined if a client sent it to this node. */
   readonly forwarder: NodeId | undefined;
   readonly startedAt: Instant;
+  /** Later than `startedAt` for a write that waits in a write stall. */
+  readonly runsAt: Instant;
   readonly deadlineAt: Instant;
   readonly bytes: number;
 }

@@ -4,20 +4,12 @@
  */
 import type { Instant } from "../../base/instant.ts";
 import { type Failed, failed } from "../../protocol/outcomes.ts";
-import type { CoordinatorEnv } from "./env.ts";
 import { type AdmittedRequest, CoordinatorOperation } from "./operation.ts";
 
 /** A write may wait for this fraction of its timeout. It needs the rest for replication. */
 const WAIT_TIMEOUT_RATIO = 3 / 4;
 
 export class StalledWrite extends CoordinatorOperation {
-  readonly #startAt: Instant;
-
-  constructor(env: CoordinatorEnv, admitted: AdmittedRequest, startAt: Instant) {
-    super(env, admitted);
-    this.#startAt = startAt;
-  }
-
   /** Whether a write can wait this long and still meet its deadline. */
   static canWait({ startedAt, deadlineAt }: AdmittedRequest, delayMs: number): boolean {
     return delayMs <= (deadlineAt - startedAt) * WAIT_TIMEOUT_RATIO;
@@ -31,7 +23,7 @@ export class StalledWrite extends CoordinatorOperation {
   }
 
   start(): void {
-    this.env.deadlines.set(this.deadline, this.#startAt);
+    this.env.deadlines.set(this.deadline, this.admitted.runsAt);
   }
 
   onDeadline(now: Instant): void {
@@ -40,7 +32,7 @@ export class StalledWrite extends CoordinatorOperation {
   }
 
   expire(now: Instant): void {
-    this.respond(now, StalledWrite.rejection(this.env.self, this.#startAt - now));
+    this.respond(now, StalledWrite.rejection(this.env.self, this.admitted.runsAt - now));
     this.close(now);
   }
 

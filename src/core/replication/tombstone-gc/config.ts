@@ -21,7 +21,10 @@ export interface TombstoneGcConfig {
   readonly retryMsMax: number;
   /** The maximum number of rows in one round, and in one slice of a scan. */
   readonly keysMax: number;
-  /** The maximum number of rows tracked in memory. Further ones are found by scanning. */
+  /**
+   * The maximum number of rows tracked in memory. Further ones are found by scanning. An overdue
+   * backlog that grows by this many rows causes the strongest write stall.
+   */
   readonly trackedMax: number;
   /** The memory that a member uses for the rounds of all leaders together. */
   readonly watchedBytesMax: number;
