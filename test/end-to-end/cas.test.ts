@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
-import { GrammeError, json, open } from "gramme";
+import { GrammeError, json, open, text } from "gramme";
 import type { Bucket, Store } from "gramme";
 import { gramme } from "../support/cli.ts";
 import type { Cluster } from "./api-cluster.ts";
@@ -144,6 +144,25 @@ test("cas: a lease from the CLI expires and has a fencing token", async () => {
   assert.equal(await tokenOf(["get", "job", "-m", "cas"]), second);
   const leases = client.bucket("leases", json<number>(), { mode: "cas" });
   assert.equal((await leases.getVersioned("job")).fencingToken, second);
+});
+
+test("cas: scan lists both values of a key that was written in both modes at once", async () => {
+  const names = Array.from({ length: 50 }, (_, index) => `k${index}`);
+  const key = names.find((name) => client.bucket("mixed").ownersOf(name)[0] === "n1")!;
+  // Both nodes admit their write before either of them receives the other's.
+  const plain = cluster.stores[1]!.bucket("mixed", text);
+  const register = cluster.stores[0]!.bucket("mixed", text, { mode: "cas" });
+  await Promise.all([register.put(key, "cas"), plain.put(key, "plain", { w: "all" })]);
+  const at = ["-b", "mixed", "--node", cluster.addresses[0]!];
+  const scan = async (...args: readonly string[]): Promise<string> => {
+    const { code, stdout, stderr } = await gramme(["scan", ...args, ...at]);
+    assert.equal(code, 0, stderr);
+    return stdout;
+  };
+  assert.equal(await scan(), `${key}\tplain\n${key}\tcas\n`);
+  assert.equal(await scan("--keys"), `${key}\n${key}\n`);
+  assert.equal(await plain.delete(key, { w: "all" }), true);
+  assert.equal(await scan(), `${key}\tcas\n`);
 });
 
 test("cas: the simulator checks registers", async () => {

@@ -1,7 +1,7 @@
 /** Checks that the CLI rejects, or warns about, input that would have no effect. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { gramme } from "../support/cli.ts";
+import { Dev, gramme } from "../support/cli.ts";
 
 test("cli input: a flag that has no effect is a usage error", async () => {
   for (const [line, message] of [
@@ -25,6 +25,39 @@ test("cli input: a flag that has no effect is a usage error", async () => {
   }
   const input = '{"key":"a","value":"b","ttl":5}';
   assert.match((await gramme(["batch", "-"], { input })).stderr, /unknown field "ttl"/);
+});
+
+test("cli input: layout and repair reject flags that contradict each other or the cluster", async () => {
+  const dev = await Dev.start(["--memory"], 4);
+  try {
+    const layoutOf = async (): Promise<string> => (await dev.run(["layout", "--json"])).stdout;
+    const before = await layoutOf();
+    const { owners } = JSON.parse((await dev.run(["ring", "--json"])).stdout) as {
+      readonly owners: readonly (readonly string[])[];
+    };
+    const partition = owners.findIndex((each) => !each.includes("n3"));
+    for (const [line, message] of [
+      ["layout apply", /no change specified/],
+      ["layout apply --add n4=a:1 --remove n4", /n4 appears more than once in --add/],
+      ["layout plan --add n4=a:1 --replace n1=n4=a:1", /n4 appears more than once in --add/],
+      ["layout apply --weight n1=2 --weight n1=3", /n1 appears more than once in --weight/],
+      ["layout plan --zone n1=a,n1=b", /n1 appears more than once in --zone/],
+      ["layout apply --remove n1 --weight n1=2", /--weight: .*n1/],
+      ["layout apply --virtual-nodes 8", /virtual nodes have no effect with strategy balanced/],
+      ["layout apply --remove n1 --accept-data-loss n9", /n9 is not a member/],
+      ["layout pause --no-wait", /unknown option '--no-wait'/],
+      ["repair --partition 16000", /has no partition 16000/],
+      ["repair --replica n9", /has no node "n9"/],
+      [`repair --replica n3 --partition ${partition}`, /n3 is not a replica of partition/],
+    ] as const) {
+      const { code, stderr } = await dev.run(line.split(" "));
+      assert.match(stderr, message);
+      assert.equal(code, 2, line);
+    }
+    assert.equal(await layoutOf(), before);
+  } finally {
+    await dev.stop();
+  }
 });
 
 test("cli input: warns about repeated flags and unknown variables, but not about Kubernetes", async () => {

@@ -42,6 +42,14 @@ for (const [name, loss] of Object.entries(LOSSES)) {
   });
 }
 
+test("last copy: the survivor serves its partitions before they move", () => {
+  const sim = afterLoss(1, LOSSES["two of three nodes are replaced"]!);
+  for (const node of ["n4", "n5"]) sim.node(node).crash();
+  sim.abandonMembers(["n3", "n4", "n5"], "n3", () => {});
+  assertValues(sim);
+  assert.notEqual(sim.layout.change, undefined);
+});
+
 test("last copy: lost members that return during the change leave the cluster", () => {
   const sim = afterLoss(1, LOSSES["two of three nodes are replaced"]!);
   sim.abandonMembers(["n3", "n4", "n5"], "n3", () => {});

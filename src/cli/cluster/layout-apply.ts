@@ -233,8 +233,8 @@ function failureOf(
     case "rejected":
       return new CommandError(EXIT.usage, response.problem);
     case "unavailable": {
-      const { needed, got } = response;
-      const problem = `a layout change needs ${needed} voters, but only ${got} can be reached`;
+      // A proposal fails as soon as a majority is impossible, so `got` may omit running voters.
+      const problem = `a layout change needs ${response.needed} voters, but too few responded`;
       const down = view?.downVoters.join(", ") || "the members that gramme status shows as down";
       return new CommandError(
         EXIT.unavailable,

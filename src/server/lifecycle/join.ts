@@ -196,7 +196,7 @@ function formatProblem(response: LayoutCommandResult): string {
     case "rejected":
       return response.problem;
     case "unavailable":
-      return `${response.needed} voters are required, but only ${response.got} can be reached`;
+      return `${response.needed} voters are required, but too few responded`;
     default:
       return "the layout was changed concurrently";
   }

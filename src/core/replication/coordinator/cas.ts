@@ -34,6 +34,7 @@ import { type Failed, type Outcome, type CoreReceipt, failed } from "../../proto
 import type { ClientRequest } from "../../protocol/requests.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import type { RegisterTaskResult } from "./env.ts";
+import type { CoordinatorEnv, RowId } from "./env.ts";
 import { CoordinatorOperation } from "./operation.ts";
 
 export class CasOperation extends CoordinatorOperation {
@@ -44,10 +45,10 @@ export class CasOperation extends CoordinatorOperation {
   #isAbandoned = false;
 
   start(now: Instant): void {
-    const { id: own, forwarder, request, deadlineAt } = this.admitted;
+    const { id: own, forwarder, request, rowId, deadlineAt } = this.admitted;
     const options = decodeCasOptions(request.context)!;
     const { registers } = this.env;
-    if (this.#hasNonCasValue()) {
+    if (hasPlainValue(this.env, rowId) && !registers.hasValue(rowId.partition, rowId.key)) {
       return this.#finish(now, modeMismatch(request, "a value that was not written in cas mode"));
     }
     this.#options =
@@ -109,17 +110,6 @@ export class CasOperation extends CoordinatorOperation {
   expire(_now: Instant): void {}
   onLost(_now: Instant, _replica: number): void {}
   protected abandonPending(_now: Instant): void {}
-
-  /**
-   * Whether the local row holds an ordinary value. This is the counterpart of `Registers.hasValue`.
-   */
-  #hasNonCasValue(): boolean {
-    const { partition, key } = this.admitted.rowId;
-    const bytes = this.env.localReplica.recordBytes(partition, key);
-    if (bytes === undefined) return false;
-    const row = this.env.localReplica.load(partition, key);
-    return row !== DAMAGED && row.record.dots.length > 0;
-  }
 
   #change(current: Uint8Array | undefined, counter: number): Uint8Array | undefined | "keep" {
     if (this.#isAbandoned) return "keep";
@@ -232,4 +222,17 @@ export function modeMismatch({ mode }: ClientRequest, description: string): Fail
 function conflict(expected: Version, present: Version): Failed {
   const detail = `expected ${formatVersion(expected)}, found ${formatVersion(present)}`;
   return failed("CONFLICT", detail, { context: encodeVersion(present) });
+}
+
+/**
+ * Whether the local row holds an ordinary value. This is the counterpart of `Registers.hasValue`.
+ * Concurrent writes can give a key both. Each mode then reaches its own value and can delete it.
+ */
+export function hasPlainValue(
+  { localReplica }: CoordinatorEnv,
+  { partition, key }: RowId,
+): boolean {
+  if (localReplica.recordBytes(partition, key) === undefined) return false;
+  const row = localReplica.load(partition, key);
+  return row !== DAMAGED && row.record.dots.length > 0;
 }

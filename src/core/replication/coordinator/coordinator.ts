@@ -36,7 +36,7 @@ import {
   TTL_MS_MAX,
 } from "../../protocol/requests.ts";
 import { excessValueBytes } from "../../protocol/value-size.ts";
-import { CasOperation, checkCasRequest, modeMismatch } from "./cas.ts";
+import { CasOperation, checkCasRequest, hasPlainValue, modeMismatch } from "./cas.ts";
 import { MutationRead, MutateOperation } from "./mutate.ts";
 import { DeleteOperation } from "./delete.ts";
 import type {
@@ -413,7 +413,8 @@ export class Coordinator implements CoordinatorEnv {
     if (problem !== undefined) return problem;
     const replicaSet = resolveReplicaSet(this.layout(), partition, request, this.config);
     if ("kind" in replicaSet) return replicaSet;
-    if (request.mode !== "cas" && this.registers.hasValue(partition, key)) {
+    const hasCasValue = request.mode !== "cas" && this.registers.hasValue(partition, key);
+    if (hasCasValue && !hasPlainValue(this, { partition, key })) {
       return modeMismatch(request, "a value of a cas bucket");
     }
     const context = this.#openContext(request);
