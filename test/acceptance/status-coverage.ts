@@ -117,6 +117,7 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
       "nodes[].refill.rows",
       "nodes[].refill.etaMs",
       "nodes[].refill.waitsFor",
+      "nodes[].refill.damagedAt",
     ],
   ],
   [

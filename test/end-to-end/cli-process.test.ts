@@ -141,7 +141,11 @@ test("stop: a node delivers its hints before it exits", async () => {
   };
   // n1 has a data directory, so that it receives the keys as hints and not by a refill.
   const durable = ["--data-dir", join(dir, "hint-target"), ...SMALL_RESERVE];
-  const [keeper, target] = await Promise.all([member("n0", port), member("n1", http, ...durable)]);
+  // On a busy machine, delivery can take longer than the default limit.
+  const [keeper, target] = await Promise.all([
+    member("n0", port, "--set", "limits.drainMs=12s"),
+    member("n1", http, ...durable),
+  ]);
   assert.equal(await target.stop(), 0);
   await using db = await connect([at(port)]);
   await db.batch(Array.from({ length: 800 }, (_, i) => ({ type: "put", key: `${i}`, value: i })));

@@ -42,7 +42,14 @@ test("safe-to-stop: fails while a peer is down, and succeeds once it is refilled
     const { stdout } = await gramme(["status", "--json", ...cluster]);
     const { refill, notReady, quorum, hasVote } = (JSON.parse(stdout) as { nodes: NodeStatus[] })
       .nodes[2]!;
-    assert.deepEqual(refill, { remaining: 0, completed: 256, rows: 1, etaMs: null, waitsFor: [] });
+    assert.deepEqual(refill, {
+      remaining: 0,
+      completed: 256,
+      rows: 1,
+      etaMs: null,
+      waitsFor: [],
+      damagedAt: [],
+    });
     assert.deepEqual([notReady, quorum, hasVote], [[], 2, true]);
   } finally {
     await Promise.all(nodes.map((node) => node.stop()));

@@ -15,8 +15,8 @@ const [N1, N2, N3] = [nodeId("n1"), nodeId("n2"), nodeId("n3")];
 /** Without hints, a replica that misses a write stays behind. */
 const NO_HINTS = { hintBytesMax: 1, hintBytesPerTargetMax: 1 };
 
-function started(nodes = 3, members = nodes): Simulation {
-  const rebalance = { pageBytes: 64 };
+function started(nodes = 3, members = nodes, waitsForDamagedRows = true): Simulation {
+  const rebalance = { pageBytes: 64, waitsForDamagedRows };
   const sim = new Simulation({ seed: 1, nodes, members, config: NO_HINTS, rebalance });
   sim.runFor(2_000);
   return sim;
@@ -100,6 +100,58 @@ test("refill: reads all other replicas, because each may have the last copy", ()
   sim.node(N3).restart();
   assert.ok(refills(sim, 3_000));
   assert.equal(sim.contents(N1).length, KEYS.length);
+});
+
+/** Only n1 and n3 store the writes. One row on n3 is then damaged, and n1 is wiped. */
+function startedWithDamagedCopy(waitsForDamagedRows = true): Simulation {
+  const sim = started(3, 3, waitsForDamagedRows);
+  sim.node(N2).crash();
+  write(sim, N1);
+  assert.ok(sim.node(N3).damage(keyIn("overwrite", "k0")));
+  sim.node(N1).crash();
+  sim.node(N2).restart();
+  sim.node(N1).restart("new-identity");
+  return sim;
+}
+
+test("refill: a key whose only copy is damaged is not reported as absent", () => {
+  const sim = startedWithDamagedCopy();
+  sim.runFor(20_000);
+  for (const node of [N1, N2, N3]) {
+    const client = sim.client(`reader-${node}`, { node });
+    const reads = KEYS.map((key) => client.get(key).entry);
+    assert.ok(sim.runUntil(() => sim.pendingOperations.length === 0, { within: 30_000 }));
+    const results = reads.map(({ status, returned }) => (status === "ok" ? returned : "failed"));
+    assert.deepEqual(results, ["failed", ...KEYS.slice(1).map((key) => [key])]);
+  }
+  done(sim, sim.client("c", { node: N2 }).put("k0", "again"));
+  assert.ok(refills(sim, 35_000));
+  assert.equal(missedReads(sim, N1, 2), 0);
+});
+
+test("refill: without the wait, a key whose only copy is damaged is reported as absent", () => {
+  const sim = startedWithDamagedCopy(false);
+  assert.ok(refills(sim, 3_000));
+  assert.equal(missedReads(sim, N1, 2), 1);
+});
+
+test("refill: completes when the replica with the only, damaged copy is wiped too", () => {
+  const sim = startedWithDamagedCopy();
+  assert.ok(!refills(sim, 20_000));
+  wipe(sim, N3);
+  sim.runFor(3_000);
+  assert.equal(missedReads(sim, N1, 3), 1);
+});
+
+test("refill: does not wait for a damaged row that another replica can supply", () => {
+  for (const source of [N2, N3]) {
+    const sim = started();
+    write(sim, N1);
+    for (const key of KEYS) assert.ok(sim.node(source).damage(keyIn("overwrite", key)));
+    wipe(sim, N1);
+    assert.ok(refills(sim, 3_000));
+    assert.equal(missedReads(sim, N1, 2), 0);
+  }
 });
 
 test("refill: continues after a crash, and is not repeated once it is complete", () => {

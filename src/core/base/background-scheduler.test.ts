@@ -34,7 +34,7 @@ test("background scheduler: a job gets the time that a light load leaves", () =>
   assert.deepEqual(shares, [100, 81, 61, 21]);
 });
 
-test("background scheduler: under heavy load, the share rises with the backlog", () => {
+test("background scheduler: under client load, the share rises with the backlog", () => {
   const shares = [0, 0.25, 0.5, 1].map((backlog) => {
     const scheduler = new BackgroundScheduler(1);
     scheduler.job("hints").setBacklog(backlog);

@@ -7,7 +7,14 @@ import { NodeReadiness } from "./node-readiness.ts";
 const PEERS = ["n0", "n1", "n2"].map((id, index) => ({ id, address: `127.0.0.1:740${index}` }));
 const SETTINGS = resolveSettings({ id: "n0", listen: "127.0.0.1:7400", peers: PEERS });
 const LAYOUT = initialLayout(SETTINGS);
-const REFILLED: RefillReport = { remaining: 0, completed: 0, rows: 0, etaMs: null, waitsFor: [] };
+const REFILLED: RefillReport = {
+  remaining: 0,
+  completed: 0,
+  rows: 0,
+  etaMs: null,
+  waitsFor: [],
+  damagedAt: [],
+};
 
 class Fixture {
   readonly state = "running";
@@ -58,6 +65,8 @@ test("readiness: waits for the layout vote and the acceptor state", () => {
 
 test("readiness: the wait for peers is bounded, but the wait for a refill is not", () => {
   const node = new Fixture();
+  node.refill = { ...REFILLED, remaining: 1, damagedAt: ["n2"] };
+  assert.match(node.reasonsAt(30_000), /only copy of a key is damaged on n2; write the key/);
   node.refill = { ...REFILLED, remaining: 6, completed: 2, etaMs: 1_500 };
   assert.equal(node.reasonsAt(30_000), "refilling: 2 of 8 partitions done, about 2 s left");
   node.refill = REFILLED;

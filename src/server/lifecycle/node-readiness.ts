@@ -97,8 +97,14 @@ export class NodeReadiness {
   }
 }
 
-function formatRefill({ remaining, completed, etaMs, waitsFor }: RefillReport): string {
+function formatRefill(refill: RefillReport): string {
+  const { remaining, completed, etaMs, waitsFor, damagedAt } = refill;
   const progress = `refilling: ${completed} of ${completed + remaining} partitions done`;
   if (waitsFor.length > 0) return `${progress}, waiting for ${waitsFor.join(", ")}`;
+  if (damagedAt.length > 0) {
+    const problem = `the only copy of a key is damaged on ${damagedAt.join(", ")}`;
+    const remedy = "write the key again, or restart this node with --trust-restored-data";
+    return `${progress}, but ${problem}; ${remedy} to accept the loss`;
+  }
   return etaMs === null ? progress : `${progress}, about ${Math.ceil(etaMs / 1_000)} s left`;
 }

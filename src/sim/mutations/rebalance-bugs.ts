@@ -65,7 +65,7 @@ function refillEndsEarly(): Undo {
     (original) =>
       function (this: Refill, now) {
         const plan = original.call(this, now);
-        if (plan !== undefined) this.onTransferred(now, plan, 0);
+        if (plan !== undefined) this.onTransferred(now, plan, 0, []);
         return undefined;
       },
   );

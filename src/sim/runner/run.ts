@@ -125,7 +125,10 @@ class Run {
   constructor(seed: number, options: RunOptions, hooks: RunHooks) {
     this.#seed = seed;
     this.#options = options;
-    this.#sim = new Simulation({ ...options.simulation, onBug: "keep" });
+    // If several nodes lose data, a refill may need an operator to accept a loss. Runs have none.
+    const waitsForDamagedRows = options.nemesis.dataLossNodes <= 1;
+    const rebalance = { ...options.simulation.rebalance, waitsForDamagedRows };
+    this.#sim = new Simulation({ ...options.simulation, rebalance, onBug: "keep" });
     this.#reader = this.#sim.client("convergence", { bypassThrottle: true });
     this.#checkers = (hooks.checkers ?? this.#defaultCheckers).map((make) => make(this.#sim));
     for (const { observer } of this.#checkers) {

@@ -8,6 +8,8 @@ export interface LayoutConfig {
   readonly repeatMs: number;
   /** How long to wait for an old owner that is down before reading from the other old owners. */
   readonly downTimeoutMs: number;
+  /** Whether a refill waits while the only row of a key is damaged. See `refill.ts`. */
+  readonly waitsForDamagedRows: boolean;
   /** The interval between steps of a change. Each step advances all partitions that are ready. */
   readonly stepEveryMs: number;
   /** How long a node keeps the rows of partitions that it no longer owns. */
@@ -19,6 +21,7 @@ export const DEFAULT_LAYOUT_CONFIG: LayoutConfig = {
   transfersMax: 8,
   repeatMs: 1_000,
   downTimeoutMs: 10_000,
+  waitsForDamagedRows: true,
   stepEveryMs: 250,
   trashMs: 24 * 60 * 60 * 1000,
 };

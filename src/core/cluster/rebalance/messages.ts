@@ -52,7 +52,7 @@ export interface TransferPageRequest {
 
 export interface TransferredRow {
   readonly key: Key;
-  /** An encoded record, or only its metadata in a `metadata-response`. */
+  /** An encoded record, or only its metadata in a `metadata-response`. Empty if it is damaged. */
   readonly record: Uint8Array;
 }
 

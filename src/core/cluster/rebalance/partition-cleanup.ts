@@ -17,24 +17,12 @@ import type { BackgroundJob } from "../../base/background-scheduler.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { Effects } from "../../protocol/effects.ts";
 import { PartitionCursor } from "../../storage/partition-cursor.ts";
-import type { DowntimeTracker } from "./downtime-tracker.ts";
-import type { LayoutEvent } from "./events.ts";
-import type { LayoutConfig } from "./layout-config.ts";
-import type { LayoutMessage, StaleRowsAck } from "./messages.ts";
-import type { SystemRows } from "./system-rows.ts";
-import { hasRows, type RowStore } from "./row-store.ts";
+import type { StaleRowsAck } from "./messages.ts";
+import type { RebalanceDeps } from "./rebalance-deps.ts";
+import { hasRows } from "./row-store.ts";
 
-export interface PartitionCleanupDeps {
-  readonly self: NodeId;
-  readonly config: LayoutConfig;
-  readonly rows: RowStore;
-  readonly systemRows: SystemRows;
-  readonly effects: Pick<Effects<never, LayoutEvent>, "emit">;
-  readonly send: (to: NodeId, message: LayoutMessage) => void;
-  readonly isUp: (peer: NodeId) => boolean;
-  readonly downtime: DowntimeTracker;
+export interface PartitionCleanupDeps extends RebalanceDeps {
   /** Whether all rows of a partition were sent to a new owner at this epoch. */
   readonly hasSent: (partition: number, epoch: number) => boolean;
   readonly job: Pick<BackgroundJob, "readyAt" | "charge">;

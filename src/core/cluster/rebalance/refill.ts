@@ -8,32 +8,23 @@
  * A write that the lost disk acknowledged may be on any one of the other replicas, so all of them
  * are read, including those that are refilling too. No refill therefore waits for another one. See
  * docs/internals/decisions/0023-refill.md for the rules about replicas that are down.
+ *
+ * A partition stays incomplete while the only row of one of its keys is damaged. Otherwise this
+ * node and a replica that missed the write would form a quorum that reports the key as not found.
  */
 import type { Instant } from "../../base/instant.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { Effects } from "../../protocol/effects.ts";
-import type { DowntimeTracker } from "./downtime-tracker.ts";
-import type { LayoutEvent } from "./events.ts";
-import type { LayoutConfig } from "./layout-config.ts";
-import type { LayoutMessage, RefillRequest, RefillResponse } from "./messages.ts";
+import type { RefillRequest, RefillResponse } from "./messages.ts";
+import type { RebalanceDeps } from "./rebalance-deps.ts";
 import { RefillState } from "./refill-state.ts";
-import { hasRows, type RowStore } from "./row-store.ts";
-import type { SystemRows } from "./system-rows.ts";
+import { hasRows } from "./row-store.ts";
 
-export interface RefillDeps {
-  readonly self: NodeId;
-  readonly config: LayoutConfig;
-  readonly rows: RowStore;
-  readonly systemRows: SystemRows;
-  readonly effects: Pick<Effects<never, LayoutEvent>, "emit">;
-  readonly send: (to: NodeId, message: LayoutMessage) => void;
-  readonly isUp: (peer: NodeId) => boolean;
-  readonly downtime: DowntimeTracker;
+export interface RefillDeps extends RebalanceDeps {
   readonly layout: () => Layout;
   /** Whether a peer has reported a later layout. */
   readonly isBehind: () => boolean;
-  /** The operator accepts the stored data as current, so no unreachable replica is awaited. */
+  /** The operator accepts the stored data as current, so it waits for no replica or damaged row. */
   readonly isTrusted: boolean;
   /** Identifies the requests of this boot. */
   readonly requestId: number;
@@ -61,6 +52,8 @@ export interface RefillReport {
   readonly etaMs: number | null;
   /** Replicas whose response the refill is waiting for. */
   readonly waitsFor: readonly string[];
+  /** Replicas on which the only row of a key is damaged, which blocks the refill. */
+  readonly damagedAt: readonly string[];
 }
 
 interface PeerInventory {
@@ -69,6 +62,15 @@ interface PeerInventory {
   readonly partitions: ReadonlySet<number>;
 }
 
+/** A partition whose last transfer found a damaged row of a key that this node lacked. */
+interface BlockedPartition {
+  readonly damagedAt: readonly NodeId[];
+  readonly delayMs: number;
+  readonly retryAt: Instant;
+}
+
+/** A retry reads the whole partition again, so its delay doubles up to this limit. */
+const RETRY_DELAY_MS_MAX = 30_000;
 /** The time in which a running member normally connects to a node that has just started. */
 const CONNECT_GRACE_MS = 500;
 const NEVER = Number.POSITIVE_INFINITY;
@@ -82,6 +84,7 @@ export class Refill {
   readonly #seen: Set<NodeId>;
   /** The plans that are ready for a transfer, last one first. */
   #plans: RefillPlan[] = [];
+  readonly #blocked: Map<number, BlockedPartition> = new Map();
   #waitsFor: ReadonlySet<NodeId> = new Set();
   #remaining = 0;
   #completed = 0;
@@ -124,7 +127,10 @@ export class Refill {
     const msEach = (now - this.#transfersStartedAt) / this.#transferredCount;
     const etaMs = hasEstimate ? Math.round(remaining * msEach) : null;
     const waitsFor = [...this.#waitsFor];
-    return { remaining, completed: this.#completed, rows: this.#rows, etaMs, waitsFor };
+    // The first retry normally succeeds, because a later source has supplied the row.
+    const blocked = [...this.#blocked.values()].filter(({ delayMs }) => delayMs > 0);
+    const damagedAt = [...new Set(blocked.flatMap((each) => each.damagedAt))];
+    return { remaining, completed: this.#completed, rows: this.#rows, etaMs, waitsFor, damagedAt };
   }
 
   advance(now: Instant): void {
@@ -138,6 +144,7 @@ export class Refill {
 
   onPeerLost(now: Instant, peer: NodeId): void {
     this.#inventories.delete(peer);
+    this.#blocked.clear();
     this.#plans = [];
     if (this.#remaining > 0) this.#planAt = now;
   }
@@ -176,7 +183,16 @@ export class Refill {
   }
 
   /** Call this once all rows of the plan's sources are durable on this node. */
-  onTransferred(now: Instant, { partition, without }: RefillPlan, rows: number): void {
+  onTransferred(
+    now: Instant,
+    { partition, without }: RefillPlan,
+    rows: number,
+    damagedAt: readonly NodeId[],
+  ): void {
+    const { config, isTrusted } = this.#deps;
+    if (damagedAt.length > 0 && config.waitsForDamagedRows && !isTrusted) {
+      return this.#block(now, partition, damagedAt);
+    }
     this.#transferredCount++;
     this.#rows += rows;
     this.#complete(now, [partition], without);
@@ -211,8 +227,12 @@ export class Refill {
     this.#remaining = 0;
     for (let partition = layout.partitionCount - 1; partition >= 0; partition--) {
       if (this.#isOnlyCopyMoving(partition)) this.#state?.remove([partition]);
-      if (!this.isRefilling(partition)) continue;
+      if (!this.isRefilling(partition)) {
+        this.#blocked.delete(partition);
+        continue;
+      }
       this.#remaining++;
+      if (now < (this.#blocked.get(partition)?.retryAt ?? now)) continue;
       const plan = this.#planPartition(now, partition, skipsAll, waitsFor);
       if (plan === undefined || isBehind) continue;
       (plan.sources.length === 0 ? empty : this.#plans).push(plan);
@@ -255,6 +275,14 @@ export class Refill {
     return { partition, sources: [...sources.slice(first), ...sources.slice(0, first)], without };
   }
 
+  #block(now: Instant, partition: number, damagedAt: readonly NodeId[]): void {
+    const before = this.#blocked.get(partition);
+    const doubledMs = before === undefined ? 0 : 2 * before.delayMs + this.#deps.config.repeatMs;
+    const delayMs = Math.min(doubledMs, RETRY_DELAY_MS_MAX);
+    this.#blocked.set(partition, { damagedAt, delayMs, retryAt: now + delayMs });
+    this.#plans = this.#plans.filter((plan) => plan.partition !== partition);
+  }
+
   /** The rows of a sole owner are complete by definition once other nodes start to copy them. */
   #isOnlyCopyMoving(partition: number): boolean {
     const { owners, coOwners } = this.#deps.layout().holders(partition);
@@ -282,7 +310,10 @@ export class Refill {
     this.#state?.remove(partitions);
     this.#remaining -= partitions.length;
     this.#completed += partitions.length;
-    for (const partition of partitions) onRefilled(now, partition);
+    for (const partition of partitions) {
+      this.#blocked.delete(partition);
+      onRefilled(now, partition);
+    }
     effects.emit({ kind: "partitions-refilled", partitions, without });
     if (this.#remaining > 0) return;
     const elapsedMs = now - this.#startedAt;

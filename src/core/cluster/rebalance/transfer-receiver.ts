@@ -13,32 +13,14 @@ import type { Instant } from "../../base/instant.ts";
 import { TRANSFERRING } from "../../model/ring/layout-change.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { Effects } from "../../protocol/effects.ts";
-import type { DowntimeTracker } from "./downtime-tracker.ts";
-import type { LayoutEvent } from "./events.ts";
 import { Transfer, type TransferDeps } from "./transfer.ts";
-import type { LayoutConfig } from "./layout-config.ts";
-import type {
-  FenceResponse,
-  LayoutMessage,
-  TransferPageRejection,
-  TransferPageResponse,
-} from "./messages.ts";
+import type { FenceResponse, TransferPageRejection, TransferPageResponse } from "./messages.ts";
+import type { RebalanceDeps } from "./rebalance-deps.ts";
 import type { Refill, RefillPlan } from "./refill.ts";
-import type { SystemRows } from "./system-rows.ts";
-import type { RowStore } from "./row-store.ts";
 import { pageCost } from "./transfer-sender.ts";
 import { type TransferSources, sourcesFor } from "./transfer-sources.ts";
 
-export interface TransferReceiverDeps {
-  readonly self: NodeId;
-  readonly config: LayoutConfig;
-  readonly rows: RowStore;
-  readonly systemRows: SystemRows;
-  readonly effects: Pick<Effects<never, LayoutEvent>, "emit">;
-  readonly send: (to: NodeId, message: LayoutMessage) => void;
-  readonly isUp: (peer: NodeId) => boolean;
-  readonly downtime: DowntimeTracker;
+export interface TransferReceiverDeps extends RebalanceDeps {
   readonly isGcEpochStale: (from: NodeId, gcEpoch: number) => boolean;
   readonly job: Pick<BackgroundJob, "readyAt" | "charge" | "isThrottled">;
   readonly refill: Refill;
@@ -276,7 +258,9 @@ export class TransferReceiver {
     const bytes = response.rows.reduce((sum, { record }) => sum + record.length, 0);
     job.charge(now, pageCost(response.rows.length, response.kind === "metadata-response"), bytes);
     for (const { key, record } of response.rows) {
-      if (response.kind === "metadata-response") {
+      if (record.length === 0) {
+        if (rows.get(transfer.partition, key) === undefined) transfer.damagedAt.add(from);
+      } else if (response.kind === "metadata-response") {
         if (!rows.dominates(transfer.partition, key, record)) return transfer.onMissingRows(now);
       } else if (!rows.merge(transfer.partition, key, record)) {
         // The row cannot be merged now. The whole page will be requested again.
@@ -383,7 +367,7 @@ export class TransferReceiver {
       if (this.#refills.get(partition) !== running) return;
       this.#refills.delete(partition);
       const isComplete = result === "durable" && transfer.skipped.length === 0;
-      if (isComplete) refill.onTransferred(now, plan, transfer.rows);
+      if (isComplete) refill.onTransferred(now, plan, transfer.rows, [...transfer.damagedAt]);
       this.startRefills(now);
     });
   }

@@ -50,7 +50,9 @@ test("transfer sender: buffered rows are read again before they get a later GC e
   rows.set(changed.key, changed.record);
   gcEpoch = 8;
   const page = sender.respond(B, { ...request, page: 1 })!;
-  assert.deepEqual([page.gcEpoch, page.rows, page.isDamaged], [8, [changed], true]);
+  const unreadable = { key: damaged, record: new Uint8Array(0) };
+  assert.deepEqual([page.gcEpoch, page.rows, page.isDamaged], [8, [unreadable], true]);
+  assert.deepEqual(sender.respond(B, { ...request, page: 2 })?.rows, [changed]);
 });
 
 test("transfer sender: releases sent rows when the partition's epoch changes", async () => {

@@ -6,20 +6,21 @@
  * Only the sender knows the scan position, and the receiver just counts pages. After a sender
  * restart, or if the scan is evicted, the receiver must start again from the first page.
  */
-import { RECORD_ROWS } from "../../base/background-scheduler.ts";
+import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { recordMetadata } from "../../model/causality/record-metadata.ts";
 import type { TransferredRow, TransferPageRequest, TransferPageResponse } from "./messages.ts";
+import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { PageServer } from "../../protocol/page-server.ts";
-import { DAMAGED, type RowEntry } from "../../storage/engine.ts";
+import { DAMAGED } from "../../storage/engine.ts";
 import type { PartitionCursor } from "../../storage/partition-cursor.ts";
 import type { RowStore } from "./row-store.ts";
 
 interface SenderScan {
   readonly epoch: number;
   /** Rows that were read but did not fit in the previous page. `gcEpoch` is when they were read. */
-  buffered: readonly RowEntry[];
+  buffered: readonly { readonly key: Key; readonly row: Uint8Array | typeof DAMAGED }[];
   gcEpoch: number;
   isDamaged: boolean;
 }
@@ -30,9 +31,9 @@ const ROW_BYTES_MIN = 1024;
 /** A page is merged without interruption, so it is smaller while clients may be waiting. */
 const PAGE_BYTES_THROTTLED = 8 * ROW_BYTES_MIN;
 
-/** Returns the cost of sending or receiving a page, in rows. Metadata is cheaper than records. */
+/** Returns the measured cost of sending or receiving a page, in scanned rows. */
 export function pageCost(rows: number, isMetadata: boolean): number {
-  return isMetadata ? rows : rows * RECORD_ROWS;
+  return isMetadata ? rows : 2 * rows;
 }
 
 export class TransferSender {
@@ -118,8 +119,7 @@ export class TransferSender {
 
   #readSlice(cursor: PartitionCursor, scan: SenderScan): void {
     const { entries, damaged } = cursor.read(SLICE_ROWS);
-    if (damaged.length > 0) scan.isDamaged = true;
-    scan.buffered = entries;
+    scan.buffered = [...entries, ...damaged.map((key) => ({ key, row: DAMAGED }) as const)];
     scan.gcEpoch = this.#gcEpoch();
   }
 
@@ -127,8 +127,7 @@ export class TransferSender {
   #refresh(partition: number, scan: SenderScan): void {
     scan.buffered = scan.buffered.flatMap(({ key }) => {
       const row = this.#rows.get(partition, key);
-      if (row === DAMAGED) scan.isDamaged = true;
-      return row === undefined || row === DAMAGED ? [] : [{ key, row }];
+      return row === undefined ? [] : [{ key, row }];
     });
     scan.gcEpoch = this.#gcEpoch();
   }
@@ -149,7 +148,8 @@ export class TransferSender {
       let taken = 0;
       for (const { key, row } of scan.buffered) {
         if (bytes >= pageBytes) break;
-        const record = this.#rows.recordIn(row);
+        if (row === DAMAGED) scan.isDamaged = true;
+        const record = row === DAMAGED ? EMPTY_BYTES : this.#rows.recordIn(row);
         rows.push({ key, record });
         bytes += Math.max(ROW_BYTES_MIN, key.length + record.length);
         taken++;

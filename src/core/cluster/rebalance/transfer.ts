@@ -67,6 +67,8 @@ export class Transfer {
   #pass: "copying" | "verifying" | "repairing";
   #page = 0;
   #requestAt: Instant;
+  /** The sources that have a damaged row for a key that this node had no row for at the time. */
+  readonly damagedAt: Set<NodeId> = new Set();
   rows = 0;
   bytes = 0;
 

@@ -70,6 +70,7 @@ test("hint delivery: the window shrinks while the target is slow, and grows agai
     return sent.length;
   };
   for (let round = 0; round < 3; round++) assert.equal(ackAfter(0), WINDOW);
+  for (let round = 0; round < 3; round++) assert.equal(ackAfter(70), WINDOW, "a slow disk sync");
   const slow = Array.from({ length: 12 }, () => ackAfter(400));
   assert.ok(slow.at(-1)! <= 2 && slow.at(-1)! >= 1, slow.join(" "));
   const quick = Array.from({ length: 20 }, () => ackAfter(0));

@@ -84,10 +84,11 @@ const WINDOW_ROWS = 32;
 const WINDOW_ROWS_INITIAL = 4;
 /**
  * An acknowledgment is slow if it exceeds both this multiple of the fastest one and `SLOW_ACK_MS`.
- * The multiple is lower under client load, because requests wait in the same queue at the target.
+ * Both are lower under client load, because requests wait in the same queue at the target. Without
+ * clients, the jitter of a disk sync must not reduce delivery to one hint per sync.
  */
 const SLOW_FACTOR = { idle: 4, throttled: 2 };
-const SLOW_ACK_MS = 10;
+const SLOW_ACK_MS = { idle: 100, throttled: 10 };
 /**
  * No more hints are sent once this many bytes are in flight, because peers limit their input too.
  */
@@ -314,8 +315,8 @@ export class HintDelivery implements DeadlineTarget {
 
   #adjustWindow(now: Instant, elapsedMs: number): void {
     this.#fastestMs = Math.min(this.#fastestMs, elapsedMs);
-    const factor = this.#deps.job.isThrottled(now) ? SLOW_FACTOR.throttled : SLOW_FACTOR.idle;
-    const isSlow = elapsedMs > SLOW_ACK_MS && elapsedMs > factor * this.#fastestMs;
+    const load = this.#deps.job.isThrottled(now) ? "throttled" : "idle";
+    const isSlow = elapsedMs > Math.max(SLOW_ACK_MS[load], SLOW_FACTOR[load] * this.#fastestMs);
     if (isSlow) this.#windowRows = Math.max(1, this.#inFlight.size >> 1);
     else this.#windowRows = Math.min(this.#windowRows + 1, WINDOW_ROWS);
   }

@@ -1,0 +1,20 @@
+/** The dependencies that refills, transfers and partition cleanup have in common. */
+import type { NodeId } from "../../model/ring/node-id.ts";
+import type { Effects } from "../../protocol/effects.ts";
+import type { DowntimeTracker } from "./downtime-tracker.ts";
+import type { LayoutEvent } from "./events.ts";
+import type { LayoutConfig } from "./layout-config.ts";
+import type { LayoutMessage } from "./messages.ts";
+import type { RowStore } from "./row-store.ts";
+import type { SystemRows } from "./system-rows.ts";
+
+export interface RebalanceDeps {
+  readonly self: NodeId;
+  readonly config: LayoutConfig;
+  readonly rows: RowStore;
+  readonly systemRows: SystemRows;
+  readonly effects: Pick<Effects<never, LayoutEvent>, "emit">;
+  readonly send: (to: NodeId, message: LayoutMessage) => void;
+  readonly isUp: (peer: NodeId) => boolean;
+  readonly downtime: DowntimeTracker;
+}
