@@ -6,8 +6,8 @@ import type { ClientRequest } from "./requests.ts";
 const MUTATION_OVERHEAD_BYTES = 256 * 1024;
 
 /**
- * Returns the size of the request's value if it exceeds the limit. A mutation counts with the values
- * and names that it carries, so that `update` accepts every value that `put` accepts.
+ * Returns the size of the request's value if it exceeds the limit. A mutation counts with the
+ * values and names that it carries, so that `update` accepts every value that `put` accepts.
  */
 export function excessValueBytes(
   { operation, value }: ClientRequest,

@@ -18,7 +18,7 @@ const ONE = Uint8Array.of(1);
 const CREATE = updateWrite(EMPTY_RECORD, ONE, 60_000)!.steps;
 const PUT: readonly MutationStep[] = [{ kind: "put", path: "", value: ONE, when: "always" }];
 
-/** Applies each mutation on two coordinators, in the same millisecond, and then joins their rows. */
+/** Applies each mutation on two coordinators, in the same millisecond, and joins their rows. */
 function valuesAfter(...mutations: readonly (readonly MutationStep[])[]): readonly Uint8Array[] {
   const [left, right] = [1, 2].map((low) =>
     mutations.reduce((record, steps, index) => {

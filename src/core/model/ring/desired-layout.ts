@@ -64,8 +64,8 @@ export function planChange(
 }
 
 /**
- * Returns the layout that starts the change to the target, or that declares members lost in a change
- * that is already under way. Returns `from` itself if there is nothing to do.
+ * Returns the layout that starts the change to the target, or that declares members lost in a
+ * change that is already under way. Returns `from` itself if there is nothing to do.
  */
 export function stepTowards(
   from: Layout,
