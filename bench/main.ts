@@ -147,8 +147,10 @@ async function refill(): Promise<void> {
   if (!sizes.every((size) => Number.isSafeInteger(size) && size > 0)) {
     throw new Error("--refill-keys must be positive integers, separated by commas");
   }
-  const results: RefillResult[] = [await benchRefill("memory", sizes[0]!)];
-  for (const keys of sizes) results.push(await benchRefill("log", keys));
+  const results: RefillResult[] = [];
+  for (const keys of sizes) {
+    results.push(await benchRefill("memory", keys), await benchRefill("log", keys));
+  }
   console.log(formatRefill(results));
   record("refill", results);
 }

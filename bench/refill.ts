@@ -21,7 +21,8 @@ export interface RefillResult {
 }
 
 const VALUE = "v".repeat(100);
-const CONCURRENCY = 64;
+/** Requests in flight during loading and verification. More of them share a frame and a sync. */
+const CONCURRENCY = 512;
 const WRITE_INTERVAL_MS = 5;
 const POLL_INTERVAL_MS = 20;
 const READY_WITHIN_MS = 600_000;
