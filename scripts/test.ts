@@ -28,7 +28,7 @@ const LONG_SUITE = [
   /^test\/conformance\/(log|level|lmdb)-engine\./,
   /^test\/end-to-end\/(backup-|cli-|cluster-|durable-|grpc|host-joining|overlay-kills|rolling-)/,
   /^test\/end-to-end\/(memory-attacks|tutorials)\./,
-  /^test\/redis\/(against-redis|clients|libraries)\./,
+  /^test\/redis\/(against-redis|clients|libraries|overload)\./,
   /^test\/scenarios\/(metastable|write-stall)\./,
 ];
 /** These take minutes. They start first so that they do not run alone at the end. */

@@ -159,6 +159,17 @@ test("settings: fallbackDelayMs sets the wait for an unresponsive replica", () =
   }
 });
 
+test("settings: a large write waits longer than fallbackDelayMs before it uses fallbacks", () => {
+  const sim = new Simulation({ seed: 1, nodes: 5, replicas: 3, config: { fallbackDelayMs: 100 } });
+  sim.runFor(200);
+  for (const node of sim.nodes) sim.node(node).slowDisk(5_000);
+  sim.client("c").put("key", "x".repeat(4 * MIB));
+  sim.runFor(300);
+  assert.equal(sim.eventCount("fallback-requested"), 0);
+  sim.runFor(200);
+  assert.ok(sim.eventCount("fallback-requested") > 0);
+});
+
 test("settings: reads within tailCacheBytes do not touch the disk", async (t) => {
   const read = t.mock.method(fs, "readSync");
   syncBuiltinESMExports();

@@ -1,13 +1,20 @@
 /** Attacks a node process on every port. `npm run bench -- attacks` measures the latencies. */
+import { fromBinary } from "@bufbuild/protobuf";
 import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { connect as connectHttp2 } from "node:http2";
-import { connect } from "node:net";
+import { connect, type Socket } from "node:net";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { encodeAuth } from "#src/core/wire/auth-codec.ts";
+import { LAYOUT_REQUEST } from "#src/core/cluster/rebalance/messages.ts";
+import { encodeMessage } from "#src/core/wire/message-codec.ts";
+import { encodeHandshake } from "#src/core/wire/handshake.ts";
+import { GetResponseSchema } from "#src/gateway/grpc/generated/gramme/v1/kv_pb.ts";
 import { startAttackedCluster } from "../support/attacked-cluster.ts";
 import { ATTACKS, type AttackTarget } from "../support/attacks.ts";
-import { RawConnection } from "../support/raw-connection.ts";
+import { CLIENT, encodeFrame, RawConnection } from "../support/raw-connection.ts";
 
 const SCALE = 0.25;
 
@@ -40,6 +47,22 @@ async function assertServing({ ports, token }: AttackTarget): Promise<void> {
   native.close();
 }
 
+/** A value of this size is passed on by reference, and its HTTP body is assembled in place. */
+async function assertLargeValueIsIntact({ ports, token }: AttackTarget): Promise<void> {
+  const authorization = `Bearer ${token}`;
+  const body = randomBytes(2 * 1024 * 1024);
+  const url = `http://127.0.0.1:${ports.http}/v1/kv/default/noise`;
+  assert.equal((await fetch(url, { method: "PUT", headers: { authorization }, body })).status, 204);
+  const session = connectHttp2(`http://127.0.0.1:${ports.grpc}`);
+  const headers = { ":method": "POST", "content-type": "application/grpc", authorization };
+  const call = session.request({ ...headers, ":path": "/gramme.v1.KV/Get" });
+  call.end(Buffer.from("\0\0\0\0\x07\x12\x05noise", "latin1"));
+  const frame = Buffer.concat(await call.toArray());
+  session.destroy();
+  assert.equal(frame.readUInt32BE(1), frame.length - 5);
+  assert.ok(body.equals(fromBinary(GetResponseSchema, frame.subarray(5)).values[0]!));
+}
+
 test("memory: a node survives each attack within its budget and serves new clients", async () => {
   await using cluster = await startAttackedCluster("512MiB");
   for (const [name, attack] of Object.entries(ATTACKS)) {
@@ -56,8 +79,57 @@ test("memory: a node survives each attack within its budget and serves new clien
       for (const connection of connections) connection.destroy();
     }
   }
+  await assertLargeValueIsIntact(cluster);
   for (let tries = 0; (await cluster.status()).memory.bufferBytes > 64 * 1024; tries++) {
     assert.ok(tries < 300, "closed connections still hold memory");
     await sleep(100);
+  }
+});
+
+test("limits: a token that holds every connection or watch cannot lock out another", async (t) => {
+  await using cluster = await startAttackedCluster("512MiB", [
+    "--set",
+    "limits.clientConnectionsMax=8",
+  ]);
+  const sockets: Socket[] = [];
+  t.after(() => sockets.forEach((socket) => socket.destroy()));
+  /** Opens a connection that stays open. Returns whether `expected` arrives before `refused`. */
+  const isServed = (
+    port: number,
+    request: string | Uint8Array,
+    expected: string,
+    refused = /^$/,
+  ): Promise<boolean> =>
+    new Promise((resolve) => {
+      const socket = connect(port, "127.0.0.1").on("error", () => {});
+      sockets.push(socket);
+      let received = "";
+      socket.on("close", () => resolve(false)).write(request);
+      socket.on("data", (chunk: Buffer) => {
+        received += chunk.toString("latin1");
+        if (received.includes(expected) || refused.test(received))
+          resolve(received.includes(expected));
+      });
+    });
+  const { native, redis, http } = cluster.ports;
+  const get = (path: string, token: string): string =>
+    `GET ${path} HTTP/1.1\r\nhost: 127.0.0.1\r\nauthorization: Bearer ${token}\r\n\r\n`;
+  const requestLayout = (token: string): Uint8Array =>
+    encodeFrame((writer) => {
+      encodeHandshake(writer, CLIENT);
+      encodeAuth(writer, { kind: "token", token });
+      encodeMessage(writer, LAYOUT_REQUEST);
+    });
+  const clients: Record<string, (token: string) => Promise<boolean>> = {
+    native: (token) => isServed(native, requestLayout(token), "n2\x0f127.0.0.1"),
+    redis: (token) => isServed(redis, `AUTH ${token}\r\nPING\r\n`, "+PONG"),
+    watches: (token) =>
+      isServed(http, get("/v1/watch/default", token), "event: ready", /OVERLOADED/),
+  };
+  for (const [name, open] of Object.entries(clients)) {
+    let count = 0;
+    while (await open(cluster.token)) assert.ok(++count <= 512, `${name} has no limit`);
+    assert.ok(count > 0, name);
+    assert.ok(await open(cluster.rootToken), `${name}: the second token is locked out`);
   }
 });

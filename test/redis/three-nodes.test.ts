@@ -1,5 +1,6 @@
 /** Tests the guarantees for Redis clients that use different nodes concurrently. */
 import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
 import { after, test } from "node:test";
 import type { Redis } from "ioredis";
 import { until } from "../support/local-cluster.ts";
@@ -130,6 +131,16 @@ test("three nodes: string commands are linearizable in a cas bucket", async () =
   await assert.rejects(client.sadd("set", "a"), /only strings/);
   await second.call("GRAMME.BUCKET", "ids");
   await assert.rejects(second.set("next", "0"), /cas bucket/);
+});
+
+test("three nodes: every replica receives a large value intact between small ones", async () => {
+  const value = randomBytes(2 * 1024 * 1024);
+  await Promise.all([first.set("before", "1"), first.set("large", value), first.set("after", "1")]);
+  assert.equal(await first.wait(2, 0), 2);
+  for (const node of [0, 1, 2]) {
+    assert.ok((await cluster.connect(node).getBuffer("large"))?.equals(value));
+  }
+  await first.del("large");
 });
 
 test("three nodes: WAIT counts the replicas that store the writes, and waits for more", async () => {

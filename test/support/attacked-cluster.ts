@@ -12,12 +12,17 @@ import { type AttackTarget, prepareTarget } from "./attacks.ts";
 export interface AttackedCluster extends AttackTarget, AsyncDisposable {
   /** The process id and the status of the node that has the gateways. */
   readonly pid: number;
+  /** A second token, with admin and read grants. */
+  readonly rootToken: string;
   status(): Promise<NodeStatus>;
 }
 
-const GRANTS = { narrow: ["read default/*", "write default/*"], root: ["admin"] };
+const GRANTS = { narrow: ["read default/*", "write default/*"], root: ["admin", "read *"] };
 
-export async function startAttackedCluster(maxMemory: string): Promise<AttackedCluster> {
+export async function startAttackedCluster(
+  maxMemory: string,
+  flags: readonly string[] = [],
+): Promise<AttackedCluster> {
   const dir = mkdtempSync(join(tmpdir(), "gramme-attack-"));
   const secrets = { narrow: generateToken("narrow"), root: generateToken("root") };
   const tokens = join(dir, "tokens");
@@ -41,7 +46,7 @@ export async function startAttackedCluster(maxMemory: string): Promise<AttackedC
     const id = `n${index}`;
     const args = ["--id", id, "--listen", `127.0.0.1:${port}`, "--peers", peers, "--log", "error"];
     args.push("--data-dir", join(dir, id), "--max-memory", maxMemory);
-    args.push("--tokens", tokens, "--secret-file", secretFile);
+    args.push("--tokens", tokens, "--secret-file", secretFile, ...flags);
     return new NodeProcess(id, index === 0 ? [...args, ...gateways] : args);
   });
   const dispose = async (): Promise<void> => {
@@ -57,7 +62,13 @@ export async function startAttackedCluster(maxMemory: string): Promise<AttackedC
     await Promise.all(nodes.map((node) => node.start()));
     const target = { ports, token: secrets.narrow };
     await prepareTarget(target);
-    return { ...target, pid: nodes[0]!.pid, status, [Symbol.asyncDispose]: dispose };
+    return {
+      ...target,
+      rootToken: secrets.root,
+      pid: nodes[0]!.pid,
+      status,
+      [Symbol.asyncDispose]: dispose,
+    };
   } catch (error) {
     await dispose();
     throw error;

@@ -103,16 +103,17 @@ function printCluster(layout: Layout, nodes: readonly NodeEntry[]): void {
       `${formatCount(partitionCount, "partition")} (${strategy})`,
   );
   print("");
-  const right = ["PID", "KEYS", "BYTES", "IN FLIGHT", "HINTS"];
-  const head = ["NODE", "ADDRESS", "STATE", "PID", "UPTIME", "KEYS", "BYTES", "IN FLIGHT"];
+  const right = ["PID", "KEYS", "BYTES", "MEMORY", "IN FLIGHT", "HINTS"];
+  const head = ["NODE", "ADDRESS", "STATE", "PID", "UPTIME", "KEYS", "BYTES", "MEMORY"];
   print(
     formatTable({
-      head: [...head, "HINTS", "PEERS", "PAIRS VERIFIED", "OLDEST CHECK"],
+      head: [...head, "IN FLIGHT", "HINTS", "PEERS", "PAIRS VERIFIED", "OLDEST CHECK"],
       right,
       rows: nodes.map(tableRow),
     }),
   );
   print("KEYS and BYTES include tombstones and hints.");
+  print("MEMORY is the resident memory of the process, and its --max-memory.");
   print("A pair is one partition compared with one other replica by anti-entropy.");
   print("The count starts at 0 when a node starts, and rises without any action.");
   for (const node of nodes) {
@@ -129,6 +130,9 @@ function* warningsOf(node: NodeEntry): Iterable<string> {
   const { restoreCheck, load, tombstones, casRecovering, certificateExpiresAt } = node;
   if (restoreCheck !== null) yield `is waiting: ${restoreCheck}`;
   for (const reason of node.notReady) yield `is not ready: ${reason}`;
+  if (node.memory.rowBytes >= node.memory.rowBytesMax) {
+    yield "has no memory for more rows and rejects writes: delete keys, or raise --max-memory";
+  }
   const busy = formatThrottling(load);
   if (busy !== "") yield `has slowed its background work because it is under load: ${busy}`;
   for (const { kind, writeStall } of load.shares) {
@@ -202,11 +206,17 @@ function tableRow(node: NodeEntry): readonly string[] {
     formatDuration(uptimeMs),
     String(keys),
     formatBytes(bytes),
+    memoryCell(node),
     String(openRequests),
     hints === 0 ? "0" : colorize("yellow", String(hints)),
     connected === peers.length ? connections : colorize("yellow", connections),
     ...syncCells(repair),
   ];
+}
+
+function memoryCell({ residentBytes, memory }: NodeStatus): string {
+  const use = `${formatBytes(residentBytes)} of ${formatBytes(memory.limitBytes)}`;
+  return memory.rowBytes >= memory.rowBytesMax ? colorize("red", use) : use;
 }
 
 /** Returns the count of verified pairs and the age of the oldest verification. */

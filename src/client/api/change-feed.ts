@@ -9,6 +9,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { FROM_NOW, type ChangeFeedItem } from "../../core/wire/change-feed-codec.ts";
+import { FairSlots } from "../../net/auth/fair-slots.ts";
 import type { RowBackend } from "../scan/row-backend.ts";
 import { closed } from "../request/call.ts";
 import { GrammeError } from "../request/gramme-error.ts";
@@ -16,13 +17,16 @@ import { GrammeError } from "../request/gramme-error.ts";
 export interface ChangeFeedListener {
   onItem(item: ChangeFeedItem): void;
   onGap?(): void;
-  /** Called when the subscription ends, with an error if a member has denied access. */
+  /** Called when the subscription ends, with an error if it was denied access or evicted. */
   onEnd?(error?: GrammeError): void;
 }
 
 export interface ChangeFeedSource {
-  /** Resolves, with a function that unsubscribes, once every member has responded or failed. */
-  listen(keyPrefix: string, listener: ChangeFeedListener): Promise<() => void>;
+  /**
+   * Resolves, with a function that unsubscribes, once every member has responded or failed. The
+   * subscription counts toward the share of `tokenName`.
+   */
+  listen(keyPrefix: string, listener: ChangeFeedListener, tokenName?: string): Promise<() => void>;
 }
 
 /** Each subscription has a poll pending at every node, on the connection that requests also use. */
@@ -32,30 +36,29 @@ const RETRY_DELAY_MS = 250;
 
 export class ChangeFeedClient implements ChangeFeedSource {
   readonly #backend: RowBackend;
-  readonly #subscriptions: Set<Subscription> = new Set();
+  readonly #subscriptions: FairSlots<Subscription> = new FairSlots(SUBSCRIPTIONS_MAX, (evicted) =>
+    evicted.end(tooManyWatches("this watch was closed because its token holds the most")),
+  );
   #isClosed = false;
 
   constructor(backend: RowBackend) {
     this.#backend = backend;
   }
 
-  async listen(keyPrefix: string, listener: ChangeFeedListener): Promise<() => void> {
+  async listen(
+    keyPrefix: string,
+    listener: ChangeFeedListener,
+    tokenName?: string,
+  ): Promise<() => void> {
     if (this.#isClosed) throw closed();
-    if (this.#subscriptions.size >= SUBSCRIPTIONS_MAX) {
-      const problem =
-        `${this.#subscriptions.size} watches are open, which is the limit of ` +
-        `${SUBSCRIPTIONS_MAX} per store or gateway`;
-      throw new GrammeError("OVERLOADED", problem, {
-        hint: "Close a watch, or use one watch for a common prefix",
-      });
-    }
+    if (!this.#subscriptions.tryReserve(tokenName)) throw tooManyWatches("no more can be opened");
     const subscription: Subscription = new Subscription(
       this.#backend,
       keyPrefix,
       listener,
       (error) => this.#end(subscription, error),
     );
-    this.#subscriptions.add(subscription);
+    this.#subscriptions.add(tokenName, subscription);
     try {
       await subscription.start();
     } catch (error) {
@@ -73,6 +76,13 @@ export class ChangeFeedClient implements ChangeFeedSource {
   #end(subscription: Subscription, error?: GrammeError): void {
     if (this.#subscriptions.delete(subscription)) subscription.end(error);
   }
+}
+
+function tooManyWatches(effect: string): GrammeError {
+  const problem = `${SUBSCRIPTIONS_MAX} watches are open, which is the limit per store or gateway; ${effect}`;
+  return new GrammeError("OVERLOADED", problem, {
+    hint: "Close a watch, or use one watch for a common prefix",
+  });
 }
 
 /** The read position in one member's feed. */

@@ -35,6 +35,9 @@ export function allocTransient(count: number): Uint8Array {
   return new Uint8Array(slab, start, count);
 }
 
+/** From this size on, bytes that never change are passed on by reference instead of copied. */
+export const UNCOPIED_BYTES_MIN: number = 1024 * 1024;
+
 const U32 = 0x1_0000_0000;
 /** Scratch space for converting between floats and bytes. */
 const FLOAT = new DataView(new ArrayBuffer(8));

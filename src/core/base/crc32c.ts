@@ -9,6 +9,9 @@
  */
 import { viewOf, WORDWISE_BYTES_MIN } from "./bytes.ts";
 
+/** V8 optimizes many short calls sooner and better than a single long one. */
+const BLOCK_BYTES = 16 * 1024;
+
 /**
  * Returns the unsigned checksum of bytes[start, end). Pass 0 as `seed` to start, or the checksum of
  * the preceding bytes to continue.
@@ -18,8 +21,12 @@ export function crc32c(bytes: Uint8Array, start: number, end: number, seed: numb
   const wholeEnd = end - ((end - start) & 7);
   let at = start;
   if (end - start >= WORDWISE_BYTES_MIN) {
-    crc = absorbWords(viewOf(bytes), start, wholeEnd, crc);
-    at = wholeEnd;
+    const view = viewOf(bytes);
+    while (at < wholeEnd) {
+      const blockEnd = Math.min(at + BLOCK_BYTES, wholeEnd);
+      crc = absorbWords(view, at, blockEnd, crc);
+      at = blockEnd;
+    }
   }
   for (; at < wholeEnd; at += 8) {
     crc ^= bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16) | (bytes[at + 3]! << 24);

@@ -27,8 +27,8 @@ export interface RowWrite {
   readonly key: Key;
   /**
    * The new row, or undefined to remove the key as if it had never been written. The key need not
-   * exist. The caller never modifies the bytes, but they are short-lived, so an engine must copy
-   * them to keep them.
+   * exist. The caller never modifies the bytes. Fewer than `UNCOPIED_BYTES_MIN` may share a
+   * short-lived buffer, so an engine must copy them to keep them.
    */
   readonly row: Uint8Array | undefined;
   /** Lets the write use the disk reserve, because the node cannot free space without this write. */

@@ -237,8 +237,9 @@ export function beginFrame(writer: ByteWriter, kind: FrameKind): number {
   return start;
 }
 
-export function endFrame(writer: ByteWriter, start: number): void {
-  const length = writer.length - start - LENGTH_BYTES;
+/** `trailingBytes` is the size of the rest of the body, if the caller has not written it yet. */
+export function endFrame(writer: ByteWriter, start: number, trailingBytes = 0): void {
+  const length = writer.length + trailingBytes - start - LENGTH_BYTES;
   assert(length > 0 && length <= FRAME_BYTES_MAX, "invalid frame length {}", length);
   writer.patchU32(start, length);
 }

@@ -206,6 +206,12 @@ function readGcEpoch(reader: ByteReader): number {
 }
 
 function encodeWrite(writer: ByteWriter, message: WriteMessage): void {
+  encodeWriteHead(writer, message);
+  writer.raw(message.delta);
+}
+
+/** Encodes the frame of a write up to its delta, which the caller must send next. */
+export function encodeWriteHead(writer: ByteWriter, message: WriteMessage): void {
   const { write, writeInGcEpoch } = FRAME_KIND;
   const frame = beginFrame(writer, message.gcEpoch === 0 ? write : writeInGcEpoch);
   writeGcEpoch(writer, message.gcEpoch);
@@ -213,8 +219,7 @@ function encodeWrite(writer: ByteWriter, message: WriteMessage): void {
   writer.varint(message.epoch);
   writer.varint(Math.ceil(message.remainingMs));
   writeKey(writer, message.key);
-  writer.raw(message.delta);
-  endFrame(writer, frame);
+  endFrame(writer, frame, message.delta.length);
 }
 
 function decodeWrite(reader: ByteReader, gcEpoch: number): WriteMessage | undefined {

@@ -65,6 +65,10 @@ export class Authenticator {
     return this.file !== undefined && this.#parseToken(authorization) === undefined;
   }
 
+  tokenName(authorization: string | undefined): string | undefined {
+    return this.#parseToken(authorization)?.name;
+  }
+
   #parseToken(authorization = ""): Token | undefined {
     return this.file?.find(BEARER.exec(authorization)?.[1] ?? "");
   }
@@ -79,7 +83,7 @@ function guardFor(access: TokenAccess): ScopeGuard {
     changeFeed: scope.changeFeed && {
       listen: (prefix, listener) => {
         assertReadable(access, prefix);
-        return scope.changeFeed!.listen(prefix, listener);
+        return scope.changeFeed!.listen(prefix, listener, access.tokenName);
       },
     },
   });

@@ -11,6 +11,7 @@ import { bytes, type Codec } from "../../client/request/codec.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { KeyQueue } from "../../client/api/key-queue.ts";
 import { MemberRows, type LocalNodeRows } from "../../client/remote/member-rows.ts";
+import { UNCOPIED_BYTES_MIN } from "../../core/base/bytes.ts";
 import { retryBudget } from "../../core/retry/retries.ts";
 import type { BucketMode } from "../../core/protocol/requests.ts";
 import type { Host } from "../../server/runtime/host.ts";
@@ -38,8 +39,6 @@ export interface ServedNode extends LocalNodeRows {
  * cannot carry.
  */
 export type WireMode = Exclude<BucketMode, "merge">;
-
-const UNCOPIED_BYTES_MIN = 1024 * 1024;
 
 /**
  * Decodes values into Buffers for writing to a socket. Small ones come from the Node.js pool, and

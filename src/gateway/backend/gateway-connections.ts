@@ -1,6 +1,7 @@
 /** Tracks the connections of the HTTP or gRPC gateway: their number, and the memory they hold. */
 import type { ServerResponse } from "node:http";
 import type { Server, Socket } from "node:net";
+import { FairSlots } from "../../net/auth/fair-slots.ts";
 import { UNAUTHENTICATED, type UnauthenticatedEntry } from "../../net/tcp/unauthenticated-pool.ts";
 import { type BufferAccount, BufferLease } from "../../server/runtime/buffer-budget.ts";
 import type { GatewayBackend } from "./gateway-backend.ts";
@@ -12,8 +13,7 @@ type Endpoint = Pick<Socket, "remoteAddress" | "remotePort" | "localAddress">;
 
 export class GatewayConnections {
   readonly backend: GatewayBackend;
-  /** The number of further connections that may authenticate. */
-  freeSlots: number;
+  readonly authenticated: FairSlots<GatewayConnection>;
   /** Indexed by address, because TLS and HTTP/2 wrap each socket in a different object. */
   readonly #byAddress: Map<string, GatewayConnection> = new Map();
   readonly #byWrapper: WeakMap<Endpoint, GatewayConnection> = new WeakMap();
@@ -21,7 +21,7 @@ export class GatewayConnections {
   /** A connection must authenticate within `timeoutMs`, and only then counts toward the maximum. */
   constructor(server: Server, backend: GatewayBackend, connectionsMax: number, timeoutMs: number) {
     this.backend = backend;
-    this.freeSlots = connectionsMax;
+    this.authenticated = new FairSlots(connectionsMax, (connection) => connection.close());
     server.prependListener("connection", (socket) => {
       const address = addressOf(socket);
       const connection = new GatewayConnection(this, socket, timeoutMs);
@@ -56,7 +56,7 @@ export class GatewayConnection {
     this.#account = this.#openAccount();
     socket.once("close", () => {
       this.#account.close();
-      if (this.isAuthenticated) owner.freeSlots++;
+      owner.authenticated.delete(this);
     });
   }
 
@@ -64,11 +64,12 @@ export class GatewayConnection {
     return !this.#socket.destroyed;
   }
 
-  /** Records a request with valid credentials. Closes the connection if the gateway is full. */
-  authenticate(): void {
+  /** Records a request with valid credentials. Closes the connection if it gets no slot. */
+  authenticate(tokenName: string | undefined): void {
     if (this.isAuthenticated || !this.isOpen) return;
-    if (this.#owner.freeSlots === 0) return this.close();
-    this.#owner.freeSlots--;
+    const { authenticated } = this.#owner;
+    if (!authenticated.tryReserve(tokenName)) return this.close();
+    authenticated.add(tokenName, this);
     this.isAuthenticated = true;
     UNAUTHENTICATED.remove(this.#entry);
   }

@@ -28,6 +28,7 @@ import { isLoopback } from "../../net/tcp/loopback.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
 import type { GatewayBackend } from "../backend/gateway-backend.ts";
 import { authInterceptor } from "./call-auth.ts";
+import { CallPacer } from "./call-pacer.ts";
 import { errorInterceptor } from "./error-status.ts";
 import { writeDelete, writeGet, writePut } from "./fast-path-encoder.ts";
 import { FastPath } from "./fast-path.ts";
@@ -80,6 +81,7 @@ interface SessionState {
 export class GrpcCallHandler {
   readonly #deps: CallDeps;
   readonly #fastPath: FastPath;
+  readonly #pacer: CallPacer = new CallPacer();
   readonly #handle: Handle;
   readonly #http2: Http2Server;
   readonly #http: HttpServer;
@@ -148,7 +150,10 @@ export class GrpcCallHandler {
     const connection = this.#deps.connections.find(session.socket);
     if (connection === undefined) return session.destroy();
     this.#sessions.set(session, { connection, unauthenticatedCalls: 0 });
-    session.once("close", () => this.#sessions.delete(session));
+    session.once("close", () => {
+      this.#sessions.delete(session);
+      this.#pacer.discard(connection);
+    });
     session.setLocalWindowSize(SESSION_WINDOW_BYTES);
   }
 
@@ -158,19 +163,34 @@ export class GrpcCallHandler {
     const state = stream.session && this.#sessions.get(stream.session as ServerHttp2Session);
     if (state === undefined) return void stream.destroy();
     const { connection } = state;
-    const isAnonymous = (): boolean =>
-      (headers.authorization === undefined && headers[":path"] === HEALTH_WATCH) ||
-      this.#deps.authenticator.isUnauthenticated(headers.authorization);
-    if (!connection.isAuthenticated && !isAnonymous()) connection.authenticate();
+    if (!connection.isAuthenticated && !this.#isAnonymous(headers)) {
+      connection.authenticate(this.#deps.authenticator.tokenName(headers.authorization));
+    }
     const lease = connection.lease();
     stream.on("close", () => lease.release());
     if (!connection.isOpen) return stream.session?.destroy();
-    if (this.#fastPath.serve(stream, headers, lease)) return;
-    if (isAnonymous() && !admitUnauthenticated(stream, state)) return;
-    const request = new Http2ServerRequest(stream, headers, {}, []);
-    const response = new Http2ServerResponse(stream);
-    countBodies(request, response, lease);
-    this.#handle(request, response);
+    const fastCall = this.#fastPath.find(headers);
+    const isPooled = fastCall === undefined && this.#isAnonymous(headers);
+    if (isPooled && !admitUnauthenticated(stream, state)) return;
+    const start = (): void => {
+      if (fastCall !== undefined) return void fastCall(stream, headers, lease);
+      const request = new Http2ServerRequest(stream, headers, {}, []);
+      const response = new Http2ServerResponse(stream);
+      countBodies(request, response, lease);
+      this.#handle(request, response);
+    };
+    // A call without a token always waits, so that a flood is closed before any call has started.
+    if (!isPooled && this.#pacer.tryStart()) return start();
+    const stopCounting = countUnreadBody(stream, lease);
+    this.#pacer.defer(connection, () => {
+      stopCounting();
+      if (!stream.closed && !stream.destroyed) start();
+    });
+  }
+
+  #isAnonymous({ authorization, ":path": path }: IncomingHttpHeaders): boolean {
+    if (authorization === undefined && path === HEALTH_WATCH) return true;
+    return this.#deps.authenticator.isUnauthenticated(authorization);
   }
 
   #onRequest(request: IncomingMessage, response: ServerResponse): void {
@@ -178,7 +198,10 @@ export class GrpcCallHandler {
     const { isLocal, backend, connections, authenticator } = this.#deps;
     const connection = connections.find(socket);
     if (connection === undefined) return void socket.destroy();
-    if (!authenticator.isUnauthenticated(request.headers.authorization)) connection.authenticate();
+    const { authorization } = request.headers;
+    if (!connection.isAuthenticated && !authenticator.isUnauthenticated(authorization)) {
+      connection.authenticate(authenticator.tokenName(authorization));
+    }
     // An unauthenticated connection times out, so a keep-alive client must not reuse it.
     if (!connection.isAuthenticated) response.shouldKeepAlive = false;
     const lease = connection.lease();
@@ -215,6 +238,21 @@ function admitUnauthenticated(stream: ServerHttp2Stream, state: SessionState): b
     UNAUTHENTICATED.remove(entry);
   });
   return true;
+}
+
+/** Counts the data that arrives for a deferred call, until the returned function is called. */
+function countUnreadBody(stream: ServerHttp2Stream, lease: BufferLease): () => void {
+  const push = stream.push.bind(stream);
+  let bytes = 0;
+  stream.push = (chunk: Uint8Array | null) => {
+    bytes += chunk?.length ?? 0;
+    lease.add(chunk?.length ?? 0);
+    return push(chunk);
+  };
+  return () => {
+    stream.push = push;
+    lease.add(-bytes);
+  };
 }
 
 /**

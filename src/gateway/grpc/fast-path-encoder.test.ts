@@ -4,15 +4,15 @@ import { test } from "node:test";
 import { ByteWriter } from "../../core/base/bytes.ts";
 import { ReceiptSchema } from "./generated/gramme/v1/call_pb.ts";
 import { KV } from "./generated/gramme/v1/kv_pb.ts";
-import { writeDelete, writeGet, writePut } from "./fast-path-encoder.ts";
+import { type ResponseEncoder, writeDelete, writeGet, writePut } from "./fast-path-encoder.ts";
 
 function compare<Schema extends DescMessage, Result extends MessageInitShape<Schema>>(
   schema: Schema,
-  write: (writer: ByteWriter, result: Result) => void,
+  write: ResponseEncoder<Result>,
   result: Result,
 ): void {
   const writer = new ByteWriter();
-  write(writer, result);
+  write(writer, result, (bytes) => writer.raw(bytes));
   assert.deepEqual(writer.finish(), toBinary(schema, create(schema, result)));
   assert.equal(
     Object.keys(result).length,
@@ -22,7 +22,7 @@ function compare<Schema extends DescMessage, Result extends MessageInitShape<Sch
 }
 
 test("fast path encoder: produces the same bytes as the generic encoder", () => {
-  for (const size of [0, 1, 127, 128, 70_000]) {
+  for (const size of [0, 1, 127, 128, 70_000, 2 ** 20]) {
     const counts = { needed: 2, answered: 3, stored: 4, hinted: size % 5, siblings: 2 * size };
     const receipt = { coordinator: "n".repeat(1 + (size % 64)), epoch: size, ...counts };
     assert.equal(

@@ -4,7 +4,7 @@
  * `call.proto`, and a test compares the output of both encoders.
  */
 import type { Receipt } from "../../client/request/receipt.ts";
-import { ByteWriter } from "../../core/base/bytes.ts";
+import { ByteWriter, UNCOPIED_BYTES_MIN } from "../../core/base/bytes.ts";
 
 export interface PutReply {
   readonly context: Uint8Array;
@@ -20,6 +20,13 @@ export interface DeleteReply {
   readonly existed: boolean;
 }
 
+/** Encodes a response. `attach` inserts bytes at the writer's position without copying them. */
+export type ResponseEncoder<Result> = (
+  writer: ByteWriter,
+  result: Result,
+  attach: (bytes: Uint8Array) => void,
+) => void;
+
 const LENGTH_DELIMITED = 2;
 /** A shared scratch buffer. This is safe because receipts are never nested. */
 const RECEIPT = new ByteWriter();
@@ -27,8 +34,14 @@ const RECEIPT = new ByteWriter();
 export function writeGet(
   writer: ByteWriter,
   { values, context, receipt, fencingToken }: GetReply,
+  attach: (bytes: Uint8Array) => void,
 ): void {
-  for (const value of values) writeBytes(writer, 1, value);
+  for (const value of values) {
+    writer.u8((1 << 3) | LENGTH_DELIMITED);
+    writer.varint(value.length);
+    if (value.length < UNCOPIED_BYTES_MIN) writer.raw(value);
+    else attach(value);
+  }
   writeBytes(writer, 2, context);
   writeReceipt(writer, 3, receipt);
   writeNumber(writer, 4, Number(fencingToken));

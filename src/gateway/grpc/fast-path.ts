@@ -13,7 +13,8 @@ import { Code, ConnectError } from "@connectrpc/connect";
 import { parseTimeout } from "@connectrpc/connect/protocol-grpc";
 import type { IncomingHttpHeaders, ServerHttp2Stream } from "node:http2";
 import type { Authenticator } from "../auth/authenticator.ts";
-import type { ByteWriter } from "../../core/base/bytes.ts";
+import { GrammeError } from "../../client/request/gramme-error.ts";
+import type { ResponseEncoder } from "./fast-path-encoder.ts";
 import { createCallValues } from "./call-auth.ts";
 import type { GrpcCallContext } from "./request-options.ts";
 import { toConnectError } from "./error-status.ts";
@@ -21,7 +22,11 @@ import type { GrpcLimits } from "./grpc-limits.ts";
 import { UnaryStream } from "./unary-stream.ts";
 import type { BufferLease } from "../../server/runtime/buffer-budget.ts";
 
-type FastPathCall = (unary: UnaryStream, headers: IncomingHttpHeaders) => Promise<void>;
+type FastPathCall = (
+  stream: ServerHttp2Stream,
+  headers: IncomingHttpHeaders,
+  lease: BufferLease,
+) => Promise<void>;
 
 const CONTENT_TYPE = /^application\/grpc(\+proto)?$/;
 
@@ -46,9 +51,10 @@ export class FastPath {
   add<Input extends DescMessage, Result>(
     { parent, name, input }: DescMethodUnary<Input>,
     serve: (request: MessageShape<Input>, scope: GrpcCallContext) => Promise<Result>,
-    write: (writer: ByteWriter, result: Result) => void,
+    write: ResponseEncoder<Result>,
   ): this {
-    this.#calls.set(`/${parent.typeName}/${name}`, async (unary, headers) => {
+    this.#calls.set(`/${parent.typeName}/${name}`, async (stream, headers, lease) => {
+      const unary = new UnaryStream(stream, this.#limits, lease);
       let result: Result;
       try {
         const values = createCallValues(this.#authenticator, headers);
@@ -56,6 +62,8 @@ export class FastPath {
         const request = read(input, await unary.message());
         result = await serve(request, { values, signal: unary.signal, timeoutMs });
       } catch (error) {
+        // The client has gone, so there is no need to build a status.
+        if (GrammeError.is(error, "ABORTED") && unary.signal.aborted) return;
         return unary.respondWithError(toConnectError(error, this.#onBug));
       }
       unary.respond(result, write);
@@ -63,14 +71,11 @@ export class FastPath {
     return this;
   }
 
-  /** Returns whether the call was handled. If false, the stream is untouched. */
-  serve(stream: ServerHttp2Stream, headers: IncomingHttpHeaders, lease: BufferLease): boolean {
-    const call = this.#calls.get(headers[":path"] ?? "");
+  /** Returns the handler for a call, or undefined if the call is left to Connect. */
+  find(headers: IncomingHttpHeaders): FastPathCall | undefined {
     const { "grpc-encoding": encoding = "identity", "content-type": type = "" } = headers;
-    if (call === undefined || encoding !== "identity" || !CONTENT_TYPE.test(type)) return false;
-    const unary = new UnaryStream(stream, this.#limits, lease);
-    void call(unary, headers);
-    return true;
+    if (encoding !== "identity" || !CONTENT_TYPE.test(type)) return undefined;
+    return this.#calls.get(headers[":path"] ?? "");
   }
 }
 

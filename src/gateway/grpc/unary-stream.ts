@@ -8,6 +8,7 @@ import { Code, ConnectError } from "@connectrpc/connect";
 import { setTrailerStatus } from "@connectrpc/connect/protocol-grpc";
 import { constants, type OutgoingHttpHeaders, type ServerHttp2Stream } from "node:http2";
 import { ByteWriter } from "../../core/base/bytes.ts";
+import type { ResponseEncoder } from "./fast-path-encoder.ts";
 import type { GrpcLimits } from "./grpc-limits.ts";
 import type { BufferLease } from "../../server/runtime/buffer-budget.ts";
 
@@ -18,6 +19,8 @@ const HEADERS = { ":status": 200, "content-type": "application/grpc+proto" };
 /** Sets every option that Node.js would add to its copy, which avoids an object shape change. */
 const WITH_TRAILERS = { waitForTrailers: true, endStream: false, sendDate: false };
 const TRAILERS = { "grpc-status": "0" };
+/** Shared, because a closed connection cancels hundreds of calls and stack traces are costly. */
+const CANCELED = new ConnectError("the client canceled the call", Code.Canceled);
 /** Controllers of completed calls, kept for reuse. Creating one costs a tenth of a call's time. */
 const controllerPool: AbortController[] = [];
 const CONTROLLER_POOL_MAX = 1_024;
@@ -37,7 +40,7 @@ export class UnaryStream {
     // The close event already reports a client disconnect.
     stream.on("error", () => {});
     stream.on("close", () => {
-      if (!this.#isDone) this.#abortController.abort();
+      if (!this.#isDone) this.#abortController.abort(CANCELED);
     });
   }
 
@@ -72,24 +75,36 @@ export class UnaryStream {
         );
       });
       stream.on("close", () => {
-        if (!this.#isDone) reject(new ConnectError("the client canceled the call", Code.Canceled));
+        if (!this.#isDone) reject(CANCELED);
       });
     });
   }
 
-  respond<Result>(respond: Result, write: (writer: ByteWriter, respond: Result) => void): void {
+  respond<Result>(result: Result, write: ResponseEncoder<Result>): void {
     this.#end();
     if (this.#stream.closed) return;
     const frame = new ByteWriter(SCRATCH);
     frame.u8(0);
     frame.u32(0);
-    write(frame, respond);
-    frame.patchU32(1, frame.length - FRAME_HEADER_BYTES);
+    const attachments: { readonly at: number; readonly bytes: Uint8Array }[] = [];
+    let attachedBytes = 0;
+    write(frame, result, (bytes) => {
+      attachments.push({ at: frame.length, bytes });
+      attachedBytes += bytes.length;
+    });
+    frame.patchU32(1, frame.length + attachedBytes - FRAME_HEADER_BYTES);
     this.#stream.respond(HEADERS, WITH_TRAILERS);
     this.#stream.on("wantTrailers", () => this.#stream.sendTrailers(TRAILERS));
-    const bytes = frame.bytes.subarray(0, frame.length);
-    this.#stream.end(frame.bytes === SCRATCH ? Buffer.from(bytes) : bytes);
-    this.#lease.add(bytes.length);
+    const view = frame.bytes.subarray(0, frame.length);
+    const encoded = frame.bytes === SCRATCH ? Buffer.from(view) : view;
+    let from = 0;
+    for (const { at, bytes } of attachments) {
+      this.#stream.write(encoded.subarray(from, at));
+      this.#stream.write(bytes);
+      from = at;
+    }
+    this.#stream.end(from === 0 ? encoded : encoded.subarray(from));
+    this.#lease.add(encoded.length + attachedBytes);
   }
 
   /** Sends a trailers-only response and discards any request data that has not arrived yet. */

@@ -164,7 +164,7 @@ export class HttpGateway {
     if (connection === undefined) return void socket.destroy();
     const { authorization } = request.headers;
     if (!connection.isAuthenticated && !this.#authenticator.isUnauthenticated(authorization)) {
-      connection.authenticate();
+      connection.authenticate(this.#authenticator.tokenName(authorization));
     }
     const lease = connection.lease();
     lease.add(request.rawHeaders.reduce((sum, text) => sum + text.length, url.length));
@@ -353,6 +353,8 @@ function readBody(
     const contentLength = Number(request.headers["content-length"] ?? 0);
     if (contentLength > bytesMax) return reject(tooLong(bytesMax));
     const chunks: Uint8Array[] = [];
+    /** Replaces `chunks` once a sixteenth of the body has arrived, which spreads out the copying. */
+    let whole: Buffer | undefined;
     let length = 0;
     const abort = (problem: Error): void => {
       request.off("data", onData);
@@ -363,12 +365,21 @@ function readBody(
     const onData = (chunk: Uint8Array): void => {
       length += chunk.length;
       if (length > bytesMax) return abort(tooLong(bytesMax));
+      if (whole !== undefined) return whole.set(chunk, length - chunk.length);
       lease.add(chunk.length);
       chunks.push(chunk);
+      if (length >= contentLength || length < contentLength / 16) return;
+      lease.add(contentLength - length);
+      whole = Buffer.allocUnsafe(contentLength);
+      let at = 0;
+      for (const part of chunks.splice(0)) {
+        whole.set(part, at);
+        at += part.length;
+      }
     };
     request.on("data", onData);
     request.on("end", () =>
-      resolve(chunks.length === 1 ? chunks[0]! : Buffer.concat(chunks, length)),
+      resolve(whole ?? (chunks.length === 1 ? chunks[0]! : Buffer.concat(chunks, length))),
     );
     request.on("close", () => {
       // The connection is closed, so the client never receives this error.

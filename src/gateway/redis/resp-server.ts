@@ -10,6 +10,7 @@ import type { Backend } from "../../client/request/backend.ts";
 import { MemberRows } from "../../client/remote/member-rows.ts";
 import type { CallScope } from "../../client/request/call.ts";
 import { KeyQueue } from "../../client/api/key-queue.ts";
+import { FairSlots } from "../../net/auth/fair-slots.ts";
 import { ChangeFeedClient } from "../../client/api/change-feed.ts";
 import { retryBudget } from "../../core/retry/retries.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
@@ -62,7 +63,7 @@ export class RespServer implements RespServerState {
   readonly #connections: Map<Subscriber, RespConnection> = new Map();
   readonly #server: Server;
   readonly #backend: WaitingBackend;
-  #admittedCount = 0;
+  readonly #admitted: FairSlots<Socket>;
   #lastId = 0;
 
   /**
@@ -93,6 +94,8 @@ export class RespServer implements RespServerState {
     this.#backend = new WaitingBackend(backend, ({ key }) => node.host.rowLength(key));
     // `isClosed` stays false, because the backend itself rejects requests once it is closed.
     this.scope = { backend: this.#backend, retryBudget: retryBudget(), isClosed: false };
+    const { clientConnectionsMax } = node.settings.limits;
+    this.#admitted = new FairSlots(clientConnectionsMax, (socket) => socket.destroy());
     this.#changeFeed = new ChangeFeedClient(this.#rows);
     this.channels = new PubSub(node.changeFeed, this.#changeFeed, (session, pushes) => {
       this.#connections.get(session)?.push(pushes);
@@ -177,16 +180,15 @@ export class RespServer implements RespServerState {
     // Without tokens, a connection pool may open connections long before it uses them.
     const timeoutMs = this.tokens === undefined ? Infinity : limits.handshakeTimeoutMs;
     const entry = UNAUTHENTICATED.addConnection(socket, timeoutMs);
-    let isAdmitted = false;
     const admit = (): boolean => {
-      if (this.#admittedCount >= limits.clientConnectionsMax) return false;
-      this.#admittedCount++;
+      if (!this.#admitted.tryReserve(session.user)) return false;
+      this.#admitted.add(session.user, socket);
       UNAUTHENTICATED.remove(entry);
-      return (isAdmitted = true);
+      return true;
     };
     this.sessions.set(session.id, session);
     const onClosed = (): void => {
-      if (isAdmitted) this.#admittedCount--;
+      this.#admitted.delete(socket);
       this.channels.unsubscribeAll(session);
       this.sessions.delete(session.id);
       this.#connections.delete(session);

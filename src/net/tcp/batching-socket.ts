@@ -11,6 +11,7 @@
  * Subclasses parse the incoming bytes, as frames or as Redis commands.
  */
 import type { Socket } from "node:net";
+import { assert } from "../../core/base/assert.ts";
 import type { ByteWriter } from "../../core/base/bytes.ts";
 import type { ConnectionAuth, TransportSecurity } from "./security.ts";
 import type { Tick, TickTask } from "./tick.ts";
@@ -51,6 +52,9 @@ export abstract class BatchingSocket<Handler extends SocketHandler> implements T
   readonly #env: SocketEnv;
   #pending: ByteWriter | undefined = undefined;
   #inFlight: ByteWriter | undefined = undefined;
+  /** Bytes that follow the first `at` bytes of `#pending`, without a copy. */
+  #attachment: { readonly at: number; readonly bytes: Uint8Array } | undefined = undefined;
+  #inFlightBytes = 0;
   #isFlushScheduled = false;
   #isEnding = false;
   #isClosed = false;
@@ -78,8 +82,7 @@ export abstract class BatchingSocket<Handler extends SocketHandler> implements T
   }
 
   get outboundBytes(): number {
-    const inFlight = this.#inFlight === undefined ? 0 : this.#inFlight.length;
-    return this.#pending === undefined ? inFlight : inFlight + this.#pending.length;
+    return this.#inFlightBytes + this.pendingBytes;
   }
 
   /** Whether a write is in flight, in which case new output waits for it. */
@@ -89,12 +92,22 @@ export abstract class BatchingSocket<Handler extends SocketHandler> implements T
 
   /** The size of the next write. */
   get pendingBytes(): number {
-    return this.#pending === undefined ? 0 : this.#pending.length;
+    if (this.#pending === undefined) return 0;
+    return this.#pending.length + (this.#attachment?.bytes.length ?? 0);
   }
 
   /** False once either side has started closing. Later output is discarded. */
   get isOpen(): boolean {
     return !this.#isEnding && !this.#isClosed;
+  }
+
+  /**
+   * Appends bytes to the output without copying them, so they must never change. A write can have
+   * one attachment, which must follow other output.
+   */
+  attach(bytes: Uint8Array): void {
+    assert(this.#attachment === undefined, "the next write already has an attachment");
+    this.#attachment = { at: this.writer.length, bytes };
   }
 
   /** Stops reading. The rest of the current chunk is still delivered. */
@@ -138,10 +151,18 @@ export abstract class BatchingSocket<Handler extends SocketHandler> implements T
     if (this.#isClosed || this.#inFlight !== undefined) return;
     const writer = this.#pending;
     if (writer !== undefined && writer.length > 0) {
+      const attachment = this.#attachment;
+      this.#inFlightBytes = this.pendingBytes;
       this.#pending = undefined;
+      this.#attachment = undefined;
       this.#inFlight = writer;
       this.writeCount++;
-      this.#socket.write(writer.bytes.subarray(0, writer.length), this.#onWritten);
+      if (attachment !== undefined) {
+        this.#socket.write(writer.bytes.subarray(0, attachment.at));
+        this.#socket.write(attachment.bytes);
+      }
+      const rest = writer.bytes.subarray(attachment?.at ?? 0, writer.length);
+      this.#socket.write(rest, this.#onWritten);
     } else if (this.#isEnding) {
       this.#socket.end();
     }
@@ -161,6 +182,7 @@ export abstract class BatchingSocket<Handler extends SocketHandler> implements T
     if (this.#isClosed || this.#inFlight === undefined) return;
     this.#env.pool.release(this.#inFlight);
     this.#inFlight = undefined;
+    this.#inFlightBytes = 0;
     if (this.#pending !== undefined || this.#isEnding) this.#scheduleFlush();
     if (!this.#isEnding) this.handler.onWritten();
   };
@@ -180,7 +202,9 @@ export abstract class BatchingSocket<Handler extends SocketHandler> implements T
   readonly #onClose = (): void => {
     this.#isClosed = true;
     this.#pending = undefined;
+    this.#attachment = undefined;
     this.#inFlight = undefined;
+    this.#inFlightBytes = 0;
     clearTimeout(this.#lingerTimer);
     this.handler.onClose(this.#reason);
   };

@@ -41,7 +41,7 @@ export interface HandshakeDelegate {
   /** Returns the current handshake message of this side. */
   localHandshake(): HandshakeMessage;
   /** Performs further checks on an authenticated peer. It is called at most once. */
-  validatePeer(remote: HandshakeMessage): ConnectionRejection | undefined;
+  validatePeer(remote: HandshakeMessage, tokenName?: string): ConnectionRejection | undefined;
   /** Called when the peer is accepted. It must set the socket's next handler and frame limit. */
   onHandshakeComplete(frames: FrameSocket, remote: HandshakeMessage): void;
   onFailed(frames: FrameSocket, failure: HandshakeFailure): void;
@@ -127,7 +127,8 @@ export class Handshake implements FrameHandler {
   #advance(step: AuthStep): boolean {
     if (step === "pending") return true;
     const remote = this.#remote!;
-    const rejection = step === "done" ? this.#delegate.validatePeer(remote) : step;
+    const tokenName = this.#frames.access?.tokenName;
+    const rejection = step === "done" ? this.#delegate.validatePeer(remote, tokenName) : step;
     if (rejection !== undefined) {
       encodeRejection(this.#frames.writer, rejection);
       this.#fail({ kind: "refused", by: "us", rejection });

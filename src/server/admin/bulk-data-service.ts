@@ -44,6 +44,7 @@ import {
   type BulkRowsResponse,
   DAMAGED_KEYS_MAX,
 } from "../../core/wire/bulk-codec.ts";
+import { FairSlots } from "../../net/auth/fair-slots.ts";
 import type { Host } from "../runtime/host.ts";
 import { ChangeFeed } from "./change-feed.ts";
 import { ScanCursorCodec } from "./scan-cursor.ts";
@@ -56,8 +57,8 @@ export const BULK_SENDER_ID: NodeId = "(copier)" as NodeId;
  * call back into the host.
  */
 export interface BulkRequester {
-  /** Requesters with the same token count as one client of the change feed. */
-  readonly tokenName?: string;
+  /** Requesters with the same token have one share of the queue and the change feed. */
+  readonly tokenName?: string | undefined;
   respond(answer: BulkResponse): void;
 }
 
@@ -102,7 +103,9 @@ export class BulkDataService {
   readonly changeFeed: ChangeFeed;
   readonly #host: Host;
   readonly #cursors: ScanCursorCodec = new ScanCursorCodec();
-  readonly #queue: QueuedRequest[] = [];
+  readonly #queue: FairSlots<QueuedRequest> = new FairSlots(QUEUE_LENGTH_MAX, (evicted) =>
+    this.#reject(evicted.request, evicted.requester, "busy"),
+  );
   readonly #records: IdTable<PendingMergeRecord> = new IdTable();
   #mergeBytes = 0;
   /** Receives the node's synchronous response in `#listRegisterKeys`. */
@@ -121,8 +124,10 @@ export class BulkDataService {
         requester.respond(response ?? this.#rejection(request, "busy")),
       );
     }
-    if (!this.#hasCapacityFor(requester)) return this.#reject(request, requester, "busy");
-    this.#queue.push({ request, requester });
+    if (!this.#hasCapacityFor(requester) || !this.#queue.tryReserve(requester.tokenName)) {
+      return this.#reject(request, requester, "busy");
+    }
+    this.#queue.add(requester.tokenName, { request, requester });
     this.#schedule();
   }
 
@@ -143,14 +148,13 @@ export class BulkDataService {
   }
 
   #hasCapacityFor(requester: BulkRequester): boolean {
-    if (this.#queue.length >= QUEUE_LENGTH_MAX) return false;
     let count = 0;
     for (const queued of this.#queue) if (queued.requester === requester) count++;
     return count < QUEUED_PER_REQUESTER_MAX;
   }
 
   #schedule(): void {
-    if (this.#isScheduled || this.#queue.length === 0) return;
+    if (this.#isScheduled || this.#queue.size === 0) return;
     this.#isScheduled = true;
     const waitMs = this.#host.background.job("scans").readyAt - performance.now();
     if (waitMs <= 0) setImmediate(this.#serve);
@@ -162,11 +166,13 @@ export class BulkDataService {
     const startedAt = performance.now();
     let endedAt = startedAt;
     do {
-      const { request, requester } = this.#queue.shift()!;
+      const [oldest] = this.#queue;
+      this.#queue.delete(oldest!);
+      const { request, requester } = oldest!;
       if (request.kind === "register-keys-request") this.#listRegisterKeys(request, requester);
       else this.#read(request, requester);
       endedAt = performance.now();
-    } while (this.#queue.length > 0 && endedAt - startedAt < TICK_BUDGET_MS);
+    } while (this.#queue.size > 0 && endedAt - startedAt < TICK_BUDGET_MS);
     this.#host.background.job("scans").charge(startedAt, (endedAt - startedAt) * SLICE_ROWS);
     this.#schedule();
   };

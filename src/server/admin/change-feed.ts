@@ -22,11 +22,9 @@ import {
   type ChangeFeedItem,
   type ChangeFeedResponse,
 } from "../../core/wire/change-feed-codec.ts";
+import { FairSlots, type SlotOwner } from "../../net/auth/fair-slots.ts";
 import type { NodeEvent } from "../runtime/events.ts";
 import type { Host } from "../runtime/host.ts";
-
-/** The name of a token, or the connection of a client without one. */
-type PollingClient = string | object;
 
 interface LongPoll {
   readonly request: ChangeFeedRequest;
@@ -53,8 +51,9 @@ export class ChangeFeed {
    * earlier run are recognized as a gap.
    */
   #firstSequence = FROM_NOW;
-  readonly #polls: Map<PollingClient, LongPoll[]> = new Map();
-  #pollCount = 0;
+  readonly #polls: FairSlots<LongPoll> = new FairSlots(POLLS_MAX, (poll) =>
+    poll.respond(undefined),
+  );
   #isScheduled = false;
   #idleHeartbeats = 0;
   /** Stops the recording. Undefined while the feed is inactive. */
@@ -64,18 +63,13 @@ export class ChangeFeed {
     this.#host = host;
   }
 
-  poll(request: ChangeFeedRequest, client: PollingClient, respond: LongPoll["respond"]): void {
+  poll(request: ChangeFeedRequest, client: SlotOwner, respond: LongPoll["respond"]): void {
     this.#stop ??= this.#start();
     this.#idleHeartbeats = 0;
     const poll = { request, respond, from: request.from };
     if (this.#tryRespond(poll, false)) return;
-    const polls = this.#polls.get(client) ?? [];
-    if (this.#pollCount >= POLLS_MAX && !this.#tryEvict(polls.length + 1)) {
-      return respond(undefined);
-    }
-    polls.push(poll);
-    this.#polls.set(client, polls);
-    this.#pollCount++;
+    if (this.#polls.tryReserve(client)) this.#polls.add(client, poll);
+    else respond(undefined);
   }
 
   publish(item: ChangeFeedItem): void {
@@ -118,23 +112,9 @@ export class ChangeFeed {
     this.#trimTo(0);
   }
 
-  /** Rejects the newest poll of the client with the most polls, if it has more than `count`. */
-  #tryEvict(count: number): boolean {
-    let longest: LongPoll[] = [];
-    for (const polls of this.#polls.values()) if (polls.length > longest.length) longest = polls;
-    if (longest.length <= count) return false;
-    this.#pollCount--;
-    longest.pop()!.respond(undefined);
-    return true;
-  }
-
   #respondToAll(isDue: boolean): void {
-    for (const [client, polls] of this.#polls) {
-      const waiting = polls.filter((poll) => !this.#tryRespond(poll, isDue));
-      this.#pollCount -= polls.length - waiting.length;
-      if (waiting.length === 0) this.#polls.delete(client);
-      else this.#polls.set(client, waiting);
-    }
+    for (const poll of [...this.#polls])
+      if (this.#tryRespond(poll, isDue)) this.#polls.delete(poll);
   }
 
   /** Returns false if the poll must keep waiting. */

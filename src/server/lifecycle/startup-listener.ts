@@ -6,6 +6,7 @@
  * restore check clients stay connected and can fetch the layout, but their requests are rejected so
  * that they try another member.
  */
+import type { FairSlots } from "../../net/auth/fair-slots.ts";
 import { assert } from "../../core/base/assert.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
@@ -22,7 +23,11 @@ import type { BulkRequester } from "../admin/bulk-data-service.ts";
 import type { ServerLimits } from "../config/server-limits.ts";
 import type { NodeEvent } from "../runtime/events.ts";
 import type { Host, Requester } from "../runtime/host.ts";
-import { ClientConnection, type ClientConnectionDelegate } from "../transport/client-connection.ts";
+import {
+  ClientConnection,
+  createClientSlots,
+  type ClientConnectionDelegate,
+} from "../transport/client-connection.ts";
 import type { ListenerDelegate } from "../transport/listener.ts";
 import { nodeHandshake } from "../transport/tcp-transport.ts";
 import type { StartupContext } from "./startup-context.ts";
@@ -48,7 +53,7 @@ export class StartupListener implements ListenerDelegate, ClientConnectionDelega
   readonly #context: StartupContext;
   readonly #phase: StartupPhase;
   readonly #rejectionMessage: string;
-  readonly #clients: Set<ClientConnection> = new Set();
+  readonly #clients: FairSlots<ClientConnection>;
   #isClosed = false;
 
   constructor(context: StartupContext, phase: StartupPhase) {
@@ -56,6 +61,7 @@ export class StartupListener implements ListenerDelegate, ClientConnectionDelega
     this.#phase = phase;
     this.#rejectionMessage = phase.rejectionMessage;
     this.limits = context.settings.limits;
+    this.#clients = createClientSlots(this.limits);
     this.requestTimeoutMs = context.settings.config.requestTimeoutMs;
   }
 
@@ -88,12 +94,15 @@ export class StartupListener implements ListenerDelegate, ClientConnectionDelega
     };
   }
 
-  validatePeer({ nodeId, address }: HandshakeMessage): ConnectionRejection | undefined {
+  validatePeer(
+    { nodeId, address }: HandshakeMessage,
+    tokenName?: string,
+  ): ConnectionRejection | undefined {
     if (this.#phase.host === undefined) return undefined;
     const { clientConnectionsMax } = this.limits;
     this.#phase.onPeerSeen?.(nodeId, address);
     if (nodeId !== "") return { code: UNSETTLED, message: this.#rejectionMessage };
-    if (this.#clients.size < clientConnectionsMax) return undefined;
+    if (this.#clients.tryReserve(tokenName)) return undefined;
     return {
       code: "BUSY",
       message:
@@ -114,7 +123,7 @@ export class StartupListener implements ListenerDelegate, ClientConnectionDelega
     if (this.#isClosed) return frames.destroy(this.#rejectionMessage);
     if (this.#phase.host === undefined) return this.#serveStatusOnce(frames);
     frames.reader.limit = this.limits.frameBytesMax;
-    this.#clients.add(new ClientConnection(frames, this));
+    this.#clients.add(frames.access?.tokenName, new ClientConnection(frames, this));
   }
 
   onClientClosed(connection: ClientConnection, reason: string): void {

@@ -38,7 +38,7 @@ function connect(socket: object, delegate: object = {}): ClientConnection {
   );
 }
 
-test("client connection: a slow reader loses query results, but not mutation results", () => {
+test("client connection: a slow reader loses query results before mutation results", () => {
   const counts = { needed: 1, answered: 1, stored: 1, hinted: 0, siblings: 0 };
   const outcome: Outcome = {
     kind: "parts",
@@ -55,6 +55,22 @@ test("client connection: a slow reader loses query results, but not mutation res
     connection.onOutcome(1, outcome, operation);
     assert.match(Buffer.from(connection.frames.writer.bytes).toString("latin1"), expected);
   }
+});
+
+test("client connection: the mutation results for a slow reader are bounded too", () => {
+  const counts = { needed: 1, answered: 1, stored: 1, hinted: 0, siblings: 0 };
+  const receipt = { coordinator: "n0" as NodeId, epoch: 1, ...counts };
+  const connection = connect({ outboundBytes: OUTBOUND_BYTES_MAX });
+  const { writer } = connection.frames;
+  const respond = (parts: Uint8Array): string => {
+    writer.reset();
+    connection.onOutcome(1, { kind: "parts", parts, context: EMPTY_BYTES, receipt }, "mutate");
+    return Buffer.from(writer.finish()).toString("latin1");
+  };
+  const large = Buffer.alloc(2_048, "large");
+  for (let i = 0; i < OUTBOUND_BYTES_MAX / large.length; i++) assert.match(respond(large), /large/);
+  assert.match(respond(large), /was executed, but its result was dropped/);
+  assert.match(respond(Buffer.from("small")), /small/);
 });
 
 test("client connection: only a poll that continues a response skips the rate limit", () => {

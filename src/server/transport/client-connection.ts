@@ -48,12 +48,15 @@ import type { BulkRequester } from "../admin/bulk-data-service.ts";
 import type { ServerLimits } from "../config/server-limits.ts";
 import type { Requester } from "../runtime/host.ts";
 import { encodeAuth, type ForbiddenResponse, UNAUTHENTICATED } from "../../core/wire/auth-codec.ts";
+import { FairSlots } from "../../net/auth/fair-slots.ts";
 import type { TokenAccess } from "../../net/auth/token-access.ts";
 import { checkBulkPermission } from "../admin/bulk-permissions.ts";
 import type { BufferAccount, BufferBudget } from "../runtime/buffer-budget.ts";
 import { WatchPositions } from "./watch-positions.ts";
 
 const SLOW_RETRY_MS = 100;
+/** A mutation result up to this size is no larger than the failure that would replace it. */
+const SMALL_RESULT_BYTES = 256;
 
 /** The services that a client connection needs from its node. */
 export interface ClientConnectionDelegate {
@@ -87,6 +90,8 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
   #valueBytes = 0;
   #queuedBytes = 0;
   #rowBytes = 0;
+  /** The size of the mutation results written since the output buffer became full. */
+  #overflowBytes = 0;
   #isPaused = false;
   /**
    * The socket write that carries the last response. Repeated requests share it until it is sent.
@@ -101,6 +106,10 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     this.#watchPositions = new WatchPositions(delegate.limits.clientInFlightMax);
     frames.handler = this;
     frames.closeWhenIdle(delegate.limits.clientIdleMs);
+  }
+
+  get tokenName(): string | undefined {
+    return this.frames.access?.tokenName;
   }
 
   onFrame(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
@@ -140,11 +149,8 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
   onOutcome(requestId: number, outcome: Outcome, operation: OperationKind): void {
     this.#inFlightCount--;
     if (!this.frames.isOpen) return;
-    const { clientOutboundBytesMax, frameBytesMax } = this.#delegate.limits;
-    const isFull = this.frames.outboundBytes >= clientOutboundBytesMax;
-    // The outcome of a write must be delivered. A read can safely be retried.
-    const hasData = outcome.kind === "found" || outcome.kind === "parts";
-    const response = isFull && hasData && isReadOnly(operation) ? slowReaderOutcome() : outcome;
+    const { frameBytesMax } = this.#delegate.limits;
+    const response = this.#guardSlowReader(outcome, operation);
     const writer = this.frames.writer;
     const start = writer.length;
     encodeMessage(writer, forwardResponse(requestId, response));
@@ -188,6 +194,24 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     }
     this.#layoutSentInWrite = this.frames.writeCount;
     encodeMessage(this.frames.writer, layoutResponse(this.#delegate.layout()));
+  }
+
+  /**
+   * Replaces an outcome that carries data while the output buffer is full. A read can safely be
+   * retried. A mutation cannot, so its result is replaced only after as many bytes again.
+   */
+  #guardSlowReader(outcome: Outcome, operation: OperationKind): Outcome {
+    const { clientOutboundBytesMax } = this.#delegate.limits;
+    if (this.frames.outboundBytes < clientOutboundBytesMax) {
+      this.#overflowBytes = 0;
+      return outcome;
+    }
+    if (outcome.kind !== "found" && outcome.kind !== "parts") return outcome;
+    if (isReadOnly(operation)) return slowReaderOutcome();
+    if (outcome.kind !== "parts" || outcome.parts.length <= SMALL_RESULT_BYTES) return outcome;
+    if (this.#overflowBytes >= clientOutboundBytesMax) return droppedResultOutcome();
+    this.#overflowBytes += outcome.parts.length;
+    return outcome;
   }
 
   #onMessage(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
@@ -340,9 +364,26 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
   }
 }
 
+/** Returns the slots for the client connections of a node, which all tokens share fairly. */
+export function createClientSlots(limits: ServerLimits): FairSlots<ClientConnection> {
+  return new FairSlots(limits.clientConnectionsMax, (connection) =>
+    connection.frames.destroy(
+      "limits.clientConnectionsMax is reached, and this token has the most",
+    ),
+  );
+}
+
 function slowReaderOutcome(): Outcome {
   const detail = "the client is not reading the responses on this connection";
   return failed("OVERLOADED", detail, { retryAfterMs: SLOW_RETRY_MS });
+}
+
+/** Every other failure code would claim that the mutation had no effect. */
+function droppedResultOutcome(): Outcome {
+  const detail =
+    "the mutation was executed, but its result was dropped because the client is not reading " +
+    "the responses on this connection; read the key instead of repeating the mutation";
+  return failed("OUTCOME_UNKNOWN", detail);
 }
 
 function queueTimeoutOutcome(timeoutMs: number): Outcome {

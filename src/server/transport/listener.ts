@@ -25,7 +25,7 @@ const BACKLOG = 1_024;
 export interface ListenerDelegate {
   localHandshake(): HandshakeMessage;
   /** Applies checks beyond those common to all handshakes. Returns undefined to accept. */
-  validatePeer(remote: HandshakeMessage): ConnectionRejection | undefined;
+  validatePeer(remote: HandshakeMessage, tokenName?: string): ConnectionRejection | undefined;
   onNode(frames: FrameSocket, remote: HandshakeMessage): void;
   /** Handles a probe, which only exchanges ids and addresses. */
   onProbe(frames: FrameSocket, remote: HandshakeMessage): void;
@@ -93,8 +93,8 @@ export class NodeListener implements HandshakeDelegate {
     return this.#activeDelegate.localHandshake();
   }
 
-  validatePeer(remote: HandshakeMessage): ConnectionRejection | undefined {
-    return this.#activeDelegate.validatePeer(remote);
+  validatePeer(remote: HandshakeMessage, tokenName?: string): ConnectionRejection | undefined {
+    return this.#activeDelegate.validatePeer(remote, tokenName);
   }
 
   onHandshakeComplete(frames: FrameSocket, remote: HandshakeMessage): void {

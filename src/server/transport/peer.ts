@@ -9,16 +9,16 @@
  * The core receives `hello` on connect and `goodbye` on disconnect, in strict alternation.
  */
 import type { LookupFunction } from "node:net";
-import type { ByteWriter } from "../../core/base/bytes.ts";
+import { type ByteWriter, UNCOPIED_BYTES_MIN } from "../../core/base/bytes.ts";
 import { LAYOUT_REQUEST } from "../../core/cluster/rebalance/messages.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
 import type { PeerState, LaneName } from "../../core/node/status.ts";
-import { forwardRequest, GOODBYE, hello } from "../../core/protocol/messages.ts";
+import { forwardRequest, GOODBYE, hello, type WriteMessage } from "../../core/protocol/messages.ts";
 import { withEnvelope } from "../../core/protocol/requests.ts";
 import { FRAME_KIND, FRAME_HEADER_BYTES } from "../../core/wire/frame.ts";
 import type { HandshakeMessage } from "../../core/wire/handshake.ts";
-import { decodeMessage, encodeMessage } from "../../core/wire/message-codec.ts";
+import { decodeMessage, encodeMessage, encodeWriteHead } from "../../core/wire/message-codec.ts";
 import {
   type ConnectionRejection,
   decodeRejection,
@@ -163,8 +163,19 @@ export class Peer implements FrameHandler, DialDelegate {
     }
     // Bypass the lanes if no write is in progress and little has been buffered in this tick.
     const isFree = !connection.isWriting && connection.pendingBytes < this.#lanes.writeBytes;
-    if (isFree) this.#encode(connection.writer, message);
-    else this.#enqueue(connection, message, isLowPriority);
+    if (!isFree) this.#enqueue(connection, message, isLowPriority);
+    else if (message.kind !== "write" || message.delta.length < UNCOPIED_BYTES_MIN) {
+      this.#encode(connection.writer, message);
+    } else this.#sendUncopied(connection, message);
+  }
+
+  /** The delta exceeds `writeBytes`, so later messages wait in the lanes for the next write. */
+  #sendUncopied(connection: FrameSocket, message: WriteMessage): void {
+    const { writer } = connection;
+    const start = writer.length;
+    encodeWriteHead(writer, message);
+    if (this.#commit(writer, start, message, message.delta.length))
+      connection.attach(message.delta);
   }
 
   #enqueue(connection: FrameSocket, message: Message, isLowPriority: boolean): void {
@@ -182,8 +193,13 @@ export class Peer implements FrameHandler, DialDelegate {
   #encode(writer: ByteWriter, message: Message): boolean {
     const start = writer.length;
     encodeMessage(writer, message);
+    return this.#commit(writer, start, message, 0);
+  }
+
+  /** Counts the frame that begins at `start`, or removes it and returns false if it is too long. */
+  #commit(writer: ByteWriter, start: number, message: Message, trailingBytes: number): boolean {
     this.#hasSent = true;
-    const bytes = writer.length - start;
+    const bytes = writer.length + trailingBytes - start;
     if (bytes <= this.#delegate.limits.frameBytesMax) {
       this.#delegate.traffic.onSent(message.kind, bytes);
       return true;

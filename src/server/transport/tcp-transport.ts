@@ -9,6 +9,7 @@
  * the membership protocol and from seed discovery. A member is redialed for as long as it is in the
  * layout, and its name is resolved again each time because addresses change.
  */
+import type { FairSlots } from "../../net/auth/fair-slots.ts";
 import type { LookupFunction } from "node:net";
 import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
@@ -29,7 +30,11 @@ import type { ServerLimits } from "../config/server-limits.ts";
 import type { NodeEvent } from "../runtime/events.ts";
 import type { Host, Transport, Requester } from "../runtime/host.ts";
 import { TrafficStats } from "../runtime/traffic-stats.ts";
-import { ClientConnection, type ClientConnectionDelegate } from "./client-connection.ts";
+import {
+  ClientConnection,
+  createClientSlots,
+  type ClientConnectionDelegate,
+} from "./client-connection.ts";
 import type { NodeListener, ListenerDelegate } from "./listener.ts";
 import { createLookup, type NameResolver } from "./dns-resolver.ts";
 import { LAYOUT_QUERY } from "./one-shot-request.ts";
@@ -79,7 +84,7 @@ export class TcpTransport
   readonly #host: Host;
   readonly #bulkData: BulkDataService;
   readonly #peers: Map<NodeId, Peer> = new Map();
-  readonly #clients: Set<ClientConnection> = new Set();
+  readonly #clients: FairSlots<ClientConnection>;
   readonly #discovery: SeedDiscovery = new SeedDiscovery(this);
   /** Caches the layout sent to clients. It is cleared when the layout or an address changes. */
   #layoutWithAddresses: Layout | undefined = undefined;
@@ -95,6 +100,7 @@ export class TcpTransport
     this.#deps = deps;
     this.id = deps.host.id;
     this.limits = deps.limits;
+    this.#clients = createClientSlots(this.limits);
     this.requestTimeoutMs = deps.requestTimeoutMs;
     this.socketEnv = deps.socketEnv;
     this.resolver = deps.resolver;
@@ -194,8 +200,8 @@ export class TcpTransport
     return nodeHandshake(this.#host, formatAddress(this.#deps.advertise));
   }
 
-  validatePeer(remote: HandshakeMessage): ConnectionRejection | undefined {
-    if (remote.nodeId === "") return this.#checkClientLimit();
+  validatePeer(remote: HandshakeMessage, tokenName?: string): ConnectionRejection | undefined {
+    if (remote.nodeId === "") return this.#checkClientLimit(tokenName);
     const layout = this.#host.layout();
     // Accept an unknown node that has a newer layout, because that layout may include it.
     if (layout.node(remote.nodeId) === undefined && remote.layoutEpoch <= layout.epoch) {
@@ -240,7 +246,7 @@ export class TcpTransport
 
   onClient(frames: FrameSocket): void {
     frames.reader.limit = this.#deps.requestBytesMax;
-    this.#clients.add(new ClientConnection(frames, this));
+    this.#clients.add(frames.access?.tokenName, new ClientConnection(frames, this));
   }
 
   onClientClosed(connection: ClientConnection, reason: string): void {
@@ -298,9 +304,9 @@ export class TcpTransport
     return peer;
   }
 
-  #checkClientLimit(): ConnectionRejection | undefined {
+  #checkClientLimit(tokenName: string | undefined): ConnectionRejection | undefined {
     const { clientConnectionsMax } = this.limits;
-    if (this.#clients.size < clientConnectionsMax) return undefined;
+    if (this.#clients.tryReserve(tokenName)) return undefined;
     return {
       code: "BUSY",
       message:

@@ -43,6 +43,9 @@ import type { CoordinatorEnv, EncodedRecord, LocalRow } from "./env.ts";
 import { CoordinatorOperation, type AdmittedRequest } from "./operation.ts";
 import { QuorumWrite } from "./quorum-write.ts";
 
+/** A low estimate of the rate at which a healthy replica receives and stores a delta. */
+const TRANSFER_BYTES_PER_MS = 16 * 1024;
+
 export class PutOperation extends CoordinatorOperation {
   readonly #quorumWrite: QuorumWrite;
   /**
@@ -65,7 +68,7 @@ export class PutOperation extends CoordinatorOperation {
       return this.close(now);
     }
     const { deadlineAt } = this.admitted;
-    const fallbackAt = now + this.env.config.fallbackDelayMs;
+    const fallbackAt = now + this.#fallbackDelayMs(now);
     this.env.deadlines.set(this.deadline, Math.min(fallbackAt, deadlineAt));
     this.#proceed(now);
   }
@@ -111,7 +114,7 @@ export class PutOperation extends CoordinatorOperation {
   onDeadline(now: Instant): void {
     const { deadlineAt } = this.admitted;
     if (now < deadlineAt) {
-      const retryAt = this.hasResponded ? deadlineAt : now + this.env.config.fallbackDelayMs;
+      const retryAt = this.hasResponded ? deadlineAt : now + this.#fallbackDelayMs(now);
       this.env.deadlines.set(this.deadline, Math.min(retryAt, deadlineAt));
       if (!this.hasResponded) this.#quorumWrite.replaceUnresponsive(now);
       return this.#proceed(now);
@@ -128,6 +131,17 @@ export class PutOperation extends CoordinatorOperation {
 
   protected override abandonPending(now: Instant): void {
     this.#quorumWrite.abandonPending(now);
+  }
+
+  /**
+   * A replica needs longer for a large delta, and hints would then only multiply the work. The
+   * extra wait leaves at least half of the remaining time to the fallbacks.
+   */
+  #fallbackDelayMs(now: Instant): number {
+    const { fallbackDelayMs } = this.env.config;
+    const transferMs = Math.floor(this.#delta!.bytes.length / TRANSFER_BYTES_PER_MS);
+    const halfMs = (this.admitted.deadlineAt - now) / 2;
+    return Math.max(fallbackDelayMs, Math.min(fallbackDelayMs + transferMs, halfMs));
   }
 
   #mintAndReplicate(now: Instant): Outcome | undefined {

@@ -323,7 +323,8 @@ export class LogEngine implements Engine {
     const segment = this.#index.segmentOf(number);
     const offset = this.#index.offsetOf(number);
     if (length === DAMAGED_LENGTH || this.#segments.isBeforeLoss(segment, offset)) return DAMAGED;
-    const chunk = this.#tailCache.find(segment, offset);
+    // The header of a large row is in the previous chunk, so look up the last byte.
+    const chunk = this.#tailCache.find(segment, offset + length - 1);
     if (chunk !== undefined) {
       this.#counts.memoryReads++;
       const at = offset - chunk.start;

@@ -59,10 +59,23 @@ export function writeRecord(
   key: Key,
   row: Uint8Array,
 ): void {
+  writeRecordHead(bytes, at, position, kind, hasMore, partition, key, row);
+  bytes.set(row, at + RECORD_HEADER_BYTES + key.length);
+}
+
+/** Like `writeRecord`, but encodes only the header and the key. */
+export function writeRecordHead(
+  bytes: Uint8Array,
+  at: number,
+  position: RecordPosition,
+  kind: number,
+  hasMore: boolean,
+  partition: number,
+  key: Key,
+  row: Uint8Array,
+): void {
   const keyAt = at + RECORD_HEADER_BYTES;
-  const rowAt = keyAt + key.length;
   for (let i = 0; i < key.length; i++) bytes[keyAt + i] = key.charCodeAt(i);
-  bytes.set(row, rowAt);
   putU16(bytes, at + 8, Math.floor(position.sequence / U32));
   putU32(bytes, at + 10, position.sequence);
   bytes[at + 14] = kind;
@@ -71,7 +84,7 @@ export function writeRecord(
   putU16(bytes, at + 18, key.length);
   putU32(bytes, at + 20, row.length);
   putU32(bytes, at + 24, position.durable);
-  putU32(bytes, at + 4, crc32c(bytes, rowAt, rowAt + row.length, 0));
+  putU32(bytes, at + 4, crc32c(row, 0, row.length, 0));
   putU32(bytes, at, headerChecksum(bytes, at, key.length, position.segment, position.offset));
 }
 

@@ -13,13 +13,14 @@
  * After a failed append or sync, the state of the disk is unknown. The writer then stops writing
  * and completes no more tokens.
  */
+import { UNCOPIED_BYTES_MIN } from "../../base/bytes.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { AppendResult, Disk, DiskError } from "../disk.ts";
 import type { EngineEvents } from "../engine.ts";
 import type { DiskTask, DiskStep } from "./disk-task.ts";
 import { runTask } from "./disk-task.ts";
 import type { LogOptions } from "./log-options.ts";
-import { recordLength, writeRecord } from "./log-record.ts";
+import { recordLength, writeRecord, writeRecordHead } from "./log-record.ts";
 import type { ManifestFile } from "./manifest-file.ts";
 import type { TailChunk, TailCache } from "./tail-cache.ts";
 import type { DiskReserve } from "./reserve.ts";
@@ -99,17 +100,21 @@ export class LogWriter {
     const { segment } = batch;
     const offset = batch.end;
     const length = recordLength(key, row.length);
-    const chunk = this.#deps.tailCache.chunkFor(segment.number, offset, length);
-    const at = chunk.used;
+    const { tailCache } = this.#deps;
     POSITION.segment = segment.number;
     POSITION.offset = offset;
     POSITION.sequence = ++this.#sequence;
     POSITION.durable = segment.durable;
-    writeRecord(chunk.bytes, at, POSITION, kind, hasMore, partition, key, row);
-    chunk.used += length;
-    const piece = batch.pieces.at(-1);
-    if (piece?.chunk === chunk) piece.to = chunk.used;
-    else batch.pieces.push({ chunk, from: at, to: chunk.used });
+    if (row.length < UNCOPIED_BYTES_MIN) {
+      const chunk = tailCache.chunkFor(segment.number, offset, length);
+      writeRecord(chunk.bytes, chunk.used, POSITION, kind, hasMore, partition, key, row);
+      addPiece(batch, chunk, length);
+    } else {
+      const head = new Uint8Array(length - row.length);
+      writeRecordHead(head, 0, POSITION, kind, hasMore, partition, key, row);
+      addPiece(batch, tailCache.add(segment.number, offset, head), head.length);
+      addPiece(batch, tailCache.add(segment.number, offset + head.length, row), row.length);
+    }
     batch.end += length;
     this.#pendingBytes += length;
     segment.end = batch.end;
@@ -244,6 +249,15 @@ export class LogWriter {
     segments.add(segment);
     return segment;
   }
+}
+
+/** Adds the next `length` bytes of the chunk to the batch. */
+function addPiece({ pieces }: Batch, chunk: TailChunk, length: number): void {
+  const from = chunk.used;
+  chunk.used += length;
+  const piece = pieces.at(-1);
+  if (piece?.chunk === chunk) piece.to = chunk.used;
+  else pieces.push({ chunk, from, to: chunk.used });
 }
 
 function isEmpty({ pieces, tokens, barriers }: Batch): boolean {

@@ -7,6 +7,7 @@
  *     └───────────────┘└───────────────┘└─────────────
  *       oldest: evicted when the cache is over capacity and the chunk has been written
  *
+ * A large row is not copied. It becomes a chunk of its own, after a chunk with its header and key.
  * Written bytes are never modified, so a view of them stays valid after its chunk is evicted.
  */
 import { assert } from "../../base/assert.ts";
@@ -42,7 +43,11 @@ export class TailCache {
       );
       return last;
     }
-    const bytes = new Uint8Array(Math.max(size, this.#chunkBytes));
+    return this.add(segment, offset, new Uint8Array(Math.max(size, this.#chunkBytes)));
+  }
+
+  /** Makes `bytes` the chunk that starts at this log position. */
+  add(segment: number, offset: number, bytes: Uint8Array): TailChunk {
     const chunk = { segment, start: offset, bytes, used: 0 };
     this.#chunks.push(chunk);
     this.#bytes += bytes.length;

@@ -1,0 +1,59 @@
+/**
+ * A limited number of slots, such as connections or watches, that one token cannot monopolize.
+ *
+ * Any owner may take every free slot. When none is free, the owner with the most slots loses its
+ * oldest one to an owner with at least two fewer. Under contention, the shares thus become equal.
+ */
+
+/** The name of a token. Clients without one share `undefined`, or are identified by an object. */
+export type SlotOwner = string | object | undefined;
+
+export class FairSlots<Holder> implements Iterable<Holder> {
+  readonly #limit: number;
+  readonly #evict: (holder: Holder) => void;
+  readonly #owners: Map<Holder, SlotOwner> = new Map();
+  readonly #byOwner: Map<SlotOwner, Set<Holder>> = new Map();
+
+  /** `evict` is called for a holder that has just lost its slot. */
+  constructor(limit: number, evict: (holder: Holder) => void) {
+    this.#limit = limit;
+    this.#evict = evict;
+  }
+
+  get size(): number {
+    return this.#owners.size;
+  }
+
+  /** Returns whether the owner may `add` a holder, after evicting another if necessary. */
+  tryReserve(owner: SlotOwner): boolean {
+    if (this.size < this.#limit) return true;
+    let largest: ReadonlySet<Holder> = new Set();
+    for (const holders of this.#byOwner.values())
+      if (holders.size > largest.size) largest = holders;
+    if (largest.size < (this.#byOwner.get(owner)?.size ?? 0) + 2) return false;
+    const oldest = largest.values().next().value!;
+    this.delete(oldest);
+    this.#evict(oldest);
+    return true;
+  }
+
+  add(owner: SlotOwner, holder: Holder): void {
+    this.#owners.set(holder, owner);
+    this.#byOwner.set(owner, (this.#byOwner.get(owner) ?? new Set<Holder>()).add(holder));
+  }
+
+  /** Returns false if the holder has no slot. */
+  delete(holder: Holder): boolean {
+    const owner = this.#owners.get(holder);
+    if (!this.#owners.delete(holder)) return false;
+    const holders = this.#byOwner.get(owner)!;
+    holders.delete(holder);
+    if (holders.size === 0) this.#byOwner.delete(owner);
+    return true;
+  }
+
+  /** Iterates from the oldest holder to the newest. */
+  [Symbol.iterator](): Iterator<Holder> {
+    return this.#owners.keys();
+  }
+}
