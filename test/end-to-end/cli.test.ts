@@ -197,6 +197,7 @@ test("cli: status lists every node", async () => {
   }
   const shown = await dev.run(["status"]);
   assert.match(shown.stdout, /3 of 3 nodes up/);
+  assert.match(shown.stdout, /MEMORY.*\nn0 .* [\d.]+ MB of [\d.]+ [MGT]B /);
   assert.doesNotMatch(shown.stdout, /\u001b/, "no color without a terminal");
 });
 
