@@ -35,6 +35,7 @@ export async function benchDrain(keys: number): Promise<readonly DrainResult[]> 
       await missing!.kill();
       await fill(nodes, keys);
       await missing!.start();
+      await assertBehind(nodes, keys);
       // Both commands return when the backlog is gone.
       const args = [CLI, ...command, "--node", nodes.addresses[0]!];
       return secondsOf(() => promisify(execFile)(process.execPath, args));
@@ -86,6 +87,13 @@ async function fill({ addresses }: Nodes, keys: number): Promise<void> {
     (key) => store.put(key, VALUE, { timeoutMs: 10_000 }),
     WRITE_CONCURRENCY,
   );
+}
+
+/** A node that was refilled before it became ready would leave nothing to measure. */
+async function assertBehind({ addresses }: Nodes, keys: number): Promise<void> {
+  await using store = await connect(addresses);
+  const rows = Math.min(...(await store.status()).map((status) => status.keys));
+  if (rows >= keys) throw new Error("the restarted node has caught up already; raise --backlog");
 }
 
 async function flushAll(port: number): Promise<void> {

@@ -6,7 +6,9 @@ import { HandoffFixture, joined, SELF, recordOf, type Sent } from "./handoff-fix
 const RECORD = recordOf(1, 10);
 const MORE = recordOf(2, 10);
 const BOTH = joined(RECORD, MORE);
+/** The window of a throttled node. */
 const WINDOW = 32;
+const THROTTLED = { config: { backgroundPercentMax: 99 } };
 
 /** Creates a fixture with `count` hints for node `a`, which is down. */
 function withHints(count: number, options = {}): HandoffFixture {
@@ -44,7 +46,7 @@ test("hint delivery: waits for the delay after a reconnect, delivers, and then s
 });
 
 test("hint delivery: the window limits the hints in flight", () => {
-  const fixture = withHints(100);
+  const fixture = withHints(100, THROTTLED);
   fixture.connect("a");
   fixture.deliver();
   fixture.pass(2_000);
@@ -57,7 +59,7 @@ test("hint delivery: the window limits the hints in flight", () => {
 });
 
 test("hint delivery: the window shrinks while the target is slow, and grows again afterward", () => {
-  const fixture = withHints(2_000);
+  const fixture = withHints(2_000, THROTTLED);
   fixture.connect("a");
   fixture.deliver();
   fixture.pass(2_000);
@@ -70,11 +72,25 @@ test("hint delivery: the window shrinks while the target is slow, and grows agai
     return sent.length;
   };
   for (let round = 0; round < 3; round++) assert.equal(ackAfter(0), WINDOW);
-  for (let round = 0; round < 3; round++) assert.equal(ackAfter(70), WINDOW, "a slow disk sync");
   const slow = Array.from({ length: 12 }, () => ackAfter(400));
   assert.ok(slow.at(-1)! <= 2 && slow.at(-1)! >= 1, slow.join(" "));
   const quick = Array.from({ length: 20 }, () => ackAfter(0));
   assert.ok(quick.at(-1)! > 20, quick.join(" "));
+});
+
+test("hint delivery: an idle node opens a large window, even if some disk syncs take longer", () => {
+  const fixture = withHints(4_000);
+  fixture.connect("a");
+  fixture.deliver();
+  fixture.pass(2_000);
+  for (const each of openWindow(fixture)) fixture.accept(each);
+  const sizes = Array.from({ length: 6 }, () => {
+    fixture.pass(90);
+    const sent = fixture.take();
+    for (const each of sent) fixture.accept(each);
+    return sent.length;
+  });
+  assert.deepEqual(sizes, [64, 128, 256, 512, 1_024, 1_024]);
 });
 
 test("hint delivery: the byte limit restricts large records to a few at a time", () => {

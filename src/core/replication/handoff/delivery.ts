@@ -76,19 +76,20 @@ interface QueuedHint {
   readonly key: Key;
 }
 
-const WINDOW_ROWS = 32;
 /**
  * The window starts small, because several nodes start at once when a target returns. Their hints
  * would queue at the target, and even the fastest acknowledgment would include that wait.
  */
 const WINDOW_ROWS_INITIAL = 4;
 /**
- * An acknowledgment is slow if it exceeds both this multiple of the fastest one and `SLOW_ACK_MS`.
- * Both are lower under client load, because requests wait in the same queue at the target. Without
- * clients, the jitter of a disk sync must not reduce delivery to one hint per sync.
+ * An acknowledgment is slow if it exceeds both `slowMs` and `slowFactor` times the fastest one. The
+ * limits are strict under client load, because requests wait in the same queue at the target.
+ * Otherwise the window is large and tolerates jitter, because each round trip includes a disk sync.
  */
-const SLOW_FACTOR = { idle: 4, throttled: 2 };
-const SLOW_ACK_MS = { idle: 100, throttled: 10 };
+const WINDOW = {
+  idle: { rowsMax: 1_024, slowMs: 100, slowFactor: 4 },
+  throttled: { rowsMax: 32, slowMs: 10, slowFactor: 2 },
+};
 /**
  * No more hints are sent once this many bytes are in flight, because peers limit their input too.
  */
@@ -315,10 +316,12 @@ export class HintDelivery implements DeadlineTarget {
 
   #adjustWindow(now: Instant, elapsedMs: number): void {
     this.#fastestMs = Math.min(this.#fastestMs, elapsedMs);
-    const load = this.#deps.job.isThrottled(now) ? "throttled" : "idle";
-    const isSlow = elapsedMs > Math.max(SLOW_ACK_MS[load], SLOW_FACTOR[load] * this.#fastestMs);
-    if (isSlow) this.#windowRows = Math.max(1, this.#inFlight.size >> 1);
-    else this.#windowRows = Math.min(this.#windowRows + 1, WINDOW_ROWS);
+    const { rowsMax, slowMs, slowFactor } = this.#deps.job.isThrottled(now)
+      ? WINDOW.throttled
+      : WINDOW.idle;
+    const isSlow = elapsedMs > slowMs && elapsedMs > slowFactor * this.#fastestMs;
+    if (isSlow) this.#windowRows = Math.max(1, Math.min(this.#inFlight.size >> 1, rowsMax));
+    else this.#windowRows = Math.min(this.#windowRows + 1, rowsMax);
   }
 
   /**
