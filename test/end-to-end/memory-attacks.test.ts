@@ -107,8 +107,9 @@ test("limits: a token that holds every connection or watch cannot lock out anoth
       socket.on("close", () => resolve(false)).write(request);
       socket.on("data", (chunk: Buffer) => {
         received += chunk.toString("latin1");
-        if (received.includes(expected) || refused.test(received))
+        if (received.includes(expected) || refused.test(received)) {
           resolve(received.includes(expected));
+        }
       });
     });
   const { native, redis, http } = cluster.ports;

@@ -79,7 +79,9 @@ export class ChangeFeedClient implements ChangeFeedSource {
 }
 
 function tooManyWatches(effect: string): GrammeError {
-  const problem = `${SUBSCRIPTIONS_MAX} watches are open, which is the limit per store or gateway; ${effect}`;
+  const problem =
+    `${SUBSCRIPTIONS_MAX} watches are open, which is the limit per store or ` +
+    `gateway; ${effect}`;
   return new GrammeError("OVERLOADED", problem, {
     hint: "Close a watch, or use one watch for a common prefix",
   });

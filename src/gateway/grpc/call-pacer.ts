@@ -6,7 +6,7 @@
  * Connections with waiting calls take turns.
  */
 
-const CALLS_PER_TICK = 64;
+const CALLS_PER_TICK = 32;
 
 export class CallPacer {
   readonly #waiting: Map<object, (() => void)[]> = new Map();

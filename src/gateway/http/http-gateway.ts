@@ -353,7 +353,7 @@ function readBody(
     const contentLength = Number(request.headers["content-length"] ?? 0);
     if (contentLength > bytesMax) return reject(tooLong(bytesMax));
     const chunks: Uint8Array[] = [];
-    /** Replaces `chunks` once a sixteenth of the body has arrived, which spreads out the copying. */
+    /** Replaces `chunks` once a sixteenth of the body has arrived, to spread out the copying. */
     let whole: Buffer | undefined;
     let length = 0;
     const abort = (problem: Error): void => {

@@ -6,13 +6,13 @@
  */
 
 /** The name of a token. Clients without one share `undefined`, or are identified by an object. */
-export type SlotOwner = string | object | undefined;
+export type FairSlotOwner = string | object | undefined;
 
 export class FairSlots<Holder> implements Iterable<Holder> {
   readonly #limit: number;
   readonly #evict: (holder: Holder) => void;
-  readonly #owners: Map<Holder, SlotOwner> = new Map();
-  readonly #byOwner: Map<SlotOwner, Set<Holder>> = new Map();
+  readonly #owners: Map<Holder, FairSlotOwner> = new Map();
+  readonly #byOwner: Map<FairSlotOwner, Set<Holder>> = new Map();
 
   /** `evict` is called for a holder that has just lost its slot. */
   constructor(limit: number, evict: (holder: Holder) => void) {
@@ -25,11 +25,12 @@ export class FairSlots<Holder> implements Iterable<Holder> {
   }
 
   /** Returns whether the owner may `add` a holder, after evicting another if necessary. */
-  tryReserve(owner: SlotOwner): boolean {
+  tryReserve(owner: FairSlotOwner): boolean {
     if (this.size < this.#limit) return true;
     let largest: ReadonlySet<Holder> = new Set();
-    for (const holders of this.#byOwner.values())
+    for (const holders of this.#byOwner.values()) {
       if (holders.size > largest.size) largest = holders;
+    }
     if (largest.size < (this.#byOwner.get(owner)?.size ?? 0) + 2) return false;
     const oldest = largest.values().next().value!;
     this.delete(oldest);
@@ -37,7 +38,7 @@ export class FairSlots<Holder> implements Iterable<Holder> {
     return true;
   }
 
-  add(owner: SlotOwner, holder: Holder): void {
+  add(owner: FairSlotOwner, holder: Holder): void {
     this.#owners.set(holder, owner);
     this.#byOwner.set(owner, (this.#byOwner.get(owner) ?? new Set<Holder>()).add(holder));
   }

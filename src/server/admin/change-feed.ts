@@ -22,7 +22,7 @@ import {
   type ChangeFeedItem,
   type ChangeFeedResponse,
 } from "../../core/wire/change-feed-codec.ts";
-import { FairSlots, type SlotOwner } from "../../net/auth/fair-slots.ts";
+import { FairSlots, type FairSlotOwner } from "../../net/auth/fair-slots.ts";
 import type { NodeEvent } from "../runtime/events.ts";
 import type { Host } from "../runtime/host.ts";
 
@@ -63,7 +63,7 @@ export class ChangeFeed {
     this.#host = host;
   }
 
-  poll(request: ChangeFeedRequest, client: SlotOwner, respond: LongPoll["respond"]): void {
+  poll(request: ChangeFeedRequest, client: FairSlotOwner, respond: LongPoll["respond"]): void {
     this.#stop ??= this.#start();
     this.#idleHeartbeats = 0;
     const poll = { request, respond, from: request.from };
@@ -113,8 +113,9 @@ export class ChangeFeed {
   }
 
   #respondToAll(isDue: boolean): void {
-    for (const poll of [...this.#polls])
+    for (const poll of [...this.#polls]) {
       if (this.#tryRespond(poll, isDue)) this.#polls.delete(poll);
+    }
   }
 
   /** Returns false if the poll must keep waiting. */

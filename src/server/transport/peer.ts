@@ -174,8 +174,9 @@ export class Peer implements FrameHandler, DialDelegate {
     const { writer } = connection;
     const start = writer.length;
     encodeWriteHead(writer, message);
-    if (this.#commit(writer, start, message, message.delta.length))
+    if (this.#commit(writer, start, message, message.delta.length)) {
       connection.attach(message.delta);
+    }
   }
 
   #enqueue(connection: FrameSocket, message: Message, isLowPriority: boolean): void {
