@@ -23,6 +23,7 @@ test("gramme/client loads no server code", () => {
 test("gramme/client exports exactly these values", () => {
   assert.deepEqual(Object.keys(client).sort(), [
     "Context",
+    "DELETE",
     "GrammeError",
     "bytes",
     "connect",

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
-import { Context, GrammeError, bytes, json, open, resolver, text } from "gramme";
+import { Context, DELETE, GrammeError, bytes, json, open, resolver, text } from "gramme";
 import type { Store } from "gramme";
 import { connect } from "gramme/client";
 import type { Cluster } from "./api-cluster.ts";
@@ -266,7 +266,7 @@ for (const access of ACCESS_MODES) {
         Array.from({ length: 50 }, (_, index) => index + 1),
       );
       assert.equal(await counts.get(key), 50);
-      assert.equal(await counts.update(key, () => undefined), undefined);
+      assert.equal(await counts.update(key, () => DELETE), undefined);
       assert.equal(await counts.get(key), undefined);
     });
 

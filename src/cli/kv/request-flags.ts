@@ -155,7 +155,7 @@ export function buildRequest(
     ...(target.value === undefined ? {} : { value: target.value }),
     context: requestContext(flags.mode, operation, {
       context: flags.context === undefined ? undefined : new Context(flags.context),
-      ifVersion: flags.ifVersion,
+      ...(flags.ifVersion === undefined ? {} : { ifVersion: flags.ifVersion }),
       ifAbsent: flags.ifAbsent,
     }),
   });

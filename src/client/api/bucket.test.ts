@@ -9,6 +9,7 @@ import type { BucketOptions } from "./bucket.ts";
 import { Bucket } from "./bucket.ts";
 import { text } from "../request/codec.ts";
 import { Context } from "../request/context.ts";
+import { DELETE } from "./update.ts";
 import { KeyQueue } from "./key-queue.ts";
 import { CONCURRENCY_MAX } from "../request/map-concurrent.ts";
 import { resolver } from "../request/resolver.ts";
@@ -223,14 +224,31 @@ test("update: replaces siblings only after a rule has merged them", async () => 
   }
 });
 
-test("update: undefined deletes the values read, and sends no write for a missing key", async () => {
+test("update: DELETE deletes the values read, and sends no write for a missing key", async () => {
   const { bucket, backend } = createBucket(() => partsOf(["a"]));
-  assert.equal(await bucket.update("k", () => undefined), undefined);
+  assert.equal(await bucket.update("k", () => DELETE), undefined);
   assert.deepEqual(lastStep(backend), { kind: "clear" });
 
   const empty = createBucket(() => partsOf([]));
   assert.equal(await empty.bucket.update("k", () => undefined), undefined);
   assert.equal(empty.backend.requests.length, 1);
+});
+
+test("update: a callback that returns nothing does not delete the key", async () => {
+  const { bucket, backend } = createBucket(() => partsOf(["a"]));
+  await assert.rejects(
+    bucket.update("k", () => undefined),
+    { code: "INVALID_ARGUMENT" },
+  );
+  assert.equal(backend.requests.length, 1);
+});
+
+test("an undefined ifVersion is rejected instead of writing unconditionally", async () => {
+  const { bucket, backend } = createBucket(() => NOT_FOUND, { mode: "cas" });
+  const options = { ifVersion: undefined as unknown as string };
+  await assert.rejects(bucket.delete("k", options), { code: "INVALID_ARGUMENT" });
+  await assert.rejects(bucket.put("k", "v", options), { code: "INVALID_ARGUMENT" });
+  assert.equal(backend.requests.length, 0);
 });
 
 test("update: retries with the value from a conflict, a limited number of times", async () => {

@@ -229,7 +229,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
 
   /**
    * Reads a key, calls `change` to compute a new value, and writes it if the key has not changed
-   * since the read. Otherwise it starts over. Returns the new value. If `change` returns undefined,
+   * since the read. Otherwise it starts over. Returns the new value. If `change` returns `DELETE`,
    * the key is deleted. The key's expiry is kept unless you pass `ttlMs`.
    *
    * No update is lost while all nodes agree on the key's preferred coordinator. During a network

@@ -22,14 +22,17 @@ import { requestParts } from "./collections/collection-handle.ts";
 import type { KeyRef } from "./key-request.ts";
 import type { KeyQueue } from "./key-queue.ts";
 
+/** Return this from the callback of {@link Bucket.update} to delete the key. */
+export const DELETE: unique symbol = Symbol.for("gramme.delete");
+
 /**
  * The callback of {@link Bucket.update}. It may run more than once, so it must be synchronous and
  * free of side effects.
  *
  * @param current The key's value, or undefined if it has none.
- * @returns The new value, or undefined to delete the key.
+ * @returns The new value, or {@link DELETE}. It may return undefined only if the key has no value.
  */
-export type Updater<V> = (current: V | undefined) => V | undefined;
+export type Updater<V> = (current: V | undefined) => V | typeof DELETE | undefined;
 
 /** One version of a key, as read by an update. */
 export interface UpdateBase {
@@ -105,7 +108,10 @@ async function updateWithRetries<V>(
   let base: UpdateBase | undefined = undefined;
   for (;;) {
     base ??= await job.read(ref, budget.withRemaining(options));
-    const value = synchronous(job.change(currentValue(job, base, merge)));
+    const changed = synchronous(job.change(currentValue(job, base, merge)));
+    // A forgotten `return` must not delete the key.
+    if (changed === undefined && base.values.length > 0) throw returnedNothing(ref);
+    const value = changed === DELETE ? undefined : changed;
     const encoded = value === undefined ? undefined : encodeWith(codec, value, ref.key);
     const result: "applied" | UpdateConflict = await base.write(
       encoded,
@@ -140,6 +146,12 @@ function contended({ key }: KeyRef): GrammeError {
   const problem = "another client changed the key during every attempt, so update changed nothing";
   const hint = "Retry the update, or use a counter or collection for a key with many writers";
   return new GrammeError("CONFLICT", problem, { hint, key, retryable: true });
+}
+
+function returnedNothing({ key }: KeyRef): GrammeError {
+  const problem = "the update callback returned undefined, so update changed nothing";
+  const hint = 'Return the new value, or import DELETE from "gramme" and return it';
+  return new GrammeError("INVALID_ARGUMENT", problem, { hint, key });
 }
 
 function synchronous<T>(value: T): T {

@@ -68,8 +68,11 @@ interface ContextOptions {
 }
 
 interface VersionOptions {
-  /** Fails with `CONFLICT` unless the key still has this version. Requires a `cas` bucket. */
-  readonly ifVersion?: string | undefined;
+  /**
+   * Fails with `CONFLICT` unless the key still has this version. Requires a `cas` bucket. Undefined
+   * is rejected, because a missing version must not turn into an unconditional write.
+   */
+  readonly ifVersion?: string;
 }
 
 /** Options for {@link Bucket.put}. */
@@ -185,6 +188,9 @@ export function checkOptions(call: CallName, options: AnyOptions | undefined): A
   }
   if (ifAbsent !== undefined && typeof ifAbsent !== "boolean") {
     throw invalidOption("ifAbsent", "true or false", ifAbsent);
+  }
+  if (ifVersion === undefined && "ifVersion" in options) {
+    throw invalidOption("ifVersion", "a version, or omitted", ifVersion);
   }
   if (ifAbsent === true && ifVersion !== undefined) {
     throw invalidOption("ifAbsent", "used without ifVersion", ifAbsent);
