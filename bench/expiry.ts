@@ -47,6 +47,8 @@ const VALUE = new Uint8Array(100);
 const IN_FLIGHT = 256;
 /** Bounds the memory of this process if the cluster cannot take the churn's rate. */
 const CHURN_IN_FLIGHT_MAX = 2_048;
+/** New processes cannot take the churn's rate until their code is compiled. */
+const WARM_UP_KEYS = 10_000;
 const DRAIN_MS_MAX = 300_000;
 const PERIODS_PER_THIRD = 4;
 const PERIODS = 3 * PERIODS_PER_THIRD;
@@ -147,6 +149,7 @@ async function measureBurst({ writer, admin, nodes }: Cluster, keys: number) {
 async function measureChurn(cluster: Cluster, perSecond: number, seconds: number) {
   const { writer } = cluster;
   const idle = await usageOf(cluster);
+  await burst(writer, WARM_UP_KEYS);
   const [peaks, churnWritesPerSecond] = await Promise.all([
     samplePeaks(seconds, () => usageOf(cluster)),
     churn(writer, perSecond, seconds),
@@ -178,15 +181,15 @@ async function drain(admin: Store, rowsLeft: number): Promise<number | null> {
 
 /** Returns the writes per second that succeeded. */
 async function churn(writer: Writer, perSecond: number, seconds: number): Promise<number> {
-  const startedAt = performance.now();
+  const [first, storedBefore, startedAt] = [writer.started, writer.stored, performance.now()];
   const inFlight = (): number => writer.started - writer.stored - writer.failed;
   while (secondsSince(startedAt) < seconds) {
-    const due = perSecond * secondsSince(startedAt);
+    const due = first + perSecond * secondsSince(startedAt);
     while (writer.started < due && inFlight() < CHURN_IN_FLIGHT_MAX) void writer.put();
     await sleep(5);
   }
   while (inFlight() > 0) await sleep(5);
-  return writer.stored / secondsSince(startedAt);
+  return (writer.stored - storedBefore) / secondsSince(startedAt);
 }
 
 async function samplePeaks(seconds: number, sample: () => Promise<Usage>): Promise<Usage[]> {
