@@ -56,6 +56,8 @@ const PERIODS = 3 * PERIODS_PER_THIRD;
 const LEVEL_GROWTH_MAX = 1.15;
 /** A churn below this fraction of its target rate proves nothing, as a stall may have slowed it. */
 const RATE_REACHED_MIN = 0.95;
+/** Each third must outlast the warm-up's rows and span a cycle of log compaction. */
+const CHURN_SECONDS_MIN = 300;
 const MIB = 1024 * 1024;
 
 interface Cluster {
@@ -98,8 +100,10 @@ export async function benchExpiry(plan: ExpiryPlan): Promise<ExpiryResult> {
 
 export function formatExpiry(result: ExpiryResult): string {
   const { keys, goneAfterSeconds, churnSeconds, idle, peaks, growth } = result;
-  const verdict = (ratio: number): string =>
-    `${ratio <= LEVEL_GROWTH_MAX ? "level" : "GROWING"} (x${ratio.toFixed(2)})`;
+  const verdict = (ratio: number): string => {
+    const trend = ratio <= LEVEL_GROWTH_MAX ? "level" : "GROWING";
+    return `${churnSeconds < CHURN_SECONDS_MIN ? "too short" : trend} (x${ratio.toFixed(2)})`;
+  };
   const rows = [idle, ...peaks].map((peak, index) => [
     `${Math.round((index * churnSeconds) / PERIODS)} s`,
     `${peak.rows}`,
