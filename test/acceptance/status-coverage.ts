@@ -118,6 +118,7 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
       "nodes[].refill.etaMs",
       "nodes[].refill.waitsFor",
       "nodes[].refill.damagedAt",
+      "nodes[].refill.damagedKeys",
     ],
   ],
   [

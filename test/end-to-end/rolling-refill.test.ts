@@ -49,6 +49,7 @@ test("safe-to-stop: fails while a peer is down, and succeeds once it is refilled
       etaMs: null,
       waitsFor: [],
       damagedAt: [],
+      damagedKeys: [],
     });
     assert.deepEqual([notReady, quorum, hasVote], [[], 2, true]);
   } finally {

@@ -1,6 +1,8 @@
 /** A layout change continues from the last copy once the leaving members are declared lost. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { stepTowards, targetLayoutOf } from "#src/core/model/ring/desired-layout.ts";
+import { keyIn } from "#src/sim/cluster/clients.ts";
 import { Simulation } from "#src/sim/index.ts";
 import { done } from "../support/answered.ts";
 
@@ -57,6 +59,60 @@ test("last copy: lost members that return during the change leave the cluster", 
   for (const node of ["n1", "n2"]) sim.node(node).restart();
   assert.ok(sim.runUntil(() => sim.layout.removed.length === 2, { within: 60_000 }));
   assertValues(sim);
+});
+
+test("last copy: the new replicas report a key whose surviving copy is damaged", () => {
+  const sim = afterLoss(1, LOSSES["two of three nodes are replaced"]!);
+  const key = keyIn("overwrite", "overwrite-k0");
+  assert.ok(sim.node("n3").damage(key));
+  const reported: string[] = [];
+  sim.observe({
+    onEvent: (node, event) => {
+      if (event.kind === "key-lost") reported.push(`${node} ${event.key}`);
+    },
+  });
+  abandon(sim, ["n3", "n4", "n5"]);
+  assert.deepEqual(reported.toSorted(), [`n4 ${key}`, `n5 ${key}`]);
+});
+
+test("last copy: a level that only the lost replicas could meet is retryable", () => {
+  const sim = afterLoss(1, LOSSES["two of three nodes are replaced"]!);
+  for (const node of ["n4", "n5"]) sim.node(node).crash();
+  sim.abandonMembers(["n3", "n4", "n5"], "n3", () => {});
+  sim.runFor(1_000);
+  const client = sim.client("reader", { node: "n3" });
+  const calls = [
+    client.get("k", { r: 2 }),
+    client.put("k", "v", { w: 3 }),
+    client.get("k", { r: 4 }),
+  ];
+  assert.ok(sim.runUntil(() => sim.pendingOperations.length === 0, { within: 30_000 }));
+  assert.deepEqual(
+    calls.map(({ entry }) => entry.code),
+    ["QUORUM_NOT_MET", "QUORUM_NOT_MET", "INVALID_REQUEST"],
+  );
+});
+
+test("last copy: a write in flight during the declaration has an unknown outcome", () => {
+  const sim = new Simulation({ seed: 1, nodes: 5, members: 3 });
+  sim.runFor(2_000);
+  for (const node of ["n1", "n2"]) sim.node(node).crash();
+  const { entry } = sim.client("writer", { node: "n3" }).put("k", "v", { w: 2 });
+  sim.abandonMembers(["n3", "n4", "n5"], "n3", () => {});
+  assert.ok(sim.runUntil(() => sim.pendingOperations.length === 0, { within: 30_000 }));
+  assert.equal(entry.code, "OUTCOME_UNKNOWN");
+});
+
+test("last copy: a declaration is rejected if a quorum would omit a survivor", () => {
+  const { layout } = new Simulation({ seed: 1, nodes: 6, replicas: 6 });
+  const declare = (count: number): string => {
+    const target = { ...targetLayoutOf(layout), replicas: 2, nodes: layout.nodes.slice(count) };
+    const lost = layout.nodes.slice(0, count).map(({ id }) => id);
+    const next = stepTowards(layout, target, lost);
+    return "problem" in next ? next.problem : "accepted";
+  };
+  assert.match(declare(3), /3 surviving replicas of partition 0 could miss a write/);
+  assert.deepEqual([declare(2), declare(4)], ["accepted", "accepted"]);
 });
 
 function afterLoss(seed: number, { lost, ...size }: Loss): Simulation {

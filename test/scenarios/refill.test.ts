@@ -124,8 +124,10 @@ test("refill: a key whose only copy is damaged is not reported as absent", () =>
     const results = reads.map(({ status, returned }) => (status === "ok" ? returned : "failed"));
     assert.deepEqual(results, ["failed", ...KEYS.slice(1).map((key) => [key])]);
   }
+  assert.deepEqual(sim.node(N1).refillReport?.damagedKeys, [keyIn("overwrite", "k0")]);
   done(sim, sim.client("c", { node: N2 }).put("k0", "again"));
   assert.ok(refills(sim, 35_000));
+  assert.deepEqual(sim.node(N1).refillReport?.damagedKeys, []);
   assert.equal(missedReads(sim, N1, 2), 0);
 });
 

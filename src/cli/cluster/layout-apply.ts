@@ -69,6 +69,11 @@ export async function applyLayout(
     }
     // Reject an invalid change locally, without submitting it.
     const next = planOrThrow(layout, desired, step);
+    // The node that receives the change may be cut off from members that this client reaches.
+    const alive = lost.find((id) => view.reports.has(id));
+    if (alive !== undefined) {
+      throw new CommandError(EXIT.usage, `${alive} is running, so it cannot be declared lost`);
+    }
     const change = { baseEpoch, target: desired, lost };
     const response = await client.admin(undefined, "layout.change", change, COMMAND_TIMEOUT_MS);
     if (response.kind === "agreed") {
@@ -198,7 +203,7 @@ async function watchChange(
   printStderr("the change continues in the background; check it with gramme layout");
 }
 
-/** States which writes the step from `before` to `after` gives up. */
+/** Describes the writes that are lost in the step from `before` to `after`. */
 function formatLoss(before: Layout, after: Layout): string {
   const lost = after.change!.lost.join(", ");
   const affected = before.epochs.filter((_, partition) => {
@@ -209,7 +214,8 @@ function formatLoss(before: Layout, after: Layout): string {
     `warning: declared ${lost} lost, so ${formatCount(affected, "partition")} of ` +
     `${before.partitionCount} continue from a minority of their replicas. Writes that only ` +
     `${lost} stored are lost: values may be older, deleted keys may reappear, and two clients ` +
-    "may hold the same lock"
+    "may hold the same lock. A key whose surviving copy is damaged is lost too, and its new " +
+    "replicas log key-lost"
   );
 }
 

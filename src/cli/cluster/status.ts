@@ -130,6 +130,9 @@ function* warningsOf(node: NodeEntry): Iterable<string> {
   const { restoreCheck, load, tombstones, casRecovering, certificateExpiresAt } = node;
   if (restoreCheck !== null) yield `is waiting: ${restoreCheck}`;
   for (const reason of node.notReady) yield `is not ready: ${reason}`;
+  for (const key of node.refill.damagedKeys) {
+    yield `waits for the damaged key ${JSON.stringify(key)}`;
+  }
   if (node.memory.rowBytes >= node.memory.rowBytesMax) {
     yield "has no memory for more rows and rejects writes: delete keys, or raise --max-memory";
   }

@@ -93,6 +93,9 @@ export class NodeReporter {
     if (event.kind === "peer-connected") return this.#onConnected(event.peer);
     if (event.kind === "peer-lost") return this.#onLost(event.peer);
     if (event.kind === "row-damaged") printStderr(`damaged row in bucket ${bucketOf(event.key)}`);
+    if (event.kind === "key-lost") {
+      printStderr(`lost a key in bucket ${bucketOf(event.key)}: its surviving copy is damaged`);
+    }
     if (event.kind === "sends-dropped") {
       printStderr(`${event.peer} is too slow: dropping messages to it`);
     }

@@ -356,6 +356,10 @@ export class Node {
     return this.#layouts.report();
   }
 
+  get isLayoutBehind(): boolean {
+    return this.#layouts.isBehind;
+  }
+
   isConnected(peer: NodeId): boolean {
     return this.#peers.isConnected(peer);
   }

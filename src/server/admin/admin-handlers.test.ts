@@ -1,9 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { emptyReport } from "../../core/cluster/rebalance/admin.ts";
+import { targetLayoutOf } from "../../core/model/ring/desired-layout.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
 import type { TargetHints } from "../../core/replication/handoff/admin.ts";
 import { PROBLEM_LENGTH_MAX, RESULT_ITEMS_MAX } from "../../net/admin-methods.ts";
+import { initialLayout, resolveSettings } from "../config/node-settings.ts";
 import type { Host } from "../runtime/host.ts";
 import {
   type AdminHandlers,
@@ -41,4 +43,28 @@ test("admin handlers: long layout reports and rejection messages are truncated",
   const problem = "é".repeat(PROBLEM_LENGTH_MAX);
   const suspended = createSuspendedAdminHandlers(1, `${problem}é`);
   assert.deepEqual(await suspended["layout.pause"]({}), { kind: "rejected", problem });
+});
+
+test("admin handlers: a minority of voters needs the layout of every other member", async () => {
+  const peers = [1, 2, 3, 4].map((n) => ({ id: `n${n}`, address: `127.0.0.1:740${n}` }));
+  const layout = initialLayout(resolveSettings({ id: "n3", listen: "127.0.0.1:7403", peers }));
+  const declare = async (ids: string[], isUp: boolean, isLayoutBehind = false): Promise<string> => {
+    const handlers = handlersOf({
+      id: nodeId("n3"),
+      isLayoutBehind,
+      layout: () => layout,
+      isConnected: (id) => isUp && id === "n4",
+      changeLayout: (next, done) => done({ kind: "agreed", layout: next, isOurs: true }),
+    });
+    const joining = { id: nodeId("n5"), address: "127.0.0.1:7405", weight: 1, zone: "" };
+    const nodes = [...layout.nodes.filter(({ id }) => !ids.includes(id)), joining];
+    const target = { ...targetLayoutOf(layout), nodes };
+    const lost = ids.map((id) => nodeId(id));
+    const result = await handlers["layout.change"]({ baseEpoch: layout.epoch, target, lost });
+    return result.kind === "rejected" ? result.problem : result.kind;
+  };
+  assert.match(await declare(["n1", "n2"], false), /n3 cannot reach n4, which may have a later/);
+  assert.match(await declare(["n1", "n2"], true, true), /n3 is still fetching a later layout/);
+  assert.equal(await declare(["n1", "n2"], true), "agreed");
+  assert.equal(await declare(["n1"], false), "agreed");
 });

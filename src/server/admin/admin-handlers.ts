@@ -13,6 +13,7 @@ import {
 } from "../../core/consensus/cas/admin.ts";
 import { revertChange, withPause } from "../../core/model/ring/change-steps.ts";
 import { stepTowards } from "../../core/model/ring/desired-layout.ts";
+import { survivorsOf } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { emptyRepairReport, type RepairReport } from "../../core/replication/anti-entropy/admin.ts";
 import type { HintReport } from "../../core/replication/handoff/admin.ts";
@@ -108,7 +109,30 @@ async function changeLayout(
   if ("problem" in next) return rejection(next.problem);
   const alive = lost.find((id) => id === host.id || host.isConnected(id));
   if (alive !== undefined) return rejection(`${alive} is running, so it cannot be declared lost`);
-  return propose(host, next);
+  const problem = checkMinorityVote(host, layout, next);
+  return problem === undefined ? propose(host, next) : rejection(problem);
+}
+
+/**
+ * The lost voters may have agreed on a layout without the survivors. If any member has adopted it,
+ * a vote among the survivors would create a second layout for its epoch.
+ */
+function checkMinorityVote(host: Host, layout: Layout, next: Layout): string | undefined {
+  const { lost, joining } = next.change!;
+  const shrinksVoters = layout.voters.some((set) => {
+    return survivorsOf(set, lost).length < survivorsOf(set, layout.change?.lost).length;
+  });
+  if (!shrinksVoters) return undefined;
+  if (host.isLayoutBehind) return `${host.id} is still fetching a later layout: try again`;
+  const missing = layout.nodes
+    .map(({ id }) => id)
+    .filter((id) => id !== host.id && !lost.includes(id) && !joining.includes(id))
+    .filter((id) => !host.isConnected(id));
+  if (missing.length === 0) return undefined;
+  return (
+    `most layout voters are lost, and ${host.id} cannot reach ${missing.join(", ")}, which may ` +
+    "have a later layout: start or reconnect each of them, or declare it lost too"
+  );
 }
 
 /** Repeating a pause or a resume is safe. A second revert undoes the first. */

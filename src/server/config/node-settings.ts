@@ -218,6 +218,8 @@ export interface ResolvedSettings {
   readonly maxMemory: number;
   readonly limits: ServerLimits;
   readonly storage: StorageSettings | undefined;
+  /** The only setting of the storage section that also applies without a data directory. */
+  readonly trustRestoredData: boolean;
   readonly tls: TlsSettings | undefined;
 }
 
@@ -431,6 +433,7 @@ export function resolveSettings(input: NodeSettings): ResolvedSettings {
     maxMemory: values.maxMemory ?? defaultMaxMemory(),
     limits,
     storage: resolveStorage(values.dataDir, values.storage, input.storage),
+    trustRestoredData: values.storage.trustRestoredData,
     tls,
   };
 }

@@ -91,8 +91,10 @@ export function resolveStorage(
     (field) => provided[field] !== undefined,
   );
   if (dataDir === undefined) {
-    if (fields[0] === undefined) return undefined;
-    return reject(fields[0], "requires a data directory", "set --data-dir (dataDir)");
+    // An in-memory node is refilled too, and this flag ends the waits of a refill.
+    const unused = fields.find((field) => field !== "trustRestoredData");
+    if (unused === undefined) return undefined;
+    return reject(unused, "requires a data directory", "set --data-dir (dataDir)");
   }
   const { engine, sync } = storage;
   if (storage.trustRestoredData && storage.discardRestoredData) {

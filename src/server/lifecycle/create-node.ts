@@ -159,7 +159,7 @@ export function createHost(
     registerGc: { ...DEFAULT_REGISTER_GC_CONFIG, graceMs: config.requestTimeoutMsMax },
     layout: layout ?? initialLayout({ ...settings, members }),
     seeds: [...new Set([...settings.seeds, ...(storage?.addresses ?? [])])],
-    trustRestoredData: storage?.settings.trustRestoredData === true,
+    trustRestoredData: settings.trustRestoredData,
     epochs: storage?.epochs ?? EpochLease.forProcess(),
     secret: secretKey(settings),
     random: new Random(randomBytes(32).toString("hex")),

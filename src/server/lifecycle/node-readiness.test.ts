@@ -14,6 +14,7 @@ const REFILLED: RefillReport = {
   etaMs: null,
   waitsFor: [],
   damagedAt: [],
+  damagedKeys: [],
 };
 
 class Fixture {
@@ -65,7 +66,8 @@ test("readiness: waits for the layout vote and the acceptor state", () => {
 
 test("readiness: the wait for peers is bounded, but the wait for a refill is not", () => {
   const node = new Fixture();
-  node.refill = { ...REFILLED, remaining: 1, damagedAt: ["n2"] };
+  node.refill = { ...REFILLED, remaining: 1, damagedAt: ["n2"], damagedKeys: ["b/secret"] };
+  assert.doesNotMatch(node.reasonsAt(30_000), /secret/);
   assert.match(node.reasonsAt(30_000), /only copy of a key is damaged on n2; write the key/);
   node.refill = { ...REFILLED, remaining: 6, completed: 2, etaMs: 1_500 };
   assert.equal(node.reasonsAt(30_000), "refilling: 2 of 8 partitions done, about 2 s left");

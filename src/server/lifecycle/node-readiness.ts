@@ -104,7 +104,8 @@ function formatRefill(refill: RefillReport): string {
   if (damagedAt.length > 0) {
     const problem = `the only copy of a key is damaged on ${damagedAt.join(", ")}`;
     const remedy = "write the key again, or restart this node with --trust-restored-data";
-    return `${progress}, but ${problem}; ${remedy} to accept the loss`;
+    // The key is omitted, because these reasons are logged and served without a token.
+    return `${progress}, but ${problem}; ${remedy} to accept the loss; see gramme status`;
   }
   return etaMs === null ? progress : `${progress}, about ${Math.ceil(etaMs / 1_000)} s left`;
 }

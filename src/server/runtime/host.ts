@@ -320,6 +320,11 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       : emptyReport(this.#layout.epoch);
   }
 
+  /** Whether this node knows of a later layout than the one that it has adopted. */
+  get isLayoutBehind(): boolean {
+    return this.#node.isLayoutBehind;
+  }
+
   isConnected(peer: NodeId): boolean {
     return this.#node.isConnected(peer);
   }

@@ -6,6 +6,7 @@ import type { NodeEvent } from "../runtime/events.ts";
 const KINDS_BY_LEVEL: Readonly<Record<Exclude<LogLevel, "debug">, readonly NodeEvent["kind"][]>> = {
   error: [
     "row-damaged",
+    "key-lost",
     "certificate-rejected",
     "token-file-rejected",
     "restored-data-quarantined",

@@ -368,7 +368,7 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
 export function createClientSlots(limits: ServerLimits): FairSlots<ClientConnection> {
   return new FairSlots(limits.clientConnectionsMax, (connection) =>
     connection.frames.destroy(
-      "limits.clientConnectionsMax is reached, and this token has the most",
+      "limits.clientConnectionsMax is reached, and this token has the most connections",
     ),
   );
 }

@@ -5,6 +5,7 @@
  *     sim.node("n2").restart("lost")
  */
 import type { TombstoneGcReport } from "../../core/replication/tombstone-gc/tombstone-gc.ts";
+import type { RefillReport } from "../../core/cluster/rebalance/refill.ts";
 import { assert } from "../../core/base/assert.ts";
 import { ACCEPTOR_PARTITION_BASE } from "../../core/consensus/cas/acceptor-store.ts";
 import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
@@ -66,6 +67,11 @@ export class NodeHandle {
   /** How much the node slows down client writes, from 0 to 1. */
   get writeStall(): number {
     return this.#deps.host.writeStall;
+  }
+
+  /** Undefined while the node is down. */
+  get refillReport(): RefillReport | undefined {
+    return this.#deps.host.refillReport;
   }
 
   /** True if the node is up and has all of its acceptor state for registers and layouts. */

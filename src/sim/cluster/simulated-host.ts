@@ -20,6 +20,7 @@ import { LAN_MEMBERSHIP } from "../../core/cluster/membership/membership-config.
 import type { ChangeReport } from "../../core/cluster/rebalance/cluster-layout.ts";
 import type { LayoutConfig } from "../../core/cluster/rebalance/layout-config.ts";
 import type { LayoutAgreement } from "../../core/cluster/rebalance/layout-register.ts";
+import type { RefillReport } from "../../core/cluster/rebalance/refill.ts";
 import type { CasRecoveryCommand, CasRecoveryReport } from "../../core/consensus/cas/admin.ts";
 import type { RegisterGcConfig } from "../../core/consensus/cas/register-gc.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
@@ -194,6 +195,10 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   get writeStall(): number {
     const shares = this.#node?.background.report(this.#scheduler.now + this.#originMs) ?? [];
     return Math.max(0, ...shares.map(({ writeStall }) => writeStall));
+  }
+
+  get refillReport(): RefillReport | undefined {
+    return this.#node?.refillReport(this.#scheduler.now + this.#originMs);
   }
 
   get isPaused(): boolean {

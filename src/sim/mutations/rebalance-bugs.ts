@@ -65,7 +65,8 @@ function refillEndsEarly(): Undo {
     (original) =>
       function (this: Refill, now) {
         const plan = original.call(this, now);
-        if (plan !== undefined) this.onTransferred(now, plan, 0, []);
+        if (plan === undefined) return undefined;
+        this.onTransferred(now, plan, { rows: 0, damagedAt: new Set(), damagedKeys: new Set() });
         return undefined;
       },
   );

@@ -17,7 +17,7 @@ export interface LayoutChangeRequest {
   /** The epoch that the change was planned against. At any other epoch, nothing is changed. */
   readonly baseEpoch: number;
   readonly target: TargetLayout;
-  /** Leaving members that are gone for good. Writes that only they stored are given up. */
+  /** Leaving members that are gone for good. Writes that only they stored are lost. */
   readonly lost?: readonly NodeId[] | undefined;
 }
 

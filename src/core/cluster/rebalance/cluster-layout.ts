@@ -202,6 +202,11 @@ export class ClusterLayout {
     return this.#refill.isRefilling(partition);
   }
 
+  /** Whether this node knows of a later layout than the one that it has adopted. */
+  get isBehind(): boolean {
+    return this.#freshness.isBehind || this.#persisted.latest.epoch > this.current.epoch;
+  }
+
   refillReport(now: Instant): RefillReport {
     return this.#refill.report(now);
   }

@@ -1,4 +1,5 @@
 /** Events that a node emits during a layout change or a refill. */
+import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 
 export type LayoutEvent =
@@ -16,6 +17,8 @@ export type LayoutEvent =
       readonly bytes: number;
       readonly elapsedMs: number;
     }
+  /** Most replicas of this key were declared lost, and its surviving copy is damaged. */
+  | { readonly kind: "key-lost"; readonly partition: number; readonly key: Key }
   /** These partitions of an empty or restored node count toward read quorums again. */
   | {
       readonly kind: "partitions-refilled";

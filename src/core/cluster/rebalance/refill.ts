@@ -13,12 +13,15 @@
  * node and a replica that missed the write would form a quorum that reports the key as not found.
  */
 import type { Instant } from "../../base/instant.ts";
+import { fromBinary } from "../../base/utf8.ts";
+import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { RefillRequest, RefillResponse } from "./messages.ts";
 import type { RebalanceDeps } from "./rebalance-deps.ts";
 import { RefillState } from "./refill-state.ts";
 import { hasRows } from "./row-store.ts";
+import type { Transfer } from "./transfer.ts";
 
 export interface RefillDeps extends RebalanceDeps {
   readonly layout: () => Layout;
@@ -54,6 +57,8 @@ export interface RefillReport {
   readonly waitsFor: readonly string[];
   /** Replicas on which the only row of a key is damaged, which blocks the refill. */
   readonly damagedAt: readonly string[];
+  /** The first few of those keys, as `bucket/key`. Keys may be secrets, so never log them. */
+  readonly damagedKeys: readonly string[];
 }
 
 interface PeerInventory {
@@ -65,6 +70,7 @@ interface PeerInventory {
 /** A partition whose last transfer found a damaged row of a key that this node lacked. */
 interface BlockedPartition {
   readonly damagedAt: readonly NodeId[];
+  readonly damagedKeys: readonly Key[];
   readonly delayMs: number;
   readonly retryAt: Instant;
 }
@@ -73,6 +79,9 @@ interface BlockedPartition {
 const RETRY_DELAY_MS_MAX = 30_000;
 /** The time in which a running member normally connects to a node that has just started. */
 const CONNECT_GRACE_MS = 500;
+const REPORTED_KEYS_MAX = 3;
+/** Longer keys are truncated, because the size of a status response is limited. */
+const REPORTED_KEY_BYTES_MAX = 256;
 const NEVER = Number.POSITIVE_INFINITY;
 
 export class Refill {
@@ -130,7 +139,12 @@ export class Refill {
     // The first retry normally succeeds, because a later source has supplied the row.
     const blocked = [...this.#blocked.values()].filter(({ delayMs }) => delayMs > 0);
     const damagedAt = [...new Set(blocked.flatMap((each) => each.damagedAt))];
-    return { remaining, completed: this.#completed, rows: this.#rows, etaMs, waitsFor, damagedAt };
+    const damagedKeys = blocked
+      .flatMap((each) => each.damagedKeys)
+      .slice(0, REPORTED_KEYS_MAX)
+      .map((key) => fromBinary(key.slice(0, REPORTED_KEY_BYTES_MAX)));
+    const progress = { remaining, completed: this.#completed, rows: this.#rows, etaMs };
+    return { ...progress, waitsFor, damagedAt, damagedKeys };
   }
 
   advance(now: Instant): void {
@@ -186,15 +200,14 @@ export class Refill {
   onTransferred(
     now: Instant,
     { partition, without }: RefillPlan,
-    rows: number,
-    damagedAt: readonly NodeId[],
+    transfer: Pick<Transfer, "rows" | "damagedAt" | "damagedKeys">,
   ): void {
     const { config, isTrusted } = this.#deps;
-    if (damagedAt.length > 0 && config.waitsForDamagedRows && !isTrusted) {
-      return this.#block(now, partition, damagedAt);
+    if (transfer.damagedAt.size > 0 && config.waitsForDamagedRows && !isTrusted) {
+      return this.#block(now, partition, transfer);
     }
     this.#transferredCount++;
-    this.#rows += rows;
+    this.#rows += transfer.rows;
     this.#complete(now, [partition], without);
   }
 
@@ -275,11 +288,17 @@ export class Refill {
     return { partition, sources: [...sources.slice(first), ...sources.slice(0, first)], without };
   }
 
-  #block(now: Instant, partition: number, damagedAt: readonly NodeId[]): void {
+  #block(
+    now: Instant,
+    partition: number,
+    transfer: Pick<Transfer, "damagedAt" | "damagedKeys">,
+  ): void {
+    const damagedAt = [...transfer.damagedAt];
+    const damagedKeys = [...transfer.damagedKeys].slice(0, REPORTED_KEYS_MAX);
     const before = this.#blocked.get(partition);
     const doubledMs = before === undefined ? 0 : 2 * before.delayMs + this.#deps.config.repeatMs;
     const delayMs = Math.min(doubledMs, RETRY_DELAY_MS_MAX);
-    this.#blocked.set(partition, { damagedAt, delayMs, retryAt: now + delayMs });
+    this.#blocked.set(partition, { damagedAt, damagedKeys, delayMs, retryAt: now + delayMs });
     this.#plans = this.#plans.filter((plan) => plan.partition !== partition);
   }
 

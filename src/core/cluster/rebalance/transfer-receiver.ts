@@ -259,7 +259,9 @@ export class TransferReceiver {
     job.charge(now, pageCost(response.rows.length, response.kind === "metadata-response"), bytes);
     for (const { key, record } of response.rows) {
       if (record.length === 0) {
-        if (rows.get(transfer.partition, key) === undefined) transfer.damagedAt.add(from);
+        if (rows.get(transfer.partition, key) !== undefined) continue;
+        transfer.damagedAt.add(from);
+        transfer.damagedKeys.add(key);
       } else if (response.kind === "metadata-response") {
         if (!rows.dominates(transfer.partition, key, record)) return transfer.onMissingRows(now);
       } else if (!rows.merge(transfer.partition, key, record)) {
@@ -332,9 +334,20 @@ export class TransferReceiver {
     if (pull?.transfer === transfer) return this.#finishPull(partition, pull);
     const refill = this.#refills.get(partition);
     if (refill?.transfer === transfer) return this.#finishRefill(partition, refill);
+    this.#reportLostKeys(transfer);
     this.#deps.migrateRegisters(now, partition, () => {
       if (this.#transfers.get(partition) === transfer) this.#persistCompletion(transfer);
     });
+  }
+
+  /** If most old owners were declared lost, no quorum can supply a damaged row later. */
+  #reportLostKeys({ partition, damagedKeys }: Transfer): void {
+    if (this.#layout.owners(partition).length >= this.#layout.ownersEach) return;
+    const { rows, effects } = this.#deps;
+    for (const key of damagedKeys) {
+      if (rows.get(partition, key) !== undefined) continue;
+      effects.emit({ kind: "key-lost", partition, key });
+    }
   }
 
   #persistCompletion(transfer: Transfer): void {
@@ -367,7 +380,7 @@ export class TransferReceiver {
       if (this.#refills.get(partition) !== running) return;
       this.#refills.delete(partition);
       const isComplete = result === "durable" && transfer.skipped.length === 0;
-      if (isComplete) refill.onTransferred(now, plan, transfer.rows, [...transfer.damagedAt]);
+      if (isComplete) refill.onTransferred(now, plan, transfer);
       this.startRefills(now);
     });
   }

@@ -18,6 +18,7 @@
  * docs/internals/decisions/0017-transfer-verification.md.
  */
 import type { Instant } from "../../base/instant.ts";
+import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { DowntimeTracker } from "./downtime-tracker.ts";
 import type { LayoutConfig } from "./layout-config.ts";
@@ -69,6 +70,8 @@ export class Transfer {
   #requestAt: Instant;
   /** The sources that have a damaged row for a key that this node had no row for at the time. */
   readonly damagedAt: Set<NodeId> = new Set();
+  /** The keys of those rows. */
+  readonly damagedKeys: Set<Key> = new Set();
   rows = 0;
   bytes = 0;
 

@@ -39,7 +39,7 @@ export interface LayoutChange {
   readonly leaving: readonly NodeId[];
   /** Members that the change adds. They leave if it is reverted. */
   readonly joining: readonly NodeId[];
-  /** Leaving members whose data the operator has given up. */
+  /** Leaving members that the operator has declared lost, together with their data. */
   readonly lost: readonly NodeId[];
   readonly isPaused: boolean;
 }

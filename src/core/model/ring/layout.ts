@@ -81,6 +81,8 @@ export const LAYOUT_NODES_MAX = 1024;
 export const REPLICAS_MAX = 16;
 /** The limit on old plus new owners of a moving partition (see `checkHolders`). */
 const HOLDERS_MAX = 31;
+/** The largest set whose majority is the whole set (see `checkLost`). */
+const SURVIVORS_MAX = 2;
 export const WEIGHT_MAX = 1_000_000;
 const REMOVED_MAX = 16_384;
 
@@ -314,18 +316,28 @@ function checkChange(data: LayoutData, change: LayoutChange): string | undefined
   return checkTable(data, change, leaving) ?? checkHolders(data, change) ?? checkLost(data, change);
 }
 
-/** Every voter set, and every partition that its old owners still serve, needs a survivor. */
+/**
+ * Every voter set, and every partition that its old owners still serve, needs a survivor. Where the
+ * survivors replace the owners, any one of them may have the only copy of a write, so a majority of
+ * them must include them all.
+ */
 function checkLost(data: LayoutData, { lost, leaving, stages }: LayoutChange): string | undefined {
   if (lost.length === 0) return undefined;
   const staying = lost.find((id) => !leaving.includes(id));
   if (staying !== undefined) return `${staying} cannot be declared lost, because it is not leaving`;
-  const remedy = "start one of them under its old id, if necessary with an empty data directory";
+  const remedy = "start a lost node under its old id, if necessary with an empty data directory";
   const isLost = (id: NodeId): boolean => lost.includes(id);
   const voters = data.voters?.find((set) => set.every(isLost));
   if (voters !== undefined) return `all layout voters (${voters.join(", ")}) are lost: ${remedy}`;
   for (const [partition, stage] of stages.entries()) {
     const owners = ownerListOf(data, data.ownerIndexes, partition);
-    if (stage >= DRAINING || !owners.every(isLost)) continue;
+    const { length: survivors } = survivorsOf(owners, lost);
+    if (stage >= DRAINING || survivors === owners.length) continue;
+    if (survivors > SURVIVORS_MAX) {
+      const problem = `a quorum of the ${survivors} surviving replicas of partition ${partition}`;
+      return `${problem} could miss a write that one of them has: ${remedy}`;
+    }
+    if (survivors > 0) continue;
     return `all replicas of partition ${partition} (${owners.join(", ")}) are lost: ${remedy}`;
   }
   return undefined;

@@ -322,7 +322,11 @@ export class Coordinator implements CoordinatorEnv {
     const { request, bytes, rowId } = before.admitted;
     const replicaSet = resolveReplicaSet(this.layout(), rowId.partition, request, this.config);
     before.retire(now);
-    if ("kind" in replicaSet) return this.#fail(now, before.admitted, replicaSet);
+    if ("kind" in replicaSet) {
+      // Replicas may have stored a write under the previous layout.
+      const code = isReadOnly(request.operation) ? replicaSet.code : "OUTCOME_UNKNOWN";
+      return this.#fail(now, before.admitted, { ...replicaSet, code });
+    }
     const admitted = { ...before.admitted, ...replicaSet, id: this.#operations.nextId() };
     const operation = before.successor(admitted) ?? this.#operationFor(now, admitted);
     if (operation === undefined) {

@@ -9,6 +9,7 @@ import type { Failed } from "../../protocol/outcomes.ts";
 import { failed } from "../../protocol/outcomes.ts";
 import type { ClientRequest, Level } from "../../protocol/requests.ts";
 import { isReadOnly } from "../../protocol/requests.ts";
+import { DRAINING } from "../../model/ring/layout-change.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { AdmittedRequest } from "./operation.ts";
@@ -44,9 +45,9 @@ export function resolveReplicaSet(
   const { owners: replicas, coOwners, all: writeReplicas } = layout.holders(partition);
   const { r, pr, session } = request;
   const reading = quorumSize(config, "r", r, pr, replicas.length);
-  if ("kind" in reading) return reading;
+  if ("kind" in reading) return levelFailure(layout, partition, request, config, reading);
   const writing = writeQuorumSize(config, request, replicas.length);
-  if ("kind" in writing) return writing;
+  if ("kind" in writing) return levelFailure(layout, partition, request, config, writing);
   const read = session ? majority(reading.all, replicas.length) : reading;
   return {
     replicas,
@@ -61,6 +62,24 @@ export function resolveReplicaSet(
     readPrimaries: read.primaries,
     writePrimaries: writing.primaries,
   };
+}
+
+/** A level that fits the configured replicas is valid, even while most of them are lost. */
+function levelFailure(
+  layout: Layout,
+  partition: number,
+  request: ClientRequest,
+  config: NodeConfig,
+  failure: Failed,
+): Failed {
+  const { change, ownersEach } = layout;
+  if (change === undefined || change.stages[partition]! >= DRAINING) return failure;
+  const reading = quorumSize(config, "r", request.r, request.pr, ownersEach);
+  if ("kind" in reading) return reading;
+  const writing = writeQuorumSize(config, request, ownersEach);
+  if ("kind" in writing) return writing;
+  const detail = `${failure.detail} that remain until its lost replicas are replaced`;
+  return failed("QUORUM_NOT_MET", detail, failure);
 }
 
 function quorumSetsOf(
