@@ -3,9 +3,9 @@ import { test } from "node:test";
 import { keyOf } from "#src/core/model/ring/key.ts";
 import { bytesOf, kindOrCode, SmallCluster } from "../support/small-cluster.ts";
 
-/** Returns a cluster in which node `a` admits one write per millisecond. */
-function stalledCluster(inFlightMax = 4_096): SmallCluster {
-  const cluster = new SmallCluster({ config: { inFlightMax } });
+/** Returns a cluster with the strongest stall on `a`: one write per millisecond at three nodes. */
+function stalledCluster(inFlightMax = 4_096, owners = 3): SmallCluster {
+  const cluster = new SmallCluster({ owners, config: { inFlightMax } });
   const { node } = cluster.at("a");
   for (let level = 1; level <= 5; level++) {
     node.background.job("storage").setBacklog(level);
@@ -60,4 +60,30 @@ test("write stall: a waiting write is dropped when its client disconnects", () =
   cluster.runFor(200);
   assert.deepEqual(cluster.at("a").values(keyOf("b", "k49")), []);
   cluster.finish();
+});
+
+test("write stall: reads and writes that no longer wait do not keep a write from waiting", () => {
+  const cluster = stalledCluster(20);
+  for (let round = 0; round < 5; round++) {
+    cluster.at("a").node.abandon(cluster.now, new Set(submitPuts(cluster, 8)));
+    cluster.runFor(200);
+    for (let count = 0; count < 12; count++) {
+      cluster.submit("a", { operation: "get", key: keyOf("b", "absent") });
+    }
+    const puts = submitPuts(cluster, 6);
+    cluster.runFor(200);
+    for (const id of puts) assert.equal(kindOrCode(cluster.reply(id)), "stored");
+  }
+  cluster.finish();
+});
+
+test("write stall: each node of a larger cluster admits fewer writes", () => {
+  const [three, six] = [3, 6].map((owners) => {
+    const cluster = stalledCluster(4_096, owners);
+    for (let count = 0; count < 10; count++) {
+      cluster.at("a").node.background.onClientWrite(cluster.now, 0);
+    }
+    return cluster.at("a").node.background.writeDelayMs(cluster.now);
+  });
+  assert.deepEqual([three, six], [9, 19]);
 });

@@ -80,6 +80,11 @@ const WAIT_MS_MAX = 1_000;
 const STALL = { periodMs: 1_000, up: 1 / 4, down: 1 / 8 };
 /** The time between two writes at the weakest and at the strongest stall. */
 const WRITE_INTERVAL_MS = { min: 0.01, max: 1 };
+/**
+ * Tombstone GC involves every member, so its rate does not rise with their number. Above this size,
+ * the longest interval grows so that the strongest stall admits no more writes in the cluster.
+ */
+const SMALL_CLUSTER_MEMBERS = 3;
 /** A stalled write counts once more for each multiple of this size. */
 const WRITE_BYTES = 16 * 1024;
 
@@ -132,6 +137,7 @@ export class BackgroundScheduler {
   #operations = 0;
   #operationsBefore = 0;
   #stallPeriod = 0;
+  #memberCount = 1;
   /** The time between two writes, or 0 if they are not stalled. */
   #writeIntervalMs = 0;
   #nextWriteAt: Instant = Number.NEGATIVE_INFINITY;
@@ -143,6 +149,11 @@ export class BackgroundScheduler {
 
   job(kind: BackgroundKind): BackgroundJob {
     return this.#job(kind);
+  }
+
+  /** Call this at startup and after every layout change. */
+  setMemberCount(count: number): void {
+    this.#memberCount = count;
   }
 
   /** Records a client request, or a replica read or write for another coordinator. */
@@ -206,7 +217,8 @@ export class BackgroundScheduler {
     for (const job of this.#jobs) job.adjustStall(period - this.#stallPeriod);
     this.#stallPeriod = period;
     const stall = Math.max(...this.#jobs.map(({ writeStall }) => writeStall));
-    const { min, max } = WRITE_INTERVAL_MS;
+    const { min } = WRITE_INTERVAL_MS;
+    const max = WRITE_INTERVAL_MS.max * Math.max(1, this.#memberCount / SMALL_CLUSTER_MEMBERS);
     // A cap slows background work, so writes must become that much slower for it to catch up.
     const slowdown = Math.max(1, LOADED_SHARE.max / this.#shareMax);
     // The cubic curve gives fine steps at high write rates.

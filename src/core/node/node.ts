@@ -99,6 +99,7 @@ export class Node {
     this.#effects = deps.effects;
     this.background = new BackgroundScheduler(deps.config.backgroundPercentMax / 100);
     this.#layouts = this.#createLayouts(deps);
+    this.background.setMemberCount(this.layout.nodes.length);
     this.#membership = new Membership({
       self: deps.id,
       clusterId: deps.layout.clusterId,
@@ -130,7 +131,7 @@ export class Node {
       acknowledger: this,
       onRow: ({ partition, key }, before, row) => {
         this.#antiEntropy.onRow(this.#now, partition, key, before);
-        this.#tombstoneGc.onRow(this.#now, partition, key, row);
+        this.#tombstoneGc.onRow(this.#now, partition, key, before, row);
       },
     });
     this.#tombstoneGc = createTombstoneGc(deps, this.#backgroundDeps());
@@ -541,6 +542,7 @@ export class Node {
 
   /** Notifies every subsystem of a new layout, then replays messages that were waiting for it. */
   #onLayout(now: Instant, layout: Layout): void {
+    this.background.setMemberCount(layout.nodes.length);
     this.#membership.onLayout(now, layout.nodes, layout.removed);
     this.#coordinator.onLayout(now);
     this.registers.onLayout(now);

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EMPTY_RECORD } from "../model/causality/record.ts";
+import { type CausalRecord, EMPTY_RECORD } from "../model/causality/record.ts";
 import { applyMutation } from "../model/crdt/apply-mutation.ts";
 import { encodeMutation, type MutationStep } from "../model/crdt/mutation.ts";
 import { keyOf } from "../model/ring/key.ts";
@@ -36,6 +36,24 @@ test("update: equal results on two coordinators are two siblings, unlike equal p
   assert.deepEqual(valuesAfter(updateWrite(EMPTY_RECORD, ONE, undefined)!.steps), [ONE, ONE]);
   assert.deepEqual(valuesAfter(CREATE, [{ kind: "expire-after", ms: 10 }]), [ONE, ONE]);
   assert.deepEqual(valuesAfter(PUT), [ONE]);
+});
+
+test("update: concurrent touches of one result leave one sibling", () => {
+  const apply = (record: CausalRecord, low: number, steps: readonly MutationStep[]) => {
+    const author = { high: 0, low, epoch: 1, n: 1, wallMs: 5 };
+    const result = applyMutation(record, { dataType: "text", steps }, author);
+    assert.ok("delta" in result);
+    return record.join(result.delta);
+  };
+  const touchTwice = (record: CausalRecord): readonly Uint8Array[] => {
+    const [left, right] = [3, 4].map((low) =>
+      apply(record, low, [{ kind: "expire-after", ms: 9 }]),
+    );
+    return valuesToUpdate(left!.join(right!), "overwrite");
+  };
+  const created = apply(EMPTY_RECORD, 1, CREATE);
+  assert.deepEqual(touchTwice(created), [ONE]);
+  assert.deepEqual(touchTwice(created.join(apply(EMPTY_RECORD, 2, CREATE))), [ONE, ONE]);
 });
 
 test("update: only the value counts toward the size limit", () => {

@@ -30,7 +30,7 @@ import {
 } from "../../../core/model/causality/record.ts";
 import {
   expiringPayload,
-  markDistinct,
+  distinctPayload,
   expiryOf,
   isDead,
   keyExpiryOf,
@@ -107,8 +107,9 @@ function rewrite(
     // Equal siblings come from concurrent updates, and must not be shown as one.
     const isTwin = (other: (typeof parts)[number]): boolean =>
       other.path === path && bytesEqual(other.value, value);
-    if (path === "" && parts.slice(0, index).some(isTwin)) markDistinct(content.payload);
-    dots.push({ ...actor, n: dots.length + 1, path, ...content });
+    const dot = { ...actor, n: dots.length + 1, path, ...content };
+    const hasTwin = path === "" && parts.slice(0, index).some(isTwin);
+    dots.push(hasTwin ? { ...dot, payload: distinctPayload(dot.payload, dot) } : dot);
   }
   for (const dot of saved.dots) {
     if (dot.kind === KEY_TTL) dots.push({ ...dot, ...actor, n: dots.length + 1 });

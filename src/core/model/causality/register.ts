@@ -11,6 +11,8 @@
  *
  * A distinct value is exempt from that. `update` writes those, because two equal results of
  * concurrent updates stand for two changes, and its write is never retried once it may be applied.
+ * Its payload ends with its origin, `identity u64 | dot number u32`, which a rewrite by `touch`
+ * preserves. Copies with the same origin and timestamp are one write, and are shown once.
  *
  * Expiry also affects only the view. The coordinator fixes the expiry time, and after that time the
  * value is hidden while its dot stays. Digests exclude payloads, so replicas with different clocks
@@ -43,6 +45,7 @@ const TIME_BYTES = 8;
 const EXPIRING_HEAD_BYTES = 14;
 const TICK_AT = 6;
 const DISTINCT = 0x80;
+const ORIGIN_BYTES = 12;
 const LOW_32 = 0x1_0000_0000;
 
 export function registerPayload(time: HybridTime, value: Uint8Array): Uint8Array {
@@ -72,18 +75,35 @@ export function registerTime(payload: Uint8Array): HybridTime {
   };
 }
 
-/** Marks a new payload, in place, as a sibling of its own even if another has the same value. */
-export function markDistinct(payload: Uint8Array): Uint8Array {
+/** Returns a payload that is a sibling of its own, even if another write has the same value. */
+export function distinctPayload(
+  plain: Uint8Array,
+  { high, low, n }: Pick<Dot, "high" | "low" | "n">,
+): Uint8Array {
+  const payload = allocTransient(plain.length + ORIGIN_BYTES);
+  payload.set(plain);
   payload[TICK_AT]! |= DISTINCT;
+  const origin = new DataView(payload.buffer, payload.byteOffset + plain.length, ORIGIN_BYTES);
+  origin.setInt32(0, high);
+  origin.setInt32(4, low);
+  origin.setUint32(8, n % LOW_32);
   return payload;
 }
 
-export function isDistinct({ payload }: Dot): boolean {
+function isDistinct(payload: Uint8Array): boolean {
   return ((payload[TICK_AT] ?? 0) & DISTINCT) !== 0;
 }
 
 export function registerValue({ kind, payload }: Dot): Uint8Array {
-  return payload.subarray(kind === EXPIRING ? EXPIRING_HEAD_BYTES : TIME_BYTES);
+  const end = isDistinct(payload) ? -ORIGIN_BYTES : payload.length;
+  return payload.subarray(kind === EXPIRING ? EXPIRING_HEAD_BYTES : TIME_BYTES, end);
+}
+
+/** Returns the `REGISTER` payload for the same write as an `EXPIRING` payload. */
+export function withoutExpiry(expiring: Uint8Array): Uint8Array {
+  const payload = registerPayload(TIME_ZERO, expiring.subarray(EXPIRING_HEAD_BYTES));
+  payload.set(expiring.subarray(0, TIME_BYTES));
+  return payload;
 }
 
 /** Returns the time at which the value of this dot expires, or Infinity if it does not. */
@@ -178,11 +198,19 @@ function valuesAt(record: CausalRecord, wallMs: number, path: string): readonly 
   return siblings;
 }
 
-/** Whether an earlier one of `dots` has the same value, and neither of the two is distinct. */
+/** Whether an earlier one of `dots` stands for the same write. */
 function isDuplicate(dot: Dot, dots: readonly Dot[]): boolean {
-  if (isDistinct(dot)) return false;
-  const value = registerValue(dot);
-  return dots.find((each) => !isDistinct(each) && bytesEqual(registerValue(each), value)) !== dot;
+  return dots.find((each) => each === dot || isSameWrite(each, dot)) !== dot;
+}
+
+function isSameWrite(left: Dot, right: Dot): boolean {
+  if (isDistinct(left.payload) !== isDistinct(right.payload)) return false;
+  if (!bytesEqual(registerValue(left), registerValue(right))) return false;
+  if (!isDistinct(left.payload)) return true;
+  return (
+    compareTimes(registerTime(left.payload), registerTime(right.payload)) === 0 &&
+    bytesEqual(left.payload.subarray(-ORIGIN_BYTES), right.payload.subarray(-ORIGIN_BYTES))
+  );
 }
 
 /**

@@ -37,13 +37,11 @@ import {
   expiryOf,
   isExpired,
   isDead,
-  isDistinct,
-  markDistinct,
+  distinctPayload,
   nextTime,
   registerPayload,
-  registerTime,
-  registerValue,
   siblingsOf,
+  withoutExpiry,
 } from "../causality/register.ts";
 import {
   type CrdtMutation,
@@ -203,7 +201,8 @@ class DeltaBuilder {
     const payload = expires
       ? expiringPayload(this.#time, Math.min(untilMs, EXPIRY_MS_MAX), value)
       : registerPayload(this.#time, value);
-    this.#mint("", expires ? EXPIRING : REGISTER, markDistinct(payload));
+    const origin = { ...this.#author, n: this.#n };
+    this.#mint("", expires ? EXPIRING : REGISTER, distinctPayload(payload, origin));
     this.#time = timeAfter(wallMs, this.#time);
   }
 
@@ -253,8 +252,7 @@ class DeltaBuilder {
     const untilMs = Math.max(...texts.map((dot) => expiryOf(dot)));
     for (const dot of texts) {
       this.#coverDot("", dot);
-      const payload = registerPayload(registerTime(dot.payload), registerValue(dot));
-      this.#mint("", REGISTER, isDistinct(dot) ? markDistinct(payload) : payload);
+      this.#mint("", REGISTER, withoutExpiry(dot.payload));
     }
     if (this.#dotsAt(TTL_PATH).length > 0) return;
     this.#mint(TTL_PATH, KEY_TTL, ttlPayload(untilMs));

@@ -106,6 +106,9 @@ export class Coordinator implements CoordinatorEnv {
    * The bytes of all open operations, including those that have responded and await late replicas.
    */
   #openBytes = 0;
+  /** The writes that are waiting in a write stall. */
+  #stalled = 0;
+  #stalledBytes = 0;
 
   constructor(deps: CoordinatorDeps) {
     this.self = deps.self;
@@ -160,8 +163,7 @@ export class Coordinator implements CoordinatorEnv {
   }
 
   get isBusy(): boolean {
-    const { inFlightBytesMax } = this.config;
-    return this.#inFlight * 2 > this.#limit.value || this.#inFlightBytes * 2 > inFlightBytesMax;
+    return this.#exceedsHalfOfLimit(this.#inFlight, this.#inFlightBytes);
   }
 
   get hasTooManyOpen(): boolean {
@@ -180,11 +182,16 @@ export class Coordinator implements CoordinatorEnv {
     if (!isReadOnly(request.operation) && !(operation instanceof ForwardOperation)) {
       const delayMs = this.#scheduler.writeDelayMs(now);
       // Waiting writes must leave capacity for reads.
-      if (delayMs > 0 && (this.isBusy || !StalledWrite.canWait(admitted, delayMs))) {
+      const isFull = this.#exceedsHalfOfLimit(this.#stalled, this.#stalledBytes);
+      if (delayMs > 0 && (isFull || !StalledWrite.canWait(admitted, delayMs))) {
         return this.#reject(request, forwarder, StalledWrite.rejection(this.self, delayMs));
       }
       this.#scheduler.onClientWrite(now, admitted.bytes);
-      if (delayMs > 0) operation = new StalledWrite(this, { ...admitted, runsAt: now + delayMs });
+      if (delayMs > 0) {
+        operation = new StalledWrite(this, { ...admitted, runsAt: now + delayMs });
+        this.#stalled++;
+        this.#stalledBytes += admitted.bytes;
+      }
     }
     this.#limit.onAdmitted(++this.#inFlight);
     this.#inFlightBytes += admitted.bytes;
@@ -295,14 +302,14 @@ export class Coordinator implements CoordinatorEnv {
   }
 
   runLocally(now: Instant, id: number): void {
-    const { admitted } = this.#operations.take(id)!;
+    const { admitted } = this.#take(id)!;
     const operation = this.#localOperationFor(now, admitted);
     this.#operations.set(id, operation);
     operation.start(now);
   }
 
   close(id: number): void {
-    const operation = this.#operations.take(id);
+    const operation = this.#take(id);
     assert(operation !== undefined, "operation {} was closed twice", id);
     this.#openBytes -= operation.admitted.bytes;
   }
@@ -316,6 +323,19 @@ export class Coordinator implements CoordinatorEnv {
       this.#inFlight >= 0 && this.#inFlightBytes >= 0,
       "the coordinator has counted more responses than requests",
     );
+  }
+
+  #exceedsHalfOfLimit(requests: number, bytes: number): boolean {
+    return requests * 2 > this.#limit.value || bytes * 2 > this.config.inFlightBytesMax;
+  }
+
+  #take(id: number): CoordinatorOperation | undefined {
+    const operation = this.#operations.take(id);
+    if (operation instanceof StalledWrite) {
+      this.#stalled--;
+      this.#stalledBytes -= operation.admitted.bytes;
+    }
+    return operation;
   }
 
   #reroute(now: Instant, before: CoordinatorOperation): void {

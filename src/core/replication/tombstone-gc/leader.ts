@@ -9,14 +9,15 @@
  * rounds wait at the barrier together, up to this leader's share of the members' memory. Only a few
  * have requests outstanding, so the leader never runs ahead of the slowest member.
  */
-import { BACKLOG_URGENT, type BackgroundJob } from "../../base/background-scheduler.ts";
+import type { BackgroundJob } from "../../base/background-scheduler.ts";
 import type { Instant } from "../../base/instant.ts";
-import { ramp } from "../../base/ramp.ts";
 import type { Random } from "../../base/random.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Collectable } from "../../model/causality/collectable.ts";
+import type { RowRead } from "../../storage/engine.ts";
+import { GcBacklog } from "./backlog.ts";
 import { roundLifetimeMs, type TombstoneGcConfig } from "./config.ts";
 import { GcEpochBarrier } from "./epoch-barrier.ts";
 import type { GcEvent, GcResult } from "./events.ts";
@@ -31,7 +32,7 @@ import {
 import type { GcParticipant } from "./participant.ts";
 import { GcRound } from "./round.ts";
 import type { TombstoneGcStore } from "./store.ts";
-import { EXPIRY_ROUNDS, TombstoneIndex, type TrackedRow } from "./tombstone-index.ts";
+import { TombstoneIndex, type TrackedRow } from "./tombstone-index.ts";
 
 export interface GcLeaderDeps {
   readonly self: NodeId;
@@ -98,13 +99,12 @@ const REQUESTS_MAX = 8;
 const ROUND_BYTES_MAX: number = 64 * 1024;
 /** A member counts as unresponsive in the status after this many resends. */
 const UNRESPONSIVE_RESENDS = 5;
-/** GC gets its highest share from `urgent` on. From `stall` on, a growing backlog slows writes. */
-const LAG_MS = { urgent: 10_000, stall: 60_000 };
 const RATE_WINDOW_MS = 30_000;
 
 export class GcLeader {
   readonly #deps: GcLeaderDeps;
   readonly #index: TombstoneIndex;
+  readonly #backlog: GcBacklog;
   readonly #barrier: GcEpochBarrier<Round>;
   /** Rows that were taken from the index for the next round. */
   readonly #batch: Map<Key, TrackedRow> = new Map();
@@ -120,12 +120,6 @@ export class GcLeader {
   #nextId: number;
   /** Since when all members have been up, or NEVER. Lag from before then is not a backlog. */
   #allUpSince: Instant = NEVER;
-  /**
-   * The growth of the backlog since the lag reached `LAG_MS.stall`, or undefined once the leader
-   * has caught up. A row counts once for each round that it needs. The lag itself does not show
-   * growth: it keeps rising while a large backlog shrinks, and drops whenever a scan ends.
-   */
-  #excessRows: number | undefined = undefined;
   #checkMembersAt: Instant = Number.NEGATIVE_INFINITY;
   #collected = 0;
   /** The number of tombstones that were collected in each recent second. */
@@ -136,6 +130,7 @@ export class GcLeader {
     this.#deps = deps;
     this.#nextId = deps.random.integer(ID_START_MAX);
     this.#index = new TombstoneIndex(deps.store, config);
+    this.#backlog = new GcBacklog(deps.store, config.trackedMax);
     this.#barrier = new GcEpochBarrier({
       gcEpochs,
       resendMs: config.resendMs,
@@ -168,8 +163,16 @@ export class GcLeader {
     this.#abortAll(now, "rejected", undefined);
   }
 
-  onRow(now: Instant, partition: number, key: Key, row: Uint8Array): void {
-    this.#addExcess(this.#index.onRow(now, partition, key, row));
+  onRow(
+    now: Instant,
+    partition: number,
+    key: Key,
+    before: RowRead,
+    row: Uint8Array | undefined,
+  ): void {
+    if (!this.#index.isTracking(partition)) return;
+    this.#backlog.onRow(before, row);
+    if (row !== undefined) this.#index.onRow(now, partition, key, row);
   }
 
   onResponse(now: Instant, from: NodeId, response: GcResponse): void {
@@ -271,17 +274,8 @@ export class GcLeader {
     // Slowing down clients does not help while a member is down or does not respond.
     const since = now - UNRESPONSIVE_RESENDS * config.resendMs;
     if (this.#unresponsive(since).length > 0) this.#allUpSince = NEVER;
-    const lagMs = Math.min(this.#index.lagMs(now), now - this.#allUpSince);
-    const { urgent, stall } = LAG_MS;
-    if (lagMs <= 0) this.#excessRows = undefined;
-    else if (lagMs >= stall) this.#excessRows ??= 0;
-    const excess = this.#excessRows;
-    const level = excess === undefined ? ramp(lagMs, 0, urgent) : 1 + excess / config.trackedMax;
-    job.setBacklog(level * BACKLOG_URGENT);
-  }
-
-  #addExcess(rows: number): void {
-    if (this.#excessRows !== undefined) this.#excessRows = Math.max(0, this.#excessRows + rows);
+    this.#backlog.onLag(Math.min(this.#index.lagMs(now), now - this.#allUpSince));
+    job.setBacklog(this.#backlog.level);
   }
 
   /** Finishing rounds comes before starting new ones. */
@@ -366,8 +360,6 @@ export class GcLeader {
     this.#requests.delete(round.id);
     this.#finished.push(round);
     const collected = round.collectable.length;
-    // The tombstone of an expired value was added again when it was written.
-    this.#addExcess(-collected * (round.rowKind === "expired" ? EXPIRY_ROUNDS : 1));
     if (round.rowKind === "tombstone") this.#countCollected(now, collected);
     this.#deps.emit({
       kind: "gc-round-finished",

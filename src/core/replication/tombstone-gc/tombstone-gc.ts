@@ -15,7 +15,7 @@ import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Effects } from "../../protocol/effects.ts";
-import type { DiskWriteResult } from "../../storage/engine.ts";
+import type { DiskWriteResult, RowRead } from "../../storage/engine.ts";
 import type { TombstoneGcConfig } from "./config.ts";
 import type { GcEvent } from "./events.ts";
 import { GcEpochs } from "./gc-epochs.ts";
@@ -98,9 +98,15 @@ export class TombstoneGc {
   }
 
   /** Handles a row that is written or removed. */
-  onRow(now: Instant, partition: number, key: Key, row: Uint8Array | undefined): void {
+  onRow(
+    now: Instant,
+    partition: number,
+    key: Key,
+    before: RowRead,
+    row: Uint8Array | undefined,
+  ): void {
     this.#participant.onChange(partition, key);
-    if (row !== undefined) this.#leader.onRow(now, partition, key, row);
+    this.#leader.onRow(now, partition, key, before, row);
   }
 
   onHintStored(key: Key): void {

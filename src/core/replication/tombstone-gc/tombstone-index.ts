@@ -38,9 +38,6 @@ interface Entry extends TrackedRow {
   readonly sequence: number;
 }
 
-/** One round replaces an expired value with a tombstone, and another removes the tombstone. */
-export const EXPIRY_ROUNDS = 2;
-
 const NEVER = Number.POSITIVE_INFINITY;
 /** Bounds the time that it takes to sort a full queue. */
 const QUEUE_CAPACITY_MAX = 2_048;
@@ -129,14 +126,12 @@ export class TombstoneIndex {
     return this.#byPartition[partition] !== undefined;
   }
 
-  /** Tracks a row if it is collectable or will expire, and returns the rounds that it needs. */
-  onRow(now: Instant, partition: number, key: Key, row: Uint8Array): number {
+  /** Tracks a row if it is collectable or will expire. */
+  onRow(now: Instant, partition: number, key: Key, row: Uint8Array): void {
     const queue = this.#byPartition[partition];
-    if (queue === undefined) return 0;
+    if (queue === undefined) return;
     const inMs = this.#store.collectableInMs(row);
-    if (inMs === NEVER) return 0;
-    this.#trackFrom(queue, key, this.#clock(now) + inMs);
-    return inMs === 0 ? 1 : EXPIRY_ROUNDS;
+    if (inMs !== NEVER) this.#trackFrom(queue, key, this.#clock(now) + inMs);
   }
 
   /** Tracks a row again after a round failed to collect it. */
