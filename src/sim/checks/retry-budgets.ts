@@ -7,7 +7,8 @@
  *
  * The documented limits are repeated here because a checker that read them from the core would
  * share its bugs. A read counts on every node where it may have started: the node that received it
- * and any node that it was forwarded to.
+ * and any node that it was forwarded to. The write of an update counts too, because its coordinator
+ * first reads the key from a quorum.
  *
  * Applies always.
  */
@@ -18,6 +19,8 @@ import { BaseChecker } from "./base-checker.ts";
 const HEDGE_BURST = 20;
 const RETRY_RATIO = 0.1;
 const RETRY_BURST = 100;
+/** The requests that start with a quorum read. */
+const READING: ReadonlySet<string> = new Set(["get", "query", "mutate"]);
 
 export function retryBudgets(run: RunView): Checker {
   return new RetryBudgetsChecker(run);
@@ -35,7 +38,7 @@ class RetryBudgetsChecker extends BaseChecker {
     this.observe({
       onRestart: () => void this.#boots++,
       onSend: (_from, _to, message) => {
-        if (message.kind === "forward-request" && message.request.operation === "get") {
+        if (message.kind === "forward-request" && READING.has(message.request.operation)) {
           this.#forwarded++;
         }
       },
@@ -43,7 +46,7 @@ class RetryBudgetsChecker extends BaseChecker {
   }
 
   protected override checkFinalState(run: RunView): void {
-    const reads = this.#forwarded + countAttempts(run.history.filter(isRead));
+    const reads = this.#forwarded + countAttempts([...run.history.filter(isRead), ...run.mutationHistory]);
     const hedges = run.eventCount("hedge-sent");
     const hedgesMax = run.config.hedgeRatio * reads + HEDGE_BURST * this.#boots;
     this.checked = hedges;
@@ -73,8 +76,8 @@ function byClient(history: readonly HistoryEntry[]): ReadonlyMap<string, readonl
   return clients;
 }
 
-function isRead({ operation }: HistoryEntry): boolean {
-  return operation === "get";
+function isRead({ operation, expectedValues }: HistoryEntry): boolean {
+  return operation === "get" || expectedValues !== undefined;
 }
 
 function countAttempts(entries: readonly HistoryEntry[]): number {
