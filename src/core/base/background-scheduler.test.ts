@@ -65,12 +65,19 @@ function stalls(scheduler: BackgroundScheduler, levels: readonly number[]): numb
 
 test("write stall: rises gradually while a backlog grows, and ends when it shrinks", () => {
   const levels = [0.25, 0.5, 0.5625, 1, 2, 3, 4, 3, 2, 0.5];
-  const expected = [0, 0, 0.125, 0.375, 0.625, 0.875, 1, 0.875, 0.75, 0];
+  const expected = [0, 0, 0.125, 0.375, 0.625, 0.875, 1.125, 1, 0.875, 0];
   assert.deepEqual(stalls(new BackgroundScheduler(1), levels), expected);
 });
 
 test("write stall: a large backlog that does not grow stalls nothing", () => {
   assert.deepEqual(stalls(new BackgroundScheduler(1), [0, 5, 5, 4, 3]), [0, 0, 0, 0, 0]);
+});
+
+test("write stall: a backlog that still grows at 1,000 writes per second slows them further", () => {
+  const scheduler = new BackgroundScheduler(1);
+  assert.equal(stalls(scheduler, [1, 2, 3, 4, 5, 6, 7, 8, 9, 10]).at(-1), 2);
+  for (let count = 0; count < 100; count++) scheduler.onClientWrite(10_000, 0);
+  assert.equal(Math.round(scheduler.writeDelayMs(10_000)), 792);
 });
 
 test("write stall: a cap on background work slows writes in proportion", () => {

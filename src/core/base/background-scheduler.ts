@@ -59,7 +59,7 @@ export interface BackgroundShare {
   readonly share: number;
   /** The reported backlog, as a fraction of the most that is acceptable. */
   readonly backlog: number;
-  /** How much this backlog slows down client writes, from 0 to 1. */
+  /** How much this backlog slows down client writes, from 0 to 2. */
   readonly writeStall: number;
 }
 
@@ -76,9 +76,12 @@ const OPERATIONS = { idle: 5, loaded: 500 };
 const TIMER_RESOLUTION_MS = 1;
 /** Bounds the wait after a very large row, or after much work on behalf of peers. */
 const WAIT_MS_MAX = 1_000;
-/** The stall is adjusted once per period, by one of these steps. */
-const STALL = { periodMs: 1_000, up: 1 / 4, down: 1 / 8 };
-/** The time between two writes at the weakest and at the strongest stall. */
+/**
+ * The stall is adjusted once per period, by one of these steps. It exceeds 1 only on a node that is
+ * too slow to keep up at that write rate, for example because of a low CPU limit.
+ */
+const STALL = { periodMs: 1_000, up: 1 / 4, down: 1 / 8, max: 2 };
+/** The time between two writes at the weakest stall, and at a stall of 1. */
 const WRITE_INTERVAL_MS = { min: 0.01, max: 1 };
 /**
  * Tombstone GC involves every member, so its rate does not rise with their number. Above this size,
@@ -124,7 +127,7 @@ class Job implements BackgroundJob {
   adjustStall(periods: number): void {
     const isGrowing = this.#backlogBefore >= BACKLOG_URGENT && this.backlog > this.#backlogBefore;
     const step = isGrowing && periods === 1 ? STALL.up : -STALL.down * periods;
-    const ceiling = ramp(this.backlog, BACKLOG_URGENT, 1);
+    const ceiling = STALL.max * ramp(this.backlog, BACKLOG_URGENT, (1 + STALL.max) / 2);
     this.writeStall = Math.max(0, Math.min(this.writeStall + step, ceiling));
     this.#backlogBefore = this.backlog;
   }

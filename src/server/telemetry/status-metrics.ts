@@ -131,7 +131,7 @@ function load(registry: MetricRegistry): readonly Collector[] {
   );
   const stalls = registry.gauge(
     "gramme_write_stall_ratio",
-    "How much each kind's growing backlog slows down client writes, from 0 to 1",
+    "How much each kind's growing backlog slows down client writes, from 0 to 2",
     "kind",
   );
   const skipped = registry.sampledCounter(

@@ -46,7 +46,8 @@ class RetryBudgetsChecker extends BaseChecker {
   }
 
   protected override checkFinalState(run: RunView): void {
-    const reads = this.#forwarded + countAttempts([...run.history.filter(isRead), ...run.mutationHistory]);
+    const reads =
+      this.#forwarded + countAttempts([...run.history.filter(isRead), ...run.mutationHistory]);
     const hedges = run.eventCount("hedge-sent");
     const hedgesMax = run.config.hedgeRatio * reads + HEDGE_BURST * this.#boots;
     this.checked = hedges;

@@ -64,7 +64,7 @@ export class NodeHandle {
     return this.#deps.host.tombstoneGc;
   }
 
-  /** How much the node slows down client writes, from 0 to 1. */
+  /** How much the node slows down client writes, from 0 to 2. */
   get writeStall(): number {
     return this.#deps.host.writeStall;
   }
