@@ -64,7 +64,7 @@ export function formatGateways(cells: readonly GatewayCell[]): string {
 async function againstEchoes(plan: Plan): Promise<readonly GatewayCell[]> {
   const [port, http = 0, grpc = 0, httpEcho = 0, grpcEcho = 0] = await freePorts(5);
   const listeners = ["--http", `127.0.0.1:${http}`, "--grpc", `127.0.0.1:${grpc}`];
-  const node = new NodeProcess("n0", ["--id", "n0", "--listen", `127.0.0.1:${port}`, ...listeners]);
+  const node = new NodeProcess("n0", ["--memory", "--listen", `127.0.0.1:${port}`, ...listeners]);
   const echo = fork(
     new URL("./echo.js", import.meta.url),
     [httpEcho, grpcEcho, REQUEST.value.length].map(String),

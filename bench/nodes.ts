@@ -28,7 +28,10 @@ export async function startNodes(dir?: string, more: readonly string[] = []): Pr
   const members = ports.map((port, index) => ({ id: `n${index}`, address: `127.0.0.1:${port}` }));
   const peers = members.map(({ id, address }) => `${id}=${address}`).join(",");
   const processes = members.map(({ id, address }) => {
-    const extraArgs = dir === undefined ? more : ["--data-dir", join(dir, id), ...more];
+    const extraArgs = [
+      ...(dir === undefined ? ["--memory"] : ["--data-dir", join(dir, id)]),
+      ...more,
+    ];
     return new NodeProcess(id, ["--id", id, "--listen", address, "--peers", peers, ...extraArgs]);
   });
   const stop = async (): Promise<void> => {

@@ -40,6 +40,7 @@ export async function benchRefill(
     const [id, http] = [`n${index}`, addresses[3 + index]!];
     const args = ["--id", id, "--listen", address, "--peers", peers, "--http", http];
     if (engine === "log") args.push("--data-dir", join(dir, id));
+    else args.push("--memory");
     return { http, process: new NodeProcess(id, args, READY_WITHIN_MS) };
   });
   try {

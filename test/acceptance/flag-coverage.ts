@@ -59,6 +59,8 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     "durable: a mismatched node, cluster, layout or engine is rejected without changes",
     ["start --cluster --partitions --placement --id", "dev --cluster --partitions --placement"],
   ],
+  ["test/end-to-end/cli-start", "cli: start without arguments keeps its data", ["start --memory"]],
+  ["test/end-to-end/cli-dev", "dev: a detached cluster", ["dev --detach --stop"]],
   [
     "test/end-to-end/cli-start",
     "cli: a context signed with one secret is rejected under another",

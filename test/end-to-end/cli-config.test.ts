@@ -28,7 +28,7 @@ test("cli: a node applies its --config file, and flags and variables override it
   const file = join(folder, "gramme.yaml");
   writeFileSync(file, FILE);
   const [port = 0] = await freePorts(1);
-  const args = ["--config", file, "--listen", at(port), "--partitions", "64"];
+  const args = ["--config", file, "--memory", "--listen", at(port), "--partitions", "64"];
   const env = {
     GRAMME_CLUSTER: "from-env",
     GRAMME_SECRET: "swordfish-and-more-than-32-characters",

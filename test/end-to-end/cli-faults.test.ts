@@ -28,7 +28,7 @@ for (const victim of ["n0", "n1", "n2"]) {
       await done;
       assert.deepEqual(load.failures, []);
       assert.ok(load.slowestMs <= LATENCY_MS_MAX, `the slowest request took ${load.slowestMs} ms`);
-      assert.match(dev.running.stderr, new RegExp(`gramme start --id ${victim} --listen`));
+      assert.match(dev.running.stderr, new RegExp(`gramme.js'? start --id ${victim} --listen`));
     } finally {
       // Stop the load on failure too, or it would run forever.
       load.isDone = true;
@@ -142,7 +142,7 @@ test("cli: the command that dev prints restarts a killed node", async () => {
   try {
     await dev.json(["put", "key", "value"]);
     await dev.killNode("n2");
-    const hint = /^ +gramme (start --id n2 .*)$/m;
+    const hint = /^ +node .* (start --id n2 .*)$/m;
     await until("dev prints the restart command", () => hint.test(dev.running.stderr));
     const args = hint.exec(dev.running.stderr)![1]!.split(" ");
     const again = await RunningProcess.start(args);

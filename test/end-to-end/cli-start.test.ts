@@ -1,6 +1,6 @@
 /** Tests `gramme start` with single nodes and manually assembled clusters. */
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -17,6 +17,32 @@ test("cli: a single node listens, becomes ready, serves requests and exits with 
   assert.equal(await node.stop(), 0);
   assert.match(node.stdout, /^stopped solo$/m);
   await untilFree([port]);
+});
+
+test("cli: start without arguments keeps its data, and --memory writes none", async (t) => {
+  const cwd = mkdtempSync(join(tmpdir(), "gramme-cli-"));
+  t.after(() => rmSync(cwd, { recursive: true }));
+  const [port = 0] = await freePorts(1);
+  const env = { GRAMME_LISTEN: at(port), GRAMME_NODE: at(port) };
+  const memory = await RunningProcess.start(
+    ["start", "--memory"],
+    { ...env, GRAMME_DATA_DIR: "d" },
+    cwd,
+  );
+  await memory.stop();
+  assert.deepEqual(readdirSync(cwd), []);
+
+  const first = await RunningProcess.start(["start"], env, cwd);
+  await gramme(["put", "key", "value"], { env });
+  await first.stop("SIGKILL");
+  const second = await RunningProcess.start(["start"], env, cwd);
+  const { stdout } = await gramme(["get", "key"], { env });
+  await second.stop();
+  assert.equal(stdout, "value\n");
+  assert.match(second.readyLine, /^ready n0 /);
+  assert.match(first.stderr, /^storing data in \S+\.gramme.node-n0;/m);
+  const printed = await gramme(["config", "print"]);
+  assert.match(printed.stdout, /^id +n0 +default\nlisten +127\.0\.0\.1:7400 +default$/m);
 });
 
 test("cli: a node becomes ready once every key has a quorum", async () => {

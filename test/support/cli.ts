@@ -19,6 +19,8 @@ export interface ProcessResult {
 export interface RunOptions {
   readonly input?: string | Uint8Array;
   readonly env?: Readonly<Record<string, string>>;
+  /** The working directory. A node uses its default data directory only if this is set. */
+  readonly cwd?: string;
   /** A longer time limit, for slow commands. */
   readonly withinMs?: number;
 }
@@ -35,7 +37,7 @@ export async function gramme(
   args: readonly string[],
   options: RunOptions = {},
 ): Promise<ProcessResult> {
-  const child = start(args, options.env);
+  const child = start(args, options.env, options.cwd);
   const output = listen(child);
   child.stdin!.on("error", () => {});
   child.stdin!.end(options.input ?? "");
@@ -72,8 +74,9 @@ export class RunningProcess {
   static async start(
     args: readonly string[],
     env: Readonly<Record<string, string>> = {},
+    cwd?: string,
   ): Promise<RunningProcess> {
-    const running = new RunningProcess(args, env);
+    const running = new RunningProcess(args, env, cwd);
     try {
       await running.#ready();
     } catch (error) {
@@ -88,8 +91,12 @@ export class RunningProcess {
     return new RunningProcess(args, {});
   }
 
-  private constructor(args: readonly string[], env: Readonly<Record<string, string>>) {
-    this.process = start(args, env);
+  private constructor(
+    args: readonly string[],
+    env: Readonly<Record<string, string>>,
+    cwd?: string,
+  ) {
+    this.process = start(args, env, cwd);
     this.#output = listen(this.process);
   }
 
@@ -198,11 +205,19 @@ export class Dev {
   }
 }
 
-function start(args: readonly string[], env: Readonly<Record<string, string>> = {}): ChildProcess {
+function start(
+  args: readonly string[],
+  env: Readonly<Record<string, string>> = {},
+  cwd?: string,
+): ChildProcess {
+  // Otherwise the nodes of all tests would share the default data directories in the checkout.
+  const hasStorage = args.some((arg) => /^--(data-dir|memory|config|help)$/.test(arg));
+  const needsMemory = args[0] === "start" && !hasStorage && !env["GRAMME_DATA_DIR"] && !cwd;
   const inherited = Object.entries(process.env).filter(
     ([name]) => !/^(GRAMME_|NODE_TEST|FORCE_COLOR|NO_COLOR)/.test(name),
   );
-  return spawn(process.execPath, [CLI, ...args], {
+  return spawn(process.execPath, [CLI, ...args, ...(needsMemory ? ["--memory"] : [])], {
+    cwd,
     stdio: ["pipe", "pipe", "pipe"],
     env: { ...Object.fromEntries(inherited), ...env },
   });

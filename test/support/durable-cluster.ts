@@ -83,7 +83,7 @@ export class DurableCluster {
     const peers = this.addresses.map((address, each) => `n${each}=${address}`).join(",");
     const listen = ["--listen", this.addresses[index]!, "--peers", peers];
     const path = this.#dirOf(index);
-    const dir = path === undefined ? [] : ["--data-dir", path];
+    const dir = path === undefined ? ["--memory"] : ["--data-dir", path];
     return ["start", "--id", `n${index}`, ...listen, ...dir, ...SMALL_RING, ...this.#args];
   }
 

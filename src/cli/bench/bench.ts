@@ -99,9 +99,10 @@ async function benchLocalCluster(flags: BenchFlags): Promise<void> {
   const members = endpoints.slice(0, LOCAL_NODES);
   const isNative = flags.protocol === "native";
   const node = (isNative ? members : endpoints.slice(LOCAL_NODES)).map(({ address }) => address);
-  const cluster = new LocalCluster(members, (member) =>
-    isNative ? [] : [`--${flags.protocol}`, node[members.indexOf(member)]!],
-  );
+  const cluster = new LocalCluster(members, (member) => [
+    "--memory",
+    ...(isNative ? [] : [`--${flags.protocol}`, node[members.indexOf(member)]!]),
+  ]);
   const stopped = waitForStopSignal().then(() => "stop" as const);
   cluster.start(({ id }, status) => printStderr(`${id} exited (${status})`));
   try {

@@ -20,8 +20,7 @@ import { colorize, print, printJson, formatTable } from "../shared/output.ts";
 import { addSubcommand } from "../shared/subcommands.ts";
 import {
   addStartFlags,
-  checkSettings,
-  readSettings,
+  readStartConfig,
   type ResolvedConfig,
   variablesOf,
 } from "./resolved-config.ts";
@@ -61,7 +60,7 @@ function defineCheck(command: Command): void {
   jsonFlag(addStartFlags(command));
   addExamples(command, [["gramme config check --config gramme.yaml --id n0", ""]]);
   command.action(async (flags: ConfigFlags) => {
-    const { configured, node } = checkSettings(await readSettings(command));
+    const { configured, node } = await readStartConfig(command);
     if (flags.json) return printJson({ id: node.id, configured: configured.size });
     print(`${node.id} can start: ${configured.size} of ${SETTINGS.length} settings are set`);
   });
@@ -74,7 +73,7 @@ function definePrint(command: Command): void {
     ["gramme config print --id n0 | grep -v default", "hide the defaults"],
   ]);
   command.action(async (flags: ConfigFlags) => {
-    const config = checkSettings(await readSettings(command));
+    const config = await readStartConfig(command);
     const lines = SETTINGS.flatMap((setting) => effectiveSetting(setting, config));
     if (flags.json) return printJson({ settings: lines });
     const rows = lines.map(({ name, value, from }) => [
@@ -111,6 +110,9 @@ function effectiveSetting(
   if (name === "zone" || name === "weight") {
     const listed = node.peers?.find(({ id }) => id === node.id)?.[name];
     if (listed !== undefined) return [{ name, value: listed, from: "peers" }];
+  }
+  if (name === "id" || name === "dataDir") {
+    return node[name] === undefined ? [] : [{ name, value: node[name], from: "default" }];
   }
   // These two defaults depend on other settings.
   const value = name === "replicas" || name === "autoJoin" ? resolved[name] : setting.default;

@@ -5,14 +5,16 @@
  * hand. A node that exits is reported but not restarted, so that you can observe the cluster
  * without it. The nodes stop when this process ends, even if it is killed.
  */
-import { join } from "node:path";
+import { resolve } from "node:path";
 import { Option, type Command } from "commander";
 import { SHARED_SETTINGS } from "../../server/config/process-settings.ts";
+import { DevControl, devLogPath, stopDevCluster } from "../shared/dev-control.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { BASE_PORT_DEFAULT, addExamples, integerIn, NODE_DEFAULT } from "../shared/flags.ts";
 import { rejectFlags } from "../shared/ignored-input.ts";
 import { colorize, formatCount, print, printStderr } from "../shared/output.ts";
 import { waitForStopSignal } from "../shared/stop-signal.ts";
+import { Foreground, isBackgroundProcess, runInBackground } from "./detach.ts";
 import {
   httpPortFlag,
   type HttpPortFlags,
@@ -31,16 +33,20 @@ import {
   type LocalClusterMember,
 } from "./local-cluster.ts";
 import { addSettingFlags, checkSettings, readSettings, toArgs } from "./resolved-config.ts";
+import { grammeCommand } from "./shell-command.ts";
 import { defaultMaxMemory } from "../../server/config/max-memory.ts";
 
 interface DevFlags extends HttpPortFlags, GrpcPortFlags, RedisPortFlags {
   readonly dataDir: string;
   readonly memory?: true;
+  readonly detach?: true;
+  readonly stop?: true;
 }
 
 const DIR_DEFAULT = ".gramme/dev";
 const NODES_MAX = 32;
 const PORT_MAX = 65_535;
+const STOP_TIMEOUT_MS = 30_000;
 
 export function defineDev(command: Command): void {
   command
@@ -65,7 +71,9 @@ export function defineDev(command: Command): void {
         .env("GRAMME_DATA_DIR")
         .default(DIR_DEFAULT),
     )
-    .addOption(new Option("--memory", "store all data in memory").conflicts("engine"));
+    .addOption(new Option("--memory", "store all data in memory").conflicts("engine"))
+    .option("--detach", "return when the cluster is ready, and keep it running in the background")
+    .option("--stop", "stop the running cluster that has this --base-port");
   httpPortFlag(command);
   grpcPortFlag(command);
   redisPortFlag(command);
@@ -73,10 +81,14 @@ export function defineDev(command: Command): void {
   addExamples(command, [
     ["gramme dev", "three nodes at 127.0.0.1:7400, 7401 and 7402"],
     ["gramme dev --nodes 5 --base-port 9000 --data-dir five", "a second cluster"],
+    ["gramme dev --detach", "run in the background"],
+    ["gramme dev --stop", "stop it again"],
     ["gramme dev --memory", "no data is written to disk"],
     ["gramme dev --placement ring --virtual-nodes 8", "use another placement strategy"],
   ]);
   command.action(async (flags: DevFlags) => {
+    if (flags.stop) return stop(command, flags.basePort);
+    if (flags.detach && !isBackgroundProcess()) return runInBackground(flags.basePort);
     if (flags.memory) rejectFlags(command, ["--data-dir"], "has no effect with --memory");
     const members = membersOf(flags);
     const configured = await readSettings(command, SHARED_SETTINGS);
@@ -91,20 +103,25 @@ export function defineDev(command: Command): void {
     const shared = [...toArgs(configured), ...(configured.has("maxMemory") ? [] : share)];
     const argsFor = (member: LocalClusterMember): readonly string[] => {
       const index = members.indexOf(member);
-      const dir = flags.memory === true ? [] : ["--data-dir", join(flags.dataDir, member.id)];
+      const dir =
+        flags.memory === true ? ["--memory"] : ["--data-dir", resolve(flags.dataDir, member.id)];
       const httpPort = httpPorts[index];
       const http = httpPort === undefined ? [] : ["--http", `127.0.0.1:${httpPort}`];
       const redisPort = redisPorts[index];
       const redis = redisPort === undefined ? [] : ["--redis", `127.0.0.1:${redisPort}`];
       return [...shared, ...dir, ...http, ...grpcArgs(flags, index), ...redis];
     };
-    await dev(new LocalCluster(members, argsFor), dataDirOf(flags), { httpPorts, redisPorts });
+    await dev(new LocalCluster(members, argsFor), flags, { httpPorts, redisPorts });
   });
 }
 
-/** Returns the parent of the data directories, or undefined for an in-memory cluster. */
-function dataDirOf({ memory, dataDir: dir }: DevFlags): string | undefined {
-  return memory === true ? undefined : dir;
+async function stop(command: Command, basePort: number): Promise<void> {
+  const others = command.options.map(({ long }) => long!);
+  const unused = others.filter((flag) => flag !== "--stop" && flag !== "--base-port");
+  rejectFlags(command, unused, "has no effect with --stop");
+  const cluster = `development cluster with base port ${basePort}`;
+  if (await stopDevCluster(basePort, STOP_TIMEOUT_MS)) print(`stopped the ${cluster}`);
+  else printStderr(`no ${cluster} is running`);
 }
 
 /** The gateway ports, one per node. A list is empty if its gateway is disabled. */
@@ -113,23 +130,24 @@ interface GatewayPorts {
   readonly redisPorts: readonly number[];
 }
 
-async function dev(
-  cluster: LocalCluster,
-  dir: string | undefined,
-  ports: GatewayPorts,
-): Promise<void> {
+async function dev(cluster: LocalCluster, flags: DevFlags, ports: GatewayPorts): Promise<void> {
+  const control = await DevControl.listen(flags.basePort, cluster.addresses);
+  const foreground = flags.detach ? new Foreground() : undefined;
   let isReady = false;
   const onExit = ({ id, commandLine }: DevNode, status: string): void => {
     if (!isReady) return;
     printStderr(`${colorize("red", id, process.stderr)} exited (${status}). Restart it with:`);
     printStderr(`  ${commandLine}`);
   };
-  const stopped = waitForStopSignal().then(() => "stopped" as const);
+  const reasons = [waitForStopSignal(), control.stopRequested];
+  if (foreground !== undefined) reasons.push(foreground.interrupted);
+  const stopped = Promise.race(reasons).then(() => "stopped" as const);
   cluster.start(onExit);
   try {
     if ((await Promise.race([cluster.ready(), stopped])) === "stopped") return;
     isReady = true;
-    printReady(cluster.addresses, dir, ports);
+    printReady(cluster.addresses, flags, ports);
+    foreground?.release();
     if ((await Promise.race([cluster.ended(), stopped])) === "stopped") return;
     throw new CommandError(
       EXIT.unavailable,
@@ -138,6 +156,7 @@ async function dev(
     );
   } finally {
     await cluster.stop();
+    control.close();
   }
 }
 
@@ -152,45 +171,37 @@ function membersOf(flags: DevFlags): readonly LocalClusterMember[] {
 
 function printReady(
   addresses: readonly string[],
-  dir: string | undefined,
+  flags: DevFlags,
   { httpPorts, redisPorts }: GatewayPorts,
 ): void {
   print(`ready ${formatCount(addresses.length, "node")} at ${addresses.join(" ")}`);
   const [first = ""] = addresses;
-  const node = first === NODE_DEFAULT ? "" : ` --node ${first}`;
-  const hints = [
-    [`gramme put greeting hello${node}`, "store a value"],
-    [`gramme get greeting${node}`, "read it"],
-    [`gramme locate greeting${node}`, "show its copy on each replica"],
-    [`gramme status${node}`, "list the nodes and their pids; try killing one"],
-    [`export GRAMME_NODE=${addresses.join(",")}`, "fail over to another node if one is down"],
-    ...httpPorts.slice(0, 1).map((port) => {
-      const url = `http://127.0.0.1:${port}/v1/kv/default/greeting`;
-      return [`curl ${url}`, `read it over HTTP (ports ${httpPorts.join(" ")})`] as const;
-    }),
-    ...redisPorts.slice(0, 1).map((port) => {
-      return [
-        `redis-cli -p ${port}`,
-        `connect a Redis client (ports ${redisPorts.join(" ")})`,
-      ] as const;
-    }),
-    [
-      "Ctrl-C",
-      dir === undefined
-        ? "stop the cluster and discard its data"
-        : `stop the cluster; the data stays in ${dir}`,
-    ],
-  ] as const;
-  const columnWidth = Math.max(...hints.map(([line]) => line.length));
-  print("");
-  for (const [line, label] of hints) {
-    print(`  ${line.padEnd(columnWidth)}   ${colorize("dim", label)}`);
+  const isDefault = first === NODE_DEFAULT;
+  const command = (...args: string[]): string =>
+    `  ${grammeCommand(isDefault ? args : [...args, "--node", first])}`;
+  // Descriptions have lines of their own, so that each command can be copied as a whole line.
+  print("\nStore a value, read it, show its replicas, and list the nodes:");
+  print(command("put", "greeting", "hello"));
+  print(command("get", "greeting"));
+  print(command("locate", "greeting"));
+  print(command("status"));
+  if (httpPorts.length > 0) {
+    print(`Read it over HTTP (ports ${httpPorts.join(" ")}):`);
+    print(`  curl http://127.0.0.1:${httpPorts[0]!}/v1/kv/default/greeting`);
   }
+  if (redisPorts.length > 0) {
+    print(`Read it with a Redis client (ports ${redisPorts.join(" ")}):`);
+    print(`  redis-cli -p ${redisPorts[0]!} get greeting`);
+  }
+  const data = flags.memory ? "its data is discarded" : `its data stays in ${flags.dataDir}`;
+  print(`Stop the cluster with ${flags.detach ? "" : "Ctrl-C or "}this command; ${data}:`);
+  const basePort = isDefault ? [] : ["--base-port", `${flags.basePort}`];
+  print(`  ${grammeCommand(["dev", "--stop", ...basePort])}`);
+  if (flags.detach) print(`Its log is ${devLogPath(flags.basePort)}`);
   // The default gateway ports are left to the cluster that uses the default base port.
-  const cause =
-    first === NODE_DEFAULT
-      ? "its default ports are in use"
-      : `--base-port is not ${BASE_PORT_DEFAULT} and another cluster may need the default ports`;
+  const cause = isDefault
+    ? "its default ports are in use"
+    : `--base-port is not ${BASE_PORT_DEFAULT} and another cluster may need the default ports`;
   if (httpPorts.length === 0 || redisPorts.length === 0) print("");
   if (httpPorts.length === 0) print(`HTTP is off because ${cause}. Enable it with --http-port.`);
   if (redisPorts.length === 0) print(`Redis is off because ${cause}. Enable it with --redis-port.`);

@@ -10,18 +10,20 @@ import { type AddressInfo, createServer } from "node:net";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { stripVTControlCharacters } from "node:util";
+import { RemoteClient } from "../../client/remote/remote-client.ts";
 import { keyOf } from "../../core/model/ring/key.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
-import { sendRequest, connectToCluster } from "../shared/cluster.ts";
+import { sendRequest } from "../shared/cluster.ts";
+import { DEV_HOST } from "../shared/dev-control.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { colorize, printStderr } from "../shared/output.ts";
+import { grammeCommand } from "./shell-command.ts";
 
 export interface LocalClusterMember {
   readonly id: string;
   readonly address: string;
 }
 
-const HOST = "127.0.0.1";
 const READY_TIMEOUT_MS = 20_000;
 const PROBE_TIMEOUT_MS = 1_000;
 const RETRY_DELAY_MS = 50;
@@ -100,7 +102,7 @@ export class LocalCluster {
 }
 
 export function localMembers(ports: readonly number[]): readonly LocalClusterMember[] {
-  return ports.map((port, index) => ({ id: `n${index}`, address: `${HOST}:${port}` }));
+  return ports.map((port, index) => ({ id: `n${index}`, address: `${DEV_HOST}:${port}` }));
 }
 
 /** Returns ports that are currently free. They are bound at the same time, so they are distinct. */
@@ -125,7 +127,7 @@ async function boundPorts(ports: readonly number[]): Promise<readonly number[]> 
     for (const [index, server] of servers.entries()) {
       await new Promise<void>((resolve, reject) => {
         server.once("error", reject);
-        server.listen(ports[index], HOST, resolve);
+        server.listen(ports[index], DEV_HOST, resolve);
       });
       bound.push((server.address() as AddressInfo).port);
     }
@@ -140,7 +142,7 @@ async function boundPorts(ports: readonly number[]): Promise<readonly number[]> 
  * request goes there. Retries are disabled because they would go through another node.
  */
 async function probe(address: string): Promise<void> {
-  const client = await connectToCluster([address], PROBE_TIMEOUT_MS);
+  const client = await RemoteClient.connect([address], { connectTimeoutMs: PROBE_TIMEOUT_MS });
   const timeoutMs = PROBE_TIMEOUT_MS;
   try {
     const levels = { r: "all", pr: "all" } as const;
@@ -203,15 +205,13 @@ export class DevNode {
   }
 
   get commandLine(): string {
-    return ["gramme", ...this.#args].join(" ");
+    return grammeCommand(this.#args);
   }
 
   /** Spawns the process. Call it once. `onExit` receives the signal or exit code. */
   start(onExit: (status: string) => void): void {
     const args = [...process.execArgv, process.argv[1]!, ...this.#args];
-    // The nodes must not share a directory, so only their arguments decide where they store data.
-    const env = { ...process.env, GRAMME_DATA_DIR: undefined };
-    const child = spawn(process.execPath, args, { env, stdio: ["ignore", "pipe", "pipe", "ipc"] });
+    const child = spawn(process.execPath, args, { stdio: ["ignore", "pipe", "pipe", "ipc"] });
     this.#process = child;
     createInterface({ input: child.stdout! }).on("line", (line) => {
       if (!line.startsWith("ready ")) return;

@@ -3,7 +3,7 @@
  * that show the effect of each setting on a node.
  */
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
@@ -11,7 +11,14 @@ import { Command } from "commander";
 import { settingsJsonSchema } from "../../server/config/json-schema.ts";
 import { SETTINGS, validateSetting } from "../../server/config/process-settings.ts";
 import { flagName, type Setting } from "../../server/config/setting.ts";
-import { checkSettings, type ConfiguredSettings, readSettings, toArgs } from "./resolved-config.ts";
+import {
+  checkSettings,
+  type ConfiguredSettings,
+  readSettings,
+  readStartConfig,
+  type ResolvedConfig,
+  toArgs,
+} from "./resolved-config.ts";
 import { defineStart } from "./start.ts";
 
 const FOLDER = mkdtempSync(join(tmpdir(), "gramme-settings-"));
@@ -120,7 +127,7 @@ test("settings: every flag of start is declared in the schema, and the help show
   const known = SETTINGS.flatMap(({ flag }) => flag ?? []);
   assert.deepEqual(
     flags.toSorted(),
-    [...known, "--config <path>", "--set <name=value>"].toSorted(),
+    [...known, "--config <path>", "--memory", "--set <name=value>"].toSorted(),
   );
   assert.match(
     command.helpInformation(),
@@ -175,4 +182,22 @@ test("settings: an error names the source of the invalid value", async () => {
   await assert.rejects(check(["--id", "n0", "--engine", "lmdb"]), { hint: /--data-dir/ });
   await assert.rejects(check(["--id", "n0", "--tls-ca", "ca"]), { hint: /--tls-cert/ });
   await assert.rejects(check(["--shutdown-delay", "1s"]), /--shutdown-delay: .*requires --http/);
+});
+
+test("settings: gramme.example.yaml shows the defaults, and its examples are valid", async () => {
+  const configOf = async (...args: string[]): Promise<ResolvedConfig> => {
+    const command = new Command();
+    defineStart(command);
+    return readStartConfig(await command.action(() => {}).parseAsync(args, { from: "user" }));
+  };
+  const defaults = await configOf();
+  const example = await configOf("--config", "gramme.example.yaml");
+  assert.ok(example.configured.size > 10);
+  assert.deepEqual([example.resolved, example.process], [defaults.resolved, defaults.process]);
+
+  const text = readFileSync("gramme.example.yaml", "utf8").replace(/^( *)# (?=\w+: )/gm, "$1");
+  const secret = join(FOLDER, "secret");
+  writeFileSync(secret, "s".repeat(32));
+  writeFileSync(FILE, text.replace("/etc/gramme/secret", secret));
+  assert.equal((await configOf("--config", FILE)).resolved.members.length, 3);
 });

@@ -3,6 +3,7 @@
  * variable, which overrides the file named by `--config`, which overrides the default.
  */
 import { readFileSync } from "node:fs";
+import { join } from "node:path";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { requireLoopback } from "../../gateway/backend/gateway-settings.ts";
 import { rejectInsecureListen } from "../../server/config/exposure.ts";
@@ -31,6 +32,7 @@ import {
 import { SettingsError } from "../../server/config/settings-error.ts";
 import { parseSettings, SettingsFileError } from "../../server/config/settings-file.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
+import { rejectFlags } from "../shared/ignored-input.ts";
 import { printStderr } from "../shared/output.ts";
 
 interface SourcedValue {
@@ -56,12 +58,31 @@ type Override = readonly [name: string, text: string];
 const SECTION_VARIABLE = /^GRAMME_(REQUEST|HINTS|TOMBSTONES|LIMITS|STORAGE)_/;
 /** A secret has no flag, because other users can list command lines. */
 const SECRET_VARIABLE = "GRAMME_SECRET";
+const SINGLE_NODE_ID = "n0";
+/** With one of these, a default id could take the place of an existing member. */
+const MEMBERSHIP_SETTINGS = ["peers", "seeds", "join", "bootstrapExpect"];
 
 /** Adds the flags of `gramme start`. */
 export function addStartFlags(command: Command): Command {
   const description = "YAML configuration file; flags and environment variables override it";
   command.addOption(new Option("--config <path>", description).env("GRAMME_CONFIG"));
+  command.option("--memory", "store all data in memory, and lose it when the node stops");
   return addSettingFlags(command, SETTINGS);
+}
+
+/** Resolves the flags of `addStartFlags`. The node is durable unless it has `--memory`. */
+export async function readStartConfig(command: Command): Promise<ResolvedConfig> {
+  const configured = new Map(await readSettings(command));
+  const isMemory = command.getOptionValue("memory") === true;
+  if (isMemory) {
+    rejectFlags(command, ["--data-dir"], "has no effect with --memory");
+    configured.delete("dataDir");
+  }
+  const isSingle = !MEMBERSHIP_SETTINGS.some((name) => configured.has(name));
+  const id = configured.get("id")?.value ?? (isSingle ? SINGLE_NODE_ID : undefined);
+  if (typeof id !== "string") return checkSettings(configured);
+  if (isMemory || configured.has("dataDir")) return checkSettings(configured, { id });
+  return checkSettings(configured, { id, dataDir: join(".gramme", `node-${id}`) });
 }
 
 export function addSettingFlags(command: Command, settings: readonly Setting[]): Command {

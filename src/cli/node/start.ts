@@ -29,20 +29,16 @@ import { redirectStderrTo, print, printStderr, printError } from "../shared/outp
 import { waitForParentExit, waitForStopSignal } from "../shared/stop-signal.ts";
 import { listenFailure, Gateways, warnPlaintextTokens } from "./gateways.ts";
 import { NodeReporter, beginStopping } from "./node-reporter.ts";
-import {
-  addStartFlags,
-  checkSettings,
-  readSettings,
-  type ResolvedConfig,
-} from "./resolved-config.ts";
+import { addStartFlags, readStartConfig, type ResolvedConfig } from "./resolved-config.ts";
 
 const WAITING_REPORT_INTERVAL_MS = 5_000;
 
 export function defineStart(command: Command): void {
   addStartFlags(command);
   addExamples(command, [
-    ["gramme start --id n0 --data-dir /var/lib/gramme", "a durable single-node cluster"],
-    ["gramme start --id n0", "the same, in memory"],
+    ["gramme start", "one durable node at 127.0.0.1:7400"],
+    ["gramme start --data-dir /var/lib/gramme", "choose its data directory"],
+    ["gramme start --memory", "write no data to disk"],
     ["gramme start --id n0 --listen 0.0.0.0:7400 --allow-insecure --advertise db0:7400 \\", ""],
     ["  --peers n0=db0:7400,n1=db1:7400,n2=db2:7400", "one of three, on a trusted network"],
     ["gramme start --id n0 … --peers n0,n1,n2 --seeds db0,db1", "discover addresses via seeds"],
@@ -56,7 +52,7 @@ export function defineStart(command: Command): void {
     ["gramme start … --set request.timeoutMs=500", "a setting that has no flag"],
     ["gramme start --config gramme.yaml", "read the settings from a file"],
   ]);
-  command.action(async () => start(checkSettings(await readSettings(command))));
+  command.action(async () => start(await readStartConfig(command)));
 }
 
 async function start(config: ResolvedConfig): Promise<void> {
@@ -66,6 +62,10 @@ async function start(config: ResolvedConfig): Promise<void> {
   const gateways = new Gateways();
   void stop.then(() => beginStopping(id, config.process.shutdownTimeoutMs));
   const log = await createEventLog(config);
+  const { storage } = config.resolved;
+  if (storage !== undefined && !config.configured.has("dataDir")) {
+    printStderr(`storing data in ${storage.dir}; choose another directory with --data-dir`);
+  }
   try {
     await gateways.open(id, { ...config.process, tls }, config.resolved.config.valueBytesMax);
     await run(config.node, config.process.overlay, gateways, { stop, log });

@@ -4,7 +4,7 @@
  */
 import { ConnectError } from "../../client/remote/connect-error.ts";
 import { RemoteClient } from "../../client/remote/remote-client.ts";
-import { checkRemoteOptions } from "../../client/remote/remote-options.ts";
+import { checkRemoteOptions, type RemoteOptions } from "../../client/remote/remote-options.ts";
 import type { AnyOptions } from "../../client/request/call-options.ts";
 import { Call, type SuccessOutcome } from "../../client/request/call.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
@@ -12,6 +12,7 @@ import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { retryBudget } from "../../core/retry/retries.ts";
 import { UNAUTHENTICATED } from "../../core/wire/auth-codec.ts";
 import type { TlsFiles } from "../../net/tls/credentials.ts";
+import { findDevPeers } from "./dev-control.ts";
 import { NODE_DEFAULT, nodesOf, type ClusterFlags, tlsOf, tokenOf } from "./flags.ts";
 
 /** Connects, calls `use`, and always closes the client afterward. */
@@ -41,7 +42,7 @@ export async function connectToCluster(
   checkRemoteOptions({ token });
   try {
     const options = timeoutMs === undefined ? {} : { connectTimeoutMs: timeoutMs };
-    return await RemoteClient.connect(addresses, { ...options, token, ...(tls && { tls }) });
+    return await connectWithDevPeers(addresses, { ...options, token, ...(tls && { tls }) });
   } catch (error) {
     if (!(error instanceof ConnectError)) throw error;
     if (error.code === UNAUTHENTICATED) {
@@ -55,6 +56,22 @@ export async function connectToCluster(
         : "Check that the nodes are running (gramme dev). Only the addresses in --node or " +
           `GRAMME_NODE are tried (default ${NODE_DEFAULT}): list several, separated by commas`;
     throw new GrammeError("UNAVAILABLE", error.message, { hint, retryable: true, cause: error });
+  }
+}
+
+/** If an unreachable address is the first node of a running `gramme dev`, tries its other nodes. */
+async function connectWithDevPeers(
+  addresses: readonly string[],
+  options: Partial<RemoteOptions>,
+): Promise<RemoteClient> {
+  try {
+    return await RemoteClient.connect(addresses, options);
+  } catch (error) {
+    if (!(error instanceof ConnectError) || error.code !== "UNAVAILABLE") throw error;
+    const peers = (await Promise.all(addresses.map(findDevPeers))).flat();
+    const untried = peers.filter((peer) => !addresses.includes(peer));
+    if (untried.length === 0) throw error;
+    return RemoteClient.connect(untried, options);
   }
 }
 

@@ -242,8 +242,9 @@ const SEEDS = listOf(
 );
 
 export const LOCAL_ENTRIES: SettingEntries<LocalSettings> = {
-  id: required(NODE_ID, "Name of this node, unique in its cluster (required)", {
+  id: required(NODE_ID, "Name of this node, unique in its cluster", {
     flag: "--id <name>",
+    defaultText: "n0 for a single node, otherwise required",
     howToChange: "not possible; a new id is a new node",
   }),
   listen: setting(
@@ -298,7 +299,7 @@ export const LOCAL_ENTRIES: SettingEntries<LocalSettings> = {
     text("a path like /var/lib/gramme"),
     undefined,
     "Directory in which the node stores its data",
-    { flag: "--data-dir <path>", defaultText: "in memory only" },
+    { flag: "--data-dir <path>", defaultText: ".gramme/node-ID" },
   ),
   zone: setting(
     ZONE,

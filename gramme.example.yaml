@@ -1,0 +1,69 @@
+# An example configuration for one Gramme node. Copy it, edit it, and run:
+#
+#   gramme start --config gramme.yaml
+#
+# Each active line shows a default, so you can delete the lines that you do not change. A line that
+# starts with "# key:" is an example for a setting that is off by default. Flags and environment
+# variables override this file. Run "gramme config explain" to list all settings.
+
+# The name of this node, unique in its cluster.
+id: n0
+# The address for other nodes, the CLI and the TypeScript client. Any address other than loopback
+# needs TLS, or allowInsecure on a trusted network.
+listen: 127.0.0.1:7400
+# A relative path starts at the working directory. Use an absolute path in production.
+dataDir: .gramme/node-n0
+# The memory budget. By default, it is half of the memory of the machine or container.
+# maxMemory: 2 GiB
+
+# The initial members, with the same list on every node. Without it, the node is its own cluster.
+# peers: [n0=db0:7400, n1=db1:7400, n2=db2:7400]
+# The number of copies of each key. By default, it is 3, or the number of nodes if that is lower.
+# replicas: 3
+# You cannot change these two after the first start.
+clusterId: gramme
+partitions: 256
+
+# A file with at least 32 random characters, the same on every node.
+# secretFile: /etc/gramme/secret
+# The access tokens that clients need. Create them with "gramme tokens create".
+# tokens: /etc/gramme/tokens
+
+# Create the certificates with "gramme certs".
+tls:
+  # ca: /etc/gramme/ca.crt
+  # cert: /etc/gramme/node-n0.crt
+  # key: /etc/gramme/node-n0.key
+
+# Each gateway is off until it has an address. HTTP also serves /readyz and /metrics.
+http:
+  # listen: 127.0.0.1:7480
+grpc:
+  # listen: 127.0.0.1:7490
+redis:
+  # listen: 127.0.0.1:6379
+
+request:
+  # The replicas that a read and a write need: one, quorum, all or a number.
+  r: quorum
+  w: quorum
+  # Durations take the units ms, s, min, h and d.
+  timeoutMs: 1 s
+  # Sizes take the units B, KiB, MiB, GiB and TiB.
+  valueBytesMax: 16 MiB
+
+storage:
+  # The engines are log, lmdb and level.
+  engine: log
+  # Only "always" syncs each write to disk before it is acknowledged.
+  sync: always
+
+# A hint is a write that a node stores for an unavailable replica.
+hints:
+  bytesMax: 1 GiB
+  # No new hints are stored for a replica that has been down for this long.
+  windowMs: 3 h
+
+log:
+  # Setting a level changes the log format from plain text to JSON.
+  # level: info
