@@ -25,6 +25,7 @@ import { inspect, parseArgs } from "node:util";
 const LONG_SUITE = [
   /^test\/(acceptance|mutations|seeds|kademlia|membership|paxos|storage)\//,
   /^test\/chaos\/chaos\./,
+  /^test\/monitoring\//,
   /^test\/conformance\/(log|level|lmdb)-engine\./,
   /^test\/end-to-end\/(backup-|cli-|cluster-|durable-|grpc|host-joining|overlay-kills|rolling-)/,
   /^test\/end-to-end\/(memory-attacks|tutorials)\./,

@@ -5,6 +5,7 @@
 import assert from "node:assert/strict";
 import { existsSync, readFileSync } from "node:fs";
 import { test } from "node:test";
+import type { ClusterSummary } from "#src/core/node/cluster-summary.ts";
 import type { NodeStatus } from "#src/core/node/status.ts";
 import { SHARED_SETTINGS } from "#src/server/config/process-settings.ts";
 import { gramme, helpPages } from "../support/cli.ts";
@@ -100,6 +101,9 @@ test("coverage: every status field is accurate and has a test", async () => {
       );
       const { dir, engine, sync, boot, findings } = storage!;
       assert.ok(generation > 0);
+      assert.ok(
+        storage!.disk!.freeBytes > 0 && storage!.disk!.freeBytes < storage!.disk!.sizeBytes,
+      );
       assert.deepEqual(
         [dir, engine, sync, boot, findings],
         [cluster.directory(index), "log", "always", "first", ""],
@@ -128,10 +132,30 @@ test("coverage: every status field is accurate and has a test", async () => {
       growth(({ requests }) => requests.reads + requests.failed),
       0,
     );
+    assert.equal(
+      growth(({ requests }) => requests.readLatency.count),
+      0,
+    );
+    assert.ok(growth(({ requests }) => requests.writeLatency.totalMs) > 0);
+    const { summary } = after;
+    assert.deepEqual([summary.availability, summary.partitionsWithoutQuorum], [1, 0]);
+    assert.ok(summary.requests - before.summary.requests >= 20);
+    assert.equal(summary.failedRequests, before.summary.failedRequests);
+    assert.ok(summary.meanReadMs! > 0 && summary.meanWriteMs! > 0);
+    assert.equal(
+      summary.storedBytes,
+      sum(({ bytes }) => bytes, after),
+    );
 
     await cluster.kill(2);
     for (let i = 0; i < 20; i++) await store.put(`${i}`, "y", { w: 2 });
-    const { nodes: left } = await fetchStatus();
+    const { nodes: left, summary: degraded } = await fetchStatus();
+    assert.deepEqual([degraded.availability, degraded.partitionsWithoutQuorum], [2 / 3, 0]);
+    assert.ok(degraded.cacheHitRate! > 0, "an overwrite reads a recent row");
+    const { isUp, lastSeenMs } = degraded.members[2]!;
+    assert.ok(!isUp && lastSeenMs! > 0 && lastSeenMs! < left[0]!.uptimeMs);
+    const { stdout } = await gramme(["status", "--node", cluster.addresses[0]!]);
+    assert.match(stdout, /^n2 +\S+ +down +- +- +\d+ m?s ago +-$/m);
     const { reason, ...down } = left[2] as object as { readonly reason: string };
     assert.deepEqual(down, { id: "n2", address: cluster.addresses[2], state: "down" });
     assert.match(reason, /127\.0\.0\.1/);
@@ -163,6 +187,7 @@ interface StatusDocument {
   readonly virtualNodes: number;
   readonly replicas: number;
   readonly partitions: number;
+  readonly summary: ClusterSummary;
   readonly nodes: readonly NodeStatus[];
 }
 

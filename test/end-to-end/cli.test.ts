@@ -175,7 +175,8 @@ test("cli: batch rejects invalid input and reports failed puts", async () => {
 });
 
 test("cli: status lists every node", async () => {
-  const { nodes, ...cluster } = await dev.json(["status"]);
+  const { nodes, summary, ...cluster } = await dev.json(["status"]);
+  assert.equal((summary as { availability: number }).availability, 1);
   assert.deepEqual(cluster, {
     clusterId: "gramme",
     epoch: 1,
@@ -197,6 +198,9 @@ test("cli: status lists every node", async () => {
   }
   const shown = await dev.run(["status"]);
   assert.match(shown.stdout, /3 of 3 nodes up/);
+  assert.match(shown.stdout, /^availability +100 % of nodes, 256 of 256 partitions have a/m);
+  assert.match(shown.stdout, /^requests +[1-9].*mean read [\d.]+ ms, mean write [\d.]+ ms$/m);
+  assert.doesNotMatch(shown.stdout, /.{101}/, "every line fits in 100 columns");
   assert.match(shown.stdout, /MEMORY.*\nn0 .* [\d.]+ MB of [\d.]+ [MGT]B /);
   assert.doesNotMatch(shown.stdout, /\u001b/, "no color without a terminal");
 });

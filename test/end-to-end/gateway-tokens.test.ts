@@ -73,7 +73,7 @@ test("gateways: HTTP requires a token and enforces its grants", async () => {
     assert.equal(await status("shop", "/v1/kv/carts?prefix=use&values=false"), 403);
     assert.equal(await status("shop", "/v1/watch/carts?prefix=use"), 403);
     assert.equal(await status("shop", "/v1/repair", { method: "POST" }), 403);
-    const forOperators = ["/v1/status", "/v1/layout", "/v1/hints", "/metrics"];
+    const forOperators = ["/v1/status", "/v1/summary", "/v1/layout", "/v1/hints", "/metrics"];
     for (const path of forOperators) {
       assert.deepEqual([await status("shop", path), await status("root", path)], [403, 200], path);
     }

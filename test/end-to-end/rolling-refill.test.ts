@@ -1,6 +1,7 @@
 /** Rolling restarts that lose each node's data, and the tools that make them safe. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { ClusterSummary } from "#src/core/node/cluster-summary.ts";
 import type { StopVerdict } from "#src/core/node/safe-to-stop.ts";
 import type { NodeStatus } from "#src/core/node/status.ts";
 import { benchRefill } from "../../bench/refill.ts";
@@ -35,6 +36,9 @@ test("safe-to-stop: fails while a peer is down, and succeeds once it is refilled
     assert.equal(unsafe.code, 3);
     assert.ok((JSON.parse(unsafe.stdout) as StopVerdict).reasons.includes("n2 is unreachable"));
     assert.equal((await fetch(endpoint)).status, 503);
+    const summary = (await (await fetch(`http://${at(http)}/v1/summary`)).json()) as ClusterSummary;
+    assert.deepEqual([summary.availability, summary.partitionsWithoutQuorum], [2 / 3, 0]);
+    assert.ok(summary.members[2]!.lastSeenMs! > 0 && summary.storedBytes > 0);
 
     const waiting = gramme(["safe-to-stop", "n0", "--wait", "60000", ...cluster]);
     nodes[2] = await start(2);

@@ -12,7 +12,11 @@ export interface Program {
 }
 
 export function redisProgram(name: string): Program {
-  return firstOf([name], ["--version"], "redis-server redis-tools");
+  return debianProgram(name, "redis-server redis-tools");
+}
+
+export function debianProgram(name: string, debian: string = name): Program {
+  return firstOf([name], ["--version"], debian);
 }
 
 /** Finds a Python interpreter that has the module, since several may be installed. */

@@ -9,37 +9,27 @@ import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { resolveStrategy } from "../../core/model/ring/strategies.ts";
-import type { NodeStatus, AntiEntropyStatus } from "../../core/node/status.ts";
+import { summarizeCluster } from "../../core/node/cluster-summary.ts";
+import type { NodeStatus } from "../../core/node/status.ts";
 import type { LoadReport } from "../../core/replication/admission/load-monitor.ts";
 import type { TombstoneGcReport } from "../../core/replication/tombstone-gc/tombstone-gc.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { adminFlags, addExamples, type AdminFlags } from "../shared/flags.ts";
 import {
-  colorize,
   formatCount,
   print,
   printJson,
   printStderr,
-  formatBytes,
   formatDuration,
   formatTable,
 } from "../shared/output.ts";
 import { ClusterLayoutView, printChangeProgress } from "./layout-view.ts";
 import { listPairs, type NodePair, pairDocument } from "./repair-view.ts";
+import { formatStatus, type NodeEntry } from "./status-view.ts";
 
 interface StatusFlags extends AdminFlags {
   readonly partitions?: true;
 }
-
-/** Listed in place of the status of a node that did not respond. */
-interface DownNode {
-  readonly id: string;
-  readonly address: string;
-  readonly state: "down";
-  readonly reason: string;
-}
-
-type NodeEntry = NodeStatus | DownNode;
 
 /** Warn about an expiring certificate early enough to notice and renew it. */
 const RENEW_BEFORE_MS = 30 * 24 * 60 * 60 * 1_000;
@@ -68,8 +58,13 @@ export function defineStatus(command: Command): void {
         ? await listPairs(client, layout.nodes, undefined, flags.timeout)
         : undefined;
       const change = view?.changeDocument ?? null;
-      if (flags.json) return printJson({ ...clusterDocument(layout, nodes, pairs), change });
-      printCluster(layout, nodes);
+      const responses = nodes.filter((node) => node.state !== "down");
+      const summary = summarizeCluster(layout, responses);
+      if (flags.json) {
+        return printJson({ ...clusterDocument(layout, nodes, pairs), summary, change });
+      }
+      print(formatStatus(layout, nodes, summary));
+      printWarnings(nodes);
       if (view !== undefined && change !== null) printChangeProgress(view);
       if (pairs !== undefined) printPairs(pairs);
     });
@@ -94,28 +89,7 @@ function clusterDocument(
   return pairs === undefined ? document : { ...document, pairs: pairs.map(pairDocument) };
 }
 
-function printCluster(layout: Layout, nodes: readonly NodeEntry[]): void {
-  const { clusterId, epoch, strategy, replicas, partitionCount } = layout;
-  const up = nodes.filter(isRunning).length;
-  print(
-    `cluster ${colorize("bold", clusterId)}, epoch ${epoch}: ${up} of ${nodes.length} nodes up, ` +
-      `${formatCount(replicas, "replica")}, ` +
-      `${formatCount(partitionCount, "partition")} (${strategy})`,
-  );
-  print("");
-  const right = ["PID", "KEYS", "BYTES", "MEMORY", "IN FLIGHT", "HINTS"];
-  const head = ["NODE", "ADDRESS", "STATE", "PID", "UPTIME", "KEYS", "BYTES", "MEMORY"];
-  print(
-    formatTable({
-      head: [...head, "IN FLIGHT", "HINTS", "PEERS", "PAIRS VERIFIED", "OLDEST CHECK"],
-      right,
-      rows: nodes.map(tableRow),
-    }),
-  );
-  print("KEYS and BYTES include tombstones and hints.");
-  print("MEMORY is the resident memory of the process, and its --max-memory.");
-  print("A pair is one partition compared with one other replica by anti-entropy.");
-  print("The count starts at 0 when a node starts, and rises without any action.");
+function printWarnings(nodes: readonly NodeEntry[]): void {
   for (const node of nodes) {
     for (const warning of warningsOf(node)) printStderr(`${node.id} ${warning}`);
   }
@@ -194,41 +168,6 @@ function formatThrottling({ pressure, shares }: LoadReport): string {
   if (pressure < PRESSURE_WARNING_MIN || waiting.length === 0) return "";
   const slowed = waiting.map(({ kind, share }) => `${kind} at ${Math.round(share * 100)} %`);
   return `${slowed.join(", ")} of its time; no action is needed unless this persists`;
-}
-
-function tableRow(node: NodeEntry): readonly string[] {
-  if (node.state === "down") return [node.id, node.address, colorize("red", "down")];
-  const { id, address, pid, uptimeMs, keys, bytes, openRequests, hints, repair, peers } = node;
-  const connected = peers.filter(({ state }) => state === "connected").length;
-  const connections = `${connected} of ${peers.length}`;
-  return [
-    id,
-    address,
-    node.state === "running" ? colorize("green", "up") : colorize("yellow", node.state),
-    String(pid),
-    formatDuration(uptimeMs),
-    String(keys),
-    formatBytes(bytes),
-    memoryCell(node),
-    String(openRequests),
-    hints === 0 ? "0" : colorize("yellow", String(hints)),
-    connected === peers.length ? connections : colorize("yellow", connections),
-    ...syncCells(repair),
-  ];
-}
-
-function memoryCell({ residentBytes, memory }: NodeStatus): string {
-  const use = `${formatBytes(residentBytes)} of ${formatBytes(memory.limitBytes)}`;
-  return memory.rowBytes >= memory.rowBytesMax ? colorize("red", use) : use;
-}
-
-/** Returns the count of verified pairs and the age of the oldest verification. */
-function syncCells({ pairs, verified, oldestVerifiedMs }: AntiEntropyStatus): readonly string[] {
-  const share = `${verified} of ${pairs}`;
-  return [
-    verified === pairs ? share : colorize("yellow", share),
-    oldestVerifiedMs === null ? "-" : formatDuration(oldestVerifiedMs),
-  ];
 }
 
 function printPairs(pairs: readonly NodePair[]): void {

@@ -1,6 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { formatBytes, formatCount, formatDuration, formatTable } from "./output.ts";
+import {
+  formatBytes,
+  formatCount,
+  formatDuration,
+  formatTable,
+  formatTableWithin,
+} from "./output.ts";
 
 // Compare plain text, even if the test terminal supports color.
 process.env["NO_COLOR"] = "1";
@@ -54,4 +60,13 @@ test("output: sizes and durations use readable units", () => {
 test("output: only a count of one takes the singular", () => {
   const counts = [0, 1, 2].map((count) => formatCount(count, "hint"));
   assert.deepEqual(counts, ["0 hints", "1 hint", "2 hints"]);
+});
+
+test("output: a wide table continues below, and each part repeats the first column", () => {
+  const table = { head: ["ID", "A", "B", "C"], rows: [["n1", "a".repeat(20), "bbb", "ccc"]] };
+  assert.equal(formatTableWithin(table, 34), formatTable(table));
+  assert.equal(
+    formatTableWithin(table, 12),
+    `ID  A\nn1  ${"a".repeat(20)}\n\nID  B    C\nn1  bbb  ccc`,
+  );
 });

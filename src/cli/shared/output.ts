@@ -77,6 +77,23 @@ export function formatTable({ head, rows, right = [] }: TextTable): string {
   return [colorize("bold", formatLine(head)), ...rows.map(formatLine)].join("\n");
 }
 
+/**
+ * Formats a table, and continues it below if it is wider than `columnsMax`. Each part repeats the
+ * first column and has at least one other.
+ */
+export function formatTableWithin(table: TextTable, columnsMax: number): string {
+  const select = (from: number, to?: number): TextTable => {
+    const cellsOf = (row: readonly string[]): string[] => [row[0]!, ...row.slice(from, to)];
+    return { ...table, head: cellsOf(table.head), rows: table.rows.map(cellsOf) };
+  };
+  for (let end = table.head.length; ; end--) {
+    const part = formatTable(select(1, end));
+    if (end > 2 && part.split("\n").some((line) => width(line) > columnsMax)) continue;
+    if (end === table.head.length) return part;
+    return `${part}\n\n${formatTableWithin(select(end), columnsMax)}`;
+  }
+}
+
 /** Formats a size in decimal units: 999 B, 1.5 kB, 2.0 GB. */
 export function formatBytes(bytes: number): string {
   const units = ["B", "kB", "MB", "GB", "TB"];

@@ -10,11 +10,19 @@ import type { EngineKind, SyncKind } from "../storage/engine.ts";
 import type { LogActivity } from "../storage/log/log-engine.ts";
 import type { ScrubResult } from "../storage/log/scrub.ts";
 
+/** The latencies of the requests that were admitted, summed. */
+export interface LatencyTotal {
+  readonly count: number;
+  readonly totalMs: number;
+}
+
 export interface RequestsStatus {
   readonly reads: number;
   readonly writes: number;
   /** Number of reads and writes that failed. */
   readonly failed: number;
+  readonly readLatency: LatencyTotal;
+  readonly writeLatency: LatencyTotal;
   /**
    * A latency histogram: the counts below 1/8 ms, below 1/4 ms, and so on, doubling each time. The
    * buckets are not cumulative, and the last one counts all slower requests.
@@ -45,6 +53,8 @@ export interface PeerStatus {
   readonly state: PeerState;
   /** The last known reason that the peer is not connected. Empty while it is connected. */
   readonly problem: string;
+  /** Time since data last arrived from the peer, or null if none has since this node started. */
+  readonly lastSeenMs: number | null;
   /** Messages dropped since startup because there was no connection or the send queue was full. */
   readonly droppedCount: number;
   /** Requests that timed out in the send queue and were never sent. */
@@ -58,10 +68,18 @@ export interface PeerStatus {
   readonly queuedBytes: Readonly<Partial<Record<LaneName, number>>>;
 }
 
+export interface DiskSpace {
+  readonly sizeBytes: number;
+  /** The space that this process may still use. */
+  readonly freeBytes: number;
+}
+
 export interface StorageStatus {
   readonly dir: string;
   readonly engine: EngineKind;
   readonly sync: SyncKind;
+  /** The file system of the data directory, or null if it does not report its size. */
+  readonly disk: DiskSpace | null;
   /** The state in which this boot found the directory. See `core/cluster/identity/boot.ts`. */
   readonly boot: BootReason;
   /** Describes anything found on disk that a clean shutdown does not leave. Empty if none. */

@@ -15,6 +15,7 @@ import { UNCOPIED_BYTES_MIN } from "../../core/base/bytes.ts";
 import { retryBudget } from "../../core/retry/retries.ts";
 import type { BucketMode } from "../../core/protocol/requests.ts";
 import type { Host } from "../../server/runtime/host.ts";
+import type { ClusterSummary } from "../../core/node/cluster-summary.ts";
 import type { StopVerdict } from "../../core/node/safe-to-stop.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
 import type { TrafficStats } from "../../server/runtime/traffic-stats.ts";
@@ -29,6 +30,7 @@ export interface ServedNode extends LocalNodeRows {
   readonly host: Host;
   status(): NodeStatus;
   safeToStop(): Promise<StopVerdict>;
+  summary(): Promise<ClusterSummary>;
   /** Absent for a standalone node, which has no peers to wait for. */
   readonly readiness?: { readonly reasons: readonly string[] };
   readonly traffic?: TrafficStats;

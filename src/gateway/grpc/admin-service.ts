@@ -5,6 +5,7 @@
 import type { JsonObject, MessageInitShape } from "@bufbuild/protobuf";
 import type { ServiceImpl } from "@connectrpc/connect";
 import { type LayoutView, layoutView } from "../../client/api/layout-view.ts";
+import type { ClusterSummary } from "../../core/node/cluster-summary.ts";
 import {
   applyLayout,
   callAdmin,
@@ -13,7 +14,11 @@ import {
   startRepair,
 } from "../backend/admin-operations.ts";
 import type { GatewayBackend, ServedNode } from "../backend/gateway-backend.ts";
-import type { Admin, GetClusterResponseSchema } from "./generated/gramme/v1/admin_pb.ts";
+import type {
+  Admin,
+  GetClusterResponseSchema,
+  GetSummaryResponseSchema,
+} from "./generated/gramme/v1/admin_pb.ts";
 import { roundToBigInt } from "./replica-service.ts";
 
 export function admin(backend: GatewayBackend): ServiceImpl<typeof Admin> {
@@ -35,6 +40,7 @@ export function admin(backend: GatewayBackend): ServiceImpl<typeof Admin> {
         status: JSON.parse(JSON.stringify(status)) as JsonObject,
       };
     },
+    getSummary: async () => toSummaryResponse(await backend.node.summary()),
     getCluster: () => toClusterResponse(backend.node),
     planLayout: ({ desired }) => planLayout(backend.node, desired),
     applyLayout: ({ desired, epoch }) => applyLayout(backend.node, desired, epoch),
@@ -50,6 +56,25 @@ export function admin(backend: GatewayBackend): ServiceImpl<typeof Admin> {
       await callAdmin(backend.node, "hints.drop", { target });
       return {};
     },
+  };
+}
+
+function toSummaryResponse(
+  summary: ClusterSummary,
+): MessageInitShape<typeof GetSummaryResponseSchema> {
+  const { availability, partitionsWithoutQuorum, meanReadMs, meanWriteMs, cacheHitRate } = summary;
+  return {
+    availability,
+    partitionsWithoutQuorum,
+    requests: roundToBigInt(summary.requests),
+    failedRequests: roundToBigInt(summary.failedRequests),
+    ...(meanReadMs !== null && { meanReadMs }),
+    ...(meanWriteMs !== null && { meanWriteMs }),
+    storedBytes: roundToBigInt(summary.storedBytes),
+    ...(cacheHitRate !== null && { cacheHitRate }),
+    members: summary.members.map(({ id, isUp, lastSeenMs }) => {
+      return { id, isUp, ...(lastSeenMs !== null && { lastSeenMs: roundToBigInt(lastSeenMs) }) };
+    }),
   };
 }
 

@@ -303,6 +303,10 @@ test("grpc: Replica returns local rows, and Admin reports status and plans layou
   const admin = createClient(Admin, grpc);
   assert.equal((await admin.getHealth({})).isReady, true);
   assert.equal((await admin.getStats({})).status?.["id"], "solo");
+  const summary = await admin.getSummary({});
+  assert.deepEqual([summary.availability, summary.cacheHitRate], [1, undefined]);
+  assert.ok(summary.requests > 0n && summary.meanWriteMs! > 0);
+  assert.deepEqual([summary.members[0]!.isUp, summary.members[0]!.lastSeenMs], [true, 0n]);
   const { epoch, members } = await admin.getCluster({});
   const present = members.map(({ id }) => ({ id }));
   const desired = { members: [...present, { id: "n2", address: "127.0.0.1:7999" }] };

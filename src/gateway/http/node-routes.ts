@@ -16,6 +16,14 @@ export const NODE_ROUTES: readonly Route[] = [
     handle: (_request, { node }) => jsonResponse(node.status()),
   }),
   getRoute({
+    path: "/v1/summary",
+    auth: "admin",
+    name: "getSummary",
+    description: "Queries all members for the availability and the totals of the cluster",
+    responses: { 200: document("The summary, as in gramme status --json") },
+    handle: async (_request, { node }) => jsonResponse(await node.summary()),
+  }),
+  getRoute({
     path: "/v1/layout",
     auth: "admin",
     name: "getLayout",

@@ -97,6 +97,7 @@ export class RouteContext {
     const node = this.#backend.running;
     if (node === undefined) return this.#metrics.text(undefined);
     const hints = node.host.hints({ kind: "list" });
-    return this.#metrics.text({ status: node.status(), hints, traffic: node.traffic });
+    const layout = node.host.layout();
+    return this.#metrics.text({ status: node.status(), layout, hints, traffic: node.traffic });
   }
 }

@@ -34,6 +34,7 @@ import {
   isDiskFull,
   errorMessage,
 } from "./directory-error.ts";
+import { measureDiskSpace } from "./disk-space.ts";
 import { type FileOperation, FileState, NO_DESCRIPTOR, type FileSyscalls } from "./file-state.ts";
 import { ensureDirectory, SYNCS_DIRECTORIES } from "./ensure-directory.ts";
 
@@ -100,13 +101,7 @@ export class FileDisk implements Disk {
   }
 
   freeBytes(): number {
-    try {
-      const { bavail, bfree, bsize, blocks } = fs.statfsSync(this.path);
-      // Some file systems report no block counts. Root may also use the reserved blocks.
-      return blocks === 0 ? Infinity : (process.getuid?.() === 0 ? bfree : bavail) * bsize;
-    } catch {
-      return Infinity;
-    }
+    return measureDiskSpace(this.path)?.freeBytes ?? Infinity;
   }
 
   list(): readonly FileEntry[] {

@@ -1,10 +1,12 @@
-/** Fetches the status of the other members, to decide whether this node can be stopped. */
+/** Fetches the status of the other members, for the cluster summary and for safe-to-stop. */
 import * as v from "valibot";
+import type { MemberActivity } from "../../core/node/cluster-summary.ts";
 import type { MemberHealth } from "../../core/node/safe-to-stop.ts";
 import type { PeerStatus } from "../../core/node/status.ts";
 import { STATUS_QUERY } from "../transport/one-shot-request.ts";
 import { pollMembers, type PollOptions, queryNode } from "../transport/poll-members.ts";
 
+const LATENCY = v.object({ count: v.number(), totalMs: v.number() });
 const HEALTH = v.object({
   id: v.string(),
   state: v.picklist(["waiting", "running", "stopping", "stopped"]),
@@ -15,14 +17,24 @@ const HEALTH = v.object({
   quorum: v.number(),
   refill: v.object({ remaining: v.number() }),
   storage: v.nullable(v.object({})),
+  bytes: v.number(),
+  requests: v.object({
+    reads: v.number(),
+    writes: v.number(),
+    failed: v.number(),
+    readLatency: LATENCY,
+    writeLatency: LATENCY,
+  }),
+  log: v.nullable(v.object({ memoryReads: v.number(), diskReads: v.number() })),
+  peers: v.array(v.object({ id: v.string(), lastSeenMs: v.nullable(v.number()) })),
 });
 
 /** Omits the peers that are not connected or send no valid status. */
 export async function fetchMemberHealth(
   peers: readonly PeerStatus[],
   options: PollOptions,
-): Promise<readonly MemberHealth[]> {
-  const members: MemberHealth[] = [];
+): Promise<readonly (MemberHealth & MemberActivity)[]> {
+  const members: (MemberHealth & MemberActivity)[] = [];
   const addresses = peers
     .filter(({ state }) => state === "connected")
     .map(({ address }) => address);

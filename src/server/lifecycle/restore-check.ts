@@ -92,6 +92,7 @@ function disconnectedPeers(members: readonly LayoutNode[], id: NodeId): readonly
       address: member.address,
       state: "down",
       problem,
+      lastSeenMs: null,
       ...counts,
     }));
 }

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { IDENTITY_FILES } from "../../core/cluster/identity/identity-file.ts";
 import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
+import { type ClusterSummary, summarizeCluster } from "../../core/node/cluster-summary.ts";
 import { checkSafeToStop, type StopVerdict } from "../../core/node/safe-to-stop.ts";
 import type { NodeStatus, PeerStatus } from "../../core/node/status.ts";
 import { DEFAULT_CONFIG } from "../../core/protocol/config.ts";
@@ -61,6 +62,8 @@ export interface RunningNode {
   readonly readiness: NodeReadiness;
   /** Queries the other members to decide whether this node can be stopped now. */
   safeToStop(): Promise<StopVerdict>;
+  /** Queries the connected members for the availability and the totals of the cluster. */
+  summary(): Promise<ClusterSummary>;
   /** Rejects new requests, waits up to `limits.drainMs` for open ones, and closes the node. */
   stop(): Promise<void>;
 }
@@ -251,6 +254,11 @@ async function serve(
       const peers = transport.peerStatuses();
       const others = await fetchMemberHealth(peers, context);
       return checkSafeToStop(host.layout(), host.id, [statusOf(peers), ...others]);
+    },
+    summary: async () => {
+      const peers = transport.peerStatuses();
+      const others = await fetchMemberHealth(peers, context);
+      return summarizeCluster(host.layout(), [statusOf(peers), ...others]);
     },
     stop: () => host.close(),
   };

@@ -292,3 +292,18 @@ test("host: delivers events until the listener is removed", async () => {
   assert.ok(events.length > count);
   await host.close();
 });
+
+test("host: a write rejected for lack of memory counts as failed, and has no latency", async () => {
+  const { host, events } = hostOf(1, (sink) =>
+    Object.defineProperty(new MemoryEngine(sink), "memoryBytes", { value: Infinity }),
+  );
+  await settled(host, put);
+  await settled(host, get);
+  assert.deepEqual(
+    events.flatMap((event) => (event.kind === "request-finished" ? event.outcome : [])),
+    ["OUT_OF_MEMORY", "not-found"],
+  );
+  const { writes, failed, readLatency, writeLatency } = host.requests.status();
+  assert.deepEqual([writes, failed, writeLatency.count, readLatency.count], [1, 1, 0, 1]);
+  await host.close();
+});

@@ -29,7 +29,7 @@ import type { NodeDeps } from "../../core/node/node-deps.ts";
 import { Node } from "../../core/node/node.ts";
 import type { Effects } from "../../core/protocol/effects.ts";
 import { located } from "../../core/protocol/messages.ts";
-import { type Outcome, failed } from "../../core/protocol/outcomes.ts";
+import { type Failed, type Outcome, failed } from "../../core/protocol/outcomes.ts";
 import {
   type ClientRequest,
   isReadOnly,
@@ -189,7 +189,10 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#gate = new RequestGate({
       isSaturated: () => this.#node.isSaturated,
       start: (id, request, timeoutMs) => this.#start(id, request, timeoutMs),
-      reject: (id, failure) => this.reply(id, failure),
+      reject: (id, failure) => {
+        const open = this.#take(id);
+        if (open !== undefined) this.#reject(open, failure);
+      },
     });
     this.#node = new Node({ ...deps, rows: this.#engine, effects: this });
   }
@@ -489,7 +492,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     const isRunning = this.#stopped === undefined && this.#closing === undefined;
     const rejection = isRunning ? this.memory.checkRequest(request) : this.#rejection();
     if (rejection !== undefined) {
-      this.#deliver(id, open, rejection);
+      this.#reject(open, rejection);
     } else {
       this.#open.set(id, open);
       this.#gate.submit(open);
@@ -539,7 +542,24 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#tick.schedule();
   }
 
-  #rejection(): Outcome {
+  /** Fails a request that never reached the node, and emits the event that the node would have. */
+  #reject(open: OpenRequest, failure: Failed): void {
+    const { operation, key, traceparent } = open.request;
+    this.emit({
+      kind: "request-finished",
+      operation,
+      key,
+      outcome: failure.code,
+      elapsedMs: 0,
+      needed: 0,
+      replicaCount: 0,
+      isForwarded: false,
+      traceparent,
+    });
+    this.#deliver(open.id, open, failure);
+  }
+
+  #rejection(): Failed {
     if (this.#stopped !== undefined) return stoppedOutcome(this.#stopped.reason);
     return failed("UNAVAILABLE", "the node is shutting down", { needed: 1, got: 0 });
   }
@@ -627,7 +647,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
 }
 
 /** Returns the failure for a request that a stopped node did not execute. */
-function stoppedOutcome(reason: string): Outcome {
+function stoppedOutcome(reason: string): Failed {
   return failed("QUORUM_NOT_MET", reason, { needed: 1, got: 0 });
 }
 

@@ -1,5 +1,6 @@
 /** Builds the status document of a node, which `core/node/status.ts` defines. */
 import type { RepairCommand } from "../../core/replication/anti-entropy/admin.ts";
+import { measureDiskSpace } from "../disk/disk-space.ts";
 import type { NodeStorage } from "../disk/node-storage.ts";
 import type { Host } from "./host.ts";
 import type { NodeStatus, PeerStatus, StorageStatus } from "../../core/node/status.ts";
@@ -78,5 +79,6 @@ export function buildNodeStatus(
 function storageStatus(storage: NodeStorage): StorageStatus {
   const { settings, reason, findings, lastScrub, quarantined } = storage;
   const { dir, engine, sync } = settings;
-  return { dir, engine, sync, boot: reason, findings, scrub: lastScrub ?? null, quarantined };
+  const disk = measureDiskSpace(dir) ?? null;
+  return { dir, engine, sync, disk, boot: reason, findings, scrub: lastScrub ?? null, quarantined };
 }

@@ -14,18 +14,32 @@ export class RequestStats {
   #reads = 0;
   #writes = 0;
   #failed = 0;
+  readonly #readLatency = { count: 0, totalMs: 0 };
+  readonly #writeLatency = { count: 0, totalMs: 0 };
   readonly #durations: Float64Array = new Float64Array(BUCKET_COUNT);
 
-  add({ operation, outcome, elapsedMs, isForwarded }: RequestFinished): void {
+  add({ operation, outcome, elapsedMs, replicaCount, isForwarded }: RequestFinished): void {
     if (isForwarded) return;
-    if (isReadOnly(operation)) this.#reads++;
+    const isRead = isReadOnly(operation);
+    if (isRead) this.#reads++;
     else this.#writes++;
     if (isFailureCode(outcome)) this.#failed++;
+    // Requests that were rejected on admission would skew the latency.
+    if (replicaCount === 0) return;
+    const latency = isRead ? this.#readLatency : this.#writeLatency;
+    latency.count++;
+    latency.totalMs += elapsedMs;
     this.#durations[Math.min(BUCKET_COUNT - 1, 32 - Math.clz32(elapsedMs / FIRST_BUCKET_MS))]!++;
   }
 
   status(): RequestsStatus {
-    const durations = [...this.#durations];
-    return { reads: this.#reads, writes: this.#writes, failed: this.#failed, durations };
+    return {
+      reads: this.#reads,
+      writes: this.#writes,
+      failed: this.#failed,
+      readLatency: { ...this.#readLatency },
+      writeLatency: { ...this.#writeLatency },
+      durations: [...this.#durations],
+    };
   }
 }

@@ -5,12 +5,24 @@
  * there are too many of them and they may be sensitive.
  */
 import type { MemberState } from "../../core/cluster/membership/messages.ts";
+import type { FailureCode } from "../../core/protocol/outcomes.ts";
+import type { OperationKind } from "../../core/protocol/requests.ts";
 import type { NodeEvent } from "../runtime/events.ts";
 import type { MetricRegistry } from "./registry.ts";
 
 type Handlers = {
   readonly [Kind in NodeEvent["kind"]]?: (event: Extract<NodeEvent, { kind: Kind }>) => void;
 };
+
+const OPERATIONS: readonly OperationKind[] = ["get", "put", "delete", "query", "mutate"];
+/** These outcomes are exported from 0, because `rate` misses the first sample of a series. */
+const ALERTED_OUTCOMES: readonly FailureCode[] = [
+  "QUORUM_NOT_MET",
+  "OUTCOME_UNKNOWN",
+  "DAMAGED",
+  "OVERLOADED",
+  "OUT_OF_MEMORY",
+];
 
 export class EventMetrics {
   /** There are thousands of events per second, and a Map lookup is faster than an object lookup. */
@@ -42,6 +54,9 @@ function requests(registry: MetricRegistry): Handlers {
     "operation",
     "outcome",
   );
+  for (const operation of OPERATIONS) {
+    for (const outcome of ALERTED_OUTCOMES) finished.add(0, operation, outcome);
+  }
   const durations = registry.histogram(
     "gramme_request_duration_seconds",
     "Request latency by consistency level: one, quorum, all, or a number of replicas",

@@ -7,6 +7,7 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { keyOf } from "../../core/model/ring/key.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
 import type { HintReport } from "../../core/replication/handoff/admin.ts";
@@ -122,7 +123,7 @@ function report(n: number): MetricsSnapshot {
     queuedBytes: {},
   };
   const status = {
-    id: `n${n}`,
+    id: `node-${n}`,
     version: "1.0.0",
     state: isUp ? "running" : "stopping",
     uptimeMs: n,
@@ -139,10 +140,19 @@ function report(n: number): MetricsSnapshot {
       waitingFor: Array.from({ length: n }, () => N2),
     },
     casRecovering: isUp,
-    refill: { remaining: n },
+    quorum: 1,
+    certificateExpiresAt: new Date(n * 1_000).toISOString(),
+    refill: { remaining: n, completed: n, waitsFor: isUp ? [] : [N2], damagedAt: [] },
     notReady: isUp ? [] : ["refilling"],
     clients: n,
-    memory: { limitBytes: n, rowBytes: n, rowBytesMax: n, bufferBytes: n, bufferBytesMax: n },
+    memory: {
+      limitBytes: n,
+      rowBytes: n,
+      rowBytesMax: n,
+      bufferBytes: n,
+      bufferBytesMax: n,
+      evictedConnections: n,
+    },
     log: {
       rowsWritten: n,
       writesRejected: n,
@@ -153,7 +163,10 @@ function report(n: number): MetricsSnapshot {
       segments: n,
       isFull: isUp,
     },
-    storage: { scrub: { segments: n, bytes: n, damagedRows: n } },
+    storage: {
+      scrub: { segments: n, bytes: n, damagedRows: n },
+      disk: { sizeBytes: n, freeBytes: n },
+    },
     peers: [{ ...peer, droppedCount: n, expiredCount: n, outboundBytes: n }],
   } as unknown as NodeStatus;
   const state = isUp ? "backing-off" : "waiting";
@@ -164,7 +177,8 @@ function report(n: number): MetricsSnapshot {
     traffic.onSent("write", 10);
     traffic.onReceived("write-ack", 10);
   }
-  return { status, hints, traffic };
+  const layout = { partitionCount: 1, owners: () => [N2], change: isUp ? {} : undefined };
+  return { status, layout: layout as unknown as Layout, hints, traffic };
 }
 
 /** Returns the sample lines of one metric. */
@@ -188,6 +202,12 @@ test("metrics: every metric is exported and changes with its input", async () =>
     assert.match(after, new RegExp(`^# TYPE ${described.name} ${described.type}$`, "m"));
     assert.notEqual(numbers(before, described), numbers(after, described), described.name);
   }
+});
+
+test("metrics: a node that has not started reports that it is not ready", () => {
+  const metrics = new NodeMetrics();
+  metrics.stop();
+  assert.match(metrics.text(undefined), /^gramme_node_running 0$[^]*^gramme_ready 0$/m);
 });
 
 test("metrics: no label contains a key", () => {

@@ -2,6 +2,8 @@
  * The metrics that are sampled on each scrape, from the same reports that `gramme status` and
  * `gramme hints` display.
  */
+import type { Layout } from "../../core/model/ring/layout.ts";
+import { countPartitionsWithoutQuorum } from "../../core/node/cluster-summary.ts";
 import type { HintReport } from "../../core/replication/handoff/admin.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
 import type { TrafficCounter, TrafficStats } from "../runtime/traffic-stats.ts";
@@ -12,6 +14,7 @@ import type { LogActivity } from "../../core/storage/log/log-engine.ts";
 /** The data from which the metrics are sampled. */
 export interface MetricsSnapshot {
   readonly status: NodeStatus;
+  readonly layout: Layout;
   readonly hints: HintReport;
   /** Undefined for a standalone node. */
   readonly traffic: TrafficStats | undefined;
@@ -24,6 +27,9 @@ export class StatusMetrics {
 
   constructor(registry: MetricRegistry) {
     this.#collectors = [
+      ...cluster(registry),
+      ...disk(registry),
+      ...refill(registry),
       ...node(registry),
       ...load(registry),
       ...maintenance(registry),
@@ -65,6 +71,72 @@ function memory(registry: MetricRegistry): readonly Collector[] {
       "Buffer memory above which connections are closed",
       "bufferBytesMax",
     ),
+    single(
+      registry.sampledCounter(
+        "gramme_memory_evicted_connections_total",
+        "Connections closed because the buffer memory was full",
+      ),
+      (status) => status.memory.evictedConnections,
+    ),
+  ];
+}
+
+function cluster(registry: MetricRegistry): readonly Collector[] {
+  const changing = registry.gauge(
+    "gramme_layout_changing",
+    "1 while a layout change is in progress or paused",
+  );
+  const withoutQuorum = registry.gauge(
+    "gramme_partitions_without_quorum",
+    "Partitions of which this node reaches too few replicas for the default R and W",
+  );
+  return [
+    ({ layout }) => changing.set(layout.change === undefined ? 0 : 1),
+    ({ layout, status }) => {
+      const connected = status.peers.filter(({ state }) => state === "connected");
+      const reached = new Set([status.id, ...connected.map(({ id }) => id)]);
+      withoutQuorum.set(
+        countPartitionsWithoutQuorum(layout, status.quorum, (id) => reached.has(id)),
+      );
+    },
+  ];
+}
+
+function disk(registry: MetricRegistry): readonly Collector[] {
+  const size = registry.gauge(
+    "gramme_disk_size_bytes",
+    "Size of the file system of the data directory",
+  );
+  const free = registry.gauge(
+    "gramme_disk_free_bytes",
+    "Free space on the file system of the data directory",
+  );
+  return [
+    single(size, ({ storage }) => storage?.disk?.sizeBytes ?? null),
+    single(free, ({ storage }) => storage?.disk?.freeBytes ?? null),
+  ];
+}
+
+function refill(registry: MetricRegistry): readonly Collector[] {
+  const remaining = registry.gauge(
+    "gramme_refill_remaining_partitions",
+    "Partitions that this node must refill before it serves their reads",
+  );
+  const completed = registry.sampledCounter(
+    "gramme_refill_partitions_total",
+    "Partitions that this node has refilled",
+  );
+  const blockers = registry.gauge(
+    "gramme_refill_blocking_members",
+    "Replicas that block the refill because they do not respond or have a damaged row",
+  );
+  return [
+    single(remaining, (status) => status.refill.remaining),
+    single(completed, (status) => status.refill.completed),
+    single(
+      blockers,
+      ({ refill: { waitsFor, damagedAt } }) => new Set([...waitsFor, ...damagedAt]).size,
+    ),
   ];
 }
 
@@ -78,6 +150,17 @@ function node(registry: MetricRegistry): readonly Collector[] {
   const state = registry.gauge(
     "gramme_node_running",
     "1 while the node is running, 0 while it is waiting, stopping or stopped",
+  );
+  const ready = registry.gauge(
+    "gramme_ready",
+    "1 once the node has finished starting and refilling",
+  );
+  // There is no status while the node waits to join or for its restore check.
+  state.set(0);
+  ready.set(0);
+  const certificate = registry.gauge(
+    "gramme_certificate_expiry_timestamp_seconds",
+    "Unix time at which the node's TLS certificate expires",
   );
   const uptime = registry.gauge("gramme_uptime_seconds", "Time since the node started");
   const epoch = registry.gauge("gramme_layout_epoch", "Epoch of the node's current layout");
@@ -95,6 +178,10 @@ function node(registry: MetricRegistry): readonly Collector[] {
       info.set(1, id, version);
     },
     single(state, (status) => (status.state === "running" ? 1 : 0)),
+    single(ready, ({ notReady }) => (notReady.length === 0 ? 1 : 0)),
+    single(certificate, ({ certificateExpiresAt: at }) =>
+      at === null ? null : Date.parse(at) / 1_000,
+    ),
     single(uptime, ({ uptimeMs }) => uptimeMs / 1_000),
     single(epoch, ({ layoutEpoch }) => layoutEpoch),
     single(rows, ({ keys }) => keys),
@@ -194,14 +281,6 @@ function maintenance(registry: MetricRegistry): readonly Collector[] {
     "gramme_cas_recovering",
     "1 while the node is recovering its acceptor state for cas buckets",
   );
-  const refill = registry.gauge(
-    "gramme_refill_remaining_partitions",
-    "Partitions that this node must refill before it serves their reads",
-  );
-  const ready = registry.gauge(
-    "gramme_ready",
-    "1 once the node has finished starting and refilling",
-  );
   const scrubbed = registry.gauge(
     "gramme_scrub_damaged_rows",
     "Unreadable rows found by the last full scrub",
@@ -225,8 +304,6 @@ function maintenance(registry: MetricRegistry): readonly Collector[] {
     ),
     ...tombstoneGc(registry),
     single(casRecovering, (status) => (status.casRecovering ? 1 : 0)),
-    single(refill, (status) => status.refill.remaining),
-    single(ready, ({ notReady }) => (notReady.length === 0 ? 1 : 0)),
     single(scrubbed, ({ storage }) => storage?.scrub?.damagedRows ?? null),
   ];
 }
@@ -238,6 +315,13 @@ function engine(registry: MetricRegistry): readonly Collector[] {
     of(
       "rowsWritten",
       registry.sampledCounter("gramme_log_rows_written_total", "Rows appended to the log"),
+    ),
+    of(
+      "writesRejected",
+      registry.sampledCounter(
+        "gramme_log_writes_rejected_total",
+        "Writes rejected for lack of disk space",
+      ),
     ),
     of(
       "memoryReads",

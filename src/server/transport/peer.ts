@@ -68,6 +68,8 @@ export class Peer implements FrameHandler, DialDelegate {
   #connectedAt = 0;
   #lastReceivedBytes = 0;
   #lastReceivedAt = 0;
+  /** Unlike `#lastReceivedAt`, this is not reset while the connection is idle. */
+  #lastSeenAt: number | undefined = undefined;
   #hasSent = false;
 
   constructor(id: NodeId, delegate: PeerDelegate) {
@@ -89,6 +91,18 @@ export class Peer implements FrameHandler, DialDelegate {
     if (this.#problem !== "") return this.#problem;
     if (this.address === "") return "no address is known yet";
     return this.#delegate.id < this.id ? "not dialed yet" : "waiting for the peer to connect";
+  }
+
+  /** Time since data last arrived, to within one liveness check. Null if none ever has. */
+  get lastSeenMs(): number | null {
+    if (this.#hasNewData) return 0;
+    return this.#lastSeenAt === undefined ? null : Math.round(performance.now() - this.#lastSeenAt);
+  }
+
+  /** Whether data has arrived since the last liveness check. */
+  get #hasNewData(): boolean {
+    const connection = this.#connection;
+    return connection !== undefined && connection.receivedBytes !== this.#lastReceivedBytes;
   }
 
   get isMember(): boolean {
@@ -219,9 +233,9 @@ export class Peer implements FrameHandler, DialDelegate {
   checkLiveness(now: number, isStalled: boolean): void {
     const connection = this.#connection;
     if (connection === undefined) return;
-    const lastReceivedBytes = connection.receivedBytes;
-    if (isStalled || !this.#hasSent || lastReceivedBytes !== this.#lastReceivedBytes) {
-      this.#lastReceivedBytes = lastReceivedBytes;
+    if (this.#hasNewData) this.#lastSeenAt = now;
+    if (isStalled || !this.#hasSent || this.#hasNewData) {
+      this.#lastReceivedBytes = connection.receivedBytes;
       this.#lastReceivedAt = now;
       this.#hasSent = false;
       return;
@@ -268,6 +282,7 @@ export class Peer implements FrameHandler, DialDelegate {
     this.#generation = remote.generation;
     this.#connectedAt = performance.now();
     this.#lastReceivedAt = this.#connectedAt;
+    this.#lastSeenAt = this.#connectedAt;
     this.#lastReceivedBytes = frames.receivedBytes;
     this.#hasSent = false;
     this.#isDropping = false;
@@ -331,6 +346,7 @@ export class Peer implements FrameHandler, DialDelegate {
   }
 
   #onDisconnected(reason: string): void {
+    if (this.#hasNewData) this.#lastSeenAt = performance.now();
     this.#connection = undefined;
     this.#problem = `lost: ${reason}`;
     this.droppedCount += this.#lanes.clear();

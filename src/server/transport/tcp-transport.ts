@@ -287,10 +287,10 @@ export class TcpTransport
   peerStatuses(): readonly PeerStatus[] {
     const statuses: PeerStatus[] = [];
     for (const peer of this.#peers.values()) {
-      const { id, address, state, problem } = peer;
+      const { id, address, state, problem, lastSeenMs } = peer;
       const { droppedCount, expiredCount, outboundBytes, queuedBytes } = peer;
       const counts = { droppedCount, expiredCount, outboundBytes, queuedBytes };
-      statuses.push({ id, address, state, problem, ...counts });
+      statuses.push({ id, address, state, problem, lastSeenMs, ...counts });
     }
     return statuses.sort((one, other) => (one.id < other.id ? -1 : 1));
   }

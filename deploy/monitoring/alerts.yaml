@@ -1,0 +1,202 @@
+# Prometheus alert rules for Gramme. docs/reference/alerts.md has a runbook entry for each.
+#
+# The rules assume one scrape job per cluster and namespace, with "gramme" in its name. Every
+# expression has the form `QUERY OPERATOR NUMBER`, so that a test can run the query by itself.
+groups:
+  - name: gramme-availability
+    rules:
+      - alert: GrammeNodeDown
+        expr: up{job=~".*gramme.*"} == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Prometheus cannot scrape {{ $labels.instance }}."
+          runbook: docs/reference/alerts.md#grammenodedown
+
+      - alert: GrammeNodeNotReady
+        expr: gramme_ready == 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is running but is not ready."
+          runbook: docs/reference/alerts.md#grammenodenotready
+
+      - alert: GrammePeerUnreachable
+        expr: min by (namespace, job, peer) (gramme_peer_connected) == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "At least one node is not connected to {{ $labels.peer }}."
+          runbook: docs/reference/alerts.md#grammepeerunreachable
+
+      - alert: GrammeQuorumLost
+        expr: gramme_partitions_without_quorum > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach a quorum for some partitions."
+          runbook: docs/reference/alerts.md#grammequorumlost
+
+      - alert: GrammeRefillBlocked
+        expr: gramme_refill_blocking_members > 0
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: "The refill of {{ $labels.instance }} is blocked by another replica."
+          runbook: docs/reference/alerts.md#grammerefillblocked
+
+  - name: gramme-requests
+    rules:
+      - alert: GrammeRequestsFailing
+        expr: |-
+          sum by (namespace, job, instance) (rate(gramme_requests_total{outcome=~"QUORUM_NOT_MET|OUTCOME_UNKNOWN|DAMAGED"}[5m]))
+            / sum by (namespace, job, instance) (rate(gramme_requests_total[5m]))
+            > 0.01
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "More than 1% of the requests on {{ $labels.instance }} fail."
+          runbook: docs/reference/alerts.md#grammerequestsfailing
+
+      - alert: GrammeOverloaded
+        expr: |-
+          sum by (namespace, job, instance) (rate(gramme_requests_total{outcome="OVERLOADED"}[5m]))
+            / sum by (namespace, job, instance) (rate(gramme_requests_total[5m]))
+            > 0.01
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} rejects more than 1% of its requests as overload."
+          runbook: docs/reference/alerts.md#grammeoverloaded
+
+      - alert: GrammeHighLatency
+        expr: |-
+          histogram_quantile(
+            0.99,
+            sum by (namespace, job, instance, le) (rate(gramme_request_duration_seconds_bucket[5m]))
+          ) > 0.5
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The p99 latency of {{ $labels.instance }} is above 500 ms."
+          runbook: docs/reference/alerts.md#grammehighlatency
+
+      - alert: GrammeWriteStall
+        expr: gramme_write_stall_ratio > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} slows down writes because of its {{ $labels.kind }} backlog."
+          runbook: docs/reference/alerts.md#grammewritestall
+
+  - name: gramme-resources
+    rules:
+      - alert: GrammeMemoryNearLimit
+        expr: gramme_memory_row_bytes / gramme_memory_row_limit_bytes > 0.8
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} uses more than 80% of its memory for rows."
+          runbook: docs/reference/alerts.md#grammememorynearlimit
+
+      - alert: GrammeOutOfMemory
+        expr: |-
+          sum by (namespace, job, instance) (rate(gramme_requests_total{outcome="OUT_OF_MEMORY"}[5m]))
+            > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} rejects writes because its memory is full."
+          runbook: docs/reference/alerts.md#grammeoutofmemory
+
+      - alert: GrammeDiskSpaceLow
+        expr: gramme_disk_free_bytes / gramme_disk_size_bytes < 0.15
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Less than 15% of the disk of {{ $labels.instance }} is free."
+          runbook: docs/reference/alerts.md#grammediskspacelow
+
+      - alert: GrammeDiskFull
+        expr: rate(gramme_log_writes_rejected_total[5m]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} rejects writes because its disk is full."
+          runbook: docs/reference/alerts.md#grammediskfull
+
+      - alert: GrammeDiskSlow
+        expr: gramme_disk_degraded == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is slow."
+          runbook: docs/reference/alerts.md#grammediskslow
+
+      - alert: GrammeCertificateExpiresSoon
+        expr: (gramme_certificate_expiry_timestamp_seconds - time()) / 86400 < 14
+        labels: { severity: warning }
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} expires within 14 days."
+          runbook: docs/reference/alerts.md#grammecertificateexpiressoon
+
+      - alert: GrammeCertificateExpiryImminent
+        expr: (gramme_certificate_expiry_timestamp_seconds - time()) / 86400 < 3
+        labels: { severity: critical }
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} expires within 3 days or has expired."
+          runbook: docs/reference/alerts.md#grammecertificateexpiryimminent
+
+  - name: gramme-data
+    rules:
+      - alert: GrammeDamagedRowsRead
+        expr: increase(gramme_rows_damaged_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has read a damaged row."
+          runbook: docs/reference/alerts.md#grammedamagedrowsread
+
+      - alert: GrammeScrubFoundDamage
+        expr: gramme_scrub_damaged_rows > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "The last scrub of {{ $labels.instance }} found damaged rows."
+          runbook: docs/reference/alerts.md#grammescrubfounddamage
+
+      - alert: GrammeHintsNotDelivered
+        expr: gramme_hints_pending > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has undelivered hints for {{ $labels.target }}."
+          runbook: docs/reference/alerts.md#grammehintsnotdelivered
+
+      - alert: GrammeReplicasUnverified
+        expr: gramme_anti_entropy_pairs{state="unverified"} > 0
+        for: 6h
+        labels: { severity: warning }
+        annotations:
+          summary: "Anti-entropy has not verified all partitions of {{ $labels.instance }}."
+          runbook: docs/reference/alerts.md#grammereplicasunverified
+
+      - alert: GrammeAntiEntropyBehind
+        expr: gramme_anti_entropy_oldest_sync_age_seconds > 86400
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "A partition of {{ $labels.instance }} was last verified more than a day ago."
+          runbook: docs/reference/alerts.md#grammeantientropybehind
+
+      - alert: GrammeTombstoneGcBehind
+        expr: gramme_tombstone_gc_lag_seconds > 3600
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Tombstone GC on {{ $labels.instance }} is more than an hour behind."
+          runbook: docs/reference/alerts.md#grammetombstonegcbehind
+
+      - alert: GrammeLayoutChangeUnfinished
+        expr: max by (namespace, job) (gramme_layout_changing) == 1
+        for: 6h
+        labels: { severity: warning }
+        annotations:
+          summary: "A layout change has been in progress for 6 hours."
+          runbook: docs/reference/alerts.md#grammelayoutchangeunfinished

@@ -1,0 +1,139 @@
+/** Formats the summary and the tables of `gramme status` for a terminal of 100 columns. */
+import type { Layout } from "../../core/model/ring/layout.ts";
+import { type ClusterSummary, sumActivity } from "../../core/node/cluster-summary.ts";
+import type { NodeStatus } from "../../core/node/status.ts";
+import {
+  colorize,
+  formatBytes,
+  formatCount,
+  formatDuration,
+  formatTableWithin,
+  type TextTable,
+} from "../shared/output.ts";
+
+/** Listed in place of the status of a node that did not respond. */
+interface DownNode {
+  readonly id: string;
+  readonly address: string;
+  readonly state: "down";
+  readonly reason: string;
+}
+
+export type NodeEntry = NodeStatus | DownNode;
+
+const COLUMNS_MAX = 100;
+const LEGEND = [
+  "Counts begin when a node starts. KEYS and BYTES include tombstones and hints.",
+  "MEMORY is the resident memory of the process, and its --max-memory.",
+  "A pair is one partition compared with one other replica. Pairs are verified automatically.",
+].join("\n");
+
+export function formatStatus(
+  layout: Layout,
+  nodes: readonly NodeEntry[],
+  summary: ClusterSummary,
+): string {
+  const responding = nodes.filter((node) => node.state !== "down");
+  const tables = [memberTable(nodes, summary), requestTable(responding), storageTable(responding)];
+  return [
+    formatSummary(layout, summary),
+    ...tables.map((table) => formatTableWithin(table, COLUMNS_MAX)),
+    LEGEND,
+  ].join("\n\n");
+}
+
+function formatSummary(layout: Layout, summary: ClusterSummary): string {
+  const { clusterId, epoch, strategy, replicas, partitionCount } = layout;
+  const { members, availability, partitionsWithoutQuorum, requests, failedRequests } = summary;
+  const up = members.filter(({ isUp }) => isUp).length;
+  const withQuorum = `${partitionCount - partitionsWithoutQuorum} of ${partitionCount} partitions`;
+  return [
+    `cluster ${colorize("bold", clusterId)}, epoch ${epoch}: ` +
+      `${up} of ${members.length} nodes up, ${formatCount(replicas, "replica")}, ` +
+      `${formatCount(partitionCount, "partition")} (${strategy})`,
+    `availability  ${formatPercent(availability)} of nodes, ` +
+      `${partitionsWithoutQuorum === 0 ? withQuorum : colorize("red", withQuorum)} have a quorum`,
+    `requests      ${requests} (${failedRequests} failed), ` +
+      `mean read ${formatLatency(summary.meanReadMs)}, ` +
+      `mean write ${formatLatency(summary.meanWriteMs)}`,
+    `storage       ${formatBytes(summary.storedBytes)} in all replicas, ` +
+      `cache hit rate ${formatPercent(summary.cacheHitRate)}`,
+  ].join("\n");
+}
+
+function memberTable(nodes: readonly NodeEntry[], { members }: ClusterSummary): TextTable {
+  const lastSeen = new Map(members.map(({ id, lastSeenMs }) => [id, lastSeenMs]));
+  const rows = nodes.map((node) => {
+    const { id, address } = node;
+    if (node.state === "down") {
+      const ms = lastSeen.get(id) ?? null;
+      const seen = ms === null ? "unknown" : `${formatDuration(ms)} ago`;
+      return [id, address, colorize("red", "down"), "-", "-", seen, "-"];
+    }
+    const { state, pid, uptimeMs, peers } = node;
+    const connected = peers.filter((peer) => peer.state === "connected").length;
+    return [
+      id,
+      address,
+      state === "running" ? colorize("green", "up") : colorize("yellow", state),
+      String(pid),
+      formatDuration(uptimeMs),
+      "now",
+      formatProgress(connected, peers.length),
+    ];
+  });
+  const head = ["NODE", "ADDRESS", "STATE", "PID", "UPTIME", "LAST SEEN", "PEERS"];
+  return { head, right: ["PID"], rows };
+}
+
+function requestTable(nodes: readonly NodeStatus[]): TextTable {
+  const rows = nodes.map((node) => {
+    const { id, openRequests, hints, repair } = node;
+    const { requests, failedRequests, meanReadMs, meanWriteMs } = sumActivity([node]);
+    return [
+      id,
+      String(requests),
+      String(failedRequests),
+      formatLatency(meanReadMs),
+      formatLatency(meanWriteMs),
+      String(openRequests),
+      hints === 0 ? "0" : colorize("yellow", String(hints)),
+      formatProgress(repair.verified, repair.pairs),
+      repair.oldestVerifiedMs === null ? "-" : formatDuration(repair.oldestVerifiedMs),
+    ];
+  });
+  const right = ["REQUESTS", "FAILED", "MEAN READ", "MEAN WRITE", "IN FLIGHT", "HINTS"];
+  return { head: ["NODE", ...right, "PAIRS VERIFIED", "OLDEST CHECK"], right, rows };
+}
+
+function storageTable(nodes: readonly NodeStatus[]): TextTable {
+  const rows = nodes.map((node) => {
+    const { id, keys, bytes, residentBytes, memory } = node;
+    const disk = node.storage?.disk ?? null;
+    const memoryUse = `${formatBytes(residentBytes)} of ${formatBytes(memory.limitBytes)}`;
+    return [
+      id,
+      String(keys),
+      formatBytes(bytes),
+      disk === null ? "-" : `${formatBytes(disk.freeBytes)} of ${formatBytes(disk.sizeBytes)}`,
+      memory.rowBytes >= memory.rowBytesMax ? colorize("red", memoryUse) : memoryUse,
+      formatPercent(sumActivity([node]).cacheHitRate),
+    ];
+  });
+  const right = ["KEYS", "BYTES", "DISK FREE", "MEMORY", "CACHE HITS"];
+  return { head: ["NODE", ...right], right, rows };
+}
+
+function formatProgress(done: number, total: number): string {
+  const text = `${done} of ${total}`;
+  return done === total ? text : colorize("yellow", text);
+}
+
+/** Rounds down, so that only a full share shows as 100 %. */
+function formatPercent(share: number | null): string {
+  return share === null ? "-" : `${Math.floor(share * 1_000) / 10} %`;
+}
+
+function formatLatency(ms: number | null): string {
+  return ms === null ? "-" : `${ms.toFixed(ms < 10 ? 2 : 0)} ms`;
+}

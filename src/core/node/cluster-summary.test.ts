@@ -1,0 +1,72 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { balancedPlacement } from "../model/ring/balanced-placement.ts";
+import { Layout } from "../model/ring/layout.ts";
+import { nodeId } from "../model/ring/node-id.ts";
+import { planLayout } from "../model/ring/placement.ts";
+import { type ClusterSummary, type MemberActivity, summarizeCluster } from "./cluster-summary.ts";
+
+const NONE = { count: 0, totalMs: 0 };
+const IDLE = {
+  state: "running",
+  quorum: 2,
+  bytes: 0,
+  refill: { remaining: 0 },
+  requests: { reads: 0, writes: 0, failed: 0, readLatency: NONE, writeLatency: NONE },
+  log: null,
+  peers: [],
+} as const;
+
+/** Each of the 16 partitions has three replicas. Null stands for a node that is down. */
+function summarize(...states: readonly (Partial<MemberActivity> | null)[]): ClusterSummary {
+  const nodes = states.map((_, i) => ({ id: nodeId(`n${i}`), address: "", weight: 1, zone: "" }));
+  const head = { epoch: 1, clusterId: "test", replicas: 3, partitionCount: 16, nodes };
+  const layout = planLayout(balancedPlacement, head);
+  assert.ok(layout instanceof Layout);
+  const members = states.flatMap((state, i) => (state ? { ...IDLE, id: `n${i}`, ...state } : []));
+  return summarizeCluster(layout, members);
+}
+
+test("cluster summary: a partition needs a quorum of replicas that are up and refilled", () => {
+  const cases = [
+    summarize({}, {}, {}, null),
+    summarize({}, {}, { state: "waiting" }, null),
+    summarize({}, {}, { refill: { remaining: 1 } }, null),
+  ];
+  assert.deepEqual(
+    cases.map((each) => [each.availability, each.partitionsWithoutQuorum]),
+    [
+      [0.75, 0],
+      [0.5, 8],
+      [0.75, 8],
+    ],
+  );
+});
+
+test("cluster summary: means and the hit rate are weighted by each node's count", () => {
+  const reads = (count: number, totalMs: number): MemberActivity["requests"] => {
+    return { ...IDLE.requests, reads: count + 1, failed: 1, readLatency: { count, totalMs } };
+  };
+  const summary = summarize(
+    { requests: reads(9, 9), log: { memoryReads: 3, diskReads: 0 }, bytes: 5 },
+    { requests: reads(1, 11), log: { memoryReads: 0, diskReads: 1 }, bytes: 6 },
+    {},
+  );
+  const { requests, failedRequests, meanReadMs, meanWriteMs, storedBytes, cacheHitRate } = summary;
+  assert.deepEqual(
+    [requests, failedRequests, meanReadMs, meanWriteMs, storedBytes, cacheHitRate],
+    [12, 2, 2, null, 11, 0.75],
+  );
+  assert.equal(summarize({}, {}, {}).cacheHitRate, null);
+});
+
+test("cluster summary: a node that is down was last seen when any peer last saw it", () => {
+  const seeing = (lastSeenMs: number | null): Partial<MemberActivity> => ({
+    peers: [{ id: "n3", lastSeenMs }],
+  });
+  const { members } = summarize(seeing(900), seeing(400), seeing(null), null, null);
+  assert.deepEqual(
+    members.map(({ lastSeenMs }) => lastSeenMs),
+    [0, 0, 0, 400, null],
+  );
+});

@@ -1,0 +1,108 @@
+/** Computes the availability and the totals of a cluster from the status of its members. */
+import type { Layout } from "../model/ring/layout.ts";
+import type { LogActivity } from "../storage/log/log-engine.ts";
+import type { LatencyTotal, NodeStatus, PeerStatus, RequestsStatus } from "./status.ts";
+
+/** The part of a member's status that the summary depends on. */
+export type MemberActivity = Pick<NodeStatus, "id" | "state" | "quorum" | "bytes"> & {
+  readonly refill: Pick<NodeStatus["refill"], "remaining">;
+  readonly requests: Omit<RequestsStatus, "durations">;
+  readonly log: Pick<LogActivity, "memoryReads" | "diskReads"> | null;
+  readonly peers: readonly Pick<PeerStatus, "id" | "lastSeenMs">[];
+};
+
+/** The totals of one or more nodes. Each node counts from its own start. */
+export interface ActivityTotals {
+  /** Reads and writes, including the failed ones. */
+  readonly requests: number;
+  readonly failedRequests: number;
+  /** Null if there were no reads. */
+  readonly meanReadMs: number | null;
+  /** Null if there were no writes. */
+  readonly meanWriteMs: number | null;
+  /** Size of the stored keys and rows. Every replica counts. */
+  readonly storedBytes: number;
+  /** The share of row reads that the `log` engine served from memory. Null if it had none. */
+  readonly cacheHitRate: number | null;
+}
+
+export interface MemberPresence {
+  readonly id: string;
+  readonly isUp: boolean;
+  /**
+   * 0 for a member that responded. Otherwise the time since any responding member received data
+   * from it, or null if none has since it started.
+   */
+  readonly lastSeenMs: number | null;
+}
+
+export interface ClusterSummary extends ActivityTotals {
+  /** The share of the members that are up, from 0 to 1. */
+  readonly availability: number;
+  /** Partitions with too few replicas that are up and refilled for the default R and W. */
+  readonly partitionsWithoutQuorum: number;
+  readonly members: readonly MemberPresence[];
+}
+
+/** `responses` holds the members that responded. All others count as down. */
+export function summarizeCluster(
+  layout: Layout,
+  responses: readonly MemberActivity[],
+): ClusterSummary {
+  const byId = new Map(responses.map((member) => [member.id, member]));
+  const lastSeen = lastSeenByPeers(responses);
+  const members = layout.nodes.map(({ id }) => ({
+    id,
+    isUp: byId.get(id)?.state === "running",
+    lastSeenMs: byId.has(id) ? 0 : (lastSeen.get(id) ?? null),
+  }));
+  const quorum = Math.max(1, ...responses.map((member) => member.quorum));
+  return {
+    availability: members.filter(({ isUp }) => isUp).length / members.length,
+    partitionsWithoutQuorum: countPartitionsWithoutQuorum(layout, quorum, (id) => {
+      const member = byId.get(id);
+      return member?.state === "running" && member.refill.remaining === 0;
+    }),
+    ...sumActivity([...byId.values()]),
+    members,
+  };
+}
+
+export function sumActivity(members: readonly MemberActivity[]): ActivityTotals {
+  const sum = (of: (member: MemberActivity) => number): number =>
+    members.reduce((total, member) => total + of(member), 0);
+  const meanMs = (of: (member: MemberActivity) => LatencyTotal): number | null => {
+    const count = sum((member) => of(member).count);
+    return count === 0 ? null : sum((member) => of(member).totalMs) / count;
+  };
+  const hits = sum(({ log }) => log?.memoryReads ?? 0);
+  const rowReads = hits + sum(({ log }) => log?.diskReads ?? 0);
+  return {
+    requests: sum(({ requests }) => requests.reads + requests.writes),
+    failedRequests: sum(({ requests }) => requests.failed),
+    meanReadMs: meanMs(({ requests }) => requests.readLatency),
+    meanWriteMs: meanMs(({ requests }) => requests.writeLatency),
+    storedBytes: sum(({ bytes }) => bytes),
+    cacheHitRate: rowReads === 0 ? null : hits / rowReads,
+  };
+}
+
+export function countPartitionsWithoutQuorum(
+  layout: Layout,
+  quorum: number,
+  isUsable: (id: string) => boolean,
+): number {
+  let count = 0;
+  for (let partition = 0; partition < layout.partitionCount; partition++) {
+    if (layout.owners(partition).filter((id) => isUsable(id)).length < quorum) count++;
+  }
+  return count;
+}
+
+function lastSeenByPeers(responses: readonly MemberActivity[]): ReadonlyMap<string, number> {
+  const lastSeen = new Map<string, number>();
+  for (const { id, lastSeenMs } of responses.flatMap(({ peers }) => peers)) {
+    if (lastSeenMs !== null) lastSeen.set(id, Math.min(lastSeenMs, lastSeen.get(id) ?? Infinity));
+  }
+  return lastSeen;
+}
