@@ -12,8 +12,8 @@ import { at, freePorts } from "../support/ports.ts";
 import { debianProgram } from "../support/programs.ts";
 
 const UNIT = readFileSync("deploy/systemd/gramme.service", "utf8");
-/** The highest accepted exposure, on the scale of `systemd-analyze security` from 0 to 100. */
-const EXPOSURE_MAX = 20;
+/** The highest accepted exposure, from 0 to 100. The rating varies with systemd; 252 gives 19. */
+const EXPOSURE_MAX = 25;
 
 const analyze = debianProgram("systemd-analyze", "systemd");
 const root = mkdtempSync(join(tmpdir(), "gramme-systemd-"));

@@ -1,6 +1,6 @@
 /**
  * Runs every query of the alerts and the dashboard against a Prometheus server that scrapes a real
- * cluster, with TLS and a token. One node is killed under load, so that hints and failures exist.
+ * cluster, with TLS and a token. One node is killed, so that the others store hints.
  */
 import assert from "node:assert/strict";
 import { type ChildProcess, spawn, spawnSync } from "node:child_process";
