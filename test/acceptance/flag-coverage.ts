@@ -366,6 +366,11 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     ["start --redis --redis-cluster --redis-allow-anonymous"],
   ],
   [
+    "test/end-to-end/cluster-published",
+    "published address: a Redis Cluster client sees one shard with all keys",
+    ["start --redis-cluster-published"],
+  ],
+  [
     "test/end-to-end/cli-redis",
     "cli: dev serves Redis clients on --redis-port",
     ["dev --redis-port"],

@@ -1,11 +1,13 @@
 /** Tests name resolution against a real DNS server. */
 import assert from "node:assert/strict";
-import { readFile } from "node:fs/promises";
+import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { test } from "node:test";
 import { resolveSeed, DnsResolver } from "#src/server/transport/dns-resolver.ts";
 import { startNode } from "#src/server/lifecycle/start-node.ts";
 import { DnsServer } from "../support/dns-server.ts";
-import { QUICK_LIMITS, waitForPeers } from "../support/local-cluster.ts";
+import { QUICK_LIMITS, until, waitForPeers } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
 
 const SERVICE = "_gramme._tcp.example.test";
@@ -74,5 +76,38 @@ test("dns: three nodes find each other through one SRV record set", async () => 
   );
   for (const node of nodes) assert.ok(await waitForPeers(node, 15_000), node.host.id);
   await Promise.all(nodes.map((node) => node.stop()));
+  server.close();
+});
+
+test("dns: concurrent lookups of short names all use the search domains", async () => {
+  const server = await DnsServer.start();
+  const folder = await mkdtemp(join(tmpdir(), "gramme-names-"));
+  await writeFile(join(folder, "resolv.conf"), "search other.test example.test\noptions ndots:5\n");
+  const names = new DnsResolver([server.address], join(folder, "resolv.conf"));
+  const hosts = Array.from({ length: 8 }, (_, index) => `db-${index}.db`);
+  for (const host of hosts) server.hosts.set(`${host}.example.test`, ["10.0.0.1"]);
+  server.services.set(SERVICE, [{ name: "db", port: 1, priority: 1, weight: 1 }]);
+  const found = await Promise.all(hosts.map((host) => names.addresses(host)));
+  assert.deepEqual(found.flat(), Array(8).fill("10.0.0.1"));
+  assert.equal((await names.targets("_gramme._tcp")).length, 1);
+  server.close();
+  await rm(folder, { recursive: true });
+});
+
+test("dns: a node that stops while it waits or runs cancels its lookups", async () => {
+  const server = await DnsServer.start();
+  server.isSilent = true;
+  const resolver = new DnsResolver([server.address]);
+  for (const cluster of [{ bootstrapExpect: 2 }, { peers: [{ id: "db-0" }, { id: "db-1" }] }]) {
+    const startup = new AbortController();
+    const settings = { id: "db-0", listen: at(0), seeds: ["db.example.test"], ...cluster };
+    const started = startNode(settings, { resolver, signal: startup.signal }).catch(() => {});
+    server.queryCount = 0;
+    await until("a query was sent", () => server.queryCount > 0);
+    const pending = assert.rejects(resolver.addresses("db.example.test"), { code: "ECANCELLED" });
+    startup.abort();
+    await (await started)?.stop();
+    await pending;
+  }
   server.close();
 });

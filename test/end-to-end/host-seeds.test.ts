@@ -222,6 +222,7 @@ test("seeds: a member's new address overrides its configured one", async () => {
   );
   const again = await start("n3", { seeds: [], listen: at(ports[3]!), settings: { peers: moved } });
   await untilConnected([n1, n2, again]);
+  assert.equal(again.node.layout().node(nodeId("n3"))!.address, again.address);
   await stop([n1, n2, again]);
 });
 

@@ -105,11 +105,16 @@ const REDIS_PORT_DEFAULT = 6379;
 
 /** Validates the Redis settings early, before any port is opened. */
 function redisSettingsOf(all: AllGateways): readonly RespSettings[] {
-  const { listen: redis, cluster: redisCluster, allowAnonymous } = all.redis;
+  const {
+    listen: redis,
+    cluster: redisCluster,
+    clusterPublished: published,
+    allowAnonymous,
+  } = all.redis;
   const at = (listen: string): RespSettings => gatewaySettings(listen, allowAnonymous, all);
   const gateways: readonly RespSettings[] = [
     ...(redis === undefined ? [] : [at(redis)]),
-    ...(redisCluster === undefined ? [] : [{ ...at(redisCluster), isCluster: true }]),
+    ...(redisCluster === undefined ? [] : [{ ...at(redisCluster), isCluster: true, published }]),
   ];
   for (const settings of gateways) resolveRespConfig(settings);
   return gateways;

@@ -1,6 +1,6 @@
 /**
  * Tracks the bulk or admin calls on one connection until each gets a response, is abandoned, or
- * loses the connection. Calls made during the handshake are sent when it completes.
+ * loses the connection.
  */
 import type { ByteWriter } from "../../core/base/bytes.ts";
 import type { ForbiddenResponse } from "../../core/wire/auth-codec.ts";
@@ -20,14 +20,9 @@ export interface CallCodec<Request, Response> {
   ) => Response | undefined;
 }
 
-interface PendingCall<Request, Response> {
-  readonly request: Request;
-  readonly onResponse: (response: CallResponse<Response>) => void;
-}
-
 export class CallTable<Request, Response extends { readonly id: number }> {
   readonly #codec: CallCodec<Request, Response>;
-  readonly #calls: Map<number, PendingCall<Request, Response>> = new Map();
+  readonly #calls: Map<number, (response: CallResponse<Response>) => void> = new Map();
   #lastId = 0;
 
   constructor(codec: CallCodec<Request, Response>) {
@@ -35,26 +30,22 @@ export class CallTable<Request, Response extends { readonly id: number }> {
   }
 
   /**
-   * Registers a call and returns its ID for `abandon`. Without a writer, the call waits for
-   * `sendAll`. `onResponse` receives undefined if the connection is lost first.
+   * Sends a call and returns its ID for `abandon`. `onResponse` receives undefined if the
+   * connection is lost first.
    */
   send(
     request: Request,
-    writer: ByteWriter | undefined,
+    writer: ByteWriter,
     onResponse: (response: CallResponse<Response>) => void,
   ): number {
     const id = ++this.#lastId;
-    this.#calls.set(id, { request, onResponse });
-    if (writer !== undefined) this.#codec.encode(writer, id, request);
+    this.#calls.set(id, onResponse);
+    this.#codec.encode(writer, id, request);
     return id;
   }
 
   abandon(id: number): void {
     this.#calls.delete(id);
-  }
-
-  sendAll(writer: ByteWriter): void {
-    for (const [id, { request }] of this.#calls) this.#codec.encode(writer, id, request);
   }
 
   /** Returns false if the frame is not a response of this kind. */
@@ -66,14 +57,14 @@ export class CallTable<Request, Response extends { readonly id: number }> {
   }
 
   settle(response: Response | ForbiddenResponse): void {
-    const call = this.#calls.get(response.id);
+    const onResponse = this.#calls.get(response.id);
     this.#calls.delete(response.id);
-    call?.onResponse(response);
+    onResponse?.(response);
   }
 
   onLost(): void {
     const calls = [...this.#calls.values()];
     this.#calls.clear();
-    for (const { onResponse } of calls) onResponse(undefined);
+    for (const onResponse of calls) onResponse(undefined);
   }
 }

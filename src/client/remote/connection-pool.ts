@@ -5,14 +5,22 @@
  * advertise, while seeds come from the user and may be other names for the same nodes. A connection
  * is therefore indexed by the node that completed its handshake, so a node that was reached through
  * a seed is not dialed again.
+ *
+ * An advertised address may be unreachable from here, or lead to another process. Any node forwards
+ * a request for a key. A call for one particular node uses `reach`, which falls back to a relay.
  */
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { type ClientRequest, needsSingleCoordinator } from "../../core/protocol/requests.ts";
+import type { HandshakeMessage } from "../../core/wire/handshake.ts";
+import { UNREACHABLE } from "../../core/wire/routing-codec.ts";
 import type { Address } from "../../net/tcp/address.ts";
 import { formatAddress, parseAddress } from "../../net/tcp/address.ts";
+import { isLoopback } from "../../net/tcp/loopback.ts";
+import { formatAttempt } from "./connect-error.ts";
 import type { ConnectionDelegate } from "./connection.ts";
 import { Connection } from "./connection.ts";
 import type { LayoutCache } from "./layout-cache.ts";
+import { RelayedConnection } from "./relayed-connection.ts";
 
 export interface PoolDelegate extends ConnectionDelegate {
   /** Called when the layout has no usable address for a node. */
@@ -21,20 +29,40 @@ export interface PoolDelegate extends ConnectionDelegate {
   onSlow(connection: Connection): void;
 }
 
+/** A call that waits for a connection to a node, or to any node if `node` is undefined. */
+interface Waiter {
+  readonly node: NodeId | undefined;
+  readonly settle: (connection: Connection | undefined) => void;
+  /** The progress of the direct dial. */
+  stage: "new" | "slow" | "overdue";
+  relayed: Connection | undefined;
+}
+
+/** The head start of a direct dial over a relay. */
+const RELAY_AFTER_MS = 200;
+/** A client outside the cluster waits this long for a node that its relay cannot reach either. */
+const OVERDUE_AFTER_MS = 1_000;
+
 export class ConnectionPool {
   readonly #delegate: PoolDelegate;
   readonly #cache: LayoutCache;
-  readonly #seeds: ReadonlySet<string>;
+  readonly #seeds: ReadonlyMap<string, Address>;
   readonly #byAddress: Map<string, Connection> = new Map();
-  /** Connections to the addresses in the layout, by the node expected there. */
-  readonly #byExpectedNode: Map<NodeId, Connection> = new Map();
+  /** Connections to the addresses in the layout, by the node expected there. Null if not dialed. */
+  readonly #byExpectedNode: Map<NodeId, Connection | null> = new Map();
   /** Ready connections, by the node that completed the handshake. */
   readonly #byNode: Map<NodeId, Connection> = new Map();
+  /** These carry no requests for keys, because forwarding also costs one hop. */
+  readonly #relayed: Map<NodeId, Connection> = new Map();
+  readonly #waiters: Set<Waiter> = new Set();
+  /** Whether the client has found some node at the address that the node advertises. */
+  #isInside = false;
+  #isClosed = false;
 
   constructor(seeds: readonly Address[], cache: LayoutCache, delegate: PoolDelegate) {
     this.#delegate = delegate;
     this.#cache = cache;
-    this.#seeds = new Set(seeds.map(formatAddress));
+    this.#seeds = new Map(seeds.map((seed) => [formatAddress(seed), seed]));
     for (const seed of seeds) this.#connectionAt(seed);
   }
 
@@ -58,7 +86,7 @@ export class ConnectionPool {
     for (const node of owners) {
       const connection = this.#byNode.get(node);
       if (connection?.isServing !== true || connection === justFailed) {
-        this.connectionTo(node)?.connect();
+        this.#directTo(node)?.connect();
       } else if (connection.isIsolated) isolated ??= connection;
       else if (avoidsSlow && this.#isAvoided(connection, owners, now)) slow ??= connection;
       else return connection;
@@ -74,28 +102,75 @@ export class ConnectionPool {
     return last;
   }
 
-  /** Returns the connection to a node, ready or not, or undefined if its address is unknown. */
-  connectionTo(node: NodeId): Connection | undefined {
-    const connection = this.#byNode.get(node) ?? this.#byExpectedNode.get(node);
-    if (connection !== undefined) return connection;
-    const address = parseAddress(this.#cache.addressOf(node) ?? "");
-    if ("problem" in address) {
-      this.#delegate.onAddressUnknown();
-      return undefined;
+  /**
+   * Calls `onReached` with a ready connection to the node, or to any node if `node` is undefined.
+   * It passes undefined once every route has failed. Returns a function that cancels the wait.
+   */
+  reach(
+    node: NodeId | undefined,
+    onReached: (connection: Connection | undefined) => void,
+  ): () => void {
+    // Dial even if a relay is ready, so that a direct connection can take over.
+    if (node !== undefined && !this.#isClosed) this.#directTo(node)?.connect();
+    const ready = this.#readyTo(node);
+    if (ready !== undefined || this.#isClosed) {
+      onReached(ready);
+      return () => {};
     }
-    const expected = this.#connectionAt(address);
-    this.#byExpectedNode.set(node, expected);
-    return expected;
+    if (node === undefined) this.dialAll();
+    const advance = (stage: Waiter["stage"]): void => {
+      waiter.stage = stage;
+      this.#check(waiter);
+    };
+    const timers = [
+      setTimeout(advance, RELAY_AFTER_MS, "slow"),
+      setTimeout(advance, OVERDUE_AFTER_MS, "overdue"),
+    ];
+    const cancel = (): void => {
+      timers.forEach(clearTimeout);
+      this.#waiters.delete(waiter);
+    };
+    const settle = (connection: Connection | undefined): void => {
+      cancel();
+      onReached(connection);
+    };
+    const waiter: Waiter = { node, settle, stage: "new", relayed: undefined };
+    this.#waiters.add(waiter);
+    this.#check(waiter);
+    return cancel;
+  }
+
+  /** Explains why `reach` found no connection. `pending` describes a dial that is in progress. */
+  describeFailure(node: NodeId | undefined, pending: string): string {
+    const describe = ({
+      address,
+      isDialing,
+      isReady,
+      lossReason,
+      node: found,
+    }: Connection): string => {
+      const reason = isReady ? `${found} is at this address` : isDialing ? pending : lossReason;
+      return formatAttempt(formatAddress(address), reason);
+    };
+    const [direct, relayed] = node ? [this.#directTo(node), this.#relayed.get(node)] : [];
+    if (direct !== undefined && (this.#isInside || relayed === undefined)) return describe(direct);
+    const problem =
+      direct === undefined
+        ? `no known address or connection for ${node ?? "any node"}`
+        : describe(direct);
+    return relayed === undefined
+      ? `${problem}; check with gramme status that the node is a running member`
+      : `${problem}; relayed through ${describe(relayed)}`;
   }
 
   anyReady(): Connection | undefined {
-    for (const connection of this.#byNode.values()) if (connection.isReady) return connection;
+    for (const connection of this.values()) if (connection.isReady) return connection;
     return undefined;
   }
 
   /** Dials every known address. It is used when a request has no usable connection. */
   dialAll(): void {
-    for (const { id } of this.#cache.layout?.nodes ?? []) this.connectionTo(id)?.connect();
+    for (const { id } of this.#cache.layout?.nodes ?? []) this.#directTo(id)?.connect();
     for (const connection of this.#byAddress.values()) connection.connect();
   }
 
@@ -108,15 +183,25 @@ export class ConnectionPool {
     return earliest;
   }
 
-  onReady(connection: Connection): void {
-    const { node } = connection;
-    if (node === undefined) return;
-    if (this.#byNode.get(node)?.isReady !== true) this.#byNode.set(node, connection);
+  onReady(connection: Connection, peerHello: HandshakeMessage): void {
+    if (!(connection instanceof RelayedConnection)) {
+      this.#index(connection);
+      if (!this.#isInside && isAtAdvertisedAddress(connection, peerHello.address)) {
+        this.#isInside = true;
+        this.#byExpectedNode.clear();
+      }
+    }
+    for (const waiter of this.#waiters) this.#check(waiter);
   }
 
   onLost(connection: Connection): void {
     const { node } = connection;
-    if (node !== undefined && this.#byNode.get(node) === connection) this.#byNode.delete(node);
+    if (node !== undefined && this.#byNode.get(node) === connection) {
+      this.#byNode.delete(node);
+      // A load balancer may have connected another address to the same node.
+      for (const other of this.#byAddress.values()) if (other.isReady) this.#index(other);
+    }
+    for (const waiter of this.#waiters) this.#check(waiter);
   }
 
   /** Drops idle connections whose address is neither a seed nor in the layout. Open ones remain. */
@@ -127,10 +212,86 @@ export class ConnectionPool {
       const isKnown = advertised.has(address) || this.#seeds.has(address);
       if (!isKnown && connection.retryAt !== undefined) this.#byAddress.delete(address);
     }
+    for (const [node, { retryAt }] of this.#relayed) {
+      const isMember = this.#cache.addressOf(node) !== undefined;
+      if (!isMember && retryAt !== undefined) this.#relayed.delete(node);
+    }
   }
 
-  values(): IterableIterator<Connection> {
-    return this.#byAddress.values();
+  *values(): IterableIterator<Connection> {
+    yield* this.#byAddress.values();
+    yield* this.#relayed.values();
+  }
+
+  close(reason: string): void {
+    this.#isClosed = true;
+    for (const waiter of this.#waiters) waiter.settle(undefined);
+    for (const connection of this.values()) connection.end(reason);
+  }
+
+  #index(connection: Connection): void {
+    const node = connection.node!;
+    if (this.#byNode.get(node)?.isReady !== true) this.#byNode.set(node, connection);
+  }
+
+  #readyTo(node: NodeId | undefined): Connection | undefined {
+    if (node === undefined) return this.anyReady();
+    return [this.#byNode.get(node), this.#relayed.get(node)].find((each) => each?.isReady);
+  }
+
+  /**
+   * Returns the connection to a node's advertised address, ready or not, at which another node may
+   * respond. Outside the cluster, a loopback address is never dialed: it belongs to this machine,
+   * where an unrelated cluster with the same default name may be running.
+   */
+  #directTo(node: NodeId): Connection | undefined {
+    const connection = this.#byNode.get(node) ?? this.#byExpectedNode.get(node);
+    if (connection !== undefined) return connection ?? undefined;
+    const address = parseAddress(this.#cache.addressOf(node) ?? "");
+    if ("problem" in address) {
+      this.#delegate.onAddressUnknown();
+      return undefined;
+    }
+    const isForeign = !this.#isInside && isLoopback(address.host);
+    const isSkipped = isForeign && !this.#seeds.has(formatAddress(address));
+    const expected = isSkipped ? undefined : this.#connectionAt(address);
+    this.#byExpectedNode.set(node, expected ?? null);
+    return expected;
+  }
+
+  /** Settles a waiter if it can, and starts its relay when the direct dial is slow or has failed. */
+  #check(waiter: Waiter): void {
+    const { node, stage, settle } = waiter;
+    const ready = this.#readyTo(node);
+    if (ready !== undefined) return settle(ready);
+    if (node === undefined) {
+      if (![...this.values()].some(({ isDialing }) => isDialing)) settle(undefined);
+      return;
+    }
+    if (this.#cache.addressOf(node) === undefined) return settle(undefined);
+    const isDialing = this.#directTo(node)?.isDialing === true;
+    if (isDialing && stage === "new") return;
+    const relayed = (waiter.relayed ??= this.#dialRelayed(node));
+    if (relayed.isDialing) return;
+    const isDown = !this.#isInside && stage === "overdue" && relayed.rejectionCode === UNREACHABLE;
+    if (!isDialing || isDown) settle(undefined);
+  }
+
+  #dialRelayed(node: NodeId): Connection {
+    const connection =
+      this.#relayed.get(node) ?? new RelayedConnection(node, () => this.#relays(), this.#delegate);
+    this.#relayed.set(node, connection);
+    connection.connect();
+    return connection;
+  }
+
+  /** Uses the IP addresses of open connections, because slow lookups of members can delay others. */
+  #relays(): readonly Address[] {
+    const serving = [...this.#byNode.values()].filter(({ isServing }) => isServing);
+    const reached = serving.map(({ address: { host, port }, remoteHost }) => {
+      return { host: remoteHost ?? host, port };
+    });
+    return [...reached, ...this.#seeds.values()];
   }
 
   #isAvoided(connection: Connection, owners: readonly NodeId[], now: number): boolean {
@@ -158,4 +319,11 @@ export class ConnectionPool {
     }
     return connection;
   }
+}
+
+function isAtAdvertisedAddress({ address, remoteHost = "" }: Connection, text: string): boolean {
+  const advertised = parseAddress(text);
+  if ("problem" in advertised || advertised.port !== address.port) return false;
+  if (advertised.host === address.host || advertised.host === remoteHost) return true;
+  return isLoopback(advertised.host) && isLoopback(remoteHost);
 }

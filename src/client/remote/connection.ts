@@ -7,6 +7,7 @@
  * a lost connection, and calls `connect` when it needs the connection again. `connect` does nothing
  * during the backoff after a failure.
  */
+import type { LookupFunction, Socket } from "node:net";
 import { utf8Decode } from "../../core/base/utf8.ts";
 import { LAYOUT_REQUEST } from "../../core/cluster/rebalance/messages.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
@@ -58,6 +59,8 @@ export interface ConnectionLimits extends DialLimits {
 export interface ConnectionDelegate {
   readonly socketEnv: SocketEnv;
   readonly limits: ConnectionLimits;
+  /** Resolves host names. The default is the system's resolver. */
+  readonly lookup?: LookupFunction | undefined;
   localHandshake(): HandshakeMessage;
   onReady(connection: Connection, peerHello: HandshakeMessage): void;
   onResponse(connection: Connection, id: number, outcome: Outcome): void;
@@ -74,7 +77,7 @@ const ISOLATED_MS_MIN = 500;
 const ISOLATED_MS_MAX = 8_000;
 
 export class Connection implements FrameHandler, DialDelegate {
-  readonly address: Address;
+  address: Address;
   /** The node that completed the latest handshake. */
   node: NodeId | undefined = undefined;
   /** The reason for the latest disconnect. */
@@ -134,6 +137,15 @@ export class Connection implements FrameHandler, DialDelegate {
     return this.#isReady && this.#frames!.isOpen;
   }
 
+  get isDialing(): boolean {
+    return this.#frames !== undefined && !this.#isReady;
+  }
+
+  /** The IP address that the connection has reached. */
+  get remoteHost(): string | undefined {
+    return this.#frames?.remoteHost;
+  }
+
   /**
    * Whether the node accepts new requests. A node that is shutting down only finishes pending ones.
    */
@@ -162,7 +174,19 @@ export class Connection implements FrameHandler, DialDelegate {
   /** Dials, unless the connection is open, being dialed, or backing off. */
   connect(): void {
     if (this.#frames !== undefined || performance.now() < this.#dialer.retryAt) return;
-    this.#frames = this.#dialer.dial(this.address);
+    this.dial();
+  }
+
+  /** Starts a handshake on a new TCP connection, or on the open connection `socket`. */
+  protected dial(socket?: Socket): void {
+    const { host, port } = this.address;
+    const { lookup } = this.#delegate;
+    this.#frames = this.#dialer.dial({
+      host,
+      port,
+      ...(lookup && { lookup }),
+      ...(socket && { socket }),
+    });
   }
 
   /**
@@ -185,20 +209,13 @@ export class Connection implements FrameHandler, DialDelegate {
     this.send(LAYOUT_REQUEST);
   }
 
-  /**
-   * Requests the node's status, dialing if necessary. The waiter gets undefined on a disconnect.
-   */
+  /** Requires a ready connection. The waiter gets undefined on a disconnect. */
   requestStatus(waiter: (json: CallResponse<string>) => void): void {
-    this.connect();
-    if (this.#frames === undefined) return waiter(undefined);
     this.#statusWaiters.push(waiter);
-    if (this.isReady) encodeStatusRequest(this.#frames.writer);
+    encodeStatusRequest(this.#frames!.writer);
   }
 
-  /**
-   * Sends a bulk request, dialing if necessary, and returns a function that abandons it. During a
-   * backoff, `onResponse` is called immediately with undefined.
-   */
+  /** Sends a bulk request on a ready connection, and returns a function that abandons it. */
   requestCopy(
     request: BulkRequestBody,
     onResponse: (response: CallResponse<BulkResponse>) => void,
@@ -260,9 +277,6 @@ export class Connection implements FrameHandler, DialDelegate {
     this.#dialer.resetBackoff();
     this.rejectionCode = undefined;
     this.node = peerHello.nodeId as NodeId;
-    if (this.#statusWaiters.length > 0) encodeStatusRequest(frames.writer);
-    this.#copies.sendAll(frames.writer);
-    this.#adminCalls.sendAll(frames.writer);
     this.#delegate.onReady(this, peerHello);
   }
 
@@ -319,12 +333,7 @@ export class Connection implements FrameHandler, DialDelegate {
     request: Request,
     onResponse: (response: CallResponse<Response>) => void,
   ): () => void {
-    this.connect();
-    if (this.#frames === undefined) {
-      onResponse(undefined);
-      return () => {};
-    }
-    const id = calls.send(request, this.isReady ? this.#frames.writer : undefined, onResponse);
+    const id = calls.send(request, this.#frames!.writer, onResponse);
     return () => calls.abandon(id);
   }
 

@@ -3,6 +3,7 @@
  * rows directly and queries other members as a client. It opens separate connections on first use,
  * so that key listings do not delay replication traffic.
  */
+import type { LookupFunction } from "node:net";
 import type { CallFailure } from "../../core/retry/call-outcome.ts";
 import { unavailable } from "../../core/retry/call-outcome.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
@@ -20,6 +21,8 @@ export interface LocalNodeRows {
   readonly host: { readonly id: NodeId };
   /** Provides the node's credentials for connections to other members. */
   readonly socketEnv?: SocketEnv;
+  /** Resolves the names of members. */
+  readonly lookup?: LookupFunction;
   /** Returns the layout with dialable addresses. */
   layout(): Layout;
   handleBulkRequest(
@@ -31,6 +34,7 @@ export interface LocalNodeRows {
 export class MemberRows implements StoreRows {
   readonly #local: LocalNodeRows;
   #peers: Promise<RemoteClient> | undefined = undefined;
+  #sharedLayout: Layout | undefined = undefined;
   #isClosed = false;
 
   constructor(local: LocalNodeRows) {
@@ -85,13 +89,23 @@ export class MemberRows implements StoreRows {
     return answer ?? unavailable(`${problem}; it may be overloaded`);
   }
 
-  #connected(connectTimeoutMs: number): Promise<RemoteClient> {
+  /** Shares the node's layout, because all addresses that the client knows may have changed. */
+  async #connected(connectTimeoutMs: number): Promise<RemoteClient> {
+    const client = await this.#connect(connectTimeoutMs);
+    const layout = this.#local.layout();
+    if (layout !== this.#sharedLayout) client.onLayout(layout);
+    this.#sharedLayout = layout;
+    return client;
+  }
+
+  #connect(connectTimeoutMs: number): Promise<RemoteClient> {
     if (this.#peers !== undefined) return this.#peers;
     const { nodes, clusterId } = this.#local.layout();
     const peers = nodes.filter(({ id, address }) => id !== this.#local.host.id && address !== "");
     const addresses = peers.map(({ address }) => address);
     const options = { clusterId, connectTimeoutMs };
-    const connecting = RemoteClient.connect(addresses, options, this.#local.socketEnv);
+    const { socketEnv, lookup } = this.#local;
+    const connecting = RemoteClient.connect(addresses, options, { ...socketEnv, lookup });
     this.#peers = connecting;
     // After a failure, the next call connects again.
     connecting.catch(() => (this.#peers = undefined));

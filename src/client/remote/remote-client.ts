@@ -12,9 +12,11 @@
  * forwards them. Only reads and requests that had no effect are resent, a limited number of times.
  * Retrying a write with a lost response is left to the caller, which knows whether that is safe.
  *
- * `status`, `copy` and `admin` return a failure if a node is unavailable. They reject with
- * FORBIDDEN if the token lacks a grant, because neither a retry nor another node would help.
+ * `status`, `copy` and `admin` address one node, directly or through a relay, and return a failure
+ * if it is unavailable. They reject with FORBIDDEN if the token lacks a grant, because neither a
+ * retry nor another node would help.
  */
+import type { LookupFunction } from "node:net";
 import { assert } from "../../core/base/assert.ts";
 import { type DeadlineTarget, Deadline } from "../../core/base/deadlines.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
@@ -48,6 +50,7 @@ import { ConnectError, formatAttempt } from "./connect-error.ts";
 import { ConnectionPool, type PoolDelegate } from "./connection-pool.ts";
 import type { Connection } from "./connection.ts";
 import { LayoutCache } from "./layout-cache.ts";
+import { RelayedConnection } from "./relayed-connection.ts";
 import { type RemoteOptions, DEFAULT_REMOTE_OPTIONS } from "./remote-options.ts";
 import { CLIENT_CLOSED, type PendingRequest, RequestTable } from "./request-table.ts";
 import { withTimeout } from "./with-timeout.ts";
@@ -55,9 +58,15 @@ import { withTimeout } from "./with-timeout.ts";
 /** Limits address lookups, because a down node fails repeatedly but rarely changes its address. */
 const ADDRESS_REFRESH_INTERVAL_MS = 1_000;
 
+/** The credentials and the resolver with which a node connects to other members as a client. */
+export interface NodeDialEnv extends Pick<SocketEnv, "security" | "auth"> {
+  readonly lookup?: LookupFunction | undefined;
+}
+
 export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, TickTask {
   readonly socketEnv: SocketEnv;
   readonly limits: RemoteOptions;
+  readonly lookup: LookupFunction | undefined;
   readonly #requests: RequestTable;
   readonly #throttle: Throttle = new Throttle();
   readonly #cache: LayoutCache = new LayoutCache();
@@ -75,18 +84,29 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
   static async connect(
     addresses: readonly string[],
     options: Partial<RemoteOptions> = {},
-    node?: Pick<SocketEnv, "security" | "auth">,
+    node?: NodeDialEnv,
   ): Promise<RemoteClient> {
     const seeds = addresses.map(parseSeed);
     const security = options.tls ? await clientSecurity(options.tls) : node?.security;
     const auth = node?.auth ?? { isNode: false, token: options.token };
     const socketEnv = { tick: new Tick(), pool: new WriterPool(), security, auth };
-    const client = new RemoteClient(seeds, { ...DEFAULT_REMOTE_OPTIONS, ...options }, socketEnv);
+    const client = new RemoteClient(
+      seeds,
+      { ...DEFAULT_REMOTE_OPTIONS, ...options },
+      socketEnv,
+      node?.lookup,
+    );
     await client.#start();
     return client;
   }
 
-  private constructor(seeds: readonly Address[], options: RemoteOptions, socketEnv: SocketEnv) {
+  private constructor(
+    seeds: readonly Address[],
+    options: RemoteOptions,
+    socketEnv: SocketEnv,
+    lookup: LookupFunction | undefined,
+  ) {
+    this.lookup = lookup;
     this.limits = options;
     this.socketEnv = socketEnv;
     this.#requests = new RequestTable(options, socketEnv.tick, onRequestTimeout);
@@ -117,14 +137,12 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
 
   /** Returns the status of a node, or of any connected node if `node` is undefined. */
   async status(node?: NodeId): Promise<NodeStatus | CallFailure> {
-    const connection = node === undefined ? this.#pool.anyReady() : this.#pool.connectionTo(node);
-    if (connection === undefined) return noAddress(node);
-    const json = await this.#statusJson(connection);
-    if (typeof json === "object") throw forbidden(json);
-    if (json !== undefined) return JSON.parse(json) as NodeStatus;
-    const isOpen = connection.retryAt === undefined;
-    const reason = isOpen ? "no response in time" : connection.lossReason;
-    return unavailable(formatAttempt(formatAddress(connection.address), reason));
+    const reply = await this.#call<string>(node, undefined, (to, settle) => {
+      to.requestStatus(settle);
+      // All waiters share one response, so there is nothing to abandon.
+      return () => {};
+    });
+    return "response" in reply ? (JSON.parse(reply.response) as NodeStatus) : reply;
   }
 
   /** Sends a bulk request to one node. Scans, watches, backups and restores use it. */
@@ -133,13 +151,11 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     request: BulkRequestBody,
     timeoutMs: number,
   ): Promise<BulkResponse | CallFailure> {
-    const connection = this.#pool.connectionTo(node);
-    if (connection === undefined) return noAddress(node);
-    const response = await withTimeout<BulkResponse | ForbiddenResponse>(timeoutMs, (settle) =>
-      connection.requestCopy(request, settle),
+    const reply = await this.#call<BulkResponse>(node, timeoutMs, (to, settle) =>
+      to.requestCopy(request, settle),
     );
-    if (response === undefined) return noResponse(connection, timeoutMs);
-    if (response.kind === "forbidden") throw forbidden(response);
+    if (!("response" in reply)) return reply;
+    const { connection, response } = reply;
     const isBehind = "epoch" in response && this.#cache.isBehind(response.epoch);
     if (
       isBehind ||
@@ -157,13 +173,11 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     params: AdminParams<Method>,
     timeoutMs: number,
   ): Promise<AdminResult<Method> | CallFailure> {
-    const connection = node === undefined ? this.#pool.anyReady() : this.#pool.connectionTo(node);
-    if (connection === undefined) return noAddress(node);
-    const response = await withTimeout<AdminFrame | ForbiddenResponse>(timeoutMs, (settle) =>
-      connection.requestAdmin({ method, json: JSON.stringify(params) }, settle),
+    const reply = await this.#call<AdminFrame>(node, timeoutMs, (to, settle) =>
+      to.requestAdmin({ method, json: JSON.stringify(params) }, settle),
     );
-    if (response === undefined) return noResponse(connection, timeoutMs);
-    if ("call" in response) throw forbidden(response);
+    if (!("response" in reply)) return reply;
+    const { connection, response } = reply;
     const result = parseAdminResult(method, response);
     if (result === undefined) {
       const problem = `invalid response to ${method}; check that the node runs the same version`;
@@ -194,7 +208,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
 
   onReady(connection: Connection, peerHello: HandshakeMessage): void {
     if (this.#closing !== undefined && this.#requests.isEmpty) return connection.end(CLIENT_CLOSED);
-    this.#pool.onReady(connection);
+    this.#pool.onReady(connection, peerHello);
     if (this.#cache.isBehind(peerHello.layoutEpoch)) connection.requestLayout();
     this.#dispatchWaiting();
   }
@@ -303,7 +317,8 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
 
   /** Fails the waiting requests after a rejected token, unless another node may still accept it. */
   #failIfLockedOut(reason: string): void {
-    for (const { retryAt } of this.#pool.values()) if (retryAt === undefined) return;
+    // A dial that has not reached any host may be to an address that never responds.
+    for (const { remoteHost } of this.#pool.values()) if (remoteHost !== undefined) return;
     for (const pending of this.#requests.takeWaiting()) {
       this.#requests.fail(pending, failed("FORBIDDEN", reason));
     }
@@ -322,7 +337,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
 
   async #close(): Promise<void> {
     await this.#requests.close();
-    for (const connection of this.#pool.values()) connection.end(CLIENT_CLOSED);
+    this.#pool.close(CLIENT_CLOSED);
   }
 
   #dispatch(pending: PendingRequest, avoided: Connection | undefined, now: number): void {
@@ -373,14 +388,38 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     this.socketEnv.tick.schedule();
   }
 
-  #statusJson(connection: Connection): Promise<CallResponse<string>> {
-    return new Promise((resolve) => {
-      const timer = setTimeout(resolve, this.limits.connectTimeoutMs, undefined);
-      connection.requestStatus((json) => {
-        clearTimeout(timer);
-        resolve(json);
+  /**
+   * Reaches a node and sends one call. `send` returns a function that abandons the call. The
+   * default timeout is `connectTimeoutMs`.
+   */
+  async #call<Response>(
+    node: NodeId | undefined,
+    timeoutMs: number | undefined,
+    send: (to: Connection, settle: (response: CallResponse<Response>) => void) => () => void,
+  ): Promise<{ readonly connection: Connection; readonly response: Response } | CallFailure> {
+    let sent: { connection: Connection; receivedBytes: number; abandon(): void } | undefined;
+    const limitMs = timeoutMs ?? this.limits.connectTimeoutMs;
+    const response = await withTimeout<Response | ForbiddenResponse>(limitMs, (settle) => {
+      const cancel = this.#pool.reach(node, (connection) => {
+        if (connection === undefined) return settle(undefined);
+        const { receivedBytes } = connection;
+        sent = { connection, receivedBytes, abandon: send(connection, settle) };
       });
+      return () => {
+        if (sent === undefined) return cancel();
+        sent.abandon();
+        // No request for a key would reveal that the relay has died.
+        const { connection, receivedBytes } = sent;
+        if (connection instanceof RelayedConnection) connection.suspect(receivedBytes);
+      };
     });
+    const late = `no response ${timeoutMs === undefined ? "in time" : `within ${timeoutMs} ms`}`;
+    if (sent === undefined) return unavailable(this.#pool.describeFailure(node, late));
+    const { connection } = sent;
+    if (isForbidden(response)) throw new GrammeError("FORBIDDEN", response.message);
+    if (response !== undefined) return { connection, response };
+    const reason = connection.retryAt === undefined ? late : connection.lossReason;
+    return unavailable(formatAttempt(formatAddress(connection.address), reason));
   }
 }
 
@@ -396,12 +435,6 @@ function parseSeed(text: string): Address {
   if (!("problem" in address) && address.port > 0) return address;
   const reason = "problem" in address ? address.problem : "cannot connect to port 0";
   throw new ConnectError("INVALID_ADDRESS", [{ address: text, reason }]);
-}
-
-function noResponse(connection: Connection, timeoutMs: number): CallFailure {
-  const isOpen = connection.retryAt === undefined;
-  const reason = isOpen ? `no response within ${timeoutMs} ms` : connection.lossReason;
-  return unavailable(formatAttempt(formatAddress(connection.address), reason));
 }
 
 /**
@@ -426,11 +459,6 @@ async function clientSecurity(files: TlsFiles): Promise<TransportSecurity> {
   }
 }
 
-function forbidden({ message }: ForbiddenResponse): GrammeError {
-  return new GrammeError("FORBIDDEN", message);
-}
-
-function noAddress(node: NodeId | undefined): CallFailure {
-  const problem = `no known address or connection for ${node ?? "any node"}`;
-  return unavailable(`${problem}; check with gramme status that the node is a running member`);
+function isForbidden(response: unknown): response is ForbiddenResponse {
+  return (response as Partial<ForbiddenResponse> | undefined)?.kind === "forbidden";
 }

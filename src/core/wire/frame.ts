@@ -32,6 +32,9 @@ export const FRAME_KIND = {
   token: 5,
   tokenAccepted: 6,
   forbidden: 7,
+  relayRequest: 8,
+  relayAccepted: 9,
+  endpoints: 10,
 
   write: 16,
   writeAck: 17,

@@ -27,6 +27,7 @@ import { decodeMessage, encodeMessage } from "./message-codec.ts";
 import { INPUTS, MARGIN, Mutator } from "./mutator.test.ts";
 import { readFixtures } from "./payload-codec.test.ts";
 import { decodeRejection, encodeRejection } from "./rejection.ts";
+import { decodeRouting, encodeRouting } from "./routing-codec.ts";
 
 const HEAD_BYTES = 5;
 
@@ -72,6 +73,14 @@ function authReencoder(kind: number): Reencode {
   };
 }
 
+function routingReencoder(kind: number): Reencode {
+  return (writer, bytes, start, end) => {
+    const message = decodeRouting(kind, bytes, start, end);
+    if (message !== undefined) encodeRouting(writer, message);
+    return message !== undefined;
+  };
+}
+
 function adminReencoder(kind: "adminRequest" | "adminResponse"): Reencode {
   return (writer, bytes, start, end) => {
     const frame = decodeAdmin(kind, bytes, start, end);
@@ -96,6 +105,9 @@ const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
   token: authReencoder(FRAME_KIND.token),
   tokenAccepted: authReencoder(FRAME_KIND.tokenAccepted),
   forbidden: authReencoder(FRAME_KIND.forbidden),
+  relayRequest: routingReencoder(FRAME_KIND.relayRequest),
+  relayAccepted: routingReencoder(FRAME_KIND.relayAccepted),
+  endpoints: routingReencoder(FRAME_KIND.endpoints),
   write: messageReencoder(FRAME_KIND.write),
   writeAck: messageReencoder(FRAME_KIND.writeAck),
   read: messageReencoder(FRAME_KIND.read),

@@ -48,6 +48,7 @@ import { decodeKademlia, encodeKademlia } from "./kademlia-codec.ts";
 import { decodeMessage, encodeMessage } from "./message-codec.ts";
 import { readFixtures } from "./payload-codec.test.ts";
 import { type ConnectionRejection, decodeRejection, encodeRejection } from "./rejection.ts";
+import { decodeRouting, encodeRouting } from "./routing-codec.ts";
 
 const fixtures: ReadonlyMap<string, string> = new Map(
   [...readFixtures("v1.hex")].map(([name, bytes]) => [name, bytes.toString("hex")]),
@@ -590,6 +591,22 @@ test("golden bytes: handshakes", () => {
     const { kind, bytes, start, end } = frameOf(name);
     assert.equal(kind, FRAME_KIND.handshake);
     assert.deepEqual(decodeHandshake(bytes, start, end), handshake);
+  }
+});
+
+test("golden bytes: routing", () => {
+  const member = nodeId("n2");
+  for (const message of [
+    { kind: "relay-request", member },
+    { kind: "relay-accepted" },
+    { kind: "endpoints", endpoints: [{ member, endpoint: "a:1" }] },
+  ] as const) {
+    assert.equal(
+      hexOf((writer) => encodeRouting(writer, message)),
+      fixtures.get(message.kind),
+    );
+    const { kind, bytes, start, end } = frameOf(message.kind);
+    assert.deepEqual(decodeRouting(kind, bytes, start, end), message);
   }
 });
 

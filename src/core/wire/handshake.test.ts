@@ -150,7 +150,9 @@ test("handshake: checks a probe like a node, and detects a probe of the node its
   for (const other of [{ generation: 4 }, { address: "b:2" }]) {
     assert.equal(checkHandshake(probe, { ...N1, ...other })?.code, "SAME_NODE");
   }
-  assert.equal(checkHandshake(N1, N1)?.code, "SAME_NODE");
+  assert.deepEqual(checkHandshake(N1, N1), self);
+  assert.deepEqual(checkHandshake(probe, { ...N1, generation: 0 }), self);
+  assert.equal(checkHandshake(probe, { ...N1, generation: 0, address: "b:2" })?.code, "SAME_NODE");
 });
 
 test("handshake: a client may omit the cluster id and have any layout", () => {

@@ -211,14 +211,14 @@ export function handshakeProblem(handshake: HandshakeMessage): string | undefine
   return undefined;
 }
 
-/** Only a probe can reach its own node, because other connections are dialed to a known node id. */
+/**
+ * A seed or a stale name can lead a node to its own port. During startup, that port still reports
+ * generation 0 while the node's outbound connections already report its real generation.
+ */
 function isSelf(local: HandshakeMessage, remote: HandshakeMessage): boolean {
-  if (local.role !== "probe" && remote.role !== "probe") return false;
-  return (
-    local.nodeId === remote.nodeId &&
-    local.generation === remote.generation &&
-    local.address === remote.address
-  );
+  const generations = [local.generation, remote.generation];
+  const isSameBoot = local.generation === remote.generation || generations.includes(0);
+  return local.nodeId === remote.nodeId && local.address === remote.address && isSameBoot;
 }
 
 function sameCluster(local: HandshakeMessage, remote: HandshakeMessage): boolean {

@@ -85,12 +85,12 @@ export class RespServer implements RespServerState {
   private constructor(
     node: RunningNode,
     backend: Backend,
-    { authenticator, credentials, isCluster }: RespConfig,
+    { authenticator, credentials, isCluster, published }: RespConfig,
   ) {
     this.#node = node;
     this.settings = node.settings;
     this.#rows = new MemberRows(node);
-    this.slots = isCluster ? new SlotMap(node, this.#rows) : undefined;
+    this.slots = isCluster ? new SlotMap(node, this.#rows, published) : undefined;
     this.#backend = new WaitingBackend(backend, ({ key }) => node.host.rowLength(key));
     // `isClosed` stays false, because the backend itself rejects requests once it is closed.
     this.scope = { backend: this.#backend, retryBudget: retryBudget(), isClosed: false };

@@ -81,6 +81,12 @@ export abstract class BatchingSocket<Handler extends SocketHandler> implements T
     return (this.#pending ??= this.#env.pool.acquire());
   }
 
+  /** The IP address of the other side, or undefined while connecting. */
+  get remoteHost(): string | undefined {
+    if (this.#socket.connecting) return undefined;
+    return this.#socket.remoteAddress?.replace(/^::ffff:(?=\d+\.)/, "");
+  }
+
   get outboundBytes(): number {
     return this.#inFlightBytes + this.pendingBytes;
   }
@@ -144,6 +150,13 @@ export abstract class BatchingSocket<Handler extends SocketHandler> implements T
     if (this.isOpen) this.#reason = reason;
     this.#isEnding = true;
     this.#socket.destroy();
+  }
+
+  /** Hands the open socket to a new owner. The handler receives no further calls. */
+  release(): Socket {
+    this.#isClosed = true;
+    // The error listener stays, because an error without a listener would end the process.
+    return this.#socket.off("data", this.#handleData).off("close", this.#onClose);
   }
 
   onTickEnd(): void {

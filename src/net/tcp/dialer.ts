@@ -35,12 +35,11 @@ export interface DialLimits {
 /** Makes one connection attempt. The timeout covers both connecting and the handshake. */
 export function dialNode(
   env: SocketEnv,
-  { host, port, lookup }: DialTarget,
+  to: DialTarget,
   delegate: DialDelegate,
   timeoutMs: number,
 ): FrameSocket {
-  const to = lookup === undefined ? { host, port } : { host, port, lookup };
-  const socket = env.security?.dial(to) ?? createConnection(to);
+  const socket = env.security?.dial(to) ?? to.socket ?? createConnection(to);
   const frames = new FrameSocket(socket, DISCARD_HANDLER, env);
   const checked: HandshakeDelegate = {
     localHandshake: () => delegate.localHandshake(),

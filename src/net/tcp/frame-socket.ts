@@ -31,6 +31,7 @@ export class FrameSocket extends BatchingSocket<FrameHandler> {
   readonly auth: ConnectionAuth | undefined;
   /** The limits of a client's token. The handshake leaves it undefined for full access. */
   access: TokenAccess | undefined = undefined;
+  #onBytes: ((chunk: Uint8Array) => void) | undefined = undefined;
 
   constructor(socket: Socket, handler: FrameHandler, env: SocketEnv) {
     super(socket, handler, env);
@@ -40,7 +41,13 @@ export class FrameSocket extends BatchingSocket<FrameHandler> {
     this.auth = env.auth;
   }
 
+  /** Passes all later chunks of input to `onBytes` instead of splitting them into frames. */
+  bypassFraming(onBytes: (chunk: Uint8Array) => void): void {
+    this.#onBytes = onBytes;
+  }
+
   protected onData(chunk: Uint8Array): void {
+    if (this.#onBytes !== undefined) return this.#onBytes(chunk);
     const problem = this.reader.push(chunk, this.#onFrame);
     if (problem === undefined) return this.handler.onRead?.();
     const isFirst = this.receivedBytes === chunk.length;

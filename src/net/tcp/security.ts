@@ -26,6 +26,8 @@ export interface DialTarget {
   readonly host: string;
   readonly port: number;
   readonly lookup?: LookupFunction;
+  /** An open connection that a relay has extended to the target. It replaces the TCP dial. */
+  readonly socket?: Socket;
 }
 
 /** Receives inbound connections from a `SecureAcceptor`. */

@@ -54,8 +54,9 @@ export class TlsSecurity implements TransportSecurity {
 
   dial(to: DialTarget): Socket {
     const address = `${to.host}:${to.port}`;
+    const mayBePlain = this.#isOptional && to.socket === undefined;
     // Plain TCP is used for one dial only, because the peer may have enabled TLS by the next.
-    if (this.#plaintextAddresses.delete(address)) return createConnection(to);
+    if (mayBePlain && this.#plaintextAddresses.delete(address)) return createConnection(to);
     const { context } = this.#credentials.current;
     const socket = connect({
       ...to,
@@ -68,7 +69,7 @@ export class TlsSecurity implements TransportSecurity {
     socket.cork();
     socket.once("secureConnect", () => socket.uncork());
     socket.once("error", (error) => {
-      if (this.#isOptional && isPlaintextPeer(error)) this.#plaintextAddresses.add(address);
+      if (mayBePlain && isPlaintextPeer(error)) this.#plaintextAddresses.add(address);
     });
     return socket;
   }

@@ -31,7 +31,10 @@ export interface ProcessSettings {
   readonly shutdownTimeoutMs: number;
   readonly http: ListenerSettings & { readonly shutdownDelayMs: number };
   readonly grpc: ListenerSettings;
-  readonly redis: ListenerSettings & { readonly cluster?: string };
+  readonly redis: ListenerSettings & {
+    readonly cluster?: string;
+    readonly clusterPublished?: string;
+  };
   readonly log: { readonly level?: LogLevel; readonly slowMs: number };
 }
 
@@ -71,6 +74,12 @@ const REDIS = section<ProcessSettings["redis"]>({
   cluster: setting(ADDRESS, undefined, "Address of the gateway for Redis Cluster clients", {
     flag: "--redis-cluster <host:port>",
   }),
+  clusterPublished: setting(
+    ADDRESS,
+    undefined,
+    "The one address, such as a load balancer, that Redis Cluster clients use for all slots",
+    { flag: "--redis-cluster-published <host:port>" },
+  ),
   allowAnonymous: allowAnonymous("Redis"),
 });
 
@@ -141,6 +150,10 @@ export function validateSetting({ name, schema }: Setting, input: unknown): unkn
 
 /** Throws a SettingsError if a gateway has options but no address. */
 export function checkGateways({ http, grpc, redis }: ProcessSettings): void {
+  if (redis.clusterPublished !== undefined && redis.cluster === undefined) {
+    const hint = "enable the listener with --redis-cluster, or remove redis.clusterPublished";
+    throw new SettingsError("redis.clusterPublished", undefined, "requires --redis-cluster", hint);
+  }
   const orphans = {
     "http.allowAnonymous": http.listen === undefined && http.allowAnonymous,
     "http.shutdownDelayMs": http.listen === undefined && http.shutdownDelayMs,

@@ -51,6 +51,16 @@ test("address file: stored addresses are available after a restart", async () =>
   });
 });
 
+test("address file: keeps the IP address of a name, and drops removed members", async () => {
+  await inFolder(async (folder) => {
+    await opened(folder, (file) => file.storeAddress("n2", "db2:7400", "10.0.0.2:7400"));
+    await opened(folder, (file) => file.storeAddress("n3", "db3:7400", "10.0.0.3:7400"));
+    await opened(folder, (file) => file.dropAddresses(["n3"]));
+    assert.deepEqual(await stored(folder), ["db2:7400"]);
+    assert.deepEqual(await opened(folder, ({ endpoints }) => endpoints), ["10.0.0.2:7400"]);
+  });
+});
+
 test("address file: falls back to the previous file if one is corrupt, and to no addresses if both are", async () => {
   await inFolder(async (folder) => {
     await opened(folder, storeAddresses({ n2: "db2:7400" }));

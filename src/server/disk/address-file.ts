@@ -3,7 +3,7 @@
  * all seeds are gone.
  *
  *     gramme addresses 7          write counter
- *     n2 db2:7400
+ *     n2 db2:7400 10.0.0.8:7400   a name is followed by the IP address that the member last used
  *     n3 10.0.0.9:7400
  *     sum 5f1c03aa                checksum of the lines above
  *
@@ -21,19 +21,19 @@ const FILES = ["addresses-0", "addresses-1"] as const;
 const BYTES_MAX = 1024 * 1024;
 const CHECKSUM_SEED = 0x6164_6472;
 const FILE_PATTERN =
-  /^gramme addresses ([0-9]{1,15})\n((?:[A-Za-z0-9._-]{1,64} [\x21-\x7e]{1,255}\n)*)$/;
+  /^gramme addresses ([0-9]{1,15})\n((?:[A-Za-z0-9._-]{1,64}(?: [\x21-\x7e]{1,255}){1,2}\n)*)$/;
 const CHECKSUM_LINE = /^sum ([0-9a-f]{8})\n$/;
 const CHECKSUM_LINE_LENGTH = "sum 00000000\n".length;
 
 interface AddressSnapshot {
   readonly count: number;
-  readonly addresses: Map<string, string>;
+  readonly addresses: Map<string, readonly string[]>;
 }
 
 export class AddressFile {
   readonly #disk: Disk;
-  /** Addresses by member ID, in the order of their last change. */
-  readonly #addresses: Map<string, string>;
+  /** The address and optional endpoint by member ID, in the order of their last change. */
+  readonly #addresses: Map<string, readonly string[]>;
   #count: number;
   #isDirty = false;
   #isWriting = false;
@@ -49,13 +49,24 @@ export class AddressFile {
   }
 
   get addresses(): readonly string[] {
-    return [...this.#addresses.values()];
+    return [...this.#addresses.values()].map(([address]) => address!);
   }
 
-  storeAddress(member: string, address: string): void {
-    if (this.#isClosed || this.#addresses.get(member) === address) return;
+  get endpoints(): readonly string[] {
+    return [...this.#addresses.values()].flatMap(([, endpoint]) => endpoint ?? []);
+  }
+
+  dropAddresses(members: readonly string[]): void {
+    if (this.#isClosed) return;
+    for (const member of members) if (this.#addresses.delete(member)) this.#isDirty = true;
+    this.#write();
+  }
+
+  storeAddress(member: string, address: string, endpoint?: string): void {
+    const entry = endpoint === undefined ? [address] : [address, endpoint];
+    if (this.#isClosed || this.#addresses.get(member)?.join(" ") === entry.join(" ")) return;
     this.#addresses.delete(member);
-    this.#addresses.set(member, address);
+    this.#addresses.set(member, entry);
     if (this.#addresses.size > LAYOUT_NODES_MAX) {
       for (const [oldest] of this.#addresses) {
         this.#addresses.delete(oldest);
@@ -114,7 +125,7 @@ export async function deleteAddressFiles({ disk, path }: DataDirectory): Promise
 }
 
 function formatSnapshot({ count, addresses }: AddressSnapshot): string {
-  const lines = [...addresses].map(([member, address]) => `${member} ${address}\n`);
+  const lines = [...addresses].map(([member, entry]) => `${member} ${entry.join(" ")}\n`);
   const text = `gramme addresses ${count}\n${lines.join("")}`;
   return `${text}sum ${checksumOf(text)}\n`;
 }
@@ -126,8 +137,11 @@ function readSnapshot(disk: Disk, file: string): AddressSnapshot | undefined {
   const [, count, lines = ""] = FILE_PATTERN.exec(text) ?? [];
   const [, checksum] = CHECKSUM_LINE.exec(whole.slice(-CHECKSUM_LINE_LENGTH)) ?? [];
   if (count === undefined || checksum !== checksumOf(text)) return undefined;
-  const pairs = lines.split("\n").slice(0, -1);
-  const addresses = new Map(pairs.map((pair) => pair.split(" ") as [string, string]));
+  const rows = lines
+    .split("\n")
+    .slice(0, -1)
+    .map((line) => line.split(" "));
+  const addresses = new Map(rows.map(([member, ...entry]) => [member!, entry]));
   return { count: Number(count), addresses };
 }
 

@@ -222,8 +222,17 @@ export class NodeStorage {
     return this.#addresses.addresses;
   }
 
-  storeAddress(member: string, address: string): void {
-    this.#addresses.storeAddress(member, address);
+  storeAddress(member: string, address: string, endpoint?: string): void {
+    this.#addresses.storeAddress(member, address, endpoint);
+  }
+
+  dropAddresses(members: readonly string[]): void {
+    this.#addresses.dropAddresses(members);
+  }
+
+  /** The IP addresses at which the members that advertise a name were last seen. */
+  get endpoints(): readonly string[] {
+    return this.#addresses.endpoints;
   }
 
   /**

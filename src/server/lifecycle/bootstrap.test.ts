@@ -19,7 +19,7 @@ function bootstrap(number: number, more: Partial<NodeSettings> = {}): Bootstrap 
 
 function decisionOf(one: Bootstrap, others: readonly Bootstrap[]): Layout | string {
   one.resetPeers();
-  for (const other of others) assert.ok(one.recordStatus(other.status()));
+  for (const other of others) assert.ok(one.recordStatus(other.status(), "10.0.0.1:7400"));
   return one.decide("");
 }
 
@@ -65,7 +65,7 @@ test("bootstrap: members with different settings do not form a cluster", () => {
 test("bootstrap: ignores the status of a node that is not waiting", () => {
   const one = bootstrap(0);
   for (const status of ["", "null", "7", "{}", '{"id":"db-1"}', '{"waiting":{"id":"db-1"}}']) {
-    assert.equal(one.recordStatus(status), false, status);
+    assert.equal(one.recordStatus(status, "10.0.0.1:7400"), false, status);
   }
 });
 

@@ -10,12 +10,18 @@
  * A network partition cannot create two clusters: only the first member may build the layout, and
  * only while all other initial members are waiting too. A node whose data directory shows that it
  * is already a member skips the bootstrap.
+ *
+ * A DNS cache can keep an early, empty or partial answer for a seed. Waiting nodes therefore also
+ * poll the nodes that have polled them, and the endpoints that those nodes have found.
  */
+import { isIP } from "node:net";
 import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { planLayout } from "../../core/model/ring/placement.ts";
 import { createStrategy } from "../../core/model/ring/strategies.ts";
+import { parseAddress } from "../../net/tcp/address.ts";
 import type { ResolvedSettings } from "../config/node-settings.ts";
+import { parseSeed } from "../config/seed.ts";
 
 /** The status that a node publishes while it waits for the bootstrap. */
 interface BootstrapStatus {
@@ -27,6 +33,8 @@ interface BootstrapStatus {
   readonly shape: string;
   /** True once the node has found a layout that includes it and is about to start. */
   readonly isBeginning: boolean;
+  /** The IP endpoints at which the node has found waiting nodes. */
+  readonly endpoints?: readonly string[];
 }
 
 /**
@@ -35,10 +43,18 @@ interface BootstrapStatus {
  */
 const FIRST_EPOCH = 2;
 
+/** The time after which the names of the other initial members are likely to exist. */
+const MEMBER_NAMES_AFTER_MS = 2_000;
+const CANDIDATES_MAX = 256;
+
 export class Bootstrap {
   readonly #settings: ResolvedSettings;
   readonly #own: BootstrapStatus;
   #peers: Map<string, BootstrapStatus> = new Map();
+  /** The IP endpoints of waiting nodes, by id. */
+  readonly #found: Map<string, string> = new Map();
+  /** Endpoints to try in the next poll. */
+  readonly #candidates: Set<string> = new Set();
   #isBeginning = false;
 
   constructor(settings: ResolvedSettings, address: string) {
@@ -54,7 +70,38 @@ export class Bootstrap {
   /** Returns the JSON response to a status request. */
   status(): string {
     const { clusterId } = this.#settings;
-    return JSON.stringify({ clusterId, waiting: { ...this.#own, isBeginning: this.#isBeginning } });
+    const endpoints = [...this.#found.values()];
+    const waiting = { ...this.#own, isBeginning: this.#isBeginning, endpoints };
+    return JSON.stringify({ clusterId, waiting });
+  }
+
+  /** Schedules one poll of an IP endpoint at which another node may be waiting. */
+  addCandidate(endpoint: string): void {
+    const address = parseAddress(endpoint);
+    if ("problem" in address || isIP(address.host) === 0) return;
+    if (this.#candidates.size < CANDIDATES_MAX) this.#candidates.add(endpoint);
+  }
+
+  /**
+   * Returns the targets to poll besides the seeds. After a while, they include `MEMBER.SEED`, which
+   * is the name of a pod behind a headless Service. An earlier lookup could cache its absence.
+   */
+  takeGuesses(waitedMs: number): readonly string[] {
+    const { initialMembers, id, join } = this.#settings;
+    const missing = initialMembers.filter((member) => member !== id && !this.#found.has(member));
+    const services = join.filter((text) => {
+      const seed = parseSeed(text);
+      return "address" in seed && isIP(seed.address.host) === 0;
+    });
+    const names = services.flatMap((seed) => missing.map((member) => `${member}.${seed}`));
+    const endpoints = [...this.#found.values(), ...this.#candidates];
+    this.#candidates.clear();
+    return waitedMs < MEMBER_NAMES_AFTER_MS ? endpoints : [...endpoints, ...names];
+  }
+
+  /** Stops polling an endpoint that no longer responds. */
+  dropEndpoint(endpoint: string): void {
+    for (const [id, known] of this.#found) if (known === endpoint) this.#found.delete(id);
   }
 
   /** Clears the recorded statuses before a new poll. */
@@ -63,10 +110,15 @@ export class Bootstrap {
   }
 
   /** Records another node's status. Returns false if that node is not waiting for the bootstrap. */
-  recordStatus(json: string): boolean {
+  recordStatus(json: string, endpoint: string): boolean {
     const waiting = parseBootstrapStatus(json);
     if (waiting === undefined) return false;
     this.#peers.set(waiting.id, waiting);
+    if (waiting.id === this.#own.id) return true;
+    if (this.#found.size < CANDIDATES_MAX) this.#found.set(waiting.id, endpoint);
+    for (const other of Array.isArray(waiting.endpoints) ? waiting.endpoints : []) {
+      this.addCandidate(String(other));
+    }
     return true;
   }
 

@@ -13,7 +13,7 @@ import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
 import { Layout as Layouts } from "../../core/model/ring/layout.ts";
 import { targetLayoutOf } from "../../core/model/ring/desired-layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import { type Address, parseAddress } from "../../net/tcp/address.ts";
+import { type Address, formatAddress, parseAddress } from "../../net/tcp/address.ts";
 import { SettingsError } from "../config/settings-error.ts";
 import { adminQuery, LAYOUT_QUERY, STATUS_QUERY } from "../transport/one-shot-request.ts";
 import { pollMembers, queryNode } from "../transport/poll-members.ts";
@@ -41,9 +41,10 @@ export async function joinCluster(context: StartupContext): Promise<Layout> {
   const { settings, signal, onEvent } = context;
   const { id, clusterId } = settings;
   const bootstrap = settings.initialMembers.length > 0 ? startBootstrap(context) : undefined;
+  const startedAt = performance.now();
   let lastReason = "";
   for (;;) {
-    const result = await pollSeeds(context, bootstrap);
+    const result = await pollSeeds(context, bootstrap, performance.now() - startedAt);
     signal.throwIfAborted();
     const { layout } = result;
     const known = layout?.node(id);
@@ -80,9 +81,12 @@ export async function joinCluster(context: StartupContext): Promise<Layout> {
 /** Publishes this node's bootstrap status, which the other initial members poll. */
 function startBootstrap(context: StartupContext): Bootstrap {
   const bootstrap = new Bootstrap(context.settings, context.address);
+  const { port } = parseAddress(context.address) as Address;
   const phase = {
     rejectionMessage: "the cluster has not been bootstrapped yet",
     status: () => bootstrap.status(),
+    // Nodes that share their flags also share their port.
+    onCaller: (host: string) => bootstrap.addCandidate(formatAddress({ host, port })),
   };
   context.listener.serve(new StartupListener(context, phase));
   return bootstrap;
@@ -134,29 +138,40 @@ interface SeedPollResult {
 async function pollSeeds(
   context: StartupContext,
   bootstrap: Bootstrap | undefined,
+  waitedMs: number,
 ): Promise<SeedPollResult> {
   bootstrap?.resetPeers();
   const codes: (string | undefined)[] = [];
   let latest: { readonly layout: Layout; readonly endpoint: Address } | undefined;
   let isBootstrapped = false;
-  const problem = await pollMembers(context.settings.join, context, async (endpoint) => {
+  const visit = async (endpoint: Address): Promise<string | undefined> => {
+    const text = formatAddress(endpoint);
     if (bootstrap !== undefined) {
       const status = await queryNode(STATUS_QUERY, endpoint, context);
-      if ("response" in status && bootstrap.recordStatus(status.response)) {
+      if ("response" in status && bootstrap.recordStatus(status.response, text)) {
+        context.endpoints.add(text);
         codes.push(undefined);
         return undefined;
       }
       isBootstrapped ||= "response" in status || status.code === "BUSY";
+      if ("problem" in status && status.code === undefined) {
+        bootstrap.dropEndpoint(text);
+        codes.push(undefined);
+        return status.problem;
+      }
     }
     const result = await queryNode(LAYOUT_QUERY, endpoint, context);
     if ("problem" in result) {
       codes.push(result.code);
       return result.problem;
     }
+    context.endpoints.add(text);
     const layout = result.response;
     if (latest === undefined || layout.epoch > latest.layout.epoch) latest = { layout, endpoint };
     return undefined;
-  });
+  };
+  const guesses = bootstrap?.takeGuesses(waitedMs);
+  const problem = await pollMembers(context.settings.join, context, visit, guesses);
   return {
     layout: latest?.layout,
     endpoint: latest?.endpoint,

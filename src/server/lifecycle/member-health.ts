@@ -34,7 +34,8 @@ export async function fetchMemberHealth(
   peers: readonly PeerStatus[],
   options: PollOptions,
 ): Promise<readonly (MemberHealth & MemberActivity)[]> {
-  const members: (MemberHealth & MemberActivity)[] = [];
+  // Several IP addresses can lead to the same member.
+  const members = new Map<string, MemberHealth & MemberActivity>();
   const addresses = peers
     .filter(({ state }) => state === "connected")
     .map(({ address }) => address);
@@ -42,8 +43,9 @@ export async function fetchMemberHealth(
     const result = await queryNode(STATUS_QUERY, endpoint, options);
     if ("problem" in result) return result.problem;
     // `pollMembers` treats an exception as a problem of this endpoint.
-    members.push(v.parse(HEALTH, JSON.parse(result.response)));
+    const health = v.parse(HEALTH, JSON.parse(result.response));
+    if (peers.some(({ id }) => id === health.id)) members.set(health.id, health);
     return undefined;
   });
-  return members;
+  return [...members.values()];
 }

@@ -78,7 +78,12 @@ function candidateAddresses(
   const { seeds, id } = settings;
   const known = [...members, ...settings.members];
   const addresses = known.filter((member) => member.id !== id).map(({ address }) => address);
-  return [...addresses.filter((address) => address !== ""), ...seeds, ...storage.addresses];
+  return [
+    ...addresses.filter((address) => address !== ""),
+    ...seeds,
+    ...storage.addresses,
+    ...storage.endpoints,
+  ];
 }
 
 /** Lists the members as down, so that other polling nodes can still learn their addresses. */

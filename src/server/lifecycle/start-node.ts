@@ -1,5 +1,6 @@
 /** The startup sequence of a cluster node. `startNode` lists the steps in order. */
 import { existsSync } from "node:fs";
+import type { LookupFunction } from "node:net";
 import { join } from "node:path";
 import { IDENTITY_FILES } from "../../core/cluster/identity/identity-file.ts";
 import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
@@ -53,6 +54,8 @@ export interface RunningNode {
   readonly settings: ResolvedSettings;
   /** State shared by the node's sockets and those of its gateways. */
   readonly socketEnv: SocketEnv;
+  /** Resolves the names of members. */
+  readonly lookup: LookupFunction;
   status(): NodeStatus;
   /** The addresses of the gateways, by protocol name. They appear in the status. */
   readonly listeners: Map<string, string>;
@@ -108,6 +111,7 @@ export async function startNode(
   const isNew = isJoining && !hasIdentityFile(settings);
   let storage = isNew ? undefined : await openStorage(settings);
   let node: CreatedNode | undefined;
+  const resolver: NameResolver = options.resolver ?? new DnsResolver();
   const { signal, abort, dispose } = startupSignal(options.signal);
   try {
     const persisted = storage?.persistedLayout;
@@ -124,7 +128,8 @@ export async function startNode(
       signal,
       abort,
       address: formatAddress(resolveAdvertise(settings, bound.port)),
-      resolver: options.resolver ?? new DnsResolver(),
+      resolver,
+      endpoints: new Set(),
       clusterId: settings.clusterId,
       timeoutMs: settings.limits.handshakeTimeoutMs,
     };
@@ -160,6 +165,7 @@ export async function startNode(
     // 7. Start the host, connect to the peers and serve clients.
     return await serve(context, node, bound, joined);
   } catch (error) {
+    resolver.cancel?.();
     // Once there is a host, it owns the storage.
     await Promise.allSettled([listener.stop(), node ? node.host.close() : storage?.close(true)]);
     throw error;
@@ -227,16 +233,21 @@ async function serve(
     listener,
     advertise,
     resolver,
+    isSeed: (seed) => settings.seeds.includes(seed) || storage?.addresses.includes(seed) === true,
     requestBytesMax: maxRequestBytes(settings),
     requestTimeoutMs: settings.config.requestTimeoutMs,
     status: (peers) => JSON.stringify(statusOf(peers)),
   });
   host.attach(transport);
+  storage?.dropAddresses((joined ?? host.layout()).removed);
+  host.onEvent((event) => {
+    if (event.kind === "members-updated") storage?.dropAddresses(event.layout.removed);
+  });
   const trees = storage?.takeTrees();
   if (trees !== undefined) host.restoreTrees(trees);
   host.start();
   if (joined !== undefined) await adoptLayout(host, joined);
-  transport.start();
+  transport.start(new Set([...context.endpoints, ...(storage?.endpoints ?? [])]));
   host.emit({ kind: "listening", address: formatAddress(bound) });
   return {
     host,
@@ -245,6 +256,7 @@ async function serve(
     changeFeed: transport.changeFeed,
     settings,
     socketEnv,
+    lookup: transport.memberLookup,
     status: () => statusOf(transport.peerStatuses()),
     listeners,
     layout: () => transport.layout(),
@@ -252,7 +264,10 @@ async function serve(
     readiness,
     safeToStop: async () => {
       const peers = transport.peerStatuses();
-      const others = await fetchMemberHealth(peers, context);
+      const others = await fetchMemberHealth(peers, {
+        ...context,
+        resolver: transport.memberResolver,
+      });
       return checkSafeToStop(host.layout(), host.id, [statusOf(peers), ...others]);
     },
     summary: async () => {

@@ -10,6 +10,8 @@ export interface StartupContext extends PollOptions {
   readonly listener: NodeListener;
   /** The address that this node advertises. */
   readonly address: string;
+  /** The IP endpoints at which startup has found other nodes, or been called by them. */
+  readonly endpoints: Set<string>;
   readonly onEvent: ((event: NodeEvent) => void) | undefined;
   /** Aborts `signal`, so that the waiting step rejects with this error. */
   readonly abort: (error: unknown) => void;

@@ -45,6 +45,8 @@ export interface StartupPhase {
   readonly status: () => string;
   /** Receives the id and address from each incoming handshake. */
   readonly onPeerSeen?: (id: string, address: string) => void;
+  /** Receives the IP address of each caller that may read the status during the bootstrap. */
+  readonly onCaller?: (host: string) => void;
 }
 
 export class StartupListener implements ListenerDelegate, ClientConnectionDelegate {
@@ -149,6 +151,10 @@ export class StartupListener implements ListenerDelegate, ClientConnectionDelega
     requester.respond({ kind: "bulk-rejected", id, reason: "busy", epoch });
   }
 
+  relayTarget(): ConnectionRejection {
+    return { code: UNSETTLED, message: this.#rejectionMessage };
+  }
+
   get admin(): AdminHandlers {
     return createSuspendedAdminHandlers(this.#host.generation, this.#rejectionMessage);
   }
@@ -167,6 +173,7 @@ export class StartupListener implements ListenerDelegate, ClientConnectionDelega
       onFrame: (kind) => {
         const isAllowed = frames.access?.checkPermission("admin") === undefined;
         if (kind === FRAME_KIND.statusRequest && isAllowed) {
+          if (frames.remoteHost !== undefined) this.#phase.onCaller?.(frames.remoteHost);
           encodeStatusResponse(frames.writer, utf8Encode(this.status()));
         }
         frames.end(this.#rejectionMessage);

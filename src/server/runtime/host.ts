@@ -96,7 +96,7 @@ interface IdentityStore {
   /** Reserves more actor epochs on disk if few remain. Called at the end of every tick. */
   renewLease(): void;
   /** Stores the address of a member for the next start. */
-  storeAddress(member: NodeId, address: string): void;
+  storeAddress(member: NodeId, address: string, endpoint?: string): void;
   /**
    * Called after the engine has closed, or after a crash. `isClean` means that no state exists only
    * in this process. `trees` is a snapshot of the Merkle trees for the next start.
@@ -370,9 +370,9 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#tick.schedule();
   }
 
-  /** Records the address that a node advertised in its handshake. */
-  onPeerAddress(id: NodeId, generation: number, address: string): void {
-    this.#identityStore?.storeAddress(id, address);
+  /** Records the address that a node advertised in its handshake, and its IP endpoint. */
+  onPeerAddress(id: NodeId, generation: number, address: string, endpoint?: string): void {
+    this.#identityStore?.storeAddress(id, address, endpoint);
     this.receive(id, located(generation, address));
   }
 

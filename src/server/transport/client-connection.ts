@@ -12,6 +12,7 @@
 import { utf8Encode } from "../../core/base/utf8.ts";
 import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { forwardResponse } from "../../core/protocol/messages.ts";
 import { type Failed, failed, type Outcome } from "../../core/protocol/outcomes.ts";
 import {
@@ -35,7 +36,8 @@ import {
 } from "../../core/wire/bulk-codec.ts";
 import { FRAME_KIND } from "../../core/wire/frame.ts";
 import { decodeMessage, encodeMessage } from "../../core/wire/message-codec.ts";
-import { CLOSING, encodeRejection } from "../../core/wire/rejection.ts";
+import { CLOSING, type ConnectionRejection, encodeRejection } from "../../core/wire/rejection.ts";
+import { decodeRouting } from "../../core/wire/routing-codec.ts";
 import {
   type AdminMethod,
   adminPermission,
@@ -43,6 +45,7 @@ import {
   parseAdminParams,
 } from "../../net/admin-methods.ts";
 import type { FrameHandler, FrameSocket } from "../../net/tcp/frame-socket.ts";
+import type { DialTarget } from "../../net/tcp/security.ts";
 import type { AdminHandlers } from "../admin/admin-handlers.ts";
 import type { BulkRequester } from "../admin/bulk-data-service.ts";
 import type { ServerLimits } from "../config/server-limits.ts";
@@ -52,6 +55,7 @@ import { FairSlots } from "../../net/auth/fair-slots.ts";
 import type { TokenAccess } from "../../net/auth/token-access.ts";
 import { checkBulkPermission } from "../admin/bulk-permissions.ts";
 import type { BufferAccount, BufferBudget } from "../runtime/buffer-budget.ts";
+import { ClientRelay } from "./client-relay.ts";
 import { WatchPositions } from "./watch-positions.ts";
 
 const SLOW_RETRY_MS = 100;
@@ -70,6 +74,8 @@ export interface ClientConnectionDelegate {
   layout(): Layout;
   /** Returns the node's status as JSON. */
   status(): string;
+  /** Returns the target for a relay to a member, or the reason that there is none. */
+  relayTarget(member: NodeId): DialTarget | ConnectionRejection;
   onClientClosed(connection: ClientConnection, reason: string): void;
 }
 
@@ -93,6 +99,8 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
   /** The size of the mutation results written since the output buffer became full. */
   #overflowBytes = 0;
   #isPaused = false;
+  /** Once set, a `ClientRelay` owns the byte stream, and this node must not add frames to it. */
+  #isRelayed = false;
   /**
    * The socket write that carries the last response. Repeated requests share it until it is sent.
    */
@@ -113,6 +121,7 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
   }
 
   onFrame(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
+    if (kind === FRAME_KIND.relayRequest) return this.#onRelayRequest(bytes, start, end);
     const isValid = this.#onMessage(kind, bytes, start, end);
     if (!isValid) this.frames.destroy(`malformed or unexpected frame of kind ${kind}`);
     return isValid;
@@ -180,13 +189,13 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
    */
   close(message: string): void {
     if (!this.frames.isOpen) return;
-    encodeRejection(this.frames.writer, { code: CLOSING, message });
+    if (!this.#isRelayed) encodeRejection(this.frames.writer, { code: CLOSING, message });
     this.frames.end(message);
   }
 
   /** Sends the layout, either on request or unsolicited. */
   sendLayout(): void {
-    if (!this.frames.isOpen) return;
+    if (!this.frames.isOpen || this.#isRelayed) return;
     const invalid = this.frames.access?.checkToken();
     if (invalid !== undefined) {
       encodeRejection(this.frames.writer, { code: UNAUTHENTICATED, message: invalid.detail });
@@ -243,6 +252,30 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     if (message?.kind !== "layout-request") return false;
     if (this.#layoutSentInWrite !== this.frames.writeCount) this.sendLayout();
     return true;
+  }
+
+  /** A relay needs no grant, because the member checks the client's token itself. */
+  #onRelayRequest(bytes: Uint8Array, start: number, end: number): false {
+    const { frames } = this;
+    const request = decodeRouting(FRAME_KIND.relayRequest, bytes, start, end);
+    if (request?.kind !== "relay-request" || this.#inFlightCount > 0 || this.#isPaused) {
+      frames.destroy("malformed or unexpected relay request");
+      return false;
+    }
+    const member = this.#delegate.relayTarget(request.member);
+    if ("code" in member) {
+      encodeRejection(frames.writer, member);
+      frames.end(member.message);
+      return false;
+    }
+    this.#isRelayed = true;
+    new ClientRelay(frames, {
+      member,
+      connectTimeoutMs: this.#delegate.limits.handshakeTimeoutMs,
+      account: this.#account,
+      onClose: (reason) => this.onClose(reason),
+    });
+    return false;
   }
 
   #sendStatus(): void {

@@ -1,7 +1,13 @@
 import assert from "node:assert/strict";
 import type { LookupAddress } from "node:dns";
 import { test } from "node:test";
-import { resolveSeed, createLookup, type NameResolver, DnsResolver } from "./dns-resolver.ts";
+import {
+  resolveSeed,
+  createLookup,
+  type NameResolver,
+  DnsResolver,
+  searchOrder,
+} from "./dns-resolver.ts";
 import { parseSeed, type Seed } from "../config/seed.ts";
 import type { SrvTarget } from "./srv-order.ts";
 
@@ -82,4 +88,13 @@ test("dns: resolves localhost without a server", async () => {
   const names = new DnsResolver(["127.0.0.1:1"]);
   assert.ok((await names.addresses("localhost")).includes("127.0.0.1"));
   assert.deepEqual(await names.addresses("db.localhost"), ["127.0.0.1", "::1"]);
+});
+
+test("dns: search domains apply in the order of resolv.conf", () => {
+  const config = "domain old\nsearch a.local b.local. # note\noptions edns0 ndots:2\n";
+  assert.deepEqual(searchOrder("x.y", config), ["x.y.a.local", "x.y.b.local", "x.y"]);
+  assert.deepEqual(searchOrder("x.y.z", config), ["x.y.z", "x.y.z.a.local", "x.y.z.b.local"]);
+  assert.equal(searchOrder("x.a.local", `${config}options ndots:5`)[0], "x.a.local");
+  assert.deepEqual(searchOrder("x.", config), ["x."]);
+  assert.deepEqual(searchOrder("x", ""), ["x"]);
 });

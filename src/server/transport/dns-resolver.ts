@@ -5,13 +5,14 @@
  *     10.0.0.5, ::1       an IP address needs no lookup
  *     the hosts file      overrides DNS
  *     localhost           the loopback addresses
- *     DNS                 A and AAAA queries, which need no thread
- *     the system          search domains, mDNS and so on
+ *     DNS                 A and AAAA queries, with the search domains of resolv.conf
+ *     the system          mDNS and so on
  *
- * The system resolver blocks a thread of the pool that disk I/O also uses, for half a minute if no
- * server responds. It is therefore tried last, and for one name at a time.
+ * DNS queries need no thread and can be canceled. The system resolver blocks a thread of the pool
+ * that disk I/O also uses, and delays the exit of the process. It is therefore tried last, for one
+ * name at a time, and not while the DNS servers are failing.
  */
-import { lookup as systemLookup, promises as dns } from "node:dns";
+import { promises as dns } from "node:dns";
 import { readFile } from "node:fs/promises";
 import { isIP, type LookupFunction } from "node:net";
 import type { Address } from "../../net/tcp/address.ts";
@@ -23,6 +24,8 @@ export interface NameResolver {
   /** Returns the IP addresses in the order in which to try them. */
   addresses(name: string): Promise<readonly string[]>;
   targets(service: string): Promise<readonly SrvTarget[]>;
+  /** Rejects the pending lookups, so that they do not keep the process alive. */
+  cancel?(): void;
 }
 
 /** Maximum addresses per name, which is enough for any cluster. */
@@ -34,6 +37,10 @@ const DNS_ATTEMPT_TIMEOUT_MS = 1_000;
 const SYSTEM_TIMEOUT_MS = 2_000;
 const HOSTS_FILE =
   process.platform === "win32" ? "C:\\Windows\\System32\\drivers\\etc\\hosts" : "/etc/hosts";
+const RESOLV_CONF = "/etc/resolv.conf";
+/** These errors show that the system resolver would not wait for a DNS server. */
+const PROMPT_FAILURES: ReadonlySet<string> = new Set(["ENOTFOUND", "ENODATA", "ECONNREFUSED"]);
+const CANCELED = "ECANCELLED";
 const LOOPBACK = ["127.0.0.1", "::1"] as const;
 
 /** Returns the endpoints of a seed in the order in which to try them. Errors include the name. */
@@ -84,59 +91,138 @@ export function createLookup(source: NameResolver): LookupFunction {
 /** Resolves names with this machine's configuration, or with the given DNS servers. */
 export class DnsResolver implements NameResolver {
   /** Static, because all nodes in a process share the thread pool. */
-  static #isSystemLookupPending = false;
+  static #systemQueue: Promise<unknown> = Promise.resolve();
   readonly #servers: readonly string[] | undefined;
+  readonly #configPath: string;
+  readonly #lookups: Set<AbortController> = new Set();
 
-  constructor(servers?: readonly string[]) {
+  constructor(servers?: readonly string[], configPath: string = RESOLV_CONF) {
     this.#servers = servers;
+    this.#configPath = configPath;
   }
 
-  async addresses(name: string): Promise<readonly string[]> {
-    const fromHostsFile = await lookupHostsFile(name);
-    if (fromHostsFile.length > 0) return fromHostsFile;
-    if (name === "localhost" || name.endsWith(".localhost")) return LOOPBACK;
+  addresses(name: string): Promise<readonly string[]> {
+    return this.#cancelable(async (signal) => {
+      const fromHostsFile = await lookupHostsFile(name);
+      if (fromHostsFile.length > 0) return fromHostsFile;
+      if (name === "localhost" || name.endsWith(".localhost")) return LOOPBACK;
+      try {
+        return await this.#search(name, signal, resolveAddresses);
+      } catch (error) {
+        if (this.#servers !== undefined || !PROMPT_FAILURES.has(codeOf(error))) throw error;
+        return this.#fromSystem(name, signal);
+      }
+    });
+  }
+
+  targets(service: string): Promise<readonly SrvTarget[]> {
+    return this.#cancelable((signal) =>
+      this.#search(service, signal, (resolver, name) => resolver.resolveSrv(name)),
+    );
+  }
+
+  cancel(): void {
+    for (const lookup of this.#lookups) lookup.abort(new DnsError(CANCELED));
+  }
+
+  #cancelable<T>(run: (signal: AbortSignal) => Promise<T>): Promise<T> {
+    const lookup = new AbortController();
+    this.#lookups.add(lookup);
+    return run(lookup.signal).finally(() => this.#lookups.delete(lookup));
+  }
+
+  /** Tries the name in each search domain. After a timeout, only the name itself is still tried. */
+  async #search<T>(name: string, signal: AbortSignal, query: DnsQuery<T>): Promise<T> {
+    const config = await readFile(this.#configPath, "utf8").catch(() => "");
+    let failure: unknown;
+    for (const candidate of searchOrder(name, config)) {
+      if (codeOf(failure) === "ETIMEOUT" && candidate !== name) continue;
+      signal.throwIfAborted();
+      try {
+        return await this.#query(candidate, signal, query);
+      } catch (error) {
+        if (failure === undefined || PROMPT_FAILURES.has(codeOf(failure))) failure = error;
+      }
+    }
+    signal.throwIfAborted();
+    throw failure;
+  }
+
+  /** A new resolver per query picks up changes to the machine's DNS configuration. */
+  async #query<T>(name: string, signal: AbortSignal, query: DnsQuery<T>): Promise<T> {
+    const resolver = new dns.Resolver({ timeout: DNS_ATTEMPT_TIMEOUT_MS, tries: 2 });
+    if (this.#servers !== undefined) resolver.setServers(this.#servers);
+    const cancel = (): void => resolver.cancel();
+    const timer = setTimeout(cancel, DNS_TIMEOUT_MS);
+    signal.addEventListener("abort", cancel);
     try {
-      return await this.#fromDns(name);
+      return await query(resolver, name);
     } catch (error) {
-      if (DnsResolver.#isSystemLookupPending || this.#servers !== undefined) throw error;
-      return this.#fromSystem(name);
+      throw codeOf(error) === CANCELED ? new DnsError("ETIMEOUT") : error;
+    } finally {
+      clearTimeout(timer);
+      signal.removeEventListener("abort", cancel);
     }
   }
 
-  async targets(service: string): Promise<readonly SrvTarget[]> {
-    return withTimeout(DNS_TIMEOUT_MS, this.#resolver().resolveSrv(service));
-  }
-
-  async #fromDns(name: string): Promise<readonly string[]> {
-    const resolver = this.#resolver();
-    const results = await withTimeout(
-      DNS_TIMEOUT_MS,
-      Promise.allSettled([resolver.resolve4(name), resolver.resolve6(name)]),
-    );
-    const found = results.flatMap((result) => (result.status === "fulfilled" ? result.value : []));
-    if (found.length > 0) return found;
-    const [ipv4] = results;
-    throw ipv4.status === "rejected" ? ipv4.reason : new DnsError("ENODATA");
-  }
-
-  #fromSystem(name: string): Promise<readonly string[]> {
-    DnsResolver.#isSystemLookupPending = true;
-    const found = new Promise<readonly string[]>((resolve, reject) => {
-      systemLookup(name, { all: true }, (error, all) => {
-        DnsResolver.#isSystemLookupPending = false;
-        if (error !== null) reject(error);
-        else resolve(all.map(({ address }) => address));
-      });
+  /** Waits for earlier lookups. One that times out in the queue is never started. */
+  #fromSystem(name: string, signal: AbortSignal): Promise<readonly string[]> {
+    return new Promise((resolve, reject) => {
+      let isAbandoned = false;
+      const abandon = (error: unknown): void => {
+        isAbandoned = true;
+        clearTimeout(timer);
+        reject(error);
+      };
+      const timer = setTimeout(() => abandon(new DnsError("ETIMEOUT")), SYSTEM_TIMEOUT_MS);
+      signal.addEventListener("abort", () => abandon(signal.reason));
+      const run = async (): Promise<void> => {
+        if (isAbandoned) return;
+        const all = await dns.lookup(name, { all: true });
+        clearTimeout(timer);
+        resolve(all.map(({ address }) => address));
+      };
+      DnsResolver.#systemQueue = DnsResolver.#systemQueue.then(run).catch(abandon);
     });
-    return withTimeout(SYSTEM_TIMEOUT_MS, found);
   }
+}
 
-  /** A new resolver per lookup picks up changes to the machine's DNS configuration. */
-  #resolver(): dns.Resolver {
-    const resolver = new dns.Resolver({ timeout: DNS_ATTEMPT_TIMEOUT_MS, tries: 2 });
-    if (this.#servers !== undefined) resolver.setServers(this.#servers);
-    return resolver;
+type DnsQuery<T> = (resolver: dns.Resolver, name: string) => Promise<T>;
+
+/**
+ * Returns the names to query, given the text of resolv.conf. As in the C library, a name with at
+ * least `ndots` dots is tried by itself first. So is a name that already ends with a search domain.
+ */
+export function searchOrder(name: string, config: string): readonly string[] {
+  if (name.endsWith(".")) return [name];
+  let domains: readonly string[] = [];
+  let ndots = 1;
+  for (const line of config.split("\n")) {
+    const [keyword, ...values] = line
+      .replace(/[#;].*/, "")
+      .trim()
+      .split(/\s+/);
+    if (keyword === "search" || keyword === "domain") {
+      domains = values.map((domain) => domain.replace(/\.$/, "")).filter((domain) => domain !== "");
+    }
+    if (keyword === "options") ndots = Number(/\bndots:(\d+)/.exec(values.join(" "))?.[1] ?? ndots);
   }
+  const expanded = domains.map((domain) => `${name}.${domain}`);
+  const isQualified =
+    name.split(".").length > ndots || domains.some((domain) => name.endsWith(`.${domain}`));
+  return isQualified ? [name, ...expanded] : [...expanded, name];
+}
+
+async function resolveAddresses(resolver: dns.Resolver, name: string): Promise<readonly string[]> {
+  const results = await Promise.allSettled([resolver.resolve4(name), resolver.resolve6(name)]);
+  const found = results.flatMap((result) => (result.status === "fulfilled" ? result.value : []));
+  if (found.length > 0) return found;
+  const [ipv4] = results;
+  throw ipv4.status === "rejected" ? ipv4.reason : new DnsError("ENODATA");
+}
+
+function codeOf(error: unknown): string {
+  return String((error as NodeJS.ErrnoException | undefined)?.code ?? "EAI_FAIL");
 }
 
 class DnsError extends Error {
@@ -164,7 +250,7 @@ async function withDnsError<T>(name: string, result: Promise<T>): Promise<T> {
   try {
     return await result;
   } catch (error) {
-    const code = String((error as NodeJS.ErrnoException).code ?? "EAI_FAIL");
+    const code = codeOf(error);
     throw new DnsError(code, `DNS: cannot resolve ${name} (${code})`, error);
   }
 }
@@ -177,11 +263,4 @@ async function lookupHostsFile(name: string): Promise<readonly string[]> {
     if (isIP(address) !== 0 && names.includes(name)) addresses.push(address);
   }
   return addresses;
-}
-
-function withTimeout<T>(ms: number, result: Promise<T>): Promise<T> {
-  return new Promise((resolve, reject) => {
-    const timer = setTimeout(() => reject(new DnsError("ETIMEOUT")), ms);
-    result.then(resolve, reject).finally(() => clearTimeout(timer));
-  });
 }

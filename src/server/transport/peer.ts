@@ -7,8 +7,11 @@
  * The node with the smaller id dials, so each pair has one connection and no race for it. A new
  * connection replaces the old one, because the peer dials only if it considers the old one dead.
  * The core receives `hello` on connect and `goodbye` on disconnect, in strict alternation.
+ *
+ * DNS caches can return an old IP address for a restarted peer. When a probe finds the peer, the
+ * next dial therefore uses the IP address of that probe instead of the name.
  */
-import type { LookupFunction } from "node:net";
+import { isIP, type LookupFunction } from "node:net";
 import { type ByteWriter, UNCOPIED_BYTES_MIN } from "../../core/base/bytes.ts";
 import { LAYOUT_REQUEST } from "../../core/cluster/rebalance/messages.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
@@ -24,7 +27,12 @@ import {
   decodeRejection,
   OLDER_BOOT,
 } from "../../core/wire/rejection.ts";
-import { parseAddress } from "../../net/tcp/address.ts";
+import {
+  decodeRouting,
+  encodeRouting,
+  type MemberEndpoint,
+} from "../../core/wire/routing-codec.ts";
+import { type Address, parseAddress } from "../../net/tcp/address.ts";
 import { type DialDelegate, Dialer } from "../../net/tcp/dialer.ts";
 import type { FrameHandler, FrameSocket, SocketEnv } from "../../net/tcp/frame-socket.ts";
 import { DISCARD_HANDLER, type HandshakeFailure } from "../../net/tcp/handshake.ts";
@@ -43,8 +51,10 @@ export interface PeerDelegate {
   localHandshake(): HandshakeMessage;
   /** Returns the connected peer that has this address, if any. */
   connectedAt(address: string): NodeId | undefined;
-  /** Receives the handshake of a node, which contains its advertised address. */
-  onPeerAddress(remote: HandshakeMessage): void;
+  /** Receives the handshake of a new connection, which contains the advertised address. */
+  onPeerConnected(peer: Peer, remote: HandshakeMessage): void;
+  /** Receives the endpoints at which a peer is connected to other members. */
+  onEndpoints(endpoints: readonly MemberEndpoint[]): void;
   readonly traffic: TrafficStats;
   receive(from: NodeId, message: Message): void;
   emit(event: NodeEvent): void;
@@ -61,6 +71,9 @@ export class Peer implements FrameHandler, DialDelegate {
   readonly #lanes: OutboundLanes;
   #problem = "";
   #connection: FrameSocket | undefined = undefined;
+  #attempt: FrameSocket | undefined = undefined;
+  /** The endpoint for the next dial, at which a probe has just found the peer. */
+  #foundAt: Address | undefined = undefined;
   #isMember = false;
   #isDropping = false;
   /** The generation of the newest boot of this peer that has connected. */
@@ -113,6 +126,11 @@ export class Peer implements FrameHandler, DialDelegate {
     return this.#generation;
   }
 
+  /** The IP address of the connection with the advertised port, if the peer advertises a name. */
+  get endpoint(): Address | undefined {
+    return endpointOf(this.address, this.#connection?.remoteHost);
+  }
+
   get outboundBytes(): number {
     return this.#connection === undefined ? 0 : this.#connection.outboundBytes + this.#lanes.bytes;
   }
@@ -138,10 +156,31 @@ export class Peer implements FrameHandler, DialDelegate {
   updateAddress(address: string): void {
     if (this.address === address) return;
     this.address = address;
+    this.#foundAt = undefined;
     this.#problem = "";
     if (!this.#isMember || this.state === "connected") return;
     this.#dialer.reset("the peer's address has changed");
     this.#connect();
+  }
+
+  /** Dials the endpoint at which a probe has found the peer, unless a dial has reached a host. */
+  onFoundAt(endpoint: Address): void {
+    if (!this.#isMember || this.state === "connected" || !(this.#delegate.id < this.id)) return;
+    this.#foundAt = endpoint;
+    if (this.#dialer.isDialing && this.#attempt?.remoteHost !== undefined) return;
+    this.#dialer.reset("the peer was found at another IP address");
+    this.#connect();
+  }
+
+  /** Closes the connection to an earlier boot at the same address, which may never report its end. */
+  onBootSeen({ generation, address }: HandshakeMessage): void {
+    if (generation <= this.#generation || address !== this.address) return;
+    this.#connection?.destroy("the peer has restarted");
+  }
+
+  sendEndpoints(endpoints: readonly MemberEndpoint[]): void {
+    if (endpoints.length === 0 || this.#connection?.isOpen !== true) return;
+    encodeRouting(this.#connection.writer, { kind: "endpoints", endpoints });
   }
 
   /** Records why seed discovery could not reach this peer. */
@@ -278,6 +317,8 @@ export class Peer implements FrameHandler, DialDelegate {
       old.destroy("replaced by a newer connection");
     }
     this.#connection = frames;
+    this.#attempt = undefined;
+    this.#foundAt = undefined;
     this.#problem = "";
     this.#generation = remote.generation;
     this.#connectedAt = performance.now();
@@ -288,7 +329,7 @@ export class Peer implements FrameHandler, DialDelegate {
     this.#isDropping = false;
     frames.handler = this;
     frames.reader.limit = this.#delegate.limits.frameBytesMax;
-    this.#delegate.onPeerAddress(remote);
+    this.#delegate.onPeerConnected(this, remote);
     this.#delegate.receive(this.id, hello(remote.generation, remote.layoutEpoch, remote.gcEpoch));
   }
 
@@ -302,7 +343,7 @@ export class Peer implements FrameHandler, DialDelegate {
 
   onFrame(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
     const message = decodeMessage(kind, bytes, start, end);
-    if (message === undefined) return this.#onUnexpectedFrame(kind, bytes, start, end);
+    if (message === undefined) return this.#onTransportFrame(kind, bytes, start, end);
     this.#delegate.traffic.onReceived(message.kind, FRAME_HEADER_BYTES + end - start);
     if (message.kind === "forward-request") {
       const { request } = message;
@@ -333,7 +374,12 @@ export class Peer implements FrameHandler, DialDelegate {
     this.#scheduleReconnect();
   }
 
-  #onUnexpectedFrame(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
+  #onTransportFrame(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
+    const routing = decodeRouting(kind, bytes, start, end);
+    if (routing?.kind === "endpoints") {
+      this.#delegate.onEndpoints(routing.endpoints);
+      return true;
+    }
     const rejection =
       kind === FRAME_KIND.rejection ? decodeRejection(bytes, start, end) : undefined;
     if (rejection === undefined) {
@@ -380,7 +426,9 @@ export class Peer implements FrameHandler, DialDelegate {
       this.#problem = `${other} is at ${this.address}`;
       return this.#scheduleReconnect();
     }
-    this.#dialer.dial({ ...address, lookup: this.#delegate.lookup });
+    const target = this.#foundAt ?? address;
+    this.#foundAt = undefined;
+    this.#attempt = this.#dialer.dial({ ...target, lookup: this.#delegate.lookup });
   }
 
   #scheduleReconnect(): void {
@@ -389,6 +437,13 @@ export class Peer implements FrameHandler, DialDelegate {
       if (this.#connection === undefined) this.#connect();
     });
   }
+}
+
+/** Combines an IP address with the advertised port. Undefined unless the node advertises a name. */
+export function endpointOf(advertised: string, host: string | undefined): Address | undefined {
+  const address = parseAddress(advertised);
+  if (host === undefined || "problem" in address || isIP(address.host) !== 0) return undefined;
+  return { host, port: address.port };
 }
 
 /** Describes a handshake failure for status output and logs. */

@@ -24,7 +24,8 @@ const REPORTED_PROBLEMS_MAX = 3;
 
 /**
  * Resolves the targets (addresses or seeds) and calls `visit` once for each distinct endpoint.
- * `visit` returns a problem if the endpoint gave no usable response.
+ * `visit` returns a problem if the endpoint gave no usable response. `guesses` are further targets,
+ * whose problems are not reported.
  *
  * Returns a summary of the problems, which is empty if there were none. Never rejects. Returns as
  * soon as the signal is aborted, even during a DNS lookup.
@@ -33,8 +34,10 @@ export async function pollMembers(
   targets: Iterable<string>,
   { resolver, signal }: PollOptions,
   visit: (endpoint: Address) => Promise<string | undefined>,
+  guesses: readonly string[] = [],
 ): Promise<string> {
-  const queue = new Set(targets).values();
+  const reported = new Set(targets);
+  const queue = new Set([...reported, ...guesses]).values();
   const visited = new Set<string>();
   const problems: string[] = [];
   const pollTarget = async (target: string): Promise<void> => {
@@ -45,13 +48,14 @@ export async function pollMembers(
       if (signal.aborted || visited.has(address)) continue;
       visited.add(address);
       const problem = await visit(endpoint);
-      if (problem !== undefined) problems.push(`${address}: ${problem}`);
+      if (problem !== undefined && reported.has(target)) problems.push(`${address}: ${problem}`);
     }
   };
   const worker = async (): Promise<void> => {
     for (const target of queue) {
       if (signal.aborted) return;
       await pollTarget(target).catch((error: unknown) => {
+        if (!reported.has(target)) return;
         problems.push(error instanceof Error ? error.message : String(error));
       });
     }

@@ -10,10 +10,11 @@
  * halves of a split cluster. The membership protocol decides when to probe again. This module only
  * limits the concurrency, and runs at most one probe per target.
  */
+import { isIP } from "node:net";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { HandshakeMessage } from "../../core/wire/handshake.ts";
 import type { ConnectionRejection } from "../../core/wire/rejection.ts";
-import { type Address, formatAddress } from "../../net/tcp/address.ts";
+import { type Address, formatAddress, parseAddress } from "../../net/tcp/address.ts";
 import { type DialDelegate, dialNode } from "../../net/tcp/dialer.ts";
 import type { FrameSocket, SocketEnv } from "../../net/tcp/frame-socket.ts";
 import { DISCARD_HANDLER, type HandshakeFailure } from "../../net/tcp/handshake.ts";
@@ -88,13 +89,16 @@ export interface SeedDiscoveryDelegate extends ProbeDelegate {
   isConnectedWith(remote: HandshakeMessage): boolean;
   /** Returns the connected peer that has this address, if any. */
   connectedAt(address: string): NodeId | undefined;
-  onPeerAddress(remote: HandshakeMessage): void;
+  /** Reports the node that a probe has found at an endpoint. */
+  onPeerFound(remote: HandshakeMessage, endpoint: Address): void;
   /** Reports that a member was not found at its expected address. */
   onProbeFailed(member: NodeId, problem: string): void;
   emit(event: NodeEvent): void;
 }
 
 const CONCURRENCY = 8;
+/** Maximum number of queued guesses. */
+const GUESSES_MAX = 1_024;
 /** Maximum number of endpoints whose last handshake is cached. */
 const KNOWN_ENDPOINTS_MAX = 4_096;
 /** Maximum number of failed endpoints listed in one report. */
@@ -105,11 +109,13 @@ export class SeedDiscovery {
   /** Queued addresses, each with the member expected there. Queued seeds take priority. */
   readonly #queuedMembers: Map<string, NodeId> = new Map();
   readonly #queuedSeeds: Set<string> = new Set();
+  readonly #queuedGuesses: Set<string> = new Set();
   readonly #inProgress: Set<string> = new Set();
   readonly #probes: Set<HandshakeProbe> = new Set();
   readonly #handshakeByEndpoint: Map<string, HandshakeMessage> = new Map();
   /** The last problem reported for each seed, to avoid repeating it. */
   readonly #lastProblemBySeed: Map<string, string> = new Map();
+  #guessWorkers = 0;
   #isStopped = false;
 
   constructor(delegate: SeedDiscoveryDelegate) {
@@ -124,8 +130,19 @@ export class SeedDiscovery {
     this.#next();
   }
 
+  /**
+   * Probes an endpoint at which a member may be. A failure is not reported, because the source of a
+   * connection can be a proxy. Guesses have their own slots, so that stale names cannot delay them.
+   */
+  guess(endpoint: string): void {
+    if (this.#isStopped || this.#queuedGuesses.size >= GUESSES_MAX) return;
+    this.#queuedGuesses.add(endpoint);
+    if (this.#guessWorkers < CONCURRENCY) void this.#probeGuesses();
+  }
+
   stop(): void {
     this.#isStopped = true;
+    this.#queuedGuesses.clear();
     this.#queuedMembers.clear();
     this.#queuedSeeds.clear();
     for (const probe of this.#probes) probe.cancel("the node is shutting down");
@@ -152,18 +169,35 @@ export class SeedDiscovery {
     });
   }
 
+  async #probeGuesses(): Promise<void> {
+    this.#guessWorkers++;
+    for (const text of this.#queuedGuesses) {
+      this.#queuedGuesses.delete(text);
+      const endpoint = parseAddress(text);
+      if ("problem" in endpoint || isIP(endpoint.host) === 0 || this.#isKnown(text)) continue;
+      const result = await this.#probeEndpoint(endpoint);
+      if ("nodeId" in result) this.#recordPeer(endpoint, result);
+    }
+    this.#guessWorkers--;
+  }
+
   async #probeTarget(target: string, member: NodeId | undefined): Promise<void> {
     const found: NodeId[] = [];
     const problems: string[] = [];
     try {
-      for (const endpoint of await this.#endpoints(target)) {
-        const text = formatAddress(endpoint);
-        if (this.#isStopped) return;
-        if (this.#isKnown(text)) continue;
-        const result = await this.#probeEndpoint(endpoint);
-        if (!("nodeId" in result)) problems.push(...this.#failure(target, member, text, result));
-        else found.push(this.#recordPeer(text, result));
-      }
+      // The workers share one iterator, so that a stale address does not delay the others.
+      const endpoints = (await this.#endpoints(target)).values();
+      const worker = async (): Promise<void> => {
+        for (const endpoint of endpoints) {
+          const text = formatAddress(endpoint);
+          if (this.#isStopped) return;
+          if (this.#isKnown(text)) continue;
+          const result = await this.#probeEndpoint(endpoint);
+          if ("nodeId" in result) found.push(this.#recordPeer(endpoint, result));
+          else problems.push(...this.#failure(target, member, text, result));
+        }
+      };
+      await Promise.all(Array.from({ length: CONCURRENCY }, worker));
     } catch (error) {
       problems.push(error instanceof Error ? error.message : String(error));
     }
@@ -194,10 +228,10 @@ export class SeedDiscovery {
     return this.#delegate.connectedAt(endpoint) !== undefined;
   }
 
-  #recordPeer(endpoint: string, remote: HandshakeMessage): NodeId {
+  #recordPeer(endpoint: Address, remote: HandshakeMessage): NodeId {
     if (this.#handshakeByEndpoint.size >= KNOWN_ENDPOINTS_MAX) this.#handshakeByEndpoint.clear();
-    this.#handshakeByEndpoint.set(endpoint, remote);
-    this.#delegate.onPeerAddress(remote);
+    this.#handshakeByEndpoint.set(formatAddress(endpoint), remote);
+    this.#delegate.onPeerFound(remote, endpoint);
     return remote.nodeId as NodeId;
   }
 

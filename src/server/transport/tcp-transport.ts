@@ -8,6 +8,9 @@
  * The transport only carries messages. The layout determines the members; their addresses come from
  * the membership protocol and from seed discovery. A member is redialed for as long as it is in the
  * layout, and its name is resolved again each time because addresses change.
+ *
+ * Cached DNS records can be stale, so the transport also probes the IP address from which a member
+ * has called, and those at which its peers are connected to the member.
  */
 import type { FairSlots } from "../../net/auth/fair-slots.ts";
 import type { LookupFunction } from "node:net";
@@ -19,10 +22,15 @@ import type { PeerStatus } from "../../core/node/status.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import type { BulkRequest } from "../../core/wire/bulk-codec.ts";
 import { type HandshakeMessage, PROTOCOL_MAX, PROTOCOL_MIN } from "../../core/wire/handshake.ts";
-import type { ConnectionRejection } from "../../core/wire/rejection.ts";
-import { type Address, formatAddress } from "../../net/tcp/address.ts";
+import {
+  type ConnectionRejection,
+  REJECTION_MESSAGE_BYTES_MAX,
+} from "../../core/wire/rejection.ts";
+import { type MemberEndpoint, UNREACHABLE } from "../../core/wire/routing-codec.ts";
+import { type Address, formatAddress, parseAddress } from "../../net/tcp/address.ts";
 import type { SocketEnv, FrameSocket } from "../../net/tcp/frame-socket.ts";
 import { DISCARD_HANDLER } from "../../net/tcp/handshake.ts";
+import type { DialTarget } from "../../net/tcp/security.ts";
 import { type AdminHandlers, createAdminHandlers } from "../admin/admin-handlers.ts";
 import { BULK_SENDER_ID, type BulkRequester, BulkDataService } from "../admin/bulk-data-service.ts";
 import type { ChangeFeed } from "../admin/change-feed.ts";
@@ -38,7 +46,7 @@ import {
 import type { NodeListener, ListenerDelegate } from "./listener.ts";
 import { createLookup, type NameResolver } from "./dns-resolver.ts";
 import { LAYOUT_QUERY } from "./one-shot-request.ts";
-import { Peer, type PeerDelegate } from "./peer.ts";
+import { endpointOf, Peer, type PeerDelegate } from "./peer.ts";
 import { pollMembers, queryNode } from "./poll-members.ts";
 import { SeedDiscovery, type SeedDiscoveryDelegate } from "./seed-discovery.ts";
 import type { BufferBudget } from "../runtime/buffer-budget.ts";
@@ -56,6 +64,8 @@ export interface TcpTransportDeps {
   /** The address at which other nodes and clients reach this node. */
   readonly advertise: Address;
   readonly resolver: NameResolver;
+  /** Whether a seed is still in use. The stored address of a removed member is not. */
+  readonly isSeed: (address: string) => boolean;
   /** Returns the node's status as JSON. */
   readonly status: (peers: readonly PeerStatus[]) => string;
 }
@@ -78,6 +88,12 @@ export class TcpTransport
   readonly socketEnv: SocketEnv;
   readonly resolver: NameResolver;
   readonly lookup: LookupFunction;
+  /** Resolves the names of members for additional connections, even while DNS is stale. */
+  readonly memberResolver: NameResolver = {
+    addresses: (name) => this.#resolveMember(name),
+    targets: (service) => this.resolver.targets(service),
+  };
+  readonly memberLookup: LookupFunction = createLookup(this.memberResolver);
   readonly traffic: TrafficStats = new TrafficStats();
   readonly admin: AdminHandlers;
   readonly #deps: TcpTransportDeps;
@@ -110,10 +126,11 @@ export class TcpTransport
     this.admin = createAdminHandlers(deps.host);
   }
 
-  /** Starts accepting connections and dials the members. */
-  start(): void {
+  /** Starts accepting connections and dials the members. Startup has found nodes at `endpoints`. */
+  start(endpoints: Iterable<string>): void {
     this.#deps.listener.serve(this);
     this.updateLayout(this.#host.layout());
+    for (const endpoint of endpoints) this.#discovery.guess(endpoint);
     const intervalMs = this.limits.peerTimeoutMs / CHECKS_PER_TIMEOUT;
     this.#checkedAt = performance.now();
     this.#livenessTimer = setInterval(() => this.#checkLiveness(intervalMs), intervalMs);
@@ -145,7 +162,7 @@ export class TcpTransport
       if (peer.address !== address) this.#layoutWithAddresses = undefined;
       peer.updateAddress(address);
       if (this.id < member || peer.state === "connected") return;
-    }
+    } else if (!this.#deps.isSeed(address)) return;
     this.#discovery.discover(address, member);
   }
 
@@ -178,6 +195,7 @@ export class TcpTransport
     this.#discovery.stop();
     this.#isClosed = true;
     this.#layoutPoll?.abort();
+    this.resolver.cancel?.();
     clearInterval(this.#livenessTimer);
     for (const peer of this.#peers.values()) peer.disconnect("the node is shutting down");
     for (const client of this.#clients) client.close("the node is shutting down");
@@ -189,6 +207,7 @@ export class TcpTransport
     this.#discovery.stop();
     this.#isClosed = true;
     this.#layoutPoll?.abort();
+    this.resolver.cancel?.();
     clearInterval(this.#livenessTimer);
     for (const peer of this.#peers.values()) peer.abort("the node has stopped");
     for (const client of this.#clients) client.frames.destroy("the node has stopped");
@@ -219,13 +238,48 @@ export class TcpTransport
   }
 
   onProbe(frames: FrameSocket, remote: HandshakeMessage): void {
+    const endpoint = endpointOf(remote.address, frames.remoteHost);
     frames.handler = DISCARD_HANDLER;
     frames.end("met");
-    this.onPeerAddress(remote);
+    const peer = this.#peers.get(remote.nodeId as NodeId);
+    const isMissing = peer?.isMember === true && !this.isConnectedWith(remote);
+    this.#onPeerSeen(remote, endpoint);
+    // A dial that reached the wrong member would replace its connection, so a probe goes first.
+    if (isMissing && this.id < peer.id && endpoint !== undefined) {
+      this.#discovery.guess(formatAddress(endpoint));
+    }
   }
 
-  onPeerAddress({ nodeId, generation, address }: HandshakeMessage): void {
-    if (nodeId !== "") this.#host.onPeerAddress(nodeId, generation, address);
+  onPeerFound(remote: HandshakeMessage, foundAt: Address): void {
+    const endpoint = endpointOf(remote.address, foundAt.host);
+    this.#onPeerSeen(remote, endpoint);
+    if (endpoint !== undefined) this.#peers.get(remote.nodeId as NodeId)?.onFoundAt(foundAt);
+  }
+
+  onPeerConnected(peer: Peer, remote: HandshakeMessage): void {
+    this.#onPeerSeen(remote, endpointOf(remote.address, peer.endpoint?.host));
+    const endpoints = [...this.#peers.values()].flatMap(({ id: member, endpoint, isMember }) => {
+      const isListed = isMember && member !== peer.id && endpoint !== undefined;
+      return isListed ? { member, endpoint: formatAddress(endpoint) } : [];
+    });
+    peer.sendEndpoints(endpoints);
+  }
+
+  onEndpoints(endpoints: readonly MemberEndpoint[]): void {
+    for (const { member, endpoint } of endpoints) {
+      const peer = this.#peers.get(member);
+      if (peer?.isMember === true && peer.state !== "connected") this.#discovery.guess(endpoint);
+    }
+  }
+
+  /** Relays only to connected peers, because another process may have taken an unverified address. */
+  relayTarget(member: NodeId): DialTarget | ConnectionRejection {
+    const peer = this.#peers.get(member);
+    const address = parseAddress(peer?.state === "connected" ? peer.address : "");
+    if ("host" in address) return { ...address, lookup: this.memberLookup };
+    const problem = (peer?.problem ?? "it is not a member").replace(/[^ -~]/g, "?");
+    const message = `${this.id} is not connected to ${member}: ${problem}`;
+    return { code: UNREACHABLE, message: message.slice(0, REJECTION_MESSAGE_BYTES_MAX) };
   }
 
   isConnectedWith({ nodeId, generation }: HandshakeMessage): boolean {
@@ -275,7 +329,8 @@ export class TcpTransport
 
   /** Returns the layout with the current addresses of the members, for clients to dial. */
   layout(): Layout {
-    const addressOf = (id: NodeId): string => this.#peers.get(id)?.address ?? "";
+    const addressOf = (id: NodeId): string =>
+      id === this.id ? formatAddress(this.#deps.advertise) : (this.#peers.get(id)?.address ?? "");
     this.#layoutWithAddresses ??= this.#host.layout().withAddresses(addressOf);
     return this.#layoutWithAddresses;
   }
@@ -293,6 +348,27 @@ export class TcpTransport
       statuses.push({ id, address, state, problem, lastSeenMs, ...counts });
     }
     return statuses.sort((one, other) => (one.id < other.id ? -1 : 1));
+  }
+
+  #onPeerSeen(remote: HandshakeMessage, endpoint: Address | undefined): void {
+    const { nodeId, generation, address } = remote;
+    if (nodeId === "") return;
+    this.#peers.get(nodeId)?.onBootSeen(remote);
+    this.#host.onPeerAddress(nodeId, generation, address, endpoint && formatAddress(endpoint));
+  }
+
+  /**
+   * An IP address that this node has dialed is certain. The source of an inbound connection may be
+   * a proxy, so it only follows the DNS records.
+   */
+  async #resolveMember(name: string): Promise<readonly string[]> {
+    const peer = [...this.#peers.values()].find(({ address, state }) => {
+      return state === "connected" && address.startsWith(`${name}:`);
+    });
+    const host = peer?.endpoint?.host;
+    if (peer === undefined || host === undefined) return this.resolver.addresses(name);
+    if (this.id < peer.id) return [host];
+    return [...new Set([...(await this.resolver.addresses(name).catch(() => [])), host])];
   }
 
   #peer(id: NodeId): Peer {

@@ -8,10 +8,13 @@
  * The first owner is the preferred coordinator in the layout. Every node serves every key, so a
  * client with a stale map is still served. Each node reports its listener address in its status. An
  * unresponsive node is omitted until it responds again, and the next owner is listed first.
+ *
+ * With a published address, the map has only this node, which serves all slots at that address.
  */
 import type { MemberRows } from "../../../client/remote/member-rows.ts";
 import type { CoordinatorFilter } from "../../../client/scan/key-pages.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
+import { SLOT_COUNT } from "../../../core/model/ring/slot.ts";
 import { type Address, parseAddress } from "../../../net/tcp/address.ts";
 import type { RunningNode } from "../../../server/lifecycle/start-node.ts";
 
@@ -36,17 +39,22 @@ const STATUS_TIMEOUT_MS = 1_000;
 export class SlotMap {
   readonly #node: RunningNode;
   readonly #members: Pick<MemberRows, "status">;
+  readonly #published: SlotOwner | undefined;
   #owners: ReadonlyMap<NodeId, SlotOwner> = new Map();
   #refreshedAt = Number.NEGATIVE_INFINITY;
   #refreshing: Promise<void> | undefined = undefined;
 
-  constructor(node: RunningNode, members: Pick<MemberRows, "status">) {
+  constructor(node: RunningNode, members: Pick<MemberRows, "status">, published?: Address) {
+    this.#published = published && { id: node.host.id, ...published };
+    if (this.#published !== undefined) this.#owners = new Map([[node.host.id, this.#published]]);
     this.#node = node;
     this.#members = members;
   }
 
   /** Returns the slot ranges, merging adjacent partitions that have the same owners. */
   async ranges(): Promise<readonly SlotRange[]> {
+    const published = this.#published;
+    if (published !== undefined) return [{ from: 0, to: SLOT_COUNT - 1, owners: [published] }];
     await this.#refresh();
     const layout = this.#node.layout();
     const { partitioner, partitionCount } = layout;
@@ -94,6 +102,7 @@ export class SlotMap {
   }
 
   #refresh(): Promise<void> {
+    if (this.#published !== undefined) return Promise.resolve();
     if (performance.now() - this.#refreshedAt <= CACHE_TTL_MS) return Promise.resolve();
     this.#refreshing ??= this.#fetchOwners().finally(() => {
       this.#refreshing = undefined;
