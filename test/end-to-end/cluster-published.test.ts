@@ -129,14 +129,14 @@ test("published address: the CLI reaches every node", async () => {
   const backup = join(certificates.dir, "backup");
   assert.match(await cli("status"), /3 of 3 nodes up/);
   assert.equal((await cli("scan")).trim().split("\n").length, KEYS.length);
-  assert.match(await cli("safe-to-stop", "db-0", "--wait", "20s"), /is safe/);
+  assert.match(await cli("safe-to-stop", "db-0"), /is safe/);
   await cli("backup", backup);
   await cli("restore", backup);
   await cli("locate", "k1");
   await cli("repair", "--partition", "0");
   await cli("hints");
   await cli("layout");
-  await cli("top", "--count", "1", "--interval", "1s");
+  await cli("top", "--count", "1");
 });
 
 test("published address: a Redis Cluster client sees one shard with all keys", async () => {
