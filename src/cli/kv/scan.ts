@@ -8,12 +8,12 @@
  */
 import { once } from "node:events";
 import type { Command } from "commander";
-import type { Bucket } from "../../client/api/bucket.ts";
+import { Bucket } from "../../client/api/bucket.ts";
 import type { ConsistencyLevel } from "../../client/request/call-options.ts";
 import { bytes } from "../../client/request/codec.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
-import { Store } from "../../client/api/store.ts";
-import type { UserKey } from "../../client/request/user-key.ts";
+import { OpenStoreScope } from "../../client/api/buckets.ts";
+import { toFullKey, type UserKey } from "../../client/request/user-key.ts";
 import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
 import type { BucketMode } from "../../core/protocol/requests.ts";
 import { withCluster } from "../shared/cluster.ts";
@@ -117,9 +117,11 @@ function modeField({ mode }: ScanFlags): { readonly mode?: "cas" } {
   return mode === "cas" ? { mode } : {};
 }
 
+/** It does not use a store, which would allow only the mode `overwrite` for the default bucket. */
 function bucketOf(client: RemoteClient, { bucket, mode }: ScanFlags): Bucket<Uint8Array> {
-  const store = new Store({ backend: client, rows: client, status: async () => [] });
-  return store.bucket(bucket, bytes, { mode });
+  toFullKey(bucket, "any");
+  const scope = new OpenStoreScope(client, (key) => client.layout().ownersOf(key), client);
+  return new Bucket(scope, bucket, bytes, { mode });
 }
 
 function encodeText(input: UserKey): EncodedText {

@@ -123,7 +123,7 @@ export class Buckets extends Bucket<unknown> implements AsyncDisposable {
   }
 }
 
-class OpenStoreScope implements StoreScope {
+export class OpenStoreScope implements StoreScope {
   readonly backend: RequestBackend;
   readonly ownersOf: (key: Key) => readonly string[];
   readonly retryBudget: RatioBudget = retryBudget();

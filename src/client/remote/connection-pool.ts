@@ -259,7 +259,7 @@ export class ConnectionPool {
     return expected;
   }
 
-  /** Settles a waiter if it can, and starts its relay when the direct dial is slow or has failed. */
+  /** Settles a waiter if it can, and starts its relay if the direct dial is slow or has failed. */
   #check(waiter: Waiter): void {
     const { node, stage, settle } = waiter;
     const ready = this.#readyTo(node);
@@ -285,7 +285,7 @@ export class ConnectionPool {
     return connection;
   }
 
-  /** Uses the IP addresses of open connections, because slow lookups of members can delay others. */
+  /** Uses the IP addresses of open connections, because other slow lookups can delay a name. */
   #relays(): readonly Address[] {
     const serving = [...this.#byNode.values()].filter(({ isServing }) => isServing);
     const reached = serving.map(({ address: { host, port }, remoteHost }) => {

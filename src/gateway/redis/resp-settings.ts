@@ -19,8 +19,8 @@ export interface RespSettings extends GatewaySettings {
    */
   readonly isCluster?: boolean;
   /**
-   * With `isCluster`, the only "host:port" that clients can reach, such as a load balancer. The node
-   * then reports one shard with all slots at that address, and never redirects.
+   * With `isCluster`, the only "host:port" that clients can reach, such as a load balancer. The
+   * node then reports one shard with all slots at that address, and never redirects.
    */
   readonly published?: string | undefined;
 }

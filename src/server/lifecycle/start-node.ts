@@ -249,6 +249,7 @@ async function serve(
   if (joined !== undefined) await adoptLayout(host, joined);
   transport.start(new Set([...context.endpoints, ...(storage?.endpoints ?? [])]));
   host.emit({ kind: "listening", address: formatAddress(bound) });
+  const memberPoll = { ...context, resolver: transport.memberResolver };
   return {
     host,
     address,
@@ -264,15 +265,12 @@ async function serve(
     readiness,
     safeToStop: async () => {
       const peers = transport.peerStatuses();
-      const others = await fetchMemberHealth(peers, {
-        ...context,
-        resolver: transport.memberResolver,
-      });
+      const others = await fetchMemberHealth(peers, memberPoll);
       return checkSafeToStop(host.layout(), host.id, [statusOf(peers), ...others]);
     },
     summary: async () => {
       const peers = transport.peerStatuses();
-      const others = await fetchMemberHealth(peers, context);
+      const others = await fetchMemberHealth(peers, memberPoll);
       return summarizeCluster(host.layout(), [statusOf(peers), ...others]);
     },
     stop: () => host.close(),

@@ -169,13 +169,13 @@ export class DnsResolver implements NameResolver {
   #fromSystem(name: string, signal: AbortSignal): Promise<readonly string[]> {
     return new Promise((resolve, reject) => {
       let isAbandoned = false;
-      const abandon = (error: unknown): void => {
+      const abandon = (error: Error): void => {
         isAbandoned = true;
         clearTimeout(timer);
         reject(error);
       };
       const timer = setTimeout(() => abandon(new DnsError("ETIMEOUT")), SYSTEM_TIMEOUT_MS);
-      signal.addEventListener("abort", () => abandon(signal.reason));
+      signal.addEventListener("abort", () => abandon(new DnsError(CANCELED)));
       const run = async (): Promise<void> => {
         if (isAbandoned) return;
         const all = await dns.lookup(name, { all: true });

@@ -172,7 +172,7 @@ export class Peer implements FrameHandler, DialDelegate {
     this.#connect();
   }
 
-  /** Closes the connection to an earlier boot at the same address, which may never report its end. */
+  /** Closes the connection to an earlier boot at the same address, which may be half open. */
   onBootSeen({ generation, address }: HandshakeMessage): void {
     if (generation <= this.#generation || address !== this.address) return;
     this.#connection?.destroy("the peer has restarted");

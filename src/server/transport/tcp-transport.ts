@@ -272,7 +272,7 @@ export class TcpTransport
     }
   }
 
-  /** Relays only to connected peers, because another process may have taken an unverified address. */
+  /** Relays only to connected peers, because another process may be at an unverified address. */
   relayTarget(member: NodeId): DialTarget | ConnectionRejection {
     const peer = this.#peers.get(member);
     const address = parseAddress(peer?.state === "connected" ? peer.address : "");
