@@ -47,6 +47,8 @@ request:
   # The replicas that a read and a write need: one, quorum, all or a number.
   r: quorum
   w: quorum
+  # A read updates the stale replicas that it finds.
+  readRepair: true
   # Durations take the units ms, s, min, h and d.
   timeoutMs: 1 s
   # Sizes take the units B, KiB, MiB, GiB and TiB.
@@ -60,9 +62,20 @@ storage:
 
 # A hint is a write that a node stores for an unavailable replica.
 hints:
+  enabled: true
   bytesMax: 1 GiB
   # No new hints are stored for a replica that has been down for this long.
   windowMs: 3 h
+  # By default, a hint is kept until it is delivered.
+  # expiryMs: 7 d
+
+# Anti-entropy compares replicas in the background, and repairs differences.
+antiEntropy:
+  intervalMs: 10 min
+
+# Gossip spreads the state of the members.
+gossip:
+  intervalMs: 200 ms
 
 log:
   # Setting a level changes the log format from plain text to JSON.

@@ -182,8 +182,8 @@ export async function runLoad(
     "--value-bytes": load.valueBytes,
     "--in-flight": load.inFlight,
     "--keys": KEYS,
-    "--seconds": load.seconds,
-    "--warm-up": WARM_UP_SECONDS,
+    "--duration": `${Math.round(load.seconds * 1_000)}ms`,
+    "--warm-up": `${WARM_UP_SECONDS}s`,
     "--r": 2,
     "--w": 2,
   };

@@ -37,6 +37,8 @@ export type { ServerLimits } from "./server/config/server-limits.ts";
 export type { NodeEvent, TransportEvent } from "./server/runtime/events.ts";
 export type { CoreEvent } from "./core/node/events.ts";
 export type {
+  AntiEntropySettings,
+  GossipSettings,
   HintSettings,
   RequestSettings,
   TombstoneSettings,

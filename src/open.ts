@@ -41,7 +41,8 @@ import {
 import type { NodeEvent } from "./server/runtime/events.ts";
 
 /** Options for a single in-memory node in this process, without sockets or files. */
-export interface MemoryOptions extends ReplicationOptions, Pick<NodeSettings, "maxMemory"> {
+export interface MemoryOptions
+  extends Omit<ReplicationOptions, "gossip" | "antiEntropy">, Pick<NodeSettings, "maxMemory"> {
   /** Selects an in-memory store. Its data is lost when it closes. */
   readonly memory: true;
   /** Receives every event of the node. It should only record them and must not call the store. */
@@ -50,7 +51,10 @@ export interface MemoryOptions extends ReplicationOptions, Pick<NodeSettings, "m
 
 /** Options for a single durable node in this process, without sockets. */
 export interface DataDirOptions
-  extends StorageOptions, ReplicationOptions, Pick<NodeSettings, "maxMemory"> {
+  extends
+    StorageOptions,
+    Omit<ReplicationOptions, "gossip" | "antiEntropy">,
+    Pick<NodeSettings, "maxMemory"> {
   /** The directory that holds the data. Only one store can use it at a time. */
   readonly dataDir: string;
   /** Receives every event of the node. It should only record them and must not call the store. */

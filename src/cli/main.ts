@@ -76,6 +76,11 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
       summary: "List the keys and values in a bucket",
       load: async () => (await import("./kv/scan.ts")).defineScan,
     },
+    {
+      name: "watch",
+      summary: "Print the changes in a bucket as they happen",
+      load: async () => (await import("./kv/watch.ts")).defineWatch,
+    },
   ],
   Monitoring: [
     {

@@ -25,6 +25,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
       "restore --token-file",
       "bench --token-file",
       "scan --token-file",
+      "watch --token-file",
       "locate --token-file",
       "safe-to-stop --token-file",
     ],
@@ -50,6 +51,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
       "backup --tls-ca --tls-cert --tls-key",
       "restore --tls-ca --tls-cert --tls-key",
       "bench --tls-ca --tls-cert --tls-key",
+      "watch --tls-ca --tls-cert --tls-key",
       "scan --tls-ca --tls-cert --tls-key",
       "locate --tls-ca --tls-cert --tls-key",
     ],
@@ -60,6 +62,8 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     ["start --cluster --partitions --placement --id", "dev --cluster --partitions --placement"],
   ],
   ["test/end-to-end/cli-start", "cli: start without arguments keeps its data", ["start --memory"]],
+  ["test/end-to-end/cli-watch", "watch: ", ["watch --bucket --mode --prefix --count --json"]],
+  ["test/end-to-end/cli-replica", "get --replica: ", ["get --replica"]],
   ["test/end-to-end/cli-dev", "dev: a detached cluster", ["dev --detach --stop"]],
   [
     "test/end-to-end/cli-start",
@@ -189,6 +193,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
       "batch --timeout",
       "status --timeout --node",
       "scan --node",
+      "watch --node --timeout",
       "locate --node",
       "safe-to-stop --timeout --node",
       "ring --timeout --node",
@@ -299,7 +304,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/acceptance/flags",
     "flags: bench flags select the operation, quorums and target",
-    ["bench --operation --value-bytes --keys --seconds --warm-up --r --w --local --json"],
+    ["bench --operation --value-bytes --keys --duration --warm-up --r --w --local --json"],
   ],
   [
     "test/end-to-end/cli-process",
@@ -388,7 +393,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/acceptance/flags",
     "flags: sim flags set the cluster size and run length",
-    ["sim --nodes --virtual-seconds"],
+    ["sim --nodes --duration"],
   ],
   [
     "test/end-to-end/cli-sim",
@@ -420,10 +425,10 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     "test/end-to-end/cli-certs",
     "certs: flags set the names and validity of a certificate",
     [
-      "certs init --cluster --days",
+      "certs init --cluster --ttl",
       "certs node --id --host",
       "certs client --name",
-      "certs node|client --days --replace",
+      "certs node|client --ttl --replace",
       "certs show --json",
     ],
   ],

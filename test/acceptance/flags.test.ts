@@ -69,7 +69,7 @@ test("flags: request flags take effect with one of three replicas left", async (
 
 test("flags: bench flags select the operation, quorums and target", async () => {
   const dev = await Dev.start(["--memory"]);
-  const short = ["--seconds", "1", "--warm-up", "0", "--keys", "10"];
+  const short = ["--duration", "1s", "--warm-up", "0s", "--keys", "10"];
   const failures = async (args: string): Promise<number> => {
     const flags = [...short, "--value-bytes", "5000", ...args.split(" ")];
     const { stdout } = await dev.run(["bench", "--json", ...flags]);
@@ -102,6 +102,7 @@ test("flags: --timeout limits the wait for an unresponsive node in every command
     "delete k",
     "batch k v",
     "status",
+    "watch",
     "ring",
     "safe-to-stop n0",
     ...["list", "deliver", "drop --target n1"].map((each) => `hints ${each}`),
@@ -126,10 +127,10 @@ test("flags: --timeout limits the wait for an unresponsive node in every command
 test("flags: sim flags set the cluster size and run length", async () => {
   const sim = async (args: string): Promise<string> =>
     (await gramme(["sim", "--seed", "3", ...args.split(" ")])).stdout;
-  assert.match(await sim("--nodes 4 --virtual-seconds 1 --trace"), /\bn4\b/);
-  assert.doesNotMatch(await sim("--nodes 3 --virtual-seconds 1 --trace"), /\bn4\b/);
+  assert.match(await sim("--nodes 4 --duration 1s --trace"), /\bn4\b/);
+  assert.doesNotMatch(await sim("--nodes 3 --duration 1s --trace"), /\bn4\b/);
   const operations = async (seconds: number): Promise<number> => {
-    const result = await sim(`--nodes 3 --virtual-seconds ${seconds} --json`);
+    const result = await sim(`--nodes 3 --duration ${seconds}s --json`);
     return (JSON.parse(result) as { operations: { ok: number } }).operations.ok;
   };
   assert.ok((await operations(1)) < (await operations(4)));

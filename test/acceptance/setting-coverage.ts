@@ -2,6 +2,10 @@
 import { byName, type CoveringTest } from "./covering-test.ts";
 
 export const SETTINGS: Readonly<Record<string, CoveringTest>> = byName([
+  ["test/scenarios/hint-expiry", "hint expiry: a write that a fallback", ["hints.expiryMs"]],
+  ["test/scenarios/handoff", "handoff: when disabled", ["hints.enabled"]],
+  ["test/scenarios/read-repair", "read repair: when disabled", ["request.readRepair"]],
+  ["test/scenarios/intervals", "intervals: ", ["gossip.intervalMs", "antiEntropy.intervalMs"]],
   [
     "core/replication/handoff/delivery",
     "hint delivery: keeps to the operator's cap, and reports its rate",

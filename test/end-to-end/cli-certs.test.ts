@@ -18,16 +18,16 @@ test("certs: flags set the names and validity of a certificate", async (context)
     const { names, until } = JSON.parse(stdout) as { names: string[]; until: string };
     return [names.join(), Math.round((Date.parse(until) - Date.now()) / DAY_MS)];
   };
-  assert.equal(await certs("init --cluster shop --days 100"), 0);
+  assert.equal(await certs("init --cluster shop --ttl 100d"), 0);
   assert.equal((await show("ca.crt"))[1], 100);
 
   assert.equal(await certs("node --id n7"), 0);
   assert.equal(await certs("node --id n7"), 2);
-  assert.equal(await certs("node --id n7 --host db7 --days 5 --replace"), 0);
+  assert.equal(await certs("node --id n7 --host db7 --ttl 5d --replace"), 0);
   assert.deepEqual(await show("node-n7.crt"), ["URI:gramme:shop/node/n7,DNS:db7", 5]);
 
   assert.equal(await certs("client --name app"), 0);
   assert.equal(await certs("client --name app"), 2);
-  assert.equal(await certs("client --name app --days 7 --replace"), 0);
+  assert.equal(await certs("client --name app --ttl 7d --replace"), 0);
   assert.deepEqual(await show("client-app.crt"), ["URI:gramme:shop/client/app", 7]);
 });

@@ -93,7 +93,7 @@ test("start: listening on all interfaces without TLS requires --allow-insecure",
 
 test("bench: loads every gateway at a fixed rate, and top shows the load", async () => {
   const node = await start([]);
-  const top = RunningProcess.watch(["top", "--node", at(port), "--interval", "0.2", "--json"]);
+  const top = RunningProcess.watch(["top", "--node", at(port), "--interval", "0.2s", "--json"]);
   started.push(top);
   await grammeJson([
     "bench",
@@ -101,13 +101,13 @@ test("bench: loads every gateway at a fixed rate, and top shows the load", async
     at(port),
     "--keys",
     "20",
-    "--seconds",
-    "0.1",
+    "--duration",
+    "0.1s",
     "--warm-up",
-    "0",
+    "0s",
   ]);
   const report = join(dir, "report.html");
-  const load = "--rate 200 --seconds 0.5 --warm-up 0 --keys 20 --connections 2".split(" ");
+  const load = "--rate 200 --duration 0.5s --warm-up 0s --keys 20 --connections 2".split(" ");
   for (const [gateway, place] of Object.entries(GATEWAYS)) {
     const args = ["bench", "--protocol", gateway, "--node", at(place), ...load];
     // Each key has one replica, so writes with w=2 are rejected.

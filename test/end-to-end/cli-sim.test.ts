@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gramme } from "../support/cli.ts";
 
-const QUICK = ["--nodes", "3", "--virtual-seconds", "3"];
+const QUICK = ["--nodes", "3", "--duration", "3s"];
 
 test("cli: sim prints a summary for one seed, with the same trace hash each time", async () => {
   const args = ["sim", "--seed", "7", ...QUICK];
@@ -66,7 +66,7 @@ test("cli: sim detects, names and shrinks an injected bug", async () => {
   assert.match(stdout, /seed \d+: S1 /);
   assert.match(stdout, /the smallest run that fails the same way/);
   const again =
-    /replay with {2}gramme sim --nodes 3 --virtual-seconds 3 --inject-bug newest-only --seed \d+ --trace/;
+    /replay with {2}gramme sim --nodes 3 --duration 3s --inject-bug newest-only --seed \d+ --trace/;
   assert.match(stdout, again);
   assert.match(stderr, /still fails without/);
 });

@@ -46,7 +46,7 @@ test("tls: the commands of docs/how-to/secure-a-cluster.md work as described", a
       /reloaded certificate .*: valid/.test(node!.stderr),
     );
     assert.equal(statSync(join(certs, "node-n0.key")).mode & 0o777, 0o600);
-    await gramme(["certs", "node", certs, "--id", "n0", "--replace", "--days", "3"]);
+    await gramme(["certs", "node", certs, "--id", "n0", "--replace", "--ttl", "3d"]);
     const status = await gramme(["status"], { env });
     assert.match(status.stderr, /n0 has a certificate that expires at 20.*: renew it/);
     const plain = await gramme(["get", "greeting", "--node", at(port)]);

@@ -11,6 +11,10 @@ const REFUSED: readonly (readonly [words: string, complaint: RegExp])[] = [
   ["get key --node host:0", /port 0/],
   ["get key -r many", /-r, --r.*'many' is invalid/],
   ["get key --timeout 0", /--timeout.*'0' is invalid/],
+  ["get key --timeout 1h", /from 1ms to 10min, with the unit/],
+  ["top --interval 10", /--interval.*'10' is invalid.*with the unit/],
+  ["get key --replica n0 -r 1", /--r has no effect with --replica/],
+  ["get key --replica n0 -m cas", /--replica cannot read a cas bucket/],
   ["get key --bucket a/b", /bucket name.*got "a\/b"/],
   ["put key value --mode newest", /--mode.*'newest' is invalid.*overwrite, siblings, lww, merge/],
   ["put key value --context !", /--context.*'!' is invalid/],
@@ -110,8 +114,31 @@ test("cli: an unreachable cluster exits with 3, also with --json", async () => {
   assert.equal(error["retryable"], true);
 });
 
+let cachedPages: Promise<Map<string, string>> | undefined;
+
+test("cli: every duration flag of every command takes a unit", async () => {
+  const unitless = /<(ms|seconds|minutes|hours|days)>|(ms|seconds|minutes|hours|days) </;
+  const duration = /(timeout|ttl|wait|interval|duration|delay|warm-up|period|age|window) </;
+  let count = 0;
+  for (const [command, page] of await (cachedPages ??= helpPages())) {
+    const flags = page.match(/(?<=^ {2}(?:-\w, )?)--[a-z-]+ <.*?>/gm) ?? [];
+    for (const flag of flags) {
+      assert.doesNotMatch(flag, unitless, command);
+      if (duration.test(flag)) assert.match(flag, /<time>$/, command);
+    }
+    const times = flags.filter((flag) => flag.endsWith("<time>"));
+    if (times.length === 0) continue;
+    count += times.length;
+    // Flags are parsed before the help is printed.
+    const args = times.flatMap((flag) => [flag.split(" ")[0]!, "2min"]);
+    const { code, stderr } = await gramme([...command.split(" "), ...args, "--help"]);
+    assert.deepEqual([code, stderr], [0, ""], command);
+  }
+  assert.ok(count > 40, `only ${count} flags were found`);
+});
+
 test("cli: every command has help with examples", async () => {
-  const pages = await helpPages();
+  const pages = await (cachedPages ??= helpPages());
   for (const command of ["dev", "start", "put", "cas-recovery force", "layout revert", "sim"]) {
     assert.ok(pages.has(command), command);
   }

@@ -252,7 +252,7 @@ test("cli: GRAMME_NODE and GRAMME_BUCKET set defaults that flags override", asyn
 });
 
 test("cli: bench measures a running cluster", async () => {
-  const args = "bench -o mixed --seconds 0.3 --warm-up 0.1 --keys 100 --in-flight 8".split(" ");
+  const args = "bench -o mixed --duration 0.3s --warm-up 0.1s --keys 100 --in-flight 8".split(" ");
   const { operationsPerSecond, latency, failures } = await dev.json(args);
   assert.ok((operationsPerSecond as number) > 100);
   assert.deepEqual(failures, {});

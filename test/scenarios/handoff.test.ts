@@ -116,3 +116,15 @@ test("handoff: a fallback whose responses are lost is replaced by the next", () 
   assert.equal(put.entry.status, "ok");
   assert.ok(sim.hints.some(({ node }) => node !== first));
 });
+
+test("handoff: when disabled, writes store no hints and use no fallbacks", () => {
+  const sim = cluster(5, { hintedHandoff: false });
+  const [preferred, ...down] = sim.replicas(ID);
+  const outcomes = down.map((node) => {
+    sim.node(node).crash();
+    sim.runFor(500);
+    return answered(sim, sim.client("c").put(KEY, node, { node: preferred! })).entry;
+  });
+  assert.deepEqual([outcomes[0]!.status, outcomes[1]!.code], ["ok", "QUORUM_NOT_MET"]);
+  assert.equal(sim.eventCount("hint-stored") + sim.eventCount("fallback-requested"), 0);
+});

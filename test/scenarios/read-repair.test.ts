@@ -4,8 +4,8 @@ import { test } from "node:test";
 import { Simulation } from "#src/sim/index.ts";
 
 /** Returns three replicas, of which the third has missed a write. */
-function clusterWithOneBehind(): Simulation {
-  const sim = new Simulation({ seed: 1, nodes: 3 });
+function clusterWithOneBehind(readRepair = true): Simulation {
+  const sim = new Simulation({ seed: 1, nodes: 3, config: { readRepair } });
   sim.runFor(100);
   sim.network.partition(["n3"]);
   const put = sim.client("c1").put("k", "v", { node: "n1" });
@@ -59,4 +59,16 @@ test("read repair: an unreadable row is repaired from other replicas and never t
   const again = sim.client("c1").get("k", { r: "all" });
   sim.runFor(500);
   assert.deepEqual(again.entry.returned, ["w"]);
+});
+
+test("read repair: when disabled, a read repairs only damaged rows", () => {
+  const sim = clusterWithOneBehind(false);
+  const read = sim.client("c1").get("k", { node: "n3" });
+  sim.runFor(500);
+  assert.deepEqual(read.entry.returned, ["v"]);
+  assert.equal(sim.eventCount("read-repaired"), 0);
+  sim.node("n1").damage(sim.keys[0]!);
+  sim.client("c1").get("k", { node: "n1" });
+  sim.runFor(500);
+  assert.equal(sim.eventCount("read-repaired"), 1);
 });

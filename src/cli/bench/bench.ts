@@ -15,6 +15,7 @@ import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import {
   clusterFlags,
   addExamples,
+  durationOption,
   integerIn,
   parseLevel,
   nodesOf,
@@ -41,7 +42,7 @@ interface BenchFlags extends ClusterFlags {
   readonly valueBytes: number;
   readonly inFlight: number;
   readonly keys: number;
-  readonly seconds: number;
+  readonly duration: number;
   readonly warmUp: number;
   readonly r?: Level;
   readonly w?: Level;
@@ -62,8 +63,20 @@ export function defineBench(command: Command): void {
     .option("--value-bytes <count>", "size of each value", integerIn(0, VALUE_BYTES_MAX), 100)
     .option("--in-flight <count>", "concurrent requests", integerIn(1, 4_096), 64)
     .option("--keys <count>", "number of distinct keys", integerIn(1, 1_000_000), 10_000)
-    .option("--seconds <count>", "measurement duration", numberIn(0.1, 3_600), 5)
-    .option("--warm-up <seconds>", "unmeasured warm-up time", numberIn(0, 3_600), 1)
+    .addOption(
+      durationOption("--duration", "length of the measurement", {
+        minMs: 100,
+        maxMs: 3_600_000,
+        defaultMs: 5_000,
+      }),
+    )
+    .addOption(
+      durationOption("--warm-up", "unmeasured warm-up time", {
+        minMs: 0,
+        maxMs: 3_600_000,
+        defaultMs: 1_000,
+      }),
+    )
     .option("-r, --r <level>", "replicas that must respond to a read", parseLevel)
     .option("-w, --w <level>", "replicas that must acknowledge a write", parseLevel)
     .addOption(
@@ -117,7 +130,9 @@ async function benchLocalCluster(flags: BenchFlags): Promise<void> {
 }
 
 async function bench(flags: BenchFlags): Promise<void> {
-  const { protocol, operation, valueBytes, inFlight, rate, keys, seconds, warmUp, report } = flags;
+  const { protocol, operation, valueBytes, inFlight, rate, keys, report } = flags;
+  const seconds = flags.duration / 1_000;
+  const warmUp = flags.warmUp / 1_000;
   const { r = "default", w = "default" } = flags;
   const plan: LoadPlan = { operation, inFlight, rate, keys, seconds, warmUpSeconds: warmUp };
   // Check that the report is writable before starting a long run.

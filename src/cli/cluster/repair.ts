@@ -10,7 +10,14 @@ import type { PairState } from "../../core/replication/anti-entropy/admin.ts";
 import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT, type ExitCode } from "../shared/exit-codes.ts";
-import { adminFlags, addExamples, integerIn, type AdminFlags } from "../shared/flags.ts";
+import {
+  adminFlags,
+  addExamples,
+  durationOption,
+  integerIn,
+  WAIT_RANGE,
+  type AdminFlags,
+} from "../shared/flags.ts";
 import { formatCount, print, printJson, printStderr, formatDuration } from "../shared/output.ts";
 import { listPairs, type NodePair, pairDocument } from "./repair-view.ts";
 import { RepairRun } from "./repair-watch.ts";
@@ -23,7 +30,6 @@ interface RepairFlags extends AdminFlags {
   readonly wait: boolean | number;
 }
 
-const WAIT_MS_MAX = 2 ** 31 - 1;
 const PARTITIONS_SHOWN = 8;
 
 const EXTRA_HELP = `
@@ -39,7 +45,7 @@ export function defineRepair(command: Command): void {
   adminFlags(command)
     .option("-p, --partition <number>", "repair only this partition", integerIn(0, 16_383))
     .option("--replica <id>", "repair only the replica pairs that include this node")
-    .option("--wait <ms>", "maximum time to wait (default: no limit)", integerIn(1, WAIT_MS_MAX))
+    .addOption(durationOption("--wait", "maximum time to wait (default: no limit)", WAIT_RANGE))
     .option("--no-wait", "start the repair and return")
     .addHelpText("after", EXTRA_HELP);
   addExamples(command, [

@@ -6,14 +6,19 @@ import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { checkSafeToStop, type StopVerdict } from "../../core/node/safe-to-stop.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
-import { addExamples, type AdminFlags, adminFlags, integerIn } from "../shared/flags.ts";
+import {
+  addExamples,
+  type AdminFlags,
+  adminFlags,
+  durationOption,
+  WAIT_RANGE,
+} from "../shared/flags.ts";
 import { print, printJson } from "../shared/output.ts";
 
 interface SafeToStopFlags extends AdminFlags {
   readonly wait?: number;
 }
 
-const WAIT_MS_MAX = 2 ** 31 - 1;
 const POLL_INTERVAL_MS = 250;
 
 const EXTRA_HELP = `
@@ -25,11 +30,11 @@ Exit codes: 0 safe, 2 usage error or unknown node, 3 not safe or the cluster is 
 export function defineSafeToStop(command: Command): void {
   adminFlags(command)
     .argument("<id>", "the node to stop")
-    .option("--wait <ms>", "wait up to this long for it to become safe", integerIn(1, WAIT_MS_MAX))
+    .addOption(durationOption("--wait", "wait up to this long for it to become safe", WAIT_RANGE))
     .addHelpText("after", EXTRA_HELP);
   addExamples(command, [
     ["gramme safe-to-stop n1", ""],
-    ["gramme safe-to-stop n1 --wait 600000", "wait for up to ten minutes"],
+    ["gramme safe-to-stop n1 --wait 10min", "wait for up to ten minutes"],
   ]);
   command.action(async (id: string, flags: SafeToStopFlags) => {
     const endsAt = performance.now() + (flags.wait ?? 0);

@@ -9,7 +9,13 @@ import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
 import { FIRST_BUCKET_MS } from "../../server/runtime/request-stats.ts";
 import { withCluster } from "../shared/cluster.ts";
-import { type AdminFlags, adminFlags, addExamples, integerIn, numberIn } from "../shared/flags.ts";
+import {
+  type AdminFlags,
+  adminFlags,
+  addExamples,
+  durationOption,
+  integerIn,
+} from "../shared/flags.ts";
 import { colorize, print, printJson, formatBytes, formatTable } from "../shared/output.ts";
 
 interface TopFlags extends AdminFlags {
@@ -49,17 +55,23 @@ const NUMERIC_COLUMNS = [
 
 export function defineTop(command: Command): void {
   adminFlags(command)
-    .option("--interval <seconds>", "time between updates", numberIn(0.1, 3_600), 1)
+    .addOption(
+      durationOption("--interval", "time between updates", {
+        minMs: 100,
+        maxMs: 3_600_000,
+        defaultMs: 1_000,
+      }),
+    )
     .option("--count <count>", "exit after this many updates", integerIn(1, 1_000_000));
   addExamples(command, [
     ["gramme top", ""],
-    ["gramme top --interval 10 --count 1 --json", "print one ten-second sample"],
+    ["gramme top --interval 10s --count 1 --json", "print one ten-second sample"],
   ]);
   command.action(({ interval, count = Infinity, ...flags }: TopFlags) =>
     withCluster(flags, async (client) => {
       let before = await fetchStatuses(client, flags.timeout);
       for (let shown = 0; shown < count; shown++) {
-        await sleep(interval * 1_000);
+        await sleep(interval);
         const now = await fetchStatuses(client, flags.timeout);
         const nodes = [...now].map(([id, status]) => ({
           id,

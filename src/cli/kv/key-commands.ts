@@ -31,6 +31,7 @@ import {
 
 interface GetFlags extends RequestFlags {
   readonly raw?: true;
+  readonly replica?: string;
 }
 
 /** The result fields common to all key commands. */
@@ -76,13 +77,19 @@ export function defineGet(command: Command): void {
       "json",
     ),
   );
+  command.option("--replica <node>", "read only this replica's copy, which may be stale");
   addExamples(command, [
     ["gramme get user:1", ""],
+    ["gramme get user:1 --replica n2", "see whether n2 has a write"],
     ["gramme get user:1 -r all", "read from all replicas"],
     ["gramme get photo --raw > photo.jpg", "read binary data"],
     ["gramme get cart --json", "include siblings, context and receipt"],
   ]);
   command.action(async (key: string, flags: GetFlags) => {
+    if (flags.replica !== undefined) {
+      const { getFromReplica } = await import("./get-replica.ts");
+      return getFromReplica(command, key, { ...flags, replica: flags.replica });
+    }
     const result = await runOperation("get", flags, { key });
     const isFound = result.done.kind === "found";
     if (!isFound) process.exitCode = EXIT.notFound;

@@ -50,7 +50,10 @@ export function receiptDocument(
 }
 
 export function valuesDocument(done: SuccessOutcome): ValuesDocument {
-  const values = done.kind === "found" ? done.siblings.map(({ value }) => value) : [];
+  return encodeValues(done.kind === "found" ? done.siblings.map(({ value }) => value) : []);
+}
+
+export function encodeValues(values: readonly Uint8Array[]): ValuesDocument {
   const texts = values.map((value) => utf8Decode(value));
   if (texts.every((text) => text !== undefined)) return { encoding: "utf8", values: texts };
   return {

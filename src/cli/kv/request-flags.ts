@@ -13,7 +13,7 @@ import type {
   OperationKind,
 } from "../../core/protocol/requests.ts";
 import { clientRequest, TTL_MS_MAX } from "../../core/protocol/requests.ts";
-import { clusterFlags, parseLevel, type ClusterFlags } from "../shared/flags.ts";
+import { clusterFlags, durationOption, parseLevel, type ClusterFlags } from "../shared/flags.ts";
 import { rejectFlags } from "../shared/ignored-input.ts";
 
 export interface RequestFlags extends ClusterFlags {
@@ -110,29 +110,13 @@ export function versionFlag(command: Command): Command {
   return command.addOption(new Option("--if-version <version>", description).conflicts("context"));
 }
 
-/** Adds `--ttl`, for puts. */
-export function ttlFlag(command: Command): Command {
-  return command.addOption(
-    new Option("--ttl <time>", "time to live, such as 500ms, 90s, 15m, 12h or 7d").argParser(
-      parseDuration,
-    ),
-  );
+export function ttlOption(description: string): Option {
+  return durationOption("--ttl", description, { minMs: 1, maxMs: TTL_MS_MAX });
 }
 
-const UNIT_MS: Readonly<Record<string, number>> = {
-  ms: 1,
-  s: 1_000,
-  m: 60_000,
-  h: 3_600_000,
-  d: 86_400_000,
-};
-
-export function parseDuration(text: string): number {
-  const [, count, unit] = /^(\d+(?:\.\d+)?)(ms|s|m|h|d)$/.exec(text) ?? [];
-  const ms = Math.round(Number(count) * (UNIT_MS[unit ?? ""] ?? Number.NaN));
-  if (ms >= 1 && ms <= TTL_MS_MAX) return ms;
-  const days = TTL_MS_MAX / UNIT_MS["d"]!;
-  throw new InvalidArgumentError(`Expected a duration from 1ms to ${days}d, such as 90s or 12h.`);
+/** Adds `--ttl`, for puts. */
+export function ttlFlag(command: Command): Command {
+  return command.addOption(ttlOption("time to live, such as 500ms, 90s, 15m, 12h or 7d"));
 }
 
 export function buildRequest(

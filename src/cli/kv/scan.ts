@@ -37,7 +37,7 @@ interface ScanFlags extends ClusterFlags {
 }
 
 /** Bytes encoded for JSON output. */
-interface EncodedText {
+export interface EncodedText {
   readonly text: string;
   readonly encoding: "utf8" | "base64";
 }
@@ -124,18 +124,18 @@ function bucketOf(client: RemoteClient, { bucket, mode }: ScanFlags): Bucket<Uin
   return new Bucket(scope, bucket, bytes, { mode });
 }
 
-function encodeText(input: UserKey): EncodedText {
+export function encodeText(input: UserKey): EncodedText {
   const text = typeof input === "string" ? input : utf8Decode(input);
   if (text !== undefined) return { text, encoding: "utf8" };
   return { text: Buffer.from(input).toString("base64"), encoding: "base64" };
 }
 
 /** Joins the raw key and value with a tab. */
-function lineOf(key: UserKey, value?: Uint8Array): Uint8Array {
+export function lineOf(key: UserKey, value?: Uint8Array): Uint8Array {
   const tail = value === undefined ? [LINE_END] : [TAB, value, LINE_END];
   return Buffer.concat([typeof key === "string" ? utf8Encode(key) : key, ...tail]);
 }
 
-async function write(line: string | Uint8Array): Promise<void> {
+export async function write(line: string | Uint8Array): Promise<void> {
   if (!process.stdout.write(line)) await once(process.stdout, "drain");
 }

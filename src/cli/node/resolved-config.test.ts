@@ -160,6 +160,14 @@ test("settings: a switch that is false counts as not set", async () => {
   await assert.rejects(invalid, /GRAMME_AUTO_JOIN: autoJoin: must be true or false/);
 });
 
+test("settings: a switch that is on by default can be turned off, also for dev", async () => {
+  const args = ["--set", "request.readRepair=false", "--set", "hints.enabled=false"];
+  const configured = await read(args);
+  const { config } = checkSettings(configured, { id: "n0" }).resolved;
+  assert.deepEqual([config.readRepair, config.hintedHandoff], [false, false]);
+  assert.deepEqual(toArgs(configured), args);
+});
+
 test("settings: GRAMME_SECRET overrides the file's secretFile, and is not recorded", async () => {
   writeFileSync(FILE, "secretFile: /nowhere");
   const configured = await read(["--config", FILE], { GRAMME_SECRET: "swordfish" });
@@ -200,4 +208,12 @@ test("settings: gramme.example.yaml shows the defaults, and its examples are val
   writeFileSync(secret, "s".repeat(32));
   writeFileSync(FILE, text.replace("/etc/gramme/secret", secret));
   assert.equal((await configOf("--config", FILE)).resolved.members.length, 3);
+});
+
+test("settings: every duration takes a unit", () => {
+  const durations = SETTINGS.filter(({ name, flag }) => /Ms(Min|Max)?$|<time>/.test(flag ?? name));
+  assert.ok(durations.length > 15);
+  for (const setting of durations) {
+    assert.equal(validateSetting(setting, setting.fromText("1.1s")), 1_100, setting.name);
+  }
 });

@@ -55,7 +55,7 @@ export interface ResolvedConfig {
 
 type Override = readonly [name: string, text: string];
 
-const SECTION_VARIABLE = /^GRAMME_(REQUEST|HINTS|TOMBSTONES|LIMITS|STORAGE)_/;
+const SECTION_VARIABLE = /^GRAMME_(REQUEST|HINTS|TOMBSTONES|GOSSIP|ANTI_ENTROPY|LIMITS|STORAGE)_/;
 /** A secret has no flag, because other users can list command lines. */
 const SECRET_VARIABLE = "GRAMME_SECRET";
 const SINGLE_NODE_ID = "n0";
@@ -153,9 +153,11 @@ export function toProcessSettings(configured: ConfiguredSettings): ProcessSettin
 /** Converts settings with scalar values back to command-line arguments. */
 export function toArgs(configured: ConfiguredSettings): readonly string[] {
   return [...configured].flatMap(([name, { value }]) => {
-    if (typeof value !== "string" && typeof value !== "number" && value !== true) return [];
+    if (typeof value !== "string" && typeof value !== "number" && typeof value !== "boolean") {
+      return [];
+    }
     const flag = flagName(findSetting(name)!);
-    if (flag === undefined) return ["--set", `${name}=${value}`];
+    if (flag === undefined || value === false) return ["--set", `${name}=${value}`];
     return value === true ? [flag] : [flag, `${value}`];
   });
 }
@@ -170,12 +172,12 @@ function findSetting(name: string): Setting | undefined {
   return SETTINGS.find((setting) => setting.name === name);
 }
 
-/** Nests the values by section. A switch that is false counts as not set. */
+/** Nests the values by section. False counts as not set, unless the default is true. */
 function toObject(configured: ConfiguredSettings, settings: readonly Setting[]): object {
   const root: Record<string, unknown> = {};
-  for (const { name, section, field } of settings) {
+  for (const { name, section, field, default: defaultValue } of settings) {
     const value = configured.get(name)?.value;
-    if (value === undefined || value === false) continue;
+    if (value === undefined || (value === false && defaultValue !== true)) continue;
     if (section === "") root[field] = value;
     else root[section] = { ...(root[section] as object | undefined), [field]: value };
   }

@@ -17,7 +17,7 @@ import { clusterIdOf, OVERLAY_NAME_DEFAULT } from "../../overlay/overlay-setting
 import { type Address, parseAddress } from "../../net/tcp/address.ts";
 import { Tick } from "../../net/tcp/tick.ts";
 import { WriterPool } from "../../net/tcp/writer-pool.ts";
-import { integerIn, jsonFlag, assertDialable } from "../shared/flags.ts";
+import { durationOption, TIMEOUT_RANGE, jsonFlag, assertDialable } from "../shared/flags.ts";
 
 export const OVERLAY_NODE_DEFAULT = "127.0.0.1:7500";
 
@@ -40,10 +40,10 @@ export function overlayNodeFlags(command: Command): Command {
         .argParser(parseNodeAddress),
     )
     .addOption(
-      new Option("-t, --timeout <ms>", "request timeout")
-        .env("GRAMME_TIMEOUT")
-        .default(10_000)
-        .argParser(integerIn(1, 600_000)),
+      durationOption("-t, --timeout", "request timeout", {
+        ...TIMEOUT_RANGE,
+        defaultMs: 10_000,
+      }).env("GRAMME_TIMEOUT"),
     );
 }
 

@@ -11,7 +11,7 @@ import type { GrpcGateway } from "../../gateway/grpc/grpc-gateway.ts";
 import type { OverlayEvent } from "../../overlay/overlay-host.ts";
 import type { OverlaySettings } from "../../overlay/overlay-settings.ts";
 import { startOverlay } from "../../overlay/start-overlay.ts";
-import { parseDuration } from "../kv/request-flags.ts";
+import { ttlOption } from "../kv/request-flags.ts";
 import { PROCESS_SETTINGS, type ProcessSettings } from "../../server/config/process-settings.ts";
 import { listenFailure, openGrpc } from "../node/gateways.ts";
 import { addSettingFlags, readSettings, toProcessSettings } from "../node/resolved-config.ts";
@@ -50,7 +50,7 @@ export function defineOverlayStart(command: Command): void {
     )
     .option("--data-dir <path>", "directory that keeps the node id across restarts")
     .option("--replicas <count>", "nodes that store each record (default: 3)", integerIn(1, 16))
-    .option("--ttl <time>", "record lifetime after a write (default: 24h)", parseDuration);
+    .addOption(ttlOption("record lifetime after a write (default: 24h)"));
   addSettingFlags(command, GRPC_SETTINGS);
   addExamples(command, [
     ["gramme overlay start", "the first node"],

@@ -14,12 +14,12 @@ import {
 } from "../../net/tls/certificate-store.ts";
 import { subjectAltNames } from "../../net/tls/certificate-identity.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
-import { capitalize, addExamples, integerIn, jsonFlag } from "../shared/flags.ts";
+import { capitalize, addExamples, durationOption, jsonFlag } from "../shared/flags.ts";
 import { print, printJson, printStderr } from "../shared/output.ts";
 import { addSubcommand } from "../shared/subcommands.ts";
 
 interface IssueFlags {
-  readonly days: number;
+  readonly ttl: number;
   readonly replace?: true;
 }
 
@@ -51,7 +51,7 @@ export function defineCerts(command: Command): void {
 }
 
 function defineInit(command: Command): void {
-  daysFlag(command, AUTHORITY_DAYS)
+  ttlFlag(command, AUTHORITY_DAYS)
     .argument("<dir>", "directory for the CA certificate and key")
     .addOption(
       new Option("--cluster <name>", "name of the cluster")
@@ -60,8 +60,8 @@ function defineInit(command: Command): void {
         .argParser(name),
     );
   addExamples(command, [["gramme certs init certs --cluster shop", ""]]);
-  command.action((dir: string, { cluster, days }: { cluster: string; days: number }) => {
-    const pair = orCommandError(() => createAuthority(dir, cluster, days));
+  command.action((dir: string, { cluster, ttl }: { cluster: string; ttl: number }) => {
+    const pair = orCommandError(() => createAuthority(dir, cluster, ttl / DAY_MS));
     printIssued(`CA for cluster ${cluster}`, pair);
     printStderr(`${pair.key} can sign a certificate for any node: do not store it on the nodes`);
   });
@@ -118,10 +118,10 @@ function defineShow(command: Command): void {
 
 function issue(
   dir: string,
-  { days, replace }: IssueFlags,
+  { ttl, replace }: IssueFlags,
   subject: Pick<CertificateRequest, "role" | "name" | "hosts">,
 ): void {
-  const request = { ...subject, days, overwrite: replace === true };
+  const request = { ...subject, days: ttl / DAY_MS, overwrite: replace === true };
   printIssued(
     `${subject.role} ${subject.name}`,
     orCommandError(() => createCertificate(dir, request)),
@@ -140,17 +140,14 @@ function formatValidity(until: Date): string {
 }
 
 function issueFlags(command: Command): Command {
-  return daysFlag(command, CERTIFICATE_DAYS)
+  return ttlFlag(command, CERTIFICATE_DAYS)
     .argument("<dir>", "directory created by gramme certs init")
     .option("--replace", "overwrite an existing certificate, to renew it");
 }
 
-function daysFlag(command: Command, defaultDays: number): Command {
-  return command.addOption(
-    new Option("--days <count>", "validity period in days")
-      .default(defaultDays)
-      .argParser(integerIn(1, DAYS_MAX)),
-  );
+function ttlFlag(command: Command, defaultDays: number): Command {
+  const range = { minMs: 60_000, maxMs: DAYS_MAX * DAY_MS, defaultMs: defaultDays * DAY_MS };
+  return command.addOption(durationOption("--ttl", "validity period", range));
 }
 
 function name(text: string): string {

@@ -7,7 +7,7 @@ import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { addExamples, integerIn, jsonFlag } from "../shared/flags.ts";
 import { print, printJson, printStderr, formatTable } from "../shared/output.ts";
 import { addDefaultSubcommand, addSubcommand } from "../shared/subcommands.ts";
-import { parseDuration } from "../kv/request-flags.ts";
+import { ttlOption } from "../kv/request-flags.ts";
 
 interface TokensFlags {
   readonly file: string;
@@ -47,7 +47,7 @@ function defineCreate(command: Command): void {
       'permission, such as "read carts/*", "write carts/user:7*" or "admin"; repeatable',
       grants,
     )
-    .option("--ttl <time>", "validity period, such as 90d (default: no expiry)", parseDuration)
+    .addOption(ttlOption("validity period, such as 90d (default: no expiry)"))
     .option(
       "--rate <count>",
       "maximum requests per second at each gateway (default: no limit)",

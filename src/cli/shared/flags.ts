@@ -10,6 +10,7 @@ import { Option, type Command, InvalidArgumentError } from "commander";
 import type { Level } from "../../core/protocol/requests.ts";
 import { parseAddress } from "../../net/tcp/address.ts";
 import type { TlsFiles } from "../../net/tls/credentials.ts";
+import { DURATION, formatQuantity, parseQuantity } from "../../server/config/quantity.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";
 
 export const BASE_PORT_DEFAULT = 7400;
@@ -30,6 +31,31 @@ export function numberIn(min: number, max: number): (text: string) => number {
     if (value >= min && value <= max) return value;
     throw new InvalidArgumentError(`Expected a number from ${min} to ${max}.`);
   };
+}
+
+export interface DurationRange {
+  readonly minMs: number;
+  readonly maxMs: number;
+  readonly defaultMs?: number | undefined;
+  /** Also accepts a plain number as milliseconds, where it would not be mistaken for seconds. */
+  readonly isUnitOptional?: true;
+}
+
+export const TIMEOUT_RANGE: DurationRange = { minMs: 1, maxMs: 600_000, isUnitOptional: true };
+/** A timer cannot wait for more than 24 days. */
+export const WAIT_RANGE: DurationRange = { ...TIMEOUT_RANGE, maxMs: 24 * 86_400_000 };
+
+/** Returns the option `FLAG <time>`. It takes the same units as a setting, and yields ms. */
+export function durationOption(flag: string, description: string, range: DurationRange): Option {
+  const { minMs, maxMs, defaultMs, isUnitOptional } = range;
+  const format = (ms: number): string => formatQuantity(ms, DURATION).replace(" ", "");
+  const option = new Option(`${flag} <time>`, description).argParser((text) => {
+    const ms = parseQuantity(isUnitOptional && /^\d+$/.test(text) ? `${text}ms` : text, DURATION);
+    if (ms !== undefined && ms >= minMs && ms <= maxMs) return ms;
+    const expected = `a duration from ${format(minMs)} to ${format(maxMs)}`;
+    throw new InvalidArgumentError(`Expected ${expected}, with the unit ms, s, min, h or d.`);
+  });
+  return defaultMs === undefined ? option : option.default(defaultMs, format(defaultMs));
 }
 
 /** Parses a replica count: a number, or a level that adapts to the replication factor. */
@@ -80,10 +106,9 @@ export function clusterFlags(
   const nodeHelp = `node to connect to; repeatable (default: ${NODE_DEFAULT})`;
   const options = [
     new Option("-n, --node <host:port>", nodeHelp).env("GRAMME_NODE").argParser(parseAddresses),
-    new Option("-t, --timeout <ms>", timeoutHelp)
-      .env("GRAMME_TIMEOUT")
-      .default(timeoutMs)
-      .argParser(integerIn(1, 600_000)),
+    durationOption("-t, --timeout", timeoutHelp, { ...TIMEOUT_RANGE, defaultMs: timeoutMs }).env(
+      "GRAMME_TIMEOUT",
+    ),
     new Option("--token-file <file>", "file with an access token; or set GRAMME_TOKEN").env(
       "GRAMME_TOKEN_FILE",
     ),

@@ -8,7 +8,7 @@ const AS_DRAWN: SimPlan = {
   elastic: false,
   cas: false,
   nodes: undefined,
-  virtualSeconds: undefined,
+  durationMs: undefined,
   injected: undefined,
   twice: false,
 };
@@ -29,12 +29,12 @@ test("sim plan: a smaller cluster never loses more data than the drawn options a
   }
 });
 
-test("sim plan: --virtual-seconds sets the duration of the fault phase", () => {
-  assert.equal(optionsOf(11, { ...AS_DRAWN, virtualSeconds: 1.5 }).safetyMs, 1_500);
+test("sim plan: --duration sets the duration of the fault phase", () => {
+  assert.equal(optionsOf(11, { ...AS_DRAWN, durationMs: 1_500 }).safetyMs, 1_500);
 });
 
 test("sim plan: an injected bug stays active until it is removed", () => {
-  const plan = { ...AS_DRAWN, injected: "newest-only", virtualSeconds: 10 };
+  const plan = { ...AS_DRAWN, injected: "newest-only", durationMs: 10_000 };
   const undo = injectBug(plan);
   const verdicts = [1, 2, 3, 4].map((seed) => checkedRun(seed, plan).verdict);
   undo();

@@ -19,7 +19,7 @@ export interface SimPlan {
   /** Uses only `cas` buckets (`cas-run.ts`). */
   readonly cas: boolean;
   readonly nodes: number | undefined;
-  readonly virtualSeconds: number | undefined;
+  readonly durationMs: number | undefined;
   readonly injected: string | undefined;
   /** Runs every seed twice and requires both traces to match. */
   readonly twice: boolean;
@@ -27,15 +27,15 @@ export interface SimPlan {
 
 export function optionsOf(
   seed: number,
-  { full, elastic, cas, nodes, virtualSeconds, injected }: SimPlan,
+  { full, elastic, cas, nodes, durationMs, injected }: SimPlan,
 ): RunOptions {
   const draw = elastic ? drawElasticRun : full ? drawFullRun : drawRun;
   const drawn = cas ? withRegisters(draw(seed)) : draw(seed);
   const faults = injected === undefined ? undefined : INJECTED_BUGS.get(injected)?.provoke;
   let options = faults === undefined ? drawn : faults(drawn);
   if (nodes !== undefined) options = withNodes(options, nodes);
-  if (virtualSeconds === undefined) return options;
-  return { ...options, safetyMs: Math.round(virtualSeconds * 1_000) };
+  if (durationMs === undefined) return options;
+  return { ...options, safetyMs: durationMs };
 }
 
 export function checkedRun(seed: number, plan: SimPlan, extras: RunHooks = {}): RunResult {

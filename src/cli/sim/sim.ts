@@ -21,7 +21,7 @@ import { shrink } from "../../sim/runner/shrink.ts";
 import { SweepTotals } from "../../sim/runner/sweep.ts";
 import { transcript } from "../../sim/runner/transcript.ts";
 import { EXIT, type ExitCode } from "../shared/exit-codes.ts";
-import { addExamples, integerIn, jsonFlag, numberIn } from "../shared/flags.ts";
+import { addExamples, durationOption, integerIn, jsonFlag } from "../shared/flags.ts";
 import { rejectFlags } from "../shared/ignored-input.ts";
 import { print, printJson, printStderr, formatTable } from "../shared/output.ts";
 import { Progress } from "../shared/progress.ts";
@@ -37,7 +37,7 @@ interface SimFlags {
   readonly elastic?: true;
   readonly cas?: true;
   readonly nodes?: number;
-  readonly virtualSeconds?: number;
+  readonly duration?: number;
   readonly injectBug?: string;
   readonly checkDeterminism?: true;
   readonly shrink?: true;
@@ -75,10 +75,12 @@ export function defineSim(command: Command): void {
     .option("--elastic", "like --full, while members join, leave and are replaced")
     .option("--cas", "use only cas buckets and check linearizability")
     .option("--nodes <count>", "cluster size (default: chosen by the seed)", integerIn(2, 100))
-    .option(
-      "--virtual-seconds <count>",
-      "duration of the fault phase (default: chosen by the seed)",
-      numberIn(0.1, 86_400),
+    .addOption(
+      durationOption(
+        "--duration",
+        "virtual time of the fault phase (default: chosen by the seed)",
+        { minMs: 100, maxMs: 86_400_000 },
+      ),
     )
     .addOption(bug)
     .option("--list-bugs", "list the bugs that --inject-bug accepts")
@@ -115,7 +117,7 @@ async function simulate(flags: SimFlags): Promise<void> {
     elastic: flags.elastic === true,
     cas: flags.cas === true,
     nodes: flags.nodes,
-    virtualSeconds: flags.virtualSeconds,
+    durationMs: flags.duration,
     injected: flags.injectBug,
     twice: flags.checkDeterminism === true,
   };
@@ -189,13 +191,13 @@ function shrinkFailure(failed: RunResult, plan: SimPlan): RunResult | undefined 
   }
 }
 
-function replayCommand({ full, elastic, cas, nodes, virtualSeconds, injected }: SimPlan): string {
+function replayCommand({ full, elastic, cas, nodes, durationMs, injected }: SimPlan): string {
   const args = ["gramme sim"];
   if (full) args.push("--full");
   if (elastic) args.push("--elastic");
   if (cas) args.push("--cas");
   if (nodes !== undefined) args.push(`--nodes ${nodes}`);
-  if (virtualSeconds !== undefined) args.push(`--virtual-seconds ${virtualSeconds}`);
+  if (durationMs !== undefined) args.push(`--duration ${durationMs / 1_000}s`);
   if (injected !== undefined) args.push(`--inject-bug ${injected}`);
   return args.join(" ");
 }

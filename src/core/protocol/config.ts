@@ -23,6 +23,8 @@ export interface NodeConfig {
    * first replicas are slower than normal.
    */
   readonly hedgeRatio: number;
+  /** Whether a read updates the stale replicas that it finds. Damaged rows are always repaired. */
+  readonly readRepair: boolean;
   /** Time to wait for unresponsive replicas before a write that needs a fallback uses one. */
   readonly fallbackDelayMs: number;
   /**
@@ -42,11 +44,18 @@ export interface NodeConfig {
   readonly siblingsMax: number;
   /** Maximum number of entries in a client's context. */
   readonly vectorEntriesMax: number;
+  /** Whether new hints are stored. Without them, a write cannot use fallbacks. */
+  readonly hintedHandoff: boolean;
   /** Maximum size of the hints stored for one target, and (`hintBytesMax`) for all targets. */
   readonly hintBytesPerTargetMax: number;
   readonly hintBytesMax: number;
   /** No more hints are stored for a replica that has been down longer. Anti-entropy repairs it. */
   readonly hintWindowMs: number;
+  /**
+   * The hints for a replica that has been down this long go to the key's other replicas instead,
+   * and are then removed. With 0, hints never expire.
+   */
+  readonly hintExpiryMs: number;
   /** Delay between a replica reconnecting and the start of hint delivery. */
   readonly hintDeliveryDelayMs: number;
   /** The largest percentage of the node's time that background work may use, even when idle. */
@@ -58,6 +67,10 @@ export interface NodeConfig {
    * is abandoned.
    */
   readonly gcEpochMs: number;
+  /** Interval at which a node sends queued membership updates to other members. */
+  readonly gossipIntervalMs: number;
+  /** Each partition is compared with each of its other replicas about once per interval. */
+  readonly antiEntropyIntervalMs: number;
 }
 
 export const DEFAULT_CONFIG: NodeConfig = {
@@ -69,6 +82,7 @@ export const DEFAULT_CONFIG: NodeConfig = {
   requestTimeoutMsMax: 60_000,
   speculativeReadDelayMs: 20,
   hedgeRatio: 0.05,
+  readRepair: true,
   fallbackDelayMs: 200,
   inFlightMax: 4_096,
   inFlightBytesMax: 64 * 1024 * 1024,
@@ -76,13 +90,17 @@ export const DEFAULT_CONFIG: NodeConfig = {
   recordBytesMax: 64 * 1024 * 1024,
   siblingsMax: 100,
   vectorEntriesMax: 4_096,
+  hintedHandoff: true,
   hintBytesPerTargetMax: 256 * 1024 * 1024,
   hintBytesMax: 1024 * 1024 * 1024,
   hintWindowMs: 3 * 60 * 60 * 1000,
+  hintExpiryMs: 0,
   hintDeliveryDelayMs: 1_000,
   backgroundPercentMax: 100,
   gcIntervalMs: 1_000,
   gcEpochMs: 5_000,
+  gossipIntervalMs: 200,
+  antiEntropyIntervalMs: 600_000,
 };
 
 const KIB = 1024;
@@ -91,7 +109,10 @@ const GIB = 1024 * MIB;
 const MINUTE = 60_000;
 const DAY = 24 * 60 * MINUTE;
 
-type IntegerField = Exclude<keyof NodeConfig, "r" | "w" | "pr" | "pw" | "hedgeRatio">;
+type IntegerField = Exclude<
+  keyof NodeConfig,
+  "r" | "w" | "pr" | "pw" | "hedgeRatio" | "readRepair" | "hintedHandoff"
+>;
 
 /** The inclusive range of each integer field. */
 export const CONFIG_BOUNDS: Readonly<Record<IntegerField, readonly [min: number, max: number]>> = {
@@ -108,10 +129,13 @@ export const CONFIG_BOUNDS: Readonly<Record<IntegerField, readonly [min: number,
   hintBytesPerTargetMax: [0, 1024 * GIB],
   hintBytesMax: [0, 1024 * GIB],
   hintWindowMs: [1_000, 30 * DAY],
+  hintExpiryMs: [0, 365 * DAY],
   hintDeliveryDelayMs: [1, 10 * MINUTE],
   backgroundPercentMax: [1, 100],
   gcIntervalMs: [10, DAY],
   gcEpochMs: [10, 10 * MINUTE],
+  gossipIntervalMs: [10, 5_000],
+  antiEntropyIntervalMs: [1_000, 7 * DAY],
 };
 
 /** Describes the first unknown key or invalid value. Returns undefined if there is none. */
@@ -139,6 +163,9 @@ function unmetExpectation(field: keyof NodeConfig, value: unknown): string | und
     case "hedgeRatio":
       if (typeof value === "number" && value >= 0 && value <= 1) return undefined;
       return "a number from 0 to 1";
+    case "readRepair":
+    case "hintedHandoff":
+      return typeof value === "boolean" ? undefined : "true or false";
     default: {
       const [min, max] = CONFIG_BOUNDS[field];
       return isIntegerIn(value, min, max) ? undefined : `an integer from ${min} to ${max}`;

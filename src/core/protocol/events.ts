@@ -59,6 +59,7 @@ export type ReplicationEvent =
       readonly late: boolean;
     }
   | { readonly kind: "hint-stored"; readonly key: Key; readonly target: NodeId }
+  | { readonly kind: "hint-expired"; readonly key: Key; readonly target: NodeId }
   | { readonly kind: "hint-delivered"; readonly key: Key; readonly target: NodeId }
   | {
       readonly kind: "fallback-requested";

@@ -66,6 +66,14 @@ export interface BulkKeysRequest {
   readonly prefix: string;
 }
 
+/** Like `rows-request`, but reads only one key. */
+export interface BulkRecordRequest {
+  readonly kind: "record-request";
+  readonly id: number;
+  readonly epoch: number;
+  readonly key: Key;
+}
+
 export interface BulkRowsResponse {
   readonly kind: "rows-response";
   readonly id: number;
@@ -148,6 +156,7 @@ export interface BulkRejected {
 export type BulkRequest =
   | BulkRowsRequest
   | BulkKeysRequest
+  | BulkRecordRequest
   | BulkMergeRequest
   | RegisterKeysRequest
   | ChangeFeedRequest;
@@ -162,6 +171,7 @@ export type BulkResponse =
 export type BulkRequestBody =
   | Omit<BulkRowsRequest, "id">
   | Omit<BulkKeysRequest, "id">
+  | Omit<BulkRecordRequest, "id">
   | Omit<BulkMergeRequest, "id">
   | Omit<RegisterKeysRequest, "id">
   | Omit<ChangeFeedRequest, "id">;
@@ -186,6 +196,7 @@ const REQUESTS = new MessageTable<BulkRequest, FrameKind>({
     code: FRAME_KIND.keysRequest,
     fields: { ...partitionHeader, isHinted: bool, position, prefix: binary(PREFIX_BYTES_MAX) },
   },
+  "record-request": { code: FRAME_KIND.recordRequest, fields: { id: u64, epoch: varint, key } },
   "merge-request": {
     code: FRAME_KIND.mergeRequest,
     fields: { id: u64, epoch: varint, records: nonEmpty(restList(keyRecord, MERGE_RECORDS_MAX)) },

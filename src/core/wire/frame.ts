@@ -80,6 +80,7 @@ export const FRAME_KIND = {
   changeFeedResponse: 83,
   adminRequest: 84,
   adminResponse: 85,
+  recordRequest: 90,
 } as const;
 
 export type FrameKind = (typeof FRAME_KIND)[keyof typeof FRAME_KIND];

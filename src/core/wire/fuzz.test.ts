@@ -154,6 +154,7 @@ const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
   mergeRequest: bulkReencoder(FRAME_KIND.mergeRequest, decodeBulkRequest),
   mergeResponse: bulkReencoder(FRAME_KIND.mergeResponse, decodeBulkResponse),
   bulkRejected: bulkReencoder(FRAME_KIND.bulkRejected, decodeBulkResponse),
+  recordRequest: bulkReencoder(FRAME_KIND.recordRequest, decodeBulkRequest),
   registerKeysRequest: bulkReencoder(FRAME_KIND.registerKeysRequest, decodeBulkRequest),
   registerKeysResponse: bulkReencoder(FRAME_KIND.registerKeysResponse, decodeBulkResponse),
   adminRequest: adminReencoder("adminRequest"),

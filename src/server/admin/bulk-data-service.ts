@@ -2,6 +2,7 @@
  * Serves backups, restores, scans and the change feed on a node.
  *
  *     rows-request, keys-request ─▶ queue ─▶ read a page, pause ─▶ rows-response
+ *     record-request ─▶ queue ─▶ read one row ─▶ rows-response
  *     register-keys-request ─▶ queue ─▶ query the node, pause ─▶ register-keys-response
  *     merge-request ─▶ one write message per record ─▶ durable ─▶ merge-response
  *     change-feed-request ─▶ change-feed.ts ─▶ change-feed-response
@@ -18,6 +19,7 @@
  * changed the partition in question.
  */
 import { assert } from "../../core/base/assert.ts";
+import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { IdTable } from "../../core/base/id-table.ts";
 import { type ListRegistersResponse, casEnvelope } from "../../core/consensus/cas/messages.ts";
 import { decodeRecord } from "../../core/model/causality/record-codec.ts";
@@ -30,9 +32,10 @@ import { SLICE_ROWS } from "../../core/base/background-scheduler.ts";
 import { decodeHintRow } from "../../core/replication/handoff/hint-row.ts";
 import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
 import { recordBytesOf } from "../../core/replication/replica/row.ts";
-import type { ScanPosition } from "../../core/storage/engine.ts";
+import { DAMAGED, type ScanPosition } from "../../core/storage/engine.ts";
 import {
   type BulkKeysRequest,
+  type BulkRecordRequest,
   type BulkRowsRequest,
   type BulkResponse,
   type BulkRequest,
@@ -81,7 +84,7 @@ const MERGE_BYTES_MAX: number = 64 * MIB;
 const NO_DEADLINE_MS: number = Number.MAX_SAFE_INTEGER;
 
 interface QueuedRequest {
-  readonly request: BulkRowsRequest | BulkKeysRequest | RegisterKeysRequest;
+  readonly request: BulkRowsRequest | BulkKeysRequest | BulkRecordRequest | RegisterKeysRequest;
   readonly requester: BulkRequester;
 }
 
@@ -170,6 +173,7 @@ export class BulkDataService {
       this.#queue.delete(oldest!);
       const { request, requester } = oldest!;
       if (request.kind === "register-keys-request") this.#listRegisterKeys(request, requester);
+      else if (request.kind === "record-request") this.#readRecord(request, requester);
       else this.#read(request, requester);
       endedAt = performance.now();
     } while (this.#queue.size > 0 && endedAt - startedAt < TICK_BUDGET_MS);
@@ -194,6 +198,25 @@ export class BulkDataService {
     const from = isFirst ? undefined : this.#cursors.open(plan.enginePartition, position);
     if (!isFirst && from === undefined) return this.#reject(request, requester, "unknown-position");
     requester.respond(this.#readPage(request.id, plan, from) ?? this.#rejection(request, "busy"));
+  }
+
+  #readRecord(request: BulkRecordRequest, requester: BulkRequester): void {
+    const { id, key } = request;
+    const layout = this.#host.layout();
+    const partition = layout.partitioner.of(key);
+    if (layout.epochOf(partition) > request.epoch) {
+      return this.#reject(request, requester, "stale-epoch");
+    }
+    const isOwner = layout.isOwner(this.#host.id, partition);
+    if (!isOwner) return this.#reject(request, requester, "not-owner");
+    if (this.#host.isRefilling(partition)) return this.#reject(request, requester, "refilling");
+    // A host that has stopped would report the row as absent.
+    if (this.#host.state === "stopped") return this.#reject(request, requester, "busy");
+    const row = this.#host.row(key);
+    const records =
+      row === undefined || row === DAMAGED ? [] : [{ key, record: recordBytesOf(row) }];
+    const damaged = row === DAMAGED ? [key] : [];
+    requester.respond({ kind: "rows-response", id, next: EMPTY_BYTES, damaged, records });
   }
 
   /**

@@ -15,6 +15,8 @@ export function checkBulkPermission(access: TokenAccess, request: BulkRequest): 
       return access.checkPermission("read", request.prefix);
     case "rows-request":
       return access.checkPermission("admin") ?? access.checkPermission("read");
+    case "record-request":
+      return access.checkPermission("admin") ?? access.checkPermission("read", request.key);
     case "merge-request":
       return access.checkPermission("admin") ?? access.checkPermission("write");
   }

@@ -5,7 +5,14 @@ import { DURATION, parseQuantity, formatQuantity, SIZE } from "./quantity.ts";
 test("quantity: parses units into whole numbers and rejects anything else", () => {
   const sizes = { "64 MiB": 67_108_864, "1.5KiB": 1_536, "0 B": 0, "1 TiB": 1_099_511_627_776 };
   for (const [text, bytes] of Object.entries(sizes)) assert.equal(parseQuantity(text, SIZE), bytes);
-  const times = { "500 ms": 500, "7 d": 604_800_000, "1.5 h": 5_400_000, "2min": 120_000 };
+  const times = {
+    "500 ms": 500,
+    "7 d": 604_800_000,
+    "1.5 h": 5_400_000,
+    "2min": 120_000,
+    "2m": 120_000,
+    "1.1s": 1_100,
+  };
   for (const [text, ms] of Object.entries(times)) assert.equal(parseQuantity(text, DURATION), ms);
   for (const text of ["64 MB", "64", "1.3 B", "-1 B", "1e3 B", "64  MiB", "9000000 TiB", "1 s"]) {
     assert.equal(parseQuantity(text, SIZE), undefined, text);

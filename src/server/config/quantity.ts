@@ -6,10 +6,14 @@
  */
 export type Units = readonly (readonly [name: string, worth: number])[];
 
-/** Units are in ascending order. The first is the unit of a plain number. */
+/**
+ * Units are in ascending order. The first is the unit of a plain number. Of two equal units, the
+ * last is printed.
+ */
 export const DURATION: Units = [
   ["ms", 1],
   ["s", 1_000],
+  ["m", 60_000],
   ["min", 60_000],
   ["h", 3_600_000],
   ["d", 86_400_000],
@@ -26,8 +30,13 @@ export const SIZE: Units = [
 export function parseQuantity(text: string, units: Units): number | undefined {
   const [, count, name] = /^(\d{1,15}(?:\.\d{1,6})?) ?([A-Za-z]+)$/.exec(text) ?? [];
   const worth = units.find(([unit]) => unit === name)?.[1];
-  const amount = Number(count) * (worth ?? Number.NaN);
-  return Number.isSafeInteger(amount) ? amount : undefined;
+  if (count === undefined || worth === undefined) return undefined;
+  // In floating point, 1.1 s would not be a whole number of milliseconds.
+  const [whole = "", fraction = ""] = count.split(".");
+  const scaled = BigInt(whole + fraction) * BigInt(worth);
+  const scale = 10n ** BigInt(fraction.length);
+  const amount = Number(scaled / scale);
+  return scaled % scale === 0n && Number.isSafeInteger(amount) ? amount : undefined;
 }
 
 /** Uses the largest unit that divides the amount exactly, so nothing is rounded. */

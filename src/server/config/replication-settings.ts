@@ -11,6 +11,7 @@ import {
 } from "./setting.ts";
 import { SettingsError } from "./settings-error.ts";
 import {
+  BOOLEAN,
   consistencyLevel,
   duration,
   integer,
@@ -53,6 +54,10 @@ export interface RequestSettings {
    */
   readonly hedgeRatio: number;
   /**
+   * Update the stale replicas that a read finds; damaged rows are always repaired. Default: `true`.
+   */
+  readonly readRepair: boolean;
+  /**
    * Time to wait for an unresponsive replica before a write goes to a fallback node. Default: 200.
    */
   readonly fallbackDelayMs: number;
@@ -83,6 +88,11 @@ export interface RequestSettings {
 
 /** Settings of hinted handoff. Sizes are in bytes. */
 export interface HintSettings {
+  /**
+   * Store hints for unavailable replicas; without them, writes cannot use fallback nodes. Use the
+   * same value on all nodes. Default: `true`.
+   */
+  readonly enabled: boolean;
   /** Maximum size of the hints stored for one unavailable replica. Default: 256 MiB. */
   readonly bytesPerTargetMax: number;
   /** Maximum total size of the hints stored on a node. Default: 1 GiB. */
@@ -92,6 +102,11 @@ export interface HintSettings {
    * Default: 10800000 (3 h).
    */
   readonly windowMs: number;
+  /**
+   * Remove the hints for a replica that has been down this long, once all other replicas store
+   * them; 0 disables expiry. Use the same value on all nodes. Default: 0.
+   */
+  readonly expiryMs: number;
   /** Delay between a replica reconnecting and the start of hint delivery. Default: 1000 (1 s). */
   readonly deliveryDelayMs: number;
 }
@@ -113,6 +128,21 @@ export interface BackgroundSettings {
   readonly percentMax: number;
 }
 
+/** Settings of the gossip protocol, which spreads the state of members. */
+export interface GossipSettings {
+  /** Interval at which a node sends membership updates to other members. Default: 200. */
+  readonly intervalMs: number;
+}
+
+/** Settings of anti-entropy. */
+export interface AntiEntropySettings {
+  /**
+   * Interval between comparisons of a partition with another replica; it grows up to eightfold
+   * while they agree. Default: 600000 (10 min).
+   */
+  readonly intervalMs: number;
+}
+
 export interface ReplicationSettings {
   /** Consistency levels, timeouts and size limits. Default: see `RequestSettings`. */
   readonly request: RequestSettings;
@@ -122,6 +152,10 @@ export interface ReplicationSettings {
   readonly tombstones: TombstoneSettings;
   /** Background work. Default: see `BackgroundSettings`. */
   readonly background: BackgroundSettings;
+  /** Gossip. Default: see `GossipSettings`. */
+  readonly gossip: GossipSettings;
+  /** Anti-entropy. Default: see `AntiEntropySettings`. */
+  readonly antiEntropy: AntiEntropySettings;
 }
 
 export type ReplicationOptions = {
@@ -172,6 +206,11 @@ const REQUEST = section<RequestSettings>({
     RATIO,
     "Fraction of reads that may query one extra replica early when a replica is slower than normal",
   ),
+  readRepair: coreSetting(
+    "readRepair",
+    BOOLEAN,
+    "Update the stale replicas that a read finds; damaged rows are always repaired",
+  ),
   fallbackDelayMs: boundedSetting(
     "fallbackDelayMs",
     duration,
@@ -209,6 +248,12 @@ const REQUEST = section<RequestSettings>({
 });
 
 const HINTS = section<HintSettings>({
+  enabled: coreSetting(
+    "hintedHandoff",
+    BOOLEAN,
+    "Store hints for unavailable replicas; without them, writes cannot use fallback nodes",
+    CLUSTER_WIDE,
+  ),
   bytesPerTargetMax: boundedSetting(
     "hintBytesPerTargetMax",
     size,
@@ -223,6 +268,13 @@ const HINTS = section<HintSettings>({
     "hintWindowMs",
     duration,
     "Stop storing hints for a replica that has been down this long; anti-entropy repairs it",
+  ),
+  expiryMs: boundedSetting(
+    "hintExpiryMs",
+    duration,
+    "Remove the hints for a replica that has been down this long, once all other replicas " +
+      "store them; 0 disables expiry",
+    CLUSTER_WIDE,
   ),
   deliveryDelayMs: boundedSetting(
     "hintDeliveryDelayMs",
@@ -252,11 +304,30 @@ const BACKGROUND = section<BackgroundSettings>({
   ),
 });
 
+const GOSSIP = section<GossipSettings>({
+  intervalMs: boundedSetting(
+    "gossipIntervalMs",
+    duration,
+    "Interval at which a node sends membership updates to other members",
+  ),
+});
+
+const ANTI_ENTROPY = section<AntiEntropySettings>({
+  intervalMs: boundedSetting(
+    "antiEntropyIntervalMs",
+    duration,
+    "Interval between comparisons of a partition with another replica; it grows up to eightfold " +
+      "while they agree",
+  ),
+});
+
 export const REPLICATION_ENTRIES: SettingEntries<ReplicationSettings> = {
   request: v.optional(REQUEST, {}),
   hints: v.optional(HINTS, {}),
   tombstones: v.optional(TOMBSTONES, {}),
   background: v.optional(BACKGROUND, {}),
+  gossip: v.optional(GOSSIP, {}),
+  antiEntropy: v.optional(ANTI_ENTROPY, {}),
 };
 
 /** Flattens the validated sections into the form that the core uses. */

@@ -148,8 +148,8 @@ export function createHost(
     address: formatAddress(advertise),
     generation: storage?.identity.generation ?? Date.now(),
     config,
-    membership: LAN_MEMBERSHIP,
-    antiEntropy: DEFAULT_ANTI_ENTROPY_CONFIG,
+    membership: { ...LAN_MEMBERSHIP, gossipIntervalMs: config.gossipIntervalMs },
+    antiEntropy: { ...DEFAULT_ANTI_ENTROPY_CONFIG, intervalMs: config.antiEntropyIntervalMs },
     rebalance: DEFAULT_LAYOUT_CONFIG,
     tombstoneGc: {
       ...DEFAULT_TOMBSTONE_GC_CONFIG,

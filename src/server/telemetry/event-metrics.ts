@@ -147,7 +147,13 @@ function hints(registry: MetricRegistry): Handlers {
     "Hints delivered to their target replica",
     "target",
   );
+  const expired = registry.counter(
+    "gramme_hints_expired_total",
+    "Hints removed after hints.expiryMs, once all other replicas stored them",
+    "target",
+  );
   return {
+    "hint-expired": ({ target }) => expired.add(1, target),
     "hint-stored": ({ target }) => stored.add(1, target),
     "hint-delivered": ({ target }) => delivered.add(1, target),
   };

@@ -51,6 +51,7 @@ const EVENTS: readonly NodeEvent[] = [
   { kind: "row-damaged", key: KEY },
   { kind: "epoch-allocated", key: KEY, epoch: 1, reason: "first" },
   { kind: "hint-stored", key: KEY, target: N2 },
+  { kind: "hint-expired", key: KEY, target: N2 },
   { kind: "hint-delivered", key: KEY, target: N2 },
   {
     kind: "member-changed",

@@ -7,7 +7,7 @@
  *     hint for n3: {a, b}  ──removed──▶  n3 durably holds a and b at that moment
  *
  * If n3 is no longer a replica of the key, a majority of the current replicas must hold the write
- * instead.
+ * instead. If hints expire, all other replicas must hold it instead.
  *
  * Applies unless a replica lost durable rows after the hint was stored, because the target may have
  * confirmed the write before the loss. Collected tombstones count as held: a hint for a tombstone
@@ -98,6 +98,8 @@ class HintDurabilityChecker extends BaseChecker {
     const { owners } = this.run.holders(key);
     const isOwner = owners.includes(target);
     if (!isOwner && owners.filter(holds).length * 2 > owners.length) return;
+    const others = owners.filter((owner) => owner !== target);
+    if (this.run.config.hintExpiryMs > 0 && others.length > 0 && others.every(holds)) return;
     this.violations.push(`${key}: ${node} removed its hint for ${target}, which lacks the write`);
   }
 }

@@ -400,8 +400,11 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
       actor,
       generation,
       ...shared,
-      membership: LAN_MEMBERSHIP,
-      antiEntropy: DEFAULT_ANTI_ENTROPY_CONFIG,
+      membership: { ...LAN_MEMBERSHIP, gossipIntervalMs: shared.config.gossipIntervalMs },
+      antiEntropy: {
+        ...DEFAULT_ANTI_ENTROPY_CONFIG,
+        intervalMs: shared.config.antiEntropyIntervalMs,
+      },
       seeds: [],
       epochs,
       random: bootRandom.fork("node"),

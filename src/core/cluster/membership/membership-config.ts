@@ -4,6 +4,8 @@
  * The three intervals determine the cost and speed of detection, and the multipliers determine its
  * accuracy. docs/internals/membership.md has measurements for the defaults.
  */
+import { DEFAULT_CONFIG } from "../../protocol/config.ts";
+
 export interface MembershipConfig {
   /** One member is probed in each interval. */
   readonly probeIntervalMs: number;
@@ -40,7 +42,7 @@ export const LAN_MEMBERSHIP: MembershipConfig = {
   probeIntervalMs: 1_000,
   probeTimeoutMs: 500,
   indirectProbes: 3,
-  gossipIntervalMs: 200,
+  gossipIntervalMs: DEFAULT_CONFIG.gossipIntervalMs,
   gossipNodes: 3,
   gossipToDeadMs: 30_000,
   pushPullIntervalMs: 30_000,

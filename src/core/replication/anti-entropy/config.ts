@@ -1,5 +1,6 @@
 /** The timing and size limits of anti-entropy. */
 import { SLICE_ROWS } from "../../base/background-scheduler.ts";
+import { DEFAULT_CONFIG } from "../../protocol/config.ts";
 
 export interface AntiEntropyConfig {
   /**
@@ -40,7 +41,7 @@ export const DEFAULT_ANTI_ENTROPY_CONFIG: AntiEntropyConfig = {
   resendMs: 1_000,
   responseTimeoutMs: 10_000,
   roundTimeoutMs: 600_000,
-  intervalMs: 600_000,
+  intervalMs: DEFAULT_CONFIG.antiEntropyIntervalMs,
   intervalsMax: 8,
   retryMs: 5_000,
   respondersMax: 2,

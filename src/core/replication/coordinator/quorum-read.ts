@@ -311,9 +311,11 @@ export class QuorumRead {
   }
 
   /**
-   * Skips the repair under load, as a later read finds it again. Damaged rows bypass this check.
+   * Skips the repair if it is disabled, and under load, as a later read finds it again. Damaged
+   * rows bypass this check.
    */
   #repairIfAllowed(now: Instant, replica: number, late: boolean): void {
+    if (!this.#env.config.readRepair) return;
     if (this.#env.mayRepair(now)) this.#repair(replica, this.merged(), late);
   }
 

@@ -57,7 +57,7 @@ export class QuorumWrite {
     let least = Number.POSITIVE_INFINITY;
     for (const { mask, needed, primaries } of quorumSets ?? [whole]) {
       let count = bitCount(connected & mask);
-      if (count < needed && count >= primaries) {
+      if (count < needed && count >= primaries && mayUseFallbacks(env, admitted)) {
         const missing = bitCount(mask) - count;
         count += Math.min(missing, FallbackSelector.available(env, admitted));
       }
@@ -170,7 +170,8 @@ export class QuorumWrite {
     const { effects, hints, self } = this.#env;
     const target = writeReplicas[replica]!;
     this.#fallbackSelector ??= new FallbackSelector(this.#env, this.#admitted);
-    const node = this.#fallbackSelector.next(replica);
+    const isAllowed = mayUseFallbacks(this.#env, this.#admitted);
+    const node = isAllowed ? this.#fallbackSelector.next(replica) : undefined;
     if (node !== undefined) {
       this.tracker.expectFallback(replica);
       const left = remainingMs(this.#admitted, now);
@@ -189,4 +190,16 @@ export class QuorumWrite {
     this.#env.liveness.onResponse(peer, elapsedMs);
     this.#env.effects.emit({ kind: "replica-responded", peer, phase: "write", elapsedMs });
   }
+}
+
+/**
+ * An expired hint leaves its write on all replicas but one. If hints expire, a write that needs
+ * all replicas therefore cannot count a fallback.
+ */
+function mayUseFallbacks({ config }: CoordinatorEnv, admitted: AdmittedRequest): boolean {
+  if (!config.hintedHandoff) return false;
+  if (config.hintExpiryMs === 0) return true;
+  const { quorumSets, writeNeeded, writeReplicas } = admitted;
+  if (quorumSets === undefined) return writeNeeded < writeReplicas.length;
+  return quorumSets.every(({ mask, needed }) => needed < bitCount(mask));
 }

@@ -15,6 +15,10 @@
  * new replicas must store it, because a write that only the target has may have missed the transfer
  * to the new replicas.
  *
+ * A hint expires if its target has been down for `hintExpiryMs`. It may count toward W, so it is
+ * not just deleted: it goes to all other replicas, and is done once each of them stores it. While a
+ * partition moves, its hints do not expire.
+ *
  * The target of a hint is the replica for which it is stored.
  */
 import {
@@ -48,6 +52,7 @@ export interface HintDeliveryDeps {
   layout(): Layout;
   gcEpoch(): number;
   isConnected(node: NodeId): boolean;
+  isExpired(target: NodeId): boolean;
   /** Called when the state or the remaining work of a delivery may have changed. */
   onProgress(): void;
   /**
@@ -63,6 +68,7 @@ export interface InFlightHint {
   readonly key: Key;
   readonly record: Uint8Array;
   readonly sentAt: Instant;
+  readonly isExpired: boolean;
   /**
    * The recipients that have not responded. The hint is done after `needed` more acknowledgments.
    */
@@ -176,14 +182,14 @@ export class HintDelivery implements DeadlineTarget {
     this.#adjustWindow(now, now - inFlight.sentAt);
     this.#untrack(id, inFlight);
     this.#rate.add(now);
-    const { partition, key, record } = inFlight;
+    const { partition, key, record, isExpired } = inFlight;
     // If a newer write was merged into the hint meanwhile, it stays and is delivered again.
     const isSame = (hinted: Uint8Array): boolean => bytesEqual(hinted, record);
     const { hints, effects } = this.#deps;
     hints.removeTarget(partition, key, this.target, isSame, (at, result) =>
       this.#onDone(at, result),
     );
-    effects.emit({ kind: "hint-delivered", key, target: this.target });
+    effects.emit({ kind: isExpired ? "hint-expired" : "hint-delivered", key, target: this.target });
     if (this.state === "delivering") this.#scheduleSlice(now);
   }
 
@@ -252,7 +258,8 @@ export class HintDelivery implements DeadlineTarget {
     const deps = this.#deps;
     const { partition } = this.#cursor;
     const owners = deps.layout().holders(partition).all;
-    if (owners.includes(this.target) && !deps.isConnected(this.target)) {
+    const isDown = !deps.isConnected(this.target);
+    if (isDown && owners.includes(this.target) && !this.#isExpired(partition)) {
       this.#hasSkipped = true;
       return this.#cursor.seek(partition + 1);
     }
@@ -264,6 +271,12 @@ export class HintDelivery implements DeadlineTarget {
       return this.#cursor.seek(partition + 1);
     }
     for (const key of found) this.#queue.push({ partition, key });
+  }
+
+  #isExpired(partition: number): boolean {
+    if (!this.#deps.isExpired(this.target)) return false;
+    const { owners, coOwners } = this.#deps.layout().holders(partition);
+    return coOwners.length === 0 && owners.length > 1 && owners.includes(this.target);
   }
 
   #canDeliver(partition: number): boolean {
@@ -280,6 +293,10 @@ export class HintDelivery implements DeadlineTarget {
   } {
     const { owners, coOwners, all } = this.#deps.layout().holders(partition);
     if (coOwners.length > 0) return { recipients: all, needed: all.length };
+    if (this.#isExpired(partition)) {
+      const others = owners.filter((owner) => owner !== this.target);
+      return { recipients: others, needed: others.length };
+    }
     if (owners.includes(this.target)) return { recipients: [this.target], needed: 1 };
     return { recipients: owners, needed: majorityOf(owners) };
   }
@@ -298,6 +315,7 @@ export class HintDelivery implements DeadlineTarget {
       key,
       record,
       sentAt: now,
+      isExpired: this.#isExpired(partition),
       awaiting: new Set(recipients),
       needed,
     };

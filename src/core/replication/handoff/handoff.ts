@@ -29,6 +29,10 @@ import { type HintDeliveryDeps, type InFlightHint, HintDelivery } from "./delive
 import { type HintLimits, HintStore, type HintRejectReason, type HintRows } from "./hint-store.ts";
 
 export interface HandoffConfig extends HintLimits {
+  /** Whether new hints are stored. Existing ones are delivered in any case. */
+  readonly hintedHandoff: boolean;
+  /** The downtime of a target after which its hints expire (see `delivery.ts`), or 0 for never. */
+  readonly hintExpiryMs: number;
   /** The minimum delay between a target reconnecting and the start of delivery. */
   readonly hintDeliveryDelayMs: number;
   /** No new hints are stored for a target that has been down for longer than this. */
@@ -67,6 +71,10 @@ export class Handoff implements DeadlineTarget {
   readonly #counting: Deadline = new Deadline(this);
   /** When each unreachable peer was first seen down during this boot. */
   readonly #downSince: Map<NodeId, Instant> = new Map();
+  /** Fires when the next target has been down for `hintExpiryMs`. */
+  readonly #expiry: Deadline = new Deadline({ onDeadline: (now) => this.#expire(now) });
+  /** The targets that have been down for `hintExpiryMs`. */
+  readonly #expired: Set<NodeId> = new Set();
 
   constructor(deps: HandoffDeps) {
     const { self, rows, config, random, effects, deadlines } = deps;
@@ -88,6 +96,7 @@ export class Handoff implements DeadlineTarget {
       layout: () => deps.layout(),
       gcEpoch: () => deps.gcEpoch(),
       isConnected: (node) => deps.isConnected(node),
+      isExpired: (target) => this.#expired.has(target),
       onProgress: () => this.#reportBacklog(),
       storeLocal: (id, key, record) => deps.storeLocal(id, key, record),
     };
@@ -145,13 +154,14 @@ export class Handoff implements DeadlineTarget {
   onConnected(now: Instant, peer: NodeId): void {
     if (!this.#deps.isConnected(peer)) return;
     this.#downSince.delete(peer);
+    this.#expired.delete(peer);
     // Restart a running pass, because it has skipped the partitions that this peer owns.
     this.#deliveries.get(peer)?.stop();
     if (this.#hints.mayHaveHintsFor(peer)) this.#scheduleDelivery(now, peer);
   }
 
   onLost(now: Instant, peer: NodeId): void {
-    if (!this.#downSince.has(peer)) this.#downSince.set(peer, now);
+    this.#markDown(now, peer);
     this.#deliveries.get(peer)?.stop();
     if (this.#hints.countFor(peer).keys > 0) this.#scheduleDelivery(now, peer);
   }
@@ -215,6 +225,7 @@ export class Handoff implements DeadlineTarget {
     record: Uint8Array,
     stored: (now: Instant, result: DiskWriteResult) => void,
   ): HintRejectReason | undefined {
+    if (!this.#deps.config.hintedHandoff || this.#expired.has(target)) return "full";
     if (this.#isPastHintWindow(now, target)) return "full";
     const partition = this.#partitionOf(key);
     const rejection = this.#hints.store(partition, key, target, record, stored);
@@ -236,10 +247,32 @@ export class Handoff implements DeadlineTarget {
 
   /** Returns since when the target has been down, or undefined if it is connected. */
   #trackDown(now: Instant, target: NodeId): Instant | undefined {
-    if (this.#deps.isConnected(target)) return undefined;
-    const since = this.#downSince.get(target) ?? now;
-    this.#downSince.set(target, since);
-    return since;
+    return this.#deps.isConnected(target) ? undefined : this.#markDown(now, target);
+  }
+
+  #markDown(now: Instant, target: NodeId): Instant {
+    const since = this.#downSince.get(target);
+    if (since !== undefined) return since;
+    this.#downSince.set(target, now);
+    const { config, deadlines } = this.#deps;
+    // A deadline that is already set belongs to a target that went down earlier.
+    if (config.hintExpiryMs > 0 && !this.#expiry.isSet) {
+      deadlines.set(this.#expiry, now + config.hintExpiryMs);
+    }
+    return now;
+  }
+
+  /** Relies on `#downSince` being in the order in which the targets went down. */
+  #expire(now: Instant): void {
+    const { config, deadlines } = this.#deps;
+    for (const [target, since] of this.#downSince) {
+      const expiresAt = since + config.hintExpiryMs;
+      if (now < expiresAt) return deadlines.set(this.#expiry, expiresAt);
+      if (this.#expired.has(target) || this.#deps.isConnected(target)) continue;
+      this.#expired.add(target);
+      this.#deliveries.get(target)?.stop();
+      if (this.#hints.mayHaveHintsFor(target)) this.#scheduleDelivery(now, target);
+    }
   }
 
   /**

@@ -1,0 +1,97 @@
+/** `gramme get --replica`: prints one replica's copy of a key, without a quorum or a repair. */
+import type { Command } from "commander";
+import type { RemoteClient } from "../../client/remote/remote-client.ts";
+import { toFullKey } from "../../client/request/user-key.ts";
+import { readReplica } from "../../client/scan/read-replica.ts";
+import { RetryingCalls } from "../../client/scan/retrying-calls.ts";
+import { decodeRecord } from "../../core/model/causality/record-codec.ts";
+import { type CausalRecord, EMPTY_RECORD } from "../../core/model/causality/record.ts";
+import { siblingsOf } from "../../core/model/causality/register.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import { withCluster } from "../shared/cluster.ts";
+import { CommandError, EXIT } from "../shared/exit-codes.ts";
+import { rejectFlags } from "../shared/ignored-input.ts";
+import { printJson, printStderr } from "../shared/output.ts";
+import { encodeValues } from "./outcome-document.ts";
+import type { RequestFlags } from "./request-flags.ts";
+
+interface ReplicaFlags extends RequestFlags {
+  readonly replica: string;
+  readonly raw?: true;
+}
+
+const TIMEOUT_MS = 5_000;
+
+export async function getFromReplica(
+  command: Command,
+  key: string,
+  flags: ReplicaFlags,
+): Promise<void> {
+  const { replica, mode, raw } = flags;
+  rejectFlags(
+    command,
+    ["--consistency", "--r", "--pr", "--session"],
+    "has no effect with --replica",
+  );
+  if (mode === "cas") {
+    const problem = "--replica cannot read a cas bucket, where only a majority determines a value";
+    throw new CommandError(EXIT.usage, problem, "remove --replica");
+  }
+  const fullKey = toFullKey(flags.bucket, key);
+  const record = await withCluster(flags, (client) => fetchCopy(client, fullKey, flags));
+  const siblings = siblingsOf(record, Date.now()).map(({ value }) => value);
+  const shown = mode === "lww" || raw ? siblings.slice(0, 1) : siblings;
+  const found = shown.length > 0;
+  const isTombstone = record !== EMPTY_RECORD && record.isTombstone;
+  if (!found) process.exitCode = EXIT.notFound;
+  if (flags.json) {
+    const { encoding, values } = encodeValues(shown);
+    const value = values[0] ?? null;
+    return printJson({
+      key,
+      replica,
+      found,
+      isTombstone,
+      value,
+      values,
+      siblings: values.length,
+      encoding,
+    });
+  }
+  if (!found) printStderr(`not found on ${replica}${isTombstone ? ", which has a tombstone" : ""}`);
+  for (const value of shown) {
+    process.stdout.write(value);
+    if (!raw) process.stdout.write("\n");
+  }
+  if (shown.length > 1) printStderr(`${shown.length} siblings on ${replica}, newest first`);
+}
+
+async function fetchCopy(
+  client: RemoteClient,
+  key: Key,
+  flags: ReplicaFlags,
+): Promise<CausalRecord> {
+  const { replica, timeout: timeoutMs = TIMEOUT_MS } = flags;
+  const layout = client.layout();
+  const { owners } = layout.holders(layout.partitioner.of(key));
+  const node = owners.find((id) => id === replica);
+  if (node === undefined) {
+    const problem = `--replica: ${replica} is not a replica of this key`;
+    throw new CommandError(EXIT.usage, problem, `choose one of ${owners.join(", ")}`);
+  }
+  let record = EMPTY_RECORD as CausalRecord | undefined;
+  const failure = await readReplica(new RetryingCalls(client, { timeoutMs, triesMax: 1 }), node, {
+    nextRequest: (epoch) => ({ kind: "record-request", epoch, key }),
+    onSlice: ({ records: [found], damaged }) => {
+      if (found !== undefined) record = decodeRecord(found.record);
+      else if (damaged.length > 0) record = undefined;
+    },
+  });
+  if (failure !== undefined) {
+    const problem = `cannot read from ${replica}: ${failure.problem}`;
+    throw new CommandError(EXIT.unavailable, problem, "check the node with gramme status");
+  }
+  if (record !== undefined) return record;
+  const problem = `the copy on ${replica} is damaged`;
+  throw new CommandError(EXIT.damaged, problem, "repair it with gramme get --consistency all");
+}
