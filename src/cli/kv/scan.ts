@@ -118,7 +118,10 @@ function modeField({ mode }: ScanFlags): { readonly mode?: "cas" } {
 }
 
 /** It does not use a store, which would allow only the mode `overwrite` for the default bucket. */
-function bucketOf(client: RemoteClient, { bucket, mode }: ScanFlags): Bucket<Uint8Array> {
+export function bucketOf(
+  client: RemoteClient,
+  { bucket, mode }: Pick<ScanFlags, "bucket" | "mode">,
+): Bucket<Uint8Array> {
   toFullKey(bucket, "any");
   const scope = new OpenStoreScope(client, (key) => client.layout().ownersOf(key), client);
   return new Bucket(scope, bucket, bytes, { mode });

@@ -5,15 +5,13 @@
  *     user:1                      a key was deleted
  */
 import type { Command } from "commander";
-import { Store } from "../../client/api/store.ts";
 import type { WatchEvent } from "../../client/api/watch.ts";
-import { bytes } from "../../client/request/codec.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { addExamples, type ClusterFlags, clusterFlags, integerIn } from "../shared/flags.ts";
 import { printStderr } from "../shared/output.ts";
 import { waitForStopSignal } from "../shared/stop-signal.ts";
 import { bucketFlag, modeFlag } from "./request-flags.ts";
-import { encodeText, lineOf, write } from "./scan.ts";
+import { bucketOf, encodeText, lineOf, write } from "./scan.ts";
 
 interface WatchFlags extends ClusterFlags {
   readonly bucket: string;
@@ -32,10 +30,9 @@ export function defineWatch(command: Command): void {
     ["gramme watch -p job:7 --count 1", "wait for one change"],
   ]);
   command.action(async (flags: WatchFlags) => {
-    const { bucket, mode, prefix = "", timeout: timeoutMs } = flags;
+    const { bucket, prefix = "", timeout: timeoutMs } = flags;
     await withCluster(flags, async (client) => {
-      const store = new Store({ backend: client, rows: client, status: async () => [] });
-      const watch = await store.bucket(bucket, bytes, { mode }).watch({ prefix, timeoutMs });
+      const watch = await bucketOf(client, flags).watch({ prefix, timeoutMs });
       void waitForStopSignal().then(() => watch.close());
       printStderr(`watching ${bucket}/${prefix}*`);
       let changes = 0;
