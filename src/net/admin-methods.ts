@@ -77,7 +77,7 @@ function orUndefined<Value>(
 const COUNT = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
 const NODE_ID = v.custom<NodeId>(
   (input) => typeof input === "string" && checkNodeId(input) === undefined,
-  "a node id has 1 to 64 characters from A-Z a-z 0-9 . _ -",
+  "a node id has 1 to 64 characters from A-Z a-z 0-9 . _ - ~",
 );
 const NO_PARAMS = v.strictObject({});
 const PARTITION_FILTER = v.strictObject({ partition: v.optional(COUNT) });

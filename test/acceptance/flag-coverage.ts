@@ -6,6 +6,11 @@ import { byName, type CoveringTest } from "./covering-test.ts";
 
 export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   [
+    "test/end-to-end/cluster-statefulset",
+    "statefulset: the cluster follows the replica count",
+    ["start --statefulset --service-account-dir"],
+  ],
+  [
     "test/end-to-end/cli-auth",
     "auth: client commands take a token from --token-file or GRAMME_TOKEN",
     [

@@ -92,15 +92,14 @@ test("members: a change can be reverted, and invalid changes are rejected with a
     assert.match(resumed.stdout, /is changing to 4 nodes/);
     await cluster.layout(["pause"]);
     const back = await cluster.layout(["revert"]);
-    assert.match(back.stderr, /n3 will be removed, and ids cannot be reused/);
+    assert.match(back.stderr, /n3 will be removed/);
     assert.equal(await watching.ended(), 3, "the requested change was not applied");
     assert.match(watching.stderr, /the change was reverted.* has members n0 n1 n2 at/);
     const { nodes, removed } = await cluster.layoutJson(["show"]);
     assert.equal((nodes as unknown[]).length, 3);
     assert.deepEqual(removed, ["n3"]);
     const late = cluster.join(3);
-    assert.equal(await cluster.ended(3), 2);
-    assert.match(late.stderr, /n3 was removed from cluster gramme/);
+    await output(late, /n3 is not a member of cluster gramme yet; .* --add n3=/);
     const outsider = RunningProcess.watch([...cluster.argsOf(4), "--cluster", "other"]);
     assert.equal(await outsider.ended(), 2);
     assert.match(outsider.stderr, /WRONG_CLUSTER/);

@@ -87,8 +87,11 @@ export class RunningProcess {
   }
 
   /** Starts a command without waiting for a `ready` line. */
-  static watch(args: readonly string[]): RunningProcess {
-    return new RunningProcess(args, {});
+  static watch(
+    args: readonly string[],
+    env: Readonly<Record<string, string>> = {},
+  ): RunningProcess {
+    return new RunningProcess(args, env);
   }
 
   private constructor(

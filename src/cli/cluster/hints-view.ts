@@ -14,7 +14,7 @@ import type {
   HintState,
 } from "../../core/replication/handoff/admin.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { type NodeId, checkNodeId } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeName } from "../../core/model/ring/node-id.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { printStderr } from "../shared/output.ts";
 
@@ -132,10 +132,10 @@ export function totalsOf(backlogs: readonly TargetHints[]): {
 /** Validates `--target`, which must be a member or a node that still has hints stored for it. */
 export function resolveTarget(view: HintsView, name: string): NodeId {
   const { layout, backlogs } = view;
-  const id = name as NodeId;
-  const isKnown = layout.node(id) !== undefined || backlogs.some(({ target }) => target === id);
-  if (checkNodeId(name) === undefined && isKnown) return id;
-  const members = layout.nodes.map((node) => node.id).join(" ");
+  // Hints may remain for a removed member whose name is in use again, so an exact id comes first.
+  const id = backlogs.find(({ target }) => target === name)?.target ?? layout.nodeNamed(name)?.id;
+  if (id !== undefined) return id;
+  const members = layout.nodes.map((node) => nodeName(node.id)).join(" ");
   throw new CommandError(
     EXIT.usage,
     `--target: cluster ${layout.clusterId} has no node or hint target ${JSON.stringify(name)}`,

@@ -10,6 +10,7 @@
  * The nodes carry out the change, so interrupting the command does not stop it.
  */
 import { setTimeout as sleep } from "node:timers/promises";
+import { nodeName } from "../../core/model/ring/node-id.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type { LayoutCommandResult } from "../../core/cluster/rebalance/admin.ts";
 import { matchesTarget, stepTowards } from "../../core/model/ring/desired-layout.ts";
@@ -25,6 +26,7 @@ import {
   type WaitFlags,
   desiredLayoutFrom,
   addressMismatches,
+  memberIdOf,
 } from "./layout-flags.ts";
 import { formatChange, ClusterLayoutView, layoutDocument } from "./layout-view.ts";
 import { planOrThrow } from "./layout-plan.ts";
@@ -53,7 +55,7 @@ export async function applyLayout(
     }
     const isApplied = (later: Layout): boolean =>
       matchesTarget(later, desiredLayoutFrom(later, flags));
-    const { acceptDataLoss: lost = [] } = flags;
+    const lost = (flags.acceptDataLoss ?? []).map((name) => memberIdOf(layout, name));
     const step = stepTowards(layout, desired, lost);
     if (step === layout) {
       if (layout.change !== undefined) {
@@ -99,10 +101,8 @@ export async function revertLayout(
 ): Promise<void> {
   const { change } = (await ClusterLayoutView.fetch(client, timeoutMs)).layout;
   const epoch = await controlChange(client, "revert");
-  const lost = change?.joining.join(", ") ?? "";
-  if (lost !== "") {
-    printStderr(`${lost} will be removed, and ids cannot be reused: rejoin with a new id`);
-  }
+  const joining = change?.joining.map(nodeName).join(", ") ?? "";
+  if (joining !== "") printStderr(`${joining} will be removed`);
   await watchChange(client, flags, epoch, timeoutMs);
 }
 
@@ -184,7 +184,7 @@ async function watchChange(
   progress.end();
   const elapsedMs = Math.round(performance.now() - startedAt);
   const { layout } = view;
-  const names = layout.nodes.map(({ id }) => id).join(" ");
+  const names = layout.nodes.map(({ id }) => nodeName(id)).join(" ");
   if (layout.change === undefined && layout.epoch >= epoch && !isApplied(layout)) {
     const problem = "the change was reverted or superseded by another change";
     const now = `cluster ${layout.clusterId} has members ${names} at epoch ${layout.epoch}`;
@@ -205,7 +205,7 @@ async function watchChange(
 
 /** Describes the writes that are lost in the step from `before` to `after`. */
 function formatLoss(before: Layout, after: Layout): string {
-  const lost = after.change!.lost.join(", ");
+  const lost = after.change!.lost.map(nodeName).join(", ");
   const affected = before.epochs.filter((_, partition) => {
     return after.owners(partition).length < before.owners(partition).length;
   }).length;
@@ -241,7 +241,8 @@ function failureOf(
     case "unavailable": {
       // A proposal fails as soon as a majority is impossible, so `got` may omit running voters.
       const problem = `a layout change needs ${response.needed} voters, but too few responded`;
-      const down = view?.downVoters.join(", ") || "the members that gramme status shows as down";
+      const down =
+        view?.downVoters.map(nodeName).join(", ") || "the members that gramme status shows as down";
       return new CommandError(
         EXIT.unavailable,
         `${problem}; nothing was changed`,

@@ -78,7 +78,7 @@ test("layout flags: an existing member cannot replace another", () => {
   }
 });
 
-test("layout flags: an undialable address is rejected before it uses up an id", () => {
+test("layout flags: an undialable address is rejected before it can block a change", () => {
   for (const member of ["db3", "db3:0", "db3:74000", "0.0.0.0:7400", "[::]:7400"]) {
     assert.throws(
       () => parseAddedMembers(`n3=${member}`, undefined),

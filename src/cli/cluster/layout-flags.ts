@@ -5,7 +5,7 @@
 import { InvalidArgumentError } from "commander";
 import { targetLayoutOf, type TargetLayout } from "../../core/model/ring/desired-layout.ts";
 import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeName } from "../../core/model/ring/node-id.ts";
 import type { StrategyName } from "../../core/model/ring/strategies.ts";
 import { type MemberSettings, parseMember } from "../../server/config/member-settings.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
@@ -45,7 +45,8 @@ interface Replacement {
   readonly newMember: MemberSettings;
 }
 
-export function desiredLayoutFrom(layout: Layout, flags: DesiredLayoutFlags): TargetLayout {
+export function desiredLayoutFrom(layout: Layout, named: DesiredLayoutFlags): TargetLayout {
+  const flags = withMemberIds(layout, named);
   const { add, remove, replace, weight, zone, replicas, placement, virtualNodes } = flags;
   if ([add, remove, replace, weight, zone, replicas, placement, virtualNodes].every(isUndefined)) {
     throw new CommandError(
@@ -65,18 +66,25 @@ export function desiredLayoutFrom(layout: Layout, flags: DesiredLayoutFlags): Ta
     const node = nodes.get(id);
     if (node !== undefined || removedIds.has(id)) return node;
     const problem = `--${flag}: cluster ${layout.clusterId} has no node ${JSON.stringify(id)}`;
-    throw new CommandError(EXIT.usage, problem, `the members are ${[...nodes.keys()].join(" ")}`);
+    throw new CommandError(
+      EXIT.usage,
+      problem,
+      `the members are ${[...nodes.keys()].map(nodeName).join(" ")}`,
+    );
   };
   for (const member of add ?? []) nodes.set(member.id, memberOf(member, nodes.get(member.id)));
   for (const { oldId, newMember } of replace ?? []) {
     const old = lookUp("replace", oldId);
     // Otherwise the replacement would only remove the old member.
     if (old !== undefined && nodes.has(newMember.id)) {
-      const problem = `--replace: ${newMember.id} is already a member and cannot replace ${oldId}`;
+      const problem =
+        `--replace: ${nodeName(newMember.id)} is already a member and cannot replace ` +
+        nodeName(oldId);
       throw new CommandError(
         EXIT.usage,
         problem,
-        `give the replacement a new id, or use --remove ${oldId} to only remove that member`,
+        `give the replacement another name, or use --remove ${nodeName(oldId)} ` +
+          "to only remove that member",
       );
     }
     nodes.set(newMember.id, memberOf(newMember, nodes.get(newMember.id) ?? old));
@@ -99,6 +107,33 @@ export function desiredLayoutFrom(layout: Layout, flags: DesiredLayoutFlags): Ta
   };
 }
 
+/** Returns the id of the member with this name. Any other text is returned unchanged. */
+export function memberIdOf(layout: Layout, name: string): NodeId {
+  return layout.nodeNamed(name)?.id ?? (name as NodeId);
+}
+
+/** Replaces node names with member ids. A removed name that is added again gets a new id. */
+function withMemberIds(layout: Layout, flags: DesiredLayoutFlags): DesiredLayoutFlags {
+  const { add, remove, replace, weight, zone } = flags;
+  const added = (member: MemberSettings): MemberSettings => ({
+    ...member,
+    id: layout.idForName(member.id),
+  });
+  const existing = ({ id, value }: NodeValue): NodeValue => ({ id: memberIdOf(layout, id), value });
+  const replaced = ({ oldId, newMember }: Replacement): Replacement => ({
+    oldId: memberIdOf(layout, oldId),
+    newMember: added(newMember),
+  });
+  return {
+    ...flags,
+    ...(add && { add: add.map(added) }),
+    ...(remove && { remove: remove.map((name) => memberIdOf(layout, name)) }),
+    ...(replace && { replace: replace.map(replaced) }),
+    ...(weight && { weight: weight.map(existing) }),
+    ...(zone && { zone: zone.map(existing) }),
+  };
+}
+
 /** Rejects flags of which a later one would silently undo an earlier one. */
 function rejectContradictions(flags: DesiredLayoutFlags): void {
   const { add = [], remove = [], replace = [], weight = [], zone = [] } = flags;
@@ -117,11 +152,11 @@ function rejectContradictions(flags: DesiredLayoutFlags): void {
 
 /** Returns a warning for each existing member added with a different address, which is ignored. */
 export function addressMismatches(
-  { nodes }: Layout,
+  layout: Layout,
   { add = [] }: DesiredLayoutFlags,
 ): readonly string[] {
   return add.flatMap(({ id, address = "" }) => {
-    const current = nodes.find((node) => node.id === id)?.address ?? address;
+    const current = layout.nodeNamed(id)?.address ?? address;
     if (current === address) return [];
     const problem = `${id} is already a member at ${current}, so the address ${address} is ignored`;
     return [`${problem}; to change an address, restart the node with --advertise`];
@@ -191,7 +226,7 @@ function requireMember(node: LayoutNode | undefined, id: string): LayoutNode {
   );
 }
 
-/** An unreachable new member blocks the change, and reverting the change uses up its id. */
+/** An unreachable new member blocks the change until it is reverted. */
 function assertMemberAddress(id: string, address: string | undefined): void {
   if (address === undefined) {
     throw new InvalidArgumentError(`Missing address: use ${id}=host:port.`);

@@ -16,7 +16,7 @@ import type {
 } from "../../core/cluster/rebalance/admin.ts";
 import { balanceOf } from "../../core/model/ring/balance.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeName } from "../../core/model/ring/node-id.ts";
 import { resolveStrategy } from "../../core/model/ring/strategies.ts";
 import { unavailable } from "../../core/retry/call-outcome.ts";
 import {
@@ -91,7 +91,8 @@ export class ClusterLayoutView {
     const joining = this.layout.change?.joining ?? [];
     const down = this.layout.nodes
       .map(({ id }) => id)
-      .filter((id) => this.problems.has(id) && !joining.includes(id));
+      .filter((id) => this.problems.has(id) && !joining.includes(id))
+      .map(nodeName);
     return (
       "if they are gone for good, remove or replace them with gramme layout apply and add " +
       `--accept-data-loss ${down.join(",") || "ID,..."}; writes that only they stored are then lost`
@@ -167,15 +168,16 @@ export function formatChange(layout: Layout): string {
   const phase = change?.isPaused === true ? "paused while changing" : "changing";
   const end = `${phase} to ${formatCount(members, "node")}`;
   const remaining = remainingPartitions(layout);
-  const out = leaving.length === 0 ? "" : `, removing ${leaving.join(", ")}`;
+  const out = leaving.length === 0 ? "" : `, removing ${leaving.map(nodeName).join(", ")}`;
   if (remaining === 0) return `${end}${out}: all partitions are in place`;
   return `${end}${out}: ${remaining} of ${partitionCount} partitions left to move`;
 }
 
 function formatWait(
-  { node, reason, partitions }: LayoutWait,
+  { node: id, reason, partitions }: LayoutWait,
   downVoters: readonly NodeId[],
 ): string {
+  const node = nodeName(id);
   const count = formatCount(partitions, "partition");
   switch (reason) {
     case "down":
@@ -190,7 +192,9 @@ function formatWait(
       return `${node} is erasing stale data of ${count}`;
     case "voting": {
       const problem = `${node} cannot reach a majority of voters for the next step`;
-      return downVoters.length === 0 ? problem : `${problem}: start ${downVoters.join(", ")}`;
+      return downVoters.length === 0
+        ? problem
+        : `${problem}: start ${downVoters.map(nodeName).join(", ")}`;
     }
     case "handing-off":
       return `${node} is still handing off data`;
@@ -271,5 +275,5 @@ function countNextPartitions(layout: Layout, id: string): number {
 }
 
 function warnUnreachable({ problems }: ClusterLayoutView): void {
-  for (const [id, reason] of problems) printStderr(`${id} is unreachable: ${reason}`);
+  for (const [id, reason] of problems) printStderr(`${nodeName(id)} is unreachable: ${reason}`);
 }

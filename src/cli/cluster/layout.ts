@@ -28,8 +28,8 @@ const WAIT_HELP = `
 Ctrl-C stops waiting; the change continues in the background.`;
 
 const APPLY_HELP = `
-Start a new node with gramme start --join. A removed node hands off its data and then exits. The
-id of a removed node cannot be reused. ${WAIT_HELP}
+Start a new node with gramme start --join. A removed node hands off its data and then exits. Its
+name can be added again later. ${WAIT_HELP}
 
 A change waits if most replicas of a partition are down. If they are gone for good, name them in
 --accept-data-loss. Writes that only they stored are lost: values may be older, deleted keys may

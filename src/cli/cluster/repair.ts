@@ -5,6 +5,7 @@
  * as after replacing a disk or before removing a node.
  */
 import type { Command } from "commander";
+import { nodeName } from "../../core/model/ring/node-id.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type { PairState } from "../../core/replication/anti-entropy/admin.ts";
 import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
@@ -94,14 +95,14 @@ function nodesOf(layout: Layout, { partition, replica }: RepairFlags): readonly 
     throw new CommandError(EXIT.usage, problem, `the partitions are 0 to ${partitionCount - 1}`);
   }
   if (replica !== undefined) {
-    const node = nodes.find(({ id }) => id === replica);
+    const node = layout.nodeNamed(replica);
     if (node !== undefined && partition !== undefined && !layout.isOwner(node.id, partition)) {
       const problem = `--replica: ${replica} is not a replica of partition ${partition}`;
       throw new CommandError(EXIT.usage, problem, `use ${layout.owners(partition).join(" or ")}`);
     }
     if (node !== undefined) return [node];
     const problem = `--replica: cluster ${clusterId} has no node ${JSON.stringify(replica)}`;
-    const names = nodes.map(({ id }) => id).join(" ");
+    const names = nodes.map(({ id }) => nodeName(id)).join(" ");
     throw new CommandError(EXIT.usage, problem, `the members are ${names}`);
   }
   if (partition === undefined) return nodes;

@@ -6,6 +6,7 @@
  * The layout comes from one node. It is identical on every node at the same epoch.
  */
 import type { Command } from "commander";
+import { nodeName } from "../../core/model/ring/node-id.ts";
 import { balanceOf } from "../../core/model/ring/balance.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
 import type { NodeLoad } from "../../core/model/ring/balance.ts";
@@ -124,7 +125,7 @@ function printKeyLocation(
 ): void {
   const nameOf = (owner: string): string => {
     const node = layout.nodes.find(({ id }) => id === owner)!;
-    return `${letterOf(layout, node.id)} ${owner} (${node.address})`;
+    return `${letterOf(layout, node.id)} ${nodeName(owner)} (${node.address})`;
   };
   const names = location.owners.map(nameOf);
   const others = location.coOwners.filter((owner) => !location.owners.includes(owner));

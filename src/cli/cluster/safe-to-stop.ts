@@ -1,6 +1,7 @@
 /** `gramme safe-to-stop`: checks whether the cluster can do without one node right now. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
+import { nodeName } from "../../core/model/ring/node-id.ts";
 import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { checkSafeToStop, type StopVerdict } from "../../core/node/safe-to-stop.ts";
@@ -52,11 +53,12 @@ export function defineSafeToStop(command: Command): void {
   });
 }
 
-async function check(client: RemoteClient, id: string): Promise<StopVerdict> {
+async function check(client: RemoteClient, name: string): Promise<StopVerdict> {
   const layout = client.layout();
-  const ids: readonly string[] = layout.nodes.map((node) => node.id);
-  if (!ids.includes(id)) {
-    throw new CommandError(EXIT.usage, `${id} is not a member`, `use one of ${ids.join(", ")}`);
+  const id = layout.nodeNamed(name)?.id;
+  if (id === undefined) {
+    const names = layout.nodes.map((node) => nodeName(node.id)).join(", ");
+    throw new CommandError(EXIT.usage, `${name} is not a member`, `use one of ${names}`);
   }
   const replies = await queryAllNodes(layout.nodes, (node) => client.status(node));
   return checkSafeToStop(

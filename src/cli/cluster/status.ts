@@ -5,6 +5,7 @@
  * affect ownership.
  */
 import type { Command } from "commander";
+import { nodeName } from "../../core/model/ring/node-id.ts";
 import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
@@ -91,7 +92,7 @@ function clusterDocument(
 
 function printWarnings(nodes: readonly NodeEntry[]): void {
   for (const node of nodes) {
-    for (const warning of warningsOf(node)) printStderr(`${node.id} ${warning}`);
+    for (const warning of warningsOf(node)) printStderr(`${nodeName(node.id)} ${warning}`);
   }
   const missing = missingConnections(nodes);
   for (const line of missing.slice(0, MISSING_SHOWN)) printStderr(line);
@@ -139,7 +140,7 @@ function missingConnections(nodes: readonly NodeEntry[]): readonly string[] {
   return up.flatMap(({ id, peers }) =>
     peers
       .filter(({ state }) => state !== "connected")
-      .map((peer) => `${id} is not connected to ${peer.id}: ${peer.problem}`),
+      .map((peer) => `${nodeName(id)} is not connected to ${nodeName(peer.id)}: ${peer.problem}`),
   );
 }
 
@@ -148,7 +149,7 @@ function formatBlockedGc(report: TombstoneGcReport): string {
   const { state, tombstones, isScanned, lagMs, collectedPerSecond, waitingFor } = report;
   const count = `${isScanned ? "" : "at least "}${formatCount(tombstones, "tombstone")}`;
   if (state === "waiting-for-members") {
-    return `keeps ${count} until it can reach ${waitingFor.join(", ")}`;
+    return `keeps ${count} until it can reach ${waitingFor.map(nodeName).join(", ")}`;
   }
   if (state === "blocked") return `keeps ${count} until the replicas agree and no hints remain`;
   if (state === "idle" || lagMs < GC_LAG_SHOWN_MS) return "";

@@ -1,5 +1,6 @@
 /** `gramme get --replica`: prints one replica's copy of a key, without a quorum or a repair. */
 import type { Command } from "commander";
+import { nodeName } from "../../core/model/ring/node-id.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
 import { readReplica } from "../../client/scan/read-replica.ts";
@@ -74,10 +75,10 @@ async function fetchCopy(
   const { replica, timeout: timeoutMs = TIMEOUT_MS } = flags;
   const layout = client.layout();
   const { owners } = layout.holders(layout.partitioner.of(key));
-  const node = owners.find((id) => id === replica);
+  const node = owners.find((id) => id === layout.nodeNamed(replica)?.id);
   if (node === undefined) {
     const problem = `--replica: ${replica} is not a replica of this key`;
-    throw new CommandError(EXIT.usage, problem, `choose one of ${owners.join(", ")}`);
+    throw new CommandError(EXIT.usage, problem, `choose one of ${owners.map(nodeName).join(", ")}`);
   }
   let record = EMPTY_RECORD as CausalRecord | undefined;
   const failure = await readReplica(new RetryingCalls(client, { timeoutMs, triesMax: 1 }), node, {

@@ -128,7 +128,7 @@ async function openRedis(node: RunningNode, redis: RespSettings): Promise<RespSe
       onTokenReloadError: onTokenFileError,
     });
     const name = redis.isCluster === true ? "redis cluster" : "redis";
-    print(`${name} ${node.host.id} at ${server.address}`);
+    print(`${name} ${node.settings.id} at ${server.address}`);
     return server;
   } catch (error) {
     const flag = redis.isCluster === true ? "--redis-cluster" : "--redis";
@@ -183,6 +183,15 @@ export class Gateways {
     // These come last, so that their probes fail until every listener is open.
     this.#http?.serve(node);
     this.#grpc?.serve(node);
+  }
+
+  /**
+   * Turns clients away while the node keeps running. The HTTP gateway stays open for the liveness
+   * probe and for requests that a load balancer still sends.
+   */
+  async leave(): Promise<void> {
+    this.#http?.leave();
+    await Promise.all([this.#grpc?.close(), ...this.#redis.map((server) => server.close())]);
   }
 
   /** Closes all gateways. It is safe to call more than once. */

@@ -3,6 +3,7 @@
  * warnings. It also notifies systemd.
  */
 import { execFile } from "node:child_process";
+import { nodeName } from "../../core/model/ring/node-id.ts";
 import type { BootReason } from "../../core/cluster/identity/boot.ts";
 import { bucketOf } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
@@ -76,6 +77,12 @@ export class NodeReporter {
     }
     if (event.kind === "restored-data-quarantined") return reportRestoreCheck(event);
     if (event.kind === "join-waiting") return printStderr(`waiting: ${event.reason}`);
+    if (event.kind === "removed-data-set-aside") {
+      const fate = event.path === null ? "deleted for lack of space" : `moved to ${event.path}`;
+      return printStderr(
+        `this node joins as a new member; the data from before its removal was ${fate}`,
+      );
+    }
     if (event.kind === "certificate-reloaded") {
       return printStderr(`reloaded certificate ${event.path}: valid until ${event.expiresAt}`);
     }
@@ -90,14 +97,14 @@ export class NodeReporter {
     if (this.isStopping) return;
     if (event.kind === "members-updated") return this.#onMembers(event.layout);
     if (event.kind === "removed") return this.#onNodeRemoved(event);
-    if (event.kind === "peer-connected") return this.#onConnected(event.peer);
-    if (event.kind === "peer-lost") return this.#onLost(event.peer);
+    if (event.kind === "peer-connected") return this.#onConnected(nodeName(event.peer));
+    if (event.kind === "peer-lost") return this.#onLost(nodeName(event.peer));
     if (event.kind === "row-damaged") printStderr(`damaged row in bucket ${bucketOf(event.key)}`);
     if (event.kind === "key-lost") {
       printStderr(`lost a key in bucket ${bucketOf(event.key)}: its surviving copy is damaged`);
     }
     if (event.kind === "sends-dropped") {
-      printStderr(`${event.peer} is too slow: dropping messages to it`);
+      printStderr(`${nodeName(event.peer)} is too slow: dropping messages to it`);
     }
     if (event.kind === "seed-probed") return this.#onSeedQueried(event);
     if (event.kind === "connection-rejected") this.#onRejected(event);
@@ -119,7 +126,9 @@ export class NodeReporter {
 
   #onMembers({ nodes }: Layout): void {
     const before = this.#peers;
-    const peers = new Set<string>(nodes.map(({ id }) => id).filter((id) => id !== this.#id));
+    const peers = new Set<string>(
+      nodes.map(({ id }) => nodeName(id)).filter((id) => id !== this.#id),
+    );
     this.#peers = peers;
     for (const id of before ?? []) {
       if (peers.has(id)) continue;
@@ -133,12 +142,14 @@ export class NodeReporter {
 
   #onNodeRemoved({ clusterId, epoch }: Extract<NodeEvent, { kind: "removed" }>): void {
     print(`removed ${this.#id} from cluster ${clusterId} at epoch ${epoch}`);
-    printStderr("its data is now on the other nodes, and its id cannot be reused");
+    printStderr(
+      "its data is now on the other nodes; if it is started again, it joins as a new member",
+    );
     this.#onRemoved();
   }
 
   #onSeedQueried({ seed, found: met, problem }: Extract<NodeEvent, { kind: "seed-probed" }>): void {
-    const found = met.length === 0 ? "no new nodes found" : `found ${met.join(", ")}`;
+    const found = met.length === 0 ? "no new nodes found" : `found ${met.map(nodeName).join(", ")}`;
     printStderr(`seed ${seed}: ${problem === "" ? found : problem}`);
   }
 

@@ -14,6 +14,7 @@ import {
 } from "../../server/config/node-settings.ts";
 import {
   checkGateways,
+  checkStatefulSet,
   PROCESS,
   PROCESS_SETTINGS,
   type ProcessSettings,
@@ -130,6 +131,11 @@ export function checkSettings(
     const resolved = resolveSettings(node);
     rejectInsecureListen(node);
     rejectExposedGateways(processSettings);
+    checkStatefulSet(processSettings, resolved);
+    if (processSettings.statefulset === undefined && configured.has("serviceAccountDir")) {
+      const hint = "set --statefulset, or remove serviceAccountDir";
+      throw new SettingsError("serviceAccountDir", undefined, "requires --statefulset", hint);
+    }
     return { configured, node, resolved, process: processSettings };
   } catch (error) {
     if (!(error instanceof SettingsError)) throw error;

@@ -10,6 +10,8 @@
  * channel closes (so that `gramme dev` leaves no orphans). In these cases open requests can finish
  * and the exit code is 0. After an error that leaves its state unknown, it exits immediately (fail
  * stop).
+ *
+ * With `--statefulset`, a pod that is scaled away hands over its data before it shuts down.
  */
 import { channel } from "node:diagnostics_channel";
 import type { Command } from "commander";
@@ -19,8 +21,10 @@ import { drainHints } from "../../server/lifecycle/drain-hints.ts";
 import {
   startNode,
   type RunningNode,
+  type StartOptions,
   StartupAbortedError,
 } from "../../server/lifecycle/start-node.ts";
+import type { StatefulSetScaler } from "../../server/lifecycle/statefulset-scaler.ts";
 import type { NodeEvent } from "../../server/runtime/events.ts";
 import { DiskFailureError } from "../../server/runtime/host.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
@@ -58,8 +62,11 @@ export function defineStart(command: Command): void {
 async function start(config: ResolvedConfig): Promise<void> {
   const { id, tls, tokens, listen } = config.node;
   if (tokens !== undefined && (tls === undefined || tls.optional)) warnPlaintextTokens(listen);
-  const stop = Promise.race([waitForStopSignal(), waitForParentExit()]);
+  const signaled = Promise.race([waitForStopSignal(), waitForParentExit()]);
   const gateways = new Gateways();
+  const scaler = await createScaler(config);
+  // The shutdown timeout does not apply to a handover, whose duration depends on the data.
+  const stop = signaled.then(() => scaler?.handOver());
   void stop.then(() => beginStopping(id, config.process.shutdownTimeoutMs));
   const log = await createEventLog(config);
   const { storage } = config.resolved;
@@ -67,20 +74,37 @@ async function start(config: ResolvedConfig): Promise<void> {
     printStderr(`storing data in ${storage.dir}; choose another directory with --data-dir`);
   }
   try {
+    scaler?.start();
     await gateways.open(id, { ...config.process, tls }, config.resolved.config.valueBytesMax);
-    await run(config.node, config.process.overlay, gateways, { stop, log });
+    await run(config.node, config.process.overlay, gateways, { stop, log, scaler });
   } finally {
+    scaler?.stop();
     await gateways.close();
     // Listening for the end of the IPC channel keeps the process alive.
     if (process.connected) process.disconnect();
   }
 }
 
+interface RunDeps {
+  readonly stop: Promise<void>;
+  readonly log: (event: NodeEvent) => void;
+  readonly scaler: StatefulSetScaler | undefined;
+}
+
+/** The code is loaded only if it is enabled. */
+async function createScaler(config: ResolvedConfig): Promise<StatefulSetScaler | undefined> {
+  const { statefulset, serviceAccountDir } = config.process;
+  if (statefulset === undefined) return undefined;
+  const { StatefulSetScaler: Scaler } =
+    await import("../../server/lifecycle/statefulset-scaler.ts");
+  return new Scaler({ statefulset, serviceAccountDir, pod: config.node.id, log: printStderr });
+}
+
 async function run(
   settings: NodeSettings,
   overlay: readonly string[] | undefined,
   gateways: Gateways,
-  { stop, log }: { readonly stop: Promise<void>; readonly log: (event: NodeEvent) => void },
+  { stop, log, scaler }: RunDeps,
 ): Promise<void> {
   const reporter = new NodeReporter(settings.id);
   const startup = new AbortController();
@@ -93,7 +117,11 @@ async function run(
     reporter.onEvent(event);
     log(event);
   };
-  const node = await startOrAbort(settings, onEvent, startup.signal);
+  const node = await startOrAbort(settings, {
+    onEvent,
+    signal: startup.signal,
+    joinBlocker: () => scaler?.joinBlocker,
+  });
   if (node === undefined) return print(`stopped ${settings.id}`);
   try {
     await gateways.serve(node);
@@ -101,6 +129,7 @@ async function run(
     await node.stop();
     throw error;
   }
+  scaler?.attach(node.host, () => void gateways.leave());
   void reporter.reportReady(node, startup.signal);
   const waiting = setInterval(
     () => reporter.reportWaiting(node.readiness.reasons),
@@ -119,7 +148,7 @@ async function run(
     process.exit(EXIT.bug);
   });
   const announced = overlay && (await AnnouncedMember.start(node, { seeds: overlay }));
-  await Promise.race([stop, reporter.removed]);
+  await Promise.race([stop, scaler?.needsRestart ?? reporter.removed]);
   clearInterval(waiting);
   await gateways.close();
   reporter.isStopping = true;
@@ -129,16 +158,23 @@ async function run(
   }
   await (announced?.close() ?? node.stop());
   print(`stopped ${settings.id}`);
+  const layout = node.host.layout();
+  if (layout.node(node.host.id) === undefined && layout.nodeNamed(settings.id) !== undefined) {
+    throw new CommandError(
+      EXIT.unavailable,
+      `${settings.id} started as a member that was removed, but the cluster has added it again`,
+      "start it again; without a data directory, use --join instead of --peers",
+    );
+  }
 }
 
 /** Returns undefined if the node was stopped while it waited for other nodes. */
 async function startOrAbort(
   settings: NodeSettings,
-  onEvent: (event: NodeEvent) => void,
-  signal: AbortSignal,
+  options: StartOptions,
 ): Promise<RunningNode | undefined> {
   try {
-    return await startNode(settings, { onEvent, signal });
+    return await startNode(settings, options);
   } catch (error) {
     if (error instanceof StartupAbortedError) return undefined;
     if (error instanceof DiskFailureError) {

@@ -6,6 +6,7 @@
  * terminal. FORCE_COLOR turns it on for any stream.
  */
 import { styleText, stripVTControlCharacters } from "node:util";
+import { nodeName } from "../../core/model/ring/node-id.ts";
 
 export type TextStyle = Parameters<typeof styleText>[0];
 type Stream = NodeJS.WriteStream;
@@ -60,8 +61,14 @@ export interface TextTable {
   readonly right?: readonly string[];
 }
 
+/** These columns take member ids, and show the names of the nodes. */
+const NODE_COLUMNS: ReadonlySet<string | undefined> = new Set(["NODE", "PEER"]);
+
 /** Formats columns to fit their content, two spaces apart. Cells may contain color codes. */
-export function formatTable({ head, rows, right = [] }: TextTable): string {
+export function formatTable({ head, rows: input, right = [] }: TextTable): string {
+  const rows = input.map((row) =>
+    row.map((cell, column) => (NODE_COLUMNS.has(head[column]) ? nodeName(cell) : cell)),
+  );
   const widths = head.map((title, column) =>
     Math.max(title.length, ...rows.map((row) => width(row[column] ?? ""))),
   );

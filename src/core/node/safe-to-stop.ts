@@ -1,4 +1,5 @@
 /** Decides from the status of all members whether one of them can be stopped now. */
+import { nodeName } from "../model/ring/node-id.ts";
 import { allVoters } from "../consensus/paxos/joint-quorum.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import type { NodeStatus } from "./status.ts";
@@ -38,7 +39,9 @@ export function checkSafeToStop(
   if (layout.change !== undefined) reasons.push("a layout change is in progress");
   const own = byId.get(node);
   if (own?.storage === null && own.hints > 0) {
-    reasons.push(`${node} would lose ${own.hints} undelivered hints, which are only in memory`);
+    reasons.push(
+      `${nodeName(node)} would lose ${own.hints} undelivered hints, which are only in memory`,
+    );
   }
   return { safe: reasons.length === 0, reasons };
 }
@@ -65,12 +68,12 @@ function partitionReasons(
       const problem = problemOf(members.get(id));
       // A refill skips a replica that stays down, and may then miss writes.
       const needsNode = (members.get(id)?.refill.remaining ?? 0) > 0;
-      if (problem !== undefined && (isShort || needsNode)) causes.add(`${id} ${problem}`);
+      if (problem !== undefined && (isShort || needsNode)) causes.add(`${nodeName(id)} ${problem}`);
     }
   }
   const reasons: string[] = [];
   if (withoutCopy > 0) {
-    reasons.push(`${node} has the only usable copy of ${withoutCopy} partitions`);
+    reasons.push(`${nodeName(node)} has the only usable copy of ${withoutCopy} partitions`);
   }
   if (withoutQuorum > 0) reasons.push(`${withoutQuorum} partitions would lose their quorum`);
   return [...reasons, ...causes];

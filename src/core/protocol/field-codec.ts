@@ -1,13 +1,13 @@
 /**
  * Encodings of the non-integer fields of wire frames.
  *
- *     name    03 6e 6f 64     a node or cluster ID: 1 to 64 characters of A-Z a-z 0-9 . _ -
+ *     name    03 6e 6f 64     a node or cluster ID: 1 to 64 characters of A-Z a-z 0-9 . _ - ~
  *     text    03 6e c3 a9     human-readable UTF-8, with a size limit for each field
  *     bytes   02 00 ff        a length followed by that many bytes
  *     rest    00 ff           all bytes up to the end of the frame
  *
  * Byte fields are returned as views into the frame. A name is validated before it is converted to a
- * string. It has the same alphabet as node IDs and bucket names, so it is safe to log without
+ * string. It has the same alphabet as node IDs, so it is safe to log without
  * escaping even if it comes from an untrusted sender. A malformed field fails the reader and is
  * returned as empty.
  */
@@ -17,14 +17,18 @@ import { utf8Decode, utf8Encode } from "../base/utf8.ts";
 
 const NAME_BYTES_MAX = 64;
 
-/** A lookup table with 1 for each byte that is allowed in a name. */
-const NAME_ALPHABET: Uint8Array = alphabetOf(
-  "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-",
-);
+const BUCKET_CHARACTERS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-";
+/** Lookup tables with 1 for each byte that is allowed. */
+const BUCKET_ALPHABET: Uint8Array = alphabetOf(BUCKET_CHARACTERS);
+const NAME_ALPHABET: Uint8Array = alphabetOf(`${BUCKET_CHARACTERS}~`);
 
-export function isName(bytes: Uint8Array, start: number, end: number): boolean {
+export function isBucketName(bytes: Uint8Array, start: number, end: number): boolean {
+  return isName(BUCKET_ALPHABET, bytes, start, end);
+}
+
+function isName(alphabet: Uint8Array, bytes: Uint8Array, start: number, end: number): boolean {
   if (end === start || end - start > NAME_BYTES_MAX) return false;
-  for (let at = start; at < end; at++) if (NAME_ALPHABET[bytes[at]!] === 0) return false;
+  for (let at = start; at < end; at++) if (alphabet[bytes[at]!] === 0) return false;
   return true;
 }
 
@@ -32,7 +36,7 @@ export function readName(reader: ByteReader): string {
   const length = reader.varint();
   const start = reader.offset;
   const end = start + length;
-  if (end > reader.end || !isName(reader.bytes, start, end)) {
+  if (end > reader.end || !isName(NAME_ALPHABET, reader.bytes, start, end)) {
     reader.fail();
     return "";
   }

@@ -9,7 +9,7 @@ import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { decodeBinaryString } from "../base/bytes.ts";
 import type { Key } from "../model/ring/key.ts";
 import { BUCKET_LENGTH_MAX, USER_KEY_BYTES_MAX } from "../model/ring/key.ts";
-import { isName } from "./field-codec.ts";
+import { isBucketName } from "./field-codec.ts";
 
 const SLASH = 0x2f;
 const NO_KEY = "" as Key;
@@ -35,7 +35,7 @@ function isKey(bytes: Uint8Array, start: number, end: number): boolean {
   const bucketEndMax = Math.min(end, start + BUCKET_LENGTH_MAX + 1);
   let slash = start;
   while (slash < bucketEndMax && bytes[slash] !== SLASH) slash++;
-  if (slash === bucketEndMax || !isName(bytes, start, slash)) return false;
+  if (slash === bucketEndMax || !isBucketName(bytes, start, slash)) return false;
   const userKeyBytes = end - slash - 1;
   return userKeyBytes >= 1 && userKeyBytes <= USER_KEY_BYTES_MAX;
 }

@@ -18,7 +18,7 @@
  */
 import { assert } from "../base/assert.ts";
 import { type ByteWriter, ByteReader } from "../base/bytes.ts";
-import type { NodeId } from "../model/ring/node-id.ts";
+import { type NodeId, checkNodeId } from "../model/ring/node-id.ts";
 import { ADDRESS_BYTES_MAX } from "../protocol/layout-codec.ts";
 import { FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
 import type { ConnectionRejection } from "./rejection.ts";
@@ -203,7 +203,7 @@ export function handshakeProblem(handshake: HandshakeMessage): string | undefine
   if (role === "client" && nodeId !== "") {
     return `a client must not have a node id, got ${quote(nodeId)}`;
   }
-  if (!mayBeEmpty && !NAME.test(nodeId)) return `invalid node id ${quote(nodeId)}`;
+  if (!mayBeEmpty && checkNodeId(nodeId) !== undefined) return `invalid node id ${quote(nodeId)}`;
   if (!matches(NAME, layoutFingerprint, true)) {
     return `invalid layout fingerprint ${quote(layoutFingerprint)}`;
   }

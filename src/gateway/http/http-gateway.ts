@@ -138,6 +138,11 @@ export class HttpGateway {
     this.#backend.serve(node);
   }
 
+  /** Fails the readiness probe and stops keeping connections alive, but continues to serve. */
+  leave(): void {
+    this.#backend.readiness.leave();
+  }
+
   /** Shuts down gracefully within a time limit. Close the node afterward. */
   close(): Promise<void> {
     this.#closing ??= this.#close();
@@ -191,7 +196,7 @@ export class HttpGateway {
     lease.add(result.body?.length ?? 0);
     if (response.destroyed) return;
     // During shutdown, close the connection so that keep-alive clients do not reuse it.
-    write(response, result, this.#closing !== undefined);
+    write(response, result, this.#backend.readiness.leaving.aborted);
     const { chunks } = result;
     if (chunks !== undefined) this.#stream(leased(chunks, lease), response);
   }

@@ -6,6 +6,7 @@
 import type { X509Certificate } from "node:crypto";
 import { createConnection, type Socket } from "node:net";
 import { connect, TLSSocket } from "node:tls";
+import { nodeName } from "../../core/model/ring/node-id.ts";
 import type { HandshakeMessage } from "../../core/wire/handshake.ts";
 import type { ConnectionRejection } from "../../core/wire/rejection.ts";
 import type {
@@ -92,7 +93,7 @@ export class TlsSecurity implements TransportSecurity {
   }
 
   /**
-   * Checks that a node's certificate matches its ID. Clients were already checked by `checkClient`.
+   * Checks that a node's certificate matches its name. `checkClient` has already checked clients.
    */
   verifyPeer(
     socket: Socket,
@@ -100,7 +101,7 @@ export class TlsSecurity implements TransportSecurity {
   ): ConnectionRejection | undefined {
     if (role === "client") return undefined;
     if (this.#isOptional && !(socket instanceof TLSSocket)) return undefined;
-    const expected = identityUri({ cluster: clusterId, role: "node", name: nodeId });
+    const expected = identityUri({ cluster: clusterId, role: "node", name: nodeName(nodeId) });
     const certificate = certificateOf(socket);
     const identities = certificate === undefined ? [] : identitiesOf(certificate).map(identityUri);
     if (identities.includes(expected)) return undefined;

@@ -4,7 +4,7 @@
  */
 import * as v from "valibot";
 import { type LayoutNode, WEIGHT_MAX } from "../../core/model/ring/layout.ts";
-import { checkNodeId, type NodeId } from "../../core/model/ring/node-id.ts";
+import { checkNodeName, type NodeId } from "../../core/model/ring/node-id.ts";
 import { type Address, formatAddress, parseAddress } from "../../net/tcp/address.ts";
 import { section, validate } from "./setting.ts";
 import { SettingsError } from "./settings-error.ts";
@@ -31,7 +31,7 @@ export interface MemberSettings {
 
 export const NODE_ID: SettingSchema<string> = checkedText(
   "a name like n1 or db-7.example.com",
-  checkNodeId,
+  checkNodeName,
 );
 export const WEIGHT: SettingSchema<number> = integer(1, WEIGHT_MAX);
 export const ZONE: SettingSchema<string> = text(

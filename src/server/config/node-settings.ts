@@ -245,7 +245,7 @@ export const LOCAL_ENTRIES: SettingEntries<LocalSettings> = {
   id: required(NODE_ID, "Name of this node, unique in its cluster", {
     flag: "--id <name>",
     defaultText: "n0 for a single node, otherwise required",
-    howToChange: "not possible; a new id is a new node",
+    howToChange: "not possible; another name is another node",
   }),
   listen: setting(
     ADDRESS,

@@ -4,7 +4,7 @@
  */
 import * as v from "valibot";
 import { LOG_LEVELS, type LogLevel } from "./log-level.ts";
-import { LOCAL_ENTRIES, SHARED_ENTRIES } from "./node-settings.ts";
+import { LOCAL_ENTRIES, type ResolvedSettings, SHARED_ENTRIES } from "./node-settings.ts";
 import { listSettings, section, type Setting, setting, validate } from "./setting.ts";
 import { SettingsError } from "./settings-error.ts";
 import {
@@ -29,6 +29,8 @@ export interface ProcessSettings {
   readonly overlay?: readonly string[];
   readonly tokens?: string;
   readonly shutdownTimeoutMs: number;
+  readonly statefulset?: string;
+  readonly serviceAccountDir: string;
   readonly http: ListenerSettings & { readonly shutdownDelayMs: number };
   readonly grpc: ListenerSettings;
   readonly redis: ListenerSettings & {
@@ -119,6 +121,18 @@ export const PROCESS: SettingSchema<ProcessSettings> = section<ProcessSettings>(
     "Exit after this time even if the shutdown has not finished",
     { flag: "--shutdown-timeout <time>" },
   ),
+  statefulset: setting(
+    text("the name of a StatefulSet, like gramme", /^[a-z0-9][a-z0-9.-]*$/),
+    undefined,
+    "Kubernetes StatefulSet of this pod; members beyond its replica count are removed",
+    { flag: "--statefulset <name>" },
+  ),
+  serviceAccountDir: setting(
+    text("a path like /var/run/secrets/kubernetes.io/serviceaccount"),
+    "/var/run/secrets/kubernetes.io/serviceaccount",
+    "Directory with the token, CA certificate and namespace for reading the StatefulSet",
+    { flag: "--service-account-dir <path>" },
+  ),
   http: v.optional(HTTP, {}),
   grpc: v.optional(GRPC, {}),
   redis: v.optional(REDIS, {}),
@@ -171,6 +185,27 @@ export function checkGateways({ http, grpc, redis }: ProcessSettings): void {
       `enable the gateway with ${flags}, or remove ${name}`,
     );
   }
+}
+
+/** Returns the ordinal of a pod of the StatefulSet, or undefined for any other name. */
+export function podOrdinal(statefulset: string, name: string): number | undefined {
+  const [, prefix, ordinal] = /^(.*)-(0|[1-9][0-9]*)$/.exec(name) ?? [];
+  return prefix === statefulset ? Number(ordinal) : undefined;
+}
+
+/** Throws a SettingsError if the node cannot follow the replica count of its StatefulSet. */
+export function checkStatefulSet(
+  { statefulset }: ProcessSettings,
+  { id, autoJoin }: ResolvedSettings,
+): void {
+  if (statefulset === undefined) return;
+  if (podOrdinal(statefulset, id) === undefined) {
+    const hint = `set --id to the name of the pod, such as ${statefulset}-0`;
+    throw new SettingsError("statefulset", statefulset, `${id} is not one of its pods`, hint);
+  }
+  if (autoJoin) return;
+  const hint = "add --bootstrap-expect, or --join with --auto-join";
+  throw new SettingsError("statefulset", statefulset, "new pods could not join the cluster", hint);
 }
 
 function allowAnonymous(protocol: string): SettingSchema<boolean> {

@@ -21,7 +21,7 @@ const FILES = ["addresses-0", "addresses-1"] as const;
 const BYTES_MAX = 1024 * 1024;
 const CHECKSUM_SEED = 0x6164_6472;
 const FILE_PATTERN =
-  /^gramme addresses ([0-9]{1,15})\n((?:[A-Za-z0-9._-]{1,64}(?: [\x21-\x7e]{1,255}){1,2}\n)*)$/;
+  /^gramme addresses ([0-9]{1,15})\n((?:[A-Za-z0-9._~-]{1,64}(?: [\x21-\x7e]{1,255}){1,2}\n)*)$/;
 const CHECKSUM_LINE = /^sum ([0-9a-f]{8})\n$/;
 const CHECKSUM_LINE_LENGTH = "sum 00000000\n".length;
 

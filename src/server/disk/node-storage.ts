@@ -13,6 +13,7 @@
  *     DIR/trees                      Merkle trees, from a clean shutdown until the next boot
  *     DIR/log/ · lmdb/ · level/      the rows; a directory never changes its engine
  *     DIR/log.given-up-1/ …          restored rows that were too old (`quarantine.ts`)
+ *     DIR/log.removed/               the rows of a removed member whose node has joined again
  *
  * A directory written by another engine is rejected, because an empty store next to the full one
  * would look like data loss.
@@ -26,13 +27,14 @@ import {
   type BootReason,
   decideBoot,
 } from "../../core/cluster/identity/boot.ts";
+import type { StoredIdentity } from "../../core/cluster/identity/identity-file.ts";
 import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";
 import { LeaseRenewer } from "../../core/cluster/identity/lease-renewer.ts";
 import { PersistedLayout } from "../../core/cluster/rebalance/persisted-layout.ts";
 import { SystemRows } from "../../core/cluster/rebalance/system-rows.ts";
 import type { EpochLease } from "../../core/model/causality/epoch-lease.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeName } from "../../core/model/ring/node-id.ts";
 import type { AppendResult, DiskError } from "../../core/storage/disk.ts";
 import type { Engine, DiskWriteResult, EngineEvents } from "../../core/storage/engine.ts";
 import type { LogActivity } from "../../core/storage/log/log-engine.ts";
@@ -42,7 +44,12 @@ import { AddressFile, deleteAddressFiles } from "./address-file.ts";
 import { type DataDirectory, openDataDirectory, awaitDiskWrite } from "./data-directory.ts";
 import { DirectoryError } from "./directory-error.ts";
 import { randomActorId } from "./random-actor.ts";
-import { listQuarantined, quarantineData, nextQuarantinePath } from "./quarantine.ts";
+import {
+  listQuarantined,
+  quarantineData,
+  nextQuarantinePath,
+  setAsideRemovedRows,
+} from "./quarantine.ts";
 import { verifyLayoutFile, layoutDigest } from "./layout-file.ts";
 import { type OpenedEngine, openEngine } from "./open-engine.ts";
 import { BootMarker } from "./boot-marker.ts";
@@ -52,6 +59,7 @@ import { deleteTrees, saveTrees, loadTrees } from "./merkle-snapshot-file.ts";
 export interface StorageOwner {
   /** If undefined, the stored cluster ID is used, or a random one for a new directory. */
   readonly clusterId: string | undefined;
+  /** The node's name. The directory stores the member id, which may have a suffix. */
   readonly nodeId: string;
   /** The parameters that determine key placement, as one line. See `layout-file.ts`. */
   readonly layout: string;
@@ -65,10 +73,19 @@ interface NodeStorageParts {
   readonly findings: string;
   readonly decision: BootDecision;
   readonly trees: Uint8Array | undefined;
+  readonly removedRows: RemovedRows | undefined;
+}
+
+/** The rows of a removed member that this boot has set aside. */
+export interface RemovedRows {
+  readonly member: string;
+  /** Null if the rows were deleted for lack of space. */
+  readonly path: string | null;
 }
 
 /** The result of opening the engine. */
 interface RecoveryResult {
+  readonly identity: StoredIdentity;
   readonly rows: StoreMark;
   /** A description of the problems found, or an empty string. */
   readonly findings: string;
@@ -87,6 +104,7 @@ export class NodeStorage {
   readonly epochs: EpochLease;
   /** A description of the problems found during recovery, or an empty string. */
   readonly findings: string;
+  readonly removedRows: RemovedRows | undefined;
   readonly #directory: DataDirectory;
   readonly #opened: OpenedEngine;
   readonly #engine: LazyEngine;
@@ -110,6 +128,7 @@ export class NodeStorage {
     this.reason = reason;
     this.epochs = lease;
     this.findings = findings;
+    this.removedRows = parts.removedRows;
     this.#directory = directory;
     this.#opened = opened;
     this.#engine = engine;
@@ -124,27 +143,51 @@ export class NodeStorage {
     });
   }
 
-  /** Rejects with a DirectoryError or a MissingPackageError. */
-  static async open(settings: StorageSettings, owner: StorageOwner): Promise<NodeStorage> {
+  /**
+   * Rejects with a DirectoryError or a MissingPackageError. `memberId` is the id that the cluster
+   * has assigned to the node's name. If the directory belongs to an earlier member with that name,
+   * its rows are set aside and the node gets a new identity.
+   */
+  static async open(
+    settings: StorageSettings,
+    named: StorageOwner,
+    memberId?: NodeId,
+  ): Promise<NodeStorage> {
     const directory = await openDataDirectory(settings.dir);
     try {
+      const { stored } = directory.identityFile;
+      const storedId = stored.kind === "found" ? stored.identity.nodeId : "";
+      const isOwn = nodeName(storedId) === named.nodeId;
+      const owner = isOwn ? { ...named, nodeId: storedId } : named;
       rejectOtherEngines(directory.path, settings);
       const mark = new BootMarker(directory);
       // Check that the directory belongs to this node before modifying anything.
-      decideBootOrThrow(directory, mark.fingerprint, settings, owner, undefined);
+      decideBootOrThrow(directory.path, stored, mark.fingerprint, settings, owner, undefined);
+      // The rows move first. A crash must never leave them under the new identity.
+      const isNewMember = isOwn && memberId !== undefined && memberId !== storedId;
+      const removedRows =
+        isNewMember && existsSync(enginePath(directory, settings))
+          ? { member: storedId, path: setAsideRemovedRows(directory.path, settings.engine) ?? null }
+          : undefined;
+      const previous: StoredIdentity = isNewMember ? { kind: "nothing" } : stored;
       const layoutMismatch = await verifyLayoutFile(directory, owner.layout);
       const savedTrees = loadTrees(directory, enginePath(directory, settings));
       const opened = await openEngine(enginePath(directory, settings), settings);
       const engine = new LazyEngine(opened);
       const { mark: rows } = opened;
-      const findings = [detectDataLoss(directory, opened), opened.findings]
+      const findings = [detectDataLoss(previous, opened), opened.findings]
         .filter(isNonEmpty)
         .join("; ");
       try {
         if (layoutMismatch !== undefined && readPersistedLayout(engine.rows) === undefined) {
           throw layoutMismatch;
         }
-        const decision = await boot(directory, mark, { rows, findings }, settings, owner);
+        // Without a readable identity, the stored layout shows which member wrote the rows.
+        const isUnknown = stored.kind !== "found" && !opened.isEmpty;
+        const layout = isUnknown ? readPersistedLayout(engine.rows) : undefined;
+        const nodeId = memberId ?? layout?.nodeNamed(named.nodeId)?.id ?? owner.nodeId;
+        const found = { rows, findings, identity: previous };
+        const decision = await boot(directory, mark, found, settings, { ...named, nodeId });
         const trees = decision.reason === "clean" ? savedTrees : undefined;
         return new NodeStorage({
           settings,
@@ -154,6 +197,7 @@ export class NodeStorage {
           findings,
           decision,
           trees,
+          removedRows,
         });
       } catch (error) {
         await opened.close();
@@ -331,7 +375,15 @@ async function boot(
   settings: StorageSettings,
   owner: StorageOwner,
 ): Promise<BootDecision> {
-  const decision = decideBootOrThrow(directory, mark.fingerprint, settings, owner, found);
+  const { identityFile, path } = directory;
+  const decision = decideBootOrThrow(
+    path,
+    found.identity,
+    mark.fingerprint,
+    settings,
+    owner,
+    found,
+  );
   await deleteTrees(directory);
   // A copy started elsewhere must not contact the cluster of the original.
   if (decision.reason === "copied" || decision.reason === "restored") {
@@ -339,14 +391,14 @@ async function boot(
   }
   await mark.rotate();
   const identity = { ...decision.identity, dirFingerprint: mark.fingerprint };
-  const { identityFile, path } = directory;
   await awaitDiskWrite(path, "the identity", (done) => identityFile.write(identity, done));
   await mark.removePrevious();
   return { ...decision, identity };
 }
 
 function decideBootOrThrow(
-  { identityFile: { stored }, path }: DataDirectory,
+  path: string,
+  stored: StoredIdentity,
   fingerprint: string,
   { restored }: StorageSettings,
   { clusterId, nodeId, layout }: StorageOwner,
@@ -379,10 +431,7 @@ function enginePath({ path }: DataDirectory, { engine }: StorageSettings): strin
 }
 
 /** Describes missing or rolled-back rows, which the engine cannot detect by itself. */
-function detectDataLoss(
-  { identityFile: { stored } }: DataDirectory,
-  { isEmpty, mark }: OpenedEngine,
-): string {
+function detectDataLoss(stored: StoredIdentity, { isEmpty, mark }: OpenedEngine): string {
   if (stored.kind !== "found") return "";
   const { rows, isVerified } = stored.identity;
   // The unverified rows were quarantined, or an operator deleted them.

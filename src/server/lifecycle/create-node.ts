@@ -51,11 +51,15 @@ export function createNode(
   return { host, advertise, storage };
 }
 
-/** Opens the data directory. Resolves to undefined for an in-memory node. */
-export function openStorage(settings: ResolvedSettings): Promise<NodeStorage | undefined> {
+/** Resolves to undefined for an in-memory node. See `NodeStorage.open` for `memberId`. */
+export function openStorage(
+  settings: ResolvedSettings,
+  memberId?: NodeId,
+): Promise<NodeStorage | undefined> {
   const { storage, clusterId, id } = settings;
   if (storage === undefined) return Promise.resolve(undefined);
-  return NodeStorage.open(storage, { clusterId, nodeId: id, layout: describeLayout(settings) });
+  const owner = { clusterId, nodeId: id, layout: describeLayout(settings) };
+  return NodeStorage.open(storage, owner, memberId);
 }
 
 /**
@@ -84,6 +88,8 @@ export function emitStorageOpened(host: Host, { reason, findings, identity }: No
  */
 function watchBoot(host: Host, storage: NodeStorage): void {
   emitStorageOpened(host, storage);
+  const { removedRows } = storage;
+  if (removedRows !== undefined) host.emit({ kind: "removed-data-set-aside", ...removedRows });
   const stopListening = host.onEvent((event) => {
     const known = detectNewerBoot(event, host.id, storage.identity.generation);
     if (known === undefined) return;

@@ -6,13 +6,13 @@
  *     n3 ─ layout? ─▶ n0     epoch 8 (n0 n1 n2 n3): n3 starts as an empty member
  *
  * Until then the node is not a peer, so it connects as a client. A node that was removed from the
- * cluster fails to start, because ids are never reused.
+ * cluster joins in the same way, and its name gets a new member id (see `node-id.ts`).
  */
 import type { LayoutCommandResult } from "../../core/cluster/rebalance/admin.ts";
 import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
 import { Layout as Layouts } from "../../core/model/ring/layout.ts";
 import { targetLayoutOf } from "../../core/model/ring/desired-layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeName } from "../../core/model/ring/node-id.ts";
 import { type Address, formatAddress, parseAddress } from "../../net/tcp/address.ts";
 import { SettingsError } from "../config/settings-error.ts";
 import { adminQuery, LAYOUT_QUERY, STATUS_QUERY } from "../transport/one-shot-request.ts";
@@ -25,35 +25,41 @@ const POLL_INTERVAL_MS = 500;
 /** Longer than the five seconds that the voters have to agree on a layout. */
 const COMMAND_TIMEOUT_MS = 10_000;
 
-/** Throws a SettingsError if the node was removed from the cluster. */
-export function rejectIfRemoved({ clusterId, epoch, removed }: Layout, id: NodeId): void {
-  if (!removed.includes(id)) return;
-  const problem = `${id} was removed from cluster ${clusterId}, which is now at epoch ${epoch}`;
-  const hint = "ids cannot be reused; start the node with a new id and an empty data directory";
-  throw new SettingsError("id", id, problem, hint);
+/** The member that the data directory belongs to, and the latest layout known to this node. */
+export interface StoredMember {
+  readonly id: NodeId;
+  readonly layout: Layout | undefined;
+}
+
+/** Whether the cluster has removed a member with this name, so that the node cannot be initial. */
+export function isReturning({ id, layout }: StoredMember): boolean {
+  return id !== nodeName(id) || layout?.removed.includes(id) === true;
 }
 
 /**
- * Waits for a layout that includes this node, and bootstraps the cluster first if the settings
- * call for it. Rejects if startup is aborted, or with a SettingsError if the node can never join.
+ * Waits for a layout that has a member with this node's name, and bootstraps the cluster first if
+ * the settings call for it. Rejects if startup is aborted, or with a SettingsError if the node can
+ * never join.
  */
-export async function joinCluster(context: StartupContext): Promise<Layout> {
+export async function joinCluster(context: StartupContext, stored: StoredMember): Promise<Layout> {
   const { settings, signal, onEvent } = context;
   const { id, clusterId } = settings;
-  const bootstrap = settings.initialMembers.length > 0 ? startBootstrap(context) : undefined;
+  const mayBootstrap = settings.initialMembers.length > 0 && !isReturning(stored);
+  const bootstrap = mayBootstrap ? startBootstrap(context) : undefined;
+  const seeds = joinSeeds(context, stored);
   const startedAt = performance.now();
   let lastReason = "";
   for (;;) {
-    const result = await pollSeeds(context, bootstrap, performance.now() - startedAt);
+    const result = await pollSeeds(context, seeds, bootstrap, performance.now() - startedAt);
     signal.throwIfAborted();
     const { layout } = result;
-    const known = layout?.node(id);
+    const isOutdated = layout !== undefined && predates(layout, stored);
+    const known = isOutdated ? undefined : layout?.nodeNamed(id);
     if (known !== undefined) {
       bootstrap?.markStarting();
       await rejectDuplicateId(context, known);
       return layout!;
     }
-    if (layout !== undefined) rejectIfRemoved(layout, id);
     if (layout === undefined && result.isWrongCluster) {
       const problem = `the nodes to join belong to another cluster: ${result.problem}`;
       throw new SettingsError(
@@ -68,14 +74,32 @@ export async function joinCluster(context: StartupContext): Promise<Layout> {
     const reason =
       layout === undefined
         ? (decision ?? `cannot fetch the layout from any member: ${result.problem}`)
-        : settings.autoJoin
-          ? await requestJoin(context, result.endpoint!, layout)
-          : `${id} is not a member of cluster ${clusterId} yet; run: gramme layout apply ` +
-            `--add ${formatMemberArgument(localMember(context))}`;
+        : isOutdated
+          ? `the members that responded have an older layout than this node; if cluster ` +
+            `${clusterId} was created again, empty the data directory`
+          : await requestJoin(context, result.endpoint!, layout);
     if (reason !== "" && reason !== lastReason) onEvent?.({ kind: "join-waiting", reason });
     lastReason = reason;
     await waitForNextPoll(context, POLL_INTERVAL_MS);
   }
+}
+
+/** A node that was started with `peers` has no `join`, and finds its cluster through them. */
+function joinSeeds(
+  { settings, address }: StartupContext,
+  { layout }: StoredMember,
+): readonly string[] {
+  if (settings.join.length > 0) return settings.join;
+  const addresses = [...settings.members, ...(layout?.nodes ?? [])].map((node) => node.address);
+  return [...settings.seeds, ...addresses.filter((each) => each !== "" && each !== address)];
+}
+
+/** Such a layout may still list an earlier member with this node's name. */
+function predates(layout: Layout, stored: StoredMember): boolean {
+  if (!isReturning(stored) || layout.removed.includes(stored.id)) return false;
+  return (
+    layout.node(stored.id) === undefined || stored.layout?.removed.includes(stored.id) === true
+  );
 }
 
 /** Publishes this node's bootstrap status, which the other initial members poll. */
@@ -104,8 +128,13 @@ async function rejectDuplicateId(
   if ("problem" in endpoint || address === context.address) return;
   const response = await queryNode(LAYOUT_QUERY, endpoint, { ...context, node: id });
   if ("problem" in response) return;
-  const problem = `${id} is already a member and is running at ${address}`;
-  throw new SettingsError("id", id, problem, "choose another id, or stop that node first");
+  const problem = `${nodeName(id)} is already a member and is running at ${address}`;
+  throw new SettingsError(
+    "id",
+    nodeName(id),
+    problem,
+    "choose another id, or stop that node first",
+  );
 }
 
 /**
@@ -137,6 +166,7 @@ interface SeedPollResult {
 
 async function pollSeeds(
   context: StartupContext,
+  seeds: readonly string[],
   bootstrap: Bootstrap | undefined,
   waitedMs: number,
 ): Promise<SeedPollResult> {
@@ -171,7 +201,7 @@ async function pollSeeds(
     return undefined;
   };
   const guesses = bootstrap?.takeGuesses(waitedMs);
-  const problem = await pollMembers(context.settings.join, context, visit, guesses);
+  const problem = await pollMembers(seeds, context, visit, guesses);
   return {
     layout: latest?.layout,
     endpoint: latest?.endpoint,
@@ -181,15 +211,24 @@ async function pollSeeds(
   };
 }
 
-/** Requests a layout that includes this node. Returns the reason to keep waiting, or "". */
+/** Requests a layout with this node, if it may. Returns the reason to keep waiting, or "". */
 async function requestJoin(
   context: StartupContext,
   endpoint: Address,
   layout: Layout,
 ): Promise<string> {
-  const target = targetLayoutOf(layout);
-  const nodes = [...target.nodes, localMember(context)];
   const { epoch: baseEpoch, clusterId } = layout;
+  const member = localMember(context);
+  if (!context.settings.autoJoin) {
+    return (
+      `${member.id} is not a member of cluster ${clusterId} yet; run: gramme layout apply ` +
+      `--add ${formatMemberArgument(member)}`
+    );
+  }
+  const blocker = context.joinBlocker?.();
+  if (blocker !== undefined) return blocker;
+  const target = targetLayoutOf(layout);
+  const nodes = [...target.nodes, { ...member, id: layout.idForName(member.id) }];
   // Forcing is safe: adding a node reduces neither the replicas of a key nor their zone spread.
   const query = adminQuery("layout.change", {
     baseEpoch,

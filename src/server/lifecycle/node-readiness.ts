@@ -9,6 +9,7 @@
  * cascade. The wait for a refill has no bound, because the node lacks its data until then.
  */
 import { setTimeout as sleep } from "node:timers/promises";
+import { nodeName } from "../../core/model/ring/node-id.ts";
 import type { RefillReport } from "../../core/cluster/rebalance/refill.ts";
 import type { PeerStatus } from "../../core/node/status.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
@@ -92,7 +93,9 @@ export class NodeReadiness {
     const hasQuorum = missing.length <= layout.ownersEach - this.quorum;
     this.#quorumAt = hasQuorum ? (this.#quorumAt ?? now) : undefined;
     if (this.#quorumAt !== undefined && now >= this.#quorumAt + GRACE_MS) return undefined;
-    const names = missing.map(({ id, problem }) => (problem === "" ? id : `${id} (${problem})`));
+    const names = missing.map(({ id, problem }) =>
+      problem === "" ? nodeName(id) : `${nodeName(id)} (${problem})`,
+    );
     return `waiting for ${names.join(", ")}`;
   }
 }
@@ -100,9 +103,9 @@ export class NodeReadiness {
 function formatRefill(refill: RefillReport): string {
   const { remaining, completed, etaMs, waitsFor, damagedAt } = refill;
   const progress = `refilling: ${completed} of ${completed + remaining} partitions done`;
-  if (waitsFor.length > 0) return `${progress}, waiting for ${waitsFor.join(", ")}`;
+  if (waitsFor.length > 0) return `${progress}, waiting for ${waitsFor.map(nodeName).join(", ")}`;
   if (damagedAt.length > 0) {
-    const problem = `the only copy of a key is damaged on ${damagedAt.join(", ")}`;
+    const problem = `the only copy of a key is damaged on ${damagedAt.map(nodeName).join(", ")}`;
     const remedy = "write the key again, or restart this node with --trust-restored-data";
     // The key is omitted, because these reasons are logged and served without a token.
     return `${progress}, but ${problem}; ${remedy} to accept the loss; see gramme status`;

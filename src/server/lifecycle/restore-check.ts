@@ -12,7 +12,7 @@
 import type { GcEpochReport, RestoreVerdict } from "../../core/cluster/identity/restore-check.ts";
 import { RestoreCheck } from "../../core/cluster/identity/restore-check.ts";
 import type { LayoutNode } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeName } from "../../core/model/ring/node-id.ts";
 import type { PeerStatus } from "../../core/node/status.ts";
 import type { NodeStorage } from "../disk/node-storage.ts";
 import type { Host } from "../runtime/host.ts";
@@ -30,14 +30,14 @@ export async function runRestoreCheck(
   storage: NodeStorage,
   members: readonly LayoutNode[],
 ): Promise<"keep" | "discard"> {
-  const { settings, address } = context;
-  const others = members.map(({ id }) => id).filter((id) => id !== settings.id);
+  const { address } = context;
+  const others = members.map(({ id }) => id).filter((id) => id !== host.id);
   if (others.length === 0 || storage.settings.trustRestoredData) return "keep";
   const ownGcEpoch = storage.identity.hasLaterGcEpoch === true ? 0 : host.gcEpoch;
   const known = { self: host.id, others, layoutEpoch: host.layout().epoch };
   const poll = new GcEpochPoll(context, known, candidateAddresses(context, storage, members));
   let reason = `checking the restored data with ${others.join(", ")}`;
-  const peers = disconnectedPeers(members, settings.id);
+  const peers = disconnectedPeers(members, host.id);
   const startupListener = new StartupListener(context, {
     host,
     rejectionMessage: `${host.id} is checking its restored data with the other members`,
@@ -77,7 +77,9 @@ function candidateAddresses(
 ): readonly string[] {
   const { seeds, id } = settings;
   const known = [...members, ...settings.members];
-  const addresses = known.filter((member) => member.id !== id).map(({ address }) => address);
+  const addresses = known
+    .filter((member) => nodeName(member.id) !== id)
+    .map(({ address }) => address);
   return [
     ...addresses.filter((address) => address !== ""),
     ...seeds,
@@ -87,9 +89,12 @@ function candidateAddresses(
 }
 
 /** Lists the members as down, so that other polling nodes can still learn their addresses. */
-function disconnectedPeers(members: readonly LayoutNode[], id: NodeId): readonly PeerStatus[] {
+export function disconnectedPeers(
+  members: readonly LayoutNode[],
+  id: NodeId,
+): readonly PeerStatus[] {
   const counts = { droppedCount: 0, expiredCount: 0, outboundBytes: 0, queuedBytes: {} };
-  const problem = "this node is still checking its restored data";
+  const problem = "this node has not started yet";
   return members
     .filter((member) => member.id !== id)
     .map((member) => ({

@@ -6,6 +6,7 @@ import { IDENTITY_FILES } from "../../core/cluster/identity/identity-file.ts";
 import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { type ClusterSummary, summarizeCluster } from "../../core/node/cluster-summary.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { checkSafeToStop, type StopVerdict } from "../../core/node/safe-to-stop.ts";
 import type { NodeStatus, PeerStatus } from "../../core/node/status.ts";
 import { DEFAULT_CONFIG } from "../../core/protocol/config.ts";
@@ -37,8 +38,9 @@ import { type NameResolver, DnsResolver } from "../transport/dns-resolver.ts";
 import { NodeListener } from "../transport/listener.ts";
 import { TcpTransport } from "../transport/tcp-transport.ts";
 import { type CreatedNode, createNode, openStorage, resolveAdvertise } from "./create-node.ts";
-import { joinCluster, placeholderLayout, rejectIfRemoved } from "./join.ts";
+import { isReturning, joinCluster, placeholderLayout } from "./join.ts";
 import { fetchMemberHealth } from "./member-health.ts";
+import { runMembershipCheck } from "./membership-check.ts";
 import { NodeReadiness } from "./node-readiness.ts";
 import { runRestoreCheck } from "./restore-check.ts";
 import type { StartupContext } from "./startup-context.ts";
@@ -78,6 +80,8 @@ export interface StartOptions {
   readonly resolver?: NameResolver;
   /** Aborts a startup that is waiting to join, to bootstrap, or for the restore check. */
   readonly signal?: AbortSignal;
+  /** Returns the reason why the node must not add itself to the cluster now, if there is one. */
+  readonly joinBlocker?: () => string | undefined;
 }
 
 /** The node was stopped while it waited for other nodes. Its data is unchanged. */
@@ -88,7 +92,7 @@ export class StartupAbortedError extends Error {
 const ADOPT_RETRY_MS = 1_000;
 
 /**
- * Starts a node. Steps 4 and 6 wait for other nodes without a time limit. Rejects with a
+ * Starts a node. Steps 4 to 6 wait for other nodes without a time limit. Rejects with a
  * SettingsError, a StartupAbortedError, or the system's error if the node cannot listen.
  */
 export async function startNode(
@@ -100,7 +104,6 @@ export async function startNode(
   rejectInsecureListen(input);
   initialLayout(settings);
   await loadTelemetry();
-  const { id } = settings;
   const { onEvent } = options;
   const socketEnv = createSocketEnv(settings, options);
   const listener = new NodeListener(socketEnv, settings.limits.handshakeTimeoutMs);
@@ -115,7 +118,7 @@ export async function startNode(
   const { signal, abort, dispose } = startupSignal(options.signal);
   try {
     const persisted = storage?.persistedLayout;
-    if (persisted !== undefined) rejectIfRemoved(persisted, id);
+    let id = (storage?.identity.nodeId ?? settings.id) as NodeId;
     if ((persisted?.nodes.length ?? 0) > 1) requirePeerAuthentication(settings);
 
     // 3. Bind the port. Connections are dropped until a later step serves them.
@@ -127,6 +130,7 @@ export async function startNode(
       onEvent,
       signal,
       abort,
+      joinBlocker: options.joinBlocker,
       address: formatAddress(resolveAdvertise(settings, bound.port)),
       resolver,
       endpoints: new Set(),
@@ -134,33 +138,40 @@ export async function startNode(
       timeoutMs: settings.limits.handshakeTimeoutMs,
     };
 
-    // 4. Join or bootstrap the cluster, unless the settings or the disk make this node a member.
     let joined: Layout | undefined;
-    if (isJoining) joined = persisted?.node(id) ? persisted : await joinCluster(context);
+    const create = (opened: NodeStorage | undefined): CreatedNode => {
+      const placeholder = joined === undefined ? undefined : placeholderLayout(joined, id);
+      const own = { ...settings, id };
+      return createNode(own, socketEnv.tick, bound.port, opened, onEvent, placeholder);
+    };
 
-    // 5. Create the host.
-    if (isNew) storage = await openStorage(settings);
-    const placeholder = joined === undefined ? undefined : placeholderLayout(joined, id);
-    const create = (opened: NodeStorage | undefined): CreatedNode =>
-      createNode(settings, socketEnv.tick, bound.port, opened, onEvent, placeholder);
-    node = create(storage);
-
-    // 6. Check restored data with the other members, then keep it or start with an empty directory.
-    if (storage?.isVerified === false) {
-      const { host } = node;
-      host.suspend();
-      const { gcEpoch } = host;
-      const members = (joined ?? host.layout()).nodes;
-      if ((await runRestoreCheck(context, host, storage, members)) === "keep") {
-        await storage.markVerified();
-        host.emit({ kind: "restored-data-accepted", gcEpoch });
-      } else {
-        const path = storage.quarantineOnClose();
-        await host.close();
-        node = create(await openStorage(settings));
-        node.host.emit({ kind: "restored-data-quarantined", gcEpoch, path });
+    // 4. A node that can join without an operator confirms that it has not been removed.
+    let known = persisted;
+    if (persisted?.node(id) !== undefined && (isJoining || id !== settings.id)) joined = persisted;
+    if (joined !== undefined && settings.autoJoin) {
+      node = create(storage);
+      known = await runMembershipCheck(context, node.host, storage!);
+      if (known.node(id) === undefined) {
+        await node.host.close();
+        [node, joined] = [undefined, undefined];
+        storage = await openStorage(settings);
       }
     }
+
+    // 5. Join or bootstrap the cluster, unless the settings or the disk make this node a member.
+    const stored = { id, layout: known };
+    if (joined === undefined && (isJoining || isReturning(stored))) {
+      joined = await joinCluster(context, stored);
+      id = joined.idForName(settings.id);
+      if (isNew || id !== stored.id) {
+        await storage?.close(true);
+        storage = await openStorage(settings, id);
+      }
+    }
+    node ??= create(storage);
+
+    // 6. Check restored data with the other members, then keep it or start with an empty directory.
+    node = await checkRestoredData(context, node, joined, create);
 
     // 7. Start the host, connect to the peers and serve clients.
     return await serve(context, node, bound, joined);
@@ -172,6 +183,30 @@ export async function startNode(
   } finally {
     dispose();
   }
+}
+
+/** Returns the node to start, which is a new one if the data was quarantined. */
+async function checkRestoredData(
+  context: StartupContext,
+  node: CreatedNode,
+  joined: Layout | undefined,
+  create: (storage: NodeStorage | undefined) => CreatedNode,
+): Promise<CreatedNode> {
+  const { host, storage } = node;
+  if (storage?.isVerified !== false) return node;
+  host.suspend();
+  const { gcEpoch } = host;
+  const members = (joined ?? host.layout()).nodes;
+  if ((await runRestoreCheck(context, host, storage, members)) === "keep") {
+    await storage.markVerified();
+    host.emit({ kind: "restored-data-accepted", gcEpoch });
+    return node;
+  }
+  const path = storage.quarantineOnClose();
+  await host.close();
+  const empty = create(await openStorage(context.settings));
+  empty.host.emit({ kind: "restored-data-quarantined", gcEpoch, path });
+  return empty;
 }
 
 function createSocketEnv(settings: ResolvedSettings, options: StartOptions): SocketEnv {
@@ -234,6 +269,7 @@ async function serve(
     advertise,
     resolver,
     isSeed: (seed) => settings.seeds.includes(seed) || storage?.addresses.includes(seed) === true,
+    seeds: settings.seeds,
     requestBytesMax: maxRequestBytes(settings),
     requestTimeoutMs: settings.config.requestTimeoutMs,
     status: (peers) => JSON.stringify(statusOf(peers)),

@@ -13,6 +13,8 @@ export interface StartupContext extends PollOptions {
   /** The IP endpoints at which startup has found other nodes, or been called by them. */
   readonly endpoints: Set<string>;
   readonly onEvent: ((event: NodeEvent) => void) | undefined;
+  /** See `StartOptions`. */
+  readonly joinBlocker: (() => string | undefined) | undefined;
   /** Aborts `signal`, so that the waiting step rejects with this error. */
   readonly abort: (error: unknown) => void;
 }

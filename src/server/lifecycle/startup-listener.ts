@@ -3,8 +3,8 @@
  * accepts no peers. `TcpTransport` replaces it when the node starts.
  *
  * During bootstrap there is no layout, so a client can only request the status, once. During the
- * restore check clients stay connected and can fetch the layout, but their requests are rejected so
- * that they try another member.
+ * membership check and the restore check, clients stay connected and can fetch the layout, but
+ * their requests are rejected so that they try another member.
  */
 import type { FairSlots } from "../../net/auth/fair-slots.ts";
 import { assert } from "../../core/base/assert.ts";
@@ -33,7 +33,7 @@ import { nodeHandshake } from "../transport/tcp-transport.ts";
 import type { StartupContext } from "./startup-context.ts";
 import type { BufferBudget } from "../runtime/buffer-budget.ts";
 
-/** The rejection code that peers receive during the restore check. */
+/** The rejection code that peers receive during either check. */
 const UNSETTLED = "UNSETTLED";
 
 export interface StartupPhase {

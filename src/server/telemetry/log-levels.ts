@@ -20,6 +20,7 @@ const KINDS_BY_LEVEL: Readonly<Record<Exclude<LogLevel, "debug">, readonly NodeE
     "member-rejected",
     "rejected-by",
     "restore-check-waiting",
+    "removed-data-set-aside",
   ],
   info: [
     "listening",

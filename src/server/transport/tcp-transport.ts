@@ -66,6 +66,8 @@ export interface TcpTransportDeps {
   readonly resolver: NameResolver;
   /** Whether a seed is still in use. The stored address of a removed member is not. */
   readonly isSeed: (address: string) => boolean;
+  /** Further places to fetch the layout from, because the addresses of peers may be outdated. */
+  readonly seeds: readonly string[];
   /** Returns the node's status as JSON. */
   readonly status: (peers: readonly PeerStatus[]) => string;
 }
@@ -404,7 +406,8 @@ export class TcpTransport
     const { clusterId, epoch } = this.#host.layout();
     const timeoutMs = limits.handshakeTimeoutMs;
     const options = { socketEnv, resolver, clusterId, timeoutMs, signal: poll.signal };
-    const addresses = [...this.#peers.values()].map(({ address }) => address);
+    const known = [...this.#peers.values()].map(({ address }) => address);
+    const addresses = [...known, ...this.#deps.seeds];
     let newer: Layout | undefined;
     await pollMembers(addresses, options, async (endpoint) => {
       const result = await queryNode(LAYOUT_QUERY, endpoint, options);

@@ -9,7 +9,7 @@
  */
 import { changeFrom, startChange, withLost } from "./change-steps.ts";
 import { type Layout, layoutFrom, type LayoutNode } from "./layout.ts";
-import type { NodeId } from "./node-id.ts";
+import { type NodeId, nodeName } from "./node-id.ts";
 import { planLayout } from "./placement.ts";
 import { parseStrategy, type StrategyName, createStrategy, tokenCountOf } from "./strategies.ts";
 import { checkZoneCrowding } from "./zones.ts";
@@ -44,11 +44,12 @@ export function planChange(
         "wait for it to finish, or revert it",
     };
   }
-  const former = nodes.find(({ id }) => removed.includes(id));
-  if (former !== undefined) {
-    return {
-      problem: `${former.id} was removed, and node ids cannot be reused: choose another id`,
-    };
+  // This ensures that an id is never used twice, and that no two members have the same name.
+  for (const { id } of nodes) {
+    const expected = from.node(id)?.id ?? from.idForName(nodeName(id));
+    if (id === expected) continue;
+    const problem = removed.includes(id) ? "was removed" : "is not a valid member id";
+    return { problem: `${id} ${problem}: the node ${nodeName(id)} has the id ${expected}` };
   }
   const unsafe = target.isForced || nodes.length === 0 ? undefined : checkSafety(target);
   if (unsafe !== undefined) return { problem: unsafe };

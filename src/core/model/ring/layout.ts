@@ -28,7 +28,7 @@ import {
   survivorsOf,
   WAITING,
 } from "./layout-change.ts";
-import { checkNodeId, type NodeId } from "./node-id.ts";
+import { checkNodeId, type NodeId, nodeName, unusedNodeId } from "./node-id.ts";
 import { checkVoters, type LayoutVoters, selectVoters } from "./voters.ts";
 import { checkPartitionCount, Partitioner } from "./slot.ts";
 
@@ -73,7 +73,7 @@ export interface LayoutData extends LayoutHeader {
    */
   readonly voters?: LayoutVoters | undefined;
   readonly votersSince?: number | undefined;
-  /** The sorted ids of removed members. These ids cannot be reused. */
+  /** The sorted ids of removed members. A later member with the same name gets another id. */
   readonly removed?: readonly NodeId[] | undefined;
 }
 
@@ -190,6 +190,16 @@ export class Layout implements LayoutData {
 
   node(id: NodeId): LayoutNode | undefined {
     return this.#nodeById.get(id);
+  }
+
+  /** Returns the member with this name or id. */
+  nodeNamed(name: string): LayoutNode | undefined {
+    return this.nodes.find(({ id }) => id === name || nodeName(id) === name);
+  }
+
+  /** Returns the id of the member with this name, or the id under which the name would join. */
+  idForName(name: string): NodeId {
+    return this.nodeNamed(name)?.id ?? unusedNodeId(name, this.removed);
   }
 
   /** Returns a copy with updated addresses. A node keeps its address if `addressOf` returns "". */

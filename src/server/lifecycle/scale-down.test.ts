@@ -1,0 +1,84 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { withPause } from "../../core/model/ring/change-steps.ts";
+import { planChange, stepTowards, targetLayoutOf } from "../../core/model/ring/desired-layout.ts";
+import { Layout, type LayoutNode } from "../../core/model/ring/layout.ts";
+import { nodeId } from "../../core/model/ring/node-id.ts";
+import { planLayout } from "../../core/model/ring/placement.ts";
+import { createStrategy } from "../../core/model/ring/strategies.ts";
+import { planScaleDown } from "./scale-down.ts";
+
+const THREE = ["db-0", "db-1", "db-2"];
+const FIVE = [...THREE, "db-3~2", "db-4"];
+const allUp = (): boolean => true;
+
+function nodesOf(ids: readonly string[]): LayoutNode[] {
+  return ids.map((id) => ({ id: nodeId(id), address: "", weight: 1, zone: "" }));
+}
+
+function layoutOf(ids: readonly string[]): Layout {
+  const head = { epoch: 1, clusterId: "shop", replicas: 3, partitionCount: 16 };
+  const layout = planLayout(createStrategy("balanced", undefined), {
+    ...head,
+    nodes: nodesOf(ids),
+  });
+  assert.ok(layout instanceof Layout);
+  return layout;
+}
+
+function changing(from: readonly string[], to: readonly string[]): Layout {
+  const layout = layoutOf(from);
+  const next = stepTowards(layout, { ...targetLayoutOf(layout), nodes: nodesOf(to) }, []);
+  assert.ok(next instanceof Layout);
+  return next;
+}
+
+test("scale-down: one change removes all surplus pods, and declares none of them lost", () => {
+  const layout = layoutOf([...FIVE, "db-x-7", "other-9"]);
+  const { next } = planScaleDown(layout, "db", 3, (id) => THREE.includes(id));
+  assert.deepEqual(next?.change?.leaving, ["db-3~2", "db-4"]);
+  assert.deepEqual(next.change.lost, []);
+});
+
+test("scale-down: a count below the number of replicas removes no member", () => {
+  for (const count of [0, 1, 2]) {
+    const { next, surplus, message } = planScaleDown(layoutOf(FIVE), "db", count, allUp);
+    assert.deepEqual([next, surplus], [undefined, undefined]);
+    assert.match(message, /no member is removed/);
+  }
+});
+
+test("scale-down: a removal continues if the count rises again", () => {
+  assert.equal(planScaleDown(changing(FIVE, THREE), "db", 5, allUp).next, undefined);
+});
+
+test("scale-down: a join is reverted once if its pod is gone, unless it is paused", () => {
+  const joining = changing(THREE, [...THREE, "db-3"]);
+  const isUp = (id: string): boolean => id !== "db-3";
+  assert.equal(planScaleDown(joining, "db", 3, allUp).next, undefined);
+  assert.equal(planScaleDown(joining, "db", 4, isUp).next, undefined);
+  assert.equal(planScaleDown(withPause(joining, true), "db", 3, isUp).next, undefined);
+  const { next } = planScaleDown(joining, "db", 3, isUp);
+  assert.deepEqual(next?.change?.leaving, ["db-3"]);
+  assert.equal(planScaleDown(next, "db", 3, isUp).next, undefined);
+});
+
+test("scale-down: a removal is reverted once if it moves data to a surplus pod that is gone", () => {
+  const isUp = (id: string): boolean => id !== "db-3~2";
+  const { next } = planScaleDown(changing(FIVE, FIVE.slice(0, 4)), "db", 3, isUp);
+  assert.deepEqual(next?.change?.leaving, []);
+  assert.equal(planScaleDown(next, "db", 3, isUp).next, undefined);
+});
+
+test("scale-down: a removed name gets a new id, and no name has two members", () => {
+  const removed = ["db-3", "db-3~2"].map(nodeId);
+  const layout = new Layout({ ...layoutOf(THREE).data, removed });
+  assert.deepEqual(
+    ["db-2", "db-3", "db-4"].map((name) => layout.idForName(name)),
+    ["db-2", "db-3~3", "db-4"],
+  );
+  const add = (id: string): unknown =>
+    planChange(layout, { ...targetLayoutOf(layout), nodes: nodesOf([...THREE, id]) });
+  assert.ok(add("db-3~3") instanceof Layout);
+  for (const id of ["db-3~2", "db-3~4", "db-2~2"]) assert.ok(!(add(id) instanceof Layout), id);
+});

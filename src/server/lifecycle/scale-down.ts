@@ -1,0 +1,84 @@
+/**
+ * Decides the next step toward the replica count of a StatefulSet. The decision depends only on the
+ * current state, so any member can take it at any time. New pods add themselves (`join.ts`).
+ *
+ *     no change in progress         remove all surplus members: those at or above the count
+ *     a change in progress          let it finish, even if the count has risen again
+ *     it needs a pod that is gone   revert it, so that the next change can remove that pod
+ *
+ * No step declares a member lost. If most replicas of a partition are gone, the removal waits.
+ */
+import { revertChange } from "../../core/model/ring/change-steps.ts";
+import { stepTowards, targetLayoutOf } from "../../core/model/ring/desired-layout.ts";
+import { DRAINING } from "../../core/model/ring/layout-change.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
+import { type NodeId, nodeName } from "../../core/model/ring/node-id.ts";
+import { podOrdinal } from "../config/process-settings.ts";
+
+export interface ScaleDownStep {
+  /** The members to remove. Undefined if the count is too low to act on. */
+  readonly surplus: readonly NodeId[] | undefined;
+  /** The layout to propose, if any. */
+  readonly next?: Layout;
+  /** The state, for the log. Empty if there is nothing to do. */
+  readonly message: string;
+}
+
+export function planScaleDown(
+  layout: Layout,
+  statefulset: string,
+  count: number,
+  isUp: (member: NodeId) => boolean,
+): ScaleDownStep {
+  const target = targetLayoutOf(layout);
+  const members = layout.nodes.map(({ id }) => id);
+  const surplus = members.filter((id) => (podOrdinal(statefulset, nodeName(id)) ?? -1) >= count);
+  const nodes = target.nodes.filter(({ id }) => !surplus.includes(id));
+  const state = `StatefulSet ${statefulset} is scaled to ${count}`;
+  if (surplus.length === 0) return { surplus, message: "" };
+  if (Math.min(count, nodes.length) < target.replicas) {
+    const problem = `which leaves too few members for ${target.replicas} replicas of each key`;
+    return { surplus: undefined, message: `warning: ${state}, ${problem}; no member is removed` };
+  }
+  const removing = `${state}: removing ${formatNames(surplus)}`;
+  const { change } = layout;
+  if (change === undefined) {
+    // Forcing accepts crowded zones. The pods go away in any case, and their data must move first.
+    const next = stepTowards(layout, { ...target, nodes, isForced: true }, []);
+    if ("problem" in next) {
+      return { surplus: undefined, message: `warning: ${state}, but ${next.problem}` };
+    }
+    return { surplus, next, message: removing };
+  }
+  if (change.isPaused) {
+    return { surplus, message: `warning: ${removing} after gramme layout resume` };
+  }
+  const gone = missingReceivers(layout, isUp).filter((id) => surplus.includes(id));
+  if (gone.length > 0 && change.lost.length === 0) {
+    const next = revertChange(layout);
+    // Otherwise the reverted change would be blocked too, and would be reverted in turn.
+    if (missingReceivers(next, isUp).length === 0) {
+      const message = `${state}: reverting the layout change that needs ${formatNames(gone)}`;
+      return { surplus, next, message };
+    }
+  }
+  const down = surplus.filter((id) => !isUp(id));
+  if (down.length === 0) return { surplus, message: removing };
+  const hint = "if gramme layout shows that the change waits for them, scale up until it finishes";
+  return { surplus, message: `${removing}, without a handover from ${formatNames(down)}; ${hint}` };
+}
+
+/** Returns the members that are down and have yet to receive a partition. */
+function missingReceivers(layout: Layout, isUp: (member: NodeId) => boolean): readonly NodeId[] {
+  const receivers = new Set<NodeId>();
+  for (const [partition, stage] of layout.change!.stages.entries()) {
+    if (stage >= DRAINING) continue;
+    const before = layout.owners(partition);
+    for (const id of layout.nextOwners(partition)) if (!before.includes(id)) receivers.add(id);
+  }
+  return [...receivers].filter((id) => !isUp(id));
+}
+
+function formatNames(ids: readonly NodeId[]): string {
+  return ids.map(nodeName).join(", ");
+}

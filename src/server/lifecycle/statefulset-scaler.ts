@@ -1,0 +1,158 @@
+/**
+ * Makes the cluster follow the replica count of a Kubernetes StatefulSet. Every pod runs this loop,
+ * and the layout voters accept one of several identical proposals.
+ *
+ *     read the count ─▶ planScaleDown ─▶ propose the next layout ─▶ wait ─▶ …
+ *
+ * Kubernetes sends the same signal for a restart and for a scale-down, so a pod that is asked to
+ * stop reads the count first. If it is leaving for good, it runs until it has been removed.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { podOrdinal } from "../config/process-settings.ts";
+import type { Host } from "../runtime/host.ts";
+import { readReplicaCount, type ReplicaCount } from "./kubernetes-api.ts";
+import { planScaleDown } from "./scale-down.ts";
+
+export interface StatefulSetScalerDeps {
+  readonly statefulset: string;
+  readonly serviceAccountDir: string;
+  /** The name of this pod. */
+  readonly pod: string;
+  readonly log: (message: string) => void;
+}
+
+const POLL_INTERVAL_MS = 2_000;
+const HANDOVER_POLL_INTERVAL_MS = 100;
+
+export class StatefulSetScaler {
+  /**
+   * Resolves when the node no longer serves clients, but the replica count includes its pod. The
+   * process must then exit, so that Kubernetes starts it again. A removed pod that is not needed
+   * stays idle instead, because repeated exits would count as a crash loop.
+   */
+  readonly needsRestart: Promise<void>;
+  readonly #deps: StatefulSetScalerDeps;
+  readonly #ordinal: number;
+  readonly #stopped: AbortController = new AbortController();
+  #reading: ReplicaCount = { problem: "the replica count has not been read yet", isDeleted: false };
+  #host: Host | undefined = undefined;
+  #lastStarted = 0;
+  #lastApplied = 0;
+  #restart: () => void = () => {};
+  #onLeaving: () => void = () => {};
+  #hasTurnedClientsAway = false;
+  /** Whether this member is leaving for good, and the others stay to receive its data. */
+  #isLeaving = false;
+  #isProposing = false;
+  #lacksVoters = false;
+  #lastMessage = "";
+
+  constructor(deps: StatefulSetScalerDeps) {
+    this.#deps = deps;
+    this.#ordinal = podOrdinal(deps.statefulset, deps.pod)!;
+    this.needsRestart = new Promise((resolve) => {
+      this.#restart = resolve;
+    });
+  }
+
+  start(): void {
+    void this.#run();
+  }
+
+  stop(): void {
+    this.#stopped.abort();
+  }
+
+  /** `onLeaving` is called once, when the node should stop taking client traffic for good. */
+  attach(host: Host, onLeaving: () => void): void {
+    this.#host = host;
+    this.#onLeaving = onLeaving;
+  }
+
+  /** The reason why this pod must not add itself to the cluster now, if there is one. */
+  get joinBlocker(): string | undefined {
+    const reading = this.#reading;
+    if ("problem" in reading) return reading.problem;
+    if (this.#ordinal < reading.count) return undefined;
+    const { statefulset, pod } = this.#deps;
+    return `StatefulSet ${statefulset} is scaled to ${reading.count}, so ${pod} does not join`;
+  }
+
+  /** Call this on a stop signal. Resolves when the node may stop. */
+  async handOver(): Promise<void> {
+    if (!this.#isMember) return;
+    await this.#reconcile();
+    if (!this.#isLeaving) return;
+    this.#deps.log(`${this.#deps.pod} is leaving the cluster, and hands over its data first`);
+    this.#turnClientsAway();
+    while (this.#isLeaving && this.#isMember) {
+      if (!(await this.#wait(HANDOVER_POLL_INTERVAL_MS))) return;
+    }
+  }
+
+  get #isMember(): boolean {
+    const host = this.#host;
+    return host?.state === "running" && host.layout().node(host.id) !== undefined;
+  }
+
+  async #run(): Promise<void> {
+    do await this.#reconcile();
+    while (await this.#wait(POLL_INTERVAL_MS));
+  }
+
+  async #reconcile(): Promise<void> {
+    const { statefulset, serviceAccountDir } = this.#deps;
+    const sequence = ++this.#lastStarted;
+    const reading = await readReplicaCount(statefulset, serviceAccountDir, this.#stopped.signal);
+    // A slow response must not replace the count that was read after a stop signal.
+    if (this.#stopped.signal.aborted || sequence < this.#lastApplied) return;
+    this.#lastApplied = sequence;
+    this.#reading = reading;
+    if (this.#host === undefined) return;
+    if (this.#isMember) this.#followCount(this.#host, reading);
+    else this.#turnClientsAway();
+    const isStaying = !this.#isMember || !this.#isLeaving;
+    if (this.#hasTurnedClientsAway && isStaying && this.joinBlocker === undefined) this.#restart();
+  }
+
+  #followCount(host: Host, reading: ReplicaCount): void {
+    const layout = host.layout();
+    const { change } = layout;
+    const isBeingRemoved = change?.isPaused === false && change.leaving.includes(host.id);
+    // There may be no signal yet, because the OrderedReady policy terminates pods one by one.
+    if (isBeingRemoved) this.#turnClientsAway();
+    if ("problem" in reading) {
+      // A handover that has begun outlasts an outage of the API.
+      this.#isLeaving = !reading.isDeleted && (this.#isLeaving || isBeingRemoved);
+      return this.#log(`warning: ${reading.problem}; no member is removed`);
+    }
+    const isUp = (id: NodeId): boolean => id === host.id || host.isConnected(id);
+    const { statefulset } = this.#deps;
+    const { surplus, next, message } = planScaleDown(layout, statefulset, reading.count, isUp);
+    this.#isLeaving = surplus !== undefined && (isBeingRemoved || surplus.includes(host.id));
+    if (next === undefined) this.#lacksVoters = false;
+    this.#log(this.#lacksVoters ? `${message}, once most layout voters are reachable` : message);
+    if (next === undefined || this.#isProposing) return;
+    this.#isProposing = true;
+    host.changeLayout(next, ({ kind }) => {
+      this.#isProposing = false;
+      this.#lacksVoters = kind === "unavailable";
+    });
+  }
+
+  #turnClientsAway(): void {
+    if (!this.#hasTurnedClientsAway) this.#onLeaving();
+    this.#hasTurnedClientsAway = true;
+  }
+
+  #log(message: string): void {
+    if (message !== "" && message !== this.#lastMessage) this.#deps.log(message);
+    this.#lastMessage = message;
+  }
+
+  /** Resolves to false once the scaler has stopped. */
+  #wait(ms: number): Promise<boolean> {
+    return sleep(ms, true, { signal: this.#stopped.signal }).catch(() => false);
+  }
+}
