@@ -151,7 +151,7 @@ test("statefulset: the cluster follows the replica count", async (context) => {
     await set.expectMembers([...INITIAL, "db-3", "db-4"]);
   });
 
-  await context.test("pods that are scaled away hand over their data first", async () => {
+  await context.test("a scale-down hands over the data of its pods first", async () => {
     api.replicas = 3;
     for (const ordinal of [3, 4]) set.pod(ordinal).kill("SIGTERM");
     await output(set.pod(4), /db-4 is leaving the cluster/);

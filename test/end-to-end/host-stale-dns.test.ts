@@ -3,16 +3,19 @@
  * node that listens there stands for a pod with a new IP address.
  */
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
+import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { MemberRows } from "#src/client/remote/member-rows.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
 import type { NodeSettings } from "#src/server/config/node-settings.ts";
 import { type RunningNode, startNode } from "#src/server/lifecycle/start-node.ts";
 import type { NameResolver } from "#src/server/transport/dns-resolver.ts";
-import { QUICK_LIMITS, waitForPeers } from "../support/local-cluster.ts";
+import { QUICK_LIMITS, until, waitForPeers } from "../support/local-cluster.ts";
 import { freePorts } from "../support/ports.ts";
 
 const [OLD, NEW] = ["127.0.0.2", "127.0.0.1"];
@@ -94,4 +97,44 @@ test("stale dns: a cluster bootstraps while its seed is cached as missing", asyn
   );
   t.after(() => Promise.all(nodes.map((node) => node.stop())));
   await untilConnected(nodes);
+});
+
+test("stale dns: a stored IP address does not lead into a cluster with the same name", async (t) => {
+  const ports = await freePorts(3);
+  const dataDir = mkdtempSync(join(tmpdir(), "gramme-dns-"));
+  const hosts = { n1: NEW, n2: NEW };
+  const before = [
+    await start(0, ports, NEW, hosts, { dataDir }),
+    await start(1, ports, NEW, hosts),
+  ];
+  await until("n2 is connected", () => before[0]!.status().peers[0]!.state === "connected");
+  for (const node of before) await node.stop();
+  const peers = IDS.map((id, each) => ({ id, address: `${id}.other:${ports[each]}` }));
+  const foreign = await start(1, ports, NEW, {}, { peers });
+  let isChecked = false;
+  foreign.host.onEvent(({ kind }) => (isChecked ||= kind === "client-closed"));
+  const node = await start(0, ports, NEW, {}, { dataDir });
+  t.after(async () => {
+    await Promise.all([node.stop(), foreign.stop()]);
+    rmSync(dataDir, { recursive: true });
+  });
+  const isConnected = (): boolean => node.status().peers[0]!.state === "connected";
+  await until("the stored address was tried", () => isChecked || isConnected());
+  await sleep(100);
+  assert.ok(!isConnected());
+  assert.equal(node.status().peers[0]!.address, `n2:${ports[1]}`);
+});
+
+test("stale dns: a relay does not dial another process at a member's old address", async (t) => {
+  const ports = await freePorts(3);
+  const other = createServer((socket) => socket.destroy()).listen(ports[0], OLD);
+  await once(other, "listening");
+  const node = await start(1, ports, NEW, { n1: OLD });
+  const member = await start(0, ports, NEW, { n2: NEW });
+  t.after(() => Promise.all([node.stop(), member.stop(), once(other.close(), "close")]));
+  await until("n1 is connected", () => node.status().peers[0]!.state === "connected");
+  const found = await new Promise((resolve) => {
+    node.lookup("n1", { all: true }, (error, addresses) => resolve(error ?? addresses));
+  });
+  assert.deepEqual(found, [{ address: NEW, family: 4 }]);
 });

@@ -55,9 +55,9 @@ async function query(expr: string): Promise<readonly Series[]> {
   const text = expr.replace(/\$\w+/g, (name) => VARIABLES[name] ?? assert.fail(`unknown ${name}`));
   const body = new URLSearchParams({ query: text });
   const response = await fetch(`http://${at(web)}/api/v1/query`, { method: "POST", body });
-  const answer = (await response.json()) as { error?: string; data: { result: Series[] } };
-  assert.equal(answer.error, undefined, text);
-  return answer.data.result;
+  const reply = (await response.json()) as { error?: string; data: { result: Series[] } };
+  assert.equal(reply.error, undefined, text);
+  return reply.data.result;
 }
 
 /** Waits until the query returns a series that has a number and all of the labels. */

@@ -43,6 +43,11 @@ interface NodeHintsDocument {
   readonly targets: readonly TargetDocument[];
 }
 
+interface HintTargets {
+  readonly layout: Layout;
+  readonly backlogs: readonly { readonly target: NodeId }[];
+}
+
 /** The hints that one node stores for one target. */
 export interface HintBacklog extends TargetHints {
   readonly holder: NodeId;
@@ -129,11 +134,21 @@ export function totalsOf(backlogs: readonly TargetHints[]): {
   };
 }
 
+/** Hints may remain for a removed member whose name is in use again, so an exact id comes first. */
+function findTarget({ layout, backlogs }: HintTargets, name: string): NodeId | undefined {
+  return backlogs.find(({ target }) => target === name)?.target ?? layout.nodeNamed(name)?.id;
+}
+
+/** Returns the name of a target, or its id if `--target` would not select it by that name. */
+export function formatTarget(view: HintTargets, target: NodeId): string {
+  const name = nodeName(target);
+  return findTarget(view, name) === target ? name : target;
+}
+
 /** Validates `--target`, which must be a member or a node that still has hints stored for it. */
 export function resolveTarget(view: HintsView, name: string): NodeId {
-  const { layout, backlogs } = view;
-  // Hints may remain for a removed member whose name is in use again, so an exact id comes first.
-  const id = backlogs.find(({ target }) => target === name)?.target ?? layout.nodeNamed(name)?.id;
+  const { layout } = view;
+  const id = findTarget(view, name);
   if (id !== undefined) return id;
   const members = layout.nodes.map((node) => nodeName(node.id)).join(" ");
   throw new CommandError(

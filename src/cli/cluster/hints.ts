@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeName } from "../../core/model/ring/node-id.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { EXIT, CommandError } from "../shared/exit-codes.ts";
 import { adminFlags, addExamples, type AdminFlags } from "../shared/flags.ts";
@@ -19,7 +19,13 @@ import {
 import { Progress } from "../shared/progress.ts";
 import { waitForStopSignal } from "../shared/stop-signal.ts";
 import { addDefaultSubcommand, addSubcommand } from "../shared/subcommands.ts";
-import { HintsView, resolveTarget, totalsOf, type HintBacklog } from "./hints-view.ts";
+import {
+  formatTarget,
+  HintsView,
+  resolveTarget,
+  totalsOf,
+  type HintBacklog,
+} from "./hints-view.ts";
 
 const EXTRA_HELP = `
 When a replica is down, another node stores its writes as hints and delivers them automatically
@@ -100,15 +106,17 @@ function printHints(view: HintsView): void {
     const right = ["KEYS", "BYTES", "RATE"];
     const head = ["NODE", "TARGET", "KEYS", "BYTES", "DOWNTIME", "DELIVERY", "RATE"];
     print("");
-    print(formatTable({ head, right, rows: view.backlogs.map(tableRow) }));
+    const rows = view.backlogs.map((backlog) => tableRow(view, backlog));
+    print(formatTable({ head, right, rows }));
   }
   view.warnUnreachable();
 }
 
-function tableRow(backlog: HintBacklog): readonly string[] {
+function tableRow(view: HintsView, backlog: HintBacklog): readonly string[] {
   const { holder, target, keys, bytes, downMs, state, rowsPerSecond } = backlog;
   const downtime = downMs === undefined ? "-" : colorize("yellow", formatDuration(downMs));
-  return [holder, target, String(keys), formatBytes(bytes), downtime, state, `${rowsPerSecond}/s`];
+  const names = [nodeName(holder), formatTarget(view, target)];
+  return [...names, String(keys), formatBytes(bytes), downtime, state, `${rowsPerSecond}/s`];
 }
 
 /**

@@ -98,7 +98,8 @@ function nodesOf(layout: Layout, { partition, replica }: RepairFlags): readonly 
     const node = layout.nodeNamed(replica);
     if (node !== undefined && partition !== undefined && !layout.isOwner(node.id, partition)) {
       const problem = `--replica: ${replica} is not a replica of partition ${partition}`;
-      throw new CommandError(EXIT.usage, problem, `use ${layout.owners(partition).join(" or ")}`);
+      const replicas = layout.owners(partition).map(nodeName).join(" or ");
+      throw new CommandError(EXIT.usage, problem, `use ${replicas}`);
     }
     if (node !== undefined) return [node];
     const problem = `--replica: cluster ${clusterId} has no node ${JSON.stringify(replica)}`;
@@ -157,7 +158,8 @@ function formatSummary(run: RepairRun, elapsedMs: number, isWatched: boolean): s
 
 function warnUnreachable(run: RepairRun): void {
   for (const { node, reason } of run.nodes) {
-    if (reason !== "") printStderr(`${node.id} is unreachable and was not repaired: ${reason}`);
+    if (reason === "") continue;
+    printStderr(`${nodeName(node.id)} is unreachable and was not repaired: ${reason}`);
   }
 }
 
@@ -165,7 +167,8 @@ function warnUnreachable(run: RepairRun): void {
 function warnRemaining(remaining: readonly NodePair[]): void {
   const groups = new Map<string, NodePair[]>();
   for (const pair of remaining) {
-    const name = `${pair.node} with ${pair.peer}: ${reasonOf(pair.state, pair.peer)}`;
+    const peer = nodeName(pair.peer);
+    const name = `${nodeName(pair.node)} with ${peer}: ${reasonOf(pair.state, peer)}`;
     const group = groups.get(name);
     if (group === undefined) groups.set(name, [pair]);
     else group.push(pair);

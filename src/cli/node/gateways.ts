@@ -186,8 +186,8 @@ export class Gateways {
   }
 
   /**
-   * Turns clients away while the node keeps running. The HTTP gateway stays open for the liveness
-   * probe and for requests that a load balancer still sends.
+   * Stops accepting clients while the node keeps running. The HTTP gateway stays open for the
+   * liveness probe and for requests that a load balancer still sends.
    */
   async leave(): Promise<void> {
     this.#http?.leave();

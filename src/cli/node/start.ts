@@ -11,7 +11,7 @@
  * and the exit code is 0. After an error that leaves its state unknown, it exits immediately (fail
  * stop).
  *
- * With `--statefulset`, a pod that is scaled away hands over its data before it shuts down.
+ * With `--statefulset`, a pod that is removed by a scale-down hands over its data first.
  */
 import { channel } from "node:diagnostics_channel";
 import type { Command } from "commander";

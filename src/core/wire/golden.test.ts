@@ -43,7 +43,12 @@ import {
 } from "./bulk-codec.ts";
 import { decodeAuth, encodeAuth } from "./auth-codec.ts";
 import { FRAME_KIND, FrameReader } from "./frame.ts";
-import { type HandshakeMessage, decodeHandshake, encodeHandshake } from "./handshake.ts";
+import {
+  type HandshakeMessage,
+  decodeHandshake,
+  encodeHandshake,
+  PROTOCOL_MAX,
+} from "./handshake.ts";
 import { decodeKademlia, encodeKademlia } from "./kademlia-codec.ts";
 import { decodeMessage, encodeMessage } from "./message-codec.ts";
 import { readFixtures } from "./payload-codec.test.ts";
@@ -675,4 +680,10 @@ test("golden bytes: every frame kind has a fixture", () => {
   for (const [name, kind] of Object.entries(FRAME_KIND)) {
     assert.ok(kinds.has(kind), `no fixture for ${name}`);
   }
+});
+
+test("golden bytes: a new frame kind needs a new protocol version", () => {
+  // An older node closes the connection when it receives a frame of an unknown kind.
+  const kindsByVersion = new Map([[1, 50]]);
+  assert.equal(Object.keys(FRAME_KIND).length, kindsByVersion.get(PROTOCOL_MAX));
 });

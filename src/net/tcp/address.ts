@@ -43,3 +43,10 @@ export function formatAddress(address: Address): string {
     ? `[${address.host}]:${address.port}`
     : `${address.host}:${address.port}`;
 }
+
+/** The IP address and port at which a member was last seen. Another node may be there by now. */
+export interface StoredEndpoint {
+  readonly endpoint: string;
+  /** The address that the member advertised. */
+  readonly advertised: string;
+}

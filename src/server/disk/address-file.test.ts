@@ -57,7 +57,9 @@ test("address file: keeps the IP address of a name, and drops removed members", 
     await opened(folder, (file) => file.storeAddress("n3", "db3:7400", "10.0.0.3:7400"));
     await opened(folder, (file) => file.dropAddresses(["n3"]));
     assert.deepEqual(await stored(folder), ["db2:7400"]);
-    assert.deepEqual(await opened(folder, ({ endpoints }) => endpoints), ["10.0.0.2:7400"]);
+    assert.deepEqual(await opened(folder, ({ endpoints }) => endpoints), [
+      { endpoint: "10.0.0.2:7400", advertised: "db2:7400" },
+    ]);
   });
 });
 

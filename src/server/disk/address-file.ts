@@ -15,6 +15,7 @@ import { hash32OfString } from "../../core/base/hash.ts";
 import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
 import { LAYOUT_NODES_MAX } from "../../core/model/ring/layout.ts";
 import { type AppendResult, type Disk, UNREADABLE } from "../../core/storage/disk.ts";
+import type { StoredEndpoint } from "../../net/tcp/address.ts";
 import { type DataDirectory, awaitDiskWrite } from "./data-directory.ts";
 
 const FILES = ["addresses-0", "addresses-1"] as const;
@@ -52,8 +53,10 @@ export class AddressFile {
     return [...this.#addresses.values()].map(([address]) => address!);
   }
 
-  get endpoints(): readonly string[] {
-    return [...this.#addresses.values()].flatMap(([, endpoint]) => endpoint ?? []);
+  get endpoints(): readonly StoredEndpoint[] {
+    return [...this.#addresses.values()].flatMap(([advertised, endpoint]) =>
+      endpoint === undefined ? [] : { endpoint, advertised: advertised! },
+    );
   }
 
   dropAddresses(members: readonly string[]): void {

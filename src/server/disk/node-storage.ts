@@ -40,6 +40,7 @@ import type { Engine, DiskWriteResult, EngineEvents } from "../../core/storage/e
 import type { LogActivity } from "../../core/storage/log/log-engine.ts";
 import type { ScrubResult } from "../../core/storage/log/scrub.ts";
 import { isBehind, type StoreMark } from "../../core/storage/store-mark.ts";
+import type { StoredEndpoint } from "../../net/tcp/address.ts";
 import { AddressFile, deleteAddressFiles } from "./address-file.ts";
 import { type DataDirectory, openDataDirectory, awaitDiskWrite } from "./data-directory.ts";
 import { DirectoryError } from "./directory-error.ts";
@@ -275,7 +276,7 @@ export class NodeStorage {
   }
 
   /** The IP addresses at which the members that advertise a name were last seen. */
-  get endpoints(): readonly string[] {
+  get endpoints(): readonly StoredEndpoint[] {
     return this.#addresses.endpoints;
   }
 

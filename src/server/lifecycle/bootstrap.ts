@@ -11,7 +11,7 @@
  * only while all other initial members are waiting too. A node whose data directory shows that it
  * is already a member skips the bootstrap.
  *
- * A DNS cache can keep an early, empty or partial answer for a seed. Waiting nodes therefore also
+ * A DNS cache can keep an early, empty or partial response for a seed. Waiting nodes therefore also
  * poll the nodes that have polled them, and the endpoints that those nodes have found.
  */
 import { isIP } from "node:net";

@@ -14,7 +14,12 @@
 import type { GcEpochReport } from "../../core/cluster/identity/restore-check.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { STATUS_QUERY } from "../transport/one-shot-request.ts";
-import { pollMembers, type PollOptions, queryNode } from "../transport/poll-members.ts";
+import {
+  pollMembers,
+  type PollOptions,
+  type PollTarget,
+  queryNode,
+} from "../transport/poll-members.ts";
 
 export interface PolledMembers {
   readonly self: NodeId;
@@ -47,12 +52,12 @@ const ADDRESSES_PER_MEMBER = 4;
 export class GcEpochPoll {
   readonly #options: PollOptions;
   #members: PolledMembers;
-  readonly #addresses: readonly string[];
+  readonly #addresses: readonly PollTarget[];
   /** Member addresses learned from earlier responses and from incoming handshakes. */
   readonly #learned: Set<string> = new Set();
 
   /** Polls the other members, starting at `addresses`. */
-  constructor(options: PollOptions, members: PolledMembers, addresses: readonly string[]) {
+  constructor(options: PollOptions, members: PolledMembers, addresses: readonly PollTarget[]) {
     this.#options = options;
     this.#members = members;
     this.#addresses = addresses;

@@ -18,7 +18,7 @@ import type { NodeStorage } from "../disk/node-storage.ts";
 import type { Host } from "../runtime/host.ts";
 import { buildNodeStatus } from "../runtime/node-status.ts";
 import { LAYOUT_QUERY, STATUS_QUERY } from "../transport/one-shot-request.ts";
-import { pollMembers, queryNode } from "../transport/poll-members.ts";
+import { pollMembers, type PollTarget, queryNode } from "../transport/poll-members.ts";
 import { disconnectedPeers } from "./restore-check.ts";
 import { type StartupContext, waitForNextPoll } from "./startup-context.ts";
 import { StartupListener } from "./startup-listener.ts";
@@ -110,7 +110,7 @@ class MembershipCheck {
   }
 
   /** Ends as soon as the check is done, because old addresses may fail only by timeout. */
-  async poll(context: StartupContext, targets: readonly string[]): Promise<void> {
+  async poll(context: StartupContext, targets: readonly PollTarget[]): Promise<void> {
     const done = new AbortController();
     const abort = (): void => done.abort();
     context.signal.addEventListener("abort", abort);

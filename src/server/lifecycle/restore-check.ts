@@ -17,6 +17,7 @@ import type { PeerStatus } from "../../core/node/status.ts";
 import type { NodeStorage } from "../disk/node-storage.ts";
 import type { Host } from "../runtime/host.ts";
 import { buildNodeStatus } from "../runtime/node-status.ts";
+import type { PollTarget } from "../transport/poll-members.ts";
 import { GcEpochPoll, type GcEpochPollResult } from "./gc-epoch-poll.ts";
 import { type StartupContext, waitForNextPoll } from "./startup-context.ts";
 import { StartupListener } from "./startup-listener.ts";
@@ -74,7 +75,7 @@ function candidateAddresses(
   { settings }: StartupContext,
   storage: NodeStorage,
   members: readonly LayoutNode[],
-): readonly string[] {
+): readonly PollTarget[] {
   const { seeds, id } = settings;
   const known = [...members, ...settings.members];
   const addresses = known

@@ -43,7 +43,7 @@ export function planScaleDown(
   const removing = `${state}: removing ${formatNames(surplus)}`;
   const { change } = layout;
   if (change === undefined) {
-    // Forcing accepts crowded zones. The pods go away in any case, and their data must move first.
+    // Forcing accepts crowded zones. The pods stop in any case, and their data must move first.
     const next = stepTowards(layout, { ...target, nodes, isForced: true }, []);
     if ("problem" in next) {
       return { surplus: undefined, message: `warning: ${state}, but ${next.problem}` };

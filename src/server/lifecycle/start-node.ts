@@ -283,7 +283,7 @@ async function serve(
   if (trees !== undefined) host.restoreTrees(trees);
   host.start();
   if (joined !== undefined) await adoptLayout(host, joined);
-  transport.start(new Set([...context.endpoints, ...(storage?.endpoints ?? [])]));
+  transport.start([...context.endpoints], storage?.endpoints ?? []);
   host.emit({ kind: "listening", address: formatAddress(bound) });
   const memberPoll = { ...context, resolver: transport.memberResolver };
   return {

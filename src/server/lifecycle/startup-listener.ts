@@ -151,7 +151,7 @@ export class StartupListener implements ListenerDelegate, ClientConnectionDelega
     requester.respond({ kind: "bulk-rejected", id, reason: "busy", epoch });
   }
 
-  relayTarget(): ConnectionRejection {
+  reserveRelay(): ConnectionRejection {
     return { code: UNSETTLED, message: this.#rejectionMessage };
   }
 

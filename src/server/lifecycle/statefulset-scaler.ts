@@ -4,8 +4,8 @@
  *
  *     read the count ─▶ planScaleDown ─▶ propose the next layout ─▶ wait ─▶ …
  *
- * Kubernetes sends the same signal for a restart and for a scale-down, so a pod that is asked to
- * stop reads the count first. If it is leaving for good, it runs until it has been removed.
+ * Kubernetes sends the same signal for a restart and for a scale-down, so a pod that receives
+ * SIGTERM reads the count first. If it is leaving for good, it runs until it has been removed.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
@@ -41,7 +41,7 @@ export class StatefulSetScaler {
   #lastApplied = 0;
   #restart: () => void = () => {};
   #onLeaving: () => void = () => {};
-  #hasTurnedClientsAway = false;
+  #isRejectingClients = false;
   /** Whether this member is leaving for good, and the others stay to receive its data. */
   #isLeaving = false;
   #isProposing = false;
@@ -85,7 +85,7 @@ export class StatefulSetScaler {
     await this.#reconcile();
     if (!this.#isLeaving) return;
     this.#deps.log(`${this.#deps.pod} is leaving the cluster, and hands over its data first`);
-    this.#turnClientsAway();
+    this.#stopAcceptingClients();
     while (this.#isLeaving && this.#isMember) {
       if (!(await this.#wait(HANDOVER_POLL_INTERVAL_MS))) return;
     }
@@ -111,9 +111,9 @@ export class StatefulSetScaler {
     this.#reading = reading;
     if (this.#host === undefined) return;
     if (this.#isMember) this.#followCount(this.#host, reading);
-    else this.#turnClientsAway();
+    else this.#stopAcceptingClients();
     const isStaying = !this.#isMember || !this.#isLeaving;
-    if (this.#hasTurnedClientsAway && isStaying && this.joinBlocker === undefined) this.#restart();
+    if (this.#isRejectingClients && isStaying && this.joinBlocker === undefined) this.#restart();
   }
 
   #followCount(host: Host, reading: ReplicaCount): void {
@@ -121,7 +121,7 @@ export class StatefulSetScaler {
     const { change } = layout;
     const isBeingRemoved = change?.isPaused === false && change.leaving.includes(host.id);
     // There may be no signal yet, because the OrderedReady policy terminates pods one by one.
-    if (isBeingRemoved) this.#turnClientsAway();
+    if (isBeingRemoved) this.#stopAcceptingClients();
     if ("problem" in reading) {
       // A handover that has begun outlasts an outage of the API.
       this.#isLeaving = !reading.isDeleted && (this.#isLeaving || isBeingRemoved);
@@ -141,9 +141,9 @@ export class StatefulSetScaler {
     });
   }
 
-  #turnClientsAway(): void {
-    if (!this.#hasTurnedClientsAway) this.#onLeaving();
-    this.#hasTurnedClientsAway = true;
+  #stopAcceptingClients(): void {
+    if (!this.#isRejectingClients) this.#onLeaving();
+    this.#isRejectingClients = true;
   }
 
   #log(message: string): void {

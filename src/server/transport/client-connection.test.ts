@@ -5,6 +5,7 @@ import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { failed, type Outcome } from "../../core/protocol/outcomes.ts";
 import { type BulkRequest, encodeBulk } from "../../core/wire/bulk-codec.ts";
 import { FROM_NOW } from "../../core/wire/change-feed-codec.ts";
+import { encodeRouting } from "../../core/wire/routing-codec.ts";
 import type { FrameSocket } from "../../net/tcp/frame-socket.ts";
 import type { BulkRequester } from "../admin/bulk-data-service.ts";
 import { BufferBudget } from "../runtime/buffer-budget.ts";
@@ -102,4 +103,14 @@ test("client connection: only a poll that continues a response skips the rate li
     items: [],
   });
   assert.deepEqual([FROM_NOW, 99, 7, 7].map(isServed), [false, false, true, false]);
+});
+
+test("client connection: a relay request counts toward the rate limit", () => {
+  const access = { checkRate: () => failed("OVERLOADED", "rate limit") };
+  const reserveRelay = (): never => assert.fail("the relay was started");
+  const connection = connect({ access, end: () => {} }, { reserveRelay });
+  const writer = new ByteWriter(new Uint8Array(64));
+  encodeRouting(writer, { kind: "relay-request", member: "n1" as NodeId });
+  connection.onFrame(writer.bytes[4]!, writer.bytes, 5, writer.length);
+  assert.match(Buffer.from(connection.frames.writer.bytes).toString("latin1"), /BUSY.*rate limit/s);
 });

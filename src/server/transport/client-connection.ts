@@ -59,6 +59,8 @@ import { ClientRelay } from "./client-relay.ts";
 import { WatchPositions } from "./watch-positions.ts";
 
 const SLOW_RETRY_MS = 100;
+/** A relayed connection can request another relay, so relays get only a share of the slots. */
+const RELAY_SHARE = 1 / 4;
 /** A mutation result up to this size is no larger than the failure that would replace it. */
 const SMALL_RESULT_BYTES = 256;
 
@@ -74,8 +76,8 @@ export interface ClientConnectionDelegate {
   layout(): Layout;
   /** Returns the node's status as JSON. */
   status(): string;
-  /** Returns the target for a relay to a member, or the reason that there is none. */
-  relayTarget(member: NodeId): DialTarget | ConnectionRejection;
+  /** Returns the target for a relay to a member, or a rejection. The slot lasts until the close. */
+  reserveRelay(client: ClientConnection, member: NodeId): DialTarget | ConnectionRejection;
   onClientClosed(connection: ClientConnection, reason: string): void;
 }
 
@@ -262,7 +264,11 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
       frames.destroy("malformed or unexpected relay request");
       return false;
     }
-    const member = this.#delegate.relayTarget(request.member);
+    const denial = frames.access?.checkRate();
+    const member =
+      denial === undefined
+        ? this.#delegate.reserveRelay(this, request.member)
+        : { code: denial.code === "FORBIDDEN" ? UNAUTHENTICATED : "BUSY", message: denial.detail };
     if ("code" in member) {
       encodeRejection(frames.writer, member);
       frames.end(member.message);
@@ -403,6 +409,13 @@ export function createClientSlots(limits: ServerLimits): FairSlots<ClientConnect
     connection.frames.destroy(
       "limits.clientConnectionsMax is reached, and this token has the most connections",
     ),
+  );
+}
+
+/** Returns the slots for relayed connections, each of which also takes a client slot. */
+export function createRelaySlots(limits: ServerLimits): FairSlots<ClientConnection> {
+  return new FairSlots(Math.ceil(limits.clientConnectionsMax * RELAY_SHARE), (connection) =>
+    connection.frames.destroy("the limit of relays is reached, and this token has the most"),
   );
 }
 

@@ -21,6 +21,7 @@ const WINDOW_BYTES = 256 * 1024;
 
 export interface ClientRelayDeps {
   readonly member: DialTarget;
+  /** Covers connecting and the wait for the first bytes of the client. */
   readonly connectTimeoutMs: number;
   readonly account: BufferAccount;
   readonly onClose: (reason: string) => void;
@@ -30,6 +31,7 @@ export class ClientRelay implements FrameHandler {
   readonly #client: FrameSocket;
   readonly #member: Socket;
   readonly #deps: ClientRelayDeps;
+  readonly #timer: NodeJS.Timeout;
   #state: "dialing" | "accepted" | "relaying" = "dialing";
 
   /** Takes over the client's connection. */
@@ -41,9 +43,8 @@ export class ClientRelay implements FrameHandler {
     const member = createConnection({ ...deps.member, noDelay: true });
     this.#member = member;
     let problem = "no response in time";
-    const timer = setTimeout(() => member.destroy(), deps.connectTimeoutMs);
+    this.#timer = setTimeout(() => member.destroy(), deps.connectTimeoutMs);
     member.once("connect", () => {
-      clearTimeout(timer);
       this.#state = "accepted";
       encodeRouting(client.writer, { kind: "relay-accepted" });
     });
@@ -53,7 +54,7 @@ export class ClientRelay implements FrameHandler {
     });
     member.on("error", ({ code }: NodeJS.ErrnoException) => (problem = String(code)));
     member.once("close", () => {
-      clearTimeout(timer);
+      clearTimeout(this.#timer);
       if (this.#state === "dialing" && client.isOpen) {
         const message = `cannot connect to ${formatAddress(deps.member)}: ${problem}`;
         encodeRejection(client.writer, { code: UNREACHABLE, message });
@@ -82,6 +83,7 @@ export class ClientRelay implements FrameHandler {
     if (this.#state === "accepted") {
       // The member's handshake waits until now, so that it cannot share a chunk with the response.
       this.#state = "relaying";
+      clearTimeout(this.#timer);
       this.#member.on("data", (data) => this.#onMemberData(data));
     }
     if (!this.#member.write(chunk)) this.#client.pause();

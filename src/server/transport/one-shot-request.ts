@@ -90,6 +90,8 @@ export interface OneShotOptions {
   readonly clusterId: string;
   /** The expected node. If omitted, any node at the address is accepted. */
   readonly node?: NodeId;
+  /** The address that the node must advertise. If omitted, any address is accepted. */
+  readonly advertised?: string;
   /** Covers connecting, the handshake and the response. */
   readonly timeoutMs: number;
 }
@@ -124,9 +126,12 @@ export class OneShotRequest<Response> implements DialDelegate, FrameHandler {
   }
 
   validatePeer(remote: HandshakeMessage): ConnectionRejection | undefined {
-    const { node = remote.nodeId } = this.#options;
-    if (remote.nodeId === node) return undefined;
-    return { code: "WRONG_NODE", message: `expected ${node}, found ${remote.nodeId}` };
+    const { node = remote.nodeId, advertised = remote.address } = this.#options;
+    if (remote.nodeId !== node) {
+      return { code: "WRONG_NODE", message: `expected ${node}, found ${remote.nodeId}` };
+    }
+    if (remote.address === advertised) return undefined;
+    return { code: "WRONG_NODE", message: `expected ${advertised}, found ${remote.address}` };
   }
 
   onHandshakeComplete(frames: FrameSocket): void {

@@ -66,6 +66,8 @@ export class Peer implements FrameHandler, DialDelegate {
   address = "";
   /** Messages dropped because there was no connection or they did not fit. */
   droppedCount = 0;
+  /** The endpoint at which a peer that has dialed this node listens. A new connection clears it. */
+  verifiedEndpoint: Promise<Address | undefined> | undefined = undefined;
   readonly #delegate: PeerDelegate;
   readonly #dialer: Dialer;
   readonly #lanes: OutboundLanes;
@@ -317,6 +319,7 @@ export class Peer implements FrameHandler, DialDelegate {
       old.destroy("replaced by a newer connection");
     }
     this.#connection = frames;
+    this.verifiedEndpoint = undefined;
     this.#attempt = undefined;
     this.#foundAt = undefined;
     this.#problem = "";

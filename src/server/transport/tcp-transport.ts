@@ -27,7 +27,12 @@ import {
   REJECTION_MESSAGE_BYTES_MAX,
 } from "../../core/wire/rejection.ts";
 import { type MemberEndpoint, UNREACHABLE } from "../../core/wire/routing-codec.ts";
-import { type Address, formatAddress, parseAddress } from "../../net/tcp/address.ts";
+import {
+  type Address,
+  formatAddress,
+  parseAddress,
+  type StoredEndpoint,
+} from "../../net/tcp/address.ts";
 import type { SocketEnv, FrameSocket } from "../../net/tcp/frame-socket.ts";
 import { DISCARD_HANDLER } from "../../net/tcp/handshake.ts";
 import type { DialTarget } from "../../net/tcp/security.ts";
@@ -41,13 +46,14 @@ import { TrafficStats } from "../runtime/traffic-stats.ts";
 import {
   ClientConnection,
   createClientSlots,
+  createRelaySlots,
   type ClientConnectionDelegate,
 } from "./client-connection.ts";
 import type { NodeListener, ListenerDelegate } from "./listener.ts";
 import { createLookup, type NameResolver } from "./dns-resolver.ts";
 import { LAYOUT_QUERY } from "./one-shot-request.ts";
 import { endpointOf, Peer, type PeerDelegate } from "./peer.ts";
-import { pollMembers, queryNode } from "./poll-members.ts";
+import { findNode, pollMembers, type PollOptions, queryNode } from "./poll-members.ts";
 import { SeedDiscovery, type SeedDiscoveryDelegate } from "./seed-discovery.ts";
 import type { BufferBudget } from "../runtime/buffer-budget.ts";
 
@@ -103,6 +109,7 @@ export class TcpTransport
   readonly #bulkData: BulkDataService;
   readonly #peers: Map<NodeId, Peer> = new Map();
   readonly #clients: FairSlots<ClientConnection>;
+  readonly #relays: FairSlots<ClientConnection>;
   readonly #discovery: SeedDiscovery = new SeedDiscovery(this);
   /** Caches the layout sent to clients. It is cleared when the layout or an address changes. */
   #layoutWithAddresses: Layout | undefined = undefined;
@@ -111,7 +118,7 @@ export class TcpTransport
   /** Set while a layout poll is running. */
   #layoutPoll: AbortController | undefined = undefined;
   #nextLayoutPollAt = 0;
-  #isClosed = false;
+  readonly #closing: AbortController = new AbortController();
   #stopped: Promise<void> | undefined = undefined;
 
   constructor(deps: TcpTransportDeps) {
@@ -119,6 +126,7 @@ export class TcpTransport
     this.id = deps.host.id;
     this.limits = deps.limits;
     this.#clients = createClientSlots(this.limits);
+    this.#relays = createRelaySlots(this.limits);
     this.requestTimeoutMs = deps.requestTimeoutMs;
     this.socketEnv = deps.socketEnv;
     this.resolver = deps.resolver;
@@ -129,10 +137,14 @@ export class TcpTransport
   }
 
   /** Starts accepting connections and dials the members. Startup has found nodes at `endpoints`. */
-  start(endpoints: Iterable<string>): void {
+  start(endpoints: readonly string[], stored: readonly StoredEndpoint[]): void {
     this.#deps.listener.serve(this);
     this.updateLayout(this.#host.layout());
     for (const endpoint of endpoints) this.#discovery.guess(endpoint);
+    void pollMembers(stored, this.#pollOptions(this.#closing.signal), (endpoint) => {
+      this.#discovery.guess(formatAddress(endpoint));
+      return Promise.resolve(undefined);
+    });
     const intervalMs = this.limits.peerTimeoutMs / CHECKS_PER_TIMEOUT;
     this.#checkedAt = performance.now();
     this.#livenessTimer = setInterval(() => this.#checkLiveness(intervalMs), intervalMs);
@@ -195,7 +207,7 @@ export class TcpTransport
   async close(): Promise<void> {
     this.stopAccepting();
     this.#discovery.stop();
-    this.#isClosed = true;
+    this.#closing.abort();
     this.#layoutPoll?.abort();
     this.resolver.cancel?.();
     clearInterval(this.#livenessTimer);
@@ -207,7 +219,7 @@ export class TcpTransport
   abort(): void {
     this.stopAccepting();
     this.#discovery.stop();
-    this.#isClosed = true;
+    this.#closing.abort();
     this.#layoutPoll?.abort();
     this.resolver.cancel?.();
     clearInterval(this.#livenessTimer);
@@ -275,13 +287,21 @@ export class TcpTransport
   }
 
   /** Relays only to connected peers, because another process may be at an unverified address. */
-  relayTarget(member: NodeId): DialTarget | ConnectionRejection {
+  reserveRelay(client: ClientConnection, member: NodeId): DialTarget | ConnectionRejection {
     const peer = this.#peers.get(member);
     const address = parseAddress(peer?.state === "connected" ? peer.address : "");
-    if ("host" in address) return { ...address, lookup: this.memberLookup };
-    const problem = (peer?.problem ?? "it is not a member").replace(/[^ -~]/g, "?");
-    const message = `${this.id} is not connected to ${member}: ${problem}`;
-    return { code: UNREACHABLE, message: message.slice(0, REJECTION_MESSAGE_BYTES_MAX) };
+    if ("problem" in address) {
+      const problem = (peer?.problem ?? "it is not a member").replace(/[^ -~]/g, "?");
+      const message = `${this.id} is not connected to ${member}: ${problem}`;
+      return { code: UNREACHABLE, message: message.slice(0, REJECTION_MESSAGE_BYTES_MAX) };
+    }
+    if (!this.#relays.tryReserve(client.tokenName)) {
+      const advice = "close some, or raise limits.clientConnectionsMax";
+      const limit = `its limit of ${this.#relays.size} relayed connections`;
+      return { code: "BUSY", message: `${this.id} has reached ${limit}; ${advice}` };
+    }
+    this.#relays.add(client.tokenName, client);
+    return { ...address, lookup: this.memberLookup };
   }
 
   isConnectedWith({ nodeId, generation }: HandshakeMessage): boolean {
@@ -307,6 +327,7 @@ export class TcpTransport
 
   onClientClosed(connection: ClientConnection, reason: string): void {
     this.#clients.delete(connection);
+    this.#relays.delete(connection);
     this.#host.abandonRequests(connection);
     this.emit({ kind: "client-closed", remote: connection.frames.remote, reason });
   }
@@ -361,16 +382,27 @@ export class TcpTransport
 
   /**
    * An IP address that this node has dialed is certain. The source of an inbound connection may be
-   * a proxy, so it only follows the DNS records.
+   * a proxy, and a DNS record may be stale, so both are verified, once per connection.
    */
   async #resolveMember(name: string): Promise<readonly string[]> {
     const peer = [...this.#peers.values()].find(({ address, state }) => {
       return state === "connected" && address.startsWith(`${name}:`);
     });
-    const host = peer?.endpoint?.host;
-    if (peer === undefined || host === undefined) return this.resolver.addresses(name);
-    if (this.id < peer.id) return [host];
-    return [...new Set([...(await this.resolver.addresses(name).catch(() => [])), host])];
+    const endpoint = peer?.endpoint;
+    if (peer === undefined || endpoint === undefined) return this.resolver.addresses(name);
+    if (this.id < peer.id) return [endpoint.host];
+    const targets = [formatAddress(endpoint), peer.address];
+    const options = this.#pollOptions(this.#closing.signal);
+    const found = await (peer.verifiedEndpoint ??= findNode(targets, peer.address, options));
+    if (found !== undefined) return [found.host];
+    peer.verifiedEndpoint = undefined;
+    return [];
+  }
+
+  #pollOptions(signal: AbortSignal): PollOptions {
+    const { socketEnv, resolver, limits } = this;
+    const { clusterId } = this.#host.layout();
+    return { socketEnv, resolver, clusterId, timeoutMs: limits.handshakeTimeoutMs, signal };
   }
 
   #peer(id: NodeId): Peer {
@@ -398,14 +430,12 @@ export class TcpTransport
    * been removed while it was down, and members do not send layouts to non-members.
    */
   async #pollLayout(): Promise<void> {
-    if (this.#isClosed || this.#layoutPoll !== undefined) return;
+    if (this.#closing.signal.aborted || this.#layoutPoll !== undefined) return;
     if (performance.now() < this.#nextLayoutPollAt) return;
     const poll = new AbortController();
     this.#layoutPoll = poll;
-    const { socketEnv, resolver, limits } = this;
-    const { clusterId, epoch } = this.#host.layout();
-    const timeoutMs = limits.handshakeTimeoutMs;
-    const options = { socketEnv, resolver, clusterId, timeoutMs, signal: poll.signal };
+    const { epoch } = this.#host.layout();
+    const options = this.#pollOptions(poll.signal);
     const known = [...this.#peers.values()].map(({ address }) => address);
     const addresses = [...known, ...this.#deps.seeds];
     let newer: Layout | undefined;
