@@ -101,6 +101,11 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     ["start --engine --sync", "dev --engine --sync"],
   ],
   [
+    "test/end-to-end/cluster-restarts",
+    "restarts: members that were declared lost neither confirm each other nor add themselves",
+    ["start --skip-membership-check"],
+  ],
+  [
     "test/end-to-end/durable-loss",
     "durable: a node that lost its directory rejoins and recovers its data",
     ["start --restored", "dev --restored"],

@@ -152,8 +152,11 @@ test("statefulset: the cluster follows the replica count", async (context) => {
   });
 
   await context.test("a scale-down hands over the data of its pods first", async () => {
+    api.status = 429;
     api.replicas = 3;
     for (const ordinal of [3, 4]) set.pod(ordinal).kill("SIGTERM");
+    for (const ordinal of [3, 4]) await output(set.pod(ordinal), /needs the replica count/);
+    api.status = 200;
     await output(set.pod(4), /db-4 is leaving the cluster/);
     await set.expectAliveButUnready(4);
     await set.expectMembers(INITIAL);
@@ -168,7 +171,7 @@ test("statefulset: the cluster follows the replica count", async (context) => {
     rmSync(set.volume(4), { recursive: true });
     for (const ordinal of [3, 4]) set.start(ordinal);
     await set.expectMembers([...INITIAL, "db-3~2", "db-4~2"]);
-    assert.ok(existsSync(join(set.volume(3), "log.removed")));
+    assert.ok(existsSync(join(set.volume(3), "log.given-up-1")));
   });
 
   const { keys, failures } = await stopLoad();

@@ -3,7 +3,9 @@
  * shutdown.
  */
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
+import { connect } from "node:net";
 import { test } from "node:test";
 import { ROUTES } from "#src/gateway/http/routes.ts";
 import { gramme, RunningProcess } from "../support/cli.ts";
@@ -83,13 +85,18 @@ test("http: docs/reference/http.md lists every route", () => {
 });
 
 test("http: a stopping node fails /readyz first, keeps serving, and exits with 0", async () => {
-  const { node, http } = await started(["--shutdown-delay", "1500ms"]);
+  const [redis = 0] = await freePorts(1);
+  const { node, http } = await started(["--shutdown-delay", "1500ms", "--redis", at(redis)]);
   const stopped = node.stop();
   let ready = 200;
   while (ready === 200) ready = (await fetch(`http://${http}/readyz`)).status;
   assert.equal(ready, 503);
   const url = `http://${http}/v1/kv/default/last`;
   assert.equal((await fetch(url, { method: "PUT", body: "word" })).status, 204);
+  const socket = connect(redis, "127.0.0.1");
+  socket.write("PING\r\n");
+  assert.equal(String(await once(socket, "data")), "+PONG\r\n");
+  socket.destroy();
   assert.equal(await stopped, 0);
 });
 

@@ -6,6 +6,7 @@
  * waiting node from a dead one. All gateways close before the node stops. The code of a gateway is
  * loaded only if it is enabled, which keeps startup fast.
  */
+import { setTimeout as sleep } from "node:timers/promises";
 import { Option, type Command } from "commander";
 import { DEFAULT_CONFIG } from "../../core/protocol/config.ts";
 import {
@@ -52,16 +53,13 @@ async function openHttp(
   all: AllGateways,
   valueBytesMax: number,
 ): Promise<HttpGateway | undefined> {
-  const { listen, allowAnonymous, shutdownDelayMs } = all.http;
+  const { listen, allowAnonymous } = all.http;
   if (listen === undefined) return undefined;
   const { HttpGateway: Gateway } = await import("../../gateway/http/http-gateway.ts");
   try {
     const settings = gatewaySettings(listen, allowAnonymous, all);
     const gateway = await Gateway.listen(settings, {
-      limits: {
-        shutdownDelayMs,
-        bodyBytesMax: HTTP_LIMITS.bodyBytesMax + extraBodyBytes(valueBytesMax),
-      },
+      limits: { bodyBytesMax: HTTP_LIMITS.bodyBytesMax + extraBodyBytes(valueBytesMax) },
       onBug: onHttpBug,
       onTokenReloadError: onTokenFileError,
     });
@@ -162,10 +160,14 @@ export class Gateways {
   #grpc: GrpcGateway | undefined = undefined;
   readonly #redis: RespServer[] = [];
   #redisSettings: readonly RespSettings[] = [];
+  #shutdownDelayMs = 0;
+  #node: RunningNode | undefined = undefined;
+  #delay: Promise<void> | undefined = undefined;
 
   /** Opens the HTTP and gRPC gateways. If this rejects, the caller must still call `close`. */
   async open(id: string, all: AllGateways, valueBytesMax: number): Promise<void> {
     this.#redisSettings = redisSettingsOf(all);
+    this.#shutdownDelayMs = all.http.shutdownDelayMs;
     this.#http = await openHttp(id, all, valueBytesMax);
     this.#grpc = await openGrpc(id, all.grpc, all, valueBytesMax);
   }
@@ -183,6 +185,7 @@ export class Gateways {
     // These come last, so that their probes fail until every listener is open.
     this.#http?.serve(node);
     this.#grpc?.serve(node);
+    this.#node = node;
   }
 
   /**
@@ -190,14 +193,26 @@ export class Gateways {
    * liveness probe and for requests that a load balancer still sends.
    */
   async leave(): Promise<void> {
-    this.#http?.leave();
+    await this.#failProbes();
     await Promise.all([this.#grpc?.close(), ...this.#redis.map((server) => server.close())]);
   }
 
   /** Closes all gateways. It is safe to call more than once. */
   async close(): Promise<void> {
+    await this.#failProbes();
     const redis = this.#redis.map((server) => server.close());
     await Promise.all([this.#http?.close(), this.#grpc?.close(), ...redis]);
+  }
+
+  /** Resolves after the shutdown delay, during which a load balancer may still send clients. */
+  #failProbes(): Promise<void> {
+    this.#http?.leave();
+    this.#grpc?.leave();
+    const node = this.#node;
+    const wasReady =
+      node?.readiness.reasons.length === 0 && node.host.layout().node(node.host.id) !== undefined;
+    this.#delay ??= sleep(wasReady ? this.#shutdownDelayMs : 0);
+    return this.#delay;
   }
 }
 

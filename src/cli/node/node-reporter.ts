@@ -78,9 +78,9 @@ export class NodeReporter {
     if (event.kind === "restored-data-quarantined") return reportRestoreCheck(event);
     if (event.kind === "join-waiting") return printStderr(`waiting: ${event.reason}`);
     if (event.kind === "removed-data-set-aside") {
-      const fate = event.path === null ? "deleted for lack of space" : `moved to ${event.path}`;
       return printStderr(
-        `this node joins as a new member; the data from before its removal was ${fate}`,
+        "this node joins as a new member; the data from before its removal was moved to " +
+          event.path,
       );
     }
     if (event.kind === "certificate-reloaded") {

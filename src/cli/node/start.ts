@@ -120,7 +120,7 @@ async function run(
   const node = await startOrAbort(settings, {
     onEvent,
     signal: startup.signal,
-    joinBlocker: () => scaler?.joinBlocker,
+    ...(scaler && { joinBlocker: () => scaler.joinBlocker }),
   });
   if (node === undefined) return print(`stopped ${settings.id}`);
   try {

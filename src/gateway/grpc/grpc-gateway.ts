@@ -92,6 +92,11 @@ export class GrpcGateway {
     this.#backend.serveOverlay(overlay);
   }
 
+  /** Fails the health check, but continues to serve. */
+  leave(): void {
+    this.#backend.readiness.leave();
+  }
+
   /** Shuts down gracefully within a time limit. Close the node afterward. */
   close(): Promise<void> {
     this.#closing ??= this.#close();
@@ -99,7 +104,7 @@ export class GrpcGateway {
   }
 
   async #close(): Promise<void> {
-    this.#backend.readiness.leave();
+    this.leave();
     this.#calls.drain();
     await closeWithin(this.#server, this.#drainMs, () => {
       for (const socket of this.#sockets) socket.destroy();

@@ -18,7 +18,6 @@ import {
 import { createServer as createSecureServer } from "node:https";
 import type { Socket } from "node:net";
 import { pipeline, Readable } from "node:stream";
-import { setTimeout as sleep } from "node:timers/promises";
 import { formatAddress, parseAddress } from "../../net/tcp/address.ts";
 import { isLoopback } from "../../net/tcp/loopback.ts";
 import type { Credentials } from "../../net/tls/credentials.ts";
@@ -150,11 +149,8 @@ export class HttpGateway {
   }
 
   async #close(): Promise<void> {
-    const { shutdownDelayMs, drainMs } = this.#limits;
-    const { readiness } = this.#backend;
-    const wasReady = readiness.reasons.length === 0;
-    readiness.leave();
-    if (wasReady && shutdownDelayMs > 0) await sleep(shutdownDelayMs);
+    const { drainMs } = this.#limits;
+    this.leave();
     for (const socket of this.#unusedSockets) socket.destroy();
     await closeWithin(this.#server, drainMs, () => this.#server.closeAllConnections());
     await this.#backend.close();

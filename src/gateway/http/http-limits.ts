@@ -13,12 +13,7 @@ export interface HttpLimits {
   readonly requestTimeoutMs: number;
   /** Time after which a connection without traffic is closed. */
   readonly idleMs: number;
-  /**
-   * At shutdown, `/readyz` fails for this long while requests are still served, so that load
-   * balancers have time to notice.
-   */
-  readonly shutdownDelayMs: number;
-  /** Time that shutdown then waits for requests in flight. */
+  /** Time that shutdown waits for requests in flight. */
   readonly drainMs: number;
 }
 
@@ -29,6 +24,5 @@ export const HTTP_LIMITS: HttpLimits = {
   headerTimeoutMs: 10_000,
   requestTimeoutMs: 60_000,
   idleMs: 120_000,
-  shutdownDelayMs: 0,
   drainMs: 5_000,
 };

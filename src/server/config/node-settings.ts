@@ -95,6 +95,11 @@ export interface LocalSettings {
    */
   readonly autoJoin?: boolean;
   /**
+   * Start without confirming with the layout voters that this node is still a member.
+   * Default: `false`.
+   */
+  readonly skipMembershipCheck?: boolean;
+  /**
    * Number of nodes that form a new cluster through the seeds; their ids are numbered from 0. Use
    * the same value on all nodes. Default: none.
    */
@@ -205,6 +210,7 @@ export interface ResolvedSettings {
   /** The seeds to poll for a layout. Empty if `members` defines the initial layout. */
   readonly join: readonly string[];
   readonly autoJoin: boolean;
+  readonly skipMembershipCheck: boolean;
   /** The nodes that bootstrap the cluster. Empty unless `bootstrapExpect` is set. */
   readonly initialMembers: readonly NodeId[];
   readonly clusterId: string;
@@ -284,6 +290,12 @@ export const LOCAL_ENTRIES: SettingEntries<LocalSettings> = {
     false,
     "When joining, add this node to the layout without waiting for an operator",
     { flag: "--auto-join" },
+  ),
+  skipMembershipCheck: setting(
+    BOOLEAN,
+    false,
+    "Start without confirming with the layout voters that this node is still a member",
+    { flag: "--skip-membership-check", isFlagOnly: true },
   ),
   bootstrapExpect: setting(
     integer(1, LAYOUT_NODES_MAX),
@@ -422,6 +434,7 @@ export function resolveSettings(input: NodeSettings): ResolvedSettings {
     seeds,
     join,
     autoJoin: values.autoJoin === true || isBootstrap,
+    skipMembershipCheck: resolveSkipMembershipCheck(input),
     initialMembers,
     clusterId,
     secret,
@@ -503,6 +516,14 @@ function checkJoin(input: NodeSettings, join: readonly string[]): void {
       "set join to the addresses of existing members",
     );
   }
+}
+
+function resolveSkipMembershipCheck(input: NodeSettings): boolean {
+  if (input.skipMembershipCheck !== true) return false;
+  const canAddItself = input.autoJoin === true || input.bootstrapExpect !== undefined;
+  if (canAddItself && input.dataDir !== undefined) return true;
+  const problem = "requires a data directory, and autoJoin or bootstrapExpect";
+  throw new SettingsError("skipMembershipCheck", true, problem, "remove it");
 }
 
 function rejectProvided(

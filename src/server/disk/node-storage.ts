@@ -12,8 +12,7 @@
  *     DIR/addresses-0, addresses-1   the last known addresses of other members
  *     DIR/trees                      Merkle trees, from a clean shutdown until the next boot
  *     DIR/log/ · lmdb/ · level/      the rows; a directory never changes its engine
- *     DIR/log.given-up-1/ …          restored rows that were too old (`quarantine.ts`)
- *     DIR/log.removed/               the rows of a removed member whose node has joined again
+ *     DIR/log.given-up-1/ …          restored rows or those of a removed member (`quarantine.ts`)
  *
  * A directory written by another engine is rejected, because an empty store next to the full one
  * would look like data loss.
@@ -45,12 +44,7 @@ import { AddressFile, deleteAddressFiles } from "./address-file.ts";
 import { type DataDirectory, openDataDirectory, awaitDiskWrite } from "./data-directory.ts";
 import { DirectoryError } from "./directory-error.ts";
 import { randomActorId } from "./random-actor.ts";
-import {
-  listQuarantined,
-  quarantineData,
-  nextQuarantinePath,
-  setAsideRemovedRows,
-} from "./quarantine.ts";
+import { listQuarantined, quarantineData, nextQuarantinePath } from "./quarantine.ts";
 import { verifyLayoutFile, layoutDigest } from "./layout-file.ts";
 import { type OpenedEngine, openEngine } from "./open-engine.ts";
 import { BootMarker } from "./boot-marker.ts";
@@ -80,8 +74,7 @@ interface NodeStorageParts {
 /** The rows of a removed member that this boot has set aside. */
 export interface RemovedRows {
   readonly member: string;
-  /** Null if the rows were deleted for lack of space. */
-  readonly path: string | null;
+  readonly path: string;
 }
 
 /** The result of opening the engine. */
@@ -168,8 +161,11 @@ export class NodeStorage {
       const isNewMember = isOwn && memberId !== undefined && memberId !== storedId;
       const removedRows =
         isNewMember && existsSync(enginePath(directory, settings))
-          ? { member: storedId, path: setAsideRemovedRows(directory.path, settings.engine) ?? null }
+          ? { member: storedId, path: nextQuarantinePath(directory.path, settings.engine) }
           : undefined;
+      if (removedRows !== undefined) {
+        quarantineData(directory.path, settings.engine, removedRows.path);
+      }
       const previous: StoredIdentity = isNewMember ? { kind: "nothing" } : stored;
       const layoutMismatch = await verifyLayoutFile(directory, owner.layout);
       const savedTrees = loadTrees(directory, enginePath(directory, settings));

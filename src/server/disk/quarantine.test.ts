@@ -3,21 +3,13 @@
  * discarded.
  */
 import assert from "node:assert/strict";
-import {
-  cpSync,
-  existsSync,
-  mkdirSync,
-  readdirSync,
-  statfsSync,
-  truncateSync,
-  writeFileSync,
-} from "node:fs";
+import { cpSync, existsSync, mkdirSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { keyOf } from "../../core/model/ring/key.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
 import type { Engine, EngineKind } from "../../core/storage/engine.ts";
-import { quarantineData, nextQuarantinePath, setAsideRemovedRows } from "./quarantine.ts";
+import { quarantineData, nextQuarantinePath } from "./quarantine.ts";
 import { NodeStorage } from "./node-storage.ts";
 import { ENGINE_KINDS, STORAGE_DEFAULTS } from "./storage-settings.ts";
 import { temporaryDirectory } from "./temporary-directory.test.ts";
@@ -116,37 +108,30 @@ test("quarantine: each quarantined store gets the next number", (t) => {
   assert.throws(() => quarantineData(dir, "log", join(dir, "x")), /could not move its rows/);
 });
 
-test("quarantine: a node that joins again keeps one copy of its old rows, and its new id", async (context) => {
+test("quarantine: a node that joins again keeps every copy of its old rows, and its new id", async (context) => {
   for (const engine of ENGINE_KINDS) {
     const root = temporaryDirectory(context);
     const dir = join(root, "node");
     await copyOf(dir, join(root, "copy"), engine);
     const settings = { ...STORAGE_DEFAULTS, ...SIZES, dir, engine };
-    for (const [member, next] of [
-      ["n1", "n1~2"],
-      ["n1~2", "n1~3"],
+    for (const [member, next, number] of [
+      ["n1", "n1~2", 1],
+      ["n1~2", "n1~3", 2],
     ] as const) {
       // A starting node reads its layout, and closes the directory before it opens it again.
       const old = await open(dir, engine);
       assert.deepEqual([old.identity.nodeId, old.persistedLayout], [member, undefined]);
       await old.close(true);
       const storage = await NodeStorage.open(settings, OWNER, nodeId(next));
-      assert.deepEqual(storage.removedRows, { member, path: join(dir, `${engine}.removed`) });
+      assert.deepEqual(storage.removedRows, {
+        member,
+        path: join(dir, `${engine}.given-up-${number}`),
+      });
       assert.deepEqual([storage.reason, storage.findings], ["first", ""]);
       const rows = started(storage);
       assert.equal(rows.stats().keys, 0);
       await stop(storage, rows);
     }
-    assert.equal(readdirSync(dir).filter((name) => name.startsWith(`${engine}.`)).length, 1);
+    assert.equal(readdirSync(dir).filter((name) => name.startsWith(`${engine}.`)).length, 2);
   }
-});
-
-test("quarantine: the rows of a removed member are deleted if they could fill the disk", (context) => {
-  const dir = temporaryDirectory(context);
-  const { bavail, bsize } = statfsSync(dir);
-  mkdirSync(join(dir, "log"));
-  writeFileSync(join(dir, "log", "sparse"), "");
-  truncateSync(join(dir, "log", "sparse"), Math.floor((bavail * bsize) / 2));
-  assert.equal(setAsideRemovedRows(dir, "log"), undefined);
-  assert.deepEqual(readdirSync(dir), []);
 });

@@ -8,10 +8,8 @@
  * loss. To use the rows after all, rename the directory back and start with
  * `--trust-restored-data`.
  *
- * The rows of a removed member are set aside in the same way when its node joins again. This
- * happens without an operator, so there is at most one such copy, and only a small one is kept.
- *
- *     DIR/log ──▶ DIR/log.removed
+ * The rows of a removed member are quarantined too when its node joins again. They are never
+ * deleted, because the node cannot prove that it handed over every write before its removal.
  */
 import * as fs from "node:fs";
 import { join } from "node:path";
@@ -21,8 +19,6 @@ import { SYNCS_DIRECTORIES } from "./ensure-directory.ts";
 import { ENGINE_KINDS } from "./storage-settings.ts";
 
 const QUARANTINE_NAME = new RegExp(`^(?:${ENGINE_KINDS.join("|")})\\.given-up-([0-9]+)$`);
-/** The largest copy of a removed member's rows that is kept, relative to the free space. */
-const REMOVED_ROWS_SHARE_MAX = 0.25;
 
 /** Returns the paths of all quarantined stores in a data directory, oldest first. */
 export function listQuarantined(path: string): readonly string[] {
@@ -49,27 +45,6 @@ export function quarantineData(path: string, engine: EngineKind, quarantinePath:
     }
   } catch (error) {
     throw DirectoryError.of(path, `move its rows to ${quarantinePath}`, error);
-  }
-}
-
-/**
- * Sets the rows of a removed member aside, in place of any earlier copy. Returns their new path, or
- * undefined if they were deleted for lack of space. The engine's files must be closed. Throws a
- * DirectoryError.
- */
-export function setAsideRemovedRows(path: string, engine: EngineKind): string | undefined {
-  const target = join(path, `${engine}.removed`);
-  try {
-    fs.rmSync(target, { recursive: true, force: true });
-    quarantineData(path, engine, target);
-    const { bavail, bsize } = fs.statfsSync(path);
-    const sizes = fs.readdirSync(target).map((name) => fs.statSync(join(target, name)).size);
-    const bytes = sizes.reduce((sum, size) => sum + size, 0);
-    if (bytes <= REMOVED_ROWS_SHARE_MAX * bavail * bsize) return target;
-    fs.rmSync(target, { recursive: true });
-    return undefined;
-  } catch (error) {
-    throw DirectoryError.of(path, `move its rows to ${target}`, error);
   }
 }
 

@@ -20,6 +20,7 @@ import {
   type PollTarget,
   queryNode,
 } from "../transport/poll-members.ts";
+import { LearnedAddresses } from "./learned-addresses.ts";
 
 export interface PolledMembers {
   readonly self: NodeId;
@@ -46,15 +47,14 @@ interface PolledStatus {
   readonly peers: readonly { readonly id: string; readonly address: string }[];
 }
 
-/** Allows for a member having changed its address a few times. */
-const ADDRESSES_PER_MEMBER = 4;
-
 export class GcEpochPoll {
   readonly #options: PollOptions;
   #members: PolledMembers;
   readonly #addresses: readonly PollTarget[];
   /** Member addresses learned from earlier responses and from incoming handshakes. */
-  readonly #learned: Set<string> = new Set();
+  readonly learned: LearnedAddresses = new LearnedAddresses((id) =>
+    this.#members.others.includes(id as NodeId),
+  );
 
   /** Polls the other members, starting at `addresses`. */
   constructor(options: PollOptions, members: PolledMembers, addresses: readonly PollTarget[]) {
@@ -65,7 +65,7 @@ export class GcEpochPoll {
 
   async poll(): Promise<GcEpochPollResult> {
     const responses = new Map<NodeId, GcEpochReport>();
-    const targets = [...this.#addresses, ...this.#learned];
+    const targets = [...this.#addresses, ...this.learned.all];
     const problem = await pollMembers(targets, this.#options, async (endpoint) => {
       const result = await queryNode(STATUS_QUERY, endpoint, this.#options);
       if ("problem" in result) return result.problem;
@@ -106,15 +106,7 @@ export class GcEpochPoll {
       );
       this.#members = { self, others: others.toSorted(), layoutEpoch };
     }
-    for (const { id: other, address } of peers) this.addAddress(other, address);
-  }
-
-  /** Adds a possible address of a member to later polls. */
-  addAddress(member: string, address: string): void {
-    const { others } = this.#members;
-    const isWanted = address !== "" && others.some((each) => each === member);
-    const hasCapacity = this.#learned.size < ADDRESSES_PER_MEMBER * others.length;
-    if (isWanted && hasCapacity) this.#learned.add(address);
+    for (const { id: other, address } of peers) this.learned.add(other, address);
   }
 }
 

@@ -29,6 +29,8 @@ const COMMAND_TIMEOUT_MS = 10_000;
 export interface StoredMember {
   readonly id: NodeId;
   readonly layout: Layout | undefined;
+  /** False for an empty or in-memory node, whose `id` is only its name. */
+  readonly hasDirectory: boolean;
 }
 
 /** Whether the cluster has removed a member with this name, so that the node cannot be initial. */
@@ -77,7 +79,7 @@ export async function joinCluster(context: StartupContext, stored: StoredMember)
         : isOutdated
           ? `the members that responded have an older layout than this node; if cluster ` +
             `${clusterId} was created again, empty the data directory`
-          : await requestJoin(context, result.endpoint!, layout);
+          : await requestJoin(context, result.endpoint!, layout, stored);
     if (reason !== "" && reason !== lastReason) onEvent?.({ kind: "join-waiting", reason });
     lastReason = reason;
     await waitForNextPoll(context, POLL_INTERVAL_MS);
@@ -216,10 +218,13 @@ async function requestJoin(
   context: StartupContext,
   endpoint: Address,
   layout: Layout,
+  stored: StoredMember,
 ): Promise<string> {
   const { epoch: baseEpoch, clusterId } = layout;
   const member = localMember(context);
-  if (!context.settings.autoJoin) {
+  // A restart policy must not undo a removal. Only an operator or a replica count may.
+  const wasRemoved = stored.hasDirectory && layout.removed.includes(stored.id);
+  if (!context.settings.autoJoin || (wasRemoved && context.joinBlocker === undefined)) {
     return (
       `${member.id} is not a member of cluster ${clusterId} yet; run: gramme layout apply ` +
       `--add ${formatMemberArgument(member)}`

@@ -44,7 +44,7 @@ export async function runRestoreCheck(
     rejectionMessage: `${host.id} is checking its restored data with the other members`,
     status: () =>
       JSON.stringify(buildNodeStatus(host, address, peers, storage, { restoreCheck: reason })),
-    onPeerSeen: (id, peerAddress) => poll.addAddress(id, peerAddress),
+    onPeerSeen: (id, peerAddress) => poll.learned.add(id, peerAddress),
   });
   context.listener.serve(startupListener);
   const stopListening = host.onFatal(context.abort);

@@ -80,7 +80,10 @@ export interface StartOptions {
   readonly resolver?: NameResolver;
   /** Aborts a startup that is waiting to join, to bootstrap, or for the restore check. */
   readonly signal?: AbortSignal;
-  /** Returns the reason why the node must not add itself to the cluster now, if there is one. */
+  /**
+   * Returns the reason why the node must not add itself to the cluster now, if there is one.
+   * Without this function, a node whose data belongs to a removed member never adds itself.
+   */
   readonly joinBlocker?: () => string | undefined;
 }
 
@@ -159,7 +162,7 @@ export async function startNode(
     }
 
     // 5. Join or bootstrap the cluster, unless the settings or the disk make this node a member.
-    const stored = { id, layout: known };
+    const stored = { id, layout: known, hasDirectory: storage !== undefined };
     if (joined === undefined && (isJoining || isReturning(stored))) {
       joined = await joinCluster(context, stored);
       id = joined.idForName(settings.id);

@@ -24,6 +24,9 @@ export interface StatefulSetScalerDeps {
 
 const POLL_INTERVAL_MS = 2_000;
 const HANDOVER_POLL_INTERVAL_MS = 100;
+/** How long a stop signal waits for the replica count while the API fails. */
+const STOP_RETRY_MS_MAX = 30_000;
+const STOP_RETRY_INTERVAL_MS = 500;
 
 export class StatefulSetScaler {
   /**
@@ -82,13 +85,30 @@ export class StatefulSetScaler {
   /** Call this on a stop signal. Resolves when the node may stop. */
   async handOver(): Promise<void> {
     if (!this.#isMember) return;
+    const giveUpAt = performance.now() + STOP_RETRY_MS_MAX;
     await this.#reconcile();
+    if (this.#isUndecided) {
+      const limit = `for up to ${STOP_RETRY_MS_MAX / 1_000} s`;
+      this.#deps.log(
+        `${this.#deps.pod} needs the replica count before it stops; retrying ${limit}`,
+      );
+    }
+    while (this.#isUndecided && performance.now() < giveUpAt) {
+      if (!(await this.#wait(STOP_RETRY_INTERVAL_MS))) return;
+      await this.#reconcile();
+    }
     if (!this.#isLeaving) return;
     this.#deps.log(`${this.#deps.pod} is leaving the cluster, and hands over its data first`);
     this.#stopAcceptingClients();
     while (this.#isLeaving && this.#isMember) {
       if (!(await this.#wait(HANDOVER_POLL_INTERVAL_MS))) return;
     }
+  }
+
+  /** Whether a failed request leaves it open if this pod restarts or leaves for good. */
+  get #isUndecided(): boolean {
+    const reading = this.#reading;
+    return "problem" in reading && !reading.isDeleted && !this.#isLeaving && this.#isMember;
   }
 
   get #isMember(): boolean {

@@ -26,15 +26,8 @@ export type RestoreCheckEvent =
 export type ClusterEvent =
   /** The node is waiting to join or bootstrap. Emitted whenever the reason changes. */
   | { readonly kind: "join-waiting"; readonly reason: string }
-  /**
-   * The node has joined again, and has set aside the rows of the removed member. `path` is null if
-   * they were deleted for lack of space.
-   */
-  | {
-      readonly kind: "removed-data-set-aside";
-      readonly member: string;
-      readonly path: string | null;
-    }
+  /** The node has joined again, and has quarantined the rows of the removed member. */
+  | { readonly kind: "removed-data-set-aside"; readonly member: string; readonly path: string }
   /** Emitted at startup and whenever the layout changes. */
   | { readonly kind: "members-updated"; readonly layout: Layout }
   /** This node was removed from the cluster, and its data is now on the other nodes. */

@@ -42,7 +42,7 @@ interface ProbeDelegate {
  * A probe never becomes a peer connection, so it cannot race with one. It is subject to the same
  * checks as any other handshake.
  */
-class HandshakeProbe implements DialDelegate {
+export class HandshakeProbe implements DialDelegate {
   /** The remote node's handshake, or the failure. */
   readonly result: Promise<HandshakeMessage | HandshakeFailure>;
   readonly #delegate: ProbeDelegate;

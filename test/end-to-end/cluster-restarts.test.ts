@@ -1,0 +1,70 @@
+/** Tests the membership check of nodes that restart with `--bootstrap-expect`. */
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { type RunningNode, startNode } from "#src/server/lifecycle/start-node.ts";
+import { gramme, RunningProcess } from "../support/cli.ts";
+import { SMALL_RESERVE } from "../support/durable-cluster.ts";
+import { output } from "../support/growing-cluster.ts";
+import { waitForPeers } from "../support/local-cluster.ts";
+import { at, freePorts } from "../support/ports.ts";
+
+const WITHIN_MS = 60_000;
+
+test("restarts: members that were declared lost neither confirm each other nor add themselves", async (context) => {
+  const root = mkdtempSync(join(tmpdir(), "gramme-restarts-"));
+  const addresses = (await freePorts(3)).map(at);
+  const nodes: RunningProcess[] = [];
+  context.after(async () => {
+    await Promise.all(nodes.map((node) => node.stop("SIGKILL")));
+    rmSync(root, { recursive: true });
+  });
+  const start = (index: number, ...more: readonly string[]): RunningProcess => {
+    const args = [
+      ["start", "--id", `n${index}`, "--listen", addresses[index]!, "--partitions", "16"],
+      ["--data-dir", join(root, `${index}`), ...SMALL_RESERVE, ...more],
+      ["--bootstrap-expect", "3", "--seeds", addresses.join()],
+    ];
+    nodes[index] = RunningProcess.watch(args.flat());
+    return nodes[index];
+  };
+  await Promise.all([0, 1, 2].map((index) => output(start(index), /^ready/m)));
+  await Promise.all(nodes.map((node) => node.stop()));
+
+  await output(start(0), /no response from n1, n2\. .* --skip-membership-check/);
+  await nodes[0]!.stop();
+  await output(start(0, "--skip-membership-check"), /^listening/m);
+  const change = ["--replicas", "1", "--remove", "n1,n2", "--accept-data-loss", "n1,n2"];
+  const applied = await gramme(["layout", "apply", ...change, "--node", addresses[0]!]);
+  assert.equal(applied.code, 0, applied.stderr);
+
+  for (const node of [start(1), start(2)]) {
+    await output(node, /is not a member of cluster gramme yet; run: gramme layout apply --add/);
+    assert.doesNotMatch(node.stdout, /^listening/m);
+  }
+});
+
+test("restarts: most voters find each other at new addresses through one seed", async (context) => {
+  const root = mkdtempSync(join(tmpdir(), "gramme-restarts-"));
+  const addresses = (await freePorts(9)).map(at);
+  const nodes: RunningNode[] = [];
+  context.after(async () => {
+    await Promise.all(nodes.map((node) => node.stop()));
+    rmSync(root, { recursive: true });
+  });
+  const start = async (index: number, listen: string, seeds: readonly string[]): Promise<void> => {
+    const own = { id: `n${index}`, listen, dataDir: join(root, `${index}`) };
+    const shared = { bootstrapExpect: 5, partitions: 16, storage: { reserveBytes: 65_536 } };
+    const signal = AbortSignal.timeout(WITHIN_MS);
+    nodes[index] = await startNode({ ...own, ...shared, seeds }, { signal });
+  };
+  const initial = addresses.slice(0, 5);
+  await Promise.all(initial.map((listen, index) => start(index, listen, initial)));
+  assert.equal(nodes[0]!.host.layout().voters.flat().length, 5);
+  await Promise.all(nodes.slice(1).map((node) => node.stop()));
+  const moved = addresses.slice(5);
+  await Promise.all(moved.map((listen, index) => start(index + 1, listen, [initial[0]!])));
+  for (const node of nodes) assert.ok(await waitForPeers(node, WITHIN_MS));
+});
