@@ -113,7 +113,9 @@ test("settings: every setting rejects an invalid value and is named in the error
   const optionsWith = (section: string, fields: object): OpenOptions => {
     if (section === "storage") return { dataDir: dir, ...fields };
     if (section === "") return { node: { ...node, ...fields } };
-    if (section === "limits") return { node: { ...node, limits: fields } };
+    if (["limits", "gossip", "antiEntropy"].includes(section)) {
+      return { node: { ...node, [section]: fields } };
+    }
     return { memory: true, [section]: fields };
   };
   const known = SHARED_SETTINGS.filter(({ section }) => section !== "");
