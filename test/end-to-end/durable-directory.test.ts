@@ -139,7 +139,7 @@ test("durable: dev --memory keeps no data and creates no directory", async () =>
   };
   const first = await startInMemory();
   assert.equal((await gramme(["put", "key", "value", "--node", first.node])).code, 0);
-  assert.match(first.dev.stdout, /stop the cluster and discard its data/);
+  assert.match(first.dev.stdout, /its data is discarded/);
   assert.equal(await first.dev.stop(), 0);
   const second = await startInMemory();
   assert.equal((await gramme(["get", "key", "--node", second.node])).code, 1);

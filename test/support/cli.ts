@@ -217,7 +217,7 @@ function start(
   const hasStorage = args.some((arg) => /^--(data-dir|memory|config|help)$/.test(arg));
   const needsMemory = args[0] === "start" && !hasStorage && !env["GRAMME_DATA_DIR"] && !cwd;
   const inherited = Object.entries(process.env).filter(
-    ([name]) => !/^(GRAMME_|NODE_TEST|FORCE_COLOR|NO_COLOR)/.test(name),
+    ([name]) => !/^(GRAMME_|NODE_TEST|FORCE_COLOR|NO_COLOR|npm_)/.test(name),
   );
   return spawn(process.execPath, [CLI, ...args, ...(needsMemory ? ["--memory"] : [])], {
     cwd,
