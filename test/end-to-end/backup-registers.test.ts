@@ -296,7 +296,7 @@ test("backup: without registers, it writes version 1 and does not list keys for 
   });
 });
 
-test("backup: a register whose key also has a non-cas value is listed, and the rest are copied", async () => {
+test("backup: a register whose key also has a non-cas value is copied with the others", async () => {
   await withCluster({ settings: { partitions: 16 } }, async (client) => {
     await lockMany(client, 20);
     const key = keyOf("locks", "lock 7");
@@ -307,9 +307,7 @@ test("backup: a register whose key also has a non-cas value is listed, and the r
       assert.equal((await client.copy(owner, request, TIMEOUT_MS)).kind, "merge-response");
     }
     const { manifest, registers } = await backUp(client);
-    assert.deepEqual([registers, manifest.complete, manifest.damaged.count], [19, true, 1]);
-    const [row] = manifest.damaged.rows;
-    assert.deepEqual([row?.bucket, row?.key, row?.isSaved], ["locks", "lock 7", false]);
+    assert.deepEqual([registers, manifest.complete, manifest.damaged.count], [20, true, 0]);
   });
 });
 
