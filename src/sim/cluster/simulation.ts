@@ -395,11 +395,22 @@ export class Simulation implements RunView {
 
   /** The rows that garbage collection has yet to remove. */
   get tombstones(): readonly NodeKey[] {
+    return this.#tombstones(0);
+  }
+
+  /**
+   * Like `tombstones`, without the values that expired less than `EXPIRY_MARGIN_MS` ago. A clock
+   * that has jumped back stands still until it has caught up, so the margin can outlast a run.
+   */
+  get collectableTombstones(): readonly NodeKey[] {
+    return this.#tombstones(EXPIRY_MARGIN_MS);
+  }
+
+  #tombstones(marginMs: number): readonly NodeKey[] {
     const wallMs = Math.min(...this.nodes.map((node) => this.wallMs(node)));
-    return tombstonesOf(
-      this.members.map((node) => this.node(node)),
-      wallMs,
-    );
+    const members = this.members.map((node) => this.node(node));
+    const rows = deadRows(members, Math.max(0, wallMs - marginMs));
+    return [...rows, ...deletedRegisters(members, wallMs)];
   }
 
   /** The live rows whose version vectors garbage collection has yet to prune. */
@@ -602,13 +613,15 @@ interface NodeKey {
   readonly key: Key;
 }
 
-function tombstonesOf(nodes: readonly NodeHandle[], wallMs: number): readonly NodeKey[] {
-  const rows = nodes.flatMap((node) =>
+/** The documented time between the expiry of a value and its collection. */
+const EXPIRY_MARGIN_MS = 1_000;
+
+function deadRows(nodes: readonly NodeHandle[], wallMs: number): readonly NodeKey[] {
+  return nodes.flatMap((node) =>
     node.rows
       .filter(({ row }) => isDeadRow(row, wallMs))
       .map(({ key }) => ({ node: node.id, key })),
   );
-  return [...rows, ...deletedRegisters(nodes, wallMs)];
 }
 
 function deletedRegisters(nodes: readonly NodeHandle[], wallMs: number): readonly NodeKey[] {

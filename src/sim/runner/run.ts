@@ -384,7 +384,7 @@ class Run {
     for (const { node, key } of sim.prunableRows) {
       this.#report("liveness", "B3", `${node} has not pruned ${key} after ${GC_WITHIN_MS} ms`);
     }
-    for (const { node, key } of sim.tombstones) {
+    for (const { node, key } of sim.collectableTombstones) {
       const detail = `${node} still has the tombstone of ${key} after ${GC_WITHIN_MS} ms`;
       this.#report("liveness", "B3", detail);
     }
