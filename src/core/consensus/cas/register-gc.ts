@@ -17,6 +17,8 @@
  * partition for that time, but at most once per grace period.
  *
  * A promise that was never followed by a value also leaves a row, which is collected the same way.
+ * However short the grace period is, a new promise gets the time for its accept. Otherwise every
+ * prepare would start a removal, whose higher ballot would reject that accept.
  *
  * A partition's floor is the highest ballot of a removed tombstone. A register without a row counts
  * as having promised that ballot.
@@ -31,6 +33,7 @@ import { NO_BALLOT } from "../../protocol/ballot.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import type { PaxosResponse, PaxosRequest } from "../paxos/messages.ts";
 import type { ExpiryCheck } from "../paxos/operation.ts";
+import { DEFAULT_REGISTER_CONFIG } from "../paxos/proposal.ts";
 import type { Proposer } from "../paxos/proposer.ts";
 import { RegisterRemoval } from "../paxos/removal.ts";
 import type { AcceptorSet } from "../paxos/round.ts";
@@ -109,7 +112,7 @@ const NEVER = Number.POSITIVE_INFINITY;
 export class RegisterGc implements DeadlineTarget {
   readonly #deps: RegisterGcDeps;
   readonly #deadline: Deadline = new Deadline(this);
-  /** In insertion order, which is also the order in which the grace periods end. */
+  /** In insertion order. A candidate waits for all earlier ones. */
   readonly #candidates: Map<Key, GcCandidate> = new Map();
   readonly #attempts: Map<number, RemovalAttempt> = new Map();
   /** The keys of `#attempts`. */
@@ -129,12 +132,18 @@ export class RegisterGc implements DeadlineTarget {
   }
 
   /** Called with the state that this node has just stored for a register, if any. */
-  onStored(now: Instant, partition: number, key: Key, vote: AcceptorState | undefined): void {
+  onStored(
+    now: Instant,
+    partition: number,
+    { kind, key }: PaxosRequest,
+    vote: AcceptorState | undefined,
+  ): void {
     this.#candidates.delete(key);
     // A removal's own writes must not queue another removal. Otherwise removals would repeat
     // forever while an owner has lost its state, and their ballots would block its recovery.
     if (vote !== undefined && this.#isFirstOwner(partition) && !this.#removing.has(key)) {
-      this.#track(now, { partition, key, fromMs: garbageFromMs(vote) });
+      const waitMsMin = kind === "prepare" ? DEFAULT_REGISTER_CONFIG.roundTimeoutMs : 0;
+      this.#track(now, { partition, key, fromMs: garbageFromMs(vote) }, waitMsMin);
     }
     this.#schedule(now);
   }
@@ -198,18 +207,18 @@ export class RegisterGc implements DeadlineTarget {
   }
 
   /** Queues a register that is garbage, or requests a scan for the time when it will be. */
-  #track(now: Instant, { partition, key, fromMs }: CollectableRegister): void {
+  #track(now: Instant, { partition, key, fromMs }: CollectableRegister, waitMsMin = 0): void {
     const { config, wallMs } = this.#deps;
     const remainingMs = fromMs - wallMs();
-    if (remainingMs <= 0) this.#addCandidate(now, partition, key);
+    if (remainingMs <= 0) this.#addCandidate(now, partition, key, waitMsMin);
     else if (fromMs !== NEVER && this.#isFirstOwner(partition)) {
       this.#scanner.request(partition, now + Math.max(remainingMs, config.graceMs));
     }
   }
 
-  #addCandidate(now: Instant, partition: number, key: Key): void {
+  #addCandidate(now: Instant, partition: number, key: Key, waitMsMin = 0): void {
     if (this.#candidates.has(key)) return;
-    const eligibleAt = now + this.#deps.config.graceMs;
+    const eligibleAt = now + Math.max(this.#deps.config.graceMs, waitMsMin);
     if (this.#isFull) return this.#scanner.request(partition, eligibleAt);
     this.#candidates.set(key, { partition, eligibleAt });
     this.#nextEligibleAt = Math.min(this.#nextEligibleAt, eligibleAt);

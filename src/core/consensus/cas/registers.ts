@@ -432,7 +432,7 @@ export class Registers {
       if (response !== undefined) this.#send(from, response);
     });
     this.#proposer.onPromised(key, promiseOf(stored));
-    this.#gc.onStored(now, partition, key, stored.vote);
+    this.#gc.onStored(now, partition, request, stored.vote);
   }
 
   /** Sends a rejection, except for a `remove`, whose sender expects no response. */
