@@ -60,6 +60,32 @@ test("register GC: waits while a replica is down and completes when it returns",
   assert.ok(sim.runUntil(() => sim.tombstones.length === 0, { within: 10_000 }));
 });
 
+test("register GC: does not starve a write on the second owner, even without a grace period", () => {
+  const registerGc = { graceMs: 0 };
+  const network = { delayMs: 2, delayMsMean: 0 };
+  const sim = new Simulation({ seed: 1, nodes: 2, replicas: 2, registerGc, network });
+  sim.runFor(2_000);
+  const client = sim.client("c1");
+  done(sim, client.get("lock", CAS));
+  done(sim, client.put("other", "x", CAS));
+  sim.runFor(5_000);
+  const [first, second] = sim.replicas(sim.keys[0]!) as [NodeId, NodeId];
+  // The second owner coordinates the write, because the first does not answer its ping.
+  sim.node(first).pause();
+  const put = client.put("lock", "a", { ...CAS, node: second });
+  sim.runFor(400);
+  sim.node(first).resume();
+  done(sim, put);
+
+  // The first owner has voted since, so it coordinates again.
+  let forwarded = 0;
+  sim.observe({
+    onSend: (_from, _to, { kind }) => void (forwarded += +(kind === "forward-request")),
+  });
+  done(sim, client.put("lock", "b", { ...CAS, node: second }));
+  assert.equal(forwarded, 1);
+});
+
 const N4 = "n4" as NodeId;
 
 function started(): Simulation {

@@ -273,6 +273,8 @@ export class Node {
       case "disk-health":
         return this.#load.disk.onPeerReport(now, from, message);
       case "cas":
+        // A node that serves only `cas` buckets gets no other response from a replica.
+        if (message.payload.kind === "promised") this.#peers.onLateResponse(from);
         return this.registers.receive(now, from, message.payload);
       case "layout-request":
         return this.#effects.send(from, layoutResponse(this.layout));
