@@ -189,6 +189,16 @@ test("linearizability: decides a history with many unobserved unknown outcomes",
   assert.equal(checkLinearizability([...history, read("a", 400, 401)], STEPS_MAX), "violated");
 });
 
+test("linearizability: decides a history in which any unknown write explains each conflict", () => {
+  const lost = Array.from({ length: 40 }, (_, index) => write(`lost ${index}`, index));
+  const rounds = Array.from({ length: 20 }, (_, index) => 100 + 10 * index).flatMap((at) => [
+    write(`v${at}`, at, at + 1),
+    cas(`v${at}`, "rejected", false, at + 2, at + 3),
+  ]);
+  const history = [...lost, ...rounds, read("v100", 400, 401), write("v100", 500, 501)];
+  assert.equal(checkLinearizability(history, 10_000), "violated");
+});
+
 test("linearizability: returns undecided at the step limit", () => {
   const writes = Array.from({ length: 12 }, (_, index) => write(`v${index}`, 0, 9));
   const history = [...writes, read("nowhere", 10, 11)];

@@ -17,7 +17,9 @@
  * - overwrite a value that a remaining operation must observe and none can write again;
  * - apply an unknown operation whose value no other operation observes, unless a failed
  *   compare-and-set needs the current value to change;
- * - apply the later of two equivalent unknown operations first.
+ * - apply the later of two equivalent unknown operations first. All values that no operation
+ *   observes or expects are equivalent;
+ * - lead to a configuration that was already reached with a subset of the unknown operations.
  *
  * The worst case is exponential, so the number of steps is limited. A search that reaches the limit
  * returns `undecided`, which is not a pass.
@@ -55,19 +57,13 @@ export function checkLinearizability(
   stepsMax: number,
 ): LinearizabilityVerdict {
   const search = new LinearizabilitySearch(history);
-  const seen = new Set<string>();
   const open = [search.start];
   for (let steps = 0; open.length > 0; steps++) {
     if (steps === stepsMax) return "undecided";
     const configuration = open.pop()!;
     const next = search.successors(configuration);
     if (next === undefined) return "linearizable";
-    for (const successor of next) {
-      const name = `${successor.linearized.join()} ${successor.state}`;
-      if (seen.has(name)) continue;
-      seen.add(name);
-      open.push(successor);
-    }
+    open.push(...next.filter((successor) => search.visit(successor)));
   }
   return "violated";
 }
@@ -83,9 +79,19 @@ class LinearizabilitySearch {
   readonly #readersByValue: Map<RegisterState, number[]> = new Map();
   /** Maps an event with an unknown outcome to the latest equivalent event before it. */
   readonly #previousEquivalent: Map<number, number> = new Map();
+  /** A bit set of the events with a known outcome. */
+  readonly #completed: Uint32Array;
+  /** The `linearized` sets that were reached, by their completed events and their state. */
+  readonly #visited: Map<string, Uint32Array[]> = new Map();
 
   constructor(history: readonly RegisterEvent[]) {
-    this.#events = history.toSorted((left, right) => left.invokedAt - right.invokedAt);
+    // An unknown outcome matters only if the event may have changed the value.
+    const relevant = history.filter((each) => each.completedAt !== undefined || isMutation(each));
+    this.#events = mergeUnobservedValues(relevant).toSorted((a, b) => a.invokedAt - b.invokedAt);
+    this.#completed = this.#events.reduce(
+      (bits, { completedAt }, index) => (completedAt === undefined ? bits : withBit(bits, index)),
+      this.start.linearized,
+    );
     const last = new Map<string, number>();
     for (const [index, event] of this.#events.entries()) {
       if (isMutation(event)) append(this.#writersByValue, event.value, index);
@@ -104,6 +110,15 @@ class LinearizabilitySearch {
   get start(): Configuration {
     const words = Math.ceil(this.#events.length / 32);
     return { linearized: new Uint32Array(words), state: undefined };
+  }
+
+  /** Records a configuration. Returns false if an earlier one allows every step that it allows. */
+  visit({ linearized, state }: Configuration): boolean {
+    const name = `${linearized.map((word, at) => word & this.#completed[at]!).join()} ${state}`;
+    const visited = this.#visited.get(name) ?? [];
+    if (visited.some((earlier) => isSubset(earlier, linearized))) return false;
+    this.#visited.set(name, [...visited.filter((each) => !isSubset(linearized, each)), linearized]);
+    return true;
   }
 
   /** Returns undefined once every completed event is linearized. */
@@ -172,6 +187,18 @@ class LinearizabilitySearch {
   }
 }
 
+/** Replaces all values that no event observes or expects with the first of them. */
+function mergeUnobservedValues(history: readonly RegisterEvent[]): readonly RegisterEvent[] {
+  const observed = new Set<RegisterState>();
+  for (const event of history) {
+    if (event.kind !== "write") observed.add(event.kind === "cas" ? event.expected : event.value);
+  }
+  const first = history.find(({ value }) => !observed.has(value));
+  return history.map((event) =>
+    observed.has(event.value) ? event : { ...event, value: first!.value },
+  );
+}
+
 function isPossible(event: RegisterEvent, state: RegisterState): boolean {
   if (event.kind === "cas") return event.isDone === (event.expected === state);
   return event.kind === "write" || event.value === state;
@@ -189,6 +216,10 @@ function append(lists: Map<RegisterState, number[]>, value: RegisterState, index
 
 function hasBit(bits: Uint32Array, index: number): boolean {
   return (bits[index >>> 5]! & (1 << (index & 31))) !== 0;
+}
+
+function isSubset(bits: Uint32Array, of: Uint32Array): boolean {
+  return bits.every((word, at) => (word & ~of[at]!) === 0);
 }
 
 function withBit(bits: Uint32Array, index: number): Uint32Array {
