@@ -2,9 +2,9 @@
  * Runs the compiled tests and prints progress, failures and a final `N passed, N failed` line.
  *
  *     npm test                       the quick suite
- *     npm run test:all               the quick suite and the long suite
- *     npm test -- --suite long       the long suite only
- *     npm test -- model/ring handoff tests from either suite whose path contains an argument
+ *     npm run test:all               the quick, long and simulation suites
+ *     npm test -- --suite long       one suite
+ *     npm test -- model/ring handoff tests from any suite whose path contains an argument
  *
  * `--seeds N` sets the length of the seed sweeps. `--verbose` also prints passing tests and their
  * diagnostics. The exit code is 1 if a test fails, no test runs, or a test is skipped without a
@@ -21,16 +21,20 @@ import { run } from "node:test";
 import { pathToFileURL } from "node:url";
 import { inspect, parseArgs } from "node:util";
 
-/** The long suite: slow tests, and tests that need programs other than Node.js. */
+/** The simulation suite: slow tests that run in virtual time and only need CPU. */
+const SIMULATION_SUITE = [
+  /^test\/(mutations|seeds|kademlia|membership|paxos|storage)\//,
+  /^test\/scenarios\/(metastable|write-stall)\./,
+];
+/** The long suite: other slow tests, and tests that need programs other than Node.js. */
 const LONG_SUITE = [
-  /^test\/(acceptance|mutations|seeds|kademlia|membership|paxos|storage)\//,
+  /^test\/acceptance\//,
   /^test\/chaos\/chaos\./,
   /^test\/monitoring\//,
   /^test\/conformance\/(log|level|lmdb)-engine\./,
   /^test\/end-to-end\/(backup-|cli-|cluster-|durable-|grpc|host-joining|overlay-kills|rolling-)/,
   /^test\/end-to-end\/(memory-attacks|tutorials)\./,
   /^test\/redis\/(against-redis|clients|libraries|overload)\./,
-  /^test\/scenarios\/(metastable|write-stall)\./,
 ];
 /** These take minutes. They start first so that they do not run alone at the end. */
 const SLOWEST = /^test\/(chaos|mutations|seeds)\//;
@@ -57,8 +61,8 @@ const { values, positionals } = parseArgs({
   allowPositionals: true,
 });
 const suite = values.suite ?? (positionals.length === 0 ? "quick" : "all");
-if (!["quick", "long", "all"].includes(suite)) {
-  console.error(`--suite must be quick, long or all, got "${suite}"`);
+if (!["quick", "long", "simulation", "all"].includes(suite)) {
+  console.error(`--suite must be quick, long, simulation or all, got "${suite}"`);
   process.exit(2);
 }
 process.env["GRAMME_TEST_SEEDS"] = values.seeds;
@@ -89,7 +93,12 @@ if (counts.failed > 0 || counts.passed === 0) process.exitCode = 1;
 
 function isSelected(path: string): boolean {
   if (positionals.length > 0 && !positionals.some((part) => path.includes(part))) return false;
-  return suite === "all" || LONG_SUITE.some((pattern) => pattern.test(path)) === (suite === "long");
+  return suite === "all" || suite === suiteOf(path);
+}
+
+function suiteOf(path: string): string {
+  if (SIMULATION_SUITE.some((pattern) => pattern.test(path))) return "simulation";
+  return LONG_SUITE.some((pattern) => pattern.test(path)) ? "long" : "quick";
 }
 
 async function runJob(job: Job): Promise<void> {
