@@ -87,6 +87,9 @@ export interface ScanEntry<V> {
   readonly value: V;
 }
 
+/** Options for {@link Bucket.clear}. */
+export interface ClearOptions extends ReadWriteOptions, Pick<ScanOptions, "prefix"> {}
+
 /** The state shared by all buckets of a store. */
 export interface StoreScope extends CallScope {
   readonly updates: KeyQueue;
@@ -376,13 +379,14 @@ export class Bucket<V> implements SingleKeyOps<V> {
 
   /**
    * Deletes every key that a scan finds and returns the number deleted. It is not atomic, so keys
-   * that are written concurrently may remain.
+   * that are written concurrently may remain. With `prefix`, it deletes only keys that start with
+   * it.
    */
-  async clear(options: ReadWriteOptions = {}): Promise<number> {
-    const deleteOptions = checkOptions("clear", options);
+  async clear(options: ClearOptions = {}): Promise<number> {
+    const { prefix, ...deleteOptions }: ClearOptions = checkOptions("clear", options);
     const { signal } = options;
     let count = 0;
-    const cleared = this.#scan({ signal }, async (key) => {
+    const cleared = this.#scan({ prefix, signal }, async (key) => {
       return (await this.delete(toUserKey(key), deleteOptions)) ? key : GONE;
     });
     for await (const _key of cleared) count++;

@@ -157,7 +157,7 @@ const KNOWN: { readonly [Name in CallName]: ReadonlySet<string> } = {
   update: new Set([...READ_WRITE, "ttlMs", "merge"]),
   batch: new Set([...READ_WRITE, "ttlMs"]),
   touch: READ_WRITE,
-  clear: READ_WRITE,
+  clear: new Set([...READ_WRITE, "prefix"]),
   mutate: CHANGE,
 };
 

@@ -1,0 +1,42 @@
+/** The parts that all adapters share: selecting their bucket, and converting TTLs. */
+import type { Bucket } from "../client/api/bucket.ts";
+import type { Buckets } from "../client/api/buckets.ts";
+import { invalidOption } from "../client/request/call-options.ts";
+import { GrammeError } from "../client/request/gramme-error.ts";
+
+/** Returns `target` if it is a bucket. If it is a store, opens the adapter's default bucket. */
+export function selectBucket<V>(
+  target: Buckets | Bucket<V>,
+  openDefault: (store: Buckets) => Bucket<V>,
+): Bucket<V> {
+  if (typeof (target as Partial<Bucket<V>> | undefined)?.put !== "function") {
+    const hint = "Pass the awaited result of open() or connect(), or one of its buckets";
+    throw new GrammeError("INVALID_ARGUMENT", "the adapter needs a store or a bucket", { hint });
+  }
+  if ("bucket" in target) return openDefault(target);
+  if (target.mode !== "siblings" && target.mode !== "merge") return target;
+  const problem = `a put does not replace the old value in a bucket of mode ${target.mode}`;
+  const hint = "Pass a bucket of mode overwrite, lww or cas to the adapter";
+  throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
+}
+
+/**
+ * Stores a value for `ttlMs`, which may be fractional or `Infinity`. A value that has already
+ * expired deletes the key, so that the previous value does not remain.
+ */
+export async function putWithTtl<V>(
+  bucket: Bucket<V>,
+  key: string,
+  value: V,
+  ttlMs: number,
+): Promise<void> {
+  if (ttlMs <= 0) await bucket.delete(key);
+  else await bucket.put(key, value, ttlMs === Infinity ? undefined : { ttlMs: Math.ceil(ttlMs) });
+}
+
+/** Converts a TTL of Keyv or unstorage to milliseconds. In both, 0 and undefined mean no expiry. */
+export function toTtlMs(ttl: unknown, unitMs: number): number {
+  if (ttl === undefined || ttl === 0) return Infinity;
+  if (typeof ttl !== "number" || Number.isNaN(ttl)) throw invalidOption("ttl", "a number", ttl);
+  return ttl * unitMs;
+}

@@ -1,0 +1,224 @@
+/**
+ * The `gramme/express-session` entry point: a session store for express-session. See
+ * docs/how-to/use-adapters.md.
+ *
+ * A request loads its session when it starts and saves it when it ends. If that save were a put, it
+ * would undo a logout in between. Only the first save of a new session is therefore a put. Every
+ * other save, and every touch, is an `update` that leaves a missing session missing.
+ */
+import type { Bucket } from "../client/api/bucket.ts";
+import type { Buckets } from "../client/api/buckets.ts";
+import { KeyQueue } from "../client/api/key-queue.ts";
+import { DELETE } from "../client/api/update.ts";
+import { checkNames, checkTtl } from "../client/request/call-options.ts";
+import { GrammeError } from "../client/request/gramme-error.ts";
+import { json } from "../client/request/json-codec.ts";
+import { putWithTtl, selectBucket } from "./adapter-bucket.ts";
+
+export interface SessionStoreOptions {
+  /** The time to live of a session whose cookie has no expiry. The default is one day. */
+  readonly ttlMs?: number | undefined;
+}
+
+/** The part of express-session's `Store` class that the adapter extends. */
+export interface SessionStoreBase {
+  createSession(request: unknown, session: unknown): object;
+}
+
+interface StoredSession {
+  readonly cookie?: { readonly expires?: string | false | null };
+}
+
+type Callback<Result> = (error: unknown, result?: Result) => void;
+
+const OPTION_NAMES: ReadonlySet<string> = new Set<keyof SessionStoreOptions>(["ttlMs"]);
+const TTL_MS_DEFAULT = 24 * 60 * 60 * 1000;
+
+/**
+ * Returns a store for express-session, with all of its optional methods. It never closes `target`.
+ *
+ * @param expressSession The express-session module, which provides the base class.
+ * @param target A bucket of JSON values, or a store, in which case it uses the `cas` bucket
+ * `sessions`.
+ *
+ * @example
+ * ```ts
+ * app.use(session({ store: createSessionStore(session, db), secret }));
+ * ```
+ */
+export function createSessionStore<Base extends SessionStoreBase>(
+  expressSession: { readonly Store: abstract new () => Base },
+  target: Buckets | Bucket<unknown>,
+  options: SessionStoreOptions = {},
+): Required<Base> {
+  if (typeof expressSession?.Store !== "function") {
+    const hint = 'Pass the default export of "express-session" before the store';
+    throw new GrammeError("INVALID_ARGUMENT", "the first argument has no Store class", { hint });
+  }
+  checkNames("createSessionStore", options, OPTION_NAMES);
+  const { ttlMs = TTL_MS_DEFAULT } = options;
+  checkTtl(ttlMs);
+  const bucket = selectBucket(target, (store) => store.bucket("sessions", json(), { mode: "cas" }));
+  const sessions = new Sessions(bucket as Bucket<StoredSession>, ttlMs);
+  const Store: abstract new () => SessionStoreBase = expressSession.Store;
+
+  class GrammeSessionStore extends Store {
+    /** The middleware calls this to wrap the result of `get` in a new object. */
+    override createSession(request: { readonly sessionID: string }, loaded: object): object {
+      const session = super.createSession(request, loaded);
+      if (sessions.wasStored(request.sessionID, loaded)) {
+        sessions.markStored(request.sessionID, session);
+      }
+      return session;
+    }
+
+    get(id: string, callback: Callback<StoredSession | undefined>): void {
+      toCallback(sessions.get(id), callback);
+    }
+
+    set(id: string, session: object, callback?: Callback<void>): void {
+      toCallback(sessions.save(id, session), callback);
+    }
+
+    touch(id: string, session: object, callback?: Callback<void>): void {
+      toCallback(sessions.touch(id, session), callback);
+    }
+
+    destroy(id: string, callback?: Callback<void>): void {
+      toCallback(sessions.destroy(id), callback);
+    }
+
+    all(callback: Callback<Record<string, StoredSession>>): void {
+      toCallback(sessions.all(), callback);
+    }
+
+    length(callback: Callback<number>): void {
+      toCallback(sessions.count(), callback);
+    }
+
+    clear(callback?: Callback<void>): void {
+      toCallback(sessions.clear(), callback);
+    }
+  }
+  return new GrammeSessionStore() as unknown as Required<Base>;
+}
+
+class Sessions {
+  readonly #bucket: Bucket<StoredSession>;
+  readonly #ttlMs: number;
+  /** The session objects that were loaded or saved, and the ID under which that happened. */
+  readonly #storedIds: WeakMap<object, string> = new WeakMap();
+  /** Applies the writes of a session in call order, because callers need not wait for a save. */
+  readonly #queue: KeyQueue = new KeyQueue();
+
+  constructor(bucket: Bucket<StoredSession>, ttlMs: number) {
+    this.#bucket = bucket;
+    this.#ttlMs = ttlMs;
+  }
+
+  wasStored(id: string, session: object): boolean {
+    return this.#storedIds.get(session) === id;
+  }
+
+  markStored(id: string, session: object): void {
+    this.#storedIds.set(session, id);
+  }
+
+  async get(id: string): Promise<StoredSession | undefined> {
+    const session = await this.#bucket.get(id);
+    if (session !== undefined) this.markStored(id, session);
+    return session;
+  }
+
+  async save(id: string, session: object): Promise<void> {
+    const value = snapshotOf(session);
+    await this.#inOrder(id, async () => {
+      if (this.wasStored(id, session)) return this.#updateExisting(id, value, () => value);
+      await putWithTtl(this.#bucket, id, value, this.#ttlMsOf(value));
+      this.markStored(id, session);
+    });
+  }
+
+  /** Writes only the cookie, because another request may have changed the data. */
+  async touch(id: string, { cookie }: { readonly cookie?: unknown }): Promise<void> {
+    const touched = snapshotOf({ cookie });
+    await this.#inOrder(id, () =>
+      this.#updateExisting(id, touched, (current) => ({ ...current, ...touched })),
+    );
+  }
+
+  destroy(id: string): Promise<void> {
+    return this.#inOrder(id, async () => void (await this.#bucket.delete(id)));
+  }
+
+  async all(): Promise<Record<string, StoredSession>> {
+    const sessions = Object.create(null) as Record<string, StoredSession>;
+    for await (const { key, value } of this.#bucket.scan()) {
+      if (typeof key !== "string") continue;
+      this.markStored(key, value);
+      sessions[key] = value;
+    }
+    return sessions;
+  }
+
+  async count(): Promise<number> {
+    let count = 0;
+    for await (const _key of this.#bucket.keys()) count++;
+    return count;
+  }
+
+  async clear(): Promise<void> {
+    await this.#bucket.clear();
+  }
+
+  /** Changes the session if it exists, and takes its new expiry from the cookie of `source`. */
+  async #updateExisting(
+    id: string,
+    source: StoredSession,
+    change: (current: StoredSession) => StoredSession,
+  ): Promise<void> {
+    const ttlMs = this.#ttlMsOf(source);
+    await this.#bucket.update(id, (current) => current && (ttlMs > 0 ? change(current) : DELETE), {
+      ttlMs: Math.max(1, ttlMs),
+      // Outside `cas` buckets a session can have siblings. `get` also returns the newest.
+      merge: (siblings) => siblings[0],
+    });
+  }
+
+  #ttlMsOf({ cookie }: StoredSession): number {
+    const expires = cookie?.expires;
+    return typeof expires === "string" ? Date.parse(expires) - Date.now() : this.#ttlMs;
+  }
+
+  async #inOrder(id: string, write: () => Promise<void>): Promise<void> {
+    await this.#queue.acquire(id, undefined, Infinity);
+    try {
+      await write();
+    } finally {
+      this.#queue.release(id);
+    }
+  }
+}
+
+/** Copies the data as JSON, because the application may modify it before it is written. */
+function snapshotOf(session: object): StoredSession {
+  return JSON.parse(JSON.stringify(session)) as StoredSession;
+}
+
+/**
+ * The callback runs outside the promise chain, so an exception in it is not a rejection. Without a
+ * callback, a failure becomes a process warning, so that a failed logout does not go unnoticed.
+ */
+function toCallback<Result>(
+  result: Promise<Result>,
+  callback: Callback<Result> = warnOfError,
+): void {
+  result.then(
+    (value) => process.nextTick(callback, null, value),
+    (error: unknown) => process.nextTick(callback, error),
+  );
+}
+
+function warnOfError(error: unknown): void {
+  if (error instanceof Error) process.emitWarning(`a session write failed: ${error.message}`);
+}
