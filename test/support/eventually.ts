@@ -5,8 +5,9 @@ export async function eventually<T>(
   description: string,
   attempt: () => Promise<T>,
   withinMs = 20_000,
+  intervalMs = 100,
 ): Promise<T> {
-  for (const end = performance.now() + withinMs; ; await sleep(100)) {
+  for (const end = performance.now() + withinMs; ; await sleep(intervalMs)) {
     try {
       return await attempt();
     } catch (cause) {

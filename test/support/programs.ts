@@ -16,17 +16,23 @@ export function redisProgram(name: string): Program {
 }
 
 export function debianProgram(name: string, debian: string = name): Program {
-  return firstOf([name], ["--version"], debian);
+  return firstOf([name], ["--version"], `apt install ${debian}`);
+}
+
+export function helmProgram(): Program {
+  return firstOf(["helm"], ["version"], "see https://helm.sh/docs/intro/install/");
 }
 
 /** Finds a Python interpreter that has the module, since several may be installed. */
 export function pythonWith(module: string, debian: string): Program {
-  return firstOf(["python3", "/usr/bin/python3"], ["-c", `import ${module}`], debian);
+  const paths = ["python3", "/usr/bin/python3"];
+  return firstOf(paths, ["-c", `import ${module}`], `apt install ${debian}`);
 }
 
-function firstOf(paths: readonly string[], args: readonly string[], debian: string): Program {
+function firstOf(paths: readonly string[], args: readonly string[], hint: string): Program {
   const path = paths.find((each) => spawnSync(each, args).status === 0);
   if (path !== undefined) return { path, skip: false };
-  assert.equal(process.env["GRAMME_TEST_PROGRAMS"], undefined, `${debian} is not installed`);
-  return { path: "", skip: `requires ${paths[0]}: apt install ${debian}` };
+  const reason = `requires ${paths[0]}: ${hint}`;
+  assert.equal(process.env["GRAMME_TEST_PROGRAMS"], undefined, reason);
+  return { path: "", skip: reason };
 }

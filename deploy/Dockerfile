@@ -1,0 +1,52 @@
+# Build from the root of the repository:
+#
+#     docker build --file deploy/Dockerfile --tag gramme:local .
+#
+# Both images need Node.js 20.19 or later and a shell. The build image also needs npm and tar.
+ARG BUILD_IMAGE=node:24-slim
+ARG RUN_IMAGE=node:24-slim
+
+FROM ${BUILD_IMAGE} AS build
+WORKDIR /source
+COPY package.json package-lock.json .npmrc ./
+RUN npm ci --no-audit
+COPY . .
+RUN npm run build && mkdir /packed && npm pack --silent --pack-destination /packed
+
+# `npm install TARBALL` would ignore the lock file, so the tarball is unpacked next to it instead.
+WORKDIR /opt/gramme
+RUN cat /packed/*.tgz \
+    | node -e 'process.stdin.pipe(require("node:zlib").createGunzip()).pipe(process.stdout)' \
+    | tar --extract --file - --strip-components 1 --no-same-owner \
+  && cp /source/package-lock.json /source/.npmrc . \
+  && npm ci --omit dev --no-audit \
+  && rm package-lock.json .npmrc \
+  && chmod 755 dist/bin/gramme.js
+
+FROM ${RUN_IMAGE}
+LABEL org.opencontainers.image.title="Gramme" org.opencontainers.image.licenses="MIT"
+COPY --from=build /opt/gramme /opt/gramme
+COPY deploy/healthcheck.mjs /opt/gramme/
+RUN mkdir -p /usr/local/bin /var/lib/gramme \
+  && ln -s /opt/gramme/dist/bin/gramme.js /usr/local/bin/gramme \
+  && chmod 644 /opt/gramme/healthcheck.mjs \
+  && chown 1000:1000 /var/lib/gramme
+
+# Kubernetes can enforce runAsNonRoot only for a numeric user.
+USER 1000:1000
+ENV GRAMME_DATA_DIR=/var/lib/gramme
+WORKDIR /var/lib/gramme
+# A node writes nowhere else, so the root file system can be read-only.
+VOLUME /var/lib/gramme
+EXPOSE 6379 7400 7480 7490
+HEALTHCHECK --interval=5s --timeout=5s --start-period=60s \
+  CMD ["node", "/opt/gramme/healthcheck.mjs"]
+
+ENTRYPOINT ["gramme"]
+# A single node without authentication. These are arguments and not variables, so that a container
+# with its own arguments does not inherit the opt-outs.
+CMD ["start", \
+  "--listen=0.0.0.0:7400", "--advertise=127.0.0.1:7400", "--allow-insecure", \
+  "--http=0.0.0.0:7480", "--http-allow-anonymous", \
+  "--grpc=0.0.0.0:7490", "--grpc-allow-anonymous", \
+  "--redis=0.0.0.0:6379", "--redis-allow-anonymous"]

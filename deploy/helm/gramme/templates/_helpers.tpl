@@ -1,0 +1,139 @@
+{{/* The name always contains "gramme", because the alerts select scrape jobs by that word. */}}
+{{- define "gramme.name" -}}
+{{- ternary .Release.Name (printf "%s-gramme" .Release.Name) (contains "gramme" .Release.Name) -}}
+{{- end -}}
+
+{{- define "gramme.labels" -}}
+app.kubernetes.io/name: gramme
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end -}}
+
+{{/* Selects the pods of the StatefulSet, and not those of jobs and tests. */}}
+{{- define "gramme.nodeLabels" -}}
+{{ include "gramme.labels" . }}
+app.kubernetes.io/component: node
+{{- end -}}
+
+{{- define "gramme.monitoringLabels" -}}
+{{ include "gramme.labels" . }}
+{{- with .Values.monitoring.labels }}
+{{ toYaml . }}
+{{- end }}
+{{- end -}}
+
+{{- define "gramme.authSecret" -}}
+{{- .Values.auth.existingSecret | default (printf "%s-auth" (include "gramme.name" .)) -}}
+{{- end -}}
+
+{{- define "gramme.caSecret" -}}
+{{- .Values.tls.existingSecret | default (printf "%s-ca" (include "gramme.name" .)) -}}
+{{- end -}}
+
+{{/* "off", "optional" or "required". The gateways use TLS only if it is required. */}}
+{{- define "gramme.tlsMode" -}}
+{{- if not .Values.tls.enabled }}off{{ else if .Values.tls.optional }}optional{{ else }}required{{ end -}}
+{{- end -}}
+
+{{/* The enabled ports, by name. */}}
+{{- define "gramme.ports" -}}
+native: 7400
+http: 7480
+{{- if .Values.grpc.enabled }}
+grpc: 7490
+{{- end }}
+{{- if .Values.redis.enabled }}
+redis: 6379
+{{- end }}
+{{- end -}}
+
+{{/* The configuration file, without the settings that differ between pods. */}}
+{{- define "gramme.config" -}}
+{{- $config := dict
+  "clusterId" .Values.cluster.name
+  "replicas" (int .Values.cluster.replicas)
+  "bootstrapExpect" (int .Values.cluster.replicas)
+  "partitions" (int .Values.cluster.partitions)
+  "statefulset" (include "gramme.name" .)
+  "listen" "0.0.0.0:7400"
+  "secretFile" "/etc/gramme/auth/secret"
+-}}
+{{- range $name, $port := omit (include "gramme.ports" . | fromYaml) "native" -}}
+  {{- $gateway := dict "listen" (printf "0.0.0.0:%d" (int $port)) -}}
+  {{- if not $.Values.auth.enabled }}{{ $_ := set $gateway "allowAnonymous" true }}{{ end -}}
+  {{- $_ := set $config $name $gateway -}}
+{{- end -}}
+{{- /* During this delay, the responses close the connections of keep-alive clients. */ -}}
+{{- $_ := set $config.http "shutdownDelayMs" 3000 -}}
+{{- if .Values.auth.enabled }}{{ $_ := set $config "tokens" "/etc/gramme/auth/tokens" }}{{ end -}}
+{{- if ne (include "gramme.tlsMode" .) "required" }}{{ $_ := set $config "allowInsecure" true }}{{ end -}}
+{{- if .Values.tls.enabled -}}
+  {{- $_ := set $config "tls" (dict "clients" "any" "optional" .Values.tls.optional) -}}
+{{- end -}}
+{{- $reserved := concat (keys $config) (list "id" "advertise" "seeds" "peers" "join" "autoJoin"
+  "zone" "dataDir" "tokens" "allowInsecure" "tls" "grpc" "redis") -}}
+{{- range $key, $value := .Values.config -}}
+  {{- if has $key $reserved -}}
+    {{- fail (printf "config.%s is managed by the chart; remove it, and see values.yaml" $key) -}}
+  {{- end -}}
+  {{- $_ := set $config $key $value -}}
+{{- end -}}
+{{- toYaml $config -}}
+{{- end -}}
+
+{{/* The fields that all pods share. */}}
+{{- define "gramme.pod" -}}
+enableServiceLinks: false
+securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
+{{- range $key := list "imagePullSecrets" "nodeSelector" "tolerations" }}
+{{- with get $.Values $key }}
+{{ $key }}: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end }}
+{{- end -}}
+
+{{/* The fields that all containers share. */}}
+{{- define "gramme.container" -}}
+image: {{ printf "%s:%s" .Values.image.repository .Values.image.tag | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: { drop: [ALL] }
+{{- end -}}
+
+{{/* The fields of a container that runs the CLI against the client Service. */}}
+{{- define "gramme.clientContainer" -}}
+{{ include "gramme.container" . }}
+resources: {{- toYaml .Values.jobResources | nindent 2 }}
+env:
+  - { name: GRAMME_NODE, value: "{{ include "gramme.name" . }}:7400" }
+  {{- if .Values.auth.enabled }}
+  - { name: GRAMME_TOKEN_FILE, value: /etc/gramme/client/admin-token }
+  {{- end }}
+  {{- if .Values.tls.enabled }}
+  - { name: GRAMME_TLS_CA, value: /etc/gramme/client/ca.crt }
+  {{- end }}
+volumeMounts:
+  - { name: client, mountPath: /etc/gramme/client, readOnly: true }
+{{- end -}}
+
+{{- define "gramme.clientVolume" -}}
+- name: client
+  {{- if or .Values.auth.enabled .Values.tls.enabled }}
+  projected:
+    defaultMode: 288 # 0440
+    sources:
+      {{- if .Values.auth.enabled }}
+      - secret:
+          name: {{ include "gramme.authSecret" . }}
+          items: [{ key: admin-token, path: admin-token }]
+      {{- end }}
+      {{- if .Values.tls.enabled }}
+      - secret:
+          name: {{ include "gramme.caSecret" . }}
+          items: [{ key: ca.crt, path: ca.crt }]
+      {{- end }}
+  {{- else }}
+  emptyDir: {}
+  {{- end }}
+{{- end -}}

@@ -1,0 +1,36 @@
+{{- if .Values.backup.enabled }}
+{{- $name := include "gramme.name" . }}
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: {{ $name }}-backup
+  labels: {{- include "gramme.labels" . | nindent 4 }}
+spec:
+  schedule: {{ .Values.backup.schedule | quote }}
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      backoffLimit: 2
+      template:
+        metadata:
+          labels: {{- include "gramme.labels" . | nindent 12 }}
+            app.kubernetes.io/component: backup
+        spec:
+          {{- include "gramme.pod" . | nindent 10 }}
+          automountServiceAccountToken: false
+          restartPolicy: Never
+          containers:
+            - name: backup
+              command:
+                - node
+                - --input-type=module
+                - --eval
+                - | {{- .Files.Get "files/backup.mjs" | trim | nindent 18 }}
+              args: [/backups/{{ $name }}, "{{ int .Values.backup.keep }}"]
+              {{- include "gramme.clientContainer" . | nindent 14 }}
+                - { name: backups, mountPath: /backups }
+          volumes:
+            {{- include "gramme.clientVolume" . | nindent 12 }}
+            - name: backups
+              persistentVolumeClaim: { claimName: {{ .Values.backup.claimName | quote }} }
+{{- end }}

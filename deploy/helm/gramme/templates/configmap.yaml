@@ -1,0 +1,7 @@
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ include "gramme.name" . }}
+  labels: {{- include "gramme.labels" . | nindent 4 }}
+data:
+  gramme.yaml: | {{- include "gramme.config" . | nindent 4 }}

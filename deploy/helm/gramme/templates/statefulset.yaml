@@ -1,0 +1,173 @@
+{{- $name := include "gramme.name" . }}
+{{- $domain := printf "$(POD_NAMESPACE).svc.%s" .Values.clusterDomain }}
+{{- $headless := printf "%s-headless.%s" $name $domain }}
+{{- $scheme := ternary "HTTPS" "HTTP" (eq (include "gramme.tlsMode" .) "required") -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  labels: {{- include "gramme.labels" . | nindent 4 }}
+spec:
+  replicas: {{ int .Values.replicaCount }}
+  serviceName: {{ $name }}-headless
+  # A node is not ready until other nodes respond, so the pods must start together.
+  podManagementPolicy: Parallel
+  minReadySeconds: 5
+  # The volume of a pod that was killed during its handover may hold the last copy of a key.
+  persistentVolumeClaimRetentionPolicy: { whenDeleted: Retain, whenScaled: Retain }
+  selector:
+    matchLabels: {{- include "gramme.nodeLabels" . | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "gramme.nodeLabels" . | nindent 8 }}
+      annotations:
+        checksum/config: {{ include "gramme.config" . | sha256sum | quote }}
+        {{- with .Values.podAnnotations }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+    spec:
+      {{- include "gramme.pod" . | nindent 6 }}
+      serviceAccountName: {{ $name }}
+      # Only a pod that hands over its data needs this long.
+      terminationGracePeriodSeconds: {{ int .Values.terminationGracePeriodSeconds }}
+      {{- with .Values.priorityClassName }}
+      priorityClassName: {{ . | quote }}
+      {{- end }}
+      {{- with .Values.affinity }}
+      affinity: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: {{ .Values.topologySpread.zone }}
+          labelSelector:
+            matchLabels: {{- include "gramme.nodeLabels" . | nindent 14 }}
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: {{ .Values.topologySpread.host }}
+          labelSelector:
+            matchLabels: {{- include "gramme.nodeLabels" . | nindent 14 }}
+      {{- if .Values.tls.enabled }}
+      {{- $hosts := list "localhost" "127.0.0.1" $name (printf "%s.$(POD_NAMESPACE)" $name)
+        (printf "%s.$(POD_NAMESPACE).svc" $name) (printf "%s.%s" $name $domain)
+        (printf "$(GRAMME_ID).%s" $headless) }}
+      initContainers:
+        # Only this container mounts the key of the CA.
+        - name: certificate
+          {{- include "gramme.container" . | nindent 10 }}
+          resources: {{- toYaml .Values.jobResources | nindent 12 }}
+          command:
+            - sh
+            - -ec
+            - |
+              cd /etc/gramme/tls
+              cp -f /etc/gramme/ca/ca.crt ca.crt
+              ln -sf /etc/gramme/ca/ca.key ca.key
+              gramme certs node . --replace "$@"
+              rm ca.key
+            - sh
+          args:
+            - --id=$(GRAMME_ID)
+            - --ttl={{ .Values.tls.ttl }}
+            - {{ concat $hosts .Values.tls.hosts | join "," | printf "--host=%s" | quote }}
+          env:
+            - name: GRAMME_ID
+              valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            - name: POD_NAMESPACE
+              valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+          volumeMounts:
+            - { name: ca, mountPath: /etc/gramme/ca, readOnly: true }
+            - { name: tls, mountPath: /etc/gramme/tls }
+      {{- end }}
+      containers:
+        - name: gramme
+          {{- include "gramme.container" . | nindent 10 }}
+          resources: {{- toYaml .Values.resources | nindent 12 }}
+          args: [start]
+          # The CLI reads these variables too, so `kubectl exec` needs no flags.
+          env:
+            - name: GRAMME_ID
+              valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            - name: POD_NAMESPACE
+              valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+            # This is empty unless Kubernetes copies the zone of the machine to the pod.
+            - name: GRAMME_ZONE
+              valueFrom:
+                fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" }
+            - name: GRAMME_ADVERTISE
+              value: $(GRAMME_ID).{{ $headless }}:7400
+            - name: GRAMME_SEEDS
+              value: {{ $headless }}
+            - { name: GRAMME_CONFIG, value: /etc/gramme/config/gramme.yaml }
+            - { name: GRAMME_DATA_DIR, value: /var/lib/gramme }
+            {{- if .Values.auth.enabled }}
+            - { name: GRAMME_TOKEN_FILE, value: /etc/gramme/auth/admin-token }
+            {{- end }}
+            {{- if .Values.tls.enabled }}
+            - { name: GRAMME_TLS_CA, value: /etc/gramme/tls/ca.crt }
+            - { name: GRAMME_TLS_CERT, value: "/etc/gramme/tls/node-$(GRAMME_ID).crt" }
+            - { name: GRAMME_TLS_KEY, value: "/etc/gramme/tls/node-$(GRAMME_ID).key" }
+            {{- end }}
+          ports:
+            {{- range $port, $number := include "gramme.ports" . | fromYaml }}
+            - { name: {{ $port }}, containerPort: {{ $number }} }
+            {{- end }}
+          # Opening a large data directory can keep the process busy.
+          startupProbe:
+            httpGet: { path: /healthz, port: http, scheme: {{ $scheme }} }
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 300
+            terminationGracePeriodSeconds: 35
+          readinessProbe:
+            httpGet: { path: /readyz, port: http, scheme: {{ $scheme }} }
+            periodSeconds: 2
+            timeoutSeconds: 2
+          livenessProbe:
+            httpGet: { path: /healthz, port: http, scheme: {{ $scheme }} }
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+            # A frozen process must not get the long grace period of a handover.
+            terminationGracePeriodSeconds: 35
+          lifecycle:
+            # All ports stay open until the Service has stopped routing to this pod.
+            preStop: { exec: { command: [sleep, "5"] } }
+          volumeMounts:
+            - { name: data, mountPath: /var/lib/gramme }
+            - { name: config, mountPath: /etc/gramme/config, readOnly: true }
+            - { name: auth, mountPath: /etc/gramme/auth, readOnly: true }
+            {{- if .Values.tls.enabled }}
+            - { name: tls, mountPath: /etc/gramme/tls, readOnly: true }
+            {{- end }}
+      volumes:
+        - name: config
+          configMap: { name: {{ $name }} }
+        - name: auth
+          secret:
+            secretName: {{ include "gramme.authSecret" . }}
+            defaultMode: 288 # 0440
+            items:
+              - { key: secret, path: secret }
+              {{- if .Values.auth.enabled }}
+              - { key: tokens, path: tokens }
+              - { key: admin-token, path: admin-token }
+              {{- end }}
+        {{- if .Values.tls.enabled }}
+        - name: ca
+          secret:
+            secretName: {{ include "gramme.caSecret" . }}
+            defaultMode: 288 # 0440
+        - name: tls
+          emptyDir: { medium: Memory, sizeLimit: 1Mi }
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.persistence.storageClass }}
+        storageClassName: {{ . | quote }}
+        {{- end }}
+        resources:
+          requests: { storage: {{ .Values.persistence.size | quote }} }

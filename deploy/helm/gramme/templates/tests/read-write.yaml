@@ -1,0 +1,27 @@
+apiVersion: v1
+kind: Pod
+metadata:
+  name: {{ include "gramme.name" . }}-test
+  labels: {{- include "gramme.labels" . | nindent 4 }}
+    app.kubernetes.io/component: test
+  annotations:
+    helm.sh/hook: test
+    helm.sh/hook-delete-policy: before-hook-creation
+spec:
+  {{- include "gramme.pod" . | nindent 2 }}
+  automountServiceAccountToken: false
+  restartPolicy: Never
+  containers:
+    - name: test
+      command:
+        - sh
+        - -ec
+        - |
+          export GRAMME_BUCKET=helm-test
+          gramme status
+          gramme put probe written --consistency all --pw all --ttl 10min
+          value=$(gramme get probe --consistency all --raw)
+          test "$value" = written
+          gramme delete probe
+      {{- include "gramme.clientContainer" . | nindent 6 }}
+  volumes: {{- include "gramme.clientVolume" . | nindent 4 }}

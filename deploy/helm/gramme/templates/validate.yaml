@@ -1,0 +1,36 @@
+{{- /* Rules that span several values. This template renders nothing. */ -}}
+{{- $name := include "gramme.name" . -}}
+{{- $count := int .Values.replicaCount -}}
+{{- $replicas := int .Values.cluster.replicas -}}
+{{- if not (regexMatch "^[a-z][a-z0-9-]{0,44}$" $name) -}}
+  {{- fail (printf "the name %s must start with a letter, and have at most 45 characters and no dots; choose another release name" $name) -}}
+{{- end -}}
+{{- if and (gt $count 0) (lt $count $replicas) -}}
+  {{- fail (printf "replicaCount is %d, but each key needs %d nodes; raise it, or lower cluster.replicas for a new cluster" $count $replicas) -}}
+{{- end -}}
+{{- if pick (.Values.auth.tokens | default dict) "admin" "metrics" -}}
+  {{- fail "the tokens admin and metrics always exist; choose another name in auth.tokens" -}}
+{{- end -}}
+{{- if and .Values.auth.existingSecret (omit (.Values.auth.tokens | default dict) "app") -}}
+  {{- fail "auth.tokens has no effect with auth.existingSecret; add the tokens to that Secret" -}}
+{{- end -}}
+{{- if and (not .Values.tls.enabled) (or .Values.tls.optional .Values.tls.existingSecret .Values.tls.hosts) -}}
+  {{- fail "tls.optional, tls.existingSecret and tls.hosts require tls.enabled" -}}
+{{- end -}}
+{{- if and .Values.backup.enabled (not .Values.backup.claimName) -}}
+  {{- fail "backup.enabled requires backup.claimName, the name of an existing PersistentVolumeClaim" -}}
+{{- end -}}
+
+{{- /* Rules for upgrades. They compare with the installed configuration, if there is one. */ -}}
+{{- with lookup "v1" "ConfigMap" .Release.Namespace $name -}}
+  {{- $old := get .data "gramme.yaml" | fromYaml -}}
+  {{- $new := include "gramme.config" $ | fromYaml -}}
+  {{- range $key, $value := dict "clusterId" "name" "replicas" "replicas" "partitions" "partitions" -}}
+    {{- if ne (toString (get $old $key)) (toString (get $new $key)) -}}
+      {{- fail (printf "cluster.%s applies only when the cluster is created; set it back to %v" $value (get $old $key)) -}}
+    {{- end -}}
+  {{- end -}}
+  {{- if and (ne (hasKey $old "tls") (hasKey $new "tls")) (not (dig "tls" "optional" false $old)) (not $.Values.tls.optional) -}}
+    {{- fail "nodes with and without TLS reject each other; first upgrade with tls.enabled=true and tls.optional=true" -}}
+  {{- end -}}
+{{- end -}}

@@ -1,0 +1,121 @@
+# See docs/how-to/deploy-kubernetes.md.
+
+# The number of nodes. Change it to scale in either direction. It must be 0, which stops the
+# cluster, or at least cluster.replicas.
+replicaCount: 3
+
+# No image is published. Build one from deploy/Dockerfile.
+image:
+  repository: gramme
+  tag: local
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# These values apply when the cluster is created. Do not change them afterward.
+cluster:
+  name: gramme
+  # The number of replicas of each key. This many pods bootstrap the cluster, and the others join.
+  replicas: 3
+  partitions: 256
+
+# Further settings of the nodes, with the keys of docs/reference/configuration.md. A change causes
+# a rolling restart.
+config:
+  log:
+    level: info
+
+auth:
+  # Requires a token on every port.
+  enabled: true
+  # Tokens to generate, with their grants. The tokens `admin` and `metrics` always exist. Each one
+  # is stored as NAME-token in the Secret RELEASE-auth, and keeps its value across upgrades.
+  tokens:
+    app: ["read *", "write *"]
+  # A Secret with the keys `secret`, `tokens` and `admin-token`, which replaces the generated one.
+  # Set it if you render the chart without access to the cluster, as Argo CD does. The
+  # ServiceMonitor also needs the key `metrics-token`.
+  existingSecret: ""
+
+tls:
+  # Encrypts every port. Each pod gets its own certificate from a generated CA.
+  enabled: false
+  # Also allows plain TCP, while a running cluster migrates to or from TLS.
+  optional: false
+  # A Secret with `ca.crt` and `ca.key` from `gramme certs init`, which replaces the generated one.
+  existingSecret: ""
+  # The validity of a pod's certificate. It is issued again whenever the pod is replaced.
+  ttl: 365d
+  # Further DNS names and IP addresses for the certificates, such as those of a load balancer.
+  hosts: []
+
+# The HTTP gateway is always enabled, because it serves the probes.
+redis:
+  enabled: true
+grpc:
+  enabled: true
+
+service:
+  type: ClusterIP
+  annotations: {}
+clusterDomain: cluster.local
+
+persistence:
+  size: 10Gi
+  # Empty selects the default storage class.
+  storageClass: ""
+
+# A node takes half of the memory limit as its memory budget.
+resources:
+  requests: { cpu: 500m, memory: 1Gi }
+  limits: { cpu: 2, memory: 1Gi }
+
+# A pod that is scaled away must hand over all of its data in this time. A restart does not wait.
+terminationGracePeriodSeconds: 3600
+
+# Spreads the pods over zones and machines. DoNotSchedule makes a constraint mandatory.
+topologySpread:
+  zone: ScheduleAnyway
+  host: ScheduleAnyway
+nodeSelector: {}
+tolerations: []
+affinity: {}
+priorityClassName: ""
+podAnnotations: {}
+
+# Set the ids to null on a platform that assigns them, such as OpenShift.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 1000
+  fsGroup: 1000
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: { type: RuntimeDefault }
+
+networkPolicy:
+  enabled: true
+  # The NetworkPolicy peers that may connect, besides the pods of this release. The default admits
+  # all pods in the namespace.
+  clients:
+    - podSelector: {}
+
+monitoring:
+  # These two need the Prometheus Operator.
+  serviceMonitor: false
+  prometheusRule: false
+  # A ConfigMap for the dashboard sidecar of Grafana.
+  dashboard: false
+  # Labels for these three objects, by which Prometheus selects them.
+  labels: {}
+
+backup:
+  enabled: false
+  schedule: "0 3 * * *"
+  # An existing PersistentVolumeClaim. The chart does not own it, so backups outlive the release.
+  claimName: ""
+  # The number of backups to keep.
+  keep: 7
+
+# For the backup, the test and the creation of certificates.
+jobResources:
+  requests: { cpu: 100m, memory: 128Mi }
+  limits: { cpu: 1, memory: 512Mi }

@@ -1,0 +1,297 @@
+---
+# Source: gramme/templates/network-policy.yaml
+# Egress stays open, because the addresses of DNS and the API server differ between clusters.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: gramme
+  labels:
+    app.kubernetes.io/name: gramme
+    app.kubernetes.io/instance: "gramme"
+spec:
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: gramme
+      app.kubernetes.io/instance: "gramme"
+      app.kubernetes.io/component: node
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/name: gramme
+              app.kubernetes.io/instance: "gramme"
+        - podSelector: {}
+      ports:
+        - port: 7490
+        - port: 7480
+        - port: 7400
+        - port: 6379
+
+---
+# Source: gramme/templates/pod-disruption-budget.yaml
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: gramme
+  labels:
+    app.kubernetes.io/name: gramme
+    app.kubernetes.io/instance: "gramme"
+spec:
+  # Any two nodes may hold replicas of the same key, however large the cluster is.
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: gramme
+      app.kubernetes.io/instance: "gramme"
+      app.kubernetes.io/component: node
+
+---
+# Source: gramme/templates/rbac.yaml
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: gramme
+  labels:
+    app.kubernetes.io/name: gramme
+    app.kubernetes.io/instance: "gramme"
+---
+# Source: gramme/templates/configmap.yaml
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: gramme
+  labels:
+    app.kubernetes.io/name: gramme
+    app.kubernetes.io/instance: "gramme"
+data:
+  gramme.yaml: |
+    allowInsecure: true
+    bootstrapExpect: 3
+    clusterId: gramme
+    grpc:
+      listen: 0.0.0.0:7490
+    http:
+      listen: 0.0.0.0:7480
+      shutdownDelayMs: 3000
+    listen: 0.0.0.0:7400
+    log:
+      level: info
+    partitions: 256
+    redis:
+      listen: 0.0.0.0:6379
+    replicas: 3
+    secretFile: /etc/gramme/auth/secret
+    statefulset: gramme
+    tokens: /etc/gramme/auth/tokens
+
+---
+# Source: gramme/templates/rbac.yaml
+# A node reads the replica count to distinguish a restart from a scale-down.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: gramme
+  labels:
+    app.kubernetes.io/name: gramme
+    app.kubernetes.io/instance: "gramme"
+rules:
+  - apiGroups: [apps]
+    resources: [statefulsets]
+    resourceNames: [gramme]
+    verbs: [get]
+---
+# Source: gramme/templates/rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: gramme
+  labels:
+    app.kubernetes.io/name: gramme
+    app.kubernetes.io/instance: "gramme"
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: gramme }
+subjects: [{ kind: ServiceAccount, name: gramme }]
+
+---
+# Source: gramme/templates/services.yaml
+apiVersion: v1
+kind: Service
+metadata:
+  name: gramme-headless
+  labels:
+    app.kubernetes.io/name: gramme
+    app.kubernetes.io/instance: "gramme"
+    app.kubernetes.io/component: discovery
+spec:
+  clusterIP: None
+  # Nodes must find each other before they are ready, and while they hand over their data.
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: gramme
+    app.kubernetes.io/instance: "gramme"
+    app.kubernetes.io/component: node
+  ports:
+    - { name: native, port: 7400, targetPort: native }
+    - { name: http, port: 7480, targetPort: http }
+---
+# Source: gramme/templates/services.yaml
+apiVersion: v1
+kind: Service
+metadata:
+  name: gramme
+  labels:
+    app.kubernetes.io/name: gramme
+    app.kubernetes.io/instance: "gramme"
+spec:
+  type: ClusterIP
+  selector:
+    app.kubernetes.io/name: gramme
+    app.kubernetes.io/instance: "gramme"
+    app.kubernetes.io/component: node
+  ports:
+    - { name: grpc, port: 7490, targetPort: grpc }
+    - { name: http, port: 7480, targetPort: http }
+    - { name: native, port: 7400, targetPort: native }
+    - { name: redis, port: 6379, targetPort: redis }
+
+---
+# Source: gramme/templates/statefulset.yaml
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: gramme
+  labels:
+    app.kubernetes.io/name: gramme
+    app.kubernetes.io/instance: "gramme"
+spec:
+  replicas: 3
+  serviceName: gramme-headless
+  # A node is not ready until other nodes respond, so the pods must start together.
+  podManagementPolicy: Parallel
+  minReadySeconds: 5
+  # The volume of a pod that was killed during its handover may hold the last copy of a key.
+  persistentVolumeClaimRetentionPolicy: { whenDeleted: Retain, whenScaled: Retain }
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: gramme
+      app.kubernetes.io/instance: "gramme"
+      app.kubernetes.io/component: node
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: gramme
+        app.kubernetes.io/instance: "gramme"
+        app.kubernetes.io/component: node
+      annotations:
+        checksum/config: "42c778e609b0278feed2031a2e3417ee32b44d34a7a2d47a054f10e65972aacd"
+    spec:
+      enableServiceLinks: false
+      securityContext:
+        fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 1000
+        runAsNonRoot: true
+        runAsUser: 1000
+        seccompProfile:
+          type: RuntimeDefault
+      serviceAccountName: gramme
+      # Only a pod that hands over its data needs this long.
+      terminationGracePeriodSeconds: 3600
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: gramme
+              app.kubernetes.io/instance: "gramme"
+              app.kubernetes.io/component: node
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: gramme
+              app.kubernetes.io/instance: "gramme"
+              app.kubernetes.io/component: node
+      containers:
+        - name: gramme
+          image: "gramme:local"
+          imagePullPolicy: IfNotPresent
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          resources:
+            limits:
+              cpu: 2
+              memory: 1Gi
+            requests:
+              cpu: 500m
+              memory: 1Gi
+          args: [start]
+          # The CLI reads these variables too, so `kubectl exec` needs no flags.
+          env:
+            - name: GRAMME_ID
+              valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            - name: POD_NAMESPACE
+              valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+            # This is empty unless Kubernetes copies the zone of the machine to the pod.
+            - name: GRAMME_ZONE
+              valueFrom:
+                fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" }
+            - name: GRAMME_ADVERTISE
+              value: $(GRAMME_ID).gramme-headless.$(POD_NAMESPACE).svc.cluster.local:7400
+            - name: GRAMME_SEEDS
+              value: gramme-headless.$(POD_NAMESPACE).svc.cluster.local
+            - { name: GRAMME_CONFIG, value: /etc/gramme/config/gramme.yaml }
+            - { name: GRAMME_DATA_DIR, value: /var/lib/gramme }
+            - { name: GRAMME_TOKEN_FILE, value: /etc/gramme/auth/admin-token }
+          ports:
+            - { name: grpc, containerPort: 7490 }
+            - { name: http, containerPort: 7480 }
+            - { name: native, containerPort: 7400 }
+            - { name: redis, containerPort: 6379 }
+          # Opening a large data directory can keep the process busy.
+          startupProbe:
+            httpGet: { path: /healthz, port: http, scheme: HTTP }
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 300
+            terminationGracePeriodSeconds: 35
+          readinessProbe:
+            httpGet: { path: /readyz, port: http, scheme: HTTP }
+            periodSeconds: 2
+            timeoutSeconds: 2
+          livenessProbe:
+            httpGet: { path: /healthz, port: http, scheme: HTTP }
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+            # A frozen process must not get the long grace period of a handover.
+            terminationGracePeriodSeconds: 35
+          lifecycle:
+            # All ports stay open until the Service has stopped routing to this pod.
+            preStop: { exec: { command: [sleep, "5"] } }
+          volumeMounts:
+            - { name: data, mountPath: /var/lib/gramme }
+            - { name: config, mountPath: /etc/gramme/config, readOnly: true }
+            - { name: auth, mountPath: /etc/gramme/auth, readOnly: true }
+      volumes:
+        - name: config
+          configMap: { name: gramme }
+        - name: auth
+          secret:
+            secretName: gramme-auth
+            defaultMode: 288 # 0440
+            items:
+              - { key: secret, path: secret }
+              - { key: tokens, path: tokens }
+              - { key: admin-token, path: admin-token }
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: { storage: "10Gi" }

@@ -1,0 +1,206 @@
+/** Lints and renders the chart, and gives its settings to the real CLI. It needs no cluster. */
+import assert from "node:assert/strict";
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join, resolve } from "node:path";
+import { test, type TestContext } from "node:test";
+import { parse, parseAllDocuments } from "yaml";
+import { TokenFile } from "#src/net/auth/token-file.ts";
+import { helmProgram } from "../support/programs.ts";
+import { gramme, run } from "./command.ts";
+
+interface Container {
+  readonly command: readonly string[];
+  readonly args: readonly string[];
+  readonly env: readonly {
+    readonly name: string;
+    readonly value?: string;
+    readonly valueFrom?: { readonly fieldRef: { readonly fieldPath: string } };
+  }[];
+}
+
+interface Manifest {
+  readonly kind: string;
+  readonly metadata: { readonly name: string };
+  readonly data: Readonly<Record<string, string>>;
+  readonly spec: {
+    readonly template: {
+      readonly spec: {
+        readonly containers: readonly Container[];
+        readonly initContainers?: readonly Container[];
+      };
+    };
+  };
+}
+
+const helm = helmProgram();
+const CHART = "deploy/helm/gramme";
+const ALL_FEATURES = "--values=test/deploy/fixtures/all-features.yaml";
+const POD_FIELDS: Readonly<Record<string, string>> = {
+  "metadata.name": "gramme-4",
+  "metadata.namespace": "shop",
+};
+
+function parseManifests(text: string): readonly Manifest[] {
+  return parseAllDocuments(text).flatMap((document) => {
+    assert.deepEqual(document.errors, []);
+    return (document.toJS() as Manifest | null) ?? [];
+  });
+}
+
+async function render(...args: string[]): Promise<readonly Manifest[]> {
+  return parseManifests(await run(helm.path, ["template", "gramme", CHART, ...args]));
+}
+
+function find(manifests: readonly Manifest[], kind: string, name = "gramme"): Manifest {
+  const found = manifests.find((each) => each.kind === kind && each.metadata.name === name);
+  assert.ok(found, `there is no ${kind} ${name}`);
+  return found;
+}
+
+/** A directory that takes the place of /etc/gramme, with the ConfigMap and the Secret mounted. */
+class Mounts {
+  readonly root: string = mkdtempSync(join(tmpdir(), "gramme-chart-"));
+  readonly secret: Readonly<Record<string, string>>;
+
+  constructor(t: TestContext, manifests: readonly Manifest[]) {
+    t.after(() => rmSync(this.root, { recursive: true }));
+    for (const folder of ["auth", "bin", "config", "tls"]) mkdirSync(join(this.root, folder));
+    const encoded = Object.entries(find(manifests, "Secret", "gramme-auth").data);
+    this.secret = Object.fromEntries(encoded.map(([key, value]) => [key, atob(value)]));
+    for (const [key, value] of Object.entries(this.secret)) {
+      writeFileSync(join(this.root, "auth", key), value);
+    }
+    const config = find(manifests, "ConfigMap").data["gramme.yaml"]!;
+    writeFileSync(join(this.root, "config/gramme.yaml"), this.#relocate(config));
+    this.setCli(`exec "${process.execPath}" "${resolve("dist/bin/gramme.js")}" "$@"`);
+  }
+
+  /** Sets the shell script that containers find as `gramme`. */
+  setCli(script: string): void {
+    writeFileSync(join(this.root, "bin/gramme"), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+  }
+
+  /** Runs a command with the variables of a container, and expands `$(NAME)` like Kubernetes. */
+  run(container: Container, command: readonly string[], exitCode = 0): Promise<string> {
+    const env: Record<string, string> = { PATH: `${this.root}/bin:${process.env["PATH"]}` };
+    const expand = (text: string): string => {
+      return this.#relocate(text).replace(/\$\((\w+)\)/g, (all, name: string) => env[name] ?? all);
+    };
+    for (const { name, value, valueFrom } of container.env) {
+      env[name] = expand(value ?? POD_FIELDS[valueFrom!.fieldRef.fieldPath] ?? "");
+    }
+    return run("env", command.map(expand), { env, exitCode });
+  }
+
+  #relocate(text: string): string {
+    return text.replaceAll("/etc/gramme", this.root);
+  }
+}
+
+test("chart: passes the linter", helm, async () => {
+  await run(helm.path, ["lint", "--strict", CHART]);
+  await run(helm.path, ["lint", "--strict", CHART, ALL_FEATURES]);
+});
+
+test("chart: the plain manifests are current, and contain no credentials", helm, async () => {
+  const stored = parseManifests(readFileSync("deploy/kubernetes/gramme.yaml", "utf8"));
+  const rendered = await render("--values=deploy/kubernetes/values.yaml", "--skip-tests");
+  assert.deepEqual(stored, rendered, "run npm run manifests");
+  assert.ok(stored.every(({ kind }) => kind !== "Secret"));
+});
+
+test("chart: a change of the replica count restarts no pod", helm, async () => {
+  const before = find(await render(ALL_FEATURES), "StatefulSet").spec;
+  const after = find(await render(ALL_FEATURES, "--set=replicaCount=3"), "StatefulSet").spec;
+  assert.notDeepEqual(after, before);
+  assert.deepEqual(after.template, before.template);
+});
+
+test("chart: a node accepts the generated tokens", helm, async (t) => {
+  const { root, secret } = new Mounts(t, await render(ALL_FEATURES));
+  const file = new TokenFile(join(root, "auth/tokens"));
+  for (const name of ["admin", "metrics", "app", "reports"]) {
+    assert.equal(file.find(secret[`${name}-token`]!)?.name, name);
+  }
+});
+
+for (const [name, values] of Object.entries({
+  "the defaults": [],
+  "all features": [ALL_FEATURES],
+  "no authentication": ["--set=auth.enabled=false,redis.enabled=false"],
+  "optional TLS": ["--set=cluster.name=shop,tls.enabled=true,tls.optional=true"],
+})) {
+  test(`chart: a node accepts its settings with ${name}`, helm, async (t) => {
+    const manifests = await render(...values);
+    const mounts = new Mounts(t, manifests);
+    const { containers, initContainers = [] } = find(manifests, "StatefulSet").spec.template.spec;
+    for (const init of initContainers) {
+      await gramme(["certs", "init", join(mounts.root, "ca"), "--cluster=shop"]);
+      await mounts.run(init, [...init.command, ...init.args]);
+      const files = readdirSync(join(mounts.root, "tls")).sort();
+      assert.deepEqual(files, ["ca.crt", "node-gramme-4.crt", "node-gramme-4.key"]);
+    }
+    const output = await mounts.run(containers[0]!, ["gramme", "config", "check"]);
+    assert.match(output, /^gramme-4 can start/);
+  });
+}
+
+test("chart: the backup job deletes old backups only after a verified one", helm, async (t) => {
+  const manifests = await render(ALL_FEATURES);
+  const mounts = new Mounts(t, manifests);
+  const { spec } = find(manifests, "CronJob", "gramme-backup");
+  const { jobTemplate } = spec as unknown as { readonly jobTemplate: Manifest };
+  const container = jobTemplate.spec.template.spec.containers[0]!;
+  const parent = join(mounts.root, "backups");
+  const old = ["20200101T030000Z", "20200102T030000Z"];
+  for (const each of [...old, "other"]) mkdirSync(join(parent, each), { recursive: true });
+
+  mounts.setCli('if [ "$1" = backup ]; then mkdir "$2"; else exit 6; fi');
+  await mounts.run(container, [...container.command, parent, "2"], 6);
+  assert.deepEqual(readdirSync(parent).sort(), [...old, "incomplete", "other"]);
+
+  mounts.setCli('if [ "$1" = backup ]; then mkdir "$2"; fi');
+  const output = await mounts.run(container, [...container.command, parent, "2"]);
+  assert.deepEqual(readdirSync(parent).sort(), [old[1], output.split("/").at(-1), "other"]);
+});
+
+test("chart: includes the alerts and the dashboard", helm, async () => {
+  const manifests = await render(ALL_FEATURES);
+  const read = (file: string): string => readFileSync(`deploy/monitoring/${file}`, "utf8");
+  assert.deepEqual(find(manifests, "PrometheusRule").spec, parse(read("alerts.yaml")));
+  const { data } = find(manifests, "ConfigMap", "gramme-dashboard");
+  assert.deepEqual(JSON.parse(data["gramme.json"]!), JSON.parse(read("dashboard.json")));
+});
+
+test("chart: rejects values that are invalid or would have no effect", helm, async () => {
+  for (const [values, message] of [
+    ["replicas=5", /replicas.* not allowed/],
+    ["cluster.partitions=100", /partitions.* must be one of/],
+    ["replicaCount=2", /each key needs 3 nodes/],
+    ["config.dataDir=/data", /config.dataDir is managed by the chart/],
+    ["auth.tokens.admin={admin}", /always exist/],
+    ["auth.existingSecret=own,auth.tokens.ops={admin}", /has no effect/],
+    ["tls.optional=true", /require tls.enabled/],
+    ["backup.enabled=true", /requires backup.claimName/],
+  ] as const) {
+    // The message of the error starts with the command, which contains the values.
+    await assert.rejects(render(`--set=${values}`), (error: Error) => {
+      assert.match(error.message.slice(error.message.indexOf("\n")), message);
+      return true;
+    });
+  }
+});
+
+test("image and Compose file: a node accepts their arguments", async () => {
+  const [, command] = /^CMD (\[[^]*\])$/m.exec(readFileSync("deploy/Dockerfile", "utf8"))!;
+  const [, ...imageArgs] = JSON.parse(command!.replaceAll("\\\n", "")) as string[];
+  assert.match(await gramme(["config", "check", ...imageArgs]), /^n0 can start/);
+
+  const compose = parse(readFileSync("deploy/compose.yaml", "utf8")) as {
+    readonly "x-node": { readonly command: readonly string[] };
+  };
+  const [, ...composeArgs] = compose["x-node"].command;
+  const env = { GRAMME_ID: "gramme-2" };
+  assert.match(await gramme(["config", "check", ...composeArgs], { env }), /^gramme-2 can start/);
+});

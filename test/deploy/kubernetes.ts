@@ -1,0 +1,191 @@
+/** Tests the chart and the plain manifests in the cluster of the current kubectl context. */
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { gramme, run, step } from "./command.ts";
+import { Load } from "./load.ts";
+import { Namespace, NODE_PODS } from "./namespace.ts";
+
+export interface Image {
+  readonly repository: string;
+  readonly tag: string;
+}
+
+const CHART = "deploy/helm/gramme";
+
+export function testChart(name: string, image: Image, nextTag: string): Promise<void> {
+  return Namespace.with(name, async (namespace) => {
+    await install(namespace, image);
+    await withLoad(namespace, image, false, async (load) => {
+      console.log(`DNS caching: ${await load.describeDns()}`);
+      await step("helm test", () => namespace.helm("test", "gramme"));
+      await step("reject a client without a token", () => checkTokenIsRequired(namespace));
+      await testRestarts(namespace, load, { ...image, tag: nextTag });
+      await testFailures(namespace, load);
+      await testScaling(namespace, load);
+    });
+  });
+}
+
+export function testTls(name: string, image: Image): Promise<void> {
+  return Namespace.with(name, async (namespace) => {
+    const spec = { accessModes: ["ReadWriteOnce"], resources: { requests: { storage: "1Gi" } } };
+    const claim = { apiVersion: "v1", kind: "PersistentVolumeClaim", spec };
+    await namespace.apply(JSON.stringify({ ...claim, metadata: { name: "backups" } }));
+    const backup = "backup.enabled=true,backup.claimName=backups,backup.keep=1";
+    await install(namespace, image, `--set=tls.enabled=true,${backup}`);
+    await withLoad(namespace, image, true, async (load) => {
+      await step("helm test", () => namespace.helm("test", "gramme"));
+      // The new pod can join only if the upgrade has kept the CA.
+      await load.scenario("scale from 3 to 4", async () => {
+        await upgrade(namespace, "--set=replicaCount=4");
+        await untilSettledWithoutCrash(namespace, 4);
+      });
+      await load.scenario("back up twice", async () => {
+        for (const job of ["first", "second"]) {
+          await namespace.kubectl("create", "job", job, "--from=cronjob/gramme-backup");
+          await namespace.kubectl("wait", `job/${job}`, "--for=condition=Complete", "--timeout=5m");
+          assert.match(await namespace.kubectl("logs", `job/${job}`), /stored the backup as/);
+        }
+      });
+    });
+  });
+}
+
+/** Follows the steps in docs/how-to/deploy-kubernetes.md. */
+export function testManifests(name: string, { repository, tag }: Image): Promise<void> {
+  return Namespace.with(name, async (namespace) => {
+    const directory = mkdtempSync(join(tmpdir(), "gramme-deploy-"));
+    try {
+      const file = join(directory, "tokens");
+      const grants = ["--allow=admin", "--allow=read *", "--allow=write *"];
+      const token = await gramme(["tokens", "create", "admin", `--file=${file}`, ...grants]);
+      const secret = randomBytes(32).toString("base64");
+      const stringData = { secret, tokens: readFileSync(file, "utf8"), "admin-token": token };
+      const metadata = { name: "gramme-auth" };
+      const object = { apiVersion: "v1", kind: "Secret", metadata, stringData };
+      await namespace.apply(JSON.stringify(object));
+    } finally {
+      rmSync(directory, { recursive: true });
+    }
+    await step("apply the manifests", async () => {
+      const manifests = readFileSync("deploy/kubernetes/gramme.yaml", "utf8");
+      await namespace.apply(manifests.replaceAll("gramme:local", `${repository}:${tag}`));
+      await untilSettledWithoutCrash(namespace, 3);
+      await namespace.gramme("put", "greeting", "hello");
+      assert.equal(await namespace.gramme("get", "greeting"), "hello");
+    });
+  });
+}
+
+async function testRestarts(namespace: Namespace, load: Load, next: Image): Promise<void> {
+  await load.scenario("rolling restart", async () => {
+    await namespace.kubectl("rollout", "restart", "statefulset/gramme");
+    await untilSettledWithoutCrash(namespace, 3);
+  });
+  await load.scenario("upgrade to another image", async () => {
+    const readSecret = (): Promise<string> => {
+      return namespace.kubectl("get", "secret/gramme-auth", "--output=jsonpath={.data}");
+    };
+    const before = await readSecret();
+    await upgrade(namespace, `--set-string=image.tag=${next.tag}`);
+    await untilSettledWithoutCrash(namespace, 3);
+    assert.ok((await readSecret()) === before, "the upgrade has changed the credentials");
+    for (const { spec } of await namespace.pods()) {
+      assert.equal(spec.containers[0]!.image, `${next.repository}:${next.tag}`);
+    }
+  });
+}
+
+async function testFailures(namespace: Namespace, load: Load): Promise<void> {
+  await load.scenario("delete a pod", async () => {
+    await namespace.kubectl("delete", "pod/gramme-1");
+    await untilSettledWithoutCrash(namespace, 3);
+  });
+  // This is the first pod, which must not bootstrap a second cluster with its empty volume.
+  await load.scenario("delete a volume", async () => {
+    const readClaimId = (): Promise<string> => {
+      return namespace.kubectl("get", "pvc/data-gramme-0", "--output=jsonpath={.metadata.uid}");
+    };
+    const before = await readClaimId();
+    await namespace.kubectl("delete", "pvc/data-gramme-0", "--wait=false");
+    await namespace.kubectl("delete", "pod/gramme-0");
+    await untilSettledWithoutCrash(namespace, 3);
+    assert.notEqual(await readClaimId(), before);
+  });
+  await load.scenario("kill a pod", async () => {
+    const address = await namespace.kubectl("get", "pod/gramme-2", "-o=jsonpath={.status.podIP}");
+    await load.expectKill(address);
+    await namespace.kubectl("delete", "pod/gramme-2", "--force", "--grace-period=0");
+    // The new pod exits and restarts if the old process still holds the lock of the directory.
+    await namespace.untilSettled(3);
+  });
+  await load.scenario("delete all pods", async () => {
+    await load.duringOutage(() => namespace.kubectl("delete", "pods", NODE_PODS));
+    await untilSettledWithoutCrash(namespace, 3);
+  });
+}
+
+async function testScaling(namespace: Namespace, load: Load): Promise<void> {
+  await load.scenario("scale from 3 to 5", async () => {
+    await upgrade(namespace, "--set=replicaCount=5");
+    await untilSettledWithoutCrash(namespace, 5);
+  });
+  await load.scenario("scale from 5 to 3", async () => {
+    await upgrade(namespace, "--set=replicaCount=3");
+    await untilSettledWithoutCrash(namespace, 3);
+  });
+  await load.scenario("scale to 5 with one old and one empty volume", async () => {
+    await namespace.kubectl("delete", "pvc/data-gramme-4");
+    await namespace.kubectl("scale", "statefulset/gramme", "--replicas=5");
+    await untilSettledWithoutCrash(namespace, 5);
+  });
+}
+
+/** Does not wait for the pods, so that the load can start before the bootstrap has finished. */
+async function install(namespace: Namespace, image: Image, ...args: string[]): Promise<void> {
+  await namespace.helm(
+    "install",
+    "gramme",
+    CHART,
+    `--set-string=image.repository=${image.repository},image.tag=${image.tag}`,
+    // Five nodes must fit on one small machine.
+    "--set=resources.requests.cpu=100m,resources.requests.memory=256Mi,persistence.size=1Gi",
+    ...args,
+  );
+}
+
+async function upgrade(namespace: Namespace, change: string): Promise<void> {
+  await namespace.helm("upgrade", "gramme", CHART, "--reuse-values", change);
+}
+
+async function withLoad(
+  namespace: Namespace,
+  { repository, tag }: Image,
+  hasTls: boolean,
+  use: (load: Load) => Promise<void>,
+): Promise<void> {
+  const load = await Load.start(namespace, `${repository}:${tag}`, hasTls);
+  try {
+    await load.scenario("install", () => untilSettledWithoutCrash(namespace, 3));
+    await use(load);
+    load.assertNoProblems();
+  } finally {
+    load.stop();
+  }
+}
+
+async function untilSettledWithoutCrash(namespace: Namespace, count: number): Promise<void> {
+  await namespace.untilSettled(count);
+  for (const { metadata, status } of await namespace.pods()) {
+    assert.equal(status.containerStatuses?.[0]?.restartCount, 0, `${metadata.name} has restarted`);
+  }
+}
+
+async function checkTokenIsRequired({ name }: Namespace): Promise<void> {
+  const command = ["gramme", "get", "greeting", "--node=gramme:7400", "--json"];
+  const args = [`--namespace=${name}`, "exec", "load", "--", ...command];
+  assert.match(await run("kubectl", args, { exitCode: 2 }), /"code":"FORBIDDEN"/);
+}
