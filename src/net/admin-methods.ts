@@ -199,7 +199,7 @@ const METHODS: {
   "cas-recovery.list": { permission: "admin", params: NO_PARAMS, result: CAS_RECOVERY_REPORT },
   "cas-recovery.force": { permission: "admin", params: NO_PARAMS, result: CAS_RECOVERY_REPORT },
   "layout.status": {
-    permission: "admin",
+    permission: "monitor",
     params: NO_PARAMS,
     result: v.union([LAYOUT_REPORT, LAYOUT_REJECTION]),
   },

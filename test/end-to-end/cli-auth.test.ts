@@ -27,6 +27,7 @@ const tokens = new Map<string, Token>();
 const root = addToken("root", ["admin", "read *", "write *"]);
 const shop = addToken("shop", ["read carts/a*", "write carts/a*", "read locks/a*"]);
 const operator = addToken("operator", ["admin"]);
+const monitor = addToken("monitor", ["monitor"]);
 const revoked = addToken("revoked", ["read *"]);
 const slow = addToken("slow", ["read *"], { rate: 1 });
 const expired = addToken("expired", ["read *"], { expiresMs: 1 });
@@ -105,7 +106,20 @@ test("auth: a narrow token reads, writes, scans and watches only its own keys", 
   assert.match(await redis.send(`AUTH ${root}`, "KEYS *"), /motto/);
 });
 
-test("auth: every admin method needs the admin grant, and raw rows need data grants too", async () => {
+test("auth: a monitor token reads status, but no data, and changes nothing", async () => {
+  const client = await RemoteClient.connect(cluster, { token: monitor });
+  await using db = await connect(cluster, { token: monitor });
+  try {
+    await db.status();
+    assert.ok("stages" in (await client.admin(undefined, "layout.status", {}, 5_000)));
+    await assert.rejects(client.admin(undefined, "layout.pause", {}, 5_000), isForbidden);
+    await assert.rejects(db.get("motto"), isForbidden);
+  } finally {
+    await client.close();
+  }
+});
+
+test("auth: every admin method needs a grant, and raw rows need data grants too", async () => {
   const narrow = await RemoteClient.connect(cluster, { token: shop });
   const admin = await RemoteClient.connect(cluster, { token: operator });
   try {

@@ -24,7 +24,7 @@ test("members: a node removed while down exits when it returns, and can be added
     const again = cluster.join(1);
     await output(again, /n1 is not a member of cluster gramme yet; .* --add n1=/);
     await cluster.apply(["--add", `n1=${cluster.addresses[1]}@d`]);
-    await output(again, /the data from before its removal was moved to .*log\.given-up-1/);
+    await output(again, /the data from before its removal was moved to .*log\.quarantine-1/);
     await output(again, /^ready n1 at/m);
     assert.equal(await again.stop(), 0);
     await cluster.startMember(1);

@@ -171,7 +171,7 @@ test("statefulset: the cluster follows the replica count", async (context) => {
     rmSync(set.volume(4), { recursive: true });
     for (const ordinal of [3, 4]) set.start(ordinal);
     await set.expectMembers([...INITIAL, "db-3~2", "db-4~2"]);
-    assert.ok(existsSync(join(set.volume(3), "log.given-up-1")));
+    assert.ok(existsSync(join(set.volume(3), "log.quarantine-1")));
   });
 
   const { keys, failures } = await stopLoad();

@@ -89,7 +89,7 @@ async function waitsForTheOperator(
     ),
   );
   assert.equal(await waiting.stop("SIGTERM"), 0);
-  assert.ok(!existsSync(join(cluster.directory(0), "log.given-up-1")));
+  assert.ok(!existsSync(join(cluster.directory(0), "log.quarantine-1")));
 }
 
 /** Leaves n0 stopped, with a directory from before the deletes. */
@@ -123,8 +123,8 @@ for (const args of [[], ["--restored"]]) {
     try {
       await waitsForTheOperator(cluster, args);
       await cluster.start(0, [...args, "--discard-restored-data"]);
-      const aside = join(cluster.directory(0), "log.given-up-1");
-      assert.match(cluster.stderrOf(0), /too old: .* moved to .*log\.given-up-1/s);
+      const aside = join(cluster.directory(0), "log.quarantine-1");
+      assert.match(cluster.stderrOf(0), /too old: .* moved to .*log\.quarantine-1/s);
       assert.ok(existsSync(join(aside, "..", "log")) && existsSync(aside));
       assert.deepEqual((await cluster.status(0)).storage!.quarantined, [aside]);
       await cluster.connected();
@@ -161,7 +161,7 @@ test("restored disk: the check finds members through seeds and the addresses the
       "--discard-restored-data",
     ]);
     try {
-      assert.match(found.stderr, /moved to .*log\.given-up-1/);
+      assert.match(found.stderr, /moved to .*log\.quarantine-1/);
     } finally {
       await found.stop("SIGTERM");
     }
@@ -212,13 +212,13 @@ test("restored disk: a node that reaches too few members waits, reports why, and
       assert.match((await gramme(large)).stderr, /QUORUM_NOT_MET/);
       assert.equal(await waiting.stop(signal), signal === "SIGTERM" ? 0 : null);
       assert.ok(existsSync(join(cluster.directory(0), "log")));
-      assert.ok(!existsSync(join(cluster.directory(0), "log.given-up-1")));
+      assert.ok(!existsSync(join(cluster.directory(0), "log.quarantine-1")));
       const inspected = await gramme(["inspect", cluster.directory(0)]);
       assert.match(inspected.stdout, /restored data: the next start runs the restore check/);
     }
     await cluster.start(2);
     await cluster.start(0, ["--discard-restored-data"]);
-    assert.match(cluster.stderrOf(0), /moved to .*log\.given-up-1/);
+    assert.match(cluster.stderrOf(0), /moved to .*log\.quarantine-1/);
   } finally {
     await cluster.end();
   }

@@ -30,6 +30,7 @@ const GRANTS = {
   reader: ["read carts/*"],
   writer: ["write carts/*"],
   shop: ["read carts/user:*", "write carts/user:*"],
+  monitor: ["monitor"],
   root: ["read *", "write *", "admin"],
 };
 type Caller = keyof typeof GRANTS;
@@ -76,7 +77,10 @@ test("gateways: HTTP requires a token and enforces its grants", async () => {
     const forOperators = ["/v1/status", "/v1/summary", "/v1/layout", "/v1/hints", "/metrics"];
     for (const path of forOperators) {
       assert.deepEqual([await status("shop", path), await status("root", path)], [403, 200], path);
+      assert.equal(await status("monitor", path), path === "/v1/hints" ? 403 : 200, path);
     }
+    assert.equal(await status("monitor", "/v1/repair", { method: "POST" }), 403);
+    assert.equal(await status("monitor", ada), 403);
     for (const path of [ada, "/v1/kv/carts", "/openapi.json", ...forOperators]) {
       assert.equal(await status(undefined, path), 401, path);
     }

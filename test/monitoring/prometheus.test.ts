@@ -133,7 +133,7 @@ describe("prometheus", { skip: prometheus.skip || promtool.skip }, () => {
   before(async () => {
     certificates = new Certificates();
     const file = join(certificates.dir, "tokens");
-    const grants = ["admin", "read *", "write *"].flatMap((grant) => ["--allow", grant]);
+    const grants = ["monitor", "read *", "write *"].flatMap((grant) => ["--allow", grant]);
     const created = await gramme(["tokens", "create", "test", "--file", file, ...grants]);
     assert.equal(created.code, 0, created.stderr);
     token = created.stdout.trim();

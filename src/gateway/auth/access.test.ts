@@ -14,7 +14,7 @@ import { TokenFile, TokenFileError, writeTokens } from "../../net/auth/token-fil
 import { TokenAccess } from "../../net/auth/token-access.ts";
 
 test("grants: valid grants round-trip and invalid ones are rejected", () => {
-  for (const scope of ["read *", "write carts/*", "read carts/user:7*", "admin"]) {
+  for (const scope of ["read *", "write carts/*", "read carts/user:7*", "monitor", "admin"]) {
     const grant = parseGrant(scope);
     assert.ok(!("problem" in grant), scope);
     assert.equal(formatGrant(grant), scope);

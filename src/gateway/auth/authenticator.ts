@@ -17,7 +17,7 @@ import type { Token } from "../../net/auth/token.ts";
  * The credential that a route or service requires. With `token`, any valid token is accepted and
  * its grants are checked for each key.
  */
-export type AuthRequirement = "none" | "token" | "admin";
+export type AuthRequirement = "none" | "token" | "monitor" | "admin";
 
 /** Restricts a store scope to the caller's permissions. */
 export type ScopeGuard = (scope: StoreScope) => StoreScope;
@@ -47,7 +47,7 @@ export class Authenticator {
 
   /**
    * Returns the guard for an `authorization` header. Throws UnauthenticatedError if the token is
-   * missing or invalid, and FORBIDDEN if it lacks a required admin grant.
+   * missing or invalid, and FORBIDDEN if it lacks the required grant.
    */
   authenticate(authorization: string | undefined, requirement: AuthRequirement): ScopeGuard {
     const { file } = this;
@@ -56,7 +56,7 @@ export class Authenticator {
     const token = this.#parseToken(authorization);
     if (token === undefined) throw new UnauthenticatedError();
     const access = new TokenAccess(file, token);
-    const rejection = requirement === "admin" ? access.checkPermission("admin") : undefined;
+    const rejection = requirement === "token" ? undefined : access.checkPermission(requirement);
     if (rejection !== undefined) throw new GrammeError(rejection.code, rejection.detail);
     return guardFor(access);
   }

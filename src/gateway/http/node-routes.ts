@@ -9,7 +9,7 @@ type GetRouteSpec = Pick<Route, "path" | "auth" | "name" | "description" | "resp
 export const NODE_ROUTES: readonly Route[] = [
   getRoute({
     path: "/v1/status",
-    auth: "admin",
+    auth: "monitor",
     name: "getStatus",
     description: "Returns this node's status, in the per-node format of gramme status --json",
     responses: { 200: document("The status; docs/reference/cli.md describes its fields") },
@@ -17,7 +17,7 @@ export const NODE_ROUTES: readonly Route[] = [
   }),
   getRoute({
     path: "/v1/summary",
-    auth: "admin",
+    auth: "monitor",
     name: "getSummary",
     description: "Queries all members for the availability and the totals of the cluster",
     responses: { 200: document("The summary, as in gramme status --json") },
@@ -25,7 +25,7 @@ export const NODE_ROUTES: readonly Route[] = [
   }),
   getRoute({
     path: "/v1/layout",
-    auth: "admin",
+    auth: "monitor",
     name: "getLayout",
     description: "Returns this node's view of the cluster layout",
     responses: {
@@ -45,7 +45,7 @@ export const NODE_ROUTES: readonly Route[] = [
   }),
   getRoute({
     path: "/v1/safe-to-stop",
-    auth: "admin",
+    auth: "monitor",
     name: "getSafeToStop",
     description: "Checks whether the cluster keeps its data and quorums if this node stops now",
     responses: {
@@ -83,7 +83,7 @@ export const NODE_ROUTES: readonly Route[] = [
   }),
   getRoute({
     path: "/metrics",
-    auth: "admin",
+    auth: "monitor",
     name: "getMetrics",
     description: "Returns all metrics in the Prometheus text format",
     responses: { 200: { type: "text/plain", description: "See docs/reference/metrics.md" } },

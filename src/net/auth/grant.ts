@@ -4,7 +4,8 @@
  *     read carts/*             get, scan and query keys in the bucket carts
  *     write carts/user:7*      put, delete and mutate keys with this prefix
  *     read *                   read in every bucket
- *     admin                    status, layout, hints, repair
+ *     monitor                  read status and metrics
+ *     admin                    monitor, and manage the layout, hints and repair
  *
  * Write does not imply read. A mutation, such as incrementing a counter, requires both because its
  * response reveals the stored value. There are no deny rules: anything not granted is forbidden.
@@ -12,7 +13,7 @@
 import { fromBinary, toBinary } from "../../core/base/utf8.ts";
 import type { OperationKind } from "../../core/protocol/requests.ts";
 
-export const PERMISSIONS = ["read", "write", "admin"] as const;
+export const PERMISSIONS = ["read", "write", "monitor", "admin"] as const;
 export type Permission = (typeof PERMISSIONS)[number];
 
 export interface Grant {
@@ -32,17 +33,18 @@ const GRANT_PATTERN = /^(read|write) (?:\*|([A-Za-z0-9._-]{1,64}\/[^*]*)\*)$/;
 
 /** Returns the grant, or a description of the syntax error. */
 export function parseGrant(scope: string): Grant | { readonly problem: string } {
-  if (scope === "admin") return { permission: "admin", prefix: "" };
+  if (scope === "monitor" || scope === "admin") return { permission: scope, prefix: "" };
   const match = GRANT_PATTERN.exec(scope);
   if (match !== null) {
     return { permission: match[1] as Permission, prefix: toBinary(match[2] ?? "") };
   }
-  const known = '"read *", "write carts/user:7*" or "admin"';
+  const known = '"read *", "write carts/user:7*", "monitor" or "admin"';
   return { problem: `a grant must look like ${known}, got ${JSON.stringify(scope)}` };
 }
 
 export function formatGrant({ permission, prefix }: Grant): string {
-  return permission === "admin" ? permission : `${permission} ${fromBinary(prefix)}*`;
+  const hasKeys = permission === "read" || permission === "write";
+  return hasKeys ? `${permission} ${fromBinary(prefix)}*` : permission;
 }
 
 /** Returns the permissions that an operation requires. The token must have all of them. */
@@ -52,5 +54,6 @@ export function requiredPermissions(operation: OperationKind): readonly Permissi
 
 /** Returns whether a grant covers `prefix`, which is a full key or a key prefix. */
 export function allows(grants: readonly Grant[], permission: Permission, prefix: string): boolean {
+  if (permission === "monitor" && allows(grants, "admin", prefix)) return true;
   return grants.some((grant) => grant.permission === permission && prefix.startsWith(grant.prefix));
 }

@@ -47,10 +47,11 @@ export class TokenAccess {
     const token = this.#file.revalidate(this.#presented);
     if (token === undefined) return this.#invalid();
     if (allows(token.grants, permission, prefix)) return undefined;
+    const grant = formatGrant({ permission, prefix });
     const problem =
       prefix === ""
-        ? `does not have the ${formatGrant({ permission, prefix })} grant; use a token created ` +
-          `with --allow ${permission === "admin" ? permission : `"${permission} *"`}`
+        ? `does not have the ${grant} grant; use a token created ` +
+          `with --allow ${grant === permission ? grant : `"${grant}"`}`
         : `may not ${permission} all keys with this prefix; use a prefix that its ${permission} ` +
           "grants cover";
     return failed("FORBIDDEN", `token ${token.name} ${problem}`);

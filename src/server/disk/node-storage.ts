@@ -12,7 +12,7 @@
  *     DIR/addresses-0, addresses-1   the last known addresses of other members
  *     DIR/trees                      Merkle trees, from a clean shutdown until the next boot
  *     DIR/log/ · lmdb/ · level/      the rows; a directory never changes its engine
- *     DIR/log.given-up-1/ …          restored rows or those of a removed member (`quarantine.ts`)
+ *     DIR/log.quarantine-1/ …          restored rows or those of a removed member (`quarantine.ts`)
  *
  * A directory written by another engine is rejected, because an empty store next to the full one
  * would look like data loss.

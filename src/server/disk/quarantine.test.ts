@@ -77,7 +77,7 @@ for (const kind of ENGINE_KINDS) {
     await copyOf(temporaryDirectory(t), copy, kind);
     const waiting = await open(copy, kind);
     const quarantinePath = waiting.quarantineOnClose();
-    assert.equal(quarantinePath, join(copy, `${kind}.given-up-1`));
+    assert.equal(quarantinePath, join(copy, `${kind}.quarantine-1`));
     assert.ok(!existsSync(quarantinePath));
     await stop(waiting, started(waiting));
     assert.deepEqual([existsSync(quarantinePath), existsSync(join(copy, kind))], [true, false]);
@@ -99,10 +99,10 @@ for (const kind of ENGINE_KINDS) {
 test("quarantine: each quarantined store gets the next number", (t) => {
   const dir = temporaryDirectory(t);
   for (const number of [1, 2, 10, 11]) {
-    if (number === 10) mkdirSync(join(dir, "log.given-up-9"));
+    if (number === 10) mkdirSync(join(dir, "log.quarantine-9"));
     mkdirSync(join(dir, "log"));
     const quarantinePath = nextQuarantinePath(dir, "log");
-    assert.equal(quarantinePath, join(dir, `log.given-up-${number}`));
+    assert.equal(quarantinePath, join(dir, `log.quarantine-${number}`));
     quarantineData(dir, "log", quarantinePath);
   }
   assert.throws(() => quarantineData(dir, "log", join(dir, "x")), /could not move its rows/);
@@ -125,7 +125,7 @@ test("quarantine: a node that joins again keeps every copy of its old rows, and 
       const storage = await NodeStorage.open(settings, OWNER, nodeId(next));
       assert.deepEqual(storage.removedRows, {
         member,
-        path: join(dir, `${engine}.given-up-${number}`),
+        path: join(dir, `${engine}.quarantine-${number}`),
       });
       assert.deepEqual([storage.reason, storage.findings], ["first", ""]);
       const rows = started(storage);

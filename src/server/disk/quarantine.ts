@@ -2,7 +2,7 @@
  * Quarantines restored rows that the restore check found too old to merge with those of other
  * replicas. They are moved aside, and the node never accesses them again.
  *
- *     DIR/log ──▶ DIR/log.given-up-1          one atomic rename
+ *     DIR/log ──▶ DIR/log.quarantine-1          one atomic rename
  *
  * If the boot is interrupted right after the rename, the next one finds no rows, as after a disk
  * loss. To use the rows after all, rename the directory back and start with
@@ -18,7 +18,7 @@ import { DirectoryError } from "./directory-error.ts";
 import { SYNCS_DIRECTORIES } from "./ensure-directory.ts";
 import { ENGINE_KINDS } from "./storage-settings.ts";
 
-const QUARANTINE_NAME = new RegExp(`^(?:${ENGINE_KINDS.join("|")})\\.given-up-([0-9]+)$`);
+const QUARANTINE_NAME = new RegExp(`^(?:${ENGINE_KINDS.join("|")})\\.quarantine-([0-9]+)$`);
 
 /** Returns the paths of all quarantined stores in a data directory, oldest first. */
 export function listQuarantined(path: string): readonly string[] {
@@ -29,7 +29,7 @@ export function listQuarantined(path: string): readonly string[] {
 export function nextQuarantinePath(path: string, engine: EngineKind): string {
   const last = quarantinedNames(path).at(-1);
   const number = last === undefined ? 1 : numberOf(last) + 1;
-  return join(path, `${engine}.given-up-${number}`);
+  return join(path, `${engine}.quarantine-${number}`);
 }
 
 /** The engine's files must be closed. Throws a DirectoryError. */

@@ -287,7 +287,7 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
   #sendStatus(): void {
     if (this.#statusSentInWrite === this.frames.writeCount) return;
     this.#statusSentInWrite = this.frames.writeCount;
-    const denial = this.frames.access?.checkPermission("admin");
+    const denial = this.frames.access?.checkPermission("monitor");
     if (denial !== undefined) return this.#forbid("status", 0, denial);
     encodeStatusResponse(this.frames.writer, utf8Encode(this.#delegate.status()));
   }
