@@ -9,9 +9,9 @@ ARG RUN_IMAGE=node:24-slim
 FROM ${BUILD_IMAGE} AS build
 WORKDIR /source
 COPY package.json package-lock.json .npmrc ./
-RUN npm ci --no-audit
+RUN npm ci --ignore-scripts --no-audit
 COPY . .
-RUN npm run build && mkdir /packed && npm pack --silent --pack-destination /packed
+RUN mkdir /packed && npm pack --loglevel warn --pack-destination /packed
 
 # `npm install TARBALL` would ignore the lock file, so the tarball is unpacked next to it instead.
 WORKDIR /opt/gramme
@@ -19,7 +19,7 @@ RUN cat /packed/*.tgz \
     | node -e 'process.stdin.pipe(require("node:zlib").createGunzip()).pipe(process.stdout)' \
     | tar --extract --file - --strip-components 1 --no-same-owner \
   && cp /source/package-lock.json /source/.npmrc . \
-  && npm ci --omit dev --no-audit \
+  && npm ci --omit dev --ignore-scripts --no-audit \
   && rm package-lock.json .npmrc \
   && chmod 755 dist/bin/gramme.js
 

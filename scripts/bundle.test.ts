@@ -3,9 +3,11 @@ import { execFileSync } from "node:child_process";
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import * as gramme from "gramme";
+import { GrammeError } from "#src/client/request/gramme-error.ts";
 
-const FOLDER = "dist/bin";
-const COMMAND = join(FOLDER, "gramme.js");
+const FOLDER = "dist/bundle";
+const COMMAND = "dist/bin/gramme.js";
 
 test("bundle: rebuilding leaves an unchanged executable in place", () => {
   const before = statSync(COMMAND);
@@ -21,7 +23,9 @@ test("bundle: source maps point to the sources, and bundled packages include the
     const { sources } = JSON.parse(readFileSync(join(FOLDER, map), "utf8")) as {
       readonly sources: readonly string[];
     };
-    for (const source of sources) assert.match(source, /^\.\.\/\.\.\/(src\/.*\.ts|node_modules\/)/);
+    for (const source of sources) {
+      assert.match(source, /^\.\.\/\.\.\/(src\/.*\.ts|node_modules\/|builtin:)/);
+    }
     if (!sources.some((source) => source.includes("node_modules/commander"))) continue;
     ofOthers++;
     assert.match(
@@ -31,3 +35,36 @@ test("bundle: source maps point to the sources, and bundled packages include the
   }
   assert.ok(ofOthers > 0);
 });
+
+test("bundle: tests get the same classes from the package name and from #src", () => {
+  assert.equal(gramme.GrammeError, GrammeError);
+});
+
+test("bundle: the entry points load neither the server nor dozens of files", () => {
+  for (const entryPoint of ["index.js", "client.js"]) {
+    const chunks = staticImports(entryPoint).filter((name) => name.endsWith(".js"));
+    const bytes = chunks.reduce((sum, name) => sum + statSync(join(FOLDER, name)).size, 0);
+    assert.ok(chunks.length <= 5, `${entryPoint} loads ${chunks.join(", ")}`);
+    assert.ok(bytes < 400_000, `${entryPoint} loads ${bytes} bytes`);
+  }
+});
+
+test("bundle: gramme/sim imports no Node.js module and no package", () => {
+  assert.deepEqual(
+    staticImports("sim.js").filter((name) => !name.endsWith(".js")),
+    [],
+  );
+});
+
+/** Returns a chunk, and the chunks and modules that load with it. */
+function staticImports(chunk: string): string[] {
+  const found = new Set([chunk]);
+  for (const name of found) {
+    if (!name.endsWith(".js")) continue;
+    const code = readFileSync(join(FOLDER, name), "utf8");
+    for (const [, path] of code.matchAll(/^import (?:[^"]* from )?"(?:\.\/)?([^"]+)"/gm)) {
+      found.add(path!);
+    }
+  }
+  return [...found];
+}

@@ -1,9 +1,14 @@
 /**
- * Bundles the compiled CLI into `dist/bin/gramme.js` and a few chunks, and writes the JSON Schema
- * of the configuration file to `dist/gramme.schema.json`.
+ * Turns the compiler's output in dist/ into the npm package. It writes:
+ *
+ *     bundle/              the entry points in "exports" of package.json, and the shared chunks
+ *     bin/gramme.js        the CLI, which uses the same chunks
+ *     gramme.schema.json   the JSON Schema of the configuration file
+ *     .npmignore           the list of the files in dist/ that `npm pack` includes
+ *     package.json         maps "gramme" to the unbundled modules, for tests and benchmarks
  *
  * A node consists of hundreds of modules, and loading them one by one dominates its startup time.
- * The library is not bundled.
+ * See docs/internals/decisions/0038-npm-package.md.
  *
  * Every npm script builds first, possibly while nodes or tests run from this folder. Each file is
  * therefore replaced atomically, and only if its content has changed.
@@ -18,11 +23,20 @@ import {
   rmSync,
   writeFileSync,
 } from "node:fs";
-import { basename, join } from "node:path";
+import { builtinModules } from "node:module";
+import { basename, join, posix, resolve } from "node:path";
 import { type Plugin, rolldown } from "rolldown";
+import { esmExternalRequirePlugin } from "rolldown/plugins";
 import { settingsJsonSchema } from "#src/server/config/json-schema.ts";
 
-const FOLDER = "dist/bin";
+interface PackageManifest {
+  readonly name: string;
+  readonly exports: Readonly<Record<string, string | { types: string; default: string }>>;
+  readonly peerDependencies: Readonly<Record<string, string>>;
+}
+
+const FOLDERS = ["bin", "bundle"];
+const RELATIVE_IMPORT = /(?:\bfrom |\bimport[ (])"(\.[^"]*)\.[jt]s"/g;
 const PACKAGE = /^.*[/\\]node_modules[/\\](@[^/\\]+[/\\])?[^/\\]+/;
 
 /** Chains the compiler's source maps, so that stack traces point to the TypeScript sources. */
@@ -54,31 +68,126 @@ function replace(path: string, content: string | Uint8Array): void {
   renameSync(written, path);
 }
 
+/** Returns the roots and everything that they import, directly or indirectly. */
+function reachable(roots: readonly string[], importsOf: (id: string) => string[]): Set<string> {
+  const found = new Set(roots);
+  for (const id of found) for (const imported of importsOf(id)) found.add(imported);
+  return found;
+}
+
+function importedDeclarations(path: string): string[] {
+  const code = readFileSync(join("dist", path), "utf8").replace(/^\s*\/\*[^]*?\*\//gm, "");
+  return [...code.matchAll(RELATIVE_IMPORT)].map(([, stem]) =>
+    posix.join(posix.dirname(path), `${stem}.d.ts`),
+  );
+}
+
+function formatJson(value: unknown): string {
+  return `${JSON.stringify(value, undefined, 2)}\n`;
+}
+
+const manifest = JSON.parse(readFileSync("package.json", "utf8")) as PackageManifest;
+/** The source of an entry point is the compiled module next to its types. Paths start in dist/. */
+const entryPoints = Object.entries(manifest.exports).flatMap(([subpath, target]) => {
+  if (typeof target === "string") return [];
+  if (posix.dirname(target.default) !== "./dist/bundle") {
+    throw new Error(`package.json: the default of "${subpath}" must be a file in ./dist/bundle`);
+  }
+  const types = posix.relative("dist", target.types);
+  const name = posix.relative("dist", target.default).replace(/\.js$/, "");
+  return [{ subpath, types, name, source: types.replace(/\.d\.ts$/, ".js") }];
+});
+
+let clientModules = new Set<string>();
+const findClientModules: Plugin = {
+  name: "find-client-modules",
+  buildEnd() {
+    const importsOf = (id: string): string[] => this.getModuleInfo(id)?.importedIds ?? [];
+    clientModules = reachable([resolve("dist/client/index.js")], importsOf);
+  },
+};
+
+// One build covers all entry points, so that each class exists once and `instanceof` works.
 const bundle = await rolldown({
-  input: { gramme: "dist/cli/main.js", "sim-worker": "dist/cli/sim/sim-worker.js" },
+  input: {
+    ...Object.fromEntries(entryPoints.map(({ name, source }) => [name, `dist/${source}`])),
+    "bin/gramme": "dist/cli/main.js",
+    "bundle/sim-worker": "dist/cli/sim/sim-worker.js",
+  },
   platform: "node",
   // These packages are optional or loaded on demand.
-  external: ["lmdb", "classic-level", "pino", /^@(bufbuild|connectrpc|opentelemetry)\//],
+  external: [...Object.keys(manifest.peerDependencies), "pino", /^@(bufbuild|connectrpc)\//],
+  treeshake: { moduleSideEffects: "no-external" },
   logLevel: "warn",
   checks: { pluginTimings: false },
-  plugins: [loadSourceMaps],
+  plugins: [
+    loadSourceMaps,
+    findClientModules,
+    // Some bundled packages are CommonJS. See `polyfillRequire` below.
+    esmExternalRequirePlugin({ external: [/^node:/, ...builtinModules] }),
+  ],
 });
 const { output } = await bundle.generate({
-  dir: FOLDER,
+  dir: "dist",
+  chunkFileNames: "bundle/[name].js",
   sourcemap: true,
+  // The polyfill uses `import.meta.url`, which is empty in an application's CommonJS bundle.
+  polyfillRequire: false,
   keepNames: true,
-  chunkFileNames: "[name].js",
-  banner: ({ moduleIds }) => licensesOf(moduleIds),
+  comments: { jsdoc: false },
+  // Parsing dominates the import time. Function names and line breaks stay for readable errors.
+  minify: {
+    compress: false,
+    mangle: { keepNames: true },
+    codegen: { removeWhitespace: false, asciiOnly: true },
+  },
+  // Automatic splitting would spread the client over more than 40 files. Its part of the core is a
+  // separate chunk, because `gramme/sim` must not import Node.js modules.
+  codeSplitting: {
+    groups: [
+      {
+        name: "client-core",
+        priority: 1,
+        test: (id) => clientModules.has(id) && id.startsWith(resolve("dist/core")),
+      },
+      { name: "client-api", test: (id) => clientModules.has(id) },
+    ],
+  },
+  postBanner: ({ moduleIds }) => licensesOf(moduleIds),
 });
 await bundle.close();
-mkdirSync(FOLDER, { recursive: true });
+
+for (const folder of FOLDERS) mkdirSync(join("dist", folder), { recursive: true });
 for (const file of output) {
-  replace(join(FOLDER, file.fileName), file.type === "chunk" ? file.code : file.source);
+  replace(join("dist", file.fileName), file.type === "chunk" ? file.code : file.source);
 }
-const made = new Set(output.map(({ fileName }) => fileName));
-for (const name of readdirSync(FOLDER)) {
-  if (!made.has(name)) rmSync(join(FOLDER, name), { force: true });
+const generated = new Set(output.map(({ fileName }) => fileName));
+for (const folder of FOLDERS) {
+  for (const name of readdirSync(join("dist", folder))) {
+    if (!generated.has(`${folder}/${name}`)) rmSync(join("dist", folder, name), { force: true });
+  }
 }
 // npm sets this bit when it links the command, but a rebuilt file loses it.
-chmodSync(join(FOLDER, "gramme.js"), 0o755);
-replace("dist/gramme.schema.json", `${JSON.stringify(settingsJsonSchema(), undefined, 2)}\n`);
+chmodSync("dist/bin/gramme.js", 0o755);
+replace("dist/gramme.schema.json", formatJson(settingsJsonSchema()));
+
+const declarations = reachable(
+  entryPoints.map(({ types }) => types),
+  importedDeclarations,
+);
+const shipped = ["/gramme.schema.json", "/bin/gramme.js", "/bundle/*.js"];
+shipped.push(...[...declarations].map((path) => `/${path}`));
+replace("dist/.npmignore", ["*", "!*/", ...shipped.map((path) => `!${path}`), ""].join("\n"));
+
+// Node.js resolves "gramme" and "#src/" with the nearest package.json. A test that imports both
+// must get the same classes from them, so programs in dist/ do not use the bundle.
+replace(
+  "dist/package.json",
+  formatJson({
+    name: manifest.name,
+    type: "module",
+    sideEffects: false,
+    exports: Object.fromEntries(entryPoints.map(({ subpath, source }) => [subpath, `./${source}`])),
+    imports: { "#src/*.ts": "./*.js" },
+  }),
+);

@@ -30,14 +30,14 @@ const SIMULATION_SUITE = [
 const LONG_SUITE = [
   /^test\/acceptance\//,
   /^test\/chaos\/chaos\./,
-  /^test\/(deploy|monitoring)\//,
+  /^test\/(deploy|monitoring|package)\//,
   /^test\/conformance\/(log|level|lmdb)-engine\./,
   /^test\/end-to-end\/(backup-|cli-|cluster-|durable-|grpc|host-joining|overlay-kills|rolling-)/,
   /^test\/end-to-end\/(memory-attacks|tutorials)\./,
   /^test\/redis\/(against-redis|clients|libraries|overload)\./,
 ];
 /** These take minutes. They start first so that they do not run alone at the end. */
-const SLOWEST = /^test\/(chaos|mutations|seeds)\//;
+const SLOWEST = /^test\/(chaos|mutations|package|seeds)\//;
 
 const FILE_TIMEOUT_MS = 300_000;
 const SEED_TIMEOUT_MS = 2_500;

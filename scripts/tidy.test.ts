@@ -11,6 +11,7 @@ import {
   findLockedHosts,
   findLooseVersions,
   findMissingPlatforms,
+  findUndeniedScripts,
 } from "./tidy/manifest.ts";
 import * as shape from "./tidy/shape.ts";
 import { lineOf, readSource, type SourceText } from "./tidy/source-text.ts";
@@ -280,6 +281,15 @@ test("manifest: runtime packages have no install scripts, and the lock file name
     ["node_modules/c"],
   );
   assert.deepEqual(findInstallScripts({}), []);
+});
+
+test("manifest: every install script is denied", () => {
+  const script = { hasInstallScript: true };
+  const packages = { "node_modules/a": script, "node_modules/a/node_modules/@b/c": script };
+  const count = (allowScripts: Record<string, boolean>): number =>
+    findUndeniedScripts({ allowScripts }, { packages }).length;
+  assert.equal(count({ a: true }), 2);
+  assert.equal(count({ a: false, "@b/c": false }), 0);
 });
 
 test("manifest: the lock file lists the optional packages of every platform", () => {

@@ -14,6 +14,7 @@ import {
   findLockedHosts,
   findLooseVersions,
   findMissingPlatforms,
+  findUndeniedScripts,
   type Lock,
   type Manifest,
 } from "./tidy/manifest.ts";
@@ -63,6 +64,7 @@ export function tidy(): Finding[] {
     ...findMissingEntryPoints(manifest, existsSync),
     ...findLooseVersions(manifest),
     ...findInstallScripts(lock),
+    ...findUndeniedScripts(manifest, lock),
     ...findLockedHosts(lock),
     ...findMissingPlatforms(lock),
     ...paths

@@ -13,7 +13,12 @@
  * await db.put("greeting", "hello");
  * ```
  */
-export { open } from "./open.ts";
+import type { Store } from "./client/api/store.ts";
+import { connect } from "./client/connect.ts";
+import { GrammeError } from "./client/request/gramme-error.ts";
+import type { OpenOptions, OverlayOptions } from "./open.ts";
+import type { OverlayStore } from "./overlay/overlay-store.ts";
+
 export type {
   ClusterOptions,
   DataDirOptions,
@@ -21,7 +26,6 @@ export type {
   NodeOptions,
   OpenOptions,
 } from "./open.ts";
-export { openOverlay } from "./open.ts";
 export type { OverlayOptions } from "./open.ts";
 export type { OverlaySettings } from "./overlay/overlay-settings.ts";
 export type { RespSettings } from "./gateway/redis/resp-settings.ts";
@@ -46,3 +50,59 @@ export type {
 } from "./server/config/replication-settings.ts";
 export type { Buckets } from "./client/api/buckets.ts";
 export * from "./client/index.ts";
+
+/**
+ * Opens a store. It can be a standalone node, a cluster member or a client, and has the same API in
+ * every case. Close it with `close()` or `await using`.
+ *
+ * @throws {@link GrammeError} with code `INVALID_ARGUMENT` for an invalid setting, or `OPEN_FAILED`
+ * if it cannot listen, connect or use its data directory.
+ *
+ * @example
+ * ```ts
+ * await open({ memory: true }); // one node, without sockets or files
+ * await open({ dataDir: "data" }); // one node that stores its data on disk
+ * await open({ node: { id: "n1", listen: "127.0.0.1:7411", peers } }); // a cluster member
+ * await open({ cluster: ["db1:7411", "db2:7411"] }); // a client of a remote cluster
+ * ```
+ */
+export async function open(options: OpenOptions): Promise<Store> {
+  const modes = [options.memory, options.dataDir, options.node, options.cluster];
+  if (modes.filter((mode) => mode !== undefined).length !== 1) {
+    const hint = "Pass { memory: true }, { dataDir: … }, { node: { … } } or { cluster: [ … ] }";
+    throw new GrammeError(
+      "INVALID_ARGUMENT",
+      "open needs exactly one of memory, dataDir, node and cluster",
+      { hint },
+    );
+  }
+  if (options.cluster !== undefined) {
+    const { cluster, ...remote } = options;
+    return connect(cluster, remote);
+  }
+  const { openEmbedded } = await import("./open.ts");
+  return openEmbedded(options);
+}
+
+/**
+ * Opens a store on a Kademlia overlay. An overlay has no fixed membership: the nodes closest to a
+ * key store its record. Its guarantees are weaker than a cluster's (see
+ * docs/internals/kademlia.md).
+ *
+ * It resolves when a seed responds, or after one second. Unreachable seeds are retried and are not
+ * an error.
+ *
+ * @throws {@link GrammeError} with code `INVALID_ARGUMENT` for an invalid setting, or `OPEN_FAILED`
+ * if it cannot listen or use its data directory.
+ *
+ * @example
+ * ```ts
+ * await openOverlay({ listen: "127.0.0.1:7500" }); // the first node
+ * await openOverlay({ listen: "127.0.0.1:7501", seeds: ["127.0.0.1:7500"] }); // another node
+ * await openOverlay({ seeds: ["127.0.0.1:7500"] }); // a client that stores no records
+ * ```
+ */
+export async function openOverlay(options: OverlayOptions): Promise<OverlayStore> {
+  const { openOverlayStore } = await import("./open.ts");
+  return openOverlayStore(options);
+}

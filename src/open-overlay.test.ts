@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { openOverlay } from "./open.ts";
+import { openOverlay } from "./index.ts";
 import { temporaryDirectory } from "./server/disk/temporary-directory.test.ts";
 
 test("openOverlay: names an invalid or ineffective setting in the error", async () => {

@@ -7,7 +7,7 @@ import type { NodeEvent } from "./server/runtime/events.ts";
 import { join } from "node:path";
 import { temporaryDirectory } from "./server/disk/temporary-directory.test.ts";
 import type { Context } from "./client/request/context.ts";
-import { open } from "./open.ts";
+import { open } from "./index.ts";
 
 test("open: requires exactly one kind of store and rejects invalid options", async () => {
   const wrong: readonly [object, RegExp][] = [

@@ -1,9 +1,8 @@
 /**
- * Implements `open` and `openOverlay`. It connects the client API to an embedded node, its gateways
- * or a Kademlia overlay.
+ * Connects the client API to an embedded node, its gateways or a Kademlia overlay. `open` and
+ * `openOverlay` in index.ts load this module on demand, because it imports the whole server.
  */
 import { Store } from "./client/api/store.ts";
-import { connect } from "./client/connect.ts";
 import type { RemoteOptions } from "./client/remote/remote-options.ts";
 import type { Backend } from "./client/request/backend.ts";
 import { GrammeError } from "./client/request/gramme-error.ts";
@@ -123,35 +122,8 @@ const NODE_OPTION_NAMES: ReadonlySet<string> = new Set<keyof NodeOptions>([
   "signal",
 ]);
 
-/**
- * Opens a store. It can be a standalone node, a cluster member or a client, and has the same API in
- * every case. Close it with `close()` or `await using`.
- *
- * @throws {@link GrammeError} with code `INVALID_ARGUMENT` for an invalid setting, or `OPEN_FAILED`
- * if it cannot listen, connect or use its data directory.
- *
- * @example
- * ```ts
- * await open({ memory: true }); // one node, without sockets or files
- * await open({ dataDir: "data" }); // one node that stores its data on disk
- * await open({ node: { id: "n1", listen: "127.0.0.1:7411", peers } }); // a cluster member
- * await open({ cluster: ["db1:7411", "db2:7411"] }); // a client of a remote cluster
- * ```
- */
-export async function open(options: OpenOptions): Promise<Store> {
-  const modes = [options.memory, options.dataDir, options.node, options.cluster];
-  if (modes.filter((mode) => mode !== undefined).length !== 1) {
-    const hint = "Pass { memory: true }, { dataDir: … }, { node: { … } } or { cluster: [ … ] }";
-    throw new GrammeError(
-      "INVALID_ARGUMENT",
-      "open needs exactly one of memory, dataDir, node and cluster",
-      { hint },
-    );
-  }
-  if (options.cluster !== undefined) {
-    const { cluster, ...remote } = options;
-    return connect(cluster, remote);
-  }
+/** Opens a standalone node or a cluster member. */
+export function openEmbedded(options: Exclude<OpenOptions, ClusterOptions>): Promise<Store> {
   if (options.node !== undefined) return openNode(options);
   return options.dataDir === undefined ? openMemory(options) : openDir(options);
 }
@@ -356,25 +328,10 @@ export interface OverlayOptions extends OverlaySettings {
   readonly onEvent?: (event: OverlayEvent) => void;
 }
 
-/**
- * Opens a store on a Kademlia overlay. An overlay has no fixed membership: the nodes closest to a
- * key store its record. Its guarantees are weaker than a cluster's (see
- * docs/internals/kademlia.md).
- *
- * It resolves when a seed responds, or after one second. Unreachable seeds are retried and are not
- * an error.
- *
- * @throws {@link GrammeError} with code `INVALID_ARGUMENT` for an invalid setting, or `OPEN_FAILED`
- * if it cannot listen or use its data directory.
- *
- * @example
- * ```ts
- * await openOverlay({ listen: "127.0.0.1:7500" }); // the first node
- * await openOverlay({ listen: "127.0.0.1:7501", seeds: ["127.0.0.1:7500"] }); // another node
- * await openOverlay({ seeds: ["127.0.0.1:7500"] }); // a client that stores no records
- * ```
- */
-export async function openOverlay({ onEvent, ...settings }: OverlayOptions): Promise<OverlayStore> {
+export async function openOverlayStore({
+  onEvent,
+  ...settings
+}: OverlayOptions): Promise<OverlayStore> {
   try {
     return new OverlayStore(await startOverlay(settings, onEvent));
   } catch (error) {

@@ -1,6 +1,6 @@
 /**
  * Checks package.json and the lock file: every entry point exists after the build, versions are
- * exact, and no runtime dependency has an install script.
+ * exact, no runtime dependency has an install script, and all other install scripts are denied.
  */
 import type { Finding } from "./finding.ts";
 
@@ -10,6 +10,7 @@ export interface Manifest {
   readonly dependencies?: Readonly<Record<string, string>>;
   readonly devDependencies?: Readonly<Record<string, string>>;
   readonly optionalDependencies?: Readonly<Record<string, string>>;
+  readonly allowScripts?: Readonly<Record<string, boolean>>;
 }
 
 export interface Lock {
@@ -62,6 +63,16 @@ export function findInstallScripts(lock: Lock): Finding[] {
   return Object.entries(lock.packages ?? {})
     .filter(([, entry]) => entry.hasInstallScript === true && entry.dev !== true)
     .map(([path]) => about("package-lock.json", `${path} would run a script when installed`));
+}
+
+export function findUndeniedScripts(manifest: Manifest, lock: Lock): Finding[] {
+  return Object.entries(lock.packages ?? {})
+    .filter(([, entry]) => entry.hasInstallScript === true)
+    .map(([path]) => path.replace(/^.*node_modules\//, ""))
+    .filter((name) => manifest.allowScripts?.[name] !== false)
+    .map((name) =>
+      about("package.json", `${name} has an install script: set it to false in "allowScripts"`),
+    );
 }
 
 export function findLockedHosts(lock: Lock): Finding[] {

@@ -8,7 +8,7 @@ import { KEY_TTL, CausalRecord, REGISTER } from "../../../core/model/causality/r
 import { ttlPayload } from "../../../core/model/causality/register.ts";
 import { decodeMutation } from "../../../core/model/crdt/mutation.ts";
 import type { StoredOutcome } from "../../../core/protocol/outcomes.ts";
-import { open } from "../../../open.ts";
+import { open } from "../../../index.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
 import { ScriptedBackend, STORED } from "../../request/scripted-backend.test.ts";
 import { Store } from "../store.ts";

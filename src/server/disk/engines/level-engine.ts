@@ -28,7 +28,7 @@ import {
 import type { StoreMark } from "../../../core/storage/store-mark.ts";
 import { GroupCommitter } from "./group-committer.ts";
 import { EngineDirectory } from "./engine-directory.ts";
-import { importOptional } from "./optional-package.ts";
+import { rejectAsMissing } from "./optional-package.ts";
 import { rowLength, withChecksum, verifyChecksum } from "./row-checksum.ts";
 import { encodeIndex, decodeIndex, indexEntryKey, listEntryKey } from "./level-keys.ts";
 import { partitionPrefix } from "./partition-prefix.ts";
@@ -68,7 +68,7 @@ export class LevelEngine implements NativeEngine {
    * store cannot be opened, including when another process has it open.
    */
   static async open(path: string, options: LevelOptions = {}): Promise<OpenedNativeEngine> {
-    const { ClassicLevel } = await importOptional("classic-level", () => import("classic-level"));
+    const { ClassicLevel } = await import("classic-level").catch(rejectAsMissing("classic-level"));
     const directory = new EngineDirectory(path);
     const database = new ClassicLevel<Uint8Array, Uint8Array>(directory.path, {
       keyEncoding: "view",

@@ -24,7 +24,7 @@ import {
 import type { StoreMark } from "../../../core/storage/store-mark.ts";
 import { GroupCommitter, REMOVED } from "./group-committer.ts";
 import { EngineDirectory } from "./engine-directory.ts";
-import { importOptional } from "./optional-package.ts";
+import { rejectAsMissing } from "./optional-package.ts";
 import { rowLength, withChecksum, verifyChecksum } from "./row-checksum.ts";
 import {
   bytesBeforeRow,
@@ -96,7 +96,7 @@ export class LmdbEngine implements NativeEngine {
    * store cannot be opened.
    */
   static async open(path: string, options: LmdbOptions = {}): Promise<OpenedNativeEngine> {
-    const lmdb = await importOptional("lmdb", () => import("lmdb"));
+    const lmdb = await import("lmdb").catch(rejectAsMissing("lmdb"));
     const directory = new EngineDirectory(path);
     const database = lmdb.open<Uint8Array, Uint8Array>({ path: directory.path, ...SETTINGS });
     const db = new LmdbDatabase(database);

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MissingPackageError, importOptional } from "./optional-package.ts";
+import { MissingPackageError, rejectAsMissing } from "./optional-package.ts";
 
 test("optional package: the error names the missing package and the install command", async () => {
   const missing = "a-package-that-is-not-there";
-  const loading = importOptional(missing, () => import(missing) as Promise<unknown>);
+  const loading = import(missing).catch(rejectAsMissing(missing));
   await assert.rejects(loading, (error) => {
     assert.ok(error instanceof MissingPackageError);
     assert.equal(error.packageName, missing);

@@ -17,10 +17,12 @@ export class MissingPackageError extends Error {
   }
 }
 
-export async function importOptional<M>(packageName: string, load: () => Promise<M>): Promise<M> {
-  try {
-    return await load();
-  } catch (cause) {
+/**
+ * Returns the handler for `import(packageName).catch(…)`. Bundlers accept an import of a package
+ * that is not installed only if its failure is handled in the same expression.
+ */
+export function rejectAsMissing(packageName: string): (cause: unknown) => never {
+  return (cause) => {
     throw new MissingPackageError(packageName, cause);
-  }
+  };
 }
