@@ -37,6 +37,12 @@ export type { GatewaySettings as HttpSettings } from "./gateway/backend/gateway-
 export type { NodeSettings } from "./server/config/node-settings.ts";
 export type { MemberSettings } from "./server/config/member-settings.ts";
 export type { TlsSettings } from "./server/config/tls-settings.ts";
+export type {
+  EngineChange,
+  EngineDatabase,
+  EngineKeyRange,
+  StorageEngine,
+} from "./server/disk/engines/storage-engine.ts";
 export type { ServerLimits } from "./server/config/server-limits.ts";
 export type { NodeEvent, TransportEvent } from "./server/runtime/events.ts";
 export type { CoreEvent } from "./core/node/events.ts";

@@ -11,7 +11,7 @@ import { lineOf, type SourceText } from "./source-text.ts";
  * Layers in the same row do not import each other. `*` stands for the folder's own files.
  */
 const LAYERS: Readonly<Record<string, readonly string[]>> = {
-  src: ["cli", "*", "adapters gateway", "overlay", "server client", "net sim", "core"],
+  src: ["cli", "*", "adapters conformance gateway", "overlay", "server client", "net sim", "core"],
   "src/cli": ["*", "bench overlay", "node backup inspect cluster security sim", "kv", "shared"],
   "src/gateway": ["http grpc redis", "backend", "auth"],
   "src/gateway/redis": ["*", "commands", "session", "resp"],

@@ -10,11 +10,12 @@ import {
   type EngineEvents,
   type ScanPosition,
 } from "#src/core/storage/engine.ts";
-import { LevelEngine, type LevelOptions } from "#src/server/disk/engines/level-engine.ts";
-import { testCrashes } from "./engine-crash.ts";
-import { engineOnDisk, temporaryDirectory } from "./engine-on-disk.ts";
-import type { EngineUnderTest } from "./engine-harness.ts";
-import { testDurableEngine } from "./engine.ts";
+import type { KeyListOptions } from "#src/server/disk/engines/key-list-engine.ts";
+import { LevelEngine } from "#src/server/disk/engines/level-engine.ts";
+import { testCrashes } from "#src/conformance/engine-crash.ts";
+import { engineOnDisk, temporaryDirectory } from "#src/conformance/engine-on-disk.ts";
+import type { EngineUnderTest } from "#src/conformance/engine-harness.ts";
+import { testDurableEngine } from "#src/conformance/engine.ts";
 
 const openLevel = (directory: string): ReturnType<typeof LevelEngine.open> =>
   LevelEngine.open(directory);
@@ -25,13 +26,12 @@ testDurableEngine("level engine", (events) =>
 
 testCrashes("level engine", {
   module: "#src/server/disk/engines/level-engine.ts",
-  className: "LevelEngine",
-  open: openLevel,
+  exportName: "LevelEngine",
 });
 
 function harness(
   directory: string,
-  options: LevelOptions = {},
+  options: KeyListOptions = {},
   events: Partial<EngineEvents> = {},
 ): Promise<EngineUnderTest> {
   const all = { completed: () => {}, failed: (text: string) => assert.fail(text), ...events };

@@ -4,10 +4,10 @@ import { open } from "lmdb";
 import { keyOf, type Key } from "#src/core/model/ring/key.ts";
 import { DAMAGED, type DiskWriteResult, type EngineEvents } from "#src/core/storage/engine.ts";
 import { LmdbEngine, type LmdbOptions } from "#src/server/disk/engines/lmdb-engine.ts";
-import { testCrashes } from "./engine-crash.ts";
-import { engineOnDisk, temporaryDirectory } from "./engine-on-disk.ts";
-import type { EngineUnderTest } from "./engine-harness.ts";
-import { testDurableEngine } from "./engine.ts";
+import { testCrashes } from "#src/conformance/engine-crash.ts";
+import { engineOnDisk, temporaryDirectory } from "#src/conformance/engine-on-disk.ts";
+import type { EngineUnderTest } from "#src/conformance/engine-harness.ts";
+import { testDurableEngine } from "#src/conformance/engine.ts";
 
 const openLmdb = (directory: string): ReturnType<typeof LmdbEngine.open> =>
   LmdbEngine.open(directory);
@@ -16,8 +16,7 @@ testDurableEngine("lmdb engine", (events) => engineOnDisk(openLmdb, temporaryDir
 
 testCrashes("lmdb engine", {
   module: "#src/server/disk/engines/lmdb-engine.ts",
-  className: "LmdbEngine",
-  open: openLmdb,
+  exportName: "LmdbEngine",
 });
 
 function harness(

@@ -6,10 +6,10 @@ import type { LogOptions } from "#src/core/storage/log/log-options.ts";
 import { recoverLog, type RecoveredLog } from "#src/core/storage/log/log-recovery.ts";
 import { FAST_LATENCY } from "#src/sim/storage/disk/disk-latency.ts";
 import { SimulatedDisk } from "#src/sim/storage/disk/simulated-disk.ts";
-import { testCrashes } from "./engine-crash.ts";
-import { engineOnDisk, temporaryDirectory } from "./engine-on-disk.ts";
-import type { EngineUnderTest } from "./engine-harness.ts";
-import { testDurableEngine } from "./engine.ts";
+import { testCrashes } from "#src/conformance/engine-crash.ts";
+import { engineOnDisk, temporaryDirectory } from "#src/conformance/engine-on-disk.ts";
+import type { EngineUnderTest } from "#src/conformance/engine-harness.ts";
+import { testDurableEngine } from "#src/conformance/engine.ts";
 import { AlwaysLog, IntervalLog, NeverLog } from "./log-on-files.ts";
 
 const OPTIONS: LogOptions = {
@@ -70,8 +70,7 @@ for (const [policy, log] of [
   const name = `log engine, real files, ${policy}`;
   testDurableEngine(name, (events) => engineOnDisk(log.open, temporaryDirectory(), events));
   testCrashes(name, {
-    module: "./log-on-files.js",
-    className: `${policy[0]!.toUpperCase()}${policy.slice(1)}Log`,
-    open: log.open,
+    module: import.meta.resolve("./log-on-files.js"),
+    exportName: `${policy[0]!.toUpperCase()}${policy.slice(1)}Log`,
   });
 }

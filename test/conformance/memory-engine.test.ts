@@ -4,7 +4,7 @@ import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { keyOf } from "#src/core/model/ring/key.ts";
 import { MemoryEngine } from "#src/core/storage/memory-engine.ts";
-import { testEngine } from "./engine.ts";
+import { testEngine } from "#src/conformance/engine.ts";
 
 const NO_EVENTS = { completed: () => {}, failed: () => {} };
 

@@ -62,6 +62,13 @@ test("lease", async () => {
   ]);
 });
 
+test("custom-engine", async () => {
+  assert.deepEqual(await run("custom-engine"), [
+    "[ { key: 'tea', value: 'green' } ]",
+    "custom-file",
+  ]);
+});
+
 test("remote-client", async () => {
   const cluster = await startCluster();
   try {

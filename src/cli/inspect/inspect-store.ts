@@ -3,7 +3,7 @@
  * runs the same recovery as a boot, without modifying any data.
  */
 import { randomBytes } from "node:crypto";
-import { existsSync } from "node:fs";
+import { existsSync, readdirSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { IDENTITY_FILES, type StoredIdentity } from "../../core/cluster/identity/identity-file.ts";
 import { type Disk, type FileEntry, UNREADABLE } from "../../core/storage/disk.ts";
@@ -19,7 +19,7 @@ import { type DataDirectory, openDataDirectory } from "../../server/disk/data-di
 import { DirectoryError, DirectoryLockedError } from "../../server/disk/directory-error.ts";
 import { FileDisk } from "../../server/disk/file-disk.ts";
 import { BootMarker } from "../../server/disk/boot-marker.ts";
-import { ENGINE_KINDS } from "../../server/disk/storage-settings.ts";
+import { isEngineKind } from "../../server/disk/storage-settings.ts";
 
 export interface InspectedStore {
   readonly path: string;
@@ -56,8 +56,8 @@ export async function withDirectory<Result>(
   run: (directory: DataDirectory) => Promise<Result>,
 ): Promise<Result> {
   const path = resolve(dir);
-  const known = [...IDENTITY_FILES, ...ENGINE_KINDS];
-  if (!known.some((name) => existsSync(join(path, name)))) {
+  const hasIdentity = IDENTITY_FILES.some((name) => existsSync(join(path, name)));
+  if (!hasIdentity && findEngine(path) === undefined) {
     const problem = existsSync(path) ? "it contains no node data" : "it does not exist";
     throw new DirectoryError(
       path,
@@ -70,6 +70,15 @@ export async function withDirectory<Result>(
     return await run(directory);
   } finally {
     await new Promise<void>((closed) => directory.close(() => closed()));
+  }
+}
+
+function findEngine(path: string): EngineKind | undefined {
+  try {
+    return readdirSync(path).find(isEngineKind);
+  } catch {
+    // The caller reports a path that is missing or is not a readable directory.
+    return undefined;
   }
 }
 
@@ -91,7 +100,7 @@ export async function inspectStore(
 ): Promise<InspectedStore> {
   const { path, identityFile } = directory;
   const { fingerprint } = new BootMarker(directory);
-  const engine = ENGINE_KINDS.find((kind) => existsSync(join(path, kind)));
+  const engine = findEngine(path);
   const { stored } = identityFile;
   if (engine !== "log") return { path, engine, stored, fingerprint, log: undefined };
   const log = await withLog(path, async (disk) => {

@@ -1,5 +1,5 @@
 /**
- * The interface of a storage engine, which stores the rows of a node. The suite in test/conformance
+ * The interface of a storage engine, which stores the rows of a node. The suite in src/conformance
  * runs against every implementation.
  *
  * Reads are synchronous, so a node can read, merge and write a key while handling one input,
@@ -11,7 +11,9 @@
  */
 import type { Key } from "../model/ring/key.ts";
 
-export type EngineKind = "log" | "lmdb" | "level";
+export type BuiltInEngineKind = "log" | "lmdb" | "level";
+/** Names an engine in the status, and is the name of its directory. */
+export type EngineKind = BuiltInEngineKind | `custom-${string}`;
 export type SyncKind = "always" | "interval" | "never";
 
 export const DAMAGED = "damaged";

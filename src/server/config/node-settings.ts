@@ -51,6 +51,7 @@ import {
   STORAGE,
   type StorageOptions,
   type StorageSection,
+  withoutCustomEngine,
 } from "./storage-settings.ts";
 import { TLS, type TlsSettings } from "./tls-settings.ts";
 import {
@@ -401,7 +402,7 @@ const NODE = section<LocalSettings & SharedSettings & Pick<NodeSettings, "secret
 
 /** Throws a SettingsError for the first invalid setting. */
 export function resolveSettings(input: NodeSettings): ResolvedSettings {
-  const values = validate(NODE, input);
+  const values = validate(NODE, withoutCustomEngine(input));
   const { peers = [], clusterId, secret, partitions, placement, virtualNodes, limits } = values;
   const id = values.id as NodeId;
   const initialMembers = resolveInitialMembers(input, id);

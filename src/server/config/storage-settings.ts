@@ -1,6 +1,9 @@
 /** The section `storage`. It applies only to a node that has a data directory. */
 import { resolve } from "node:path";
+import type { BuiltInEngineKind } from "../../core/storage/engine.ts";
+import type { StorageEngine } from "../disk/engines/storage-engine.ts";
 import {
+  CUSTOM_ENGINE_NAME,
   ENGINE_KINDS,
   STORAGE_DEFAULTS as DEFAULTS,
   type StorageSettings,
@@ -19,8 +22,12 @@ import {
   size,
 } from "./value-schemas.ts";
 
-export type StorageSection = Omit<StorageSettings, "dir">;
-export type StorageOptions = Partial<StorageSection>;
+/** The section in a file or in flags, which cannot hold a custom engine. */
+export interface StorageSection extends Omit<StorageSettings, "dir"> {
+  /** The storage engine. Default: `"log"`. */
+  readonly engine: BuiltInEngineKind;
+}
+export type StorageOptions = Partial<Omit<StorageSettings, "dir">>;
 
 const LOG_FIELDS = ["segmentBytes", "reserveBytes", "tailCacheBytes"] as const;
 
@@ -85,7 +92,8 @@ export function resolveStorage(
   provided: StorageOptions = {},
 ): StorageSettings | undefined {
   const reject = (field: keyof StorageSection, problem: string, hint: string): never => {
-    throw new SettingsError(`storage.${field}`, storage[field], problem, hint);
+    const value = field === "engine" && isCustom(provided.engine) ? undefined : storage[field];
+    throw new SettingsError(`storage.${field}`, value, problem, hint);
   };
   const fields = (Object.keys(provided) as (keyof StorageSection)[]).filter(
     (field) => provided[field] !== undefined,
@@ -96,7 +104,11 @@ export function resolveStorage(
     if (unused === undefined) return undefined;
     return reject(unused, "requires a data directory", "set --data-dir (dataDir)");
   }
-  const { engine, sync } = storage;
+  const { sync } = storage;
+  const engine = isCustom(provided.engine) ? checkCustomEngine(provided.engine) : storage.engine;
+  if (isCustom(engine) && sync !== "always") {
+    reject("sync", "a custom engine always syncs", "remove it");
+  }
   if (storage.trustRestoredData && storage.discardRestoredData) {
     reject("discardRestoredData", "conflicts with trustRestoredData", "remove one of the two");
   }
@@ -115,5 +127,32 @@ export function resolveStorage(
   if (engine !== "log" && logField !== undefined) {
     reject(logField, "applies only to the engine log", "remove it, or choose the engine log");
   }
-  return { ...storage, dir: resolve(dataDir) };
+  return { ...storage, engine, dir: resolve(dataDir) };
+}
+
+/** Hides a custom engine from the schema, which knows only names. `resolveStorage` validates it. */
+export function withoutCustomEngine<Input extends { readonly storage?: StorageOptions }>(
+  input: Input,
+): Input {
+  if (!isCustom(input?.storage?.engine)) return input;
+  return { ...input, storage: { ...input.storage, engine: undefined } };
+}
+
+/** Throws a SettingsError. It does not show the engine, whose fields may include secrets. */
+export function checkCustomEngine(engine: unknown): StorageEngine {
+  const { name, open } = (engine ?? {}) as Partial<Record<keyof StorageEngine, unknown>>;
+  const hint = "see docs/how-to/write-a-storage-engine.md";
+  if (typeof open !== "function") {
+    const problem = `must be ${ENGINE_KINDS.join(", ")} or an object with an open method`;
+    throw new SettingsError("storage.engine", undefined, problem, hint);
+  }
+  if (typeof name !== "string" || !CUSTOM_ENGINE_NAME.test(name)) {
+    const problem = "must be 1 to 32 characters of a-z 0-9 -";
+    throw new SettingsError("storage.engine.name", name, problem, hint);
+  }
+  return engine as StorageEngine;
+}
+
+function isCustom(engine: StorageOptions["engine"]): engine is StorageEngine {
+  return (typeof engine === "object" && engine !== null) || typeof engine === "function";
 }

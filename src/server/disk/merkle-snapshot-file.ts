@@ -61,8 +61,11 @@ function encodeHeader(generation: number, enginePath: string): Uint8Array {
 
 function fingerprintOf(enginePath: string): string {
   const hash = createHash("sha256");
-  const names = existsSync(enginePath) ? readdirSync(enginePath).toSorted() : [];
-  for (const name of names) {
+  // A custom engine may have subdirectories.
+  const names = existsSync(enginePath)
+    ? readdirSync(enginePath, { recursive: true, encoding: "utf8" })
+    : [];
+  for (const name of names.toSorted()) {
     if (NON_DATA_FILES.test(name)) continue;
     const { ino, size, mtimeNs, ctimeNs } = statSync(join(enginePath, name), { bigint: true });
     hash.update(`${name} ${ino} ${size} ${mtimeNs} ${ctimeNs}\n`);

@@ -4,7 +4,7 @@ import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:f
 import { join } from "node:path";
 import { test } from "node:test";
 import { keyOf } from "../../core/model/ring/key.ts";
-import type { EngineKind } from "../../core/storage/engine.ts";
+import type { BuiltInEngineKind } from "../../core/storage/engine.ts";
 import { openDataDirectory } from "./data-directory.ts";
 import { NodeStorage } from "./node-storage.ts";
 import { ENGINE_KINDS, STORAGE_DEFAULTS } from "./storage-settings.ts";
@@ -13,7 +13,7 @@ import { temporaryDirectory } from "./temporary-directory.test.ts";
 const OWNER = { clusterId: "c", nodeId: "n1", layout: "1 replicas on n1" };
 const SIZES = { segmentBytes: 65_536, reserveBytes: 65_536, tailCacheBytes: 65_536 };
 
-function open(dir: string, engine: EngineKind): Promise<NodeStorage> {
+function open(dir: string, engine: BuiltInEngineKind): Promise<NodeStorage> {
   return NodeStorage.open({ ...STORAGE_DEFAULTS, ...SIZES, dir, engine }, OWNER);
 }
 

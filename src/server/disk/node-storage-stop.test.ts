@@ -4,9 +4,9 @@ import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import { test, type TestContext } from "node:test";
 import { keyOf } from "../../core/model/ring/key.ts";
-import type { Engine, EngineKind } from "../../core/storage/engine.ts";
+import type { Engine, BuiltInEngineKind } from "../../core/storage/engine.ts";
 import { openDataDirectory } from "./data-directory.ts";
-import { LevelDatabase } from "./engines/level-database.ts";
+import { KeyListDatabase } from "./engines/key-list-database.ts";
 import { LmdbDatabase } from "./engines/lmdb-database.ts";
 import { NodeStorage } from "./node-storage.ts";
 import { ENGINE_KINDS, STORAGE_DEFAULTS } from "./storage-settings.ts";
@@ -16,7 +16,7 @@ const OWNER = { clusterId: "c", nodeId: "n1", layout: "1 replicas on n1" };
 const SIZES = { segmentBytes: 65_536, reserveBytes: 65_536, tailCacheBytes: 65_536 };
 const KEY = keyOf("b", "k");
 
-function open(dir: string, engine: EngineKind): Promise<NodeStorage> {
+function open(dir: string, engine: BuiltInEngineKind): Promise<NodeStorage> {
   return NodeStorage.open({ ...STORAGE_DEFAULTS, ...SIZES, dir, engine }, OWNER);
 }
 
@@ -61,7 +61,7 @@ for (const engine of ENGINE_KINDS) {
 
 for (const [engine, tree] of [
   ["lmdb", LmdbDatabase],
-  ["level", LevelDatabase],
+  ["level", KeyListDatabase],
 ] as const) {
   test(`node storage: ${engine}: a failed commit during shutdown makes the shutdown unclean`, async (t) => {
     const dir = temporaryDirectory(t);

@@ -12,13 +12,14 @@
  *     DIR/addresses-0, addresses-1   the last known addresses of other members
  *     DIR/trees                      Merkle trees, from a clean shutdown until the next boot
  *     DIR/log/ · lmdb/ · level/      the rows; a directory never changes its engine
- *     DIR/log.quarantine-1/ …          restored rows or those of a removed member (`quarantine.ts`)
+ *     DIR/custom-NAME/               the rows of a custom engine
+ *     DIR/log.quarantine-1/ …        restored rows or those of a removed member (`quarantine.ts`)
  *
  * A directory written by another engine is rejected, because an empty store next to the full one
  * would look like data loss.
  */
 import { randomUUID } from "node:crypto";
-import { existsSync } from "node:fs";
+import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import type { BackgroundJob } from "../../core/base/background-scheduler.ts";
 import {
@@ -48,7 +49,7 @@ import { listQuarantined, quarantineData, nextQuarantinePath } from "./quarantin
 import { verifyLayoutFile, layoutDigest } from "./layout-file.ts";
 import { type OpenedEngine, openEngine } from "./open-engine.ts";
 import { BootMarker } from "./boot-marker.ts";
-import { ENGINE_KINDS, type StorageSettings } from "./storage-settings.ts";
+import { engineKindOf, isEngineKind, type StorageSettings } from "./storage-settings.ts";
 import { deleteTrees, saveTrees, loadTrees } from "./merkle-snapshot-file.ts";
 
 export interface StorageOwner {
@@ -161,10 +162,13 @@ export class NodeStorage {
       const isNewMember = isOwn && memberId !== undefined && memberId !== storedId;
       const removedRows =
         isNewMember && existsSync(enginePath(directory, settings))
-          ? { member: storedId, path: nextQuarantinePath(directory.path, settings.engine) }
+          ? {
+              member: storedId,
+              path: nextQuarantinePath(directory.path, engineKindOf(settings.engine)),
+            }
           : undefined;
       if (removedRows !== undefined) {
-        quarantineData(directory.path, settings.engine, removedRows.path);
+        quarantineData(directory.path, engineKindOf(settings.engine), removedRows.path);
       }
       const previous: StoredIdentity = isNewMember ? { kind: "nothing" } : stored;
       const layoutMismatch = await verifyLayoutFile(directory, owner.layout);
@@ -226,7 +230,10 @@ export class NodeStorage {
 
   /** Makes `close` move the rows aside, and returns their new path. */
   quarantineOnClose(): string {
-    this.#quarantinePath ??= nextQuarantinePath(this.#directory.path, this.settings.engine);
+    this.#quarantinePath ??= nextQuarantinePath(
+      this.#directory.path,
+      engineKindOf(this.settings.engine),
+    );
     return this.#quarantinePath;
   }
 
@@ -334,7 +341,7 @@ export class NodeStorage {
       const { path } = this.#directory;
       const isHealthy = this.#problem === undefined;
       if (this.#quarantinePath !== undefined && isHealthy) {
-        quarantineData(path, this.settings.engine, this.#quarantinePath);
+        quarantineData(path, engineKindOf(this.settings.engine), this.#quarantinePath);
       }
     } finally {
       await closed((done) => this.#directory.close(() => done()));
@@ -424,7 +431,7 @@ function isDurableAtRest({ engine, sync }: StorageSettings): boolean {
 }
 
 function enginePath({ path }: DataDirectory, { engine }: StorageSettings): string {
-  return join(path, engine);
+  return join(path, engineKindOf(engine));
 }
 
 /** Describes missing or rolled-back rows, which the engine cannot detect by itself. */
@@ -444,10 +451,12 @@ function isNonEmpty(finding: string): boolean {
 }
 
 function rejectOtherEngines(path: string, { engine }: StorageSettings): void {
-  const other = ENGINE_KINDS.find((kind) => kind !== engine && existsSync(join(path, kind)));
+  const kind = engineKindOf(engine);
+  const other = readdirSync(path).find((name) => name !== kind && isEngineKind(name));
   if (other === undefined) return;
-  const problem = `it was written by the ${other} engine, but the settings specify ${engine}`;
-  throw new DirectoryError(path, problem, `use --engine ${other}, or another directory`);
+  const problem = `it was written by the ${other} engine, but the settings specify ${kind}`;
+  const option = other.startsWith("custom-") ? "open() with that engine" : `--engine ${other}`;
+  throw new DirectoryError(path, problem, `use ${option}, or another directory`);
 }
 
 function closed(close: (done: () => void) => void): Promise<void> {

@@ -19,6 +19,7 @@ import { RESERVE_FILE } from "../../core/storage/log/reserve.ts";
 import type { ScrubResult } from "../../core/storage/log/scrub.ts";
 import type { StoreMark } from "../../core/storage/store-mark.ts";
 import { DirectoryError, systemErrorCode, errorMessage } from "./directory-error.ts";
+import { KeyListEngine } from "./engines/key-list-engine.ts";
 import { LevelEngine } from "./engines/level-engine.ts";
 import { MissingPackageError } from "./engines/optional-package.ts";
 import { LmdbEngine } from "./engines/lmdb-engine.ts";
@@ -67,6 +68,8 @@ export function openEngine(path: string, settings: StorageSettings): Promise<Ope
       return openLibrary(path, LmdbEngine.open(path));
     case "level":
       return openLibrary(path, LevelEngine.open(path, { sync: settings.sync }));
+    default:
+      return openLibrary(path, KeyListEngine.open(settings.engine, path));
   }
 }
 
@@ -77,7 +80,7 @@ async function openLibrary(
   const opened = await opening.catch((error: unknown) => {
     if (error instanceof MissingPackageError) throw error;
     // The libraries' messages are vague. Common causes are a full disk and a corrupt file.
-    const { cause } = error as { readonly cause?: unknown };
+    const { cause } = (error ?? {}) as { readonly cause?: unknown };
     const detail =
       cause instanceof Error ? `${errorMessage(error)}: ${cause.message}` : errorMessage(error);
     const hint =

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { keyOf } from "../../core/model/ring/key.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
-import type { Engine, EngineKind } from "../../core/storage/engine.ts";
+import type { Engine, BuiltInEngineKind } from "../../core/storage/engine.ts";
 import { quarantineData, nextQuarantinePath } from "./quarantine.ts";
 import { NodeStorage } from "./node-storage.ts";
 import { ENGINE_KINDS, STORAGE_DEFAULTS } from "./storage-settings.ts";
@@ -19,7 +19,7 @@ const SIZES = { segmentBytes: 65_536, reserveBytes: 65_536, tailCacheBytes: 65_5
 const KEY = keyOf("b", "k");
 const ROW = Uint8Array.of(1, 2, 3);
 
-function open(dir: string, engine: EngineKind): Promise<NodeStorage> {
+function open(dir: string, engine: BuiltInEngineKind): Promise<NodeStorage> {
   return NodeStorage.open({ ...STORAGE_DEFAULTS, ...SIZES, dir, engine }, OWNER);
 }
 
@@ -33,7 +33,7 @@ async function stop(storage: NodeStorage, engine: Engine, isClean = true): Promi
 }
 
 /** Writes one row to `dir` and copies the directory to `copy`. */
-async function copyOf(dir: string, copy: string, engine: EngineKind): Promise<void> {
+async function copyOf(dir: string, copy: string, engine: BuiltInEngineKind): Promise<void> {
   const storage = await open(dir, engine);
   assert.ok(storage.isVerified);
   await new Promise<void>((written) => {

@@ -16,9 +16,9 @@ import { join } from "node:path";
 import type { EngineKind } from "../../core/storage/engine.ts";
 import { DirectoryError } from "./directory-error.ts";
 import { SYNCS_DIRECTORIES } from "./ensure-directory.ts";
-import { ENGINE_KINDS } from "./storage-settings.ts";
+import { isEngineKind } from "./storage-settings.ts";
 
-const QUARANTINE_NAME = new RegExp(`^(?:${ENGINE_KINDS.join("|")})\\.quarantine-([0-9]+)$`);
+const QUARANTINE_NAME = /^(.+)\.quarantine-([0-9]+)$/;
 
 /** Returns the paths of all quarantined stores in a data directory, oldest first. */
 export function listQuarantined(path: string): readonly string[] {
@@ -49,10 +49,12 @@ export function quarantineData(path: string, engine: EngineKind, quarantinePath:
 }
 
 function quarantinedNames(path: string): readonly string[] {
-  const names = fs.readdirSync(path).filter((name) => QUARANTINE_NAME.test(name));
+  const names = fs
+    .readdirSync(path)
+    .filter((name) => isEngineKind(QUARANTINE_NAME.exec(name)?.[1] ?? ""));
   return names.toSorted((one, other) => numberOf(one) - numberOf(other));
 }
 
 function numberOf(name: string): number {
-  return Number(QUARANTINE_NAME.exec(name)![1]);
+  return Number(QUARANTINE_NAME.exec(name)![2]);
 }

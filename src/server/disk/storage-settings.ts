@@ -1,14 +1,15 @@
 /** The fully resolved storage settings of a node, and their defaults. */
-import type { EngineKind, SyncKind } from "../../core/storage/engine.ts";
+import type { BuiltInEngineKind, EngineKind, SyncKind } from "../../core/storage/engine.ts";
+import type { StorageEngine } from "./engines/storage-engine.ts";
 
-export const ENGINE_KINDS: readonly EngineKind[] = ["log", "lmdb", "level"];
+export const ENGINE_KINDS: readonly BuiltInEngineKind[] = ["log", "lmdb", "level"];
 export const SYNC_KINDS: readonly SyncKind[] = ["always", "interval", "never"];
 
 export interface StorageSettings {
   /** The data directory. It is created if it does not exist. */
   readonly dir: string;
-  /** The storage engine. Default: `"log"`. */
-  readonly engine: EngineKind;
+  /** The name of a built-in storage engine, or a custom engine. Default: `"log"`. */
+  readonly engine: BuiltInEngineKind | StorageEngine;
   /**
    * When a write completes: after a sync (`always`), or once the operating system has it, with
    * periodic syncs (`interval`) or a sync at clean shutdown (`never`). Default: `"always"`.
@@ -41,7 +42,7 @@ export interface StorageSettings {
 
 const MIB = 1024 * 1024;
 
-export const STORAGE_DEFAULTS: Omit<StorageSettings, "dir"> = {
+export const STORAGE_DEFAULTS: Omit<StorageSettings, "dir"> & { readonly engine: "log" } = {
   engine: "log",
   sync: "always",
   syncIntervalMs: 1_000,
@@ -52,3 +53,15 @@ export const STORAGE_DEFAULTS: Omit<StorageSettings, "dir"> = {
   trustRestoredData: false,
   discardRestoredData: false,
 };
+
+export const CUSTOM_ENGINE_NAME: RegExp = /^[a-z0-9-]{1,32}$/;
+
+export function engineKindOf(engine: StorageSettings["engine"]): EngineKind {
+  return typeof engine === "string" ? engine : `custom-${engine.name}`;
+}
+
+/** Returns whether an entry of a data directory has the name of an engine's directory. */
+export function isEngineKind(name: string): name is EngineKind {
+  if (ENGINE_KINDS.some((kind) => kind === name)) return true;
+  return name.startsWith("custom-") && CUSTOM_ENGINE_NAME.test(name.slice("custom-".length));
+}

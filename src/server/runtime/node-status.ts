@@ -2,6 +2,7 @@
 import type { RepairCommand } from "../../core/replication/anti-entropy/admin.ts";
 import { measureDiskSpace } from "../disk/disk-space.ts";
 import type { NodeStorage } from "../disk/node-storage.ts";
+import { engineKindOf } from "../disk/storage-settings.ts";
 import type { Host } from "./host.ts";
 import type { NodeStatus, PeerStatus, StorageStatus } from "../../core/node/status.ts";
 import { VERSION } from "../version.ts";
@@ -78,7 +79,8 @@ export function buildNodeStatus(
 
 function storageStatus(storage: NodeStorage): StorageStatus {
   const { settings, reason, findings, lastScrub, quarantined } = storage;
-  const { dir, engine, sync } = settings;
+  const { dir, sync } = settings;
+  const engine = engineKindOf(settings.engine);
   const disk = measureDiskSpace(dir) ?? null;
   return { dir, engine, sync, disk, boot: reason, findings, scrub: lastScrub ?? null, quarantined };
 }

@@ -39,8 +39,8 @@ export class EngineDirectory {
     this.#syncedMtimeMs = isFresh ? undefined : mtimeMs;
   }
 
-  has(file: RegExp): boolean {
-    return readdirSync(this.path).some((name) => file.test(name));
+  isEmpty(): boolean {
+    return readdirSync(this.path).length === 0;
   }
 
   freeBytes(): number {

@@ -1,6 +1,6 @@
 /**
- * Group commit for the LMDB and LevelDB engines. Writes are collected into batches, and one batch
- * is committed at a time.
+ * Group commit for the LMDB, LevelDB and custom engines. Writes are collected into batches, and one
+ * batch is committed at a time.
  *
  *     put, remove ─▶ pending ──flush──▶ in flight ──▶ database
  *     read            checks pending, then in flight, then the database
@@ -31,7 +31,7 @@ export const REMOVED: Uint8Array = EMPTY_BYTES;
 /** Stored values, or `REMOVED`, by database key. A database key is a binary string. */
 export type CommitBatch = ReadonlyMap<string, Uint8Array>;
 
-/** The operations that `GroupCommitter` needs from LMDB or LevelDB. */
+/** The operations that `GroupCommitter` needs from a database. */
 export interface NativeDatabase {
   /** Throws on a read error. The caller owns the returned bytes. */
   read(dbKey: string): Uint8Array | undefined;

@@ -1,224 +1,54 @@
 /**
  * The storage engine on LevelDB, a log-structured merge tree. It suits write-heavy data sets that
- * do not fit in memory.
- *
- * LevelDB iterators are asynchronous, but `scan` must be synchronous. Each partition therefore has
- * a list of its keys, which a scan reads by index. A key is added to the list in the same batch as
- * its first row. Its index never changes, and is reused after the key is removed. This costs two
- * small extra entries per key, and two lookups per scanned row. The first scan that reaches a
- * damaged list entry misses that key, and starts rebuilding the entry from the key's index entry.
+ * do not fit in memory. It implements the same interface as a custom engine.
  *
  * With sync `always`, a commit syncs LevelDB's log and then the directory, because LevelDB starts a
  * new log file every few MiB without syncing the directory. With the other policies, a write
  * completes once the operating system has it, so it survives a process crash but may not survive a
  * power failure.
  */
-import { assert } from "../../../core/base/assert.ts";
-import { decodeBinaryString } from "../../../core/base/bytes.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
-import {
-  DAMAGED,
-  type EngineStats,
-  type RowEntry,
-  type RowRead,
-  type RowWrite,
-  type ScanPosition,
-  type ScanSlice,
-} from "../../../core/storage/engine.ts";
-import type { StoreMark } from "../../../core/storage/store-mark.ts";
-import { GroupCommitter } from "./group-committer.ts";
-import { EngineDirectory } from "./engine-directory.ts";
+import { readdirSync } from "node:fs";
+import { KeyListEngine, type KeyListOptions } from "./key-list-engine.ts";
+import type { OpenedNativeEngine } from "./native-engine.ts";
 import { rejectAsMissing } from "./optional-package.ts";
-import { rowLength, withChecksum, verifyChecksum } from "./row-checksum.ts";
-import { encodeIndex, decodeIndex, indexEntryKey, listEntryKey } from "./level-keys.ts";
-import { partitionPrefix } from "./partition-prefix.ts";
-import { LevelDatabase } from "./level-database.ts";
-import { type NativeEngine, type OpenedNativeEngine, closeOnError } from "./native-engine.ts";
+import type { EngineDatabase } from "./storage-engine.ts";
 
-export interface LevelOptions {
-  readonly sync?: "always" | "interval" | "never";
-  /** Returns the free disk space. Tests override it; the default queries the file system. */
-  readonly freeBytes?: () => number;
-}
-
-/** The maximum number of free indexes tracked per partition. Scans rediscover the others. */
-const FREE_INDEXES_MAX = 4096;
 const ROWS_FILE = /^\d+\.(log|ldb|sst)$/;
+/** Sorts after every database key. */
+const LAST_KEY = Uint8Array.of(0xff, 0xff, 0xff);
 
-export class LevelEngine implements NativeEngine {
-  readonly #db: LevelDatabase;
-  readonly #committer: GroupCommitter;
-  /** By partition, an exclusive upper bound of the indexes in use. */
-  readonly #listLengths: number[];
-  /** The reusable indexes, by partition. */
-  readonly #freeIndexes: (Set<number> | undefined)[] = [];
-
-  /** The database keys of the damaged list entries for which a repair was started. */
-  readonly #repairedEntries: Set<string> = new Set();
-
-  private constructor(db: LevelDatabase, committer: GroupCommitter, listLengths: number[]) {
-    this.#db = db;
-    this.#committer = committer;
-    this.#listLengths = listLengths;
-  }
-
+export const LevelEngine = {
   /**
    * Opens the store in this directory. Call `start` on the result to get the engine. Rejects with
    * `MissingPackageError` if the package is not installed, and with the library's error if the
    * store cannot be opened, including when another process has it open.
    */
-  static async open(path: string, options: LevelOptions = {}): Promise<OpenedNativeEngine> {
+  async open(path: string, options: KeyListOptions = {}): Promise<OpenedNativeEngine> {
     const { ClassicLevel } = await import("classic-level").catch(rejectAsMissing("classic-level"));
-    const directory = new EngineDirectory(path);
-    const database = new ClassicLevel<Uint8Array, Uint8Array>(directory.path, {
-      keyEncoding: "view",
-      valueEncoding: "view",
-      // Without its CURRENT file, LevelDB would create a new database and delete the data files.
-      createIfMissing: !directory.has(ROWS_FILE),
-    });
-    await database.open();
-    const isSynced = (options.sync ?? "always") === "always";
-    const db = new LevelDatabase(database, directory, isSynced);
-    const { totals, listLengths } = await closeOnError(db, async () => {
-      await directory.syncWithParent();
-      return { totals: await db.totals(), listLengths: await db.listLengths() };
-    });
-    const freeBytes = options.freeBytes ?? ((): number => directory.freeBytes());
-    return {
-      mark: totals.mark,
-      isEmpty: totals.keys === 0 && totals.mark.writes === 0,
-      start: (events) => {
-        const committer = new GroupCommitter(db, events, totals, freeBytes);
-        return new LevelEngine(db, committer, listLengths);
-      },
-      close: () => db.close(),
+    const sync = (options.sync ?? "always") === "always";
+    const open = async (directory: string): Promise<EngineDatabase> => {
+      const database = new ClassicLevel<Uint8Array, Uint8Array>(directory, {
+        keyEncoding: "view",
+        valueEncoding: "view",
+        // Without its CURRENT file, LevelDB would create a new database and delete the data files.
+        createIfMissing: !readdirSync(directory).some((name) => ROWS_FILE.test(name)),
+      });
+      await database.open();
+      return {
+        get: (key) => database.getSync(key),
+        write: (changes) => database.batch(changes, { sync }),
+        keys: (range) => database.keys(range).all(),
+        // LevelDB silently skips corrupt log records when it opens. Compacting an empty key range
+        // flushes the log into a synced table, regardless of the sync policy.
+        close: async () => {
+          try {
+            await database.compactRange(LAST_KEY, LAST_KEY);
+          } finally {
+            await database.close();
+          }
+        },
+      };
     };
-  }
-
-  get(partition: number, key: Key): RowRead {
-    return verifyChecksum(this.#committer.read(partitionPrefix(partition) + key));
-  }
-
-  write(writes: readonly RowWrite[], token: number): void {
-    const hasSpace = this.#committer.reserveSpace(writes);
-    if (hasSpace) for (const write of writes) this.#put(write);
-    this.#committer.endWrite(token, hasSpace ? "durable" : "full");
-  }
-
-  flush(): void {
-    this.#committer.flush();
-  }
-
-  /** Returns rows in the order of their list indexes. */
-  scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice {
-    assert(limit > 0, `scan limit must be positive (got ${limit})`);
-    const first = Number(from ?? 0);
-    const count = this.#listLengths[partition] ?? 0;
-    const end = Math.min(first + limit, count);
-    const entries: RowEntry[] = [];
-    const damaged: Key[] = [];
-    for (let index = first; index < end; index++) {
-      const key = this.#keyAt(partition, index);
-      const row = key === undefined ? undefined : this.get(partition, key);
-      if (key === undefined || row === undefined) continue;
-      if (row === DAMAGED) damaged.push(key);
-      else entries.push({ key, row });
-    }
-    const next = end < count ? end : undefined;
-    return damaged.length === 0 ? { entries, next } : { entries, next, damaged };
-  }
-
-  get mark(): StoreMark {
-    return this.#committer.mark;
-  }
-
-  stats(): EngineStats {
-    return this.#committer.stats();
-  }
-
-  close(closed: () => void): void {
-    this.#committer.close(closed);
-  }
-
-  #put({ partition, key, row }: RowWrite): void {
-    const dbKey = partitionPrefix(partition) + key;
-    const stored = this.#committer.read(dbKey);
-    if (row === undefined) return this.#remove(partition, key, dbKey, stored);
-    if (stored === undefined) {
-      this.#list(partition, key);
-      this.#committer.adjustTotals(1, key.length + row.length);
-    } else {
-      // The length of a row that LevelDB cannot read is unknown.
-      this.#committer.adjustTotals(0, row.length - (stored === DAMAGED ? 0 : rowLength(stored)));
-    }
-    this.#committer.put(dbKey, withChecksum(row));
-  }
-
-  #remove(partition: number, key: Key, dbKey: string, stored: RowRead): void {
-    if (stored === undefined) return;
-    const rowBytes = stored === DAMAGED ? 0 : rowLength(stored);
-    this.#committer.adjustTotals(-1, -key.length - rowBytes);
-    this.#committer.remove(dbKey);
-    const index = this.#indexOf(partition, key);
-    this.#committer.remove(indexEntryKey(partition, key));
-    if (index === undefined) return;
-    this.#committer.remove(listEntryKey(partition, index));
-    this.#setFree(partition, index);
-  }
-
-  #list(partition: number, key: Key): void {
-    const index = this.#takeFree(partition) ?? this.#listLengths[partition] ?? 0;
-    this.#committer.put(listEntryKey(partition, index), withChecksum(Buffer.from(key, "latin1")));
-    this.#committer.put(indexEntryKey(partition, key), withChecksum(encodeIndex(index)));
-    this.#listLengths[partition] = Math.max(this.#listLengths[partition] ?? 0, index + 1);
-  }
-
-  /** Returns the list index of a key. If its index entry is unusable, searches the whole list. */
-  #indexOf(partition: number, key: Key): number | undefined {
-    const stored = verifyChecksum(this.#committer.read(indexEntryKey(partition, key)));
-    const known = stored instanceof Uint8Array ? decodeIndex(stored) : undefined;
-    if (known !== undefined) return known;
-    for (let index = 0; index < (this.#listLengths[partition] ?? 0); index++) {
-      if (this.#keyAt(partition, index) === key) return index;
-    }
-    return undefined;
-  }
-
-  #keyAt(partition: number, index: number): Key | undefined {
-    const entry = verifyChecksum(this.#committer.read(listEntryKey(partition, index)));
-    if (entry === undefined) this.#setFree(partition, index);
-    if (entry === DAMAGED) this.#repair(partition, index);
-    if (entry === undefined || entry === DAMAGED) return undefined;
-    return decodeBinaryString(entry, 0, entry.length) as Key;
-  }
-
-  /**
-   * Rebuilds a damaged list entry, at most once. The new entry is visible as soon as it is put, and
-   * is committed with the next batch.
-   */
-  #repair(partition: number, index: number): void {
-    const dbKey = listEntryKey(partition, index);
-    if (this.#repairedEntries.has(dbKey)) return;
-    this.#repairedEntries.add(dbKey);
-    const put = (key: Key | undefined): void => {
-      // The key may have been removed in the meantime, and its index reused.
-      if (key === undefined || this.#indexOf(partition, key) !== index) return;
-      if (verifyChecksum(this.#committer.read(dbKey)) !== DAMAGED) return;
-      this.#committer.put(dbKey, withChecksum(Buffer.from(key, "latin1")));
-    };
-    // If the database is closed or the iteration fails, the entry stays damaged.
-    this.#db.keyAt(partition, index).then(put, () => {});
-  }
-
-  #setFree(partition: number, index: number): void {
-    const freeIndexes = (this.#freeIndexes[partition] ??= new Set());
-    if (freeIndexes.size < FREE_INDEXES_MAX) freeIndexes.add(index);
-  }
-
-  #takeFree(partition: number): number | undefined {
-    const freeIndexes = this.#freeIndexes[partition];
-    const index: number | undefined = freeIndexes?.values().next().value;
-    if (index !== undefined) freeIndexes!.delete(index);
-    return index;
-  }
-}
+    return KeyListEngine.open({ name: "level", open }, path, options);
+  },
+};

@@ -1,9 +1,9 @@
 /** The conformance tests for removing rows. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Random } from "#src/core/base/random.ts";
-import type { Key } from "#src/core/model/ring/key.ts";
-import type { ScanPosition, ScanSlice } from "#src/core/storage/engine.ts";
+import { Random } from "../core/base/random.ts";
+import type { Key } from "../core/model/ring/key.ts";
+import type { ScanPosition, ScanSlice } from "../core/storage/engine.ts";
 import {
   assertScanned,
   bytes,

@@ -6,7 +6,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after } from "node:test";
-import type { Engine, EngineEvents } from "#src/core/storage/engine.ts";
+import type { Engine, EngineEvents } from "../core/storage/engine.ts";
 import type { EngineUnderTest } from "./engine-harness.ts";
 
 export interface Opened {

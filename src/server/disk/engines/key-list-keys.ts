@@ -1,5 +1,5 @@
 /**
- * The key layout in LevelDB, which does not limit key length. Every value has a checksum.
+ * The key layout in LevelDB and in custom engines. Every value has a checksum.
  *
  *     row     [partition u16 | key]             the row
  *     list    [partition u16 | 0 | index u32]   the key that has this index in its partition
@@ -66,6 +66,6 @@ export function decodeIndex(bytes: Uint8Array): number | undefined {
   return new DataView(bytes.buffer, bytes.byteOffset).getUint32(0);
 }
 
-export function isRowKey(dbKey: Uint8Array): boolean {
-  return dbKey.length > 2 && dbKey[2]! > INDEX.charCodeAt(0);
+export function isRowKey(dbKey: string): boolean {
+  return dbKey.length > 2 && dbKey[2]! > INDEX;
 }

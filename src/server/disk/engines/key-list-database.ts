@@ -1,8 +1,7 @@
 /**
- * Adapts the `classic-level` package to `NativeDatabase`. Each commit is one LevelDB batch and one
- * promise. Iterators are used only at startup and to repair a damaged list entry.
+ * Adapts an `EngineDatabase` to `NativeDatabase`. Each commit is one write. Key ranges are read
+ * only at startup and to repair a damaged list entry.
  */
-import type { ClassicLevel } from "classic-level";
 import { decodeBinaryString } from "../../../core/base/bytes.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import { DAMAGED, type EngineStats } from "../../../core/storage/engine.ts";
@@ -13,45 +12,45 @@ import {
   parseListEntryKey,
   isRowKey,
   parseIndexEntryKey,
-} from "./level-keys.ts";
+} from "./key-list-keys.ts";
 import { partitionPrefix } from "./partition-prefix.ts";
 import { type NativeDatabase, type CommitBatch, REMOVED } from "./group-committer.ts";
 import type { EngineDirectory } from "./engine-directory.ts";
 import { rowLength, verifyChecksum } from "./row-checksum.ts";
 import { newMark, type EngineTotals, TOTALS_KEY, decodeTotals } from "./engine-totals.ts";
+import type { EngineChange, EngineDatabase } from "./storage-engine.ts";
 
 /** Sorts after every database key. */
 const KEY_UPPER_BOUND = "\xff\xff\xff";
+const PAGE_KEYS = 1_000;
 
-export class LevelDatabase implements NativeDatabase {
-  readonly #database: ClassicLevel<Uint8Array, Uint8Array>;
+export class KeyListDatabase implements NativeDatabase {
+  readonly #database: EngineDatabase;
   readonly #directory: EngineDirectory;
-  /** Whether a commit syncs both its data and the directory. */
+  /** Whether a commit syncs the directory. */
   readonly #isSynced: boolean;
+  readonly #pendingPages: Set<Promise<unknown>> = new Set();
   #closing: Promise<void> | undefined = undefined;
 
-  constructor(
-    database: ClassicLevel<Uint8Array, Uint8Array>,
-    directory: EngineDirectory,
-    isSynced: boolean,
-  ) {
+  constructor(database: EngineDatabase, directory: EngineDirectory, isSynced: boolean) {
     this.#database = database;
     this.#directory = directory;
     this.#isSynced = isSynced;
   }
 
   read(dbKey: string): Uint8Array | undefined {
-    return this.#database.getSync(bytesOf(dbKey));
+    if (this.#closing !== undefined) throw new Error("the database is closed");
+    const stored = this.#database.get(bytesOf(dbKey));
+    if (stored === undefined || stored instanceof Uint8Array) return stored;
+    throw new TypeError("get must synchronously return a Uint8Array or undefined");
   }
 
   async commit(batch: CommitBatch): Promise<void> {
-    const rows = Array.from(batch, ([dbKey, value]) => {
+    const changes = Array.from(batch, ([dbKey, value]): EngineChange => {
       const key = bytesOf(dbKey);
-      return value === REMOVED
-        ? { type: "del" as const, key }
-        : { type: "put" as const, key, value };
+      return value === REMOVED ? { type: "del", key } : { type: "put", key, value };
     });
-    await this.#database.batch(rows, { sync: this.#isSynced });
+    await this.#database.write(changes);
     if (this.#isSynced) await this.#directory.sync();
   }
 
@@ -60,8 +59,6 @@ export class LevelDatabase implements NativeDatabase {
     const listLengths: number[] = [];
     for (let before = await this.#lastBefore(KEY_UPPER_BOUND); before !== undefined;) {
       const partition = before.charCodeAt(0) * 0x100 + before.charCodeAt(1);
-      // Only the totals key is shorter than two bytes.
-      if (before.length < 2) break;
       const last = await this.#lastBefore(listUpperBound(partition));
       const index = last === undefined ? undefined : parseListEntryKey(last);
       if (index !== undefined) listLengths[partition] = index + 1;
@@ -72,14 +69,10 @@ export class LevelDatabase implements NativeDatabase {
 
   /** Finds the key that has this index by scanning the index entries of the partition. */
   async keyAt(partition: number, index: number): Promise<Key | undefined> {
-    const range = {
-      gt: bytesOf(listUpperBound(partition)),
-      lt: bytesOf(indexUpperBound(partition)),
-    };
-    for await (const [dbKey, stored] of this.#database.iterator(range)) {
-      const bytes = verifyChecksum(stored);
+    for await (const dbKey of this.#keys(listUpperBound(partition), indexUpperBound(partition))) {
+      const bytes = verifyChecksum(this.read(dbKey));
       if (!(bytes instanceof Uint8Array) || decodeIndex(bytes) !== index) continue;
-      return parseIndexEntryKey(decodeBinaryString(dbKey, 0, dbKey.length));
+      return parseIndexEntryKey(dbKey);
     }
     return undefined;
   }
@@ -90,36 +83,47 @@ export class LevelDatabase implements NativeDatabase {
     return { ...(await this.#recount()), mark: newMark() };
   }
 
-  /**
-   * Flushes LevelDB's write-ahead log into a synced table, regardless of the sync policy, and then
-   * closes. LevelDB silently skips corrupt log records when it opens. Compacting an empty key range
-   * performs only this flush.
-   */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
   }
 
   async #close(): Promise<void> {
-    try {
-      await this.#database.compactRange(bytesOf(KEY_UPPER_BOUND), bytesOf(KEY_UPPER_BOUND));
-      await this.#directory.sync();
-    } finally {
-      await this.#database.close();
-    }
+    await Promise.allSettled(this.#pendingPages);
+    await this.#database.close();
+    await this.#directory.sync();
   }
 
   async #lastBefore(dbKey: string): Promise<string | undefined> {
-    const keys = this.#database.keys({ lt: bytesOf(dbKey), reverse: true, limit: 1 });
-    const [last] = await keys.all();
-    return last === undefined ? undefined : decodeBinaryString(last, 0, last.length);
+    return (await this.#page(TOTALS_KEY, dbKey, true, 1))[0];
+  }
+
+  async *#keys(after: string, before: string): AsyncGenerator<string, void> {
+    for (let last: string | undefined = after; last !== undefined;) {
+      const page: readonly string[] = await this.#page(last, before, false, PAGE_KEYS);
+      yield* page;
+      last = page.at(-1);
+    }
+  }
+
+  /** Rejects a key outside the range, because the callers would otherwise loop forever. */
+  async #page(gt: string, lt: string, reverse: boolean, limit: number): Promise<string[]> {
+    if (this.#closing !== undefined) throw new Error("the database is closed");
+    const range = { gt: bytesOf(gt), lt: bytesOf(lt), reverse, limit };
+    const pending = Promise.resolve(this.#database.keys(range));
+    this.#pendingPages.add(pending);
+    const keys = await pending.finally(() => this.#pendingPages.delete(pending));
+    const dbKeys = keys.map((key) => decodeBinaryString(key, 0, key.length));
+    if (dbKeys.every((dbKey) => dbKey > gt && dbKey < lt)) return dbKeys;
+    throw new RangeError("keys returned a key outside the range");
   }
 
   /** Counts all rows. Used only if the totals are missing or damaged. */
   async #recount(): Promise<EngineStats> {
     const stats = { keys: 0, bytes: 0 };
-    for await (const [dbKey, stored] of this.#database.iterator({ gt: bytesOf(TOTALS_KEY) })) {
-      if (!isRowKey(dbKey)) continue;
+    for await (const dbKey of this.#keys(TOTALS_KEY, KEY_UPPER_BOUND)) {
+      const stored = isRowKey(dbKey) ? this.read(dbKey) : undefined;
+      if (stored === undefined) continue;
       stats.keys++;
       stats.bytes += dbKey.length - 2 + rowLength(stored);
     }

@@ -4,9 +4,9 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Random } from "#src/core/base/random.ts";
-import { USER_KEY_BYTES_MAX, type Key } from "#src/core/model/ring/key.ts";
-import type { ScanPosition, ScanSlice } from "#src/core/storage/engine.ts";
+import { Random } from "../core/base/random.ts";
+import { USER_KEY_BYTES_MAX, type Key } from "../core/model/ring/key.ts";
+import type { ScanPosition, ScanSlice } from "../core/storage/engine.ts";
 import { testRemovalIsDurable, testRemoval } from "./engine-removal.ts";
 import {
   assertScanned,

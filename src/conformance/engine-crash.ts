@@ -7,12 +7,13 @@
  */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
+import type { Readable } from "node:stream";
 import { test } from "node:test";
-import { fileURLToPath } from "node:url";
-import { Random } from "#src/core/base/random.ts";
-import type { Key } from "#src/core/model/ring/key.ts";
-import type { Engine } from "#src/core/storage/engine.ts";
+import { Random } from "../core/base/random.ts";
+import type { Key } from "../core/model/ring/key.ts";
+import type { Engine } from "../core/storage/engine.ts";
 import { temporaryDirectory, type OpenEngine } from "./engine-on-disk.ts";
+import { type EngineSource, openerOf } from "./engine-source.ts";
 import {
   toggledKey,
   indexOf,
@@ -21,18 +22,17 @@ import {
   WRITER_KEYS,
   WRITER_PARTITION,
   writerKeys,
+  writerProgram,
 } from "./engine-writer.ts";
 
 /** Set the environment variable CRASH_CYCLES to run more cycles. */
 const CYCLES = Number(process.env["CRASH_CYCLES"] ?? 10);
 const KILLED_AFTER_MS_MAX = 250;
-const WRITER = fileURLToPath(new URL("./engine-writer.js", import.meta.url));
+/** Ends a writer that never completes a write. */
+const WRITER_TIMEOUT_MS = 60_000;
 
-/** The child process loads the engine as `className` from `module`, such as "#src/….ts". */
-export function testCrashes(
-  name: string,
-  { module, className, open }: { module: string; className: string; open: OpenEngine },
-): void {
+export function testCrashes(name: string, source: EngineSource): void {
+  const open = openerOf(source);
   void test(`${name}: keeps every completed write across ${CYCLES} kills`, async (t) => {
     const directory = temporaryDirectory();
     const random = new Random(`crash ${process.pid}`);
@@ -41,7 +41,10 @@ export function testCrashes(
     let writes = 0;
     for (let cycle = 0; cycle < CYCLES; cycle++) {
       const killAfterMs = random.integer(KILLED_AFTER_MS_MAX);
-      const output = await killedWriter([module, className, directory, `${first}`], killAfterMs);
+      const output = await killedWriter(
+        [JSON.stringify(source), directory, `${first}`],
+        killAfterMs,
+      );
       // The last line may be incomplete.
       for (const line of output.split("\n").slice(0, -1)) {
         completed[indexOf(Number(line))] = numberOf(Number(line));
@@ -58,19 +61,22 @@ export function testCrashes(
 
 /** Runs a writer, kills it `killAfterMs` after its first output, and returns the output. */
 function killedWriter(args: readonly string[], killAfterMs: number): Promise<string> {
-  const writer = spawn(process.execPath, [WRITER, ...args], { stdio: ["ignore", "pipe", "pipe"] });
+  const writer = spawn(process.execPath, [writerProgram(), ...args], {
+    stdio: ["ignore", "ignore", "pipe", "pipe"],
+    timeout: WRITER_TIMEOUT_MS,
+  });
   let output = "";
   let problem = "";
-  writer.stdout.setEncoding("latin1").on("data", (text: string) => {
+  (writer.stdio[3] as Readable).setEncoding("latin1").on("data", (text: string) => {
     if (output === "") setTimeout(() => writer.kill("SIGKILL"), killAfterMs);
     output += text;
   });
-  writer.stderr.on("data", (text: Buffer) => (problem += text.toString()));
+  writer.stderr!.on("data", (text: Buffer) => (problem += text.toString()));
   return new Promise((resolve, reject) => {
     writer.on("error", reject);
     writer.on("close", (code, signal) => {
       if (signal === "SIGKILL") resolve(output);
-      else reject(new Error(`the writer exited with code ${code}: ${problem}`));
+      else reject(new Error(`the writer exited with ${signal ?? `code ${code}`}: ${problem}`));
     });
   });
 }
@@ -83,6 +89,14 @@ async function check(
 ): Promise<number> {
   const events = { completed: () => {}, failed: (problem: string) => assert.fail(problem) };
   const engine = (await open(directory)).start(events);
+  try {
+    return checkRows(engine, completed);
+  } finally {
+    await new Promise<void>((closed) => engine.close(closed));
+  }
+}
+
+function checkRows(engine: Engine, completed: readonly number[]): number {
   let highest = -1;
   let keys = 0;
   for (const [index, number] of completed.entries()) {
@@ -94,9 +108,9 @@ async function check(
     if (found >= 0) keys += found % 2 === 0 ? 3 : 2;
     highest = Math.max(highest, found);
   }
-  assert.equal(engine.stats().keys, keys);
-  assert.equal(engine.scan(WRITER_PARTITION, undefined, 10_000).entries.length, keys);
-  await new Promise<void>((closed) => engine.close(closed));
+  assert.equal(engine.stats().keys, keys, "the key count does not match the rows");
+  const { entries } = engine.scan(WRITER_PARTITION, undefined, 10_000);
+  assert.equal(entries.length, keys, "a scan does not match the rows");
   return highest;
 }
 

@@ -6,15 +6,15 @@
  * until all writes are durable.
  */
 import assert from "node:assert/strict";
-import type { Random } from "#src/core/base/random.ts";
-import { keyOf, type Key } from "#src/core/model/ring/key.ts";
+import type { Random } from "../core/base/random.ts";
+import { keyOf, type Key } from "../core/model/ring/key.ts";
 import type {
   DiskWriteResult,
   Engine,
   EngineEvents,
   ScanPosition,
   ScanSlice,
-} from "#src/core/storage/engine.ts";
+} from "../core/storage/engine.ts";
 
 export interface EngineUnderTest {
   readonly engine: Engine;

@@ -1,17 +1,19 @@
 /**
  * A child process that writes to an engine until it is killed. It prints the token of each
- * completed write on a line of standard output.
+ * completed write on a line of file descriptor 3, because the engine may use standard output.
  *
- *     node engine-writer.js <module> <class> <directory> <first number>
+ *     node engine-writer.js <EngineSource as JSON> <directory> <first number>
  *
  * Every write puts two rows that contain its number, one of them under a key longer than 2000
  * bytes. Even-numbered writes put a third row, and odd-numbered writes remove it.
  */
 import { writeSync } from "node:fs";
-import { Random } from "#src/core/base/random.ts";
-import { keyOf, type Key } from "#src/core/model/ring/key.ts";
-import type { Engine, EngineEvents, RowWrite } from "#src/core/storage/engine.ts";
+import { fileURLToPath } from "node:url";
+import { Random } from "../core/base/random.ts";
+import { keyOf, type Key } from "../core/model/ring/key.ts";
+import type { Engine, EngineEvents, RowWrite } from "../core/storage/engine.ts";
 import type { OpenEngine } from "./engine-on-disk.ts";
+import { type EngineSource, openerOf } from "./engine-source.ts";
 
 export const WRITER_KEYS = 300;
 export const WRITER_PARTITION = 5;
@@ -42,10 +44,6 @@ export function numberIn(row: Uint8Array): number {
   return new DataView(row.buffer, row.byteOffset).getFloat64(0);
 }
 
-interface EngineClass {
-  readonly open: OpenEngine;
-}
-
 const WRITES_PER_TICK = 8;
 const IN_FLIGHT_MAX = 64;
 
@@ -65,7 +63,7 @@ async function write(open: OpenEngine, directory: string, first: number): Promis
   };
   const engine: Engine = (await open(directory)).start(events);
   const onTick = (): void => {
-    if (lines !== "") writeSync(1, lines);
+    if (lines !== "") writeSync(3, lines);
     lines = "";
     for (let i = 0; i < WRITES_PER_TICK && inFlight < IN_FLIGHT_MAX; i++) {
       const index = random.integer(WRITER_KEYS);
@@ -94,9 +92,12 @@ function writesOf(index: number, number: number): RowWrite[] {
   ];
 }
 
-const [, program, module, name, directory, first] = process.argv;
-if (program !== undefined && import.meta.filename === program && module !== undefined) {
-  const engines = (await import(module)) as Record<string, EngineClass>;
-  const { open } = engines[name!]!;
-  await write((path) => open(path), directory!, Number(first));
+/** Returns the path of this module. In the npm package, that is the bundle which contains it. */
+export function writerProgram(): string {
+  return fileURLToPath(import.meta.url);
+}
+
+if (process.argv[1] === writerProgram()) {
+  const [source, directory, first] = process.argv.slice(2);
+  void write(openerOf(JSON.parse(source!) as EngineSource), directory!, Number(first));
 }
