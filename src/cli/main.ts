@@ -121,6 +121,11 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
       load: async () => (await import("./cluster/safe-to-stop.ts")).defineSafeToStop,
     },
     {
+      name: "finalize-upgrade",
+      summary: "Switch to the data format of the new release",
+      load: async () => (await import("./cluster/finalize-upgrade.ts")).defineFinalizeUpgrade,
+    },
+    {
       name: "repair",
       summary: "Run anti-entropy repair now",
       load: async () => (await import("./cluster/repair.ts")).defineRepair,

@@ -36,6 +36,11 @@ interface PartitionFilter {
   readonly partition?: number | undefined;
 }
 
+interface UpgradeFinalized {
+  readonly kind: "finalized";
+  readonly formatVersion: number;
+}
+
 interface AdminApi {
   "hints.list": (params: NoParams) => HintReport;
   "hints.deliver": (params: { readonly target?: NodeId | undefined }) => HintReport;
@@ -50,6 +55,7 @@ interface AdminApi {
   "layout.revert": (params: NoParams) => LayoutCommandResult;
   "layout.pause": (params: NoParams) => LayoutCommandResult;
   "layout.resume": (params: NoParams) => LayoutCommandResult;
+  "upgrade.finalize": (params: NoParams) => UpgradeFinalized | LayoutRejection;
 }
 
 export type AdminMethod = keyof AdminApi;
@@ -170,6 +176,11 @@ const LAYOUT_RESULT = v.variant("kind", [
   LAYOUT_REJECTION,
 ]);
 
+const FINALIZE_RESULT = v.variant("kind", [
+  v.object({ kind: v.literal("finalized"), formatVersion: COUNT }),
+  LAYOUT_REJECTION,
+]);
+
 const METHODS: {
   readonly [Method in AdminMethod]: {
     /** The grant that a token needs for all keys. */
@@ -207,6 +218,7 @@ const METHODS: {
   "layout.revert": { permission: "admin", params: NO_PARAMS, result: LAYOUT_RESULT },
   "layout.pause": { permission: "admin", params: NO_PARAMS, result: LAYOUT_RESULT },
   "layout.resume": { permission: "admin", params: NO_PARAMS, result: LAYOUT_RESULT },
+  "upgrade.finalize": { permission: "admin", params: NO_PARAMS, result: FINALIZE_RESULT },
 };
 
 export const ADMIN_METHODS = Object.keys(METHODS) as readonly AdminMethod[];

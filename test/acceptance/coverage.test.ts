@@ -155,7 +155,7 @@ test("coverage: every status field is accurate and has a test", async () => {
     const { isUp, lastSeenMs } = degraded.members[2]!;
     assert.ok(!isUp && lastSeenMs! > 0 && lastSeenMs! < left[0]!.uptimeMs);
     const { stdout } = await gramme(["status", "--node", cluster.addresses[0]!]);
-    assert.match(stdout, /^n2 +\S+ +down +- +- +\d+ m?s ago +-$/m);
+    assert.match(stdout, /^n2 +\S+ +down +- +- +\d+ m?s ago +- +- +-$/m);
     const { reason, ...down } = left[2] as object as { readonly reason: string };
     assert.deepEqual(down, { id: "n2", address: cluster.addresses[2], state: "down" });
     assert.match(reason, /127\.0\.0\.1/);

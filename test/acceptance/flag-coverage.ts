@@ -33,6 +33,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
       "watch --token-file",
       "locate --token-file",
       "safe-to-stop --token-file",
+      "finalize-upgrade --token-file",
     ],
   ],
   [
@@ -48,6 +49,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
       "batch --tls-ca --tls-cert --tls-key",
       "status --tls-ca --tls-cert --tls-key",
       "safe-to-stop --tls-ca --tls-cert --tls-key",
+      "finalize-upgrade --tls-ca --tls-cert --tls-key",
       "ring --tls-ca --tls-cert --tls-key",
       "hints list|deliver|drop --tls-ca --tls-cert --tls-key",
       "cas-recovery status|force --tls-ca --tls-cert --tls-key",
@@ -206,6 +208,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
       "watch --node --timeout",
       "locate --node",
       "safe-to-stop --timeout --node",
+      "finalize-upgrade --timeout --node",
       "ring --timeout --node",
       "hints list|deliver|drop --timeout --node",
       "cas-recovery status|force --timeout --node",
@@ -250,6 +253,11 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     "test/end-to-end/rolling-refill",
     "safe-to-stop: fails while a peer is down",
     ["safe-to-stop --wait --json"],
+  ],
+  [
+    "test/end-to-end/rolling-upgrade",
+    "upgrade: a cluster under load is upgraded, rolled back, upgraded again and finalized",
+    ["finalize-upgrade --yes --json"],
   ],
   [
     "test/end-to-end/cli-repair",

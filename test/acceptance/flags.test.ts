@@ -105,6 +105,7 @@ test("flags: --timeout limits the wait for an unresponsive node in every command
     "watch",
     "ring",
     "safe-to-stop n0",
+    "finalize-upgrade --yes",
     ...["list", "deliver", "drop --target n1"].map((each) => `hints ${each}`),
     ...["show", "plan", "apply", "revert", "pause", "resume"].map((each) => `layout ${each}`),
     ...["status", "force"].map((each) => `cas-recovery ${each}`),

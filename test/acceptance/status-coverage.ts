@@ -124,6 +124,11 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
     ["nodes[].openRequests"],
   ],
   [
+    "test/end-to-end/rolling-upgrade",
+    "upgrade: a cluster under load is upgraded, rolled back, upgraded again and finalized",
+    ["nodes[].formatVersion", "nodes[].formatMax", "nodes[].peers[].protocol"],
+  ],
+  [
     "test/end-to-end/rolling-refill",
     "safe-to-stop: fails while a peer is down",
     [

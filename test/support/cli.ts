@@ -23,6 +23,8 @@ export interface RunOptions {
   readonly cwd?: string;
   /** A longer time limit, for slow commands. */
   readonly withinMs?: number;
+  /** The path of another build to run instead of `CLI`. */
+  readonly cli?: string;
 }
 
 export const CLI: string = fileURLToPath(new URL("../../bin/gramme.js", import.meta.url));
@@ -37,7 +39,7 @@ export async function gramme(
   args: readonly string[],
   options: RunOptions = {},
 ): Promise<ProcessResult> {
-  const child = start(args, options.env, options.cwd);
+  const child = start(args, options.env, options.cwd, options.cli);
   const output = listen(child);
   child.stdin!.on("error", () => {});
   child.stdin!.end(options.input ?? "");
@@ -75,8 +77,9 @@ export class RunningProcess {
     args: readonly string[],
     env: Readonly<Record<string, string>> = {},
     cwd?: string,
+    cli?: string,
   ): Promise<RunningProcess> {
-    const running = new RunningProcess(args, env, cwd);
+    const running = new RunningProcess(args, env, cwd, cli);
     try {
       await running.#ready();
     } catch (error) {
@@ -98,8 +101,9 @@ export class RunningProcess {
     args: readonly string[],
     env: Readonly<Record<string, string>>,
     cwd?: string,
+    cli?: string,
   ) {
-    this.process = start(args, env, cwd);
+    this.process = start(args, env, cwd, cli);
     this.#output = listen(this.process);
   }
 
@@ -212,6 +216,7 @@ function start(
   args: readonly string[],
   env: Readonly<Record<string, string>> = {},
   cwd?: string,
+  cli: string = CLI,
 ): ChildProcess {
   // Otherwise the nodes of all tests would share the default data directories in the checkout.
   const hasStorage = args.some((arg) => /^--(data-dir|memory|config|help)$/.test(arg));
@@ -219,7 +224,7 @@ function start(
   const inherited = Object.entries(process.env).filter(
     ([name]) => !/^(GRAMME_|NODE_TEST|FORCE_COLOR|NO_COLOR|npm_)/.test(name),
   );
-  return spawn(process.execPath, [CLI, ...args, ...(needsMemory ? ["--memory"] : [])], {
+  return spawn(process.execPath, [cli, ...args, ...(needsMemory ? ["--memory"] : [])], {
     cwd,
     stdio: ["pipe", "pipe", "pipe"],
     env: { ...Object.fromEntries(inherited), ...env },

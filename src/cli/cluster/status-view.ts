@@ -23,6 +23,7 @@ export type NodeEntry = NodeStatus | DownNode;
 
 const COLUMNS_MAX = 100;
 const LEGEND = [
+  "FORMAT is the format version in use, and the highest that the node supports.",
   "Counts begin when a node starts. KEYS and BYTES include tombstones and hints.",
   "MEMORY is the resident memory of the process, and its --max-memory.",
   "A pair is one partition compared with one other replica. Pairs are verified automatically.",
@@ -68,9 +69,9 @@ function memberTable(nodes: readonly NodeEntry[], { members }: ClusterSummary): 
     if (node.state === "down") {
       const ms = lastSeen.get(id) ?? null;
       const seen = ms === null ? "unknown" : `${formatDuration(ms)} ago`;
-      return [id, address, colorize("red", "down"), "-", "-", seen, "-"];
+      return [id, address, colorize("red", "down"), "-", "-", seen, "-", "-", "-"];
     }
-    const { state, pid, uptimeMs, peers } = node;
+    const { state, pid, uptimeMs, peers, version, formatVersion, formatMax } = node;
     const connected = peers.filter((peer) => peer.state === "connected").length;
     return [
       id,
@@ -80,9 +81,21 @@ function memberTable(nodes: readonly NodeEntry[], { members }: ClusterSummary): 
       formatDuration(uptimeMs),
       "now",
       formatProgress(connected, peers.length),
+      version,
+      formatProgress(formatVersion, formatMax),
     ];
   });
-  const head = ["NODE", "ADDRESS", "STATE", "PID", "UPTIME", "LAST SEEN", "PEERS"];
+  const head = [
+    "NODE",
+    "ADDRESS",
+    "STATE",
+    "PID",
+    "UPTIME",
+    "LAST SEEN",
+    "PEERS",
+    "VERSION",
+    "FORMAT",
+  ];
   return { head, right: ["PID"], rows };
 }
 

@@ -94,6 +94,9 @@ function printWarnings(nodes: readonly NodeEntry[]): void {
   for (const node of nodes) {
     for (const warning of warningsOf(node)) printStderr(`${nodeName(node.id)} ${warning}`);
   }
+  if (canFinalize(nodes)) {
+    printStderr("the upgrade can still be rolled back; gramme finalize-upgrade completes it");
+  }
   const missing = missingConnections(nodes);
   for (const line of missing.slice(0, MISSING_SHOWN)) printStderr(line);
   const hidden = missing.length - MISSING_SHOWN;
@@ -124,6 +127,10 @@ function* warningsOf(node: NodeEntry): Iterable<string> {
   if (expiresSoon(certificateExpiresAt)) {
     yield `has a certificate that expires at ${certificateExpiresAt}: renew it`;
   }
+}
+
+function canFinalize(nodes: readonly NodeEntry[]): boolean {
+  return nodes.every((node) => isRunning(node) && node.formatVersion < node.formatMax);
 }
 
 function isRunning(node: NodeEntry): node is NodeStatus {

@@ -1,6 +1,7 @@
 /**
  * The status document of a node. It is sent as JSON in response to a status request, and `gramme
- * status` displays it. Later releases may add fields but never remove them.
+ * status` displays it. Later releases may add fields but never remove them. Code that reads the
+ * status of another node must treat such a field as optional.
  */
 import type { BootReason } from "../cluster/identity/boot.ts";
 import type { RefillReport } from "../cluster/rebalance/refill.ts";
@@ -53,6 +54,8 @@ export interface PeerStatus {
   readonly state: PeerState;
   /** The last known reason that the peer is not connected. Empty while it is connected. */
   readonly problem: string;
+  /** The protocol version that both nodes use, or null while the peer is not connected. */
+  readonly protocol: number | null;
   /** Time since data last arrived from the peer, or null if none has since this node started. */
   readonly lastSeenMs: number | null;
   /** Messages dropped since startup because there was no connection or the send queue was full. */
@@ -110,6 +113,10 @@ export interface NodeStatus {
   readonly clusterId: string;
   /** The Gramme version that the node runs. */
   readonly version: string;
+  /** The format version of the data that the node writes. Finalizing an upgrade raises it. */
+  readonly formatVersion: number;
+  /** The highest format version that the node supports. */
+  readonly formatMax: number;
   /** The ID of the node's process. */
   readonly pid: number;
   /** The lifecycle stage. A node serves requests while it is `running`. */

@@ -35,6 +35,7 @@ export const FRAME_KIND = {
   relayRequest: 8,
   relayAccepted: 9,
   endpoints: 10,
+  formatVersion: 11,
 
   write: 16,
   writeAck: 17,

@@ -27,6 +27,7 @@ import { decodeMessage, encodeMessage } from "./message-codec.ts";
 import { INPUTS, MARGIN, Mutator } from "./mutator.test.ts";
 import { readFixtures } from "./payload-codec.test.ts";
 import { decodeRejection, encodeRejection } from "./rejection.ts";
+import { decodeFormatVersion, encodeFormatVersion } from "./format-version.ts";
 import { decodeRouting, encodeRouting } from "./routing-codec.ts";
 
 const HEAD_BYTES = 5;
@@ -108,6 +109,11 @@ const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
   relayRequest: routingReencoder(FRAME_KIND.relayRequest),
   relayAccepted: routingReencoder(FRAME_KIND.relayAccepted),
   endpoints: routingReencoder(FRAME_KIND.endpoints),
+  formatVersion: (writer, bytes, start, end) => {
+    const version = decodeFormatVersion(bytes, start, end);
+    if (version !== undefined) encodeFormatVersion(writer, version);
+    return version !== undefined;
+  },
   write: messageReencoder(FRAME_KIND.write),
   writeAck: messageReencoder(FRAME_KIND.writeAck),
   read: messageReencoder(FRAME_KIND.read),

@@ -53,6 +53,7 @@ import { decodeKademlia, encodeKademlia } from "./kademlia-codec.ts";
 import { decodeMessage, encodeMessage } from "./message-codec.ts";
 import { readFixtures } from "./payload-codec.test.ts";
 import { type ConnectionRejection, decodeRejection, encodeRejection } from "./rejection.ts";
+import { decodeFormatVersion, encodeFormatVersion } from "./format-version.ts";
 import { decodeRouting, encodeRouting } from "./routing-codec.ts";
 
 const fixtures: ReadonlyMap<string, string> = new Map(
@@ -457,6 +458,8 @@ const NODE_HANDSHAKE: HandshakeMessage = {
   layoutFingerprint: "0123456789abcdef",
   address: "[2001:db8::1]:7400",
   gcEpoch: 300,
+  formatVersion: 1,
+  formatMax: 300,
 };
 const CLIENT_HANDSHAKE: HandshakeMessage = {
   protocolMin: 1,
@@ -469,6 +472,8 @@ const CLIENT_HANDSHAKE: HandshakeMessage = {
   layoutFingerprint: "",
   address: "",
   gcEpoch: 0,
+  formatVersion: 0,
+  formatMax: 0,
 };
 const REJECTION: ConnectionRejection = {
   code: "WRONG_CLUSTER",
@@ -600,6 +605,15 @@ test("golden bytes: handshakes", () => {
   }
 });
 
+test("golden bytes: format version", () => {
+  assert.equal(
+    hexOf((writer) => encodeFormatVersion(writer, 300)),
+    fixtures.get("format-version"),
+  );
+  const { bytes, start, end } = frameOf("format-version");
+  assert.equal(decodeFormatVersion(bytes, start, end), 300);
+});
+
 test("golden bytes: routing", () => {
   const member = nodeId("n2");
   for (const message of [
@@ -684,6 +698,6 @@ test("golden bytes: every frame kind has a fixture", () => {
 
 test("golden bytes: a new frame kind needs a new protocol version", () => {
   // An older node closes the connection when it receives a frame of an unknown kind.
-  const kindsByVersion = new Map([[1, 50]]);
+  const kindsByVersion = new Map([[1, 51]]);
   assert.equal(Object.keys(FRAME_KIND).length, kindsByVersion.get(PROTOCOL_MAX));
 });

@@ -26,6 +26,8 @@ const N1: HandshakeMessage = {
   layoutFingerprint: "00ff",
   address: "a:1",
   gcEpoch: 0,
+  formatVersion: 1,
+  formatMax: 1,
 };
 const N2: HandshakeMessage = { ...N1, nodeId: nodeId("n2"), generation: 9, address: "b:2" };
 const CLIENT: HandshakeMessage = {
@@ -39,6 +41,8 @@ const CLIENT: HandshakeMessage = {
   layoutFingerprint: "",
   address: "",
   gcEpoch: 0,
+  formatVersion: 0,
+  formatMax: 0,
 };
 
 function bodyOf(encode: (writer: ByteWriter) => void): Uint8Array {
@@ -174,7 +178,19 @@ test("handshake: a rejection has a code and reports the values of both sides", (
     ],
     [
       { ...N2, protocolMin: 2, protocolMax: 3 },
-      { code: "WRONG_VERSION", message: "n1 supports protocol 1 to 1, but n2 supports 2 to 3" },
+      {
+        code: "WRONG_VERSION",
+        message: "n1 supports protocol 1 to 1, but n2 supports 2 to 3; upgrade n1",
+      },
+    ],
+    [
+      { ...N2, formatVersion: 2, formatMax: 2 },
+      {
+        code: "WRONG_VERSION",
+        message:
+          "the cluster uses format version 2, but n1 supports only up to 1; upgrade n1 to the " +
+          "release of the other nodes",
+      },
     ],
     [
       { ...N2, nodeId: N1.nodeId },

@@ -5,8 +5,11 @@
  *     │ 47 52 4d 4d │ protocolMin │ protocolMax │ role │ clusterId │ nodeId │ generation │
  *       "GRMM"        u16           u16           u8     name        name     varint
  *
- *                                   │ layoutEpoch │ layoutFingerprint │ address │ gcEpoch │ …
+ *                                   │ layoutEpoch │ layoutFingerprint │ address │ gcEpoch │
  *                                     varint        name                text      varint
+ *
+ *                                   │ formatVersion │ formatMax │ …
+ *                                     varint          varint
  *
  * Neither side sends anything else until it has read the other's handshake and `checkHandshake` has
  * accepted it, because a node that joined the wrong cluster would mix two data sets permanently. A
@@ -20,6 +23,7 @@ import { assert } from "../base/assert.ts";
 import { type ByteWriter, ByteReader } from "../base/bytes.ts";
 import { type NodeId, checkNodeId } from "../model/ring/node-id.ts";
 import { ADDRESS_BYTES_MAX } from "../protocol/layout-codec.ts";
+import { FORMAT_INITIAL, FORMAT_MAX } from "./format-version.ts";
 import { FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
 import type { ConnectionRejection } from "./rejection.ts";
 import { nameOrEmpty, nodeNameOrEmpty, oneOf, struct, utf8Text, u16, varint } from "./schema.ts";
@@ -58,6 +62,10 @@ export interface HandshakeMessage {
    * than one GC epoch behind its own.
    */
   readonly gcEpoch: number;
+  /** The format version that the node uses (see `format-version.ts`). Unused for a client. */
+  readonly formatVersion: number;
+  /** The highest format version that the node supports. Unused for a client. */
+  readonly formatMax: number;
 }
 
 /** Returns the handshake of a client that has no layout. */
@@ -73,6 +81,8 @@ export function clientHandshake(clusterId: string): HandshakeMessage {
     layoutFingerprint: "",
     address: "",
     gcEpoch: 0,
+    formatVersion: FORMAT_INITIAL,
+    formatMax: FORMAT_MAX,
   };
 }
 
@@ -105,6 +115,8 @@ const FIELDS = struct<HandshakeMessage>({
   layoutFingerprint: nameOrEmpty,
   address: utf8Text(ADDRESS_BYTES_MAX),
   gcEpoch: varint,
+  formatVersion: varint,
+  formatMax: varint,
 });
 
 export function encodeHandshake(writer: ByteWriter, handshake: HandshakeMessage): void {
@@ -156,13 +168,18 @@ export function checkHandshake(
     return { code: "WRONG_CLUSTER", message };
   }
   if (commonProtocol(local, remote) === undefined) {
+    const older = local.protocolMax < remote.protocolMax ? localName : remoteName;
     const message =
       `${localName} supports protocol ${formatProtocolRange(local)}, but ${remoteName} ` +
-      `supports ${formatProtocolRange(remote)}`;
+      `supports ${formatProtocolRange(remote)}; upgrade ${older}`;
     return { code: "WRONG_VERSION", message };
   }
   // A client's layout is only a routing hint. Between nodes it defines ownership and must match.
   if (local.role === "client" || remote.role === "client") return undefined;
+  const unsupported =
+    checkFormat(local.formatVersion, remoteName, remote.formatMax) ??
+    checkFormat(remote.formatVersion, localName, local.formatMax);
+  if (unsupported !== undefined) return unsupported;
   if (isSelf(local, remote)) {
     return { code: "SELF", message: `${local.nodeId} connected to itself at ${local.address}` };
   }
@@ -189,6 +206,19 @@ export function checkHandshake(
     };
   }
   return undefined;
+}
+
+/** Rejects the node `name` if it cannot read the format version that its cluster uses. */
+export function checkFormat(
+  formatVersion: number,
+  name: string,
+  formatMax: number,
+): HandshakeRejection | undefined {
+  if (formatVersion <= formatMax) return undefined;
+  const message =
+    `the cluster uses format version ${formatVersion}, but ${name} supports only up to ` +
+    `${formatMax}; upgrade ${name} to the release of the other nodes`;
+  return { code: "WRONG_VERSION", message };
 }
 
 /** Validates a single handshake. Returns an error message, or undefined if it is valid. */

@@ -19,6 +19,7 @@ import {
   NONCE_BYTES,
   UNAUTHENTICATED,
 } from "../../core/wire/auth-codec.ts";
+import { beginFrame, endFrame, FRAME_KIND } from "../../core/wire/frame.ts";
 import { encodeHandshake, type HandshakeMessage } from "../../core/wire/handshake.ts";
 import type { ConnectionRejection } from "../../core/wire/rejection.ts";
 import { TokenAccess } from "../auth/token-access.ts";
@@ -53,8 +54,11 @@ export class Authentication {
     encodeHandshake(frames.writer, local);
   }
 
-  /** Continues after the remote handshake has passed the checks that need no trust. */
-  onHandshake(remote: HandshakeMessage): AuthStep {
+  /**
+   * Continues after the remote handshake has passed the checks that need no trust. `body` is that
+   * handshake as it was received.
+   */
+  onHandshake(remote: HandshakeMessage, body: Uint8Array): AuthStep {
     this.#expected = undefined;
     const { auth, isEncrypted } = this.#frames;
     const isDialer = this.#side === "dialer";
@@ -63,7 +67,7 @@ export class Authentication {
     const hasRemoteSecret = this.#remoteChallenge.nonce.length > 0;
     const isFromNode = !isClient || (isDialer ? auth?.isNode === true : hasRemoteSecret);
     if (isFromNode && !isEncrypted) {
-      if (this.#key !== undefined && hasRemoteSecret) return this.#startProofs(remote);
+      if (this.#key !== undefined && hasRemoteSecret) return this.#startProofs(body);
       if (this.#key !== undefined || hasRemoteSecret) {
         return wrongSecret("only one of the two nodes has a cluster secret");
       }
@@ -96,16 +100,24 @@ export class Authentication {
     }
   }
 
-  /** The transcript binds a proof to both nonces, and to the cluster, ids and roles. */
-  #startProofs(remote: HandshakeMessage): AuthStep {
+  /**
+   * The transcript binds a proof to both nonces, and to the cluster, ids and roles. It contains the
+   * remote handshake as it was received, because a newer release may append fields to it.
+   */
+  #startProofs(remoteBody: Uint8Array): AuthStep {
     const isDialer = this.#side === "dialer";
-    const own = [this.#challenge, this.#local] as const;
-    const other = [this.#remoteChallenge, remote] as const;
     const writer = new ByteWriter();
-    for (const [challenge, handshake] of isDialer ? [own, other] : [other, own]) {
-      encodeAuth(writer, challenge);
-      encodeHandshake(writer, handshake);
-    }
+    const own = (): void => {
+      encodeAuth(writer, this.#challenge);
+      encodeHandshake(writer, this.#local);
+    };
+    const other = (): void => {
+      encodeAuth(writer, this.#remoteChallenge);
+      const frame = beginFrame(writer, FRAME_KIND.handshake);
+      writer.raw(remoteBody);
+      endFrame(writer, frame);
+    };
+    for (const write of isDialer ? [own, other] : [other, own]) write();
     this.#transcript = writer.finish();
     if (isDialer) this.#sendProof();
     this.#expected = "proof";

@@ -81,7 +81,7 @@ export class Handshake implements FrameHandler {
   onFrame(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
     if (this.#isDone) return false;
     if (kind === FRAME_KIND.handshake && this.#remote === undefined) {
-      return this.#onPeerHandshake(decodeHandshake(bytes, start, end));
+      return this.#onPeerHandshake(bytes.subarray(start, end));
     }
     if (kind === FRAME_KIND.rejection) {
       const rejection = decodeRejection(bytes, start, end);
@@ -104,7 +104,8 @@ export class Handshake implements FrameHandler {
     this.#delegate.onFailed(this.#frames, { kind: "ended", reason });
   }
 
-  #onPeerHandshake(remote: HandshakeMessage | undefined): boolean {
+  #onPeerHandshake(body: Uint8Array): boolean {
+    const remote = decodeHandshake(body, 0, body.length);
     if (remote === undefined) {
       this.#frames.destroy("malformed handshake");
       return false;
@@ -114,7 +115,7 @@ export class Handshake implements FrameHandler {
       this.#frames.verifyPeer(remote) ??
         checkHandshake(this.#delegate.localHandshake(), remote) ??
         this.#checkRole(remote) ??
-        this.#authentication.onHandshake(remote),
+        this.#authentication.onHandshake(remote, body),
     );
   }
 

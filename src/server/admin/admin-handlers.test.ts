@@ -4,6 +4,7 @@ import { emptyReport } from "../../core/cluster/rebalance/admin.ts";
 import { targetLayoutOf } from "../../core/model/ring/desired-layout.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
 import type { TargetHints } from "../../core/replication/handoff/admin.ts";
+import { FORMAT_MAX } from "../../core/wire/format-version.ts";
 import { PROBLEM_LENGTH_MAX, RESULT_ITEMS_MAX } from "../../net/admin-methods.ts";
 import { initialLayout, resolveSettings } from "../config/node-settings.ts";
 import type { Host } from "../runtime/host.ts";
@@ -43,6 +44,29 @@ test("admin handlers: long layout reports and rejection messages are truncated",
   const problem = "é".repeat(PROBLEM_LENGTH_MAX);
   const suspended = createSuspendedAdminHandlers(1, `${problem}é`);
   assert.deepEqual(await suspended["layout.pause"]({}), { kind: "rejected", problem });
+});
+
+test("admin handlers: an upgrade is finalized only if all members support its format", async () => {
+  const peers = [{ id: "n2", address: "127.0.0.1:7402" }];
+  const layout = initialLayout(resolveSettings({ id: "n1", listen: "127.0.0.1:7401", peers }));
+  const raised: number[] = [];
+  const finalize = async (formatMax?: number, isLayoutBehind = false): Promise<string> => {
+    const result = await handlersOf({
+      id: nodeId("n1"),
+      isLayoutBehind,
+      layout: () => layout,
+      formatMaxOf: () => formatMax,
+      raiseFormat: (version) => raised.push(version),
+    })["upgrade.finalize"]({});
+    return result.kind === "rejected" ? result.problem : result.kind;
+  };
+  assert.match(await finalize(undefined), /^n1 is not connected to n2/);
+  assert.match(await finalize(FORMAT_MAX - 1), /^n2 supports .* upgrade it/);
+  assert.match(await finalize(FORMAT_MAX + 1), /^n1 supports .* upgrade it/);
+  assert.match(await finalize(FORMAT_MAX, true), /later layout/);
+  assert.deepEqual(raised, []);
+  assert.equal(await finalize(FORMAT_MAX), "finalized");
+  assert.deepEqual(raised, [FORMAT_MAX]);
 });
 
 test("admin handlers: a minority of voters needs the layout of every other member", async () => {

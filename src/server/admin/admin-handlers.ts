@@ -15,8 +15,10 @@ import { revertChange, withPause } from "../../core/model/ring/change-steps.ts";
 import { stepTowards } from "../../core/model/ring/desired-layout.ts";
 import { survivorsOf } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
+import { nodeName } from "../../core/model/ring/node-id.ts";
 import { emptyRepairReport, type RepairReport } from "../../core/replication/anti-entropy/admin.ts";
 import type { HintReport } from "../../core/replication/handoff/admin.ts";
+import { FORMAT_MAX } from "../../core/wire/format-version.ts";
 import {
   type AdminMethod,
   type AdminParams,
@@ -54,10 +56,11 @@ export function createAdminHandlers(host: Host): AdminHandlers {
     "layout.revert": () => controlChange(host, "revert"),
     "layout.pause": () => controlChange(host, "pause"),
     "layout.resume": () => controlChange(host, "resume"),
+    "upgrade.finalize": () => finalizeUpgrade(host),
   };
 }
 
-/** Handlers for a node that has not started. They change nothing and reject layout methods. */
+/** Handlers for a node that has not started. They change nothing, and reject commands. */
 export function createSuspendedAdminHandlers(generation: number, problem: string): AdminHandlers {
   const hints = (): HintReport => ({ isCounted: false, targets: [] });
   const repair = (): RepairReport => emptyRepairReport(generation);
@@ -77,6 +80,7 @@ export function createSuspendedAdminHandlers(generation: number, problem: string
     "layout.revert": layout,
     "layout.pause": layout,
     "layout.resume": layout,
+    "upgrade.finalize": layout,
   };
 }
 
@@ -94,6 +98,23 @@ function truncateLayoutReport(report: LayoutReport): LayoutReport {
 
 function rejection(problem: string): LayoutRejection {
   return { kind: "rejected", problem: problem.slice(0, PROBLEM_LENGTH_MAX) };
+}
+
+/** Raises the format version if every member supports the same one. Repeating the call is safe. */
+function finalizeUpgrade(host: Host): AdminResult<"upgrade.finalize"> {
+  const self = nodeName(host.id);
+  if (host.isLayoutBehind) return rejection(`${self} is still fetching a later layout`);
+  for (const { id } of host.layout().nodes) {
+    const formatMax = id === host.id ? FORMAT_MAX : host.formatMaxOf(id);
+    if (formatMax === undefined) return rejection(`${self} is not connected to ${nodeName(id)}`);
+    if (formatMax === FORMAT_MAX) continue;
+    const older = formatMax < FORMAT_MAX ? nodeName(id) : self;
+    const [lower, higher] = [Math.min(formatMax, FORMAT_MAX), Math.max(formatMax, FORMAT_MAX)];
+    return rejection(`${older} supports format version ${lower}, but not ${higher}: upgrade it`);
+  }
+  host.raiseFormat(FORMAT_MAX);
+  if (host.state === "stopped") return rejection(`${self} has stopped`);
+  return { kind: "finalized", formatVersion: FORMAT_MAX };
 }
 
 /** Plans the change from this node's layout and proposes it. Repeating the call is safe. */

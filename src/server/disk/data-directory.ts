@@ -1,7 +1,7 @@
 /**
  * Opens and closes the data directory of a node in a safe order:
  *
- *     open:   create ─▶ lock ─▶ fingerprint ─▶ list the files ─▶ read the identity
+ *     open:   create ─▶ lock ─▶ check format ─▶ fingerprint ─▶ list the files ─▶ read the identity
  *     close:  close the files ─▶ unlock
  *
  * Nothing is read before the lock is held, because a stopping node may still be writing its
@@ -15,6 +15,7 @@ import { DirectoryError } from "./directory-error.ts";
 import { lockDirectory } from "./directory-lock.ts";
 import { FileDisk } from "./file-disk.ts";
 import { ensureDirectory } from "./ensure-directory.ts";
+import { readFormatVersion } from "./format-marker.ts";
 
 export interface DataDirectory {
   /** The absolute path. */
@@ -24,6 +25,8 @@ export interface DataDirectory {
   readonly identityFile: IdentityFile;
   /** Distinguishes this directory from a copy of it. */
   readonly fingerprint: string;
+  /** The format version at the time of opening. */
+  readonly formatVersion: number;
   /** Closes the disk and then releases the lock. This must be the last call. */
   close(closed: (result: "done" | DiskError) => void): void;
 }
@@ -39,6 +42,7 @@ export async function openDataDirectory(
   const absolute = ensureDirectory(path);
   const lock = await lockDirectory(absolute, mode);
   try {
+    const formatVersion = readFormatVersion(absolute);
     const fingerprint = directoryFingerprint(absolute);
     const disk = new FileDisk(absolute);
     return {
@@ -46,6 +50,7 @@ export async function openDataDirectory(
       disk,
       identityFile: new IdentityFile(disk),
       fingerprint,
+      formatVersion,
       close(closed) {
         disk.close((result) => {
           lock.release();

@@ -26,16 +26,21 @@ export function ensureDirectory(path: string): string {
   return absolute;
 }
 
+/** Makes the entries of a directory durable. Throws the system error. */
+export function syncDirectory(path: string): void {
+  if (!SYNCS_DIRECTORIES) return;
+  const descriptor = fs.openSync(path, "r");
+  try {
+    fs.fsyncSync(descriptor);
+  } finally {
+    fs.closeSync(descriptor);
+  }
+}
+
 /** Syncs the parent of each created directory, from `path` up to `first`. */
 function syncParents(path: string, first: string): void {
-  if (!SYNCS_DIRECTORIES) return;
   for (let created = path; ; created = dirname(created)) {
-    const descriptor = fs.openSync(dirname(created), "r");
-    try {
-      fs.fsyncSync(descriptor);
-    } finally {
-      fs.closeSync(descriptor);
-    }
+    syncDirectory(dirname(created));
     if (created === first || created === dirname(created)) return;
   }
 }

@@ -8,6 +8,7 @@
  *
  *     DIR/identity-0, identity-1     the node identity
  *     DIR/place-0, place-1           the boot marker, which detects copies and restores
+ *     DIR/format-2 …                 the format version, once an upgrade has been finalized
  *     DIR/layout                     the initial layout
  *     DIR/addresses-0, addresses-1   the last known addresses of other members
  *     DIR/trees                      Merkle trees, from a clean shutdown until the next boot
@@ -44,6 +45,7 @@ import type { StoredEndpoint } from "../../net/tcp/address.ts";
 import { AddressFile, deleteAddressFiles } from "./address-file.ts";
 import { type DataDirectory, openDataDirectory, awaitDiskWrite } from "./data-directory.ts";
 import { DirectoryError } from "./directory-error.ts";
+import { writeFormatVersion } from "./format-marker.ts";
 import { randomActorId } from "./random-actor.ts";
 import { listQuarantined, quarantineData, nextQuarantinePath } from "./quarantine.ts";
 import { verifyLayoutFile, layoutDigest } from "./layout-file.ts";
@@ -226,6 +228,16 @@ export class NodeStorage {
       this.#leaseRenewer.markVerified(done),
     );
     this.#isVerified = true;
+  }
+
+  /** The format version with which this boot found the directory. */
+  get formatVersion(): number {
+    return this.#directory.formatVersion;
+  }
+
+  /** Blocks until the version is durable. Throws a DirectoryError. */
+  storeFormatVersion(version: number): void {
+    writeFormatVersion(this.#directory.path, version);
   }
 
   /** Makes `close` move the rows aside, and returns their new path. */

@@ -15,7 +15,7 @@ import * as fs from "node:fs";
 import { join } from "node:path";
 import type { EngineKind } from "../../core/storage/engine.ts";
 import { DirectoryError } from "./directory-error.ts";
-import { SYNCS_DIRECTORIES } from "./ensure-directory.ts";
+import { syncDirectory } from "./ensure-directory.ts";
 import { isEngineKind } from "./storage-settings.ts";
 
 const QUARANTINE_NAME = /^(.+)\.quarantine-([0-9]+)$/;
@@ -36,13 +36,7 @@ export function nextQuarantinePath(path: string, engine: EngineKind): string {
 export function quarantineData(path: string, engine: EngineKind, quarantinePath: string): void {
   try {
     fs.renameSync(join(path, engine), quarantinePath);
-    if (!SYNCS_DIRECTORIES) return;
-    const descriptor = fs.openSync(path, "r");
-    try {
-      fs.fsyncSync(descriptor);
-    } finally {
-      fs.closeSync(descriptor);
-    }
+    syncDirectory(path);
   } catch (error) {
     throw DirectoryError.of(path, `move its rows to ${quarantinePath}`, error);
   }

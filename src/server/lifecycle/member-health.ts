@@ -7,6 +7,7 @@ import { STATUS_QUERY } from "../transport/one-shot-request.ts";
 import { pollMembers, type PollOptions, queryNode } from "../transport/poll-members.ts";
 
 const LATENCY = v.object({ count: v.number(), totalMs: v.number() });
+/** A member may run an older release, so any field that is added here must be optional. */
 const HEALTH = v.object({
   id: v.string(),
   state: v.picklist(["waiting", "running", "stopping", "stopped"]),
@@ -29,6 +30,11 @@ const HEALTH = v.object({
   peers: v.array(v.object({ id: v.string(), lastSeenMs: v.nullable(v.number()) })),
 });
 
+/** Throws if the text is not a valid status. */
+export function parseMemberHealth(json: string): MemberHealth & MemberActivity {
+  return v.parse(HEALTH, JSON.parse(json));
+}
+
 /** Omits the peers that are not connected or send no valid status. */
 export async function fetchMemberHealth(
   peers: readonly PeerStatus[],
@@ -43,7 +49,7 @@ export async function fetchMemberHealth(
     const result = await queryNode(STATUS_QUERY, endpoint, options);
     if ("problem" in result) return result.problem;
     // `pollMembers` treats an exception as a problem of this endpoint.
-    const health = v.parse(HEALTH, JSON.parse(result.response));
+    const health = parseMemberHealth(result.response);
     if (peers.some(({ id }) => id === health.id)) members.set(health.id, health);
     return undefined;
   });

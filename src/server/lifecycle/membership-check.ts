@@ -120,6 +120,8 @@ class MembershipCheck {
   readonly #responded: Set<string>;
   /** The highest layout epoch that a node has reported during the last poll. */
   #reportedEpoch = 0;
+  /** Set if the last poll found a node with which this release cannot work. */
+  #versionProblem: string | undefined = undefined;
 
   constructor(context: StartupContext, host: Host) {
     this.layout = host.layout();
@@ -140,6 +142,7 @@ class MembershipCheck {
   }
 
   get waitReason(): string {
+    if (this.#versionProblem !== undefined) return this.#versionProblem;
     if (this.#reportedEpoch > this.layout.epoch) {
       return `cannot fetch layout epoch ${this.#reportedEpoch}, which another node has reported`;
     }
@@ -166,9 +169,13 @@ class MembershipCheck {
     const options = { ...context, signal: done.signal };
     const uninformed: Address[] = [];
     this.#reportedEpoch = 0;
+    this.#versionProblem = undefined;
     await pollMembers([...this.#learned.all, ...targets], options, async (endpoint) => {
       const status = await queryNode(STATUS_QUERY, endpoint, options);
-      if ("problem" in status) return status.problem;
+      if ("problem" in status) {
+        if (status.code === "WRONG_VERSION") this.#versionProblem = status.problem;
+        return status.problem;
+      }
       // `pollMembers` treats an exception as a problem of this endpoint.
       const { id, layoutEpoch, peers } = v.parse(STATUS, JSON.parse(status.response));
       this.#reportedEpoch = Math.max(this.#reportedEpoch, layoutEpoch);

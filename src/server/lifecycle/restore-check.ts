@@ -103,6 +103,7 @@ export function disconnectedPeers(
       address: member.address,
       state: "down",
       problem,
+      protocol: null,
       lastSeenMs: null,
       ...counts,
     }));

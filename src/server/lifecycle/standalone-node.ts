@@ -91,6 +91,12 @@ class StandaloneTransport implements Transport {
 
   updateLayout(): void {}
 
+  announceFormat(): void {}
+
+  formatMaxOf(): undefined {
+    return undefined;
+  }
+
   stopAccepting(): void {}
 
   async close(): Promise<void> {}

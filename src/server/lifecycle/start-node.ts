@@ -11,6 +11,7 @@ import { checkSafeToStop, type StopVerdict } from "../../core/node/safe-to-stop.
 import type { NodeStatus, PeerStatus } from "../../core/node/status.ts";
 import { DEFAULT_CONFIG } from "../../core/protocol/config.ts";
 import type { BulkRequest } from "../../core/wire/bulk-codec.ts";
+import { FORMAT_INITIAL } from "../../core/wire/format-version.ts";
 import { FRAME_OVERHEAD_BYTES } from "../../core/wire/frame.ts";
 import { type Address, formatAddress } from "../../net/tcp/address.ts";
 import type { SocketEnv } from "../../net/tcp/frame-socket.ts";
@@ -126,6 +127,7 @@ export async function startNode(
 
     // 3. Bind the port. Connections are dropped until a later step serves them.
     const bound = await listener.listen(settings.listen);
+    let clusterFormat = FORMAT_INITIAL;
     const context: StartupContext = {
       settings,
       socketEnv,
@@ -139,6 +141,9 @@ export async function startNode(
       endpoints: new Set(),
       clusterId: settings.clusterId,
       timeoutMs: settings.limits.handshakeTimeoutMs,
+      onFormatVersion: (version) => {
+        clusterFormat = Math.max(clusterFormat, version);
+      },
     };
 
     let joined: Layout | undefined;
@@ -176,7 +181,9 @@ export async function startNode(
     // 6. Check restored data with the other members, then keep it or start with an empty directory.
     node = await checkRestoredData(context, node, joined, create);
 
-    // 7. Start the host, connect to the peers and serve clients.
+    // 7. Start the host, connect to the peers and serve clients. The format comes first, because a
+    // joining node stores the layout before it has any peer.
+    node.host.raiseFormat(clusterFormat);
     return await serve(context, node, bound, joined);
   } catch (error) {
     resolver.cancel?.();

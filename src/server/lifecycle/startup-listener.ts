@@ -14,6 +14,7 @@ import { failed } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { encodeStatusResponse } from "../../core/wire/admin.ts";
 import type { BulkRequest } from "../../core/wire/bulk-codec.ts";
+import { FORMAT_INITIAL, FORMAT_MAX } from "../../core/wire/format-version.ts";
 import { FRAME_KIND } from "../../core/wire/frame.ts";
 import { type HandshakeMessage, PROTOCOL_MAX, PROTOCOL_MIN } from "../../core/wire/handshake.ts";
 import type { ConnectionRejection } from "../../core/wire/rejection.ts";
@@ -93,6 +94,8 @@ export class StartupListener implements ListenerDelegate, ClientConnectionDelega
       layoutFingerprint: "",
       address,
       gcEpoch: 0,
+      formatVersion: FORMAT_INITIAL,
+      formatMax: FORMAT_MAX,
     };
   }
 

@@ -30,6 +30,8 @@ export type ClusterEvent =
   | { readonly kind: "removed-data-set-aside"; readonly member: string; readonly path: string }
   /** Emitted at startup and whenever the layout changes. */
   | { readonly kind: "members-updated"; readonly layout: Layout }
+  /** An upgrade was finalized, and this node now uses the new format version. */
+  | { readonly kind: "format-raised"; readonly formatVersion: number }
   /** This node was removed from the cluster, and its data is now on the other nodes. */
   | { readonly kind: "removed"; readonly clusterId: string; readonly epoch: number };
 

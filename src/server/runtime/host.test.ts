@@ -22,7 +22,7 @@ import { MemoryEngine } from "../../core/storage/memory-engine.ts";
 import { Tick } from "../../net/tcp/tick.ts";
 import { resolveSettings, initialLayout } from "../config/node-settings.ts";
 import type { NodeEvent } from "./events.ts";
-import { type Transport, Host } from "./host.ts";
+import { type HostDeps, type Transport, Host } from "./host.ts";
 
 const N2 = nodeId("n2");
 const KEY = keyOf("test", "a");
@@ -41,6 +41,12 @@ class RecordingTransport implements Transport {
   updateLayout(): void {
     this.calls.push("follow");
   }
+  announceFormat(version: number): void {
+    this.calls.push(`announceFormat ${version}`);
+  }
+  formatMaxOf(): undefined {
+    return undefined;
+  }
   stopAccepting(): void {
     this.calls.push("stopAccepting");
   }
@@ -58,6 +64,7 @@ type EngineFactory = (events: EngineEvents) => Engine;
 function hostOf(
   members: number,
   engine: EngineFactory = (events) => new MemoryEngine(events),
+  identityStore?: HostDeps["identityStore"],
 ): { readonly host: Host; readonly transport: RecordingTransport; readonly events: NodeEvent[] } {
   const peers = [{ id: "n2", address: "127.0.0.1:2" }].slice(0, members - 1);
   const settings = resolveSettings({ id: "n1", listen: "127.0.0.1:1", peers });
@@ -78,7 +85,7 @@ function hostOf(
     secret: parseSipKey(new Uint8Array(16)),
     random: new Random(1),
     engine,
-    identityStore: undefined,
+    identityStore,
     tick: new Tick(),
     drainMs: 20,
     maxMemory: settings.maxMemory,
@@ -108,6 +115,25 @@ test("host: runs the callback after submit returns, within the same tick", async
   await endOfTick();
   assert.deepEqual(new Set(outcomes.map(({ kind }) => kind)), new Set(["found", "stored"]));
   await host.close();
+});
+
+test("host: announces a format version once it is stored, and stops if it cannot be", () => {
+  const { host, transport } = hostOf(2, undefined, {
+    formatVersion: 2,
+    storeFormatVersion: (version) => {
+      if (version === 4) throw new Error("the disk has failed");
+      transport.calls.push(`store ${version}`);
+    },
+    renewLease: () => {},
+    storeAddress: () => {},
+    close: () => Promise.resolve(),
+  });
+  const errors: unknown[] = [];
+  host.onFatal((error) => errors.push(error));
+  for (const version of [1, 2, 3, 3, 4, 5]) host.raiseFormat(version);
+  assert.deepEqual(transport.calls, ["store 3", "announceFormat 3", "abort"]);
+  assert.deepEqual([host.formatVersion, host.state], [3, "stopped"]);
+  assert.match(errors.map(String).join(), /^DiskFailureError: the disk has failed$/);
 });
 
 test("host: a callback can submit another request without re-entering the node", async () => {

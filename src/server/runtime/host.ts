@@ -55,6 +55,7 @@ import type {
   ScanPosition,
   ScanSlice,
 } from "../../core/storage/engine.ts";
+import { FORMAT_INITIAL } from "../../core/wire/format-version.ts";
 import { DeadlineTimer } from "../../net/tcp/deadline-timer.ts";
 import { CallbackQueue } from "../../net/tcp/callback-queue.ts";
 import { Drain } from "../../net/tcp/drain.ts";
@@ -93,6 +94,10 @@ interface OpenRequest extends GatedRequest {
 /** The part of `NodeStorage` that the host needs in order to persist the node's identity. */
 
 interface IdentityStore {
+  /** The format version at the start of this boot. */
+  readonly formatVersion: number;
+  /** Blocks until the version is durable, and throws if it cannot be stored. */
+  storeFormatVersion(version: number): void;
   /** Reserves more actor epochs on disk if few remain. Called at the end of every tick. */
   renewLease(): void;
   /** Stores the address of a member for the next start. */
@@ -130,6 +135,10 @@ export interface Transport {
   contact(address: string, member: NodeId | undefined): void;
   /** Updates the connections to match the members of a new layout. */
   updateLayout(layout: Layout): void;
+  /** Sends a new format version to the connected peers, ahead of all later messages. */
+  announceFormat(version: number): void;
+  /** Returns the highest format version of a peer, or undefined if it is not connected. */
+  formatMaxOf(peer: NodeId): number | undefined;
   /** Stops accepting connections. Existing connections stay open. */
   stopAccepting(): void;
   /** Flushes pending messages, then closes all connections. */
@@ -173,6 +182,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   #isSuspended = false;
   #stopped: { readonly reason: string } | undefined = undefined;
   #layout: Layout;
+  #formatVersion: number;
 
   constructor(deps: HostDeps) {
     this.id = deps.id;
@@ -183,6 +193,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#layout = deps.layout;
     this.#alarm = new DeadlineTimer(() => this.#onAlarm());
     this.#identityStore = deps.identityStore;
+    this.#formatVersion = deps.identityStore?.formatVersion ?? FORMAT_INITIAL;
     this.#engine = deps.engine(this, () => this.background.job("storage"));
     this.memory = new MemoryBudget(deps.maxMemory, deps.config.valueBytesMax, this.#engine);
     this.#requestTimeoutMs = deps.config.requestTimeoutMs;
@@ -351,6 +362,32 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#callNode((now) =>
       this.#node.changeLayout(now, next, (_at, agreement) => done(agreement)),
     );
+  }
+
+  /** The highest format version that this node may write or send. */
+  get formatVersion(): number {
+    return this.#formatVersion;
+  }
+
+  /** See `Transport.formatMaxOf`. */
+  formatMaxOf(peer: NodeId): number | undefined {
+    return this.#transport?.formatMaxOf(peer);
+  }
+
+  /**
+   * Adopts a higher format version, or stops the node if it cannot be stored. The call blocks,
+   * because the next frame from a peer may already contain data in the new format.
+   */
+  raiseFormat(version: number): void {
+    if (this.#stopped !== undefined || version <= this.#formatVersion) return;
+    try {
+      this.#identityStore?.storeFormatVersion(version);
+    } catch (error) {
+      return this.failed(error instanceof Error ? error.message : String(error));
+    }
+    this.#formatVersion = version;
+    this.#transport?.announceFormat(version);
+    this.emit({ kind: "format-raised", formatVersion: version });
   }
 
   get state(): "running" | "stopping" | "stopped" {

@@ -1,5 +1,6 @@
 /** Builds the status document of a node, which `core/node/status.ts` defines. */
 import type { RepairCommand } from "../../core/replication/anti-entropy/admin.ts";
+import { FORMAT_MAX } from "../../core/wire/format-version.ts";
 import { measureDiskSpace } from "../disk/disk-space.ts";
 import type { NodeStorage } from "../disk/node-storage.ts";
 import { engineKindOf } from "../disk/storage-settings.ts";
@@ -45,6 +46,8 @@ export function buildNodeStatus(
     address,
     clusterId: layout.clusterId,
     version: VERSION,
+    formatVersion: host.formatVersion,
+    formatMax: FORMAT_MAX,
     pid: process.pid,
     state: restoreCheck === null ? host.state : "waiting",
     restoreCheck,

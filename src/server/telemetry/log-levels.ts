@@ -32,6 +32,7 @@ const KINDS_BY_LEVEL: Readonly<Record<Exclude<LogLevel, "debug">, readonly NodeE
     "peer-connection-closed",
     "member-changed",
     "layout-adopted",
+    "format-raised",
     "partition-received",
     "refill-completed",
     "stale-partition-erased",

@@ -19,8 +19,9 @@ import {
   encodeStatusRequest,
   STATUS_BYTES_MAX,
 } from "../../core/wire/admin.ts";
+import { FORMAT_MAX } from "../../core/wire/format-version.ts";
 import { FRAME_KIND, FRAME_OVERHEAD_BYTES } from "../../core/wire/frame.ts";
-import { type HandshakeMessage, clientHandshake } from "../../core/wire/handshake.ts";
+import { type HandshakeMessage, checkFormat, clientHandshake } from "../../core/wire/handshake.ts";
 import { decodeMessage, encodeMessage } from "../../core/wire/message-codec.ts";
 import { decodeRejection, type ConnectionRejection } from "../../core/wire/rejection.ts";
 import {
@@ -94,6 +95,8 @@ export interface OneShotOptions {
   readonly advertised?: string;
   /** Covers connecting, the handshake and the response. */
   readonly timeoutMs: number;
+  /** Receives the format version of the node, before its response. */
+  readonly onFormatVersion?: (version: number) => void;
 }
 
 export class OneShotRequest<Response> implements DialDelegate, FrameHandler {
@@ -130,11 +133,15 @@ export class OneShotRequest<Response> implements DialDelegate, FrameHandler {
     if (remote.nodeId !== node) {
       return { code: "WRONG_NODE", message: `expected ${node}, found ${remote.nodeId}` };
     }
-    if (remote.address === advertised) return undefined;
-    return { code: "WRONG_NODE", message: `expected ${advertised}, found ${remote.address}` };
+    if (remote.address !== advertised) {
+      return { code: "WRONG_NODE", message: `expected ${advertised}, found ${remote.address}` };
+    }
+    // An older node must not add itself to a cluster whose members would then reject it.
+    return checkFormat(remote.formatVersion, "this node", FORMAT_MAX);
   }
 
-  onHandshakeComplete(frames: FrameSocket): void {
+  onHandshakeComplete(frames: FrameSocket, remote: HandshakeMessage): void {
+    this.#options.onFormatVersion?.(remote.formatVersion);
     frames.handler = this;
     frames.reader.limit = STATUS_BYTES_MAX + FRAME_OVERHEAD_BYTES;
     this.#query.encode(frames.writer);

@@ -19,8 +19,13 @@ import type { Message } from "../../core/node/messages.ts";
 import type { PeerState, LaneName } from "../../core/node/status.ts";
 import { forwardRequest, GOODBYE, hello, type WriteMessage } from "../../core/protocol/messages.ts";
 import { withEnvelope } from "../../core/protocol/requests.ts";
+import {
+  decodeFormatVersion,
+  encodeFormatVersion,
+  FORMAT_MAX,
+} from "../../core/wire/format-version.ts";
 import { FRAME_KIND, FRAME_HEADER_BYTES } from "../../core/wire/frame.ts";
-import type { HandshakeMessage } from "../../core/wire/handshake.ts";
+import { checkFormat, commonProtocol, type HandshakeMessage } from "../../core/wire/handshake.ts";
 import { decodeMessage, encodeMessage, encodeWriteHead } from "../../core/wire/message-codec.ts";
 import {
   type ConnectionRejection,
@@ -55,6 +60,8 @@ export interface PeerDelegate {
   onPeerConnected(peer: Peer, remote: HandshakeMessage): void;
   /** Receives the endpoints at which a peer is connected to other members. */
   onEndpoints(endpoints: readonly MemberEndpoint[]): void;
+  /** Receives the format version of a peer. This node supports it. */
+  onFormatVersion(version: number): void;
   readonly traffic: TrafficStats;
   receive(from: NodeId, message: Message): void;
   emit(event: NodeEvent): void;
@@ -73,6 +80,8 @@ export class Peer implements FrameHandler, DialDelegate {
   readonly #lanes: OutboundLanes;
   #problem = "";
   #connection: FrameSocket | undefined = undefined;
+  /** The protocol version of the connection, and the peer's highest format version. */
+  #versions: { readonly protocol: number; readonly formatMax: number } | undefined = undefined;
   #attempt: FrameSocket | undefined = undefined;
   /** The endpoint for the next dial, at which a probe has just found the peer. */
   #foundAt: Address | undefined = undefined;
@@ -118,6 +127,16 @@ export class Peer implements FrameHandler, DialDelegate {
   get #hasNewData(): boolean {
     const connection = this.#connection;
     return connection !== undefined && connection.receivedBytes !== this.#lastReceivedBytes;
+  }
+
+  /** The negotiated protocol version, or null without a connection. */
+  get protocol(): number | null {
+    return this.#versions?.protocol ?? null;
+  }
+
+  /** The highest format version that the peer supports, or undefined without a connection. */
+  get formatMax(): number | undefined {
+    return this.#versions?.formatMax;
   }
 
   get isMember(): boolean {
@@ -183,6 +202,11 @@ export class Peer implements FrameHandler, DialDelegate {
   sendEndpoints(endpoints: readonly MemberEndpoint[]): void {
     if (endpoints.length === 0 || this.#connection?.isOpen !== true) return;
     encodeRouting(this.#connection.writer, { kind: "endpoints", endpoints });
+  }
+
+  /** Bypasses the lanes, so that no later message can overtake the announcement. */
+  sendFormatVersion(version: number): void {
+    if (this.#connection?.isOpen === true) encodeFormatVersion(this.#connection.writer, version);
   }
 
   /** Records why seed discovery could not reach this peer. */
@@ -319,6 +343,8 @@ export class Peer implements FrameHandler, DialDelegate {
       old.destroy("replaced by a newer connection");
     }
     this.#connection = frames;
+    const local = this.localHandshake();
+    this.#versions = { protocol: commonProtocol(local, remote)!, formatMax: remote.formatMax };
     this.verifiedEndpoint = undefined;
     this.#attempt = undefined;
     this.#foundAt = undefined;
@@ -332,6 +358,7 @@ export class Peer implements FrameHandler, DialDelegate {
     this.#isDropping = false;
     frames.handler = this;
     frames.reader.limit = this.#delegate.limits.frameBytesMax;
+    if (local.formatVersion > remote.formatVersion) this.sendFormatVersion(local.formatVersion);
     this.#delegate.onPeerConnected(this, remote);
     this.#delegate.receive(this.id, hello(remote.generation, remote.layoutEpoch, remote.gcEpoch));
   }
@@ -383,6 +410,9 @@ export class Peer implements FrameHandler, DialDelegate {
       this.#delegate.onEndpoints(routing.endpoints);
       return true;
     }
+    const version =
+      kind === FRAME_KIND.formatVersion ? decodeFormatVersion(bytes, start, end) : undefined;
+    if (version !== undefined) return this.#onFormatVersion(version);
     const rejection =
       kind === FRAME_KIND.rejection ? decodeRejection(bytes, start, end) : undefined;
     if (rejection === undefined) {
@@ -394,9 +424,18 @@ export class Peer implements FrameHandler, DialDelegate {
     return false;
   }
 
+  /** The version can be too high if the upgrade was finalized during the handshake. */
+  #onFormatVersion(version: number): boolean {
+    const unsupported = checkFormat(version, this.#delegate.id, FORMAT_MAX);
+    if (unsupported === undefined) this.#delegate.onFormatVersion(version);
+    else this.#connection?.destroy(unsupported.message);
+    return unsupported === undefined;
+  }
+
   #onDisconnected(reason: string): void {
     if (this.#hasNewData) this.#lastSeenAt = performance.now();
     this.#connection = undefined;
+    this.#versions = undefined;
     this.#problem = `lost: ${reason}`;
     this.droppedCount += this.#lanes.clear();
     this.#delegate.emit({ kind: "peer-connection-closed", peer: this.id, reason });

@@ -21,6 +21,7 @@ import type { Message } from "../../core/node/messages.ts";
 import type { PeerStatus } from "../../core/node/status.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import type { BulkRequest } from "../../core/wire/bulk-codec.ts";
+import { FORMAT_MAX } from "../../core/wire/format-version.ts";
 import { type HandshakeMessage, PROTOCOL_MAX, PROTOCOL_MIN } from "../../core/wire/handshake.ts";
 import {
   type ConnectionRejection,
@@ -200,6 +201,14 @@ export class TcpTransport
     }
   }
 
+  announceFormat(version: number): void {
+    for (const peer of this.#peers.values()) peer.sendFormatVersion(version);
+  }
+
+  formatMaxOf(peer: NodeId): number | undefined {
+    return this.#peers.get(peer)?.formatMax;
+  }
+
   stopAccepting(): void {
     this.#stopped ??= this.#deps.listener.stop();
   }
@@ -286,6 +295,10 @@ export class TcpTransport
     }
   }
 
+  onFormatVersion(version: number): void {
+    this.#host.raiseFormat(version);
+  }
+
   /** Relays only to connected peers, because another process may be at an unverified address. */
   reserveRelay(client: ClientConnection, member: NodeId): DialTarget | ConnectionRejection {
     const peer = this.#peers.get(member);
@@ -365,10 +378,10 @@ export class TcpTransport
   peerStatuses(): readonly PeerStatus[] {
     const statuses: PeerStatus[] = [];
     for (const peer of this.#peers.values()) {
-      const { id, address, state, problem, lastSeenMs } = peer;
+      const { id, address, state, problem, protocol, lastSeenMs } = peer;
       const { droppedCount, expiredCount, outboundBytes, queuedBytes } = peer;
       const counts = { droppedCount, expiredCount, outboundBytes, queuedBytes };
-      statuses.push({ id, address, state, problem, lastSeenMs, ...counts });
+      statuses.push({ id, address, state, problem, protocol, lastSeenMs, ...counts });
     }
     return statuses.sort((one, other) => (one.id < other.id ? -1 : 1));
   }
@@ -482,5 +495,7 @@ export function nodeHandshake(host: Host, address: string): HandshakeMessage {
     layoutFingerprint: layout.fingerprint(),
     address,
     gcEpoch: host.gcEpoch,
+    formatVersion: host.formatVersion,
+    formatMax: FORMAT_MAX,
   };
 }
