@@ -4,6 +4,7 @@
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { pathToFileURL } from "node:url";
+import { OVERLAY_SETTINGS } from "#src/overlay/process-settings.ts";
 import { SETTINGS } from "#src/server/config/process-settings.ts";
 import { formatDefault, type Setting } from "#src/server/config/setting.ts";
 
@@ -17,9 +18,14 @@ const HEAD = [
 /** Replaces the table between each pair of markers, such as `<!-- tls -->` and `<!-- /tls -->`. */
 export function withSettings(page: string): string {
   return page.replace(/(<!-- (\w+) -->\n).*?(<!-- \/\2 -->)/gs, (_, begin, name, end) => {
-    const rows = SETTINGS.filter(({ section }) => (section || "node") === name).map(formatRow);
+    const settings = [...SETTINGS, ...OVERLAY_SETTINGS];
+    const rows = settings.filter((setting) => tableOf(setting) === name).map(formatRow);
     return `${begin}${[...HEAD, ...rows].join("\n")}\n${end}`;
   });
+}
+
+function tableOf({ command, section }: Setting): string {
+  return section === "kademlia" ? section : (command ?? (section || "node"));
 }
 
 function formatRow(setting: Setting): string {

@@ -32,7 +32,7 @@ export type { RespSettings } from "./gateway/redis/resp-settings.ts";
 export type { OverlayStore } from "./overlay/overlay-store.ts";
 export type { OverlayStatus } from "./overlay/overlay-host.ts";
 export type { OverlayEvent } from "./overlay/overlay-host.ts";
-export type { OverlayConfig } from "./core/kademlia/overlay-config.ts";
+export type { KademliaSettings } from "./overlay/kademlia-settings.ts";
 export type { GatewaySettings as HttpSettings } from "./gateway/backend/gateway-settings.ts";
 export type { NodeSettings } from "./server/config/node-settings.ts";
 export type { MemberSettings } from "./server/config/member-settings.ts";

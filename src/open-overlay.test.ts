@@ -1,6 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { openOverlay } from "./index.ts";
+import { OverlayStore } from "./overlay/overlay-store.ts";
+import { startOverlay } from "./overlay/start-overlay.ts";
+import { FileDisk } from "./server/disk/file-disk.ts";
 import { temporaryDirectory } from "./server/disk/temporary-directory.test.ts";
 
 test("openOverlay: names an invalid or ineffective setting in the error", async () => {
@@ -14,9 +17,14 @@ test("openOverlay: names an invalid or ineffective setting in the error", async 
     [{ listen, seeds: "db1:7500" }, /seeds: must be a list/],
     [{ listen, seeds: ["db1"] }, /seeds\[0\]: /],
     [{ listen, seeds: ["db1:0"] }, /seeds\[0\]: cannot connect to port 0/],
-    [{ listen, config: { replicas: 17 } }, /config\.replicas: .*17/],
-    [{ listen, config: { recordsMax: -1 } }, /config\.recordsMax: .*-1/],
-    [{ listen, config: { speed: 9 } }, /config\.speed/],
+    [{ listen, kademlia: { replicas: 17 } }, /kademlia\.replicas: .*17/],
+    [{ listen, kademlia: { recordsMax: -1 } }, /kademlia\.recordsMax: .*-1/],
+    [{ listen, kademlia: { speed: 9 } }, /kademlia\.speed/],
+    [{ listen, kademlia: { k: 2 } }, /kademlia\.replicas: must not exceed k, which is 2/],
+    [{ listen, kademlia: { alpha: 2.5 } }, /kademlia\.alpha: must be an integer from 1 to 32/],
+    [{ listen, kademlia: { recordTtlMs: 1_000 } }, /greater than republishIntervalMs/],
+    [{ listen, storage: { engine: "lmdb" } }, /storage\.engine: requires a data directory/],
+    [{ listen, storage: { restored: true } }, /storage\.restored: applies only to a cluster/],
     [{ seeds, dataDir: "somewhere" }, /dataDir: has no effect without listen/],
     [{ seeds, advertise: "db1:7500" }, /advertise: has no effect without listen/],
   ];
@@ -37,4 +45,24 @@ test("openOverlay: a node restores its ID from its data directory", async (conte
   await first.close();
   await using second = await openOverlay(settings);
   assert.equal(second.status().id, id);
+});
+
+test("overlay: a disk failure stops the node, and the write is not acknowledged", async (context) => {
+  const storage = { reserveBytes: 65_536 };
+  const settings = { listen: "127.0.0.1:0", dataDir: temporaryDirectory(context), storage };
+  const errors: unknown[] = [];
+  const host = await startOverlay(settings, undefined, (error) => errors.push(error));
+  await using store = new OverlayStore(host);
+  context.mock.method(
+    FileDisk.prototype,
+    "append",
+    (...[, , onDone]: Parameters<FileDisk["append"]>) => {
+      setImmediate(() => onDone({ problem: "the disk is broken" }));
+    },
+  );
+  await assert.rejects(store.put("key", "value", { w: 1, retries: 0 }), {
+    code: "OUTCOME_UNKNOWN",
+  });
+  assert.match(errors.join(), /^DiskFailureError: .*the disk is broken/);
+  assert.deepEqual(host.reasons, ["the node has stopped"]);
 });

@@ -89,7 +89,7 @@ class Announcer {
   constructor(member: AnnouncingMember, overlay: OverlayHost) {
     this.#member = member;
     this.#overlay = overlay;
-    this.#intervalMs = overlay.recordTtlMs / 4;
+    this.#intervalMs = overlay.config.recordTtlMs / 4;
   }
 
   /** Schedules a round. It is called at startup and after each layout change. */

@@ -68,7 +68,7 @@ export class OverlayOperation {
       if (count === undefined) {
         const detail =
           `requested ${level} replicas, but the Kademlia overlay has only ` +
-          `${env.replicas} per key (config.replicas)`;
+          `${env.replicas} per key (kademlia.replicas)`;
         return failed("INVALID_REQUEST", detail, { needed: env.replicas, got: Number(level) });
       }
       needed = Math.max(needed, count);
@@ -178,7 +178,11 @@ function maskOf(count: number): number {
 function failureOf({ code, needed, got }: Extract<OverlayOutcome, { kind: "failed" }>): Failed {
   switch (code) {
     case "QUORUM_NOT_MET":
-      return failed(code, "too few of the nodes closest to the key are available", { needed, got });
+      return failed(
+        code,
+        "too few of the nodes closest to the key are available, or they are full",
+        { needed, got },
+      );
     case "OUTCOME_UNKNOWN":
       return failed(code, "too few Kademlia overlay nodes acknowledged the write", {
         needed,
@@ -187,13 +191,13 @@ function failureOf({ code, needed, got }: Extract<OverlayOutcome, { kind: "faile
     case "OVERLOADED": {
       const detail =
         `this process reached the limit of ${needed} concurrent Kademlia overlay ` +
-        "requests (config.requestsMax)";
+        "requests (kademlia.requestsMax)";
       return failed(code, detail, { needed, got, retryAfterMs: RETRY_AFTER_MS });
     }
     case "VALUE_TOO_LARGE": {
       const detail =
         `the record has ${got} bytes with its siblings; the limit is ${needed} ` +
-        "(config.recordBytesMax of the Kademlia overlay)";
+        "(kademlia.recordBytesMax)";
       return failed(code, detail, { needed, got });
     }
     case "EPOCHS_EXHAUSTED":

@@ -10,3 +10,29 @@ test("overlay settings: a non-loopback address requires allowInsecure", () => {
   });
   assert.ok(resolveOverlaySettings({ ...settings, allowInsecure: true }).endpoint);
 });
+
+test("overlay settings: every kademlia setting reaches the protocol", () => {
+  const shared = {
+    rpcTimeoutMs: 11,
+    refreshIntervalMs: 1_001,
+    neighborIntervalMs: 1_002,
+    pingIntervalMs: 12,
+    lookupQueriesMax: 13,
+    lookupTimeoutMs: 14,
+    requestsMax: 15,
+    replicas: 2,
+    republishIntervalMs: 1_003,
+    recordTtlMs: 1_004,
+    recordsMax: 16,
+    recordBytesMax: 100,
+  };
+  const resolve = (kademlia: object): object =>
+    resolveOverlaySettings({ listen: "127.0.0.1:0", kademlia }).config;
+  const expected = { ...shared, bucketSize: 30, lookupConcurrency: 5, subnetContactsMax: 30 };
+  assert.deepEqual(resolve({ ...shared, k: 30, alpha: 5 }), expected);
+  const limited = { subnetContactsMax: 2 };
+  assert.deepEqual(resolve({ ...shared, k: 30, alpha: 5, ...limited }), {
+    ...expected,
+    ...limited,
+  });
+});

@@ -8,22 +8,29 @@
  */
 import * as v from "valibot";
 import type { OverlayConfig } from "../core/kademlia/overlay-config.ts";
-import { CLUSTER_OVERLAY, overlayConfig } from "../core/kademlia/overlay-config.ts";
-import { REPLICAS_MAX } from "../core/model/ring/layout.ts";
 import { advertisedAddress, validateAddress } from "../server/config/member-settings.ts";
 import { SEEDS_MAX } from "../server/config/node-settings.ts";
-import { section, validate } from "../server/config/setting.ts";
+import {
+  forCommand,
+  listSettings,
+  section,
+  type Setting,
+  setting,
+  validate,
+} from "../server/config/setting.ts";
 import { SettingsError } from "../server/config/settings-error.ts";
 import {
-  ADDRESS,
-  BOOLEAN,
-  integer,
-  listOf,
-  REMOTE_ADDRESS,
-  text,
-} from "../server/config/value-schemas.ts";
+  resolveStorage,
+  STORAGE,
+  type StorageOptions,
+  type StorageSection,
+  withoutCustomEngine,
+} from "../server/config/storage-settings.ts";
+import { ADDRESS, BOOLEAN, listOf, REMOTE_ADDRESS, text } from "../server/config/value-schemas.ts";
+import type { StorageSettings } from "../server/disk/storage-settings.ts";
 import { type Address, formatAddress } from "../net/tcp/address.ts";
 import { isLoopback } from "../net/tcp/loopback.ts";
+import { KADEMLIA, type KademliaSettings, resolveKademlia } from "./kademlia-settings.ts";
 
 /** The settings of a process that joins an overlay, as a node or as a client. */
 export interface OverlaySettings {
@@ -37,10 +44,12 @@ export interface OverlaySettings {
   readonly advertise?: string;
   /** The host:port addresses of existing overlay nodes. Omit it for the first node. */
   readonly seeds?: readonly string[];
-  /** A directory that keeps the node id across restarts. Records are never written to disk. */
+  /** The directory for the node id and the records. If omitted, both are lost at a restart. */
   readonly dataDir?: string;
-  /** Tuning parameters. Use the same values on all nodes. */
-  readonly config?: Partial<OverlayConfig>;
+  /** The storage engine and its options. They require `dataDir`. */
+  readonly storage?: Omit<StorageOptions, "restored" | "trustRestoredData" | "discardRestoredData">;
+  /** Tuning parameters. See docs/reference/configuration.md. */
+  readonly kademlia?: Partial<KademliaSettings>;
 }
 
 export interface ResolvedOverlaySettings {
@@ -48,28 +57,69 @@ export interface ResolvedOverlaySettings {
   /** Undefined for a client-only process. */
   readonly endpoint: { readonly listen: Address; readonly advertise: Address } | undefined;
   readonly seeds: readonly string[];
-  readonly dataDir: string | undefined;
+  /** Undefined if the records are only in memory. */
+  readonly storage: StorageSettings | undefined;
   readonly config: OverlayConfig;
 }
 
 export const OVERLAY_NAME_DEFAULT = "open";
-/**
- * A busy process can respond more slowly than any network, so the RPC timeout is longer. Dead nodes
- * rarely cost the full timeout, because their machine rejects the connection.
- */
-const PROCESS_OVERLAY: OverlayConfig = { ...CLUSTER_OVERLAY, rpcTimeoutMs: 2_000 };
-const OVERLAY = section<OverlaySettings>({
-  name: v.optional(
+export const OVERLAY_NODE_DEFAULT = "127.0.0.1:7500";
+
+interface OverlaySection extends Omit<OverlaySettings, "storage" | "kademlia"> {
+  readonly name: string;
+  readonly storage: StorageSection;
+  readonly kademlia: KademliaSettings;
+}
+
+const OVERLAY = section<OverlaySection>({
+  name: setting(
     text("a name of 1 to 48 characters of A-Z a-z 0-9 . _ -", /^[A-Za-z0-9._-]{1,48}$/),
+    OVERLAY_NAME_DEFAULT,
+    "Name of the overlay; nodes with different names reject each other",
+    {
+      flag: "--name <overlay>",
+      isClusterWide: true,
+      howToChange: "start with an empty data directory",
+    },
   ),
-  listen: v.optional(ADDRESS),
-  allowInsecure: v.optional(BOOLEAN),
-  advertise: v.optional(ADDRESS),
-  seeds: v.optional(listOf(REMOTE_ADDRESS, "db1:7500, db2:7500", SEEDS_MAX)),
-  dataDir: v.optional(text("a path like /var/lib/gramme")),
-  // The core validates this section in `overlayConfig`.
-  config: v.optional(v.any()),
+  listen: setting(ADDRESS, undefined, "Address to listen on for other nodes and native clients", {
+    flag: "--listen <host:port>",
+    defaultText: OVERLAY_NODE_DEFAULT,
+  }),
+  advertise: setting(ADDRESS, undefined, "Address that other nodes use to reach this node", {
+    flag: "--advertise <host:port>",
+    defaultText: "the listen address",
+  }),
+  seeds: setting(
+    listOf(REMOTE_ADDRESS, "db1:7500, db2:7500", SEEDS_MAX),
+    undefined,
+    "Existing nodes to join; the first node needs none",
+    { flag: "--seeds <host:port,...>" },
+  ),
+  allowInsecure: setting(
+    BOOLEAN,
+    false,
+    "Listen on a non-loopback address; any host that can connect gets full access",
+    { flag: "--allow-insecure" },
+  ),
+  dataDir: setting(
+    text("a path like /var/lib/gramme"),
+    undefined,
+    "Directory in which the node stores its id and its records",
+    { flag: "--data-dir <path>", defaultText: ".gramme/overlay-PORT" },
+  ),
+  kademlia: v.optional(KADEMLIA, {}),
+  storage: v.optional(STORAGE, {}),
 });
+
+/** The flag-only storage settings control the restore check, which an overlay does not have. */
+const RESTORE_SETTINGS = listSettings(OVERLAY).filter(({ isFlagOnly }) => isFlagOnly);
+
+/** The settings of the node itself, without those of the process around it. */
+export const OVERLAY_NODE_SETTINGS: readonly Setting[] = forCommand(
+  "overlay",
+  listSettings(OVERLAY).filter(({ isFlagOnly }) => !isFlagOnly),
+);
 
 /**
  * Returns the cluster id for handshakes. The prefix avoids accidental matches with real clusters.
@@ -80,18 +130,18 @@ export function clusterIdOf(name: string): string {
 
 /** Throws a SettingsError for the first invalid setting. */
 export function resolveOverlaySettings(input: OverlaySettings): ResolvedOverlaySettings {
-  const {
-    name = OVERLAY_NAME_DEFAULT,
-    listen,
-    advertise,
-    seeds = [],
-    dataDir,
-  } = validate(OVERLAY, input);
+  const settings = validate(OVERLAY, withoutCustomEngine(input), "", OVERLAY_NODE_SETTINGS);
+  const { name, listen, advertise, seeds = [], dataDir, storage, kademlia } = settings;
+  const restore = RESTORE_SETTINGS.find(({ field }) => field in (input.storage ?? {}));
+  if (restore !== undefined) {
+    throw new SettingsError(restore.name, undefined, "applies only to a cluster node", "remove it");
+  }
   const addresses = seeds.map((seed) => formatAddress(validateAddress("seeds", seed)));
   const checked = {
     name,
     seeds: [...new Set(addresses)],
-    config: resolveConfig(input.config ?? {}),
+    config: resolveKademlia(kademlia),
+    storage: resolveStorage(dataDir, storage, input.storage),
   };
   if (listen !== undefined) {
     const own = { id: "", listen, ...(advertise !== undefined && { advertise }) };
@@ -108,7 +158,7 @@ export function resolveOverlaySettings(input: OverlaySettings): ResolvedOverlayS
           "(allowInsecure)",
       );
     }
-    return { ...checked, endpoint, dataDir };
+    return { ...checked, endpoint };
   }
   if (checked.seeds.length === 0) {
     const problem = "at least one seed is required when listen is not set";
@@ -128,20 +178,5 @@ export function resolveOverlaySettings(input: OverlaySettings): ResolvedOverlayS
       "remove it, or set listen",
     );
   }
-  return { ...checked, endpoint: undefined, dataDir: undefined };
-}
-
-function resolveConfig(input: Partial<OverlayConfig>): OverlayConfig {
-  const config = overlayConfig(input, PROCESS_OVERLAY);
-  if ("problem" in config) {
-    const field = /overlay\.(\w+)/.exec(config.problem)?.[1] as keyof OverlayConfig;
-    throw new SettingsError(
-      `config.${field}`,
-      input[field],
-      config.problem,
-      "correct it, or remove it to use the default",
-    );
-  }
-  validate(integer(1, REPLICAS_MAX), config.replicas, "config.replicas");
-  return config;
+  return { ...checked, endpoint: undefined };
 }

@@ -56,8 +56,9 @@ test("coverage: every flag of every command has a test", async () => {
     );
   }
   const names = [...flags].flatMap(([command, listed]) => {
-    // These two resolve the flags of `start` with the same code as `start`.
-    const inherited = /^config (?:check|print)$/.test(command) ? flags.get("start")! : [];
+    // `check` and `print` resolve the flags of `start` with the same code as `start`.
+    const start = command.replace(/config (?:check|print)$/, "start");
+    const inherited = start === command ? [] : flags.get(start)!;
     return listed.filter((flag) => !inherited.includes(flag)).map((flag) => `${command} ${flag}`);
   });
   assert.ok(names.length > 100, `only ${names.length} flags were found`);

@@ -19,7 +19,10 @@ export function byName(rows: readonly Row[]): Readonly<Record<string, CoveringTe
 function expand(name: string): readonly string[] {
   const [path = "", ...flags] = name.split(/ (?=--)/);
   if (flags.length === 0) return [name];
-  const [command = "", subcommands] = path.split(" ");
-  const paths = subcommands?.split("|").map((each) => `${command} ${each}`) ?? [command];
+  const parent = path.slice(0, path.lastIndexOf(" ") + 1);
+  const paths = path
+    .slice(parent.length)
+    .split("|")
+    .map((each) => parent + each);
   return paths.flatMap((each) => flags.map((flag) => `${each} ${flag}`));
 }

@@ -462,6 +462,24 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     ],
   ],
   [
+    "test/end-to-end/cli-overlay-node",
+    "overlay: values and node ids survive a kill of every node",
+    ["overlay start --engine --sync"],
+  ],
+  [
+    "test/end-to-end/cli-overlay-node",
+    "overlay: a node serves probes, metrics and values over HTTP",
+    [
+      "overlay start --memory --http --http-allow-anonymous --shutdown-delay --shutdown-timeout",
+      "overlay start --refresh-interval --rpc-timeout",
+    ],
+  ],
+  [
+    "test/end-to-end/cli-overlay-node",
+    "overlay: settings come from flags, variables and the file, in that order",
+    ["overlay start --config --set --k --alpha", "overlay config check|print|explain --json"],
+  ],
+  [
     "test/end-to-end/cli-overlay",
     "overlay: flags of start take effect",
     [

@@ -19,7 +19,7 @@ const KILLED = 6;
 const AT_A_TIME = 2;
 const INTERVAL_MS = 4_000;
 
-const config = { replicas: 5, republishIntervalMs: INTERVAL_MS };
+const kademlia = { replicas: 5, republishIntervalMs: INTERVAL_MS };
 
 test("overlay: acknowledged writes survive the loss of the nodes that stored them", async (context) => {
   const staying: OverlayStore[] = [];
@@ -30,11 +30,11 @@ test("overlay: acknowledged writes survive the loss of the nodes that stored the
   });
   for (let index = 0; index < STAYING; index++) {
     const seeds = staying.slice(0, 1).map((node) => node.status().address);
-    staying.push(await openOverlay({ listen: at(0), seeds, config }));
+    staying.push(await openOverlay({ listen: at(0), seeds, kademlia }));
   }
   const seeds = [staying[0]!.status().address];
   for (let index = 0; index < KILLED; index++) {
-    doomed.push(await OverlayProcess.start({ listen: at(0), seeds, config }));
+    doomed.push(await OverlayProcess.start({ listen: at(0), seeds, kademlia }));
   }
 
   const acknowledged = new Map<string, number>();
@@ -63,6 +63,6 @@ test("overlay: acknowledged writes survive the loss of the nodes that stored the
     await sleep(INTERVAL_MS * 1.5);
     if (killed === AT_A_TIME) await put("second");
   }
-  await using client = await openOverlay({ seeds, config });
+  await using client = await openOverlay({ seeds, kademlia });
   await check(client, "for a client that connects later");
 });

@@ -3,6 +3,9 @@
  * process and use real sockets.
  */
 import assert from "node:assert/strict";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import {
   GrammeError,
@@ -15,6 +18,7 @@ import {
 import { nodeId } from "#src/core/model/ring/node-id.ts";
 import { FRAME_KIND, beginFrame, endFrame } from "#src/core/wire/frame.ts";
 import { decodeRejection } from "#src/core/wire/rejection.ts";
+import { fileEngine } from "../../examples/file-engine.ts";
 import { until } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
 import { RawConnection } from "../support/raw-connection.ts";
@@ -106,6 +110,18 @@ test("overlay: a closing node hands off its records", async (context) => {
   await Promise.all(keys.map((key, index) => nodes[index % 9]!.put(key, index)));
   for (const node of nodes.slice(0, 6)) await node.close();
   for (const [index, key] of keys.entries()) assert.equal(await nodes[8]!.get(key), index, key);
+});
+
+test("overlay: a node keeps its records in a custom engine", async (context) => {
+  const dataDir = mkdtempSync(join(tmpdir(), "gramme-overlay-"));
+  context.after(() => rmSync(dataDir, { recursive: true }));
+  const options = { listen: at(0), dataDir, storage: { engine: fileEngine } };
+  await using first = await openOverlay(options);
+  await first.put("key", "value", { w: 1 });
+  await first.close();
+  await using second = await openOverlay(options);
+  assert.equal(second.status().storage?.engine, `custom-${fileEngine.name}`);
+  assert.equal(await second.get("key", { r: 1 }), "value");
 });
 
 test("overlay: an unreachable address does not become a contact", async (context) => {

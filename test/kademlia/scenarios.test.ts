@@ -174,6 +174,51 @@ test("overlay: a leaving node hands off its records (60 nodes)", () => {
   assert.equal(get(cluster, reader, 3).kind, "found");
 });
 
+test("overlay: a write survives a crash of all nodes at its acknowledgment (20 nodes)", () => {
+  const cluster = new OverlayCluster({ seed: 8, count: 20, diskMsMean: 50 });
+  cluster.startWarm();
+  const params = { keyId: KEY_ID, needed: 2, wallMs: 1, value: VALUE, context: undefined };
+  cluster.request(
+    cluster.closest(KEY_ID, 1)[0]!,
+    (overlay, now, request) => overlay.store(now, request, params),
+    ({ kind }) => {
+      assert.equal(kind, "stored");
+      for (const process of cluster.processes) cluster.crash(process);
+    },
+  );
+  cluster.runFor(5_000);
+  assert.ok(cluster.processes.every(({ isUp }) => !isUp));
+  for (const process of cluster.processes) cluster.restart(process);
+  cluster.runFor(60_000);
+  assert.equal(get(cluster, cluster.processes[1]!, 2).kind, "found");
+});
+
+test("overlay: a restarted node does not bring back a deleted value (3 nodes)", () => {
+  const cluster = new OverlayCluster({ seed: 9, count: 3, diskMsMean: 5 });
+  cluster.startWarm();
+  const [stale, other] = cluster.processes as [OverlayProcess, OverlayProcess];
+  assert.equal(put(cluster, other, 3).kind, "stored");
+  cluster.crash(stale);
+  const params = { keyId: KEY_ID, needed: 2, wallMs: 2, value: undefined, context: undefined };
+  const deleted = execute(cluster, other, (overlay, now, id) => overlay.store(now, id, params));
+  assert.equal(deleted.kind, "stored");
+  cluster.restart(stale);
+  cluster.runFor(5_000);
+  assert.equal(get(cluster, stale, 2).kind, "not-found");
+});
+
+test("overlay: a write that full disks reject has no effect (3 nodes)", () => {
+  const cluster = new OverlayCluster({ seed: 10, count: 3, diskMsMean: 5 });
+  cluster.startWarm();
+  const first = cluster.processes[0]!;
+  for (const process of cluster.processes) process.isDiskFull = true;
+  const rejected = { kind: "failed", code: "QUORUM_NOT_MET", needed: 2, got: 0 };
+  assert.deepEqual(put(cluster, first, 2), rejected);
+  assert.equal(get(cluster, first, 3).kind, "not-found");
+  first.isDiskFull = false;
+  assert.deepEqual(put(cluster, first, 2), { ...rejected, code: "OUTCOME_UNKNOWN", got: 1 });
+});
+
 test("overlay: a new node receives nearby records without a read (60 nodes)", () => {
   const cluster = new OverlayCluster({ seed: 6, count: 60 });
   cluster.startWarm();

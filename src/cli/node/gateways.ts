@@ -1,6 +1,6 @@
 /**
- * Opens and closes the HTTP, gRPC and Redis gateways for `gramme start`, and assigns their ports
- * for `gramme dev`.
+ * Opens and closes the HTTP, gRPC and Redis gateways for `gramme start` and `gramme overlay start`,
+ * and assigns their ports for `gramme dev`.
  *
  * The HTTP and gRPC gateways open before the node starts, so that health probes can distinguish a
  * waiting node from a dead one. All gateways close before the node stops. The code of a gateway is
@@ -8,7 +8,6 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { Option, type Command } from "commander";
-import { DEFAULT_CONFIG } from "../../core/protocol/config.ts";
 import {
   extraBodyBytes,
   type GatewaySettings,
@@ -23,6 +22,8 @@ import type { RespServer } from "../../gateway/redis/resp-server.ts";
 import { resolveRespConfig, type RespSettings } from "../../gateway/redis/resp-settings.ts";
 import { parseAddress } from "../../net/tcp/address.ts";
 import { isLoopback } from "../../net/tcp/loopback.ts";
+import type { OverlayHost } from "../../overlay/overlay-host.ts";
+import type { OverlayMetrics } from "../../overlay/overlay-metrics.ts";
 import type { ListenerSettings, ProcessSettings } from "../../server/config/process-settings.ts";
 import type { TlsSettings } from "../../server/config/tls-settings.ts";
 import type { RunningNode } from "../../server/lifecycle/start-node.ts";
@@ -52,6 +53,7 @@ async function openHttp(
   id: string,
   all: AllGateways,
   valueBytesMax: number,
+  overlayMetrics: OverlayMetrics | undefined,
 ): Promise<HttpGateway | undefined> {
   const { listen, allowAnonymous } = all.http;
   if (listen === undefined) return undefined;
@@ -60,6 +62,7 @@ async function openHttp(
     const settings = gatewaySettings(listen, allowAnonymous, all);
     const gateway = await Gateway.listen(settings, {
       limits: { bodyBytesMax: HTTP_LIMITS.bodyBytesMax + extraBodyBytes(valueBytesMax) },
+      overlayMetrics,
       onBug: onHttpBug,
       onTokenReloadError: onTokenFileError,
     });
@@ -161,14 +164,19 @@ export class Gateways {
   readonly #redis: RespServer[] = [];
   #redisSettings: readonly RespSettings[] = [];
   #shutdownDelayMs = 0;
-  #node: RunningNode | undefined = undefined;
+  #isReady: () => boolean = () => false;
   #delay: Promise<void> | undefined = undefined;
 
   /** Opens the HTTP and gRPC gateways. If this rejects, the caller must still call `close`. */
-  async open(id: string, all: AllGateways, valueBytesMax: number): Promise<void> {
+  async open(
+    id: string,
+    all: AllGateways,
+    valueBytesMax: number,
+    overlayMetrics?: OverlayMetrics,
+  ): Promise<void> {
     this.#redisSettings = redisSettingsOf(all);
     this.#shutdownDelayMs = all.http.shutdownDelayMs;
-    this.#http = await openHttp(id, all, valueBytesMax);
+    this.#http = await openHttp(id, all, valueBytesMax, overlayMetrics);
     this.#grpc = await openGrpc(id, all.grpc, all, valueBytesMax);
   }
 
@@ -185,7 +193,16 @@ export class Gateways {
     // These come last, so that their probes fail until every listener is open.
     this.#http?.serve(node);
     this.#grpc?.serve(node);
-    this.#node = node;
+    const { host, readiness } = node;
+    this.#isReady = () =>
+      readiness.reasons.length === 0 && host.layout().node(host.id) !== undefined;
+  }
+
+  /** Like `serve`, for an overlay node. */
+  serveOverlay(overlay: OverlayHost): void {
+    this.#http?.serveOverlay(overlay);
+    this.#grpc?.serveOverlay(overlay);
+    this.#isReady = () => overlay.reasons.length === 0;
   }
 
   /**
@@ -208,10 +225,7 @@ export class Gateways {
   #failProbes(): Promise<void> {
     this.#http?.leave();
     this.#grpc?.leave();
-    const node = this.#node;
-    const wasReady =
-      node?.readiness.reasons.length === 0 && node.host.layout().node(node.host.id) !== undefined;
-    this.#delay ??= sleep(wasReady ? this.#shutdownDelayMs : 0);
+    this.#delay ??= sleep(this.#isReady() ? this.#shutdownDelayMs : 0);
     return this.#delay;
   }
 }
@@ -223,11 +237,11 @@ export interface GrpcPortFlags {
 /**
  * Opens the gateway before the node starts, so that health probes get a response while it waits.
  */
-export async function openGrpc(
+async function openGrpc(
   id: string,
   { listen, allowAnonymous }: ListenerSettings,
   access: GatewayAccess,
-  valueBytesMax: number = DEFAULT_CONFIG.valueBytesMax,
+  valueBytesMax: number,
 ): Promise<GrpcGateway | undefined> {
   if (listen === undefined) return undefined;
   const { GrpcGateway: Gateway } = await import("../../gateway/grpc/grpc-gateway.ts");

@@ -9,6 +9,7 @@ import { bucketOf } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { RunningNode } from "../../server/lifecycle/start-node.ts";
 import type { NodeEvent, RestoreCheckEvent } from "../../server/runtime/events.ts";
+import { DiskFailureError } from "../../server/runtime/host.ts";
 import { EXIT } from "../shared/exit-codes.ts";
 import { printStderr, printError, formatDuration, print } from "../shared/output.ts";
 
@@ -195,7 +196,7 @@ const NOTIFY_TIMEOUT_MS = 5_000;
  * Supports systemd's `Type=notify`. Runs `systemd-notify` because Node.js has no Unix datagram
  * sockets.
  */
-function notifySupervisor(state: "READY=1" | "STOPPING=1"): void {
+export function notifySupervisor(state: "READY=1" | "STOPPING=1"): void {
   if (process.env["NOTIFY_SOCKET"] === undefined) return;
   execFile("systemd-notify", [state], { timeout: NOTIFY_TIMEOUT_MS }, (error) => {
     if (error !== null) printStderr(`warning: cannot send ${state} to systemd: ${error.message}`);
@@ -215,4 +216,18 @@ export function beginStopping(id: string, timeoutMs: number): void {
     process.exit(EXIT.unavailable);
   };
   setTimeout(forceExit, timeoutMs).unref();
+}
+
+/** Prints the error that left the node in an unknown state, and exits immediately (fail stop). */
+export function exitAfterFailure(id: string, error: unknown): never {
+  if (error instanceof DiskFailureError) {
+    printError(`${id} has stopped: ${error.message}`);
+    process.exit(EXIT.storage);
+  }
+  printError(
+    `${id} has stopped after an internal error, so its state is unknown`,
+    "restart the node, which recovers as after a crash, and report this bug",
+  );
+  printStderr(error instanceof Error ? (error.stack ?? error.message) : String(error));
+  process.exit(EXIT.bug);
 }

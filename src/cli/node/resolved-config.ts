@@ -6,6 +6,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { requireLoopback } from "../../gateway/backend/gateway-settings.ts";
+import { OVERLAY_SETTINGS } from "../../overlay/process-settings.ts";
 import { rejectInsecureListen } from "../../server/config/exposure.ts";
 import {
   type NodeSettings,
@@ -56,34 +57,48 @@ export interface ResolvedConfig {
 
 type Override = readonly [name: string, text: string];
 
-const SECTION_VARIABLE = /^GRAMME_(REQUEST|HINTS|TOMBSTONES|GOSSIP|ANTI_ENTROPY|LIMITS|STORAGE)_/;
+const NODE_SECTIONS = "REQUEST|HINTS|TOMBSTONES|GOSSIP|ANTI_ENTROPY|LIMITS|STORAGE";
+const SECTION_VARIABLE = new RegExp(`^GRAMME_(${NODE_SECTIONS}|OVERLAY_(KADEMLIA|STORAGE))_`);
 /** A secret has no flag, because other users can list command lines. */
 const SECRET_VARIABLE = "GRAMME_SECRET";
 const SINGLE_NODE_ID = "n0";
 /** With one of these, a default id could take the place of an existing member. */
 const MEMBERSHIP_SETTINGS = ["peers", "seeds", "join", "bootstrapExpect"];
 
-/** Adds the flags of `gramme start`. */
-export function addStartFlags(command: Command): Command {
+/** Adds the flags of `gramme start`, or of another command that starts a node. */
+export function addStartFlags(
+  command: Command,
+  settings: readonly Setting[] = SETTINGS,
+  configVariable = "GRAMME_CONFIG",
+): Command {
   const description = "YAML configuration file; flags and environment variables override it";
-  command.addOption(new Option("--config <path>", description).env("GRAMME_CONFIG"));
+  command.addOption(new Option("--config <path>", description).env(configVariable));
   command.option("--memory", "store all data in memory, and lose it when the node stops");
-  return addSettingFlags(command, SETTINGS);
+  return addSettingFlags(command, settings);
 }
 
 /** Resolves the flags of `addStartFlags`. The node is durable unless it has `--memory`. */
 export async function readStartConfig(command: Command): Promise<ResolvedConfig> {
-  const configured = new Map(await readSettings(command));
-  const isMemory = command.getOptionValue("memory") === true;
-  if (isMemory) {
-    rejectFlags(command, ["--data-dir"], "has no effect with --memory");
-    configured.delete("dataDir");
-  }
+  const { configured, isMemory } = await readStartSettings(command, SETTINGS);
   const isSingle = !MEMBERSHIP_SETTINGS.some((name) => configured.has(name));
   const id = configured.get("id")?.value ?? (isSingle ? SINGLE_NODE_ID : undefined);
   if (typeof id !== "string") return checkSettings(configured);
   if (isMemory || configured.has("dataDir")) return checkSettings(configured, { id });
   return checkSettings(configured, { id, dataDir: join(".gramme", `node-${id}`) });
+}
+
+/** Like `readSettings`, but also applies `--memory`, which overrides a configured directory. */
+export async function readStartSettings(
+  command: Command,
+  settings: readonly Setting[],
+): Promise<{ readonly configured: ConfiguredSettings; readonly isMemory: boolean }> {
+  const configured = new Map(await readSettings(command, settings));
+  const isMemory = command.getOptionValue("memory") === true;
+  if (isMemory) {
+    rejectFlags(command, ["--data-dir"], "has no effect with --memory");
+    configured.delete("dataDir");
+  }
+  return { configured, isMemory };
 }
 
 export function addSettingFlags(command: Command, settings: readonly Setting[]): Command {
@@ -93,7 +108,7 @@ export function addSettingFlags(command: Command, settings: readonly Setting[]):
   if (settings.every(({ flag }) => flag !== undefined)) return command;
   return command.option(
     "--set <name=value>",
-    "set any setting by its key, for example request.timeoutMs=500; can be repeated",
+    `set any setting by its key, for example ${exampleOverride(settings)}; can be repeated`,
     (text, previous?: readonly Override[]) => [...(previous ?? []), parseOverride(text, settings)],
   );
 }
@@ -104,7 +119,10 @@ export async function readSettings(
   settings: readonly Setting[] = SETTINGS,
 ): Promise<ConfiguredSettings> {
   rejectUnknownVariables();
-  const file = await readConfigFile(command.getOptionValue("config") as string | undefined);
+  const file = await readConfigFile(
+    command.getOptionValue("config") as string | undefined,
+    settings,
+  );
   const configured = new Map<string, SourcedValue>();
   for (const setting of settings) {
     const entry = fromFlags(command, setting) ?? fromEnvironment(setting) ?? file.get(setting.name);
@@ -138,15 +156,20 @@ export function checkSettings(
     }
     return { configured, node, resolved, process: processSettings };
   } catch (error) {
-    if (!(error instanceof SettingsError)) throw error;
-    const name = error.field.replace(/\[.*/, "");
-    const source = configured.get(name)?.source;
-    if (source !== undefined) throw withSource(source, error);
-    const setting = findSetting(name);
-    if (setting === undefined || !error.message.endsWith(MISSING_SETTING)) throw error;
-    const hint = `set it with ${flagName(setting)!}, ${setting.variable!}, or ${name} in a file`;
-    throw new CommandError(EXIT.usage, error.message, hint);
+    throw toUsageError(error, configured);
   }
+}
+
+/** Adds the source of an invalid setting to its SettingsError. Returns other errors unchanged. */
+export function toUsageError(error: unknown, configured: ConfiguredSettings): unknown {
+  if (!(error instanceof SettingsError)) return error;
+  const name = error.field.replace(/\[.*/, "");
+  const source = configured.get(name)?.source;
+  if (source !== undefined) return withSource(source, error);
+  const setting = findSetting(name);
+  if (setting === undefined || !error.message.endsWith(MISSING_SETTING)) return error;
+  const hint = `set it with ${flagName(setting)!}, ${setting.variable!}, or ${name} in a file`;
+  return new CommandError(EXIT.usage, error.message, hint);
 }
 
 /** Throws a SettingsError if a gateway has options but no address. */
@@ -179,7 +202,7 @@ function findSetting(name: string): Setting | undefined {
 }
 
 /** Nests the values by section. False counts as not set, unless the default is true. */
-function toObject(configured: ConfiguredSettings, settings: readonly Setting[]): object {
+export function toObject(configured: ConfiguredSettings, settings: readonly Setting[]): object {
   const root: Record<string, unknown> = {};
   for (const { name, section, field, default: defaultValue } of settings) {
     const value = configured.get(name)?.value;
@@ -206,10 +229,16 @@ function createOption(setting: Setting, flag: string): Option {
   });
 }
 
+function exampleOverride(settings: readonly Setting[]): string {
+  return settings === OVERLAY_SETTINGS ? "kademlia.recordsMax=500" : "request.timeoutMs=500";
+}
+
 function parseOverride(text: string, settings: readonly Setting[]): Override {
   const [, name, value] = /^([^=]+)=(.+)$/.exec(text) ?? [];
   if (name === undefined || value === undefined) {
-    throw new InvalidArgumentError("Write it as name=value, for example request.timeoutMs=500.");
+    throw new InvalidArgumentError(
+      `Write it as name=value, for example ${exampleOverride(settings)}.`,
+    );
   }
   if (settings.some((setting) => setting.name === name)) return [name, value];
   throw new InvalidArgumentError(`There is no setting ${name}; ${suggestSetting(name, settings)}`);
@@ -256,11 +285,15 @@ function withSource(source: string, { message, hint }: SettingsError): CommandEr
 }
 
 function rejectUnknownVariables(): void {
-  const known = new Set(SETTINGS.map(({ variable }) => variable));
+  const known = new Set([...SETTINGS, ...OVERLAY_SETTINGS].map(({ variable }) => variable));
   for (const name of Object.keys(process.env)) {
     if (!SECTION_VARIABLE.test(name) || known.has(name)) continue;
     const field = name.replace(SECTION_VARIABLE, "");
-    const hint = suggestSetting(field, SETTINGS, (setting) => setting.variable ?? setting.name);
+    const hint = suggestSetting(
+      field,
+      name.includes("_OVERLAY_") ? OVERLAY_SETTINGS : SETTINGS,
+      (setting) => setting.variable ?? setting.name,
+    );
     throw new CommandError(EXIT.usage, `${name}: ${UNKNOWN_SETTING}`, hint);
   }
 }
@@ -274,10 +307,13 @@ function readSecret(path: string | undefined): string | undefined {
   }
 }
 
-async function readConfigFile(path: string | undefined): Promise<ConfiguredSettings> {
+async function readConfigFile(
+  path: string | undefined,
+  settings: readonly Setting[],
+): Promise<ConfiguredSettings> {
   if (path === undefined) return new Map();
   try {
-    const parsed = await parseSettings(readFileSync(path, "utf8"));
+    const parsed = await parseSettings(readFileSync(path, "utf8"), settings);
     return new Map(
       [...parsed].map(([name, { value, line }]) => [name, { value, source: `${path}:${line}` }]),
     );
@@ -291,7 +327,7 @@ async function readConfigFile(path: string | undefined): Promise<ConfiguredSetti
 }
 
 /** Applies the gateways' own address check without opening a port. */
-function rejectExposedGateways(settings: ProcessSettings): void {
+export function rejectExposedGateways(settings: ProcessSettings): void {
   if (settings.tokens !== undefined) return;
   const { http, grpc, redis } = settings;
   const listeners = [

@@ -29,10 +29,10 @@ import type { NodeEvent } from "../../server/runtime/events.ts";
 import { DiskFailureError } from "../../server/runtime/host.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { addExamples } from "../shared/flags.ts";
-import { redirectStderrTo, print, printStderr, printError } from "../shared/output.ts";
+import { redirectStderrTo, print, printStderr } from "../shared/output.ts";
 import { waitForParentExit, waitForStopSignal } from "../shared/stop-signal.ts";
 import { listenFailure, Gateways, warnPlaintextTokens } from "./gateways.ts";
-import { NodeReporter, beginStopping } from "./node-reporter.ts";
+import { NodeReporter, beginStopping, exitAfterFailure } from "./node-reporter.ts";
 import { addStartFlags, readStartConfig, type ResolvedConfig } from "./resolved-config.ts";
 
 const WAITING_REPORT_INTERVAL_MS = 5_000;
@@ -135,18 +135,7 @@ async function run(
     () => reporter.reportWaiting(node.readiness.reasons),
     WAITING_REPORT_INTERVAL_MS,
   );
-  node.host.onFatal((error) => {
-    if (error instanceof DiskFailureError) {
-      printError(`${settings.id} has stopped: ${error.message}`);
-      process.exit(EXIT.storage);
-    }
-    printError(
-      `${settings.id} has stopped after an internal error, so its state is unknown`,
-      "restart the node, which recovers as after a crash, and report this bug",
-    );
-    printStderr(error instanceof Error ? (error.stack ?? error.message) : String(error));
-    process.exit(EXIT.bug);
-  });
+  node.host.onFatal((error) => exitAfterFailure(settings.id, error));
   const announced = overlay && (await AnnouncedMember.start(node, { seeds: overlay }));
   await Promise.race([stop, scaler?.needsRestart ?? reporter.removed]);
   clearInterval(waiting);

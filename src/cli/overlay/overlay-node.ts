@@ -13,13 +13,15 @@ import { forwardRequest } from "../../core/protocol/messages.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { decodeMessage, encodeMessage } from "../../core/wire/message-codec.ts";
 import { OneShotRequest, type NodeQuery } from "../../server/transport/one-shot-request.ts";
-import { clusterIdOf, OVERLAY_NAME_DEFAULT } from "../../overlay/overlay-settings.ts";
+import {
+  clusterIdOf,
+  OVERLAY_NAME_DEFAULT,
+  OVERLAY_NODE_DEFAULT,
+} from "../../overlay/overlay-settings.ts";
 import { type Address, parseAddress } from "../../net/tcp/address.ts";
 import { Tick } from "../../net/tcp/tick.ts";
 import { WriterPool } from "../../net/tcp/writer-pool.ts";
 import { durationOption, TIMEOUT_RANGE, jsonFlag, assertDialable } from "../shared/flags.ts";
-
-export const OVERLAY_NODE_DEFAULT = "127.0.0.1:7500";
 
 export interface OverlayNodeFlags {
   readonly node: string;
@@ -47,7 +49,7 @@ export function overlayNodeFlags(command: Command): Command {
     );
 }
 
-export function nameFlag(command: Command): Command {
+function nameFlag(command: Command): Command {
   return command.addOption(
     new Option("--name <overlay>", "overlay name; nodes with another name are rejected")
       .env("GRAMME_OVERLAY_NAME")

@@ -5,100 +5,67 @@
  *
  * On a stop signal, the node hands its records to other nodes and exits with code 0.
  */
-import { Option, type Command } from "commander";
-import type { OverlayConfig } from "../../core/kademlia/overlay-config.ts";
-import type { GrpcGateway } from "../../gateway/grpc/grpc-gateway.ts";
+import type { Command } from "commander";
+import { OVERLAY_RECORD_BYTES_MAX } from "../../core/kademlia/messages.ts";
 import type { OverlayEvent } from "../../overlay/overlay-host.ts";
-import type { OverlaySettings } from "../../overlay/overlay-settings.ts";
+import { OverlayMetrics } from "../../overlay/overlay-metrics.ts";
 import { startOverlay } from "../../overlay/start-overlay.ts";
-import { ttlOption } from "../kv/request-flags.ts";
-import { PROCESS_SETTINGS, type ProcessSettings } from "../../server/config/process-settings.ts";
-import { listenFailure, openGrpc } from "../node/gateways.ts";
-import { addSettingFlags, readSettings, toProcessSettings } from "../node/resolved-config.ts";
-import { parseAddresses, addExamples, integerIn, omitUndefined } from "../shared/flags.ts";
+import { Gateways, listenFailure } from "../node/gateways.ts";
+import { beginStopping, exitAfterFailure, notifySupervisor } from "../node/node-reporter.ts";
+import { addExamples } from "../shared/flags.ts";
 import { formatCount, print, printStderr } from "../shared/output.ts";
 import { waitForParentExit, waitForStopSignal } from "../shared/stop-signal.ts";
-import { nameFlag, OVERLAY_NODE_DEFAULT } from "./overlay-node.ts";
+import {
+  addOverlayStartFlags,
+  type OverlayStartConfig,
+  readOverlayStartConfig,
+} from "./overlay-config.ts";
 
-interface OverlayStartFlags {
-  readonly name: string;
-  readonly listen: string;
-  readonly allowInsecure?: true;
-  readonly advertise?: string;
-  readonly seeds?: readonly string[];
-  readonly dataDir?: string;
-  readonly replicas?: number;
-  /** In milliseconds. */
-  readonly ttl?: number;
-}
-
-const GRPC_SETTINGS = PROCESS_SETTINGS.filter(({ name }) => /^(grpc\.|tokens$)/.test(name));
+/** Names the node in messages, because the gateways open before its id is loaded. */
+const LABEL = "overlay";
 
 export function defineOverlayStart(command: Command): void {
-  nameFlag(command)
-    .addOption(
-      new Option("--listen <host:port>", "address to listen on for nodes and clients")
-        .env("GRAMME_OVERLAY_LISTEN")
-        .default(OVERLAY_NODE_DEFAULT),
-    )
-    .option("--allow-insecure", "allow unauthenticated connections from other machines")
-    .option("--advertise <host:port>", "address that other nodes use (default: --listen)")
-    .option(
-      "--seeds <host:port,...>",
-      "existing nodes to join; omit for the first node",
-      parseAddresses,
-    )
-    .option("--data-dir <path>", "directory that keeps the node id across restarts")
-    .option("--replicas <count>", "nodes that store each record (default: 3)", integerIn(1, 16))
-    .addOption(ttlOption("record lifetime after a write (default: 24h)"));
-  addSettingFlags(command, GRPC_SETTINGS);
+  addOverlayStartFlags(command);
   addExamples(command, [
     ["gramme overlay start", "the first node"],
     ["gramme overlay start --listen 127.0.0.1:7501 --seeds 127.0.0.1:7500", "a second node"],
     ["gramme overlay start --allow-insecure --listen db1:7500 --seeds db0:7500", "on a network"],
+    ["gramme overlay start --http 127.0.0.1:7580", "with probes and metrics"],
+    ["gramme overlay start --config overlay.yaml", "settings from a file"],
   ]);
-  command.action(async (flags: OverlayStartFlags) => {
-    const { name, listen, advertise, seeds, dataDir, replicas, ttl: recordTtlMs } = flags;
-    const config = omitUndefined<Partial<OverlayConfig>>({ replicas, recordTtlMs });
-    const settings = omitUndefined<OverlaySettings>({
-      name,
-      listen,
-      allowInsecure: flags.allowInsecure,
-      advertise,
-      seeds,
-      dataDir,
-      config,
-    });
-    await run(settings, listen, toProcessSettings(await readSettings(command, GRPC_SETTINGS)));
-  });
+  command.action(async () => run(await readOverlayStartConfig(command)));
 }
 
-async function run(
-  settings: OverlaySettings,
-  listen: string,
-  gateways: ProcessSettings,
-): Promise<void> {
+async function run({ configured, node, process: settings }: OverlayStartConfig): Promise<void> {
   const stop = Promise.race([waitForStopSignal(), waitForParentExit()]);
-  let grpc: GrpcGateway | undefined;
+  void stop.then(() => beginStopping(LABEL, settings.shutdownTimeoutMs));
+  if (node.dataDir !== undefined && !configured.has("dataDir")) {
+    printStderr(`storing data in ${node.dataDir}; choose another directory with --data-dir`);
+  }
+  const gateways = new Gateways();
+  const metrics = settings.http.listen === undefined ? undefined : new OverlayMetrics();
+  const onEvent = (event: OverlayEvent): void => {
+    metrics?.onEvent(event);
+    warnOnRejection(event);
+  };
+  const onFatal = (error: unknown): void => exitAfterFailure(LABEL, error);
   try {
-    grpc = await openGrpc("overlay", gateways.grpc, gateways);
-    const host = await startOverlay(settings, warnOnRejection).catch((error: unknown) => {
-      throw listenFailure(error, "--listen", listen);
+    await gateways.open(LABEL, settings, OVERLAY_RECORD_BYTES_MAX, metrics);
+    const host = await startOverlay(node, onEvent, onFatal).catch((error: unknown) => {
+      throw listenFailure(error, "--listen", node.listen);
     });
-    grpc?.serveOverlay(host);
-    const { id, address, contacts } = host.status();
+    gateways.serveOverlay(host);
+    const { id, address, contacts, notReady, storage } = host.status();
+    if (storage?.findings) printStderr(`found in the data directory: ${storage.findings}`);
     print(`ready ${id} at ${address}, knows ${formatCount(contacts, "node")}`);
-    if (contacts === 0 && settings.seeds !== undefined) {
-      printStderr(
-        `no seed has responded yet: ${settings.seeds.join(" ")}. Retrying in the background.`,
-      );
-    }
+    notifySupervisor("READY=1");
+    for (const reason of notReady) printStderr(`${reason}. Retrying in the background.`);
     await stop;
-    await grpc?.close();
+    await gateways.close();
     await host.close();
     print(`stopped ${id}`);
   } finally {
-    await grpc?.close();
+    await gateways.close();
     // Listening for the IPC channel to close keeps the process alive.
     if (process.connected) process.disconnect();
   }

@@ -5,14 +5,15 @@ import { STATUS_QUERY } from "../../server/transport/one-shot-request.ts";
 import { addExamples } from "../shared/flags.ts";
 import { formatCount, print, printJson, formatDuration } from "../shared/output.ts";
 import { addSubcommand } from "../shared/subcommands.ts";
+import { defineOverlayConfig } from "./overlay-config.ts";
 import { defineOverlayDelete, defineOverlayGet, defineOverlayPut } from "./overlay-keys.ts";
 import { queryOverlayNode, type OverlayNodeFlags, overlayNodeFlags } from "./overlay-node.ts";
 import { defineOverlayStart } from "./overlay-start.ts";
 
 const EXTRA_HELP = `
 An overlay has no fixed membership: nodes join and leave freely, and each knows only some of the
-others. By default the three nodes closest to a key store it in memory for a day after its last
-write. The guarantees are weaker than those of a cluster; see docs/internals/kademlia.md.
+others. By default the three nodes closest to a key store it for a day after its last write.
+The guarantees are weaker than those of a cluster; see docs/internals/kademlia.md.
 
 Exit codes: 0 success, 1 not found, 2 usage error, 3 unavailable, 4 outcome unknown, 5 storage
 error.`;
@@ -23,6 +24,7 @@ export function defineOverlay(command: Command): void {
   defineOverlayGet(addSubcommand(command, "get", "Read a value and its siblings"));
   defineOverlayDelete(addSubcommand(command, "delete", "Delete a key"));
   defineOverlayStatus(addSubcommand(command, "status", "Show the status of one overlay node"));
+  defineOverlayConfig(addSubcommand(command, "config", "Check, print or explain the settings"));
   command.addHelpText("after", EXTRA_HELP);
   addExamples(command, [
     ["gramme overlay start", "the first node, at 127.0.0.1:7500"],
@@ -38,11 +40,13 @@ function defineOverlayStatus(command: Command): void {
   command.action(async (flags: OverlayNodeFlags) => {
     const status = JSON.parse(await queryOverlayNode(flags, STATUS_QUERY)) as OverlayStatus;
     if (flags.json) return printJson(status);
-    const { name, id, address, contacts, records, uptimeMs } = status;
+    const { name, id, address, contacts, records, uptimeMs, notReady, storage } = status;
     print(`overlay ${name}: ${id} at ${address}`);
     print(
       `knows ${formatCount(contacts, "node")}, holds ${formatCount(records, "record")}, ` +
         `up ${formatDuration(uptimeMs)}`,
     );
+    print(storage === null ? "data in memory only" : `data in ${storage.dir} (${storage.engine})`);
+    for (const reason of notReady) print(`not ready: ${reason}`);
   });
 }

@@ -1,4 +1,5 @@
 /** The environment variables that any command reads, and suggestions for misspelled ones. */
+import { OVERLAY_SETTINGS } from "../../overlay/process-settings.ts";
 import { SETTINGS } from "../../server/config/process-settings.ts";
 
 /** The variables that are not settings. */
@@ -10,8 +11,7 @@ const COMMAND_VARIABLES = [
   "HTTP_PORT",
   "NODE",
   "NODES",
-  "OVERLAY_LISTEN",
-  "OVERLAY_NAME",
+  "OVERLAY_CONFIG",
   "OVERLAY_NODE",
   "REDIS_PORT",
   "SECRET",
@@ -21,7 +21,7 @@ const COMMAND_VARIABLES = [
 ].map((name) => `GRAMME_${name}`);
 
 const KNOWN: readonly string[] = [
-  ...SETTINGS.flatMap(({ variable }) => variable ?? []),
+  ...[...SETTINGS, ...OVERLAY_SETTINGS].flatMap(({ variable }) => variable ?? []),
   ...COMMAND_VARIABLES,
 ];
 const TYPOS_MAX = 2;

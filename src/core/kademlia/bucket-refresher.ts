@@ -1,7 +1,7 @@
 /**
  * Bootstraps the routing table and keeps its buckets filled.
  *
- *     no contacts       query the seeds, retrying after 1, 2, 4 … 64 s
+ *     no contacts       query the seeds and the stored addresses, retrying after 1, 2, 4 … 64 s
  *     first contact     look up the local id, so this node and its neighbors learn of each other
  *     after that        look up a random id in each bucket farther away than the neighbors
  *     periodically      repeat both; the neighbor lookup is repeated sooner at first, because
@@ -32,6 +32,8 @@ export class BucketRefresher implements DeadlineTarget, RpcHandler {
   readonly #env: KademliaEnv;
   readonly #rpcs: RpcTable;
   readonly #seeds: readonly string[];
+  /** The seeds and the stored addresses. */
+  readonly #bootstrapAddresses: ReadonlySet<string>;
   readonly #deadline: Deadline = new Deadline(this);
   /** The next refresh time of each bucket. A bucket without an entry is due now. */
   readonly #dueAt: Instant[] = [];
@@ -42,10 +44,16 @@ export class BucketRefresher implements DeadlineTarget, RpcHandler {
   #retryMs = RETRY_MS_MIN;
   #isStopped = false;
 
-  constructor(env: KademliaEnv, rpcs: RpcTable, seeds: readonly string[]) {
+  constructor(
+    env: KademliaEnv,
+    rpcs: RpcTable,
+    seeds: readonly string[],
+    storedAddresses: readonly string[] = [],
+  ) {
     this.#env = env;
     this.#rpcs = rpcs;
     this.#seeds = seeds;
+    this.#bootstrapAddresses = new Set([...seeds, ...storedAddresses]);
   }
 
   start(now: Instant): void {
@@ -74,7 +82,7 @@ export class BucketRefresher implements DeadlineTarget, RpcHandler {
   onDeadline(now: Instant): void {
     const { config, deadlines, table, self, random } = this.#env;
     if (table.isEmpty) {
-      for (const seed of this.#seeds) this.#querySeed(now, seed);
+      for (const address of this.#bootstrapAddresses) this.#querySeed(now, address);
       deadlines.set(this.#deadline, now + this.#retryMs);
       this.#retryMs = Math.min(this.#retryMs * 2, RETRY_MS_MAX);
       return;

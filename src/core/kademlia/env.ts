@@ -14,7 +14,10 @@ export type OverlayDestination = Contact | { readonly node: undefined; readonly 
  * The overlay's outputs. An implementation records each call and never calls back into the overlay.
  */
 export interface OverlayEffects {
-  /** Best effort. The message is dropped if the node at the address is not the one named. */
+  /**
+   * Best effort. The message is dropped if the node at the address is not the one named. For a
+   * reply, `to` is the `sender` object of the request, by which a host can find its connection.
+   */
   send(to: OverlayDestination, message: KademliaMessage): void;
   /** Called exactly once per request. */
   reply(request: number, outcome: OverlayOutcome): void;

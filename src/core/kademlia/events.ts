@@ -2,6 +2,7 @@
  * Events emitted by an overlay node. Contacts are not cluster members, so losing one has no effect
  * on partition ownership.
  */
+import type { RpcType } from "./messages.ts";
 import type { OverlayId } from "./overlay-id.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 
@@ -10,6 +11,11 @@ export type KademliaEvent =
   | { readonly kind: "contact-added"; readonly node: NodeId }
   /** Two consecutive requests to the contact timed out. */
   | { readonly kind: "contact-stale"; readonly node: NodeId }
+  | { readonly kind: "rpc-completed"; readonly type: RpcType; readonly elapsedMs: number }
+  /** A request to another node timed out, or its address was unreachable. */
+  | { readonly kind: "rpc-failed"; readonly type: RpcType }
+  /** A read found `count` stale replicas, and sends them the merged record. */
+  | { readonly kind: "record-repaired"; readonly keyId: OverlayId; readonly count: number }
   | {
       readonly kind: "lookup-finished";
       readonly target: OverlayId;

@@ -84,6 +84,7 @@ export interface LeaveNotice {
 }
 
 export type KademliaRequest = KademliaPing | FindNodeRequest | FindValueRequest | StoreRequest;
+export type RpcType = KademliaRequest["kind"];
 export type KademliaReply = KademliaPong | NodesResponse | ValueResponse | StoreResponse;
 export type KademliaBody = KademliaRequest | KademliaReply | LeaveNotice;
 

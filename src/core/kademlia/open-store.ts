@@ -101,6 +101,7 @@ export class OpenStore {
     { joined, remainingMs }: LookupRecords,
   ): void {
     if (stale.length === 0) return;
+    this.#env.effects.emit({ kind: "record-repaired", keyId, count: stale.length });
     const { id } = this.#env.self;
     if (stale.some(({ contact }) => contact.id === id)) {
       this.#records.join(now, keyId, joined, remainingMs);
@@ -280,22 +281,25 @@ function replicate(
   const { keyId, record, context, remainingMs, needed, closest } = params;
   const { id: self } = env.self;
   const targets = closest.map(({ contact }) => contact).filter(({ id }) => id !== self);
-  const isLocalReplica = targets.length < closest.length;
-  const localAcks =
-    isLocalReplica && records.join(now, keyId, record, remainingMs) === "ok" ? 1 : 0;
+  let isLocalPending = targets.length < closest.length;
+  let localAcks = 0;
   let isDone = false;
-  const count = (_now: Instant, { acks: remoteAcks, rejections, pending }: StoreFanout): void => {
-    const acks = localAcks + remoteAcks;
-    if (isDone || (acks < needed && pending > 0)) return;
+  const count = (): void => {
+    const acks = localAcks + fanout.acks;
+    if (isDone || (acks < needed && (isLocalPending || fanout.pending > 0))) return;
     isDone = true;
     if (acks >= needed) return onDone({ kind: "stored", context, stored: acks });
-    const hasNoEffect = acks === 0 && rejections === targets.length;
+    const hasNoEffect = acks === 0 && fanout.rejections === targets.length;
     const code = hasNoEffect ? "QUORUM_NOT_MET" : "OUTCOME_UNKNOWN";
     onDone({ kind: "failed", code, needed, got: acks });
   };
   const bytes = encodeRecord(record).slice();
   const fanout = new StoreFanout(rpcs, { kind: "store", keyId, remainingMs, record: bytes }, count);
   fanout.start(now, targets);
-  // Complete immediately if the local copy already satisfies W.
-  count(now, fanout);
+  if (!isLocalPending) return;
+  records.join(now, keyId, record, remainingMs, (result) => {
+    isLocalPending = false;
+    localAcks = result === "ok" ? 1 : 0;
+    count();
+  });
 }

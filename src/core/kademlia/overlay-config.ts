@@ -6,7 +6,6 @@
  *
  * A bucket here is a k-bucket of the routing table (see `k-bucket.ts`), not a bucket of keys.
  */
-import { CONTACTS_MAX, OVERLAY_RECORD_BYTES_MAX } from "./messages.ts";
 
 /** The overlay's tuning parameters. Use the same values on all nodes. */
 export interface OverlayConfig {
@@ -64,48 +63,3 @@ export const CLUSTER_OVERLAY: OverlayConfig = {
   recordsMax: 10_000,
   recordBytesMax: 65_536,
 };
-
-const BOUNDS: { readonly [Field in keyof OverlayConfig]: readonly [min: number, max: number] } = {
-  bucketSize: [1, CONTACTS_MAX],
-  subnetContactsMax: [1, CONTACTS_MAX],
-  lookupConcurrency: [1, 32],
-  rpcTimeoutMs: [5, 60_000],
-  lookupQueriesMax: [1, 10_000],
-  lookupTimeoutMs: [10, HOUR_MS],
-  requestsMax: [1, 65_536],
-  pingIntervalMs: [10, HOUR_MS],
-  refreshIntervalMs: [1_000, 24 * HOUR_MS],
-  neighborIntervalMs: [1_000, 24 * HOUR_MS],
-  replicas: [1, CONTACTS_MAX],
-  republishIntervalMs: [1_000, 24 * HOUR_MS],
-  recordTtlMs: [1_000, 365 * 24 * HOUR_MS],
-  recordsMax: [0, 10_000_000],
-  recordBytesMax: [64, OVERLAY_RECORD_BYTES_MAX],
-};
-
-/** Applies the overrides to the defaults. Returns a problem description if a field is invalid. */
-export function overlayConfig(
-  overrides: Partial<OverlayConfig>,
-  defaults: OverlayConfig = CLUSTER_OVERLAY,
-): OverlayConfig | { readonly problem: string } {
-  for (const field of Object.keys(overrides)) {
-    if (!(field in BOUNDS)) return { problem: `overlay.${field} is not a known field` };
-  }
-  const config: OverlayConfig = { ...defaults, ...overrides };
-  for (const field of Object.keys(BOUNDS) as (keyof OverlayConfig)[]) {
-    const [min, max] = BOUNDS[field];
-    const value = config[field];
-    if (Number.isInteger(value) && value >= min && value <= max) continue;
-    return { problem: `overlay.${field} must be an integer from ${min} to ${max}, got ${value}` };
-  }
-  const { replicas, bucketSize, republishIntervalMs, recordTtlMs } = config;
-  if (replicas > bucketSize) {
-    return { problem: `overlay.replicas ${replicas} must not exceed bucketSize ${bucketSize}` };
-  }
-  if (recordTtlMs > republishIntervalMs) return config;
-  return {
-    problem:
-      `overlay.recordTtlMs ${recordTtlMs} must be greater than republishIntervalMs ` +
-      `${republishIntervalMs}`,
-  };
-}

@@ -3,7 +3,7 @@
  * and can find the nodes closest to any id.
  *
  *     start, receive, onUnreachable  ┐
- *     advance, leave                 │   ContactManager,          ┌─▶ send
+ *     advance, completed, leave      │   ContactManager,          ┌─▶ send
  *     lookup                         ├─▶ BucketRefresher,      ───┼─▶ reply
  *     find, store                    │   Republisher, Lookup      └─▶ emit
  *     announce, ownersOf             ┘
@@ -24,6 +24,7 @@ import type { Random } from "../base/random.ts";
 import type { ActorId } from "../model/causality/actor.ts";
 import { siblingsOf } from "../model/causality/register.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
+import type { DiskWriteResult } from "../storage/engine.ts";
 import { ContactManager } from "./contact-maintenance.ts";
 import { Lookup } from "./lookup.ts";
 import {
@@ -33,6 +34,7 @@ import {
   type KademliaReply,
   isReply,
   PONG,
+  type StoreRequest,
 } from "./messages.ts";
 import { type OverlayFindParams, type OverlayStoreParams, OpenStore } from "./open-store.ts";
 import type { OverlayConfig } from "./overlay-config.ts";
@@ -44,7 +46,7 @@ import {
   encodeAnnouncement,
   newestAnnouncement,
 } from "./owner-announcement.ts";
-import { RecordStore } from "./record-store.ts";
+import { type RecordDisk, RecordStore } from "./record-store.ts";
 import { BucketRefresher } from "./bucket-refresher.ts";
 import { Republisher } from "./republisher.ts";
 import { RoutingTable } from "./routing-table.ts";
@@ -55,6 +57,10 @@ export interface OverlayDeps {
   /** The address that other nodes dial. Empty for a client, which only sends requests. */
   readonly address: string;
   readonly seeds: readonly string[];
+  /** The addresses of contacts from before a restart. They are queried if the table is empty. */
+  readonly storedAddresses?: readonly string[] | undefined;
+  /** Without a disk, records are only in memory. */
+  readonly disk?: RecordDisk | undefined;
   readonly config: OverlayConfig;
   readonly random: Random;
   /**
@@ -87,12 +93,12 @@ export class Overlay {
     const { node, address, config, random, effects, seeds } = deps;
     const self: Contact = { id: overlayIdOfNode(node), node, address };
     this.table = new RoutingTable(self.id, config);
-    this.records = new RecordStore(config, random);
+    this.records = new RecordStore(config, random, deps.disk);
     const deadlines = new DeadlineWheel();
     this.#env = { config, random, effects, deadlines, self, table: this.table };
     this.#contacts = new ContactManager(this.#env);
     const { rpcs } = this.#contacts;
-    this.#refresher = new BucketRefresher(this.#env, rpcs, seeds);
+    this.#refresher = new BucketRefresher(this.#env, rpcs, seeds, deps.storedAddresses);
     this.#republisher = new Republisher(this.#env, rpcs, this.records);
     const dots = new DotAllocator(deps.identity, deps.epochs);
     this.#store = new OpenStore(this.#env, rpcs, this.records, dots);
@@ -114,14 +120,19 @@ export class Overlay {
 
   /** Handles a message. `from` is the sender as identified by the transport. */
   receive(now: Instant, from: NodeId, message: KademliaMessage): void {
-    const { id, sender, body } = message;
+    const { sender, body } = message;
     if (this.#hasLeft || sender.node !== from || from === this.#env.self.node) return;
     if (isReply(body)) return this.#contacts.rpcs.onReply(now, message, body);
     if (body.kind === "leave") return this.#contacts.onLeave(sender.id);
     if (isClient(this.#env)) return;
-    const reply = this.#replyTo(now, sender, body);
-    this.#env.effects.send(sender, { id, sender: this.#env.self, body: reply });
+    if (body.kind === "store") this.#onStore(now, message, body);
+    else this.#respond(message, this.#replyTo(now, sender, body));
     this.#contacts.onRequest(now, sender);
+  }
+
+  /** Reports the result of `RecordDisk.save`. */
+  completed(now: Instant, token: number, result: DiskWriteResult): void {
+    this.records.completed(now, token, result);
   }
 
   /** Fails all pending requests to an address that the transport cannot reach. */
@@ -222,7 +233,25 @@ export class Overlay {
     };
   }
 
-  #replyTo(now: Instant, sender: Contact, request: KademliaRequest): KademliaReply {
+  #respond({ id, sender }: KademliaMessage, body: KademliaReply): void {
+    this.#env.effects.send(sender, { id, sender: this.#env.self, body });
+  }
+
+  #onStore(now: Instant, message: KademliaMessage, request: StoreRequest): void {
+    const { keyId, record, remainingMs } = request;
+    this.records.receive(now, keyId, record, remainingMs, (result) => {
+      if (result !== "ok") {
+        this.#env.effects.emit({ kind: "record-rejected", keyId, from: message.sender.node });
+      }
+      this.#respond(message, { kind: "stored", result });
+    });
+  }
+
+  #replyTo(
+    now: Instant,
+    sender: Contact,
+    request: Exclude<KademliaRequest, StoreRequest>,
+  ): KademliaReply {
     switch (request.kind) {
       case "ping":
         return PONG;
@@ -233,14 +262,6 @@ export class Overlay {
         const stored = this.records.get(now, request.target);
         const remainingMs = stored === undefined ? 0 : Math.ceil(stored.expiresAt - now);
         return { kind: "value", contacts, remainingMs, record: stored?.bytes ?? EMPTY_BYTES };
-      }
-      case "store": {
-        const { keyId, record, remainingMs } = request;
-        const result = this.records.receive(now, keyId, record, remainingMs);
-        if (result !== "ok") {
-          this.#env.effects.emit({ kind: "record-rejected", keyId, from: sender.node });
-        }
-        return { kind: "stored", result };
       }
       default:
         return request satisfies never;

@@ -149,7 +149,7 @@ export class Republisher implements DeadlineTarget {
   }
 
   #drop(keyId: OverlayId, reason: "transferred" | "expired"): void {
-    this.#records.remove(keyId);
+    if (!this.#records.remove(keyId)) return;
     this.#env.effects.emit({ kind: "record-dropped", keyId, reason });
   }
 }

@@ -9,7 +9,13 @@
 import { type DeadlineTarget, Deadline } from "../base/deadlines.ts";
 import { IdTable } from "../base/id-table.ts";
 import type { Instant } from "../base/instant.ts";
-import type { Contact, KademliaMessage, KademliaRequest, KademliaReply } from "./messages.ts";
+import type {
+  Contact,
+  KademliaMessage,
+  KademliaRequest,
+  KademliaReply,
+  RpcType,
+} from "./messages.ts";
 import type { OverlayDestination, KademliaEnv } from "./env.ts";
 
 export interface RpcHandler {
@@ -41,7 +47,7 @@ export class RpcTable {
 
   /**
    * Sends a request. A retry gets a longer timeout, because a second timeout marks the contact
-   * stale.
+   * stale. A retried store gets the longest, because its reply also waits for a disk.
    */
   send(
     now: Instant,
@@ -50,10 +56,12 @@ export class RpcTable {
     handler: RpcHandler,
     isRetry = false,
   ): void {
-    const { deadlines, effects, self } = this.#env;
-    const { timeoutMs, retryTimeoutMs } = this.#rtt;
+    const { config, deadlines, effects, self } = this.#env;
+    const { timeoutMs } = this.#rtt;
+    const retryTimeoutMs =
+      request.kind === "store" ? config.rpcTimeoutMs : this.#rtt.retryTimeoutMs;
     const id = this.#pending.nextId();
-    const rpc = new PendingRpc(this, id, to, handler, now);
+    const rpc = new PendingRpc(this, id, request.kind, to, handler, now);
     this.#pending.set(id, rpc);
     deadlines.set(rpc.deadline, now + (isRetry ? retryTimeoutMs : timeoutMs));
     effects.send(to, { id, sender: self, body: request });
@@ -65,7 +73,9 @@ export class RpcTable {
     if (rpc.to.node !== undefined && rpc.to.node !== sender.node) return;
     this.#pending.take(id);
     this.#env.deadlines.cancel(rpc.deadline);
-    this.#rtt.onSample(now - rpc.sentAt);
+    const elapsedMs = now - rpc.sentAt;
+    this.#rtt.onSample(elapsedMs);
+    this.#env.effects.emit({ kind: "rpc-completed", type: rpc.type, elapsedMs });
     this.#observer.onReply(now, sender, reply);
     rpc.handler.onReply(now, sender, reply);
   }
@@ -87,6 +97,7 @@ export class RpcTable {
 
   #fail(now: Instant, rpc: PendingRpc): void {
     this.#pending.take(rpc.id);
+    this.#env.effects.emit({ kind: "rpc-failed", type: rpc.type });
     this.#observer.onTimeout(now, rpc.to);
     rpc.handler.onTimeout(now, rpc.to);
   }
@@ -94,6 +105,7 @@ export class RpcTable {
 
 class PendingRpc implements DeadlineTarget {
   readonly id: number;
+  readonly type: RpcType;
   readonly to: OverlayDestination;
   readonly handler: RpcHandler;
   readonly sentAt: Instant;
@@ -103,12 +115,14 @@ class PendingRpc implements DeadlineTarget {
   constructor(
     rpcs: RpcTable,
     id: number,
+    type: RpcType,
     to: OverlayDestination,
     handler: RpcHandler,
     sentAt: Instant,
   ) {
     this.#rpcs = rpcs;
     this.id = id;
+    this.type = type;
     this.to = to;
     this.handler = handler;
     this.sentAt = sentAt;

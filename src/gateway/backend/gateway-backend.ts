@@ -96,7 +96,7 @@ export class GatewayBackend {
       pages: undefined,
       changeFeed: undefined,
     });
-    this.readiness.serve(undefined);
+    this.readiness.serveOverlay(overlay);
   }
 
   get node(): ServedNode {
@@ -120,6 +120,11 @@ export class GatewayBackend {
   /** The cluster node, or undefined until it is running. */
   get running(): ServedNode | undefined {
     return this.#node;
+  }
+
+  /** The overlay node, or undefined on a cluster member or until the node is running. */
+  get runningOverlay(): OverlayHost | undefined {
+    return this.#overlay;
   }
 
   /**

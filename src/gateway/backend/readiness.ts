@@ -7,6 +7,7 @@
  * Losing peers does not make a node unready again. If all nodes lose contact with each other, each
  * should still serve the requests that it can.
  */
+import type { OverlayHost } from "../../overlay/overlay-host.ts";
 import type { Host } from "../../server/runtime/host.ts";
 import type { NodeEvent } from "../../server/runtime/events.ts";
 
@@ -17,6 +18,7 @@ interface StartupReadiness {
 export class Readiness {
   #startup: StartupReadiness | undefined = undefined;
   #host: Host | undefined = undefined;
+  #overlay: OverlayHost | undefined = undefined;
   /** Undefined once the node is running. */
   #waitReason: string | undefined = "the node is starting";
   readonly #leaving: AbortController = new AbortController();
@@ -27,10 +29,16 @@ export class Readiness {
     if (isWaiting && this.#waitReason !== undefined) this.#waitReason = event.reason;
   }
 
-  /** Marks the node as running. `host` is undefined for an overlay node. */
-  serve(host: Host | undefined, startup?: StartupReadiness): void {
+  /** Marks the node as running. */
+  serve(host: Host, startup?: StartupReadiness): void {
     this.#startup = startup;
     this.#host = host;
+    this.#waitReason = undefined;
+  }
+
+  /** Like `serve`, for an overlay node. */
+  serveOverlay(overlay: OverlayHost): void {
+    this.#overlay = overlay;
     this.#waitReason = undefined;
   }
 
@@ -51,7 +59,7 @@ export class Readiness {
     if (this.leaving.aborted) return ["the node is shutting down"];
     if (this.#waitReason !== undefined) return [this.#waitReason];
     const host = this.#host;
-    if (host === undefined) return [];
+    if (host === undefined) return this.#overlay!.reasons;
     if (host.state !== "running") return [`the node is ${host.state}`];
     const isMember = host.layout().node(host.id) !== undefined;
     return isMember
@@ -61,6 +69,6 @@ export class Readiness {
 
   /** Liveness: false only after the node has stopped. */
   get isAlive(): boolean {
-    return this.#host?.state !== "stopped";
+    return this.#host?.state !== "stopped" && this.#overlay?.isStopped !== true;
   }
 }

@@ -1,11 +1,12 @@
 /**
  * The `gramme.v1.Admin` service: the status and admin calls that the CLI makes over the native
- * protocol.
+ * protocol. An overlay node serves GetHealth, GetStats and GetCluster.
  */
 import type { JsonObject, MessageInitShape } from "@bufbuild/protobuf";
 import type { ServiceImpl } from "@connectrpc/connect";
 import { type LayoutView, layoutView } from "../../client/api/layout-view.ts";
 import type { ClusterSummary } from "../../core/node/cluster-summary.ts";
+import type { OverlayHost } from "../../overlay/overlay-host.ts";
 import {
   applyLayout,
   callAdmin,
@@ -25,13 +26,14 @@ export function admin(backend: GatewayBackend): ServiceImpl<typeof Admin> {
   return {
     getHealth: () => {
       const { reasons } = backend.readiness;
-      const { id: node, version, uptimeMs } = backend.node.status();
+      const { id: node, version, uptimeMs } = (backend.runningOverlay ?? backend.node).status();
       const isReady = reasons.length === 0;
       return { isReady, reasons: [...reasons], node, version, uptimeMs: roundToBigInt(uptimeMs) };
     },
     getStats: () => {
-      const status = backend.node.status();
-      const { keys, bytes, openRequests, hints } = status;
+      const status = (backend.runningOverlay ?? backend.node).status();
+      const { bytes, openRequests } = status;
+      const { keys, hints } = "keys" in status ? status : { keys: status.records, hints: 0 };
       return {
         keys: roundToBigInt(keys),
         bytes: roundToBigInt(bytes),
@@ -41,7 +43,10 @@ export function admin(backend: GatewayBackend): ServiceImpl<typeof Admin> {
       };
     },
     getSummary: async () => toSummaryResponse(await backend.node.summary()),
-    getCluster: () => toClusterResponse(backend.node),
+    getCluster: () => {
+      const overlay = backend.runningOverlay;
+      return overlay === undefined ? toClusterResponse(backend.node) : toOverlayResponse(overlay);
+    },
     planLayout: ({ desired }) => planLayout(backend.node, desired),
     applyLayout: ({ desired, epoch }) => applyLayout(backend.node, desired, epoch),
     pauseLayout: () => controlLayoutChange(backend.node, "pause"),
@@ -89,6 +94,19 @@ function toClusterResponse(node: ServedNode): MessageInitShape<typeof GetCluster
     return { id, address, weight, zone, owned, preferred, isConnected: problem === "", problem };
   });
   return { clusterId, epoch, replicas, partitions, strategy, members, ...toLayoutChange(view) };
+}
+
+/** An overlay has no layout, so its members are this node and its contacts. */
+function toOverlayResponse(
+  overlay: OverlayHost,
+): MessageInitShape<typeof GetClusterResponseSchema> {
+  const nodes = [{ ...overlay.contact, isStale: false }, ...overlay.contacts()];
+  const members = nodes.map(({ node: id, address, isStale }) => {
+    const problem = isStale ? "it has not responded to its last requests" : "";
+    return { id, address, isConnected: !isStale, problem };
+  });
+  const { replicas } = overlay.config;
+  return { clusterId: overlay.status().name, replicas, strategy: "kademlia", members };
 }
 
 function toLayoutChange({ change }: LayoutView): object {

@@ -405,12 +405,12 @@ test("grpc: reflection v1 and v1alpha return the schemas", async () => {
 });
 
 test("grpc: an overlay node serves Kademlia and KV, and rejects cluster calls", async () => {
-  const near = await startOverlay({ listen: "127.0.0.1:0", config: { replicas: 2 } });
+  const near = await startOverlay({ listen: "127.0.0.1:0", kademlia: { replicas: 2 } });
   const { address } = near.status();
   const far = await startOverlay({
     seeds: [address],
     listen: "127.0.0.1:0",
-    config: { replicas: 2 },
+    kademlia: { replicas: 2 },
   });
   const overlayGateway = await GrpcGateway.listen(LOOPBACK);
   try {
@@ -427,8 +427,18 @@ test("grpc: an overlay node serves Kademlia and KV, and rejects cluster calls", 
     await overlay.store({ key, value: text("hello") });
     assert.deepEqual((await overlay.findValue({ key })).values, [text("hello")]);
     assert.deepEqual((await createClient(KV, transport).get({ key })).values, [text("hello")]);
-    const cluster = createClient(Admin, transport).getCluster({});
-    assert.equal((await toFailure(cluster))[0], Code.Unimplemented);
+    assert.equal((await overlay.ping({})).responder?.address, far.status().address);
+    const overlayAdmin = createClient(Admin, transport);
+    const health = await overlayAdmin.getHealth({});
+    assert.deepEqual([health.isReady, health.node], [true, far.status().id]);
+    const stats = await overlayAdmin.getStats({});
+    assert.deepEqual([stats.keys, stats.status?.["contacts"]], [1n, 1]);
+    const { members } = await overlayAdmin.getCluster({});
+    assert.deepEqual(
+      members.map(({ id }) => id),
+      [far.status().id, near.status().id],
+    );
+    assert.equal((await toFailure(overlayAdmin.getSummary({})))[0], Code.Unimplemented);
   } finally {
     await overlayGateway.close();
     await Promise.all([near.close(), far.close()]);

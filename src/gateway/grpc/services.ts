@@ -90,12 +90,12 @@ function health(backend: GatewayBackend, names: ReadonlySet<string>): ServiceImp
 
 function kademlia(backend: GatewayBackend): ServiceImpl<typeof Kademlia> {
   return {
+    ping: () => ({ responder: backend.overlay.contact }),
     findNode: ({ bucket, key }) => {
       const { overlay } = backend;
-      const { id: node, address } = overlay.status();
       const closest = overlay.contactsNear(toFullKey(bucket || BUCKET_DEFAULT, key));
       return {
-        responder: { node, address },
+        responder: overlay.contact,
         closest: closest.map((contact) => ({ node: contact.node, address: contact.address })),
       };
     },

@@ -9,6 +9,7 @@
  * The codes are those of `GrammeError`, plus a few that are specific to HTTP.
  */
 import { UnauthenticatedError } from "../auth/authenticator.ts";
+import { WrongNodeKindError } from "../backend/gateway-backend.ts";
 import { type ErrorCode, GrammeError } from "../../client/request/gramme-error.ts";
 import { type HttpResponse, jsonResponse } from "./response.ts";
 
@@ -21,6 +22,7 @@ export type HttpErrorCode =
   | "NOT_JSON"
   | "MALFORMED"
   | "WRONG_HOST"
+  | "NOT_IMPLEMENTED"
   | "INTERNAL";
 
 export const STATUS_OF: { readonly [Code in HttpErrorCode]: number } = {
@@ -45,6 +47,7 @@ export const STATUS_OF: { readonly [Code in HttpErrorCode]: number } = {
   CODEC_FAILED: 500,
   UNMERGED_SIBLINGS: 409,
   RESOLVER_FAILED: 500,
+  NOT_IMPLEMENTED: 501,
   // The client may retry after the delay in Retry-After.
   QUORUM_NOT_MET: 503,
   OVERLOADED: 503,
@@ -80,6 +83,10 @@ const RETRY_AFTER_S = 1;
 /** Returns undefined for an unexpected exception, whose details must not reach the client. */
 export function errorResponse(error: unknown): HttpResponse | undefined {
   if (error instanceof UnauthenticatedError) return errorResponse(unauthenticatedError(error));
+  if (error instanceof WrongNodeKindError) {
+    const hint = "Send the request to a node of a cluster";
+    return errorResponse(new HttpError("NOT_IMPLEMENTED", error.message, hint));
+  }
   if (!(error instanceof HttpError || GrammeError.is(error))) return undefined;
   const status = STATUS_OF[error.code];
   const headers: Record<string, string> = error instanceof HttpError ? { ...error.headers } : {};

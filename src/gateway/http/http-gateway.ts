@@ -21,6 +21,8 @@ import { pipeline, Readable } from "node:stream";
 import { formatAddress, parseAddress } from "../../net/tcp/address.ts";
 import { isLoopback } from "../../net/tcp/loopback.ts";
 import type { Credentials } from "../../net/tls/credentials.ts";
+import type { OverlayHost } from "../../overlay/overlay-host.ts";
+import type { OverlayMetrics } from "../../overlay/overlay-metrics.ts";
 import type { NodeEvent } from "../../server/runtime/events.ts";
 import type {
   CounterMetric,
@@ -47,12 +49,16 @@ import { RouteContext } from "./route.ts";
 import { Router } from "./router.ts";
 import { ROUTES } from "./routes.ts";
 
-type HttpOptions = GatewayOptions<HttpLimits>;
+interface HttpOptions extends GatewayOptions<HttpLimits> {
+  /** For an overlay node: the metrics to export in place of those of a cluster node. */
+  readonly overlayMetrics?: OverlayMetrics | undefined;
+}
 
 interface HttpGatewayDeps extends Required<Pick<HttpOptions, "onBug">> {
   readonly server: Server;
   readonly config: GatewayConfig;
   readonly limits: HttpLimits;
+  readonly metrics: NodeMetrics | OverlayMetrics;
 }
 
 /** How often Node.js checks connections for header and request timeouts. */
@@ -70,8 +76,8 @@ export class HttpGateway {
   readonly #authenticator: Authenticator;
   readonly #isLocal: boolean;
   readonly #onBug: (error: unknown) => void;
-  readonly #metrics: NodeMetrics = new NodeMetrics();
-  readonly #httpMetrics: HttpMetrics = new HttpMetrics(this.#metrics.registry);
+  readonly #metrics: NodeMetrics | OverlayMetrics;
+  readonly #httpMetrics: HttpMetrics;
   readonly #backend: GatewayBackend = new GatewayBackend();
   readonly #router: Router = new Router(ROUTES);
   readonly #connections: GatewayConnections;
@@ -81,7 +87,9 @@ export class HttpGateway {
   #knownHost = "";
   #closing: Promise<void> | undefined = undefined;
 
-  private constructor({ server, config, limits, onBug }: HttpGatewayDeps) {
+  private constructor({ server, config, limits, metrics, onBug }: HttpGatewayDeps) {
+    this.#metrics = metrics;
+    this.#httpMetrics = new HttpMetrics(metrics.registry);
     this.#server = server;
     this.address = formatAddress(config.address);
     this.#authenticator = config.authenticator;
@@ -120,7 +128,8 @@ export class HttpGateway {
     server.setTimeout(limits.idleMs);
     const { onBug = () => {} } = options;
     const found = { ...config, address: await listenAt(server, address) };
-    return new HttpGateway({ server, config: found, limits, onBug });
+    const metrics = options.overlayMetrics ?? new NodeMetrics();
+    return new HttpGateway({ server, config: found, limits, metrics, onBug });
   }
 
   /**
@@ -128,13 +137,18 @@ export class HttpGateway {
    * calls into the node.
    */
   onEvent(event: NodeEvent): void {
-    this.#metrics.onEvent(event);
+    if (this.#metrics instanceof NodeMetrics) this.#metrics.onEvent(event);
     this.#backend.readiness.onEvent(event);
   }
 
   /** Starts sending requests to a running node. */
   serve(node: ServedNode): void {
     this.#backend.serve(node);
+  }
+
+  /** Like `serve`, for an overlay node. */
+  serveOverlay(overlay: OverlayHost): void {
+    this.#backend.serveOverlay(overlay);
   }
 
   /** Fails the readiness probe and stops keeping connections alive, but continues to serve. */

@@ -13,7 +13,7 @@ export const NODE_ROUTES: readonly Route[] = [
     name: "getStatus",
     description: "Returns this node's status, in the per-node format of gramme status --json",
     responses: { 200: document("The status; docs/reference/cli.md describes its fields") },
-    handle: (_request, { node }) => jsonResponse(node.status()),
+    handle: (_request, ctx) => jsonResponse(ctx.status()),
   }),
   getRoute({
     path: "/v1/summary",

@@ -4,7 +4,10 @@
  */
 import type { JsonSchema } from "@valibot/to-json-schema";
 import type { Bucket } from "../../client/api/bucket.ts";
-import type { NodeMetrics } from "../../server/telemetry/node-metrics.ts";
+import type { NodeStatus } from "../../core/node/status.ts";
+import type { OverlayStatus } from "../../overlay/overlay-host.ts";
+import type { OverlayMetrics } from "../../overlay/overlay-metrics.ts";
+import { NodeMetrics } from "../../server/telemetry/node-metrics.ts";
 import type { ScopeGuard, AuthRequirement } from "../auth/authenticator.ts";
 import type { GatewayBackend, ServedNode, WireMode } from "../backend/gateway-backend.ts";
 import type { Readiness } from "../backend/readiness.ts";
@@ -72,10 +75,10 @@ export interface RouteRequest {
 
 export class RouteContext {
   readonly #backend: GatewayBackend;
-  readonly #metrics: NodeMetrics;
+  readonly #metrics: NodeMetrics | OverlayMetrics;
   readonly #guard: ScopeGuard;
 
-  constructor(backend: GatewayBackend, metrics: NodeMetrics, guard: ScopeGuard) {
+  constructor(backend: GatewayBackend, metrics: NodeMetrics | OverlayMetrics, guard: ScopeGuard) {
     this.#backend = backend;
     this.#metrics = metrics;
     this.#guard = guard;
@@ -93,7 +96,14 @@ export class RouteContext {
     return this.#backend.bucket(name, mode, this.#guard);
   }
 
+  status(): NodeStatus | OverlayStatus {
+    return (this.#backend.runningOverlay ?? this.node).status();
+  }
+
   metrics(): string {
+    if (!(this.#metrics instanceof NodeMetrics)) {
+      return this.#metrics.text(this.#backend.runningOverlay?.status());
+    }
     const node = this.#backend.running;
     if (node === undefined) return this.#metrics.text(undefined);
     const hints = node.host.hints({ kind: "list" });

@@ -4,8 +4,8 @@ import * as v from "valibot";
 import { SETTINGS } from "./process-settings.ts";
 import { formatDefault, type Setting } from "./setting.ts";
 
-export function settingsJsonSchema(): JsonSchema {
-  const settings = SETTINGS.filter((setting) => !setting.isFlagOnly);
+export function settingsJsonSchema(all: readonly Setting[] = SETTINGS): JsonSchema {
+  const settings = all.filter((setting) => !setting.isFlagOnly);
   const entriesOf = (name: string): v.ObjectEntries =>
     Object.fromEntries(settings.filter(({ section }) => section === name).map(toEntry));
   const entries = entriesOf("");

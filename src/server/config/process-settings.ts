@@ -5,7 +5,14 @@
 import * as v from "valibot";
 import { LOG_LEVELS, type LogLevel } from "./log-level.ts";
 import { LOCAL_ENTRIES, type ResolvedSettings, SHARED_ENTRIES } from "./node-settings.ts";
-import { listSettings, section, type Setting, setting, validate } from "./setting.ts";
+import {
+  configCommandOf,
+  listSettings,
+  section,
+  type Setting,
+  setting,
+  validate,
+} from "./setting.ts";
 import { SettingsError } from "./settings-error.ts";
 import {
   ADDRESS,
@@ -153,12 +160,14 @@ export const SHARED_SETTINGS: readonly Setting[] = SETTINGS.filter(
 );
 
 /** Validates the value of one setting from a flag, a variable or a file. */
-export function validateSetting({ name, schema }: Setting, input: unknown): unknown {
+export function validateSetting(declared: Setting, input: unknown): unknown {
+  const { name, schema } = declared;
   try {
     return validate(schema, input, name);
   } catch (error) {
     if (!(error instanceof SettingsError)) throw error;
-    throw Object.assign(error, { hint: `run gramme config explain ${name} for details` });
+    const hint = `run ${configCommandOf(declared)} explain ${name} for details`;
+    throw Object.assign(error, { hint });
   }
 }
 

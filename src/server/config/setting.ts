@@ -41,6 +41,8 @@ export interface Setting extends ValueMetadata, SettingDetails {
   readonly schema: SettingSchema<unknown>;
   readonly default: unknown;
   readonly variable: string | undefined;
+  /** The command group of a setting that `gramme start` does not read. See `forCommand`. */
+  readonly command?: string;
 }
 
 export type SettingEntries<Values> = {
@@ -103,8 +105,32 @@ export function listSettings(schema: SettingSchema<unknown>, sectionName = ""): 
   });
 }
 
-/** Returns the value with its defaults filled in. Throws a SettingsError for the first problem. */
-export function validate<Value>(schema: SettingSchema<Value>, input: unknown, key = ""): Value {
+/**
+ * Assigns settings to a command group such as `overlay`. Their variables get its name as a prefix,
+ * so that both kinds of node can run in one environment.
+ */
+export function forCommand(command: string, settings: readonly Setting[]): readonly Setting[] {
+  return settings.map((each) => {
+    const variable = each.variable?.replace("_", `_${command.toUpperCase()}_`);
+    return { ...each, command, variable };
+  });
+}
+
+/** Returns the command that validates and explains a setting. */
+export function configCommandOf({ command }: Pick<Setting, "command"> = {}): string {
+  return command === undefined ? "gramme config" : `gramme ${command} config`;
+}
+
+/**
+ * Returns the value with its defaults filled in. Throws a SettingsError for the first problem.
+ * `known` has the settings to suggest for an unknown key, by default those of the schema.
+ */
+export function validate<Value>(
+  schema: SettingSchema<Value>,
+  input: unknown,
+  key = "",
+  known?: readonly Setting[],
+): Value {
   const result = v.safeParse(schema, input, { abortEarly: true });
   if (result.success) return result.output;
   const [outer] = result.issues;
@@ -122,7 +148,7 @@ export function validate<Value>(schema: SettingSchema<Value>, input: unknown, ke
       field,
       undefined,
       message,
-      suggestSetting(field, listSettings(schema, key)),
+      suggestSetting(field, known ?? listSettings(schema, key)),
     );
   }
   const value = path.length === 0 ? input : path.at(-1)!.value;
@@ -149,7 +175,9 @@ export function suggestSetting(
       [each.field, flagName(each) ?? ""].map(normalize).some(isSimilar) ||
       isSimilarToFullName(each),
   );
-  if (similar.length === 0) return "run gramme config explain to list all settings";
+  if (similar.length === 0) {
+    return `run ${configCommandOf(settings[0])} explain to list all settings`;
+  }
   return `did you mean ${similar.slice(0, 3).map(format).join(" or ")}?`;
 }
 

@@ -11,7 +11,7 @@
  */
 import type { Document } from "yaml";
 import { SETTINGS, validateSetting } from "./process-settings.ts";
-import { suggestSetting, UNKNOWN_SETTING } from "./setting.ts";
+import { type Setting, suggestSetting, UNKNOWN_SETTING } from "./setting.ts";
 import { SettingsError } from "./settings-error.ts";
 
 export interface ConfiguredValue {
@@ -32,12 +32,11 @@ export class SettingsFileError extends Error {
   }
 }
 
-const SECTIONS: ReadonlySet<string> = new Set(
-  SETTINGS.map((setting) => setting.section).filter((section) => section !== ""),
-);
-
 /** Returns the values by setting name. Throws a SettingsFileError for the first problem. */
-export async function parseSettings(text: string): Promise<ReadonlyMap<string, ConfiguredValue>> {
+export async function parseSettings(
+  text: string,
+  settings: readonly Setting[] = SETTINGS,
+): Promise<ReadonlyMap<string, ConfiguredValue>> {
   // Imported lazily, so that nodes without a configuration file start faster.
   const { isNode, LineCounter, parseDocument } = await import("yaml");
   const lines = new LineCounter();
@@ -58,14 +57,17 @@ export async function parseSettings(text: string): Promise<ReadonlyMap<string, C
   };
   const configured = new Map<string, ConfiguredValue>();
   for (const [word, value] of entriesOf("the file", contentOf(document), 1)) {
-    if (!SECTIONS.has(word)) {
+    if (word === "" || !settings.some(({ section }) => section === word)) {
       const line = lineOf([word]);
-      configured.set(word, { value: valueOf(word, value, line), line });
+      configured.set(word, { value: valueOf(word, value, line, settings), line });
       continue;
     }
     for (const [field, inner] of entriesOf(word, value, lineOf([word]))) {
       const line = lineOf([word, field]);
-      configured.set(`${word}.${field}`, { value: valueOf(`${word}.${field}`, inner, line), line });
+      configured.set(`${word}.${field}`, {
+        value: valueOf(`${word}.${field}`, inner, line, settings),
+        line,
+      });
     }
   }
   return configured;
@@ -98,13 +100,18 @@ function entriesOf(label: string, input: unknown, line: number): readonly [strin
   );
 }
 
-function valueOf(name: string, input: unknown, line: number): unknown {
-  const setting = SETTINGS.find((each) => each.name === name);
+function valueOf(
+  name: string,
+  input: unknown,
+  line: number,
+  settings: readonly Setting[],
+): unknown {
+  const setting = settings.find((each) => each.name === name);
   if (setting === undefined) {
     throw new SettingsFileError(
       line,
       `${name}: ${UNKNOWN_SETTING}`,
-      suggestSetting(name, SETTINGS),
+      suggestSetting(name, settings),
     );
   }
   if (setting.isFlagOnly) {

@@ -43,7 +43,12 @@ import type { ScrubResult } from "../../core/storage/log/scrub.ts";
 import { isBehind, type StoreMark } from "../../core/storage/store-mark.ts";
 import type { StoredEndpoint } from "../../net/tcp/address.ts";
 import { AddressFile, deleteAddressFiles } from "./address-file.ts";
-import { type DataDirectory, openDataDirectory, awaitDiskWrite } from "./data-directory.ts";
+import {
+  type DataDirectory,
+  openDataDirectory,
+  awaitDiskWrite,
+  OVERLAY_NODE_FILE,
+} from "./data-directory.ts";
 import { DirectoryError } from "./directory-error.ts";
 import { writeFormatVersion } from "./format-marker.ts";
 import { randomActorId } from "./random-actor.ts";
@@ -152,6 +157,10 @@ export class NodeStorage {
   ): Promise<NodeStorage> {
     const directory = await openDataDirectory(settings.dir);
     try {
+      if (existsSync(join(directory.path, OVERLAY_NODE_FILE))) {
+        const hint = "use another directory, or gramme overlay start";
+        throw new DirectoryError(directory.path, "it belongs to a Kademlia overlay node", hint);
+      }
       const { stored } = directory.identityFile;
       const storedId = stored.kind === "found" ? stored.identity.nodeId : "";
       const isOwn = nodeName(storedId) === named.nodeId;
@@ -442,7 +451,7 @@ function isDurableAtRest({ engine, sync }: StorageSettings): boolean {
   return engine !== "level" || sync === "always";
 }
 
-function enginePath({ path }: DataDirectory, { engine }: StorageSettings): string {
+export function enginePath({ path }: DataDirectory, { engine }: StorageSettings): string {
   return join(path, engineKindOf(engine));
 }
 
@@ -462,7 +471,7 @@ function isNonEmpty(finding: string): boolean {
   return finding !== "";
 }
 
-function rejectOtherEngines(path: string, { engine }: StorageSettings): void {
+export function rejectOtherEngines(path: string, { engine }: StorageSettings): void {
   const kind = engineKindOf(engine);
   const other = readdirSync(path).find((name) => name !== kind && isEngineKind(name));
   if (other === undefined) return;

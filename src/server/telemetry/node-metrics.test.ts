@@ -15,6 +15,7 @@ import { HttpMetrics } from "../../gateway/http/http-gateway.ts";
 import type { NodeEvent } from "../runtime/events.ts";
 import { TrafficStats } from "../runtime/traffic-stats.ts";
 import type { MetricDescriptor } from "./metric-family.ts";
+import { OverlayMetrics } from "../../overlay/overlay-metrics.ts";
 import { NodeMetrics } from "./node-metrics.ts";
 import type { MetricsSnapshot } from "./status-metrics.ts";
 
@@ -222,12 +223,15 @@ test("metrics: docs/reference/metrics.md lists exactly the registered metrics", 
   const metrics = new NodeMetrics();
   metrics.stop();
   new HttpMetrics(metrics.registry);
-  const rows = metrics.registry.descriptors.map(({ name, type, labels, help }) => {
+  const overlay = new OverlayMetrics();
+  overlay.stop();
+  const all = [...metrics.registry.descriptors, ...overlay.registry.descriptors];
+  const rows = all.map(({ name, type, labels, help }) => {
     return `| \`${name}\` | ${type} | ${labels.map((label) => `\`${label}\``).join(", ")} | ${help} |`;
   });
   const doc = readFileSync("docs/reference/metrics.md", "utf8");
   const documented = doc.split("\n").filter((line) => /^\| `(gramme|process|nodejs)_/.test(line));
-  assert.deepEqual(documented.map(squeezed).sort(), rows.map(squeezed).sort());
+  assert.deepEqual(documented.map(squeezed).sort(), [...new Set(rows)].map(squeezed).sort());
 });
 
 /** Removes the padding that the formatter adds to table columns. */

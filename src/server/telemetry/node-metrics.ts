@@ -41,7 +41,7 @@ const SAMPLE_INTERVAL_MS = 100;
  * Measures CPU time, memory and event loop delay. A delayed event loop slows down every request,
  * even when the other metrics look healthy.
  */
-class ProcessMetrics {
+export class ProcessMetrics {
   readonly #read: () => void;
   readonly #timer: NodeJS.Timeout;
 

@@ -39,6 +39,23 @@ export const OVERLAY_BUGS: ReadonlyMap<string, OverlayBug> = new Map<string, Ove
     },
   ],
   [
+    "ack-before-sync",
+    {
+      description: "a record is acknowledged before it is on the disk",
+      rule: "K1",
+      apply: () =>
+        patchMethod(
+          RecordStore.prototype,
+          "join",
+          (original) =>
+            function (this: RecordStore, now, keyId, record, remainingMs, onDone) {
+              original.call(this, now, keyId, record, remainingMs);
+              onDone?.("ok");
+            },
+        ),
+    },
+  ],
+  [
     "never-republished",
     {
       description: "records are never republished",
@@ -68,9 +85,9 @@ export const OVERLAY_BUGS: ReadonlyMap<string, OverlayBug> = new Map<string, Ove
           RecordStore.prototype,
           "join",
           (original) =>
-            function (this: RecordStore, now, keyId, record, remainingMs) {
+            function (this: RecordStore, now, keyId, record, remainingMs, onDone) {
               this.remove(keyId);
-              return original.call(this, now, keyId, record, remainingMs);
+              original.call(this, now, keyId, record, remainingMs, onDone);
             },
         ),
     },

@@ -1,7 +1,7 @@
 /**
  * Checks the invariants of the Kademlia overlay. Each rule has an injected bug that it must find.
  *
- *     K1  W nodes hold a write when it is acknowledged
+ *     K1  W nodes hold a write when it is acknowledged, on their disks if they have any
  *     K2  after faults end, an acknowledged write is found, unless W or more of its holders failed
  *         within one republish interval
  *     K3  every request gets one response, in bounded time and with a bounded number of queries
@@ -22,6 +22,7 @@ import type { KademliaMessage } from "../../../core/kademlia/messages.ts";
 import type { OverlayId } from "../../../core/kademlia/overlay-id.ts";
 import type { OverlayOutcome } from "../../../core/kademlia/overlay-outcomes.ts";
 import { descends, type CausalContext } from "../../../core/model/causality/context.ts";
+import { decodeRecord } from "../../../core/model/causality/record-codec.ts";
 import type { OverlayCluster, OverlayProcess } from "./overlay-cluster.ts";
 
 export const OVERLAY_RULES = ["K1", "K2", "K3", "K4", "K5", "K6", "K7"] as const;
@@ -172,6 +173,10 @@ export class OverlayChecker {
 
   #holds(process: OverlayProcess, { keyId, context }: AckedWrite): boolean {
     if (process.bootCount === 0) return false;
+    if (process.disk !== undefined) {
+      const saved = process.disk.get(keyId);
+      return saved !== undefined && descends(decodeRecord(saved.bytes)!.context, context);
+    }
     const entry = process.overlay.records.get(this.#cluster.now, keyId);
     return entry !== undefined && descends(entry.record.context, context);
   }

@@ -25,6 +25,7 @@ import {
 import type { OverlayOutcome } from "../../../core/kademlia/overlay-outcomes.ts";
 import { Overlay } from "../../../core/kademlia/overlay.ts";
 import type { OverlayDestination } from "../../../core/kademlia/env.ts";
+import type { RecordDisk } from "../../../core/kademlia/record-store.ts";
 import { nodeId } from "../../../core/model/ring/node-id.ts";
 import { EventLoop, WakeTimer } from "../event-loop.ts";
 import { MemberNetwork, type MemberNetworkOptions } from "../membership/member-network.ts";
@@ -38,6 +39,8 @@ export interface OverlayClusterOptions {
   readonly network?: Partial<MemberNetworkOptions>;
   /** If true, a message to a dead process reports it as unreachable, like a refused connection. */
   readonly refusesConnections?: boolean;
+  /** If set, nodes have disks, and each write takes this long on average. */
+  readonly diskMsMean?: number | undefined;
   /** Transforms each outgoing message, for example to forge it or pass it through a codec. */
   readonly intercept?: (from: OverlayProcess, message: KademliaMessage) => KademliaMessage;
 }
@@ -76,7 +79,8 @@ export class OverlayCluster extends EventLoop {
     const { count, clients = 0 } = options;
     this.processes = Array.from(
       { length: count + clients },
-      (_, index) => new OverlayProcess(this, index, index >= count),
+      (_, index) =>
+        new OverlayProcess(this, index, index >= count, options.diskMsMean !== undefined),
     );
     for (const process of this.processes) this.#byAddress.set(process.contact.address, process);
   }
@@ -88,7 +92,7 @@ export class OverlayCluster extends EventLoop {
   /** Starts all processes at once, with the routing tables of a long-running overlay. */
   startWarm(): void {
     for (const process of this.processes) {
-      this.#bootProcess(process, []);
+      this.#bootProcess(process, [], false);
       process.upSince = Number.NEGATIVE_INFINITY;
     }
     const contacts = this.processes.filter(({ isClient }) => !isClient);
@@ -104,6 +108,22 @@ export class OverlayCluster extends EventLoop {
 
   /** Boots a process that knows only a few seed addresses, preferably of nodes that are up. */
   join(process: OverlayProcess): void {
+    this.#bootProcess(process, this.#pickSeeds(), false);
+    this.run(process, (overlay, now) => overlay.start(now));
+  }
+
+  /** Like `join`, but the process keeps its node id and its disk. */
+  restart(process: OverlayProcess): void {
+    this.#bootProcess(process, this.#pickSeeds(), true);
+    this.run(process, (overlay, now) => {
+      for (const [keyId, { bytes, expiresAt }] of process.disk ?? []) {
+        overlay.records.restore(now, { keyId, bytes, remainingMs: expiresAt - now });
+      }
+      overlay.start(now);
+    });
+  }
+
+  #pickSeeds(): readonly string[] {
     const seeds: string[] = [];
     for (let tries = 0; tries < SEEDS * 8 && seeds.length < SEEDS; tries++) {
       const { isUp, isClient, contact } = this.random.pick(this.processes);
@@ -112,8 +132,7 @@ export class OverlayCluster extends EventLoop {
     for (const { contact } of seeds.length > 0 ? [] : this.processes.slice(0, SEEDS)) {
       seeds.push(contact.address);
     }
-    this.#bootProcess(process, seeds);
-    this.run(process, (overlay, now) => overlay.start(now));
+    return seeds;
   }
 
   crash(process: OverlayProcess): void {
@@ -160,13 +179,15 @@ export class OverlayCluster extends EventLoop {
     return found;
   }
 
-  #bootProcess(process: OverlayProcess, seeds: readonly string[]): void {
-    process.boot(this.now, (contact) => {
-      const random = this.random.fork(contact.node);
+  #bootProcess(process: OverlayProcess, seeds: readonly string[], isRestart: boolean): void {
+    process.boot(this.now, isRestart, (contact) => {
+      const label = isRestart ? `${contact.node} boot ${process.bootCount}` : contact.node;
+      const random = this.random.fork(label);
       return new Overlay({
         node: contact.node,
         address: contact.address,
         seeds,
+        disk: this.#diskOf(process, random),
         config: this.config,
         random,
         identity: { high: random.next() | 0, low: random.next() | 0 },
@@ -179,6 +200,30 @@ export class OverlayCluster extends EventLoop {
       });
     });
     this.#byNode.set(process.contact.node, process);
+  }
+
+  /** Writes take effect in order and after a delay. A crash loses those that are still pending. */
+  #diskOf(process: OverlayProcess, random: Random): RecordDisk | undefined {
+    const { disk, bootCount } = process;
+    if (disk === undefined) return undefined;
+    const queue: (() => void)[] = [];
+    const enqueue = (write: () => void): void => {
+      queue.push(write);
+      this.after(random.exponential(this.#options.diskMsMean!), () => {
+        if (process.isUp && process.bootCount === bootCount) queue.shift()!();
+      });
+    };
+    return {
+      save: ({ keyId, bytes, remainingMs }, token) => {
+        const expiresAt = this.now + remainingMs;
+        enqueue(() => {
+          const result = process.isDiskFull ? "full" : "durable";
+          if (result === "durable") disk.set(keyId, { bytes, expiresAt });
+          this.run(process, (overlay, now) => overlay.completed(now, token, result));
+        });
+      },
+      remove: (keyId) => enqueue(() => disk.delete(keyId)),
+    };
   }
 
   #onReply(request: number, outcome: OverlayOutcome): void {
@@ -287,14 +332,17 @@ function bitOf(id: OverlayId, bit: number): number {
 }
 
 /**
- * A simulated process that runs only an overlay. Each boot is a new node, with the same address but
- * a new name and no records.
+ * A simulated process that runs only an overlay. Except after `restart`, each boot is a new node,
+ * with the same address but a new name and no records.
  */
 
 export class OverlayProcess {
   readonly index: number;
   readonly isClient: boolean;
   readonly timer: WakeTimer;
+  /** The durable records. Undefined for a process without a disk. */
+  readonly disk: Map<OverlayId, { bytes: Uint8Array; expiresAt: Instant }> | undefined;
+  isDiskFull = false;
   bootCount = 0;
   isUp = false;
   upSince: Instant = 0;
@@ -302,8 +350,9 @@ export class OverlayProcess {
   contact: Contact;
   #overlay: Overlay | undefined = undefined;
 
-  constructor(cluster: OverlayCluster, index: number, isClient: boolean) {
+  constructor(cluster: OverlayCluster, index: number, isClient: boolean, hasDisk: boolean) {
     this.index = index;
+    this.disk = hasDisk ? new Map() : undefined;
     this.isClient = isClient;
     this.timer = new WakeTimer(cluster, () =>
       cluster.run(this, (overlay, now) => overlay.advance(now)),
@@ -315,9 +364,12 @@ export class OverlayProcess {
     return this.#overlay!;
   }
 
-  boot(now: Instant, create: (contact: Contact) => Overlay): void {
+  boot(now: Instant, isRestart: boolean, create: (contact: Contact) => Overlay): void {
     this.bootCount++;
-    this.contact = this.#contactOf(this.bootCount);
+    if (!isRestart) {
+      this.contact = this.#contactOf(this.bootCount);
+      this.disk?.clear();
+    }
     this.isUp = true;
     this.upSince = now;
     this.timer.cancel();

@@ -37,6 +37,7 @@ const FAST_CONFIG: Partial<OverlayConfig> = {
   recordTtlMs: 3_600_000,
 };
 const NETWORK = { delayMs: 2, delayMsMean: 3 };
+const DISK_MS_MEAN = 10;
 const QUORUM = 2;
 /** Keys that are read and written continuously. */
 const HOT_KEYS = 4;
@@ -90,6 +91,7 @@ class Scenario {
       config: FAST_CONFIG,
       network: NETWORK,
       refusesConnections: seed % 2 === 0,
+      diskMsMean: seed % 3 === 1 ? DISK_MS_MEAN : undefined,
       intercept: (from, message) => {
         if (from.index < attackerCount) return forgeMessage(this.#random, message);
         this.#checker.onMessage(message);
@@ -133,7 +135,7 @@ class Scenario {
     this.#checker.onJoined(process);
   }
 
-  /** Repeatedly crashes the process and has it rejoin as a new node shortly afterwards. */
+  /** Repeatedly crashes the process. It returns as a new node, or restarts from its disk. */
   #scheduleChurn(process: OverlayProcess): void {
     this.#cluster.after(this.#random.exponential(this.#sessionMs), () => {
       if (this.#isQuiet) return;
@@ -146,7 +148,8 @@ class Scenario {
         pending.onOutcome(undefined);
       }
       this.#cluster.after(this.#random.between(1_000, 10_000), () => {
-        this.#join(process);
+        if (process.disk !== undefined && this.#random.chance(0.5)) this.#cluster.restart(process);
+        else this.#join(process);
         this.#scheduleChurn(process);
       });
     });

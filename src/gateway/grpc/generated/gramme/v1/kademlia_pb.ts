@@ -15,7 +15,37 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file gramme/v1/kademlia.proto.
  */
 export const file_gramme_v1_kademlia: GenFile = /*@__PURE__*/
-  fileDesc("ChhncmFtbWUvdjEva2FkZW1saWEucHJvdG8SCWdyYW1tZS52MSIuCg9GaW5kTm9kZVJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDCJeChBGaW5kTm9kZVJlc3BvbnNlEiUKCXJlc3BvbmRlchgBIAEoCzISLmdyYW1tZS52MS5Db250YWN0EiMKB2Nsb3Nlc3QYAiADKAsyEi5ncmFtbWUudjEuQ29udGFjdCIoCgdDb250YWN0EgwKBG5vZGUYASABKAkSDwoHYWRkcmVzcxgCIAEoCSJbChBGaW5kVmFsdWVSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSKgoHb3B0aW9ucxgDIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucyJZChFGaW5kVmFsdWVSZXNwb25zZRIOCgZ2YWx1ZXMYASADKAwSDwoHY29udGV4dBgCIAEoDBIjCgdyZWNlaXB0GAMgASgLMhIuZ3JhbW1lLnYxLlJlY2VpcHQidwoMU3RvcmVSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSDQoFdmFsdWUYAyABKAwSDwoHY29udGV4dBgEIAEoDBIqCgdvcHRpb25zGAUgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zIkUKDVN0b3JlUmVzcG9uc2USDwoHY29udGV4dBgBIAEoDBIjCgdyZWNlaXB0GAIgASgLMhIuZ3JhbW1lLnYxLlJlY2VpcHQy3QEKCEthZGVtbGlhEkgKCEZpbmROb2RlEhouZ3JhbW1lLnYxLkZpbmROb2RlUmVxdWVzdBobLmdyYW1tZS52MS5GaW5kTm9kZVJlc3BvbnNlIgOQAgESSwoJRmluZFZhbHVlEhsuZ3JhbW1lLnYxLkZpbmRWYWx1ZVJlcXVlc3QaHC5ncmFtbWUudjEuRmluZFZhbHVlUmVzcG9uc2UiA5ACARI6CgVTdG9yZRIXLmdyYW1tZS52MS5TdG9yZVJlcXVlc3QaGC5ncmFtbWUudjEuU3RvcmVSZXNwb25zZWIGcHJvdG8z", [file_gramme_v1_call]);
+  fileDesc("ChhncmFtbWUvdjEva2FkZW1saWEucHJvdG8SCWdyYW1tZS52MSINCgtQaW5nUmVxdWVzdCI1CgxQaW5nUmVzcG9uc2USJQoJcmVzcG9uZGVyGAEgASgLMhIuZ3JhbW1lLnYxLkNvbnRhY3QiLgoPRmluZE5vZGVSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwiXgoQRmluZE5vZGVSZXNwb25zZRIlCglyZXNwb25kZXIYASABKAsyEi5ncmFtbWUudjEuQ29udGFjdBIjCgdjbG9zZXN0GAIgAygLMhIuZ3JhbW1lLnYxLkNvbnRhY3QiKAoHQ29udGFjdBIMCgRub2RlGAEgASgJEg8KB2FkZHJlc3MYAiABKAkiWwoQRmluZFZhbHVlUmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEioKB29wdGlvbnMYAyABKAsyGS5ncmFtbWUudjEuUmVxdWVzdE9wdGlvbnMiWQoRRmluZFZhbHVlUmVzcG9uc2USDgoGdmFsdWVzGAEgAygMEg8KB2NvbnRleHQYAiABKAwSIwoHcmVjZWlwdBgDIAEoCzISLmdyYW1tZS52MS5SZWNlaXB0IncKDFN0b3JlUmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg0KBXZhbHVlGAMgASgMEg8KB2NvbnRleHQYBCABKAwSKgoHb3B0aW9ucxgFIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucyJFCg1TdG9yZVJlc3BvbnNlEg8KB2NvbnRleHQYASABKAwSIwoHcmVjZWlwdBgCIAEoCzISLmdyYW1tZS52MS5SZWNlaXB0MpsCCghLYWRlbWxpYRI8CgRQaW5nEhYuZ3JhbW1lLnYxLlBpbmdSZXF1ZXN0GhcuZ3JhbW1lLnYxLlBpbmdSZXNwb25zZSIDkAIBEkgKCEZpbmROb2RlEhouZ3JhbW1lLnYxLkZpbmROb2RlUmVxdWVzdBobLmdyYW1tZS52MS5GaW5kTm9kZVJlc3BvbnNlIgOQAgESSwoJRmluZFZhbHVlEhsuZ3JhbW1lLnYxLkZpbmRWYWx1ZVJlcXVlc3QaHC5ncmFtbWUudjEuRmluZFZhbHVlUmVzcG9uc2UiA5ACARI6CgVTdG9yZRIXLmdyYW1tZS52MS5TdG9yZVJlcXVlc3QaGC5ncmFtbWUudjEuU3RvcmVSZXNwb25zZWIGcHJvdG8z", [file_gramme_v1_call]);
+
+/**
+ * @generated from message gramme.v1.PingRequest
+ */
+export type PingRequest = Message<"gramme.v1.PingRequest"> & {
+};
+
+/**
+ * Describes the message gramme.v1.PingRequest.
+ * Use `create(PingRequestSchema)` to create a new message.
+ */
+export const PingRequestSchema: GenMessage<PingRequest> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_kademlia, 0);
+
+/**
+ * @generated from message gramme.v1.PingResponse
+ */
+export type PingResponse = Message<"gramme.v1.PingResponse"> & {
+  /**
+   * @generated from field: gramme.v1.Contact responder = 1;
+   */
+  responder?: Contact | undefined;
+};
+
+/**
+ * Describes the message gramme.v1.PingResponse.
+ * Use `create(PingResponseSchema)` to create a new message.
+ */
+export const PingResponseSchema: GenMessage<PingResponse> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_kademlia, 1);
 
 /**
  * @generated from message gramme.v1.FindNodeRequest
@@ -37,7 +67,7 @@ export type FindNodeRequest = Message<"gramme.v1.FindNodeRequest"> & {
  * Use `create(FindNodeRequestSchema)` to create a new message.
  */
 export const FindNodeRequestSchema: GenMessage<FindNodeRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kademlia, 0);
+  messageDesc(file_gramme_v1_kademlia, 2);
 
 /**
  * @generated from message gramme.v1.FindNodeResponse
@@ -63,7 +93,7 @@ export type FindNodeResponse = Message<"gramme.v1.FindNodeResponse"> & {
  * Use `create(FindNodeResponseSchema)` to create a new message.
  */
 export const FindNodeResponseSchema: GenMessage<FindNodeResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kademlia, 1);
+  messageDesc(file_gramme_v1_kademlia, 3);
 
 /**
  * @generated from message gramme.v1.Contact
@@ -87,7 +117,7 @@ export type Contact = Message<"gramme.v1.Contact"> & {
  * Use `create(ContactSchema)` to create a new message.
  */
 export const ContactSchema: GenMessage<Contact> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kademlia, 2);
+  messageDesc(file_gramme_v1_kademlia, 4);
 
 /**
  * @generated from message gramme.v1.FindValueRequest
@@ -114,7 +144,7 @@ export type FindValueRequest = Message<"gramme.v1.FindValueRequest"> & {
  * Use `create(FindValueRequestSchema)` to create a new message.
  */
 export const FindValueRequestSchema: GenMessage<FindValueRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kademlia, 3);
+  messageDesc(file_gramme_v1_kademlia, 5);
 
 /**
  * @generated from message gramme.v1.FindValueResponse
@@ -143,7 +173,7 @@ export type FindValueResponse = Message<"gramme.v1.FindValueResponse"> & {
  * Use `create(FindValueResponseSchema)` to create a new message.
  */
 export const FindValueResponseSchema: GenMessage<FindValueResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kademlia, 4);
+  messageDesc(file_gramme_v1_kademlia, 6);
 
 /**
  * @generated from message gramme.v1.StoreRequest
@@ -182,7 +212,7 @@ export type StoreRequest = Message<"gramme.v1.StoreRequest"> & {
  * Use `create(StoreRequestSchema)` to create a new message.
  */
 export const StoreRequestSchema: GenMessage<StoreRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kademlia, 5);
+  messageDesc(file_gramme_v1_kademlia, 7);
 
 /**
  * @generated from message gramme.v1.StoreResponse
@@ -204,12 +234,22 @@ export type StoreResponse = Message<"gramme.v1.StoreResponse"> & {
  * Use `create(StoreResponseSchema)` to create a new message.
  */
 export const StoreResponseSchema: GenMessage<StoreResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kademlia, 6);
+  messageDesc(file_gramme_v1_kademlia, 8);
 
 /**
  * @generated from service gramme.v1.Kademlia
  */
 export const Kademlia: GenService<{
+  /**
+   * Returns the id and the address of the node that handles the call.
+   *
+   * @generated from rpc gramme.v1.Kademlia.Ping
+   */
+  ping: {
+    methodKind: "unary";
+    input: typeof PingRequestSchema;
+    output: typeof PingResponseSchema;
+  },
   /**
    * Returns the contacts closest to a key from the local routing table, without a network lookup.
    *
