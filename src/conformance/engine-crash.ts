@@ -25,21 +25,22 @@ import {
   writerProgram,
 } from "./engine-writer.ts";
 
-/** Set the environment variable CRASH_CYCLES to run more cycles. */
-const CYCLES = Number(process.env["CRASH_CYCLES"] ?? 10);
+/** The environment variable CRASH_CYCLES overrides it. */
+const CYCLES_DEFAULT = 10;
 const KILLED_AFTER_MS_MAX = 250;
 /** Ends a writer that never completes a write. */
 const WRITER_TIMEOUT_MS = 60_000;
 
 export function testCrashes(name: string, source: EngineSource): void {
   const open = openerOf(source);
-  void test(`${name}: keeps every completed write across ${CYCLES} kills`, async (t) => {
+  const cycles = Number(process.env["CRASH_CYCLES"] ?? CYCLES_DEFAULT);
+  void test(`${name}: keeps every completed write across ${cycles} kills`, async (t) => {
     const directory = temporaryDirectory();
     const random = new Random(`crash ${process.pid}`);
     const completed: number[] = new Array<number>(WRITER_KEYS).fill(-1);
     let first = 0;
     let writes = 0;
-    for (let cycle = 0; cycle < CYCLES; cycle++) {
+    for (let cycle = 0; cycle < cycles; cycle++) {
       const killAfterMs = random.integer(KILLED_AFTER_MS_MAX);
       const output = await killedWriter(
         [JSON.stringify(source), directory, `${first}`],
@@ -54,8 +55,8 @@ export function testCrashes(name: string, source: EngineSource): void {
       const highest = await check(open, directory, completed);
       first = Math.max(first, highest + 1);
     }
-    assert.ok(writes > CYCLES, `only ${writes} writes were completed`);
-    t.diagnostic(`${writes} completed writes in ${CYCLES} boots`);
+    assert.ok(writes > cycles, `only ${writes} writes were completed`);
+    t.diagnostic(`${writes} completed writes in ${cycles} boots`);
   });
 }
 
