@@ -17,6 +17,7 @@
  */
 import { LivenessProbe } from "./liveness-probe.ts";
 import { Random } from "../../core/base/random.ts";
+import { DAMAGED } from "../../core/storage/engine.ts";
 import type { Checker, CheckerFactory } from "../cluster/checker.ts";
 import type { Client } from "../cluster/client.ts";
 import { ALL_CHECKERS, COUNTER_CHECKERS, REGISTER_CHECKERS } from "../checks/all.ts";
@@ -125,7 +126,8 @@ class Run {
   constructor(seed: number, options: RunOptions, hooks: RunHooks) {
     this.#seed = seed;
     this.#options = options;
-    // If several nodes lose data, a refill may need an operator to accept a loss. Runs have none.
+    // If several nodes lose data, a refill may need an operator to accept a loss. Runs do not model
+    // that.
     const waitsForDamagedRows = options.nemesis.dataLossNodes <= 1;
     const rebalance = { ...options.simulation.rebalance, waitsForDamagedRows };
     this.#sim = new Simulation({ ...options.simulation, rebalance, onBug: "keep" });
@@ -173,6 +175,7 @@ class Run {
     sim.disableFaults();
     if (sim.exceptions.length > 0) return;
     this.#expectBoot();
+    this.#rewriteLostKeys();
     this.#expectRebalanced();
     const { epoch } = sim.layout;
     this.#expectQuorumOperations();
@@ -276,6 +279,31 @@ class Run {
     if (sim.runUntil(areUp, { within: BOOT_WITHIN_MS })) return;
     for (const node of sim.nodes.filter((each) => !sim.isUp(each))) {
       this.#report("liveness", "L1", `${node} did not boot in ${BOOT_WITHIN_MS} ms`);
+    }
+  }
+
+  /**
+   * A refill waits while the only copy of a key is damaged. With one node that loses data, this can
+   * happen to a write that reached a single replica. Writes the key again, as the documentation
+   * instructs the operator, and expects the refill to finish.
+   */
+  #rewriteLostKeys(): void {
+    const sim = this.#sim;
+    if (this.#options.nemesis.dataLossNodes > 1) return;
+    for (const { key, mode, id } of this.#targets) {
+      const isRefilling = (): boolean => sim.replicas(id).some((node) => sim.isRefilling(node, id));
+      const isLost = (): boolean => {
+        const rows = sim.replicas(id).flatMap((node) => sim.row(node, id) ?? []);
+        return rows.length > 0 && rows.every((row) => row === DAMAGED);
+      };
+      const isBlocked = (): boolean => mode !== "cas" && isLost() && isRefilling();
+      // A hint may still supply the row.
+      this.#until(() => !isBlocked(), SUCCEED_WITHIN_MS);
+      if (!isBlocked()) continue;
+      // The damaged replica rejects the write, and a real client then retries on another one.
+      const node = sim.replicas(id).find((each) => sim.row(each, id) !== DAMAGED)!;
+      this.#reader.put(key, `rewritten.${sim.history.length}`, { mode, node, w: "quorum" });
+      this.#until(() => !isRefilling(), CONVERGE_WITHIN_MS);
     }
   }
 
