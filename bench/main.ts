@@ -18,6 +18,7 @@ import { benchDrain, formatDrain } from "./drain.ts";
 import { benchDurable, formatDurable } from "./durable.ts";
 import { benchExpiry, formatExpiry } from "./expiry.ts";
 import { benchFailures, type FailureEngine, type FailureName } from "./failures.ts";
+import { benchPackage, formatPackage } from "./package.ts";
 import { columns, recordResults } from "./record.ts";
 import { benchRedis, formatRedis } from "./redis.ts";
 import { benchRefill, formatRefill, type RefillResult } from "./refill.ts";
@@ -52,6 +53,9 @@ switch (name) {
     break;
   case "micro":
     micro();
+    break;
+  case "package":
+    npmPackage();
     break;
   case "simulation":
     simulation();
@@ -92,7 +96,7 @@ switch (name) {
   default:
     console.error(
       `unknown benchmark ${name}; use cluster, drain, durable, failures, changes, storage, ` +
-        "attacks, updates, refill, expiry, redis, gateways, micro or simulation",
+        "attacks, updates, refill, expiry, redis, gateways, package, micro or simulation",
     );
     process.exitCode = 2;
 }
@@ -186,6 +190,12 @@ async function storage(): Promise<void> {
   const results = await benchStorage(rounds());
   console.log(formatStorage(results));
   record("storage", [results]);
+}
+
+function npmPackage(): void {
+  const result = benchPackage();
+  console.log(formatPackage(result));
+  record("package", [result]);
 }
 
 function micro(): void {

@@ -135,7 +135,7 @@ const { output } = await bundle.generate({
   polyfillRequire: false,
   keepNames: true,
   comments: { jsdoc: false },
-  // Parsing dominates the import time. Function names and line breaks stay for readable errors.
+  // Parsing dominates the import time. Public names and line breaks stay for readable errors.
   minify: {
     compress: false,
     mangle: { keepNames: true },

@@ -34,7 +34,8 @@ const TUTORIALS = readdirSync("docs/tutorial").map((file) => `docs/tutorial/${fi
 
 /** The only commands that do not run as written. The checkout is already installed and built. */
 const START_COMMAND = "npm ci && npm start";
-const TEST_COMMAND = "npm ci && npm test";
+/** test/package/ covers packing and installing. */
+const SKIPPED_COMMAND = /^npm (?:ci && npm (?:test|pack)|install \/path\/to\/\S+\.tgz)$/;
 
 /** The native, HTTP and Redis ports of the three nodes of `gramme dev`. */
 const DEFAULT_PORTS = [7400, 7401, 7402, 7480, 7481, 7482, 6379, 6380, 6381];
@@ -104,7 +105,7 @@ class Sandbox {
   }
 
   async run({ command, output, retries }: CommandStep): Promise<void> {
-    if (command === TEST_COMMAND) return;
+    if (SKIPPED_COMMAND.test(command)) return;
     const line = command === START_COMMAND ? startScriptWithoutBuild() : command;
     if (SERVER_COMMAND.test(line)) await this.#startServer(line, output);
     else if (retries) await eventually(line, () => this.#runToEnd(line, output));
@@ -187,6 +188,13 @@ for (const page of ["README.md", ...TUTORIALS]) {
     }
   });
 }
+
+test("the first program of each page is plain JavaScript", () => {
+  for (const page of ["README.md", ...TUTORIALS]) {
+    const first = parseSteps(readFileSync(page, "utf8")).find((step) => step.kind === "file");
+    if (first !== undefined) assert.match(first.name, /\.js$/, page);
+  }
+});
 
 test("a code block that cannot be run is an error", () => {
   for (const markdown of [

@@ -59,7 +59,7 @@ export class DescriptorCache {
     this.#evictIfFull();
     const flags = file.exists ? O_RDWR : O_RDWR | O_CREAT;
     this.#calls.open(file.path, flags, MODE, (error, descriptor) => {
-      if (error !== null) return callback(error);
+      if (error) return callback(error);
       // A read may have opened the file in the meantime.
       if (file.descriptor === NO_DESCRIPTOR) this.#register(file, descriptor);
       else this.#calls.close(descriptor, () => {});
@@ -72,7 +72,7 @@ export class DescriptorCache {
   openDurable(file: FileState, callback: (error: SyscallError) => void): void {
     if (file.durableDescriptor !== NO_DESCRIPTOR) return callback(null);
     this.#calls.open(file.path, O_WRONLY | O_DSYNC, MODE, (error, descriptor) => {
-      if (error === null) file.durableDescriptor = descriptor;
+      if (!error) file.durableDescriptor = descriptor;
       callback(error);
     });
   }
@@ -88,7 +88,7 @@ export class DescriptorCache {
     let remaining = descriptors.length;
     for (const descriptor of descriptors) {
       this.#calls.close(descriptor, (error) => {
-        if (error !== null) this.#onCloseFailed(file, error);
+        if (error) this.#onCloseFailed(file, error);
         if (--remaining === 0) callback();
       });
     }

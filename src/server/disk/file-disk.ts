@@ -216,7 +216,7 @@ export class FileDisk implements Disk {
       return then();
     }
     this.#descriptors.open(file, (error) => {
-      if (error !== null) {
+      if (error) {
         const wasAppend = file.operations[0]!.kind === "append";
         if (wasAppend && isDiskFull(error)) return this.#complete(file, "full");
         return this.#complete(file, this.#fail("open", file.path, error));
@@ -264,7 +264,7 @@ export class FileDisk implements Disk {
    */
   #appendDurably(file: FileState, buffers: readonly Uint8Array[], end: number): void {
     this.#descriptors.openDurable(file, (error) => {
-      if (error !== null) return this.#complete(file, this.#fail("open", file.path, error));
+      if (error) return this.#complete(file, this.#fail("open", file.path, error));
       const write = (): void => {
         this.#write(file, file.durableDescriptor, buffers, file.bytes, end);
       };
@@ -280,12 +280,12 @@ export class FileDisk implements Disk {
   #preallocate(file: FileState, end: number, then: () => void): void {
     const zeros = new Uint8Array(end - file.allocatedBytes);
     this.#calls.writev(file.descriptor, [zeros], file.allocatedBytes, (error, written) => {
-      if (error !== null && !isDiskFull(error)) {
+      if (error && !isDiskFull(error)) {
         return this.#complete(file, this.#fail("write", file.path, error));
       }
-      if (error !== null || written < zeros.length) return this.#releasePreallocation(file, then);
+      if (error || written < zeros.length) return this.#releasePreallocation(file, then);
       this.#calls.fdatasync(file.descriptor, (failure) => {
-        if (failure !== null) return this.#complete(file, this.#fail("sync", file.path, failure));
+        if (failure) return this.#complete(file, this.#fail("sync", file.path, failure));
         file.allocatedBytes = end;
         then();
       });
@@ -294,7 +294,7 @@ export class FileDisk implements Disk {
 
   #releasePreallocation(file: FileState, then: () => void): void {
     this.#calls.ftruncate(file.descriptor, file.bytes, (error) => {
-      if (error !== null) return this.#complete(file, this.#fail("truncate", file.path, error));
+      if (error) return this.#complete(file, this.#fail("truncate", file.path, error));
       file.allocatedBytes = file.bytes;
       then();
     });
@@ -308,7 +308,7 @@ export class FileDisk implements Disk {
     end: number,
   ): void {
     this.#calls.writev(descriptor, buffers, at, (error, written) => {
-      if (error !== null) {
+      if (error) {
         if (isDiskFull(error)) return this.#rollBackAppend(file);
         return this.#complete(file, this.#fail("write", file.path, error));
       }
@@ -329,7 +329,7 @@ export class FileDisk implements Disk {
   #rollBackAppend(file: FileState): void {
     this.#calls.ftruncate(file.descriptor, file.bytes, (error) => {
       file.allocatedBytes = file.bytes;
-      this.#complete(file, error === null ? "full" : this.#fail("truncate", file.path, error));
+      this.#complete(file, error ? this.#fail("truncate", file.path, error) : "full");
     });
   }
 
@@ -340,7 +340,7 @@ export class FileDisk implements Disk {
         : this.#syncDirectory(file);
     }
     this.#calls.fdatasync(file.descriptor, (error) => {
-      if (error !== null) return this.#complete(file, this.#fail("sync", file.path, error));
+      if (error) return this.#complete(file, this.#fail("sync", file.path, error));
       file.isUnsynced = false;
       if (this.#isDirectorySynced) this.#complete(file, "done");
       else this.#syncDirectory(file);
@@ -354,7 +354,7 @@ export class FileDisk implements Disk {
   #syncDirectory(file: FileState): void {
     const covered = this.#directoryChanges;
     this.#calls.fsync(this.#directory, (error) => {
-      if (error !== null) return this.#complete(file, this.#fail("sync", this.path, error));
+      if (error) return this.#complete(file, this.#fail("sync", this.path, error));
       this.#directoryChangesSynced = Math.max(this.#directoryChangesSynced, covered);
       this.#complete(file, "done");
     });
@@ -362,11 +362,11 @@ export class FileDisk implements Disk {
 
   #truncate(file: FileState, from: number): void {
     this.#calls.ftruncate(file.descriptor, from, (error) => {
-      if (error !== null) return this.#complete(file, this.#fail("truncate", file.path, error));
+      if (error) return this.#complete(file, this.#fail("truncate", file.path, error));
       file.bytes = Math.min(file.bytes, from);
       file.allocatedBytes = from;
       this.#calls.fsync(file.descriptor, (failure) => {
-        if (failure !== null) return this.#complete(file, this.#fail("sync", file.path, failure));
+        if (failure) return this.#complete(file, this.#fail("sync", file.path, failure));
         file.isUnsynced = false;
         this.#complete(file, "done");
       });
@@ -379,7 +379,7 @@ export class FileDisk implements Disk {
   #unlink(file: FileState): void {
     if (!file.exists) return this.#completeLater(file, "done");
     this.#calls.unlink(file.path, (error) => {
-      if (error !== null) return this.#complete(file, this.#fail("remove", file.path, error));
+      if (error) return this.#complete(file, this.#fail("remove", file.path, error));
       this.#directoryChanges++;
       file.exists = false;
       file.isUnsynced = false;

@@ -6,7 +6,8 @@
  */
 import type { AppendResult } from "../../core/storage/disk.ts";
 
-export type SyscallError = NodeJS.ErrnoException | null;
+/** On success, Node.js passes `null`, but some calls in Deno pass `undefined`. */
+export type SyscallError = NodeJS.ErrnoException | null | undefined;
 
 /**
  * The subset of `node:fs` that `FileDisk` uses. Tests replace these calls to inject failures that
