@@ -1,6 +1,6 @@
 /**
- * Packs a copy of the repository that has never been built, installs the tarball into an empty
- * project, and uses it from every supported runtime. The programs are in fixtures/.
+ * Packs the repository, installs the tarball into an empty project, and uses it from every
+ * supported runtime. The programs are in fixtures/.
  *
  * The test downloads its runtimes and linters from the npm registry. They are too large to be
  * development dependencies.
@@ -11,11 +11,9 @@ import {
   cpSync,
   mkdirSync,
   mkdtempSync,
-  readdirSync,
   readFileSync,
   rmSync,
   statSync,
-  symlinkSync,
   writeFileSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
@@ -37,8 +35,6 @@ const TOOLS = {
   publint: "0.3.25",
 };
 const INSTALL = ["install", "--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline"];
-/** These are in a checkout but not in a fresh clone, or have no effect on the package. */
-const NOT_COPIED = new Set([".git", ".gramme", "backups", "coverage", "dist", "node_modules"]);
 const TARBALL_BYTES_MAX = 1_000_000;
 const COMMAND_TIMEOUT_MS = 280_000;
 /** A program that leaves a socket or a timer open does not exit, and fails after this time. */
@@ -179,12 +175,9 @@ async function installTools(): Promise<void> {
 }
 
 async function installPackage(): Promise<void> {
-  const clone = join(root, "clone");
-  for (const name of readdirSync(".").filter((each) => !NOT_COPIED.has(each))) {
-    cpSync(name, join(clone, name), { recursive: true, verbatimSymlinks: true });
-  }
-  symlinkSync(resolve("node_modules"), join(clone, "node_modules"));
-  await run("npm", ["pack", "--silent", "--pack-destination", root], { cwd: clone });
+  // A fresh clone has no dist/, so `npm pack` must run the build.
+  const output = await run("npm", ["pack", "--pack-destination", root], { cwd: "." });
+  assert.match(output, /^> npm run build/m, "npm skipped prepack; is ignore-scripts set?");
 
   cpSync("test/package/fixtures", project, { recursive: true });
   writeFileSync(join(project, "package.json"), "{}");
