@@ -94,6 +94,8 @@ function loadPod(image: string, hasTls: boolean): object {
     name: "load",
     image,
     command: ["sleep", "86400"],
+    // Without a request, busy nodes would starve the client and reduce the load.
+    resources: { requests: { cpu: "250m" } },
     env: [
       fromSecret("TOKEN", "gramme-auth", "app-token"),
       ...(hasTls ? [fromSecret("CA", "gramme-ca", "ca.crt")] : []),
