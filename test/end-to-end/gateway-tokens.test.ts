@@ -56,7 +56,8 @@ function authHeaders(caller: Caller | undefined): { readonly headers: Record<str
 test("gateways: HTTP requires a token and enforces its grants", async () => {
   const gateway = await HttpGateway.listen({ listen: "0.0.0.0:0", tokens });
   const { host, ...node } = await startStandaloneNode();
-  gateway.serve({ host, ...node });
+  const refill = { ...node.status().refill, damagedKeys: ["sessions/secret"] };
+  gateway.serve({ host, ...node, status: () => ({ ...node.status(), refill }) });
   const base = `http://127.0.0.1:${gateway.address.split(":")[1]}`;
   const status = async (caller: Caller | undefined, path: string, init = {}): Promise<number> => {
     const response = await fetch(`${base}${path}`, { ...init, ...authHeaders(caller) });
@@ -81,6 +82,10 @@ test("gateways: HTTP requires a token and enforces its grants", async () => {
     }
     assert.equal(await status("monitor", "/v1/repair", { method: "POST" }), 403);
     assert.equal(await status("monitor", ada), 403);
+    for (const caller of ["monitor", "root"] as const) {
+      const body = await (await fetch(`${base}/v1/status`, authHeaders(caller))).text();
+      assert.equal(body.includes("sessions/secret"), caller === "root");
+    }
     for (const path of [ada, "/v1/kv/carts", "/openapi.json", ...forOperators]) {
       assert.equal(await status(undefined, path), 401, path);
     }
@@ -137,6 +142,9 @@ test("gateways: gRPC requires a token and enforces its grants", async () => {
       const getStats = (options: CallOptions): Promise<unknown> => admin.getStats({}, options);
       assert.equal(await codeOf(getStats, "shop"), Code.PermissionDenied);
       assert.equal(await codeOf(getStats, "root"), undefined);
+      assert.equal(await codeOf(getStats, "monitor"), undefined);
+      const repair = (options: CallOptions): Promise<unknown> => admin.repair({}, options);
+      assert.equal(await codeOf(repair, "monitor"), Code.PermissionDenied);
       assert.equal(await codeOf(() => createClient(Health, transport).check({})), undefined);
     }
   } finally {

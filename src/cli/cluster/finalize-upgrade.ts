@@ -15,7 +15,8 @@ const EXTRA_HELP = `
 After an upgrade, nodes keep writing the format of the previous release, so that you can roll back.
 This command switches them to the newest format. All members must be up and support that format.
 
-Exit codes: 0 success, 2 usage error or missing --yes, 3 a member is down or not upgraded.`;
+Exit codes: 0 success, 2 usage error or missing --yes, 3 a member is down or not upgraded,
+4 the upgrade may be finalized, but a member did not confirm it.`;
 
 export function defineFinalizeUpgrade(command: Command): void {
   adminFlags(command)
@@ -38,15 +39,23 @@ async function finalize(client: RemoteClient, { yes, timeout }: FinalizeFlags): 
   let formatVersion = 0;
   for (const { id } of client.layout().nodes) {
     const result = await client.admin(id, "upgrade.finalize", {}, timeout);
-    if (result.kind !== "finalized") {
-      const problem = result.kind === "rejected" ? result.problem : result.detail;
+    if (result.kind === "finalized") {
+      formatVersion = result.formatVersion;
+      continue;
+    }
+    const problem = `${nodeName(id)}: ${result.kind === "rejected" ? result.problem : result.detail}`;
+    const retry =
+      "run the command again when gramme status shows all nodes up with the new release";
+    if (formatVersion === 0 && result.kind === "rejected") {
       throw new CommandError(
         EXIT.unavailable,
-        `${nodeName(id)} did not finalize the upgrade: ${problem}`,
-        "run the command again when gramme status shows all nodes up with the new release",
+        `the upgrade was not finalized by ${problem}`,
+        retry,
       );
     }
-    formatVersion = result.formatVersion;
+    const state = formatVersion === 0 ? "may be" : "is";
+    const message = `the upgrade ${state} finalized, but was not confirmed by ${problem}`;
+    throw new CommandError(EXIT.unknownOutcome, message, `do not roll back; ${retry}`);
   }
   return formatVersion;
 }

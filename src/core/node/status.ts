@@ -192,3 +192,8 @@ export interface MemoryStatus {
   /** Number of connections closed for that reason since the node started. */
   readonly evictedConnections: number;
 }
+
+/** Removes the names of keys, which may be secrets, for a caller without the `admin` grant. */
+export function withoutKeys(status: NodeStatus): NodeStatus {
+  return { ...status, refill: { ...status.refill, damagedKeys: [] } };
+}

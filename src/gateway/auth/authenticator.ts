@@ -6,6 +6,7 @@
  *
  * Without a token file, every request gets full access.
  */
+import { allows } from "../../net/auth/grant.ts";
 import type { StoreScope } from "../../client/api/bucket.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { AuthorizedBackend, AuthorizedScanPages, assertReadable } from "./authorized-backend.ts";
@@ -63,6 +64,11 @@ export class Authenticator {
 
   isUnauthenticated(authorization: string | undefined): boolean {
     return this.file !== undefined && this.#parseToken(authorization) === undefined;
+  }
+
+  isAdmin(authorization: string | undefined): boolean {
+    const token = this.#parseToken(authorization);
+    return token === undefined ? this.file === undefined : allows(token.grants, "admin", "");
   }
 
   tokenName(authorization: string | undefined): string | undefined {

@@ -22,10 +22,14 @@ import { Admin } from "./generated/gramme/v1/admin_pb.ts";
 import { Replica } from "./generated/gramme/v1/replica_pb.ts";
 import { Health } from "./generated/grpc/health/v1/health_pb.ts";
 
-/** Services that are not listed require any valid token. */
+/** By service or method. Those that are not listed require any valid token. */
 const AUTH_REQUIREMENTS: ReadonlyMap<string, AuthRequirement> = new Map([
   [Health.typeName, "none"],
   [Admin.typeName, "admin"],
+  [`${Admin.typeName}/GetHealth`, "monitor"],
+  [`${Admin.typeName}/GetStats`, "monitor"],
+  [`${Admin.typeName}/GetSummary`, "monitor"],
+  [`${Admin.typeName}/GetCluster`, "monitor"],
   [Replica.typeName, "admin"],
 ]);
 /** The default denies everything, so a call that skipped authentication cannot reach the store. */
@@ -44,10 +48,12 @@ export function traceparentOf({ values }: Pick<HandlerContext, "values">): strin
 
 export function authInterceptor(authenticator: Authenticator): Interceptor {
   return (next) => async (request) => {
-    const { service, header, contextValues } = request;
+    const { service, method, header, contextValues } = request;
     const guard = authenticator.authenticate(
       header.get("authorization") ?? undefined,
-      AUTH_REQUIREMENTS.get(service.typeName) ?? "token",
+      AUTH_REQUIREMENTS.get(`${service.typeName}/${method.name}`) ??
+        AUTH_REQUIREMENTS.get(service.typeName) ??
+        "token",
     );
     contextValues.set(GUARD, guard).set(TRACE, header.get("traceparent"));
     return next(request);

@@ -239,7 +239,8 @@ export class HttpGateway {
       const body = (): Promise<Uint8Array> => readBody(request, this.#limits.bodyBytesMax, lease);
       const ended = (): AbortSignal => createCloseSignal(response);
       const guard = this.#authenticator.authenticate(request.headers.authorization, route.auth);
-      const ctx = new RouteContext(this.#backend, this.#metrics, guard);
+      const isAdmin = (): boolean => this.#authenticator.isAdmin(request.headers.authorization);
+      const ctx = new RouteContext(this.#backend, this.#metrics, guard, isAdmin);
       return await route.handle({ pathParams, query, header, body, closeSignal: ended }, ctx);
     } catch (error) {
       const result = errorResponse(error);

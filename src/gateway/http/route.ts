@@ -4,7 +4,7 @@
  */
 import type { JsonSchema } from "@valibot/to-json-schema";
 import type { Bucket } from "../../client/api/bucket.ts";
-import type { NodeStatus } from "../../core/node/status.ts";
+import { type NodeStatus, withoutKeys } from "../../core/node/status.ts";
 import type { OverlayStatus } from "../../overlay/overlay-host.ts";
 import type { OverlayMetrics } from "../../overlay/overlay-metrics.ts";
 import { NodeMetrics } from "../../server/telemetry/node-metrics.ts";
@@ -77,11 +77,18 @@ export class RouteContext {
   readonly #backend: GatewayBackend;
   readonly #metrics: NodeMetrics | OverlayMetrics;
   readonly #guard: ScopeGuard;
+  readonly #isAdmin: () => boolean;
 
-  constructor(backend: GatewayBackend, metrics: NodeMetrics | OverlayMetrics, guard: ScopeGuard) {
+  constructor(
+    backend: GatewayBackend,
+    metrics: NodeMetrics | OverlayMetrics,
+    guard: ScopeGuard,
+    isAdmin: () => boolean,
+  ) {
     this.#backend = backend;
     this.#metrics = metrics;
     this.#guard = guard;
+    this.#isAdmin = isAdmin;
   }
 
   get readiness(): Readiness {
@@ -97,7 +104,9 @@ export class RouteContext {
   }
 
   status(): NodeStatus | OverlayStatus {
-    return (this.#backend.runningOverlay ?? this.node).status();
+    const overlay = this.#backend.runningOverlay;
+    if (overlay !== undefined) return overlay.status();
+    return this.#isAdmin() ? this.node.status() : withoutKeys(this.node.status());
   }
 
   metrics(): string {

@@ -8,7 +8,7 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import { type ClusterSummary, summarizeCluster } from "../../core/node/cluster-summary.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { checkSafeToStop, type StopVerdict } from "../../core/node/safe-to-stop.ts";
-import type { NodeStatus, PeerStatus } from "../../core/node/status.ts";
+import { type NodeStatus, type PeerStatus, withoutKeys } from "../../core/node/status.ts";
 import { DEFAULT_CONFIG } from "../../core/protocol/config.ts";
 import type { BulkRequest } from "../../core/wire/bulk-codec.ts";
 import { FORMAT_INITIAL } from "../../core/wire/format-version.ts";
@@ -282,7 +282,8 @@ async function serve(
     seeds: settings.seeds,
     requestBytesMax: maxRequestBytes(settings),
     requestTimeoutMs: settings.config.requestTimeoutMs,
-    status: (peers) => JSON.stringify(statusOf(peers)),
+    status: (peers, isAdmin) =>
+      JSON.stringify(isAdmin ? statusOf(peers) : withoutKeys(statusOf(peers))),
   });
   host.attach(transport);
   storage?.dropAddresses((joined ?? host.layout()).removed);

@@ -74,8 +74,8 @@ export interface ClientConnectionDelegate {
   handleRequest(request: ClientRequest, requester: Requester, requestId: number): void;
   handleBulkRequest(handleRequest: BulkRequest, requester: BulkRequester): void;
   layout(): Layout;
-  /** Returns the node's status as JSON. */
-  status(): string;
+  /** Returns the node's status as JSON. Only an admin gets the names of keys. */
+  status(isAdmin: boolean): string;
   /** Returns the target for a relay to a member, or a rejection. The slot lasts until the close. */
   reserveRelay(client: ClientConnection, member: NodeId): DialTarget | ConnectionRejection;
   onClientClosed(connection: ClientConnection, reason: string): void;
@@ -289,7 +289,8 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     this.#statusSentInWrite = this.frames.writeCount;
     const denial = this.frames.access?.checkPermission("monitor");
     if (denial !== undefined) return this.#forbid("status", 0, denial);
-    encodeStatusResponse(this.frames.writer, utf8Encode(this.#delegate.status()));
+    const isAdmin = this.frames.access?.checkPermission("admin") === undefined;
+    encodeStatusResponse(this.frames.writer, utf8Encode(this.#delegate.status(isAdmin)));
   }
 
   /**

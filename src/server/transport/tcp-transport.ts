@@ -76,7 +76,7 @@ export interface TcpTransportDeps {
   /** Further places to fetch the layout from, because the addresses of peers may be outdated. */
   readonly seeds: readonly string[];
   /** Returns the node's status as JSON. */
-  readonly status: (peers: readonly PeerStatus[]) => string;
+  readonly status: (peers: readonly PeerStatus[], isAdmin: boolean) => string;
 }
 
 const CHECKS_PER_TIMEOUT = 3;
@@ -371,8 +371,8 @@ export class TcpTransport
     return this.#layoutWithAddresses;
   }
 
-  status(): string {
-    return this.#deps.status(this.peerStatuses());
+  status(isAdmin: boolean): string {
+    return this.#deps.status(this.peerStatuses(), isAdmin);
   }
 
   peerStatuses(): readonly PeerStatus[] {
