@@ -6,8 +6,8 @@
  * Only a hash of the token is stored. The secret is random rather than chosen by a person, so it
  * cannot be guessed and a fast hash is sufficient.
  */
-import { createHash, randomBytes, timingSafeEqual } from "node:crypto";
 import type { Grant } from "./grant.ts";
+import { nodeCrypto } from "./node-crypto.ts";
 
 const SECRET_BYTES = 32;
 const NAME = /^[A-Za-z0-9.-]{1,64}$/;
@@ -29,7 +29,7 @@ export function isTokenName(name: string): boolean {
 }
 
 export function generateToken(name: string): string {
-  return `gramme_${name}_${randomBytes(SECRET_BYTES).toString("base64url")}`;
+  return `gramme_${name}_${nodeCrypto().randomBytes(SECRET_BYTES).toString("base64url")}`;
 }
 
 /** Returns the name in a token string, or undefined if the string is malformed. */
@@ -38,9 +38,12 @@ export function tokenName(secret: string): string | undefined {
 }
 
 export function hashToken(secret: string): string {
-  return createHash("sha256").update(secret).digest("hex");
+  return nodeCrypto().createHash("sha256").update(secret).digest("hex");
 }
 
 export function matchesToken(token: Token, secret: string): boolean {
-  return timingSafeEqual(Buffer.from(token.hash, "hex"), Buffer.from(hashToken(secret), "hex"));
+  return nodeCrypto().timingSafeEqual(
+    Buffer.from(token.hash, "hex"),
+    Buffer.from(hashToken(secret), "hex"),
+  );
 }

@@ -10,7 +10,6 @@
  * dialer goes first, so connecting to a node yields nothing against which to test guesses. On a TLS
  * connection, certificates identify the nodes and the secret is not used.
  */
-import { createHmac, randomBytes, timingSafeEqual } from "node:crypto";
 import { ByteWriter, EMPTY_BYTES } from "../../core/base/bytes.ts";
 import {
   type AuthChallenge,
@@ -24,6 +23,7 @@ import { encodeHandshake, type HandshakeMessage } from "../../core/wire/handshak
 import type { ConnectionRejection } from "../../core/wire/rejection.ts";
 import { TokenAccess } from "../auth/token-access.ts";
 import type { FrameSocket } from "./frame-socket.ts";
+import { nodeCrypto } from "../auth/node-crypto.ts";
 
 export type AuthStep = "pending" | "done" | ConnectionRejection;
 type Side = "dialer" | "acceptor";
@@ -47,7 +47,7 @@ export class Authentication {
     this.#side = side;
     this.#local = local;
     this.#key = frames.isEncrypted ? undefined : frames.auth?.clusterKey;
-    const nonce = this.#key === undefined ? EMPTY_BYTES : randomBytes(NONCE_BYTES);
+    const nonce = this.#key === undefined ? EMPTY_BYTES : nodeCrypto().randomBytes(NONCE_BYTES);
     const needsToken = side === "acceptor" && frames.auth?.tokens !== undefined;
     this.#challenge = { kind: "challenge", nonce, needsToken };
     if (nonce.length > 0 || needsToken) encodeAuth(frames.writer, this.#challenge);
@@ -126,7 +126,7 @@ export class Authentication {
 
   #onProof(mac: Uint8Array): AuthStep {
     const isDialer = this.#side === "dialer";
-    if (!timingSafeEqual(mac, this.#proofOf(isDialer ? "acceptor" : "dialer"))) {
+    if (!nodeCrypto().timingSafeEqual(mac, this.#proofOf(isDialer ? "acceptor" : "dialer"))) {
       return wrongSecret("the two nodes have different cluster secrets");
     }
     if (!isDialer) this.#sendProof();
@@ -139,7 +139,11 @@ export class Authentication {
 
   /** The side is part of the input, so that a proof cannot be reflected to its sender. */
   #proofOf(side: Side): Uint8Array {
-    return createHmac("sha256", this.#key!).update(side).update(this.#transcript).digest();
+    return nodeCrypto()
+      .createHmac("sha256", this.#key!)
+      .update(side)
+      .update(this.#transcript)
+      .digest();
   }
 
   #onToken(secret: string): AuthStep {
