@@ -163,6 +163,8 @@ metadata:
   labels:
     app.kubernetes.io/name: gramme
     app.kubernetes.io/instance: "gramme"
+  annotations:
+    gramme/member-count: "3"
 spec:
   replicas: 3
   serviceName: gramme-headless
@@ -229,7 +231,17 @@ spec:
             requests:
               cpu: 500m
               memory: 1Gi
-          args: [start]
+          # Recovery flags come from the ConfigMap, so that they reach one pod without a rollout.
+          command:
+            - sh
+            - -ec
+            - |
+              file="/etc/gramme/config/$GRAMME_ID.flags" flags=
+              if [ -f "$file" ]; then
+                read -r flags < "$file"
+                echo "warning: starting with $flags; remove the recovery flags once this pod is ready" >&2
+              fi
+              exec gramme start $flags
           # The CLI reads these variables too, so `kubectl exec` needs no flags.
           env:
             - name: GRAMME_ID

@@ -1,10 +1,20 @@
 /** Lints and renders the chart, and gives its settings to the real CLI. It needs no cluster. */
 import assert from "node:assert/strict";
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import {
+  cpSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  utimesSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { test, type TestContext } from "node:test";
 import { parse, parseAllDocuments } from "yaml";
+import { formatGrant, parseGrant } from "#src/net/auth/grant.ts";
 import { TokenFile } from "#src/net/auth/token-file.ts";
 import { helmProgram } from "../support/programs.ts";
 import { gramme, run } from "./command.ts";
@@ -21,9 +31,13 @@ interface Container {
 
 interface Manifest {
   readonly kind: string;
-  readonly metadata: { readonly name: string };
+  readonly metadata: {
+    readonly name: string;
+    readonly annotations?: Readonly<Record<string, string>>;
+  };
   readonly data: Readonly<Record<string, string>>;
   readonly spec: {
+    readonly activeDeadlineSeconds?: number;
     readonly template: {
       readonly spec: {
         readonly containers: readonly Container[];
@@ -52,6 +66,28 @@ async function render(...args: string[]): Promise<readonly Manifest[]> {
   return parseManifests(await run(helm.path, ["template", "gramme", CHART, ...args]));
 }
 
+/**
+ * Returns a function that renders an upgrade from the `installed` objects. Helm's `lookup` needs a
+ * cluster, so a copy of the chart reads those objects from its values instead.
+ */
+function createUpgrader(
+  t: TestContext,
+): (installed: readonly object[], ...args: string[]) => Promise<readonly Manifest[]> {
+  const copy = mkdtempSync(join(tmpdir(), "gramme-chart-"));
+  t.after(() => rmSync(copy, { recursive: true }));
+  cpSync(CHART, copy, { recursive: true });
+  for (const name of ["_helpers.tpl", "secret.yaml"]) {
+    const file = join(copy, "templates", name);
+    const lookup = /lookup "\S+" ("\w+") \.Release\.Namespace \$name/g;
+    writeFileSync(file, readFileSync(file, "utf8").replace(lookup, "dig $1 dict .Values.global"));
+  }
+  return async (installed, ...args) => {
+    const global = Object.fromEntries(installed.map((each) => [(each as Manifest).kind, each]));
+    const command = ["template", "gramme", copy, "--values=-", ...args];
+    return parseManifests(await run(helm.path, command, { input: JSON.stringify({ global }) }));
+  };
+}
+
 function find(manifests: readonly Manifest[], kind: string, name = "gramme"): Manifest {
   const found = manifests.find((each) => each.kind === kind && each.metadata.name === name);
   assert.ok(found, `there is no ${kind} ${name}`);
@@ -71,8 +107,9 @@ class Mounts {
     for (const [key, value] of Object.entries(this.secret)) {
       writeFileSync(join(this.root, "auth", key), value);
     }
-    const config = find(manifests, "ConfigMap").data["gramme.yaml"]!;
-    writeFileSync(join(this.root, "config/gramme.yaml"), this.#relocate(config));
+    for (const [key, value] of Object.entries(find(manifests, "ConfigMap").data)) {
+      writeFileSync(join(this.root, "config", key), this.#relocate(value));
+    }
     this.setCli(`exec "${process.execPath}" "${resolve("dist/bin/gramme.js")}" "$@"`);
   }
 
@@ -120,9 +157,92 @@ test("chart: a change of the replica count restarts no pod", helm, async () => {
 test("chart: a node accepts the generated tokens", helm, async (t) => {
   const { root, secret } = new Mounts(t, await render(ALL_FEATURES));
   const file = new TokenFile(join(root, "auth/tokens"));
-  for (const name of ["admin", "metrics", "app", "reports"]) {
-    assert.equal(file.find(secret[`${name}-token`]!)?.name, name);
+  for (const [name, grants] of Object.entries({
+    admin: ["admin", "read *", "write *"],
+    metrics: ["monitor"],
+    app: ["read *", "write *"],
+    reports: ["read carts/*"],
+  })) {
+    assert.deepEqual(file.find(secret[`${name}-token`]!)?.grants.map(formatGrant), grants);
   }
+});
+
+test("chart: the schema accepts the same grants as a node", () => {
+  const schema = JSON.parse(readFileSync(`${CHART}/values.schema.json`, "utf8"));
+  const pattern = new RegExp(
+    schema.properties.auth.properties.tokens.additionalProperties.items.pattern,
+  );
+  const scopes = ["", " *", " a", " a*", " a/", " a/*", " a/b:7*", " a/*b*", " /*", " a b/*"];
+  for (const permission of ["read", "write", "monitor", "admin", "delete"]) {
+    for (const scope of [...scopes, ` ${"a".repeat(64)}/*`, ` ${"a".repeat(65)}/*`]) {
+      const grant = permission + scope;
+      assert.equal(pattern.test(grant), !("problem" in parseGrant(grant)), grant);
+    }
+  }
+});
+
+test("chart: an upgrade revokes and rotates tokens, and keeps the others", helm, async (t) => {
+  const installed = await render(ALL_FEATURES);
+  const before = new Mounts(t, installed).secret;
+  const { "metrics-token": _, ...data } = find(installed, "Secret", "gramme-auth").data;
+  const revoke = '--set-json=auth.tokens={"app":[],"reports":[]}';
+  const upgraded = await createUpgrader(t)([{ kind: "Secret", data }], ALL_FEATURES, revoke);
+  const { root, secret } = new Mounts(t, upgraded);
+  assert.deepEqual(Object.keys(secret).sort(), [
+    "admin-token",
+    "metrics-token",
+    "secret",
+    "tokens",
+  ]);
+  const file = new TokenFile(join(root, "auth/tokens"));
+  const names = ["admin", "metrics", "app", "reports"];
+  assert.deepEqual(
+    names.filter((name) => file.find(before[`${name}-token`]!) !== undefined),
+    ["admin"],
+  );
+  assert.equal(file.find(secret["metrics-token"]!)?.name, "metrics");
+});
+
+test("chart: a stopped cluster cannot start with fewer pods than members", helm, async (t) => {
+  const upgrade = createUpgrader(t);
+  const scale = async (installed: object, count: number): Promise<Manifest> => {
+    return find(await upgrade([installed], `--set=replicaCount=${count}`), "StatefulSet");
+  };
+  const three = find(await render(), "StatefulSet");
+  // `kubectl scale` changes the count but not the annotation.
+  const stopped = await scale(await scale({ ...three, spec: { replicas: 5 } }, 0), 0);
+  await assert.rejects(scale(stopped, 3), /stopped with 5 members/);
+  const five = await scale(stopped, 5);
+  await assert.rejects(scale({ ...five, spec: { replicas: 2 } }, 3), /stopped with 5 members/);
+  assert.deepEqual(await scale(five, 3), three);
+});
+
+test("chart: recovery flags reach one pod, and restart no pod", helm, async (t) => {
+  const { spec } = find(await render(), "StatefulSet");
+  const container = spec.template.spec.containers[0]!;
+  const flags = ["--restored", "--discard-restored-data", "--skip-membership-check"];
+  for (const [recovery, expected] of [
+    [{ "gramme-4": flags }, ["start", ...flags]],
+    [{ "gramme-3": ["--trust-restored-data"], "gramme-4": [] }, ["start"]],
+  ] as const) {
+    const values = `--set-json=recovery=${JSON.stringify(recovery)}`;
+    const manifests = await render("--set=replicaCount=5", values);
+    assert.deepEqual(find(manifests, "StatefulSet").spec.template, spec.template);
+    const mounts = new Mounts(t, manifests);
+    mounts.setCli('printf "%s\\n" "$@"');
+    assert.deepEqual((await mounts.run(container, container.command)).split("\n"), expected);
+  }
+});
+
+test("chart: merges gateway settings, and exposes the Redis Cluster port", helm, async () => {
+  const manifests = await render(ALL_FEATURES);
+  const { http, redis } = parse(find(manifests, "ConfigMap").data["gramme.yaml"]!);
+  assert.deepEqual(http, { listen: "0.0.0.0:7480", shutdownDelayMs: "10 s" });
+  assert.deepEqual([redis.listen, redis.cluster], ["0.0.0.0:6379", "0.0.0.0:6380"]);
+  for (const kind of ["StatefulSet", "Service", "NetworkPolicy"]) {
+    assert.match(JSON.stringify(find(manifests, kind)), /ort":(6380|"redis-cluster")/, kind);
+  }
+  assert.match(JSON.stringify(find(manifests, "StatefulSet")), /\["sleep","20"\]/);
 });
 
 for (const [name, values] of Object.entries({
@@ -152,17 +272,23 @@ test("chart: the backup job deletes old backups only after a verified one", helm
   const { spec } = find(manifests, "CronJob", "gramme-backup");
   const { jobTemplate } = spec as unknown as { readonly jobTemplate: Manifest };
   const container = jobTemplate.spec.template.spec.containers[0]!;
+  assert.equal(jobTemplate.spec.activeDeadlineSeconds, 21_600);
   const parent = join(mounts.root, "backups");
+  const command = [...container.command, parent, "2", ...container.args.slice(2)];
   const old = ["20200101T030000Z", "20200102T030000Z"];
-  for (const each of [...old, "other"]) mkdirSync(join(parent, each), { recursive: true });
+  const others = ["incomplete-running", "other"];
+  for (const each of [...old, ...others, "incomplete-abandoned"]) {
+    mkdirSync(join(parent, each), { recursive: true });
+    if (each !== "incomplete-running") utimesSync(join(parent, each), 0, 0);
+  }
 
   mounts.setCli('if [ "$1" = backup ]; then mkdir "$2"; else exit 6; fi');
-  await mounts.run(container, [...container.command, parent, "2"], 6);
-  assert.deepEqual(readdirSync(parent).sort(), [...old, "incomplete", "other"]);
+  await mounts.run(container, command, 6);
+  assert.deepEqual(readdirSync(parent).sort(), [...old, ...others]);
 
   mounts.setCli('if [ "$1" = backup ]; then mkdir "$2"; fi');
-  const output = await mounts.run(container, [...container.command, parent, "2"]);
-  assert.deepEqual(readdirSync(parent).sort(), [old[1], output.split("/").at(-1), "other"]);
+  const output = await mounts.run(container, command);
+  assert.deepEqual(readdirSync(parent).sort(), [old[1], output.split("/").at(-1), ...others]);
 });
 
 test("chart: includes the alerts and the dashboard", helm, async () => {
@@ -181,6 +307,16 @@ test("chart: rejects values that are invalid or would have no effect", helm, asy
     ["config.dataDir=/data", /config.dataDir is managed by the chart/],
     ["auth.tokens.admin={admin}", /always exist/],
     ["auth.existingSecret=own,auth.tokens.ops={admin}", /has no effect/],
+    ["auth.enabled=false,auth.tokens.ops={monitor}", /no effect with auth.enabled=false/],
+    ["auth.tokens.shop={read carts}", /not match pattern/],
+    ["config.http.listen=0.0.0.0:80", /config.http.listen is managed by the chart/],
+    ["config.grpc.allowAnonymous=true", /config.grpc.allowAnonymous is managed by the chart/],
+    ["redis.enabled=false,config.redis.cluster=0.0.0.0:6380", /requires redis.enabled/],
+    ["recovery.gramme-1={--memory}", /must be one of/],
+    ["recovery.shop-1={--restored}", /is not a pod of this release/],
+    ["recovery.gramme-3={--restored}", /is not a pod of this release/],
+    ["recovery.gramme-1={--trust-restored-data,--discard-restored-data}", /cannot both/],
+    ["preStopSeconds=3600", /must exceed it/],
     ["tls.optional=true", /require tls.enabled/],
     ["backup.enabled=true", /requires backup.claimName/],
   ] as const) {

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { gramme, run, step } from "./command.ts";
 import { Load } from "./load.ts";
-import { Namespace, NODE_PODS } from "./namespace.ts";
+import { Namespace, NODE_PODS, poll } from "./namespace.ts";
 
 export interface Image {
   readonly repository: string;
@@ -15,13 +15,23 @@ export interface Image {
 
 const CHART = "deploy/helm/gramme";
 
-export function testChart(name: string, image: Image, nextTag: string): Promise<void> {
+export function testChart(
+  name: string,
+  image: Image,
+  nextTag: string,
+  allowUncachedDns: boolean,
+): Promise<void> {
   return Namespace.with(name, async (namespace) => {
-    await install(namespace, image);
+    await install(namespace, image, "--set=auth.tokens.ops={monitor}");
     await withLoad(namespace, image, false, async (load) => {
-      console.log(`DNS caching: ${await load.describeDns()}`);
+      const dns = `DNS caching: ${await load.describeDns()}`;
+      console.log(dns);
+      const hint = "enable it, or pass --allow-uncached-dns";
+      assert.ok(allowUncachedDns || dns.startsWith("DNS caching: on"), `${dns}; ${hint}`);
+      await step("find no duplicate id in the logs", () => checkNoDuplicateId(namespace));
       await step("helm test", () => namespace.helm("test", "gramme"));
       await step("reject a client without a token", () => checkTokenIsRequired(namespace));
+      await load.scenario("revoke a token", () => testRevocation(namespace));
       await testRestarts(namespace, load, { ...image, tag: nextTag });
       await testFailures(namespace, load);
       await testScaling(namespace, load);
@@ -51,6 +61,10 @@ export function testTls(name: string, image: Image): Promise<void> {
         }
       });
     });
+    await step("reject a start with fewer pods than members", async () => {
+      await upgrade(namespace, "--set=replicaCount=0");
+      await assert.rejects(upgrade(namespace, "--set=replicaCount=3"), /stopped with 4 members/);
+    });
   });
 }
 
@@ -78,6 +92,23 @@ export function testManifests(name: string, { repository, tag }: Image): Promise
       assert.equal(await namespace.gramme("get", "greeting"), "hello");
     });
   });
+}
+
+async function testRevocation(namespace: Namespace): Promise<void> {
+  const field = "--output=jsonpath={.data.ops-token}";
+  const input = atob(await namespace.kubectl("get", "secret/gramme-auth", field));
+  const script = `
+    const headers = { authorization: "Bearer " + require("node:fs").readFileSync(0, "utf8") };
+    fetch("http://127.0.0.1:7480/v1/status", { headers }).then(({ status }) => {
+      process.stdout.write(String(status), () => process.exit(0));
+    });`;
+  const exec = [`--namespace=${namespace.name}`, "exec", "--stdin", "gramme-0", "--"];
+  const fetchStatusCode = (): Promise<string> => {
+    return run("kubectl", [...exec, "node", "--eval", script], { input });
+  };
+  assert.equal(await fetchStatusCode(), "200");
+  await upgrade(namespace, "--set-json=auth.tokens.ops=[]");
+  await poll("the token is rejected", async () => assert.equal(await fetchStatusCode(), "401"));
 }
 
 async function testRestarts(namespace: Namespace, load: Load, next: Image): Promise<void> {
@@ -110,10 +141,14 @@ async function testFailures(namespace: Namespace, load: Load): Promise<void> {
       return namespace.kubectl("get", "pvc/data-gramme-0", "--output=jsonpath={.metadata.uid}");
     };
     const before = await readClaimId();
+    const { keys, hints } = await namespace.nodeStatus("gramme-0");
     await namespace.kubectl("delete", "pvc/data-gramme-0", "--wait=false");
     await namespace.kubectl("delete", "pod/gramme-0");
     await untilSettledWithoutCrash(namespace, 3);
     assert.notEqual(await readClaimId(), before);
+    // This must precede the report, because its quorum reads would repair an empty replica.
+    const refilled = (await namespace.nodeStatus("gramme-0")).keys;
+    assert.ok(refilled >= keys - hints, `gramme-0 has ${refilled} of its ${keys - hints} keys`);
   });
   await load.scenario("kill a pod", async () => {
     const address = await namespace.kubectl("get", "pod/gramme-2", "-o=jsonpath={.status.podIP}");
@@ -121,6 +156,8 @@ async function testFailures(namespace: Namespace, load: Load): Promise<void> {
     await namespace.kubectl("delete", "pod/gramme-2", "--force", "--grace-period=0");
     // The new pod exits and restarts if the old process still holds the lock of the directory.
     await namespace.untilSettled(3);
+    const { storage } = await namespace.nodeStatus("gramme-2");
+    assert.equal(storage?.boot, "unclean", "gramme-2 was not killed");
   });
   await load.scenario("delete all pods", async () => {
     await load.duringOutage(() => namespace.kubectl("delete", "pods", NODE_PODS));
@@ -181,6 +218,15 @@ async function untilSettledWithoutCrash(namespace: Namespace, count: number): Pr
   await namespace.untilSettled(count);
   for (const { metadata, status } of await namespace.pods()) {
     assert.equal(status.containerStatuses?.[0]?.restartCount, 0, `${metadata.name} has restarted`);
+  }
+}
+
+/** A new node reaches itself through the seeds, and must not report that as a second node. */
+async function checkNoDuplicateId(namespace: Namespace): Promise<void> {
+  for (const { metadata } of await namespace.pods()) {
+    const log = await namespace.kubectl("logs", metadata.name, "--container=gramme");
+    assert.match(log, /storage-opened/);
+    assert.doesNotMatch(log, /SAME_NODE|two nodes have the id/);
   }
 }
 

@@ -13,6 +13,7 @@ const PARTS = [...DOCKER_PARTS, "chart", "tls", "manifests"];
 
 const { values, positionals } = parseArgs({
   options: {
+    "allow-uncached-dns": { type: "boolean", default: false },
     "build-image": { type: "string" },
     "run-image": { type: "string" },
     "load-command": { type: "string" },
@@ -41,7 +42,8 @@ const bases = {
 const TESTS: Readonly<Record<string, () => Promise<void>>> = {
   docker: () => testDocker(name, image),
   compose: () => testCompose(name, `${repository}:${id}-compose`, bases),
-  chart: () => testChart(`${name}-chart`, { repository, tag }, nextTag),
+  chart: () =>
+    testChart(`${name}-chart`, { repository, tag }, nextTag, values["allow-uncached-dns"]),
   tls: () => testTls(`${name}-tls`, { repository, tag }),
   manifests: () => testManifests(`${name}-manifests`, { repository, tag }),
 };

@@ -1,5 +1,7 @@
 /** A temporary namespace that enforces Pod Security `restricted`, for a release named gramme. */
 import assert from "node:assert/strict";
+import { nodeName } from "#src/core/model/ring/node-id.ts";
+import type { NodeStatus } from "#src/core/node/status.ts";
 import { eventually } from "../support/eventually.ts";
 import { printOutput, run } from "./command.ts";
 
@@ -74,6 +76,17 @@ export class Namespace {
     return this.kubectl("exec", "gramme-0", "--container=gramme", "--", "gramme", ...args);
   }
 
+  /** Returns the status of a pod's node, and waits until it responds. */
+  nodeStatus(pod: string): Promise<NodeStatus> {
+    return poll(`${pod} reports its status`, async () => {
+      const json = await this.gramme("status", "--json", "--timeout=10s");
+      const { nodes } = JSON.parse(json) as { readonly nodes: readonly NodeStatus[] };
+      const node = nodes.find(({ id }) => nodeName(id) === pod);
+      assert.ok(node?.state === "running");
+      return node;
+    });
+  }
+
   async pods(): Promise<readonly Pod[]> {
     const json = await this.kubectl("get", "pods", NODE_PODS, "--output=json");
     return (JSON.parse(json) as { readonly items: readonly Pod[] }).items;
@@ -116,6 +129,6 @@ export class Namespace {
   }
 }
 
-function poll(description: string, check: () => Promise<void>): Promise<void> {
+export function poll<T>(description: string, check: () => Promise<T>): Promise<T> {
   return eventually(description, check, SETTLED_WITHIN_MS, POLL_INTERVAL_MS);
 }

@@ -1,7 +1,7 @@
 # See docs/how-to/deploy-kubernetes.md.
 
 # The number of nodes. Change it to scale in either direction. It must be 0, which stops the
-# cluster, or at least cluster.replicas.
+# cluster, or at least cluster.replicas. Start a stopped cluster with its previous number of nodes.
 replicaCount: 3
 
 # No image is published. Build one from deploy/Dockerfile.
@@ -19,16 +19,21 @@ cluster:
   partitions: 256
 
 # Further settings of the nodes, with the keys of docs/reference/configuration.md. A change causes
-# a rolling restart.
+# a rolling restart. The chart manages `listen` and `allowAnonymous` of each gateway.
 config:
   log:
     level: info
+
+# Recovery flags for single pods, such as `gramme-1: [--restored]`. A change restarts no pod. The
+# flags apply to every start of that pod, so remove them as soon as it is ready.
+recovery: {}
 
 auth:
   # Requires a token on every port.
   enabled: true
   # Tokens to generate, with their grants. The tokens `admin` and `metrics` always exist. Each one
-  # is stored as NAME-token in the Secret RELEASE-auth, and keeps its value across upgrades.
+  # is stored as NAME-token in the Secret RELEASE-auth, and keeps its value across upgrades. An empty
+  # list revokes a token.
   tokens:
     app: ["read *", "write *"]
   # A Secret with the keys `secret`, `tokens` and `admin-token`, which replaces the generated one.
@@ -71,6 +76,9 @@ resources:
 
 # A pod that is scaled away must hand over all of its data in this time. A restart does not wait.
 terminationGracePeriodSeconds: 3600
+# A terminating pod keeps all ports open this long. Raise it if a load balancer needs more time to
+# stop routing to the pod.
+preStopSeconds: 5
 
 # Spreads the pods over zones and machines. DoNotSchedule makes a constraint mandatory.
 topologySpread:
@@ -114,6 +122,8 @@ backup:
   claimName: ""
   # The number of backups to keep.
   keep: 7
+  # A job fails after this time, including its retries, so that it cannot block later backups.
+  deadlineSeconds: 21600
 
 # For the backup, the test and the creation of certificates.
 jobResources:

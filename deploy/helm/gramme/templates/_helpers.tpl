@@ -43,7 +43,28 @@ grpc: 7490
 {{- end }}
 {{- if .Values.redis.enabled }}
 redis: 6379
+{{- with dig "redis" "cluster" "" .Values.config }}
+redis-cluster: {{ splitList ":" . | last }}
 {{- end }}
+{{- end }}
+{{- end -}}
+
+{{/*
+The number of members after this upgrade. A cluster with too few pods removes no member, so it
+needs all of its pods to start again. With fewer, they would be ready, but some keys unavailable.
+*/}}
+{{- define "gramme.memberCount" -}}
+{{- $name := include "gramme.name" . -}}
+{{- $count := int .Values.replicaCount -}}
+{{- $old := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+{{- $members := dig "spec" "replicas" 0 $old | int -}}
+{{- if lt $members (int .Values.cluster.replicas) -}}
+  {{- $members = dig "metadata" "annotations" "gramme/member-count" "0" $old | atoi -}}
+  {{- if and $count (lt $count $members) -}}
+    {{- fail (printf "the cluster was stopped with %d members; set replicaCount to %d, and scale down when all pods are ready" $members $members) -}}
+  {{- end -}}
+{{- end -}}
+{{- $count | default $members -}}
 {{- end -}}
 
 {{/* The configuration file, without the settings that differ between pods. */}}
@@ -57,7 +78,7 @@ redis: 6379
   "listen" "0.0.0.0:7400"
   "secretFile" "/etc/gramme/auth/secret"
 -}}
-{{- range $name, $port := omit (include "gramme.ports" . | fromYaml) "native" -}}
+{{- range $name, $port := omit (include "gramme.ports" . | fromYaml) "native" "redis-cluster" -}}
   {{- $gateway := dict "listen" (printf "0.0.0.0:%d" (int $port)) -}}
   {{- if not $.Values.auth.enabled }}{{ $_ := set $gateway "allowAnonymous" true }}{{ end -}}
   {{- $_ := set $config $name $gateway -}}
@@ -70,12 +91,23 @@ redis: 6379
   {{- $_ := set $config "tls" (dict "clients" "any" "optional" .Values.tls.optional) -}}
 {{- end -}}
 {{- $reserved := concat (keys $config) (list "id" "advertise" "seeds" "peers" "join" "autoJoin"
-  "zone" "dataDir" "tokens" "allowInsecure" "tls" "grpc" "redis") -}}
+  "zone" "dataDir" "tokens" "allowInsecure" "tls") -}}
 {{- range $key, $value := .Values.config -}}
-  {{- if has $key $reserved -}}
+  {{- if has $key (list "http" "grpc" "redis") -}}
+    {{- if not (hasKey $config $key) -}}
+      {{- fail (printf "config.%s requires %s.enabled" $key $key) -}}
+    {{- end -}}
+    {{- range $field, $setting := $value -}}
+      {{- if has $field (list "listen" "allowAnonymous") -}}
+        {{- fail (printf "config.%s.%s is managed by the chart; remove it" $key $field) -}}
+      {{- end -}}
+      {{- $_ := set (get $config $key) $field $setting -}}
+    {{- end -}}
+  {{- else if has $key $reserved -}}
     {{- fail (printf "config.%s is managed by the chart; remove it, and see values.yaml" $key) -}}
+  {{- else -}}
+    {{- $_ := set $config $key $value -}}
   {{- end -}}
-  {{- $_ := set $config $key $value -}}
 {{- end -}}
 {{- toYaml $config -}}
 {{- end -}}

@@ -11,6 +11,7 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 2
+      activeDeadlineSeconds: {{ int .Values.backup.deadlineSeconds }}
       template:
         metadata:
           labels: {{- include "gramme.labels" . | nindent 12 }}
@@ -26,7 +27,10 @@ spec:
                 - --input-type=module
                 - --eval
                 - | {{- .Files.Get "files/backup.mjs" | trim | nindent 18 }}
-              args: [/backups/{{ $name }}, "{{ int .Values.backup.keep }}"]
+              args:
+                - /backups/{{ $name }}
+                - "{{ int .Values.backup.keep }}"
+                - "{{ int .Values.backup.deadlineSeconds }}"
               {{- include "gramme.clientContainer" . | nindent 14 }}
                 - { name: backups, mountPath: /backups }
           volumes:

@@ -5,3 +5,9 @@ metadata:
   labels: {{- include "gramme.labels" . | nindent 4 }}
 data:
   gramme.yaml: | {{- include "gramme.config" . | nindent 4 }}
+  {{- range $pod, $flags := .Values.recovery }}
+  {{- if $flags }}
+  {{ $pod }}.flags: |
+    {{ join " " $flags }}
+  {{- end }}
+  {{- end }}

@@ -7,6 +7,8 @@ kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels: {{- include "gramme.labels" . | nindent 4 }}
+  annotations:
+    gramme/member-count: {{ include "gramme.memberCount" . | quote }}
 spec:
   replicas: {{ int .Values.replicaCount }}
   serviceName: {{ $name }}-headless
@@ -83,7 +85,17 @@ spec:
         - name: gramme
           {{- include "gramme.container" . | nindent 10 }}
           resources: {{- toYaml .Values.resources | nindent 12 }}
-          args: [start]
+          # Recovery flags come from the ConfigMap, so that they reach one pod without a rollout.
+          command:
+            - sh
+            - -ec
+            - |
+              file="/etc/gramme/config/$GRAMME_ID.flags" flags=
+              if [ -f "$file" ]; then
+                read -r flags < "$file"
+                echo "warning: starting with $flags; remove the recovery flags once this pod is ready" >&2
+              fi
+              exec gramme start $flags
           # The CLI reads these variables too, so `kubectl exec` needs no flags.
           env:
             - name: GRAMME_ID
@@ -132,7 +144,7 @@ spec:
             terminationGracePeriodSeconds: 35
           lifecycle:
             # All ports stay open until the Service has stopped routing to this pod.
-            preStop: { exec: { command: [sleep, "5"] } }
+            preStop: { exec: { command: [sleep, "{{ int .Values.preStopSeconds }}"] } }
           volumeMounts:
             - { name: data, mountPath: /var/lib/gramme }
             - { name: config, mountPath: /etc/gramme/config, readOnly: true }

@@ -14,6 +14,21 @@
 {{- if and .Values.auth.existingSecret (omit (.Values.auth.tokens | default dict) "app") -}}
   {{- fail "auth.tokens has no effect with auth.existingSecret; add the tokens to that Secret" -}}
 {{- end -}}
+{{- if and (not .Values.auth.enabled) (omit (.Values.auth.tokens | default dict) "app") -}}
+  {{- fail "auth.tokens has no effect with auth.enabled=false; enable authentication, or remove the tokens" -}}
+{{- end -}}
+{{- range $pod, $flags := .Values.recovery -}}
+  {{- $isPod := regexMatch (printf "^%s-(0|[1-9][0-9]*)$" $name) $pod -}}
+  {{- if or (not $isPod) (and $flags $count (ge (splitList "-" $pod | last | atoi) $count)) -}}
+    {{- fail (printf "recovery.%s is not a pod of this release; use a name such as %s-0" $pod $name) -}}
+  {{- end -}}
+  {{- if and (has "--trust-restored-data" $flags) (has "--discard-restored-data" $flags) -}}
+    {{- fail (printf "recovery.%s cannot both trust and discard restored data; remove one of the flags" $pod) -}}
+  {{- end -}}
+{{- end -}}
+{{- if lt (int .Values.terminationGracePeriodSeconds) (add .Values.preStopSeconds 30) -}}
+  {{- fail "terminationGracePeriodSeconds includes preStopSeconds, and must exceed it by at least 30; raise it" -}}
+{{- end -}}
 {{- if and (not .Values.tls.enabled) (or .Values.tls.optional .Values.tls.existingSecret .Values.tls.hosts) -}}
   {{- fail "tls.optional, tls.existingSecret and tls.hosts require tls.enabled" -}}
 {{- end -}}
