@@ -197,7 +197,7 @@ spec:
         seccompProfile:
           type: RuntimeDefault
       serviceAccountName: gramme
-      # Only a pod that hands over its data needs this long.
+      # Only a pod that hands over its data, or waits until it is safe to stop, needs this long.
       terminationGracePeriodSeconds: 3600
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone

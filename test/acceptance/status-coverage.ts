@@ -129,6 +129,11 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
     ["nodes[].formatVersion", "nodes[].formatMax", "nodes[].peers[].protocol"],
   ],
   [
+    "test/end-to-end/cluster-statefulset",
+    "statefulset: a restart waits while the cluster needs the pod",
+    ["nodes[].isWaitingToStop"],
+  ],
+  [
     "test/end-to-end/rolling-refill",
     "safe-to-stop: fails while a peer is down",
     [

@@ -171,7 +171,8 @@ test("statefulset: the cluster follows the replica count", async (context) => {
     rmSync(set.volume(4), { recursive: true });
     for (const ordinal of [3, 4]) set.start(ordinal);
     await set.expectMembers([...INITIAL, "db-3~2", "db-4~2"]);
-    assert.ok(existsSync(join(set.volume(3), "log.quarantine-1")));
+    assert.match(set.pod(3).stderr, /the data that it handed over .* was deleted/);
+    assert.ok(!existsSync(join(set.volume(3), "log.quarantine-1")));
   });
 
   const { keys, failures } = await stopLoad();
@@ -181,7 +182,7 @@ test("statefulset: the cluster follows the replica count", async (context) => {
     "a pod that only restarts stops at once, and is removed once it is surplus",
     async () => {
       assert.equal(await set.pod(4).stop(), 0);
-      assert.doesNotMatch(set.pod(4).stderr, /is leaving/);
+      assert.doesNotMatch(set.pod(4).stderr, /is leaving|safe to stop/);
       api.replicas = 4;
       await set.expectMembers([...INITIAL, "db-3~2"]);
     },
@@ -197,7 +198,10 @@ test("statefulset: the cluster follows the replica count", async (context) => {
     api.status = 200;
     await output(set.pod(0), /does not exist or is being deleted; no member is removed/);
     await set.expectMembers([...INITIAL, "db-3~2"]);
-    for (const ordinal of [3, 2, 1, 0]) assert.equal(await set.pod(ordinal).stop(), 0);
+    for (const ordinal of [3, 2, 1, 0]) {
+      assert.equal(await set.pod(ordinal).stop(), 0);
+      assert.doesNotMatch(set.pod(ordinal).stderr, /safe to stop/);
+    }
     api.replicas = 4;
     api.deletionTimestamp = undefined;
   });
@@ -213,6 +217,7 @@ test("statefulset: the cluster follows the replica count", async (context) => {
     api.replicas = 5;
     await set.expectMembers([...INITIAL, "db-3~2", "db-4~3"]);
     assert.match(pod.stderr, /the data from before its removal was moved to/);
+    assert.ok(existsSync(join(set.volume(4), "log.quarantine-1")));
   });
 
   await context.test("a pod that is needed again during its removal restarts", async () => {
@@ -226,6 +231,59 @@ test("statefulset: the cluster follows the replica count", async (context) => {
   await using store = await set.connect();
   const bucket = store.bucket("load", text);
   for (let key = 0; key < keys; key++) assert.equal(await bucket.get(`k${key}`), `v${key}`);
+
+  await context.test("an uninstall ends a handover, although the API denies access", async () => {
+    await Promise.all([0, 1, 2].map((ordinal) => set.pod(ordinal).stop("SIGKILL")));
+    api.replicas = 3;
+    set.pod(3).kill("SIGTERM");
+    await output(set.pod(3), /db-3 is leaving the cluster/);
+    api.status = 401;
+    assert.equal(await set.pod(3).ended(), 0);
+    assert.ok(!existsSync(join(set.volume(3), "handed-over-db-3~2")));
+  });
+});
+
+test("statefulset: a restart waits while the cluster needs the pod", async (context) => {
+  const api = await FakeKubernetes.start("db");
+  const set = new StatefulSet(api, await freePorts(2 * PODS));
+  context.after(async () => {
+    await set.end();
+    api.stop();
+  });
+  /** Starts these pods, kills db-0, and terminates db-2 as a rollout does. */
+  const blockRollout = async (ordinals: readonly number[]): Promise<void> => {
+    [api.replicas, api.status] = [3, 200];
+    for (const ordinal of ordinals) set.start(ordinal);
+    await set.expectMembers(INITIAL);
+    await set.pod(0).stop("SIGKILL");
+    set.pod(2).kill("SIGTERM");
+    await output(set.pod(2), /db-2 waits for up to 30 min .* db-0 is unreachable/);
+  };
+
+  await context.test("the pod serves clients until the missing one is back", async () => {
+    await blockRollout([0, 1, 2]);
+    await using store = await set.connect();
+    await store.bucket("load", text).put("k", "v");
+    const status = JSON.parse((await set.get(2, "/v1/status")).body) as NodeStatus;
+    assert.equal(status.isWaitingToStop, true);
+    set.start(0);
+    assert.equal(await set.pod(2).ended(), 0);
+    assert.equal((await set.get(0, "/readyz")).status, 200);
+  });
+
+  await context.test("an uninstall ends the wait, although the API denies access", async () => {
+    await blockRollout([2]);
+    api.status = 401;
+    assert.deepEqual(await Promise.all([set.pod(1).stop(), set.pod(2).ended()]), [0, 0]);
+    assert.match(set.pod(1).stderr, /retrying for up to 2 s/);
+    assert.match(set.pod(1).stderr, /db-1 stops without waiting, because db-2 is terminating too/);
+  });
+
+  await context.test("scaling to 0 ends the wait", async () => {
+    await blockRollout([0, 1, 2]);
+    api.replicas = 0;
+    assert.equal(await set.pod(2).ended(), 0);
+  });
 });
 
 test("statefulset: settings with which the cluster could not scale are rejected", async () => {

@@ -74,7 +74,8 @@ resources:
   requests: { cpu: 500m, memory: 1Gi }
   limits: { cpu: 2, memory: 1Gi }
 
-# A pod that is scaled away must hand over all of its data in this time. A restart does not wait.
+# A pod that is scaled away must hand over all of its data in this time. A restart waits for
+# up to 30 minutes while the cluster needs the pod.
 terminationGracePeriodSeconds: 3600
 # A terminating pod keeps all ports open this long. Raise it if a load balancer needs more time to
 # stop routing to the pod.

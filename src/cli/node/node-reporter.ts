@@ -84,6 +84,12 @@ export class NodeReporter {
           event.path,
       );
     }
+    if (event.kind === "removed-data-deleted") {
+      return printStderr(
+        "this node joins as a new member; the data that it handed over before its removal was " +
+          "deleted",
+      );
+    }
     if (event.kind === "certificate-reloaded") {
       return printStderr(`reloaded certificate ${event.path}: valid until ${event.expiresAt}`);
     }

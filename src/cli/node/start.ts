@@ -11,7 +11,8 @@
  * and the exit code is 0. After an error that leaves its state unknown, it exits immediately (fail
  * stop).
  *
- * With `--statefulset`, a pod that is removed by a scale-down hands over its data first.
+ * With `--statefulset`, a pod that is removed by a scale-down hands over its data first, and a
+ * pod that restarts waits until the cluster can do without it.
  */
 import { channel } from "node:diagnostics_channel";
 import type { Command } from "commander";
@@ -65,8 +66,8 @@ async function start(config: ResolvedConfig): Promise<void> {
   const signaled = Promise.race([waitForStopSignal(), waitForParentExit()]);
   const gateways = new Gateways();
   const scaler = await createScaler(config);
-  // The shutdown timeout does not apply to a handover, whose duration depends on the data.
-  const stop = signaled.then(() => scaler?.handOver());
+  // The shutdown timeout does not apply to a handover or to the wait for a safe restart.
+  const stop = signaled.then(() => scaler?.prepareToStop());
   void stop.then(() => beginStopping(id, config.process.shutdownTimeoutMs));
   const log = await createEventLog(config);
   const { storage } = config.resolved;
@@ -129,7 +130,7 @@ async function run(
     await node.stop();
     throw error;
   }
-  scaler?.attach(node.host, () => void gateways.leave());
+  scaler?.attach(node, () => void gateways.leave());
   void reporter.reportReady(node, startup.signal);
   const waiting = setInterval(
     () => reporter.reportWaiting(node.readiness.reasons),

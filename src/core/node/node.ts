@@ -372,6 +372,11 @@ export class Node {
     return this.#layouts.isRefilling(partition);
   }
 
+  /** See `ClusterLayout.isStaleDataHandedOver`. */
+  get isStaleDataHandedOver(): boolean {
+    return this.#layouts.isStaleDataHandedOver;
+  }
+
   refillReport(now: Instant): RefillReport {
     return this.#layouts.refillReport(now);
   }

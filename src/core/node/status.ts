@@ -125,6 +125,8 @@ export interface NodeStatus {
   readonly restoreCheck: string | null;
   /** The reasons that a running node is not ready yet. Empty when it is ready. */
   readonly notReady: readonly string[];
+  /** True for a terminated pod that delays its restart, because the cluster needs it. */
+  readonly isWaitingToStop: boolean;
   /** The progress of the refill after a start with an empty or restored disk. */
   readonly refill: RefillReport;
   /** False for a layout voter that cannot vote yet. */

@@ -9,6 +9,7 @@
  *     DIR/identity-0, identity-1     the node identity
  *     DIR/place-0, place-1           the boot marker, which detects copies and restores
  *     DIR/format-2 …                 the format version, once an upgrade has been finalized
+ *     DIR/handed-over-ID             a removed member's rows may be deleted (`handover-marker.ts`)
  *     DIR/layout                     the initial layout
  *     DIR/addresses-0, addresses-1   the last known addresses of other members
  *     DIR/trees                      Merkle trees, from a clean shutdown until the next boot
@@ -51,6 +52,13 @@ import {
 } from "./data-directory.ts";
 import { DirectoryError } from "./directory-error.ts";
 import { writeFormatVersion } from "./format-marker.ts";
+import {
+  finishDeletion,
+  hasHandoverMarker,
+  removeHandoverMarkers,
+  startDeletion,
+  writeHandoverMarker,
+} from "./handover-marker.ts";
 import { randomActorId } from "./random-actor.ts";
 import { listQuarantined, quarantineData, nextQuarantinePath } from "./quarantine.ts";
 import { verifyLayoutFile, layoutDigest } from "./layout-file.ts";
@@ -79,10 +87,11 @@ interface NodeStorageParts {
   readonly removedRows: RemovedRows | undefined;
 }
 
-/** The rows of a removed member that this boot has set aside. */
+/** The rows of a removed member that this boot has set aside or deleted. */
 export interface RemovedRows {
   readonly member: string;
-  readonly path: string;
+  /** Undefined if the rows were deleted. */
+  readonly path: string | undefined;
 }
 
 /** The result of opening the engine. */
@@ -118,6 +127,7 @@ export class NodeStorage {
   #isVerified: boolean;
   /** If set, `close` moves the rows to this path. */
   #quarantinePath: string | undefined = undefined;
+  #isHandedOver = false;
   /** The first fatal error. Nothing is written after it. */
   #problem: string | undefined = undefined;
   #closing: Promise<void> | undefined = undefined;
@@ -148,7 +158,7 @@ export class NodeStorage {
   /**
    * Rejects with a DirectoryError or a MissingPackageError. `memberId` is the id that the cluster
    * has assigned to the node's name. If the directory belongs to an earlier member with that name,
-   * its rows are set aside and the node gets a new identity.
+   * its rows are set aside or deleted, and the node gets a new identity.
    */
   static async open(
     settings: StorageSettings,
@@ -171,16 +181,8 @@ export class NodeStorage {
       decideBootOrThrow(directory.path, stored, mark.fingerprint, settings, owner, undefined);
       // The rows move first. A crash must never leave them under the new identity.
       const isNewMember = isOwn && memberId !== undefined && memberId !== storedId;
-      const removedRows =
-        isNewMember && existsSync(enginePath(directory, settings))
-          ? {
-              member: storedId,
-              path: nextQuarantinePath(directory.path, engineKindOf(settings.engine)),
-            }
-          : undefined;
-      if (removedRows !== undefined) {
-        quarantineData(directory.path, engineKindOf(settings.engine), removedRows.path);
-      }
+      const removedRows = isNewMember ? moveRemovedRows(directory, settings, storedId) : undefined;
+      await finishDeletion(directory.path);
       const previous: StoredIdentity = isNewMember ? { kind: "nothing" } : stored;
       const layoutMismatch = await verifyLayoutFile(directory, owner.layout);
       const savedTrees = loadTrees(directory, enginePath(directory, settings));
@@ -256,6 +258,11 @@ export class NodeStorage {
       engineKindOf(this.settings.engine),
     );
     return this.#quarantinePath;
+  }
+
+  /** Makes `close` record that this member was removed, and that others have all of its data. */
+  markHandedOverOnClose(): void {
+    this.#isHandedOver = true;
   }
 
   /** The paths of quarantined rows, including those from earlier boots. */
@@ -361,6 +368,7 @@ export class NodeStorage {
     try {
       const { path } = this.#directory;
       const isHealthy = this.#problem === undefined;
+      if (this.#isHandedOver && isHealthy) writeHandoverMarker(path, this.identity.nodeId);
       if (this.#quarantinePath !== undefined && isHealthy) {
         quarantineData(path, engineKindOf(this.settings.engine), this.#quarantinePath);
       }
@@ -393,6 +401,23 @@ export class NodeStorage {
   }
 }
 
+/** Moves the rows of a removed member out of use. Returns undefined if there are none. */
+function moveRemovedRows(
+  directory: DataDirectory,
+  settings: StorageSettings,
+  member: string,
+): RemovedRows | undefined {
+  if (!existsSync(enginePath(directory, settings))) return undefined;
+  const engine = engineKindOf(settings.engine);
+  if (hasHandoverMarker(directory.path, member)) {
+    startDeletion(directory.path, engine);
+    return { member, path: undefined };
+  }
+  const path = nextQuarantinePath(directory.path, engine);
+  quarantineData(directory.path, engine, path);
+  return { member, path };
+}
+
 async function boot(
   directory: DataDirectory,
   mark: BootMarker,
@@ -410,6 +435,9 @@ async function boot(
     found,
   );
   await deleteTrees(directory);
+  // New, restored or damaged rows may differ from those that were handed over.
+  const isSameStore = decision.reason === "clean" || decision.reason === "unclean";
+  if (!isSameStore || isNonEmpty(found.findings)) removeHandoverMarkers(path);
   // A copy started elsewhere must not contact the cluster of the original.
   if (decision.reason === "copied" || decision.reason === "restored") {
     await deleteAddressFiles(directory);

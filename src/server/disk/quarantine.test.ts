@@ -3,7 +3,7 @@
  * discarded.
  */
 import assert from "node:assert/strict";
-import { cpSync, existsSync, mkdirSync, readdirSync } from "node:fs";
+import { cpSync, existsSync, mkdirSync, readdirSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { keyOf } from "../../core/model/ring/key.ts";
@@ -134,4 +134,59 @@ test("quarantine: a node that joins again keeps every copy of its old rows, and 
     }
     assert.equal(readdirSync(dir).filter((name) => name.startsWith(`${engine}.`)).length, 2);
   }
+});
+
+/** Leaves `dir` as a member does that has handed over its one row. */
+async function handOver(root: string, engine: BuiltInEngineKind): Promise<string> {
+  const dir = join(root, "node");
+  await copyOf(dir, join(root, "copy"), engine);
+  const leaving = await open(dir, engine);
+  leaving.markHandedOverOnClose();
+  await stop(leaving, started(leaving));
+  return dir;
+}
+
+/** Opens the directory twice, as a node does that joins again. */
+async function rejoin(
+  dir: string,
+  engine: BuiltInEngineKind,
+  id: string,
+  restored = false,
+): Promise<NodeStorage["removedRows"]> {
+  const settings = { ...STORAGE_DEFAULTS, ...SIZES, dir, engine, restored };
+  const old = await NodeStorage.open(settings, OWNER);
+  await stop(old, started(old));
+  const storage = await NodeStorage.open(settings, OWNER, nodeId(id));
+  const rows = started(storage);
+  assert.equal(rows.stats().keys, 0);
+  await stop(storage, rows);
+  return storage.removedRows;
+}
+
+function leftoverNames(dir: string): readonly string[] {
+  return readdirSync(dir).filter((name) => /quarantine|deleting|handed-over/.test(name));
+}
+
+test("quarantine: rows that were handed over are deleted, but not those of the next member", async (t) => {
+  for (const engine of ENGINE_KINDS) {
+    const dir = await handOver(temporaryDirectory(t), engine);
+    assert.deepEqual(await rejoin(dir, engine, "n1~2"), { member: "n1", path: undefined });
+    assert.deepEqual(leftoverNames(dir), []);
+    await rejoin(dir, engine, "n1~3");
+    assert.deepEqual(leftoverNames(dir), [`${engine}.quarantine-1`]);
+  }
+});
+
+test("quarantine: a handover does not apply to rows that were restored after it", async (t) => {
+  const dir = await handOver(temporaryDirectory(t), "log");
+  await rejoin(dir, "log", "n1~2", true);
+  assert.deepEqual(leftoverNames(dir), ["log.quarantine-1"]);
+});
+
+test("quarantine: the next boot completes an interrupted deletion", async (t) => {
+  const dir = await handOver(temporaryDirectory(t), "log");
+  renameSync(join(dir, "log"), join(dir, "rows.deleting"));
+  const storage = await open(dir, "log");
+  await stop(storage, started(storage));
+  assert.deepEqual(leftoverNames(dir), []);
 });

@@ -8,8 +8,8 @@
  * loss. To use the rows after all, rename the directory back and start with
  * `--trust-restored-data`.
  *
- * The rows of a removed member are quarantined too when its node joins again. They are never
- * deleted, because the node cannot prove that it handed over every write before its removal.
+ * The rows of a removed member are quarantined too when its node joins again, unless it has
+ * proof that other members have them (`handover-marker.ts`).
  */
 import * as fs from "node:fs";
 import { join } from "node:path";

@@ -89,7 +89,11 @@ export function emitStorageOpened(host: Host, { reason, findings, identity }: No
 function watchBoot(host: Host, storage: NodeStorage): void {
   emitStorageOpened(host, storage);
   const { removedRows } = storage;
-  if (removedRows !== undefined) host.emit({ kind: "removed-data-set-aside", ...removedRows });
+  if (removedRows !== undefined) {
+    const { member, path } = removedRows;
+    if (path === undefined) host.emit({ kind: "removed-data-deleted", member });
+    else host.emit({ kind: "removed-data-set-aside", member, path });
+  }
   const stopListening = host.onEvent((event) => {
     const known = detectNewerBoot(event, host.id, storage.identity.generation);
     if (known === undefined) return;

@@ -5,10 +5,10 @@ import { get } from "node:https";
 import { join } from "node:path";
 import * as v from "valibot";
 
-/** `isDeleted` distinguishes a StatefulSet that is gone from a request that failed. */
+/** `cause` distinguishes a StatefulSet that is gone from a denied or a failed request. */
 export type ReplicaCount =
   | { readonly count: number }
-  | { readonly problem: string; readonly isDeleted: boolean };
+  | { readonly problem: string; readonly cause: "deleted" | "denied" | "failed" };
 
 const TIMEOUT_MS = 3_000;
 /** Above the size limit of a Kubernetes object. */
@@ -28,15 +28,18 @@ export async function readReplicaCount(
   serviceAccountDir: string,
   signal: AbortSignal,
 ): Promise<ReplicaCount> {
-  const deleted = {
+  const deleted: ReplicaCount = {
     problem: `StatefulSet ${name} does not exist or is being deleted`,
-    isDeleted: true,
+    cause: "deleted",
   };
+  const describe = (detail: string): string =>
+    `cannot read StatefulSet ${name} from the Kubernetes API (${detail})`;
   try {
     const { status, body } = await fetchStatefulSet(name, serviceAccountDir, signal);
     if (status === 404) return deleted;
     if (status === 401 || status === 403) {
-      throw new Error(`status ${status}; allow the pod's service account to get this StatefulSet`);
+      const detail = `status ${status}; allow the pod's service account to get this StatefulSet`;
+      return { problem: describe(detail), cause: "denied" };
     }
     if (status !== 200) throw new Error(`status ${status}`);
     const { metadata, spec } = v.parse(STATEFULSET, JSON.parse(body));
@@ -44,9 +47,7 @@ export async function readReplicaCount(
     if ((spec.ordinals?.start ?? 0) !== 0) throw new Error("spec.ordinals.start must be 0");
     return { count: spec.replicas };
   } catch (error) {
-    const detail = (error as Error).message;
-    const problem = `cannot read StatefulSet ${name} from the Kubernetes API (${detail})`;
-    return { problem, isDeleted: false };
+    return { problem: describe((error as Error).message), cause: "failed" };
   }
 }
 

@@ -6,12 +6,16 @@ import type { PeerStatus } from "../../core/node/status.ts";
 import { STATUS_QUERY } from "../transport/one-shot-request.ts";
 import { pollMembers, type PollOptions, queryNode } from "../transport/poll-members.ts";
 
+export type MemberStatus = MemberHealth &
+  MemberActivity & { readonly isWaitingToStop?: boolean | undefined };
+
 const LATENCY = v.object({ count: v.number(), totalMs: v.number() });
 /** A member may run an older release, so any field that is added here must be optional. */
 const HEALTH = v.object({
   id: v.string(),
   state: v.picklist(["waiting", "running", "stopping", "stopped"]),
   notReady: v.array(v.string()),
+  isWaitingToStop: v.optional(v.boolean()),
   hasVote: v.boolean(),
   casRecovering: v.boolean(),
   hints: v.number(),
@@ -31,7 +35,7 @@ const HEALTH = v.object({
 });
 
 /** Throws if the text is not a valid status. */
-export function parseMemberHealth(json: string): MemberHealth & MemberActivity {
+export function parseMemberHealth(json: string): MemberStatus {
   return v.parse(HEALTH, JSON.parse(json));
 }
 
@@ -39,9 +43,9 @@ export function parseMemberHealth(json: string): MemberHealth & MemberActivity {
 export async function fetchMemberHealth(
   peers: readonly PeerStatus[],
   options: PollOptions,
-): Promise<readonly (MemberHealth & MemberActivity)[]> {
+): Promise<readonly MemberStatus[]> {
   // Several IP addresses can lead to the same member.
-  const members = new Map<string, MemberHealth & MemberActivity>();
+  const members = new Map<string, MemberStatus>();
   const addresses = peers
     .filter(({ state }) => state === "connected")
     .map(({ address }) => address);

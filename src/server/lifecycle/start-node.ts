@@ -39,10 +39,12 @@ import { type NameResolver, DnsResolver } from "../transport/dns-resolver.ts";
 import { NodeListener } from "../transport/listener.ts";
 import { TcpTransport } from "../transport/tcp-transport.ts";
 import { type CreatedNode, createNode, openStorage, resolveAdvertise } from "./create-node.ts";
+import { watchHandover } from "./handover-watch.ts";
 import { isReturning, joinCluster, placeholderLayout } from "./join.ts";
-import { fetchMemberHealth } from "./member-health.ts";
+import { fetchMemberHealth, type MemberStatus } from "./member-health.ts";
 import { runMembershipCheck } from "./membership-check.ts";
 import { NodeReadiness } from "./node-readiness.ts";
+import { RestartGate } from "./restart-gate.ts";
 import { runRestoreCheck } from "./restore-check.ts";
 import type { StartupContext } from "./startup-context.ts";
 
@@ -68,6 +70,7 @@ export interface RunningNode {
   readonly readiness: NodeReadiness;
   /** Queries the other members to decide whether this node can be stopped now. */
   safeToStop(): Promise<StopVerdict>;
+  readonly restartGate: RestartGate;
   /** Queries the connected members for the availability and the totals of the cluster. */
   summary(): Promise<ClusterSummary>;
   /** Rejects new requests, waits up to `limits.drainMs` for open ones, and closes the node. */
@@ -259,12 +262,23 @@ async function serve(
     peers: () => transport.peerStatuses(),
     now: () => performance.now(),
   });
+  const fetchMembers = async (): Promise<[NodeStatus, ...MemberStatus[]]> => {
+    const peers = transport.peerStatuses();
+    const others = await fetchMemberHealth(peers, memberPoll);
+    return [statusOf(peers), ...others];
+  };
+  const restartGate: RestartGate = new RestartGate({
+    layout: () => host.layout(),
+    fetchMembers,
+    now: () => performance.now(),
+  });
   const transferStats = new RecentTransfers();
   host.onEvent((event) => transferStats.onEvent(event, performance.now()));
   const listeners = new Map<string, string>();
   const statusOf = (peers: readonly PeerStatus[]): NodeStatus =>
     buildNodeStatus(host, address, peers, storage, {
       notReady: readiness.reasons,
+      isWaitingToStop: restartGate.isWaiting,
       quorum: readiness.quorum,
       lastTransfer: transferStats.status(),
       certificateExpiresAt: socketEnv.security?.expiresAt?.toISOString() ?? null,
@@ -286,10 +300,7 @@ async function serve(
       JSON.stringify(isAdmin ? statusOf(peers) : withoutKeys(statusOf(peers))),
   });
   host.attach(transport);
-  storage?.dropAddresses((joined ?? host.layout()).removed);
-  host.onEvent((event) => {
-    if (event.kind === "members-updated") storage?.dropAddresses(event.layout.removed);
-  });
+  if (storage !== undefined) storeRemovals(host, storage, joined ?? host.layout());
   const trees = storage?.takeTrees();
   if (trees !== undefined) host.restoreTrees(trees);
   host.start();
@@ -310,18 +321,20 @@ async function serve(
     layout: () => transport.layout(),
     traffic: transport.traffic,
     readiness,
-    safeToStop: async () => {
-      const peers = transport.peerStatuses();
-      const others = await fetchMemberHealth(peers, memberPoll);
-      return checkSafeToStop(host.layout(), host.id, [statusOf(peers), ...others]);
-    },
-    summary: async () => {
-      const peers = transport.peerStatuses();
-      const others = await fetchMemberHealth(peers, memberPoll);
-      return summarizeCluster(host.layout(), [statusOf(peers), ...others]);
-    },
+    safeToStop: () => fetchMembers().then((all) => checkSafeToStop(host.layout(), host.id, all)),
+    restartGate,
+    summary: () => fetchMembers().then((all) => summarizeCluster(host.layout(), all)),
     stop: () => host.close(),
   };
+}
+
+/** Updates the data directory when a member is removed, including this one. */
+function storeRemovals(host: Host, storage: NodeStorage, initial: Layout): void {
+  storage.dropAddresses(initial.removed);
+  host.onEvent((event) => {
+    if (event.kind === "members-updated") storage.dropAddresses(event.layout.removed);
+  });
+  watchHandover(host, () => storage.markHandedOverOnClose());
 }
 
 /**

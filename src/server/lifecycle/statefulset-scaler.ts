@@ -6,13 +6,16 @@
  *
  * Kubernetes sends the same signal for a restart and for a scale-down, so a pod that receives
  * SIGTERM reads the count first. If it is leaving for good, it runs until it has been removed.
+ * Otherwise it runs until the cluster can do without it (`restart-gate.ts`).
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { podOrdinal } from "../config/process-settings.ts";
 import type { Host } from "../runtime/host.ts";
 import { readReplicaCount, type ReplicaCount } from "./kubernetes-api.ts";
+import type { RestartGate } from "./restart-gate.ts";
 import { planScaleDown } from "./scale-down.ts";
+import type { RunningNode } from "./start-node.ts";
 
 export interface StatefulSetScalerDeps {
   readonly statefulset: string;
@@ -24,8 +27,11 @@ export interface StatefulSetScalerDeps {
 
 const POLL_INTERVAL_MS = 2_000;
 const HANDOVER_POLL_INTERVAL_MS = 100;
-/** How long a stop signal waits for the replica count while the API fails. */
-const STOP_RETRY_MS_MAX = 30_000;
+/**
+ * How long a stop signal waits for the replica count while the API fails. An uninstall deletes the
+ * service account too, so its pods are denied and cannot see that the StatefulSet is gone.
+ */
+const STOP_RETRY_MS_MAX = { failed: 30_000, denied: 2_000, deleted: 0 } as const;
 const STOP_RETRY_INTERVAL_MS = 500;
 
 export class StatefulSetScaler {
@@ -38,8 +44,9 @@ export class StatefulSetScaler {
   readonly #deps: StatefulSetScalerDeps;
   readonly #ordinal: number;
   readonly #stopped: AbortController = new AbortController();
-  #reading: ReplicaCount = { problem: "the replica count has not been read yet", isDeleted: false };
+  #reading: ReplicaCount = { problem: "the replica count has not been read yet", cause: "failed" };
   #host: Host | undefined = undefined;
+  #restartGate: RestartGate | undefined = undefined;
   #lastStarted = 0;
   #lastApplied = 0;
   #restart: () => void = () => {};
@@ -68,8 +75,9 @@ export class StatefulSetScaler {
   }
 
   /** `onLeaving` is called once, when the node should stop taking client traffic for good. */
-  attach(host: Host, onLeaving: () => void): void {
+  attach({ host, restartGate }: RunningNode, onLeaving: () => void): void {
     this.#host = host;
+    this.#restartGate = restartGate;
     this.#onLeaving = onLeaving;
   }
 
@@ -83,20 +91,14 @@ export class StatefulSetScaler {
   }
 
   /** Call this on a stop signal. Resolves when the node may stop. */
-  async handOver(): Promise<void> {
+  async prepareToStop(): Promise<void> {
     if (!this.#isMember) return;
-    const giveUpAt = performance.now() + STOP_RETRY_MS_MAX;
-    await this.#reconcile();
-    if (this.#isUndecided) {
-      const limit = `for up to ${STOP_RETRY_MS_MAX / 1_000} s`;
-      this.#deps.log(
-        `${this.#deps.pod} needs the replica count before it stops; retrying ${limit}`,
-      );
-    }
-    while (this.#isUndecided && performance.now() < giveUpAt) {
-      if (!(await this.#wait(STOP_RETRY_INTERVAL_MS))) return;
-      await this.#reconcile();
-    }
+    await this.#readCountForStop();
+    await this.#restartGate!.wait({
+      isRestarting: () => this.#isRestarting,
+      sleep: (ms) => this.#wait(ms),
+      log: this.#deps.log,
+    });
     if (!this.#isLeaving) return;
     this.#deps.log(`${this.#deps.pod} is leaving the cluster, and hands over its data first`);
     this.#stopAcceptingClients();
@@ -105,10 +107,33 @@ export class StatefulSetScaler {
     }
   }
 
-  /** Whether a failed request leaves it open if this pod restarts or leaves for good. */
-  get #isUndecided(): boolean {
+  async #readCountForStop(): Promise<void> {
+    const startedAt = performance.now();
+    await this.#reconcile();
+    if (this.#retryMsMax > 0) {
+      const limit = `for up to ${this.#retryMsMax / 1_000} s`;
+      this.#deps.log(
+        `${this.#deps.pod} needs the replica count before it stops; retrying ${limit}`,
+      );
+    }
+    while (performance.now() < startedAt + this.#retryMsMax) {
+      if (!(await this.#wait(STOP_RETRY_INTERVAL_MS))) return;
+      await this.#reconcile();
+    }
+  }
+
+  /** Positive while a failed request leaves it open if this pod restarts or leaves for good. */
+  get #retryMsMax(): number {
     const reading = this.#reading;
-    return "problem" in reading && !reading.isDeleted && !this.#isLeaving && this.#isMember;
+    const isUndecided = "problem" in reading && !this.#isLeaving && this.#isMember;
+    return isUndecided ? STOP_RETRY_MS_MAX[reading.cause] : 0;
+  }
+
+  /** Whether Kubernetes may start this pod again after it has stopped. */
+  get #isRestarting(): boolean {
+    const reading = this.#reading;
+    if (this.#isLeaving || !this.#isMember) return false;
+    return "problem" in reading ? reading.cause !== "deleted" : this.#ordinal < reading.count;
   }
 
   get #isMember(): boolean {
@@ -143,8 +168,10 @@ export class StatefulSetScaler {
     // There may be no signal yet, because the OrderedReady policy terminates pods one by one.
     if (isBeingRemoved) this.#stopAcceptingClients();
     if ("problem" in reading) {
+      const isAlone = !layout.nodes.some(({ id }) => id !== host.id && host.isConnected(id));
+      const isUninstalled = reading.cause === "deleted" || (reading.cause === "denied" && isAlone);
       // A handover that has begun outlasts an outage of the API.
-      this.#isLeaving = !reading.isDeleted && (this.#isLeaving || isBeingRemoved);
+      this.#isLeaving = !isUninstalled && (this.#isLeaving || isBeingRemoved);
       return this.#log(`warning: ${reading.problem}; no member is removed`);
     }
     const isUp = (id: NodeId): boolean => id === host.id || host.isConnected(id);

@@ -28,6 +28,8 @@ export type ClusterEvent =
   | { readonly kind: "join-waiting"; readonly reason: string }
   /** The node has joined again, and has quarantined the rows of the removed member. */
   | { readonly kind: "removed-data-set-aside"; readonly member: string; readonly path: string }
+  /** The node has joined again, and has deleted the rows that the removed member handed over. */
+  | { readonly kind: "removed-data-deleted"; readonly member: string }
   /** Emitted at startup and whenever the layout changes. */
   | { readonly kind: "members-updated"; readonly layout: Layout }
   /** An upgrade was finalized, and this node now uses the new format version. */

@@ -353,6 +353,11 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     return this.#node.layoutReport().hasVote;
   }
 
+  /** See `ClusterLayout.isStaleDataHandedOver`. An event listener may read this. */
+  get isStaleDataHandedOver(): boolean {
+    return this.#node.isStaleDataHandedOver;
+  }
+
   refillReport(): RefillReport {
     return this.#node.refillReport(performance.now());
   }

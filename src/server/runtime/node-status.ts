@@ -13,6 +13,7 @@ type StatusExtras = Pick<
   NodeStatus,
   | "restoreCheck"
   | "notReady"
+  | "isWaitingToStop"
   | "quorum"
   | "lastTransfer"
   | "certificateExpiresAt"
@@ -30,6 +31,7 @@ export function buildNodeStatus(
   {
     restoreCheck = null,
     notReady = [],
+    isWaitingToStop = false,
     quorum = 1,
     lastTransfer = null,
     certificateExpiresAt = null,
@@ -52,6 +54,7 @@ export function buildNodeStatus(
     state: restoreCheck === null ? host.state : "waiting",
     restoreCheck,
     notReady,
+    isWaitingToStop,
     refill: host.refillReport(),
     hasVote: host.hasVote,
     quorum,

@@ -27,6 +27,7 @@ const KINDS_BY_LEVEL: Readonly<Record<Exclude<LogLevel, "debug">, readonly NodeE
     "storage-opened",
     "restored-data-accepted",
     "join-waiting",
+    "removed-data-deleted",
     "seed-probed",
     "peer-connected",
     "peer-connection-closed",

@@ -142,6 +142,7 @@ function report(n: number): MetricsSnapshot {
       waitingFor: Array.from({ length: n }, () => N2),
     },
     casRecovering: isUp,
+    isWaitingToStop: false,
     quorum: 1,
     certificateExpiresAt: new Date(n * 1_000).toISOString(),
     refill: { remaining: n, completed: n, waitsFor: isUp ? [] : [N2], damagedAt: [] },

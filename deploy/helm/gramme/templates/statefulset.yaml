@@ -30,7 +30,7 @@ spec:
     spec:
       {{- include "gramme.pod" . | nindent 6 }}
       serviceAccountName: {{ $name }}
-      # Only a pod that hands over its data needs this long.
+      # Only a pod that hands over its data, or waits until it is safe to stop, needs this long.
       terminationGracePeriodSeconds: {{ int .Values.terminationGracePeriodSeconds }}
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . | quote }}

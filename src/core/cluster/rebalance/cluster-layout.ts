@@ -207,6 +207,11 @@ export class ClusterLayout {
     return this.#freshness.isBehind || this.#persisted.latest.epoch > this.current.epoch;
   }
 
+  /** Whether there are no hints, and the owners have verified all stale partitions. */
+  get isStaleDataHandedOver(): boolean {
+    return this.#cleanup.isAllVerified && this.#deps.hintCount() === 0;
+  }
+
   refillReport(now: Instant): RefillReport {
     return this.#refill.report(now);
   }

@@ -44,6 +44,7 @@ function createCleanup(layout: Layout): { cleanup: PartitionCleanup; erased: () 
     effects: { emit: () => {} },
     send: () => {},
     isUp: () => true,
+    downtime: { isLongDown: () => false },
     hasSent: () => true,
     job: { readyAt: 0, charge: () => {} },
   } as unknown as PartitionCleanupDeps;
@@ -55,13 +56,17 @@ test("partition cleanup: erases a few rows at a time, regardless of the number o
   const { cleanup, erased } = createCleanup(before);
   cleanup.onLayout(0, before, after);
   assert.equal(cleanup.pendingCount, PARTITIONS);
+  cleanup.start(0);
+  cleanup.advance(0);
   for (const partition of cleanup.partitions) {
+    assert.equal(cleanup.isAllVerified, false);
     cleanup.onAck(0, nodeId("b"), {
       kind: "stale-rows-ack",
       partition,
       epoch: after.epochOf(partition),
     });
   }
+  assert.equal(cleanup.isAllVerified, true);
   let mostAtOnce = 0;
   for (let now = 0; now < 1_000; now++) {
     const erasedBefore = erased();

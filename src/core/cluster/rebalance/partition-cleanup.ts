@@ -84,6 +84,12 @@ export class PartitionCleanup {
     return count;
   }
 
+  /** Whether a majority of the owners have verified every stale partition. None was skipped. */
+  get isAllVerified(): boolean {
+    const states = [...this.#found.values()].map(({ state }) => state);
+    return this.isScanned && !states.includes("sent") && !states.includes("offered");
+  }
+
   get nextDeadline(): Instant {
     return Math.min(this.#at, this.#requestAt);
   }
