@@ -43,7 +43,8 @@ async function finalize(client: RemoteClient, { yes, timeout }: FinalizeFlags): 
       formatVersion = result.formatVersion;
       continue;
     }
-    const problem = `${nodeName(id)}: ${result.kind === "rejected" ? result.problem : result.detail}`;
+    const reason = result.kind === "rejected" ? result.problem : result.detail;
+    const problem = `${nodeName(id)}: ${reason}`;
     const retry =
       "run the command again when gramme status shows all nodes up with the new release";
     if (formatVersion === 0 && result.kind === "rejected") {
