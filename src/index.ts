@@ -22,6 +22,7 @@ import type { OverlayStore } from "./overlay/overlay-store.ts";
 export type {
   ClusterOptions,
   DataDirOptions,
+  FatalErrorOptions,
   MemoryOptions,
   NodeOptions,
   OpenOptions,

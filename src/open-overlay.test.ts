@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { openOverlay } from "./index.ts";
 import { OverlayStore } from "./overlay/overlay-store.ts";
 import { startOverlay } from "./overlay/start-overlay.ts";
@@ -22,7 +23,10 @@ test("openOverlay: names an invalid or ineffective setting in the error", async 
     [{ listen, kademlia: { speed: 9 } }, /kademlia\.speed/],
     [{ listen, kademlia: { k: 2 } }, /kademlia\.replicas: must not exceed k, which is 2/],
     [{ listen, kademlia: { alpha: 2.5 } }, /kademlia\.alpha: must be an integer from 1 to 32/],
-    [{ listen, kademlia: { recordTtlMs: 1_000 } }, /greater than republishIntervalMs/],
+    [
+      { listen, kademlia: { recordTtlMs: 1_000, republishIntervalMs: 1_000 } },
+      /greater than republishIntervalMs/,
+    ],
     [{ listen, storage: { engine: "lmdb" } }, /storage\.engine: requires a data directory/],
     [{ listen, storage: { restored: true } }, /storage\.restored: applies only to a cluster/],
     [{ seeds, dataDir: "somewhere" }, /dataDir: has no effect without listen/],
@@ -65,4 +69,33 @@ test("overlay: a disk failure stops the node, and the write is not acknowledged"
   });
   assert.match(errors.join(), /^DiskFailureError: .*the disk is broken/);
   assert.deepEqual(host.reasons, ["the node has stopped"]);
+});
+
+test("openOverlay: onFatal receives a disk failure", async (context) => {
+  let onFatal!: (error: Error) => void;
+  const failure = new Promise<Error>((resolve) => (onFatal = resolve));
+  const dataDir = temporaryDirectory(context);
+  await using store = await openOverlay({ listen: "127.0.0.1:0", dataDir, onFatal });
+  context.mock.method(
+    FileDisk.prototype,
+    "append",
+    (...[, , onDone]: Parameters<FileDisk["append"]>) => {
+      setImmediate(() => onDone({ problem: "the disk is broken" }));
+    },
+  );
+  await assert.rejects(store.put("key", "value", { w: 1, retries: 0 }));
+  assert.equal((await failure).name, "DiskFailureError");
+});
+
+test("overlay: a node that holds an expired record stops cleanly", async () => {
+  const [listen, errors] = ["127.0.0.1:0", [] as unknown[]];
+  await using first = await openOverlay({ listen });
+  const seeds = [first.status().address];
+  const host = await startOverlay({ listen, seeds }, undefined, (error) => errors.push(error));
+  await using second = new OverlayStore(host);
+  await using client = await openOverlay({ seeds, kademlia: { recordTtlMs: 1_000 } });
+  await client.put("key", "value", { w: 2 });
+  await sleep(1_100);
+  await second.close();
+  assert.deepEqual(errors, []);
 });

@@ -29,6 +29,7 @@ test("open: requires exactly one kind of store and rejects invalid options", asy
     [{ node: { id: "n 1", listen: "127.0.0.1:0" } }, /a node id may contain only/],
     [{ node: { id: "n1", listen: "127.0.0.1:0", port: 1 } }, /port: there is no such setting/],
     [{ node: { id: "n1", listen: "127.0.0.1:0" }, connectTimeoutMs: -1 }, /connectTimeoutMs/],
+    [{ memory: true, onFatal: "log" }, /onFatal must be a function/],
     [{ cluster: [] }, /cluster must be a non-empty array/],
   ];
   for (const [options, message] of wrong) {
@@ -110,4 +111,10 @@ test("open: the error names a dataDir that is not a directory", async (t) => {
     open({ dataDir: file }),
     /OPEN_FAILED: data directory .*file: it is not a dir/,
   );
+});
+
+test("open: the message of OPEN_FAILED has its hint once", async (t) => {
+  const dataDir = temporaryDirectory(t);
+  await using _db = await open({ dataDir });
+  await assert.rejects(open({ dataDir }), { message: /in use by [^;]*\. Stop that node[^.]*\.$/ });
 });

@@ -16,6 +16,7 @@ import { announceListener } from "./gateway/backend/listening.ts";
 import type { HttpGateway } from "./gateway/http/http-gateway.ts";
 import { HTTP_LIMITS } from "./gateway/http/http-limits.ts";
 import type { RespSettings } from "./gateway/redis/resp-settings.ts";
+import { throwLater } from "./net/tcp/throw-later.ts";
 import { AnnouncedMember } from "./overlay/announced-member.ts";
 import type { OverlayEvent } from "./overlay/overlay-host.ts";
 import type { OverlaySettings } from "./overlay/overlay-settings.ts";
@@ -39,9 +40,23 @@ import {
 } from "./server/lifecycle/start-node.ts";
 import type { NodeEvent } from "./server/runtime/events.ts";
 
+/** The option that every store with an embedded node accepts. */
+export interface FatalErrorOptions {
+  /**
+   * Called at most once, after a disk failure or an internal error has stopped the node. Close the
+   * store then. Without this option, the error is thrown as an uncaught exception.
+   */
+  readonly onFatal?: (error: Error) => void;
+}
+
+type FatalListener = (error: unknown) => void;
+
 /** Options for a single in-memory node in this process, without sockets or files. */
 export interface MemoryOptions
-  extends Omit<ReplicationOptions, "gossip" | "antiEntropy">, Pick<NodeSettings, "maxMemory"> {
+  extends
+    FatalErrorOptions,
+    Omit<ReplicationOptions, "gossip" | "antiEntropy">,
+    Pick<NodeSettings, "maxMemory"> {
   /** Selects an in-memory store. Its data is lost when it closes. */
   readonly memory: true;
   /** Receives every event of the node. It should only record them and must not call the store. */
@@ -51,6 +66,7 @@ export interface MemoryOptions
 /** Options for a single durable node in this process, without sockets. */
 export interface DataDirOptions
   extends
+    FatalErrorOptions,
     StorageOptions,
     Omit<ReplicationOptions, "gossip" | "antiEntropy">,
     Pick<NodeSettings, "maxMemory"> {
@@ -61,7 +77,7 @@ export interface DataDirOptions
 }
 
 /** Options for a cluster member that runs in this process. */
-export interface NodeOptions {
+export interface NodeOptions extends FatalErrorOptions {
   /** The node's settings. See docs/reference/configuration.md. */
   readonly node: NodeSettings;
   /**
@@ -111,6 +127,7 @@ const MEMORY_OPTION_NAMES: ReadonlySet<string> = new Set<keyof MemoryOptions>([
   "tombstones",
   "background",
   "onEvent",
+  "onFatal",
 ]);
 const NODE_OPTION_NAMES: ReadonlySet<string> = new Set<keyof NodeOptions>([
   "node",
@@ -119,16 +136,51 @@ const NODE_OPTION_NAMES: ReadonlySet<string> = new Set<keyof NodeOptions>([
   "redis",
   "connectTimeoutMs",
   "onEvent",
+  "onFatal",
   "signal",
 ]);
 
 /** Opens a standalone node or a cluster member. */
 export function openEmbedded(options: Exclude<OpenOptions, ClusterOptions>): Promise<Store> {
-  if (options.node !== undefined) return openNode(options);
-  return options.dataDir === undefined ? openMemory(options) : openDir(options);
+  const { onFatal, ...others } = options;
+  return openWithFatalHandler(onFatal, (report) => {
+    if (others.node !== undefined) return openNode(others, report);
+    return others.dataDir === undefined ? openMemory(others, report) : openDir(others, report);
+  });
 }
 
-function openDir(options: DataDirOptions): Promise<Store> {
+/**
+ * Calls `start` with a listener for the errors that stop a node. An error before the store is open
+ * rejects the result, so `onFatal` runs only when the application has a store to close.
+ */
+async function openWithFatalHandler<Opened extends { close(): Promise<void> }>(
+  onFatal: FatalErrorOptions["onFatal"] = throwLater,
+  start: (report: FatalListener) => Promise<Opened>,
+): Promise<Opened> {
+  if (typeof onFatal !== "function") {
+    throw new GrammeError("INVALID_ARGUMENT", "onFatal must be a function");
+  }
+  let failure: Error | undefined;
+  let isOpen = false;
+  const report: FatalListener = (error) => {
+    if (failure !== undefined) return;
+    failure = error instanceof Error ? error : new Error(String(error));
+    // The callback runs on an empty stack, so that it can call the store.
+    if (isOpen) setImmediate(onFatal, failure);
+  };
+  try {
+    const store = await start(report);
+    isOpen = failure === undefined;
+    if (isOpen) return store;
+    await store.close();
+  } catch (error) {
+    if (failure === undefined) throw error;
+  }
+  const problem = `the node stopped during startup: ${failure!.message}`;
+  throw new GrammeError("OPEN_FAILED", problem, { cause: failure });
+}
+
+function openDir(options: DataDirOptions, onFatal: FatalListener): Promise<Store> {
   const {
     dataDir,
     request = {},
@@ -141,6 +193,7 @@ function openDir(options: DataDirOptions): Promise<Store> {
   } = options;
   return openStandalone({
     dataDir,
+    onFatal,
     storage,
     request,
     hints,
@@ -151,14 +204,14 @@ function openDir(options: DataDirOptions): Promise<Store> {
   });
 }
 
-async function openMemory(options: MemoryOptions): Promise<Store> {
+async function openMemory(options: MemoryOptions, onFatal: FatalListener): Promise<Store> {
   rejectUnknownOptions(options, MEMORY_OPTION_NAMES);
   const { memory, ...settings } = options;
   if (memory !== true) {
     const hint = "Pass { memory: true }";
     throw new GrammeError("INVALID_ARGUMENT", "memory must be true", { hint });
   }
-  return openStandalone(settings);
+  return openStandalone({ ...settings, onFatal });
 }
 
 async function openStandalone(settings: StandaloneSettings): Promise<Store> {
@@ -171,7 +224,7 @@ async function openStandalone(settings: StandaloneSettings): Promise<Store> {
   }
 }
 
-async function openNode(options: NodeOptions): Promise<Store> {
+async function openNode(options: NodeOptions, onFatal: FatalListener): Promise<Store> {
   rejectUnknownOptions(options, NODE_OPTION_NAMES);
   const {
     overlay,
@@ -196,11 +249,13 @@ async function openNode(options: NodeOptions): Promise<Store> {
   try {
     const running = await startNodeOrThrow(node, {
       onEvent: handleEvent,
+      onFatal,
       ...(signal && { signal }),
     });
     if (http !== undefined) announceListener(running, "http", http.address);
     if (connectTimeoutMs > 0) await running.readiness.wait(connectTimeoutMs, signal);
-    const inner = overlay === undefined ? running.host : await announceOnOverlay(running, overlay);
+    const inner =
+      overlay === undefined ? running.host : await announceOnOverlay(running, overlay, onFatal);
     const served = redis === undefined ? inner : await withRedis(running, inner, redis);
     // This comes last, so that `/readyz` fails until every listener is open.
     http?.serve(running);
@@ -221,9 +276,13 @@ function inheritedAccess({
   return { ...gatewayTls(tls), ...(tokens && { tokens }) };
 }
 
-async function announceOnOverlay(node: RunningNode, overlay: OverlaySettings): Promise<Backend> {
+async function announceOnOverlay(
+  node: RunningNode,
+  overlay: OverlaySettings,
+  onFatal: FatalListener,
+): Promise<Backend> {
   try {
-    return await AnnouncedMember.start(node, overlay);
+    return await AnnouncedMember.start(node, overlay, onFatal);
   } catch (error) {
     throw toOpenError(error);
   }
@@ -273,8 +332,8 @@ function toOpenError(error: unknown): unknown {
     return new GrammeError("INVALID_ARGUMENT", message, { hint: capitalize(hint), cause });
   }
   if (error instanceof DirectoryError) {
-    const { message, hint } = error;
-    return new GrammeError("OPEN_FAILED", message, { hint: capitalize(hint), cause: error });
+    const { summary, hint } = error;
+    return new GrammeError("OPEN_FAILED", summary, { hint: capitalize(hint), cause: error });
   }
   if (error instanceof StartupAbortedError) {
     const hint = "Start the other members and call open again; onEvent reports why a node waits";
@@ -323,18 +382,21 @@ function withHttp(backend: Backend, http: HttpGateway): Backend {
 
 /** Options for {@link openOverlay}. */
 
-export interface OverlayOptions extends OverlaySettings {
+export interface OverlayOptions extends OverlaySettings, FatalErrorOptions {
   /** Receives the overlay's events. It should only record them and must not call the store. */
   readonly onEvent?: (event: OverlayEvent) => void;
 }
 
-export async function openOverlayStore({
+export function openOverlayStore({
   onEvent,
+  onFatal,
   ...settings
 }: OverlayOptions): Promise<OverlayStore> {
-  try {
-    return new OverlayStore(await startOverlay(settings, onEvent));
-  } catch (error) {
-    throw toOpenError(error);
-  }
+  return openWithFatalHandler(onFatal, async (report) => {
+    try {
+      return new OverlayStore(await startOverlay(settings, onEvent, report));
+    } catch (error) {
+      throw toOpenError(error);
+    }
+  });
 }

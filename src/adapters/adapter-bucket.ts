@@ -3,6 +3,7 @@ import type { Bucket } from "../client/api/bucket.ts";
 import type { Buckets } from "../client/api/buckets.ts";
 import { invalidOption } from "../client/request/call-options.ts";
 import { GrammeError } from "../client/request/gramme-error.ts";
+import { TTL_MS_MAX } from "../core/protocol/requests.ts";
 
 /** Returns `target` if it is a bucket. If it is a store, opens the adapter's default bucket. */
 export function selectBucket<V>(
@@ -31,7 +32,12 @@ export async function putWithTtl<V>(
   ttlMs: number,
 ): Promise<void> {
   if (ttlMs <= 0) await bucket.delete(key);
-  else await bucket.put(key, value, ttlMs === Infinity ? undefined : { ttlMs: Math.ceil(ttlMs) });
+  else await bucket.put(key, value, ttlMs === Infinity ? undefined : { ttlMs: clampTtl(ttlMs) });
+}
+
+/** Rounds a TTL up, and limits it to the range that Gramme accepts. */
+export function clampTtl(ttlMs: number): number {
+  return Math.min(Math.max(1, Math.ceil(ttlMs)), TTL_MS_MAX);
 }
 
 /** Converts a TTL of Keyv or unstorage to milliseconds. In both, 0 and undefined mean no expiry. */

@@ -9,11 +9,11 @@
 import type { Bucket } from "../client/api/bucket.ts";
 import type { Buckets } from "../client/api/buckets.ts";
 import { KeyQueue } from "../client/api/key-queue.ts";
-import { DELETE } from "../client/api/update.ts";
+import { DELETE, type Updater } from "../client/api/update.ts";
 import { checkNames, checkTtl } from "../client/request/call-options.ts";
 import { GrammeError } from "../client/request/gramme-error.ts";
 import { json } from "../client/request/json-codec.ts";
-import { putWithTtl, selectBucket } from "./adapter-bucket.ts";
+import { clampTtl, putWithTtl, selectBucket } from "./adapter-bucket.ts";
 
 export interface SessionStoreOptions {
   /** The time to live of a session whose cookie has no expiry. The default is one day. */
@@ -26,13 +26,27 @@ export interface SessionStoreBase {
 }
 
 interface StoredSession {
-  readonly cookie?: { readonly expires?: string | false | null };
+  readonly cookie?: {
+    readonly expires?: string | false | null;
+    readonly originalMaxAge?: number | false | null;
+  };
 }
+
+/** The state of a session object when it was last loaded or written. */
+interface KnownSession {
+  readonly id: string;
+  readonly lifetimeMs: number | undefined;
+}
+
+/** Aborts the update of a touch, so that neither the cookie nor the TTL changes. */
+class StaleTouchError extends Error {}
 
 type Callback<Result> = (error: unknown, result?: Result) => void;
 
 const OPTION_NAMES: ReadonlySet<string> = new Set<keyof SessionStoreOptions>(["ttlMs"]);
 const TTL_MS_DEFAULT = 24 * 60 * 60 * 1000;
+/** express-session recomputes `originalMaxAge` from two clock readings, so it can drift. */
+const LIFETIME_DRIFT_MS_MAX = 1_000;
 
 /**
  * Returns a store for express-session, with all of its optional methods. It never closes `target`.
@@ -106,8 +120,8 @@ export function createSessionStore<Base extends SessionStoreBase>(
 class Sessions {
   readonly #bucket: Bucket<StoredSession>;
   readonly #ttlMs: number;
-  /** The session objects that were loaded or saved, and the ID under which that happened. */
-  readonly #storedIds: WeakMap<object, string> = new WeakMap();
+  /** The session objects that were loaded or saved. */
+  readonly #known: WeakMap<object, KnownSession> = new WeakMap();
   /** Applies the writes of a session in call order, because callers need not wait for a save. */
   readonly #queue: KeyQueue = new KeyQueue();
 
@@ -117,11 +131,11 @@ class Sessions {
   }
 
   wasStored(id: string, session: object): boolean {
-    return this.#storedIds.get(session) === id;
+    return this.#known.get(session)?.id === id;
   }
 
-  markStored(id: string, session: object): void {
-    this.#storedIds.set(session, id);
+  markStored(id: string, session: object, value: StoredSession = session): void {
+    this.#known.set(session, { id, lifetimeMs: lifetimeOf(value) });
   }
 
   async get(id: string): Promise<StoredSession | undefined> {
@@ -133,18 +147,33 @@ class Sessions {
   async save(id: string, session: object): Promise<void> {
     const value = snapshotOf(session);
     await this.#inOrder(id, async () => {
-      if (this.wasStored(id, session)) return this.#updateExisting(id, value, () => value);
-      await putWithTtl(this.#bucket, id, value, this.#ttlMsOf(value));
-      this.markStored(id, session);
+      if (this.wasStored(id, session)) await this.#updateExisting(id, value, () => value);
+      else await putWithTtl(this.#bucket, id, value, this.#ttlMsOf(value));
+      this.markStored(id, session, value);
     });
   }
 
-  /** Writes only the cookie, because another request may have changed the data. */
-  async touch(id: string, { cookie }: { readonly cookie?: unknown }): Promise<void> {
-    const touched = snapshotOf({ cookie });
-    await this.#inOrder(id, () =>
-      this.#updateExisting(id, touched, (current) => ({ ...current, ...touched })),
-    );
+  /**
+   * Writes only the cookie, because another request may have changed the data. If another request
+   * has changed the cookie's lifetime and this one has not, it writes nothing. Comparing with the
+   * stored lifetime is not enough, because a request that changes only its cookie also ends in a
+   * touch.
+   */
+  async touch(id: string, session: object): Promise<void> {
+    const touched = snapshotOf({ cookie: (session as StoredSession).cookie });
+    await this.#inOrder(id, async () => {
+      const known = this.wasStored(id, session) ? this.#known.get(session) : undefined;
+      const isUnchanged = known !== undefined && hasLifetime(touched, known.lifetimeMs);
+      try {
+        await this.#updateExisting(id, touched, (current) => {
+          if (isUnchanged && !hasLifetime(current, known.lifetimeMs)) throw new StaleTouchError();
+          return { ...current, ...touched };
+        });
+        if (known !== undefined) this.markStored(id, session, touched);
+      } catch (error) {
+        if (!(error instanceof StaleTouchError)) throw error;
+      }
+    });
   }
 
   destroy(id: string): Promise<void> {
@@ -178,8 +207,12 @@ class Sessions {
     change: (current: StoredSession) => StoredSession,
   ): Promise<void> {
     const ttlMs = this.#ttlMsOf(source);
-    await this.#bucket.update(id, (current) => current && (ttlMs > 0 ? change(current) : DELETE), {
-      ttlMs: Math.max(1, ttlMs),
+    const updater: Updater<StoredSession> = (current) => {
+      const changed = current && change(current);
+      return changed && (ttlMs > 0 ? changed : DELETE);
+    };
+    await this.#bucket.update(id, updater, {
+      ttlMs: clampTtl(ttlMs),
       // Outside `cas` buckets a session can have siblings. `get` also returns the newest.
       merge: (siblings) => siblings[0],
     });
@@ -198,6 +231,17 @@ class Sessions {
       this.#queue.release(id);
     }
   }
+}
+
+/** Returns undefined for a cookie without an expiry. */
+function lifetimeOf({ cookie }: StoredSession): number | undefined {
+  return typeof cookie?.originalMaxAge === "number" ? cookie.originalMaxAge : undefined;
+}
+
+function hasLifetime(session: StoredSession, expectedMs: number | undefined): boolean {
+  const lifetimeMs = lifetimeOf(session);
+  if (lifetimeMs === undefined || expectedMs === undefined) return lifetimeMs === expectedMs;
+  return Math.abs(lifetimeMs - expectedMs) <= LIFETIME_DRIFT_MS_MAX;
 }
 
 /** Copies the data as JSON, because the application may modify it before it is written. */

@@ -17,10 +17,14 @@ export class AnnouncedMember implements Backend {
   readonly #overlay: OverlayHost;
   readonly #announcer: Announcer;
 
-  /** If `startOverlay` fails, stops the member and rejects with that error. */
-  static async start(node: RunningNode, settings: OverlaySettings): Promise<AnnouncedMember> {
+  /** If `startOverlay` fails, stops the member and rejects with that error. It gets `onFatal`. */
+  static async start(
+    node: RunningNode,
+    settings: OverlaySettings,
+    onFatal?: (error: unknown) => void,
+  ): Promise<AnnouncedMember> {
     try {
-      return new AnnouncedMember(node, await startOverlay(settings));
+      return new AnnouncedMember(node, await startOverlay(settings, undefined, onFatal));
     } catch (error) {
       await node.stop();
       throw error;

@@ -19,7 +19,7 @@ import {
 /** The tuning parameters of an overlay. See docs/reference/configuration.md. */
 export interface KademliaSettings extends Omit<
   OverlayConfig,
-  "bucketSize" | "lookupConcurrency" | "subnetContactsMax"
+  "bucketSize" | "lookupConcurrency" | "subnetContactsMax" | "republishIntervalMs"
 > {
   /** Contacts per k-bucket, and per reply. */
   readonly k: number;
@@ -27,6 +27,8 @@ export interface KademliaSettings extends Omit<
   readonly alpha: number;
   /** Limit on contacts from one subnet per k-bucket. Default: `k`. */
   readonly subnetContactsMax?: number;
+  /** Time between republications of a record. Default: 1 hour, at most a quarter of the TTL. */
+  readonly republishIntervalMs?: number;
 }
 
 const HOUR = 60 * MINUTE;
@@ -98,9 +100,9 @@ export const KADEMLIA: SettingSchema<KademliaSettings> = section<KademliaSetting
   ),
   republishIntervalMs: setting(
     INTERVAL,
-    DEFAULTS.republishIntervalMs,
+    undefined,
     "Time between republications of a record to its closest nodes",
-    { isClusterWide: true },
+    { defaultText: "1 h, at most recordTtlMs / 4", isClusterWide: true },
   ),
   recordTtlMs: setting(
     duration(1_000, 365 * DAY),
@@ -124,7 +126,10 @@ export const KADEMLIA: SettingSchema<KademliaSettings> = section<KademliaSetting
 /** Checks the rules that involve several settings. Throws a SettingsError. */
 export function resolveKademlia(settings: KademliaSettings): OverlayConfig {
   const { k, alpha, subnetContactsMax = k, ...others } = settings;
-  const { replicas, recordTtlMs, republishIntervalMs } = others;
+  const { replicas, recordTtlMs } = others;
+  const republishIntervalMs =
+    others.republishIntervalMs ??
+    Math.min(DEFAULTS.republishIntervalMs, Math.floor(recordTtlMs / 4));
   if (replicas > k) {
     const hint = "raise kademlia.k, or lower kademlia.replicas";
     throw new SettingsError(
@@ -139,5 +144,11 @@ export function resolveKademlia(settings: KademliaSettings): OverlayConfig {
     const hint = "raise it, or lower kademlia.republishIntervalMs";
     throw new SettingsError("kademlia.recordTtlMs", recordTtlMs, problem, hint);
   }
-  return { ...others, bucketSize: k, lookupConcurrency: alpha, subnetContactsMax };
+  return {
+    ...others,
+    republishIntervalMs,
+    bucketSize: k,
+    lookupConcurrency: alpha,
+    subnetContactsMax,
+  };
 }

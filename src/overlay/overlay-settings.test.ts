@@ -36,3 +36,11 @@ test("overlay settings: every kademlia setting reaches the protocol", () => {
     ...limited,
   });
 });
+
+test("overlay settings: the default republish interval follows a short TTL", () => {
+  const intervals = [1_000, 3_600_000, 86_400_000].map((recordTtlMs) => {
+    const settings = { listen: "127.0.0.1:0", kademlia: { recordTtlMs } };
+    return resolveOverlaySettings(settings).config.republishIntervalMs;
+  });
+  assert.deepEqual(intervals, [250, 900_000, 3_600_000]);
+});

@@ -50,6 +50,11 @@ async function startServer(t: TestContext, target: Store | Bucket<unknown>): Pro
     request.session.visits = (request.session.visits ?? 0) + 1;
     response.send(String(request.session.visits));
   });
+  app.get("/remember", (request, response) => {
+    request.session.cookie.maxAge = Number(request.query["hours"]) * HOUR_MS;
+    if ("save" in request.query) request.session.visits = 1;
+    response.end();
+  });
   app.get("/logout", (request, response) => request.session.destroy(() => response.end()));
   app.get("/regenerate", (request, response) => request.session.regenerate(() => response.end()));
   app.use(((error, _request, _response, next) => {
@@ -125,6 +130,33 @@ for (const [name, targetOf] of Object.entries(TARGETS)) {
     }
   });
 }
+
+test("a touch does not undo another request's change of the cookie's lifetime", async (t) => {
+  await using db = await open({ memory: true });
+  const bucket = db.bucket("sessions", json<SessionData>(), { mode: "cas" });
+  const server = await startServer(t, db);
+  for (const hours of [720, 0.25]) {
+    // A request that changes only its cookie ends in a touch instead of a save.
+    for (const suffix of ["&save", ""]) {
+      const { cookie } = await server.request("/login");
+      const id = /=s%3A([^.]+)/.exec(cookie)![1]!;
+      const finishTouch = await server.pause("/user", cookie);
+      await server.request(`/remember?hours=${hours}${suffix}`, cookie);
+      await finishTouch();
+      const lifetimesMs = [await bucket.ttl(id), (await bucket.get(id))!.cookie.originalMaxAge];
+      for (const ms of lifetimesMs) assert.equal(Math.round((4 * ms!) / HOUR_MS) / 4, hours);
+    }
+  }
+});
+
+test("a cookie can expire in more than 100 years", async () => {
+  await using db = await open({ memory: true });
+  const store = withPromises(createSessionStore(session, db));
+  const data = dataOf(Date.UTC(9999, 0) - Date.now());
+  await store.set("a", data);
+  await store.touch("a", data);
+  assert.equal((await store.get("a"))!.user, "ada");
+});
 
 function dataOf(expiresInMs?: number): SessionData {
   const expires = expiresInMs === undefined ? null : new Date(Date.now() + expiresInMs);

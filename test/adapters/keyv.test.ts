@@ -60,3 +60,10 @@ test("rejects a promise of a store, and a bucket that accumulates siblings", asy
   assert.throws(() => new KeyvGramme(Promise.resolve(db) as never), /awaited result/);
   assert.throws(() => new KeyvGramme(db.bucket("b", text, { mode: "siblings" })), /mode siblings/);
 });
+
+test("a TTL of more than 100 years is shortened", async () => {
+  await using db = await open({ memory: true });
+  const keyv = new Keyv({ store: new KeyvGramme(db), throwOnErrors: true });
+  await keyv.set("a", 1, Number.MAX_SAFE_INTEGER);
+  assert.equal(await keyv.get("a"), 1);
+});

@@ -2,9 +2,10 @@
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
+import { type FileHandle, open as openFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
-import { open, type StorageEngine } from "gramme";
+import { json, open, type StorageEngine } from "gramme";
 import { engineOnDisk, temporaryDirectory } from "#src/conformance/engine-on-disk.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
 import { DAMAGED } from "#src/core/storage/engine.ts";
@@ -160,4 +161,104 @@ test("a key whose read failed is still listed and counted correctly", async () =
   assert.deepEqual(engine.scan(1, undefined, 9).entries, [{ key: written, row }]);
   assert.deepEqual(engine.stats(), { keys: 1, bytes: written.length + 1 });
   await new Promise<void>((closed) => engine.close(closed));
+});
+
+test("a failed first open does not bind the directory to that engine", async () => {
+  const dataDir = temporaryDirectory();
+  const engine: StorageEngine = { name: "x", open: () => assert.fail("no license") };
+  await assert.rejects(open({ dataDir, engine }), /no license/);
+  await (await open({ dataDir })).close();
+  await assert.rejects(open({ dataDir, engine }), /written by the log engine/);
+});
+
+/** Returns an engine whose reads or writes throw while `shouldFail` returns true. */
+function failingEngine(method: "get" | "write", shouldFail: () => boolean): StorageEngine {
+  return modifiedEngine((database) => ({
+    [method]: (argument: never) => {
+      if (shouldFail()) throw new Error("the device is gone");
+      return database[method](argument);
+    },
+  }));
+}
+
+for (const mode of ["overwrite", "cas"] as const) {
+  test(`${mode}: clear fails and the node stops if the keys are unreadable`, async () => {
+    let isFailing = false;
+    const problems: string[] = [];
+    let onFatal!: (error: Error) => void;
+    const failure = new Promise<Error>((resolve) => (onFatal = resolve));
+    await using db = await open({
+      dataDir: temporaryDirectory(),
+      engine: failingEngine("get", () => isFailing),
+      onEvent: (event) => event.kind === "storage-read-failed" && problems.push(event.problem),
+      onFatal,
+    });
+    const bucket = db.bucket("b", json(), { mode });
+    await bucket.put("k", 1);
+    isFailing = true;
+    await assert.rejects(bucket.clear(), { name: "GrammeError" });
+    assert.match((await failure).message, /keys could not be listed: the device is gone/);
+    assert.deepEqual(problems, ["the device is gone"]);
+  });
+}
+
+test("a scan reports a gap after each failed read, and the key list is then repaired", async () => {
+  let failures = 0;
+  const storage = failingEngine("get", () => failures-- > 0);
+  const { engine } = await engineOnDisk(
+    (directory) => KeyListEngine.open(storage, directory),
+    temporaryDirectory(),
+    { completed: () => onCompleted(), failed: (problem) => assert.fail(problem) },
+  );
+  let onCompleted = (): void => {};
+  const entries = ["a", "b"].map((name) => ({ key: keyOf("b", name), row: Buffer.of(1) }));
+  for (const token of [1, 2]) {
+    engine.write(
+      entries.map((entry) => ({ partition: 1, ...entry })),
+      token,
+    );
+    await new Promise<void>((resolve) => {
+      onCompleted = resolve;
+      engine.flush();
+    });
+    failures = 1;
+    assert.equal(engine.scan(1, undefined, 9).hasGap, true);
+    await new Promise((resolve) => setImmediate(resolve));
+    const { entries: found, hasGap } = engine.scan(1, undefined, 9);
+    assert.deepEqual([found.length, hasGap], [2, undefined]);
+  }
+  await new Promise<void>((closed) => engine.close(closed));
+});
+
+for (const kind of ["dataDir", "node"] as const) {
+  test(`${kind}: onFatal receives a disk failure, and the store can be opened again`, async () => {
+    let isFailing = false;
+    const [dataDir, engine] = [temporaryDirectory(), failingEngine("write", () => isFailing)];
+    const node = { id: "n1", listen: "127.0.0.1:0", dataDir, storage: { engine } };
+    const options = kind === "node" ? { node } : { dataDir, engine };
+    let onFatal!: (error: Error) => void;
+    const failure = new Promise<Error>((resolve) => (onFatal = resolve));
+    const db = await open({ ...options, onFatal });
+    await db.put("k", 1);
+    isFailing = true;
+    await assert.rejects(db.put("k", 2));
+    assert.match(String(await failure), /^DiskFailureError: .*the device is gone/);
+    await db.close();
+    isFailing = false;
+    await using reopened = await open(options);
+    assert.equal(await reopened.get("k"), 1);
+  });
+}
+
+test("the example engine syncs a recovered file before open returns", async (t) => {
+  const directory = temporaryDirectory();
+  const first = await fileEngine.open(directory);
+  await first.write([{ type: "put", key: Uint8Array.of(1), value: Uint8Array.of(2) }]);
+  await first.close();
+  await using handle = await openFile(directory);
+  const prototype = Object.getPrototypeOf(handle) as FileHandle;
+  const syncs = [t.mock.method(prototype, "sync"), t.mock.method(prototype, "datasync")];
+  const second = await fileEngine.open(directory);
+  assert.ok(syncs.some(({ mock }) => mock.callCount() > 0));
+  await second.close();
 });

@@ -190,6 +190,20 @@ test("a resolver", () =>
     assert.deepEqual(all, ["a", "b", "c"]);
   }));
 
+test("node failures", async (t) => {
+  const dataDir = mkdtempSync(join(tmpdir(), "gramme-api-"));
+  t.after(() => rmSync(dataDir, { recursive: true }));
+  const guarded: Store = await open({
+    dataDir,
+    onFatal: (error) => {
+      console.error("the store has stopped", error);
+      guarded.close().catch(console.error);
+    },
+  });
+  await guarded.put("k", 1);
+  await guarded.close();
+});
+
 test("events", async () => {
   const counts = new Map<string, number>();
   await using observed = await open({

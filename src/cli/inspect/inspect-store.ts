@@ -19,6 +19,7 @@ import { type DataDirectory, openDataDirectory } from "../../server/disk/data-di
 import { DirectoryError, DirectoryLockedError } from "../../server/disk/directory-error.ts";
 import { FileDisk } from "../../server/disk/file-disk.ts";
 import { BootMarker } from "../../server/disk/boot-marker.ts";
+import { storedEngines } from "../../server/disk/stored-engines.ts";
 import { isEngineKind } from "../../server/disk/storage-settings.ts";
 
 export interface InspectedStore {
@@ -75,7 +76,7 @@ export async function withDirectory<Result>(
 
 function findEngine(path: string): EngineKind | undefined {
   try {
-    return readdirSync(path).find(isEngineKind);
+    return storedEngines(path)[0] ?? readdirSync(path).find(isEngineKind);
   } catch {
     // The caller reports a path that is missing or is not a readable directory.
     return undefined;

@@ -18,7 +18,7 @@ import type { SocketEnv } from "../../net/tcp/batching-socket.ts";
 
 /** The part of `RunningNode` that this module uses. */
 export interface LocalNodeRows {
-  readonly host: { readonly id: NodeId };
+  readonly host: { readonly id: NodeId; readonly state: string };
   /** Provides the node's credentials for connections to other members. */
   readonly socketEnv?: SocketEnv;
   /** Resolves the names of members. */
@@ -80,6 +80,8 @@ export class MemberRows implements StoreRows {
     request: BulkRequestBody,
     timeoutMs: number,
   ): Promise<BulkResponse | CallFailure> {
+    // A stopped node would respond with "busy", which the caller retries for over a minute.
+    if (this.#local.host.state === "stopped") return unavailable("the local node has stopped");
     const answer = await withTimeout<BulkResponse>(timeoutMs, (settle) => {
       this.#local.handleBulkRequest({ ...request, id: 0 }, { respond: settle });
       // Nothing needs to be canceled: a late response is ignored.

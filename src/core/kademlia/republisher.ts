@@ -73,14 +73,15 @@ export class Republisher implements DeadlineTarget {
   }
 
   /**
-   * Sends all records to the closest known contacts, without lookups and without waiting for
-   * replies.
+   * Sends all unexpired records to the closest known contacts, without lookups and without waiting
+   * for replies.
    */
   leave(now: Instant): void {
     const { table, config, deadlines } = this.#env;
     deadlines.cancel(this.#deadline);
     this.#hasBacklog = false;
     for (const [keyId, entry] of this.#records.entries()) {
+      if (entry.expiresAt <= now) continue;
       this.#sendRecord(now, keyId, entry, table.closest(keyId, config.replicas), () => {});
     }
   }

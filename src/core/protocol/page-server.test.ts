@@ -48,3 +48,15 @@ test("page server: a peer's 33rd scan evicts its least recently used one", () =>
   assert.ok(fixture.fetch(0, 2));
   assert.ok(fixture.fetch(1, 1, B));
 });
+
+test("page server: drops a scan that has missed rows", () => {
+  const server = new PageServer<undefined, { page: number; isLast: boolean }>({
+    scan: () => ({ entries: [], next: undefined, hasGap: true }),
+  });
+  const page = server.serve(A, { id: 1, partition: 0, page: 0 }, undefined, (cursor) => {
+    cursor.read(1);
+    return { page: 0, isLast: true };
+  });
+  assert.equal(page, undefined);
+  assert.equal(server.find(A, 1), undefined);
+});

@@ -46,6 +46,7 @@ export class PageServer<State, Page extends NumberedPage> {
 
   /**
    * Returns the requested page, or undefined if the scan is unknown or the page is out of order.
+   * A scan that has missed rows is dropped, so that the peer starts again.
    * `initial` becomes the state of the scan if this request starts it.
    */
   serve(
@@ -65,7 +66,9 @@ export class PageServer<State, Page extends NumberedPage> {
     if (lastPage?.page === page) return lastPage;
     if (page !== (lastPage?.page ?? -1) + 1 || lastPage?.isLast === true) return undefined;
     scan.lastPage = readPage(scan.cursor, scan.state);
-    return scan.lastPage;
+    if (!scan.cursor.hasGap) return scan.lastPage;
+    this.#scans.get(peer)!.delete(id);
+    return undefined;
   }
 
   /** Visits every scan and drops those for which `shouldDrop` returns true. */

@@ -66,6 +66,11 @@ export interface ScanSlice {
   readonly next: ScanPosition | undefined;
   /** The keys in this slice whose rows are unreadable, if there are any. */
   readonly damaged?: readonly Key[];
+  /**
+   * Set if the slice may omit rows, because their keys are unreadable. The engine then either
+   * recovers the keys for later scans, or fails.
+   */
+  readonly hasGap?: true;
 }
 
 /**
@@ -79,6 +84,8 @@ export interface EngineEvents {
    * is a message for the operator.
    */
   failed(problem: string): void;
+  /** Reports the first exception from a database read. The engine treats the data as damaged. */
+  readFailed?(problem: string): void;
 }
 
 export interface RowReader {
@@ -89,7 +96,7 @@ export interface RowScanner {
   /**
    * Returns about `limit` rows of a partition, in an engine-specific order. A row that exists
    * before the first slice and is not written or removed during the scan is returned exactly once.
-   * For a damaged row, only the key is returned.
+   * For a damaged row, only the key is returned. If the key is unreadable too, `hasGap` is set.
    */
   scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice;
 }

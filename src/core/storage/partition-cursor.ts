@@ -17,6 +17,7 @@ export class PartitionCursor {
   readonly #end: number;
   #partition: number;
   #position: ScanPosition | undefined = undefined;
+  #hasGap = false;
 
   /** Covers `count` partitions, starting at `first`. */
   constructor(rows: RowScanner, first: number, count = 1) {
@@ -34,10 +35,17 @@ export class PartitionCursor {
     return this.#partition >= this.#end;
   }
 
+  /** Whether any slice so far may have omitted rows. See `ScanSlice.hasGap`. */
+  get hasGap(): boolean {
+    return this.#hasGap;
+  }
+
   /** Returns about `limit` rows of the current partition. An empty slice does not imply the end. */
   read(limit: number): CursorSlice {
     assert(!this.isDone, "the cursor has no more partitions to read");
-    const { entries, damaged = [], next } = this.#rows.scan(this.#partition, this.#position, limit);
+    const slice = this.#rows.scan(this.#partition, this.#position, limit);
+    const { entries, damaged = [], next } = slice;
+    if (slice.hasGap) this.#hasGap = true;
     this.#position = next;
     if (next === undefined) this.#partition++;
     return { entries, damaged };

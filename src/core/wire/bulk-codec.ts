@@ -141,6 +141,7 @@ export const BULK_REJECTIONS = [
   "unknown-position",
   "busy",
   "refilling",
+  "damaged",
 ] as const;
 export type BulkRejectionReason = (typeof BULK_REJECTIONS)[number];
 

@@ -178,7 +178,10 @@ const REJECTIONS: Readonly<Record<string, readonly [problem: string, hint: strin
   "unknown-position": ["the position of the scan is no longer valid", "Restart the scan"],
   refilling: ["it is still refilling this partition", "Read another replica, or retry later"],
   busy: ["it is busy", "Retry after a short delay"],
-  damaged: ["its copy of the key is corrupt", "Read the key to repair it, then retry"],
+  damaged: [
+    "its copy of a key or its list of keys is corrupt",
+    "Read the key to repair it, or scan another replica",
+  ],
   full: ["its disk is full", "Free up disk space on the node, then retry"],
   "epochs-exhausted": [
     "it is waiting for its disk to reserve more version numbers",

@@ -197,7 +197,8 @@ export class BulkDataService {
     const isFirst = position.length === 0;
     const from = isFirst ? undefined : this.#cursors.open(plan.enginePartition, position);
     if (!isFirst && from === undefined) return this.#reject(request, requester, "unknown-position");
-    requester.respond(this.#readPage(request.id, plan, from) ?? this.#rejection(request, "busy"));
+    const page = this.#readPage(request.id, plan, from);
+    requester.respond(typeof page === "string" ? this.#rejection(request, page) : page);
   }
 
   #readRecord(request: BulkRecordRequest, requester: BulkRequester): void {
@@ -258,7 +259,7 @@ export class BulkDataService {
     id: number,
     { enginePartition, bytesMax, msMax, matches, extractRecord }: ScanPlan,
     from: ScanPosition | undefined,
-  ): BulkRowsResponse | undefined {
+  ): BulkRowsResponse | BulkRejectionReason {
     const endsAt = performance.now() + msMax;
     const records: KeyRecord[] = [];
     const damaged: Key[] = [];
@@ -269,7 +270,8 @@ export class BulkDataService {
     let limitMax = SCAN_ROWS_MAX;
     do {
       const slice = this.#host.scan(enginePartition, position, limit);
-      if (slice === undefined) return undefined;
+      if (slice === undefined) return "busy";
+      if (slice.hasGap) return "damaged";
       let sliceBytes = 0;
       for (const { key, row } of slice.entries) sliceBytes += key.length + row.length;
       if (limit > 1 && bytes + sliceBytes > 2 * bytesMax) {

@@ -6,10 +6,14 @@
 export class DirectoryError extends Error {
   override readonly name: string = "DirectoryError";
   readonly path: string;
+  /** The message without the hint. */
+  readonly summary: string;
   readonly hint: string;
 
   constructor(path: string, problem: string, hint: string, cause?: unknown) {
-    super(`data directory ${path}: ${problem}; ${hint}`, cause === undefined ? {} : { cause });
+    const summary = `data directory ${path}: ${problem}`;
+    super(`${summary}; ${hint}`, cause === undefined ? {} : { cause });
+    this.summary = summary;
     this.path = path;
     this.hint = hint;
   }

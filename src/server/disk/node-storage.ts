@@ -21,7 +21,7 @@
  * would look like data loss.
  */
 import { randomUUID } from "node:crypto";
-import { existsSync, readdirSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 import type { BackgroundJob } from "../../core/base/background-scheduler.ts";
 import {
@@ -64,7 +64,8 @@ import { listQuarantined, quarantineData, nextQuarantinePath } from "./quarantin
 import { verifyLayoutFile, layoutDigest } from "./layout-file.ts";
 import { type OpenedEngine, openEngine } from "./open-engine.ts";
 import { BootMarker } from "./boot-marker.ts";
-import { engineKindOf, isEngineKind, type StorageSettings } from "./storage-settings.ts";
+import { storedEngines } from "./stored-engines.ts";
+import { engineKindOf, type StorageSettings } from "./storage-settings.ts";
 import { deleteTrees, saveTrees, loadTrees } from "./merkle-snapshot-file.ts";
 
 export interface StorageOwner {
@@ -289,6 +290,7 @@ export class NodeStorage {
     const own: EngineEvents = {
       completed: (token, result) => events.completed(token, result),
       failed: (problem) => this.#fail(problem),
+      readFailed: (problem) => events.readFailed?.(problem),
     };
     return this.#engine.start(own, job);
   }
@@ -501,7 +503,7 @@ function isNonEmpty(finding: string): boolean {
 
 export function rejectOtherEngines(path: string, { engine }: StorageSettings): void {
   const kind = engineKindOf(engine);
-  const other = readdirSync(path).find((name) => name !== kind && isEngineKind(name));
+  const other = storedEngines(path).find((name) => name !== kind);
   if (other === undefined) return;
   const problem = `it was written by the ${other} engine, but the settings specify ${kind}`;
   const option = other.startsWith("custom-") ? "open() with that engine" : `--engine ${other}`;
@@ -523,6 +525,7 @@ class LazyEngine implements EngineEvents {
   #events: EngineEvents | undefined = undefined;
   #job: (() => BackgroundJob) | undefined = undefined;
   #problem: string | undefined = undefined;
+  #readProblem: string | undefined = undefined;
 
   constructor(opened: Pick<OpenedEngine, "start">) {
     this.#opened = opened;
@@ -541,6 +544,7 @@ class LazyEngine implements EngineEvents {
     this.#job = job;
     const problem = this.#problem;
     if (problem !== undefined) setImmediate(() => events.failed(problem));
+    if (this.#readProblem !== undefined) events.readFailed?.(this.#readProblem);
     return rows;
   }
 
@@ -551,6 +555,11 @@ class LazyEngine implements EngineEvents {
   failed(problem: string): void {
     if (this.#events === undefined) this.#problem = problem;
     else this.#events.failed(problem);
+  }
+
+  readFailed(problem: string): void {
+    if (this.#events === undefined) this.#readProblem = problem;
+    else this.#events.readFailed?.(problem);
   }
 }
 

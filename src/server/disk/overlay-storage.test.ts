@@ -46,8 +46,18 @@ test("overlay storage: keeps the node id and locks the directory", async (contex
   await assert.rejects(OverlayStorage.open(settings, "open"), DirectoryLockedError);
   await first.close();
   await boot(settings, ({ node }) => assert.equal(node, first.node));
+});
+
+test("overlay storage: replaces an invalid id file only if there are no rows", async (context) => {
+  const settings = settingsFor(context);
+  await boot(settings);
   const file = join(settings.dir, "overlay-node");
+  rmSync(file);
+  await assert.rejects(boot(settings), /missing, invalid or unreadable; .* restore that file/);
   writeFileSync(file, "invalid");
+  await assert.rejects(boot(settings), /missing, invalid or unreadable/);
+  assert.equal(readFileSync(file, "utf8"), "invalid");
+  rmSync(join(settings.dir, "log"), { recursive: true });
   await boot(settings, ({ node }) => assert.equal(readFileSync(file, "utf8"), `${node} open\n`));
 });
 
@@ -91,5 +101,5 @@ test("overlay storage: overlay and cluster nodes reject each other's directory",
   await (await NodeStorage.open(cluster, owner)).close(true);
   await assert.rejects(boot(cluster), /belongs to a cluster node/);
   for (const copy of [0, 1]) rmSync(join(cluster.dir, `identity-${copy}`), { force: true });
-  await assert.rejects(boot(cluster), /stored rows, but no file overlay-node/);
+  await assert.rejects(boot(cluster), /stored rows, but its file overlay-node is missing/);
 });

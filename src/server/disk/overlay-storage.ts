@@ -13,8 +13,6 @@
  * directory therefore cannot cause a dot to be reused.
  */
 import { randomBytes } from "node:crypto";
-import { existsSync } from "node:fs";
-import { join } from "node:path";
 import { ByteReader, ByteWriter } from "../../core/base/bytes.ts";
 import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
 import { OVERLAY_ID_BYTES, type OverlayId } from "../../core/kademlia/overlay-id.ts";
@@ -36,6 +34,7 @@ import { DirectoryError } from "./directory-error.ts";
 import { enginePath, rejectOtherEngines } from "./node-storage.ts";
 import { type OpenedEngine, openEngine } from "./open-engine.ts";
 import type { StorageSettings } from "./storage-settings.ts";
+import { storedEngines } from "./stored-engines.ts";
 
 const NODE_LINE = /^([0-9a-f]{40}) ([A-Za-z0-9._-]+)\n$/;
 const NODE_FILE_BYTES_MAX = 256;
@@ -80,7 +79,7 @@ export class OverlayStorage implements RecordDisk {
   static async open(settings: StorageSettings, name: string): Promise<OverlayStorage> {
     const directory = await openDataDirectory(settings.dir);
     try {
-      rejectClusterData(directory, settings);
+      rejectClusterData(directory);
       rejectOtherEngines(directory.path, settings);
       const node = await loadNodeId(directory, name);
       const opened = await openEngine(enginePath(directory, settings), settings);
@@ -194,21 +193,15 @@ export class OverlayStorage implements RecordDisk {
   }
 }
 
-/** The node id is written before the engine opens, so rows without it are not overlay records. */
-function rejectClusterData(directory: DataDirectory, settings: StorageSettings): void {
-  const { path, identityFile } = directory;
+function rejectClusterData({ path, identityFile }: DataDirectory): void {
+  if (identityFile.stored.kind === "nothing") return;
   const hint = "use another directory for the Kademlia overlay node";
-  if (identityFile.stored.kind !== "nothing") {
-    throw new DirectoryError(path, "it belongs to a cluster node", hint);
-  }
-  if (existsSync(enginePath(directory, settings)) && !existsSync(join(path, OVERLAY_NODE_FILE))) {
-    throw new DirectoryError(path, `it has stored rows, but no file ${OVERLAY_NODE_FILE}`, hint);
-  }
+  throw new DirectoryError(path, "it belongs to a cluster node", hint);
 }
 
 /**
- * An invalid file is replaced with a new id. This only moves the node in the overlay, and the node
- * then republishes its records to their new replicas.
+ * Creates an id only if there are no rows. The id is written before the engine opens, so rows
+ * without a valid file may belong to another overlay or to a cluster node.
  */
 async function loadNodeId({ disk, path }: DataDirectory, name: string): Promise<NodeId> {
   const bytes = disk.read(OVERLAY_NODE_FILE, 0, NODE_FILE_BYTES_MAX);
@@ -218,6 +211,13 @@ async function loadNodeId({ disk, path }: DataDirectory, name: string): Promise<
     if (storedName === name) return nodeId(storedId);
     const problem = `it belongs to the Kademlia overlay ${storedName}, not to ${name}`;
     throw new DirectoryError(path, problem, `use --name ${storedName}, or another directory`);
+  }
+  if (storedEngines(path).length > 0) {
+    const file = `its file ${OVERLAY_NODE_FILE} is missing, invalid or unreadable`;
+    const hint =
+      "check the disk and restore that file from a backup, or start with an empty directory, " +
+      "to which the other replicas send their records";
+    throw new DirectoryError(path, `it has stored rows, but ${file}`, hint);
   }
   const node = randomOverlayNodeId();
   const line = utf8Encode(`${node} ${name}\n`);

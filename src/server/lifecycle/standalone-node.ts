@@ -38,6 +38,8 @@ export interface StandaloneNode {
 export interface StandaloneSettings
   extends ReplicationOptions, Pick<NodeSettings, "dataDir" | "storage" | "maxMemory"> {
   readonly onEvent?: (event: NodeEvent) => void;
+  /** See `Host.onFatal`. */
+  readonly onFatal?: (error: unknown) => void;
 }
 
 /** A layout requires an address for every node. This one cannot be dialed. */
@@ -46,6 +48,7 @@ const ID = "solo";
 
 export async function startStandaloneNode({
   onEvent,
+  onFatal,
   ...options
 }: StandaloneSettings = {}): Promise<StandaloneNode> {
   const input = { ...options, id: ID, listen: ADDRESS };
@@ -58,6 +61,7 @@ export async function startStandaloneNode({
   const { host } = createHost({ ...settings, clusterId }, new Tick(), 0, opened);
   const transport = new StandaloneTransport(host);
   host.attach(transport);
+  if (onFatal !== undefined) host.onFatal(onFatal);
   // No restore check is needed, because no other member could have collected tombstones.
   if (opened?.isVerified === false) await opened.markVerified();
   host.start();

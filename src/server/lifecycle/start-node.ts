@@ -80,6 +80,8 @@ export interface RunningNode {
 export interface StartOptions {
   /** Receives every event, including those emitted during startup. */
   readonly onEvent?: (event: NodeEvent) => void;
+  /** Receives the error that stops the node, also during startup. See `Host.onFatal`. */
+  readonly onFatal?: (error: unknown) => void;
   /** Resolves host names. The default uses this machine's hosts file and DNS configuration. */
   readonly resolver?: NameResolver;
   /** Aborts a startup that is waiting to join, to bootstrap, or for the restore check. */
@@ -153,7 +155,9 @@ export async function startNode(
     const create = (opened: NodeStorage | undefined): CreatedNode => {
       const placeholder = joined === undefined ? undefined : placeholderLayout(joined, id);
       const own = { ...settings, id };
-      return createNode(own, socketEnv.tick, bound.port, opened, onEvent, placeholder);
+      const created = createNode(own, socketEnv.tick, bound.port, opened, onEvent, placeholder);
+      if (options.onFatal !== undefined) created.host.onFatal(options.onFatal);
+      return created;
     };
 
     // 4. A node that can join without an operator confirms that it has not been removed.

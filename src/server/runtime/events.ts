@@ -15,6 +15,9 @@ export type StorageEvent = {
   readonly generation: number;
 };
 
+/** The first exception from a read of the LMDB, LevelDB or custom engine since the node started. */
+export type StorageReadEvent = { readonly kind: "storage-read-failed"; readonly problem: string };
+
 /** The progress and result of the check of restored data. See `lifecycle/restore-check.ts`. */
 export type RestoreCheckEvent =
   /** The check is waiting. Emitted whenever the reason changes. */
@@ -83,6 +86,7 @@ export type TransportEvent =
 export type NodeEvent =
   | CoreEvent
   | StorageEvent
+  | StorageReadEvent
   | RestoreCheckEvent
   | ClusterEvent
   | CertificateEvent

@@ -458,6 +458,11 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#tick.schedule();
   }
 
+  readFailed(problem: string): void {
+    // The node can read while it is being constructed, before there is any listener.
+    setImmediate(() => this.emit({ kind: "storage-read-failed", problem }));
+  }
+
   // Effects, which the node calls while it handles an input
 
   send(to: NodeId, message: Message, isLowPriority?: boolean): void {

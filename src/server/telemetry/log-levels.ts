@@ -8,6 +8,7 @@ const KINDS_BY_LEVEL: Readonly<Record<Exclude<LogLevel, "debug">, readonly NodeE
     "row-damaged",
     "key-lost",
     "certificate-rejected",
+    "storage-read-failed",
     "token-file-rejected",
     "restored-data-quarantined",
   ],

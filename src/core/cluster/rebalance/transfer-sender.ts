@@ -102,7 +102,8 @@ export class TransferSender {
     const initial = { epoch, buffered: [], gcEpoch: 0, isDamaged: this.#isRefilling(partition) };
     return this.#pages.serve(from, request, initial, (cursor, scan) => {
       const response = this.#read(cursor, scan, request, pageBytes);
-      if (response.isLast && !response.isDamaged) this.#sentEpochs.set(partition, epoch);
+      const isComplete = response.isLast && !response.isDamaged && !cursor.hasGap;
+      if (isComplete) this.#sentEpochs.set(partition, epoch);
       return response;
     });
   }

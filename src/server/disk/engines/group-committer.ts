@@ -65,6 +65,7 @@ export class GroupCommitter {
   #isFlushPending = false;
   #problem: string | undefined = undefined;
   #isFailureReported = false;
+  #isReadErrorReported = false;
   #closed: (() => void) | undefined = undefined;
   #isClosing = false;
   /** Caches the last read, because a write of a key usually follows a read of it. */
@@ -176,7 +177,9 @@ export class GroupCommitter {
   #readDatabase(dbKey: string): RowRead {
     try {
       return this.#database.read(dbKey);
-    } catch {
+    } catch (error) {
+      if (!this.#isReadErrorReported) this.#events.readFailed?.(messageOf(error));
+      this.#isReadErrorReported = true;
       return DAMAGED;
     }
   }

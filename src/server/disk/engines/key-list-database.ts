@@ -5,6 +5,7 @@
 import { decodeBinaryString } from "../../../core/base/bytes.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import { DAMAGED, type EngineStats } from "../../../core/storage/engine.ts";
+import { errorMessage } from "../directory-error.ts";
 import {
   indexUpperBound,
   listUpperBound,
@@ -67,13 +68,23 @@ export class KeyListDatabase implements NativeDatabase {
     return listLengths;
   }
 
-  /** Finds the key that has this index by scanning the index entries of the partition. */
+  /**
+   * Finds the key that has this index by scanning the index entries of the partition. Resolves to
+   * undefined if the index is unused, and rejects if that cannot be determined.
+   */
   async keyAt(partition: number, index: number): Promise<Key | undefined> {
+    let problem: Error | undefined = undefined;
     for await (const dbKey of this.#keys(listUpperBound(partition), indexUpperBound(partition))) {
-      const bytes = verifyChecksum(this.read(dbKey));
-      if (!(bytes instanceof Uint8Array) || decodeIndex(bytes) !== index) continue;
-      return parseIndexEntryKey(dbKey);
+      try {
+        const bytes = verifyChecksum(this.read(dbKey));
+        if (bytes === DAMAGED) throw new Error("an index entry is damaged too");
+        if (bytes !== undefined && decodeIndex(bytes) === index) return parseIndexEntryKey(dbKey);
+      } catch (error) {
+        // The unreadable entry may belong to another key, so the search continues.
+        problem ??= new Error(errorMessage(error));
+      }
     }
+    if (problem !== undefined) throw problem;
     return undefined;
   }
 
@@ -81,6 +92,10 @@ export class KeyListDatabase implements NativeDatabase {
     const totals = decodeTotals(this.read(TOTALS_KEY));
     if (totals !== undefined && totals !== DAMAGED) return totals;
     return { ...(await this.#recount()), mark: newMark() };
+  }
+
+  get isClosed(): boolean {
+    return this.#closing !== undefined;
   }
 
   close(): Promise<void> {

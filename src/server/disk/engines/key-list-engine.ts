@@ -4,8 +4,9 @@
  * Key ranges may be asynchronous, but `scan` must be synchronous. Each partition therefore has
  * a list of its keys, which a scan reads by index. A key is added to the list in the same batch as
  * its first row. Its index never changes, and is reused after the key is removed. This costs two
- * small extra entries per key, and two lookups per scanned row. The first scan that reaches a
- * damaged list entry misses that key, and starts rebuilding the entry from the key's index entry.
+ * small extra entries per key, and two lookups per scanned row. A scan that reaches a damaged
+ * list entry reports a gap, and starts rebuilding the entry from the key's index entry. If that is
+ * impossible, the engine fails, because no scan of the partition could ever be complete.
  */
 import { assert } from "../../../core/base/assert.ts";
 import { decodeBinaryString } from "../../../core/base/bytes.ts";
@@ -20,6 +21,7 @@ import {
   type ScanSlice,
 } from "../../../core/storage/engine.ts";
 import type { StoreMark } from "../../../core/storage/store-mark.ts";
+import { errorMessage } from "../directory-error.ts";
 import { GroupCommitter } from "./group-committer.ts";
 import { EngineDirectory } from "./engine-directory.ts";
 import { rowLength, withChecksum, verifyChecksum } from "./row-checksum.ts";
@@ -47,8 +49,8 @@ export class KeyListEngine implements NativeEngine {
   /** The reusable indexes, by partition. */
   readonly #freeIndexes: (Set<number> | undefined)[] = [];
 
-  /** The database keys of the damaged list entries for which a repair was started. */
-  readonly #repairedEntries: Set<string> = new Set();
+  /** The searches in progress for the keys of damaged list entries, by database key. */
+  readonly #repairs: Map<string, Promise<Key | undefined>> = new Map();
 
   private constructor(db: KeyListDatabase, committer: GroupCommitter, listLengths: number[]) {
     this.#db = db;
@@ -113,15 +115,21 @@ export class KeyListEngine implements NativeEngine {
     const end = Math.min(first + limit, count);
     const entries: RowEntry[] = [];
     const damaged: Key[] = [];
+    let hasGap = false;
     for (let index = first; index < end; index++) {
       const key = this.#keyAt(partition, index);
+      if (key === DAMAGED) {
+        hasGap = true;
+        continue;
+      }
       const row = key === undefined ? undefined : this.get(partition, key);
       if (key === undefined || row === undefined) continue;
       if (row === DAMAGED) damaged.push(key);
       else entries.push({ key, row });
     }
     const next = end < count ? end : undefined;
-    return damaged.length === 0 ? { entries, next } : { entries, next, damaged };
+    const slice = damaged.length === 0 ? { entries, next } : { entries, next, damaged };
+    return hasGap ? { ...slice, hasGap } : slice;
   }
 
   get mark(): StoreMark {
@@ -159,7 +167,7 @@ export class KeyListEngine implements NativeEngine {
     const index = this.#indexOf(partition, key);
     this.#committer.remove(indexEntryKey(partition, key));
     if (index === undefined) return;
-    this.#committer.remove(listEntryKey(partition, index));
+    this.#setListEntry(listEntryKey(partition, index), undefined);
     this.#setFree(partition, index);
   }
 
@@ -170,7 +178,7 @@ export class KeyListEngine implements NativeEngine {
 
   #list(partition: number, key: Key): void {
     const index = this.#takeFree(partition) ?? this.#listLengths[partition] ?? 0;
-    this.#committer.put(listEntryKey(partition, index), withChecksum(Buffer.from(key, "latin1")));
+    this.#setListEntry(listEntryKey(partition, index), key);
     this.#committer.put(indexEntryKey(partition, key), withChecksum(encodeIndex(index)));
     this.#listLengths[partition] = Math.max(this.#listLengths[partition] ?? 0, index + 1);
   }
@@ -186,30 +194,38 @@ export class KeyListEngine implements NativeEngine {
     return undefined;
   }
 
-  #keyAt(partition: number, index: number): Key | undefined {
+  #keyAt(partition: number, index: number): Key | undefined | typeof DAMAGED {
     const entry = verifyChecksum(this.#committer.read(listEntryKey(partition, index)));
     if (entry === undefined) this.#setFree(partition, index);
     if (entry === DAMAGED) this.#repair(partition, index);
-    if (entry === undefined || entry === DAMAGED) return undefined;
+    if (entry === undefined || entry === DAMAGED) return entry;
     return decodeBinaryString(entry, 0, entry.length) as Key;
   }
 
   /**
-   * Rebuilds a damaged list entry, at most once. The new entry is visible as soon as it is put, and
-   * is committed with the next batch.
+   * Rebuilds a damaged list entry. The new entry is visible as soon as it is set, and is committed
+   * with the next batch.
    */
   #repair(partition: number, index: number): void {
     const dbKey = listEntryKey(partition, index);
-    if (this.#repairedEntries.has(dbKey)) return;
-    this.#repairedEntries.add(dbKey);
-    const put = (key: Key | undefined): void => {
-      // The key may have been removed in the meantime, and its index reused.
-      if (key === undefined || this.#indexOf(partition, key) !== index) return;
-      if (verifyChecksum(this.#committer.read(dbKey)) !== DAMAGED) return;
-      this.#committer.put(dbKey, withChecksum(Buffer.from(key, "latin1")));
+    if (this.#repairs.has(dbKey)) return;
+    const search = this.#db.keyAt(partition, index);
+    this.#repairs.set(dbKey, search);
+    const isCurrent = (): boolean => this.#repairs.get(dbKey) === search && !this.#db.isClosed;
+    const onFound = (key: Key | undefined): void => {
+      if (isCurrent()) this.#setListEntry(dbKey, key);
     };
-    // If the database is closed or the iteration fails, the entry stays damaged.
-    this.#db.keyAt(partition, index).then(put, () => {});
+    const onError = (error: unknown): void => {
+      if (isCurrent()) this.#committer.fail(`the keys could not be listed: ${errorMessage(error)}`);
+    };
+    search.then(onFound, onError);
+  }
+
+  /** Sets or removes a list entry. This cancels its repair, whose result would be out of date. */
+  #setListEntry(dbKey: string, key: Key | undefined): void {
+    if (this.#repairs.size > 0) this.#repairs.delete(dbKey);
+    if (key === undefined) this.#committer.remove(dbKey);
+    else this.#committer.put(dbKey, withChecksum(Buffer.from(key, "latin1")));
   }
 
   #setFree(partition: number, index: number): void {

@@ -13,7 +13,8 @@ export interface StorageEngine {
   /**
    * Opens or creates a database, and recovers it after a crash. The directory exists, and no other
    * node uses it. All data must be in it, because a node discards its rows by renaming it. Throw if
-   * the data is unreadable, instead of starting empty or dropping completed writes.
+   * the data is unreadable, instead of starting empty or dropping completed writes. Everything that
+   * `open` recovers must be durable before it returns, so sync the files that it has read.
    */
   open(directory: string): EngineDatabase | Promise<EngineDatabase>;
 }
