@@ -100,7 +100,7 @@ test("overlay: flags of start take effect", async (context) => {
     [exposed, /--allow-insecure/],
     [grpc, /grpc/],
     [["--listen", at(port), "--grpc", at(grpcPort), "--tokens", join(dir, "none")], /tokens/],
-    [["--ttl", "1m"], /recordTtlMs/],
+    [["--ttl", "500ms"], /ttl/i],
   ];
   for (const [flags, problem] of rejected) {
     const { code, stderr } = await gramme(["overlay", "start", ...flags]);
@@ -112,7 +112,7 @@ test("overlay: flags of start take effect", async (context) => {
     await node.stop();
     return node.readyLine;
   };
-  const first = await readyLine(...exposed, "--allow-insecure");
+  const first = await readyLine(...exposed, "--allow-insecure", "--ttl", "1m");
   assert.ok(first.includes(` at ${at(port)},`), first);
   assert.equal(await readyLine(...grpc, "--grpc-allow-anonymous"), first, "it keeps its id");
 });
