@@ -51,6 +51,8 @@ export class Namespace {
       await namespace.#printState();
       throw error;
     } finally {
+      // If a pod still exists, Kubernetes waits half of its grace period before it checks again.
+      await printOutput(namespace.kubectl("delete", "statefulsets,pods", "--all", "--timeout=5m"));
       await printOutput(run("kubectl", ["delete", "namespace", name, "--timeout=5m"]));
     }
   }
