@@ -77,7 +77,7 @@ async function kill(dev: Dev, id: string): Promise<void> {
 }
 
 async function startAgain(dev: Dev, id: string): Promise<RunningProcess> {
-  const hint = new RegExp(`^ +gramme (start --id ${id} .*)$`, "m");
+  const hint = new RegExp(`^ +node .* (start --id ${id} .*)$`, "m");
   await until("dev prints the restart command", () => hint.test(dev.running.stderr));
   return RunningProcess.start(hint.exec(dev.running.stderr)![1]!.split(" "));
 }

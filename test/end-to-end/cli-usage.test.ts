@@ -70,7 +70,7 @@ const REFUSED: readonly (readonly [words: string, complaint: RegExp])[] = [
   ["overlay put key value --mode cas", /--mode.*'cas' is invalid.*overwrite, siblings/],
   ["overlay start --listen 0.0.0.0:7500", /listen: .*0\.0\.0\.0/],
   ["overlay start --name a/b", /name: .*"a\/b"/],
-  ["overlay start --ttl 1m", /kademlia\.recordTtlMs: .*60000/],
+  ["overlay start --ttl 0s", /kademlia\.recordTtlMs: .*"0s"/],
   ["bench --operation scan", /--operation.*'scan' is invalid/],
 ];
 

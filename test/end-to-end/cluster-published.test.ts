@@ -159,6 +159,8 @@ test("published address: a dead node is reported, and the others stay reachable"
   const client = await RemoteClient.connect([at(native)], { tls, token: root });
   await nodes[0]!.stop("SIGKILL");
   const [dead, ...others] = client.layout().nodes;
+  // The first call may use a connection that was open before the kill.
+  assert.ok("detail" in (await client.status(dead!.id)));
   const failure = await client.status(dead!.id);
   assert.match("detail" in failure ? failure.detail : "", /relayed through .*UNREACHABLE/);
   for (const { id } of others) assert.ok("pid" in (await client.status(id)), id);
