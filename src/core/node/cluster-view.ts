@@ -1,0 +1,183 @@
+/**
+ * The documents that describe a whole cluster, as the HTTP API returns them. Their size grows with
+ * the number of nodes plus the number of partitions, and never with the number of node pairs.
+ */
+import type { RequestsStatus } from "./status.ts";
+
+/** The response of `GET /v1/cluster`. The replicas of each partition are in `GET /v1/layout`. */
+export interface ClusterView {
+  readonly clusterId: string;
+  /** The node that queried the members. */
+  readonly servedBy: string;
+  /** When the members were queried, in Unix milliseconds. A cached document repeats this time. */
+  readonly time: number;
+  /** The layout epoch. */
+  readonly epoch: number;
+  readonly replicas: number;
+  /** The number of replicas that a request with the default R or W needs. */
+  readonly quorum: number;
+  readonly partitionCount: number;
+  readonly verdict: ClusterVerdict;
+  /** The partitions in which no quorum of usable replicas is connected, in ascending order. */
+  readonly unavailablePartitions: readonly number[];
+  /** All members, sorted by ID. */
+  readonly nodes: readonly MemberOverview[];
+  /** Pairs of running nodes that are not connected. At most 100 are listed. */
+  readonly linksDown: readonly (readonly [string, string])[];
+  readonly hints: readonly TargetBacklog[];
+  readonly repair: RepairView;
+  readonly tombstones: TombstonesView;
+  /** Null unless a layout change is in progress. */
+  readonly change: ChangeProgress | null;
+}
+
+export interface ClusterVerdict {
+  /** `unavailable` means that some partitions have no quorum. */
+  readonly level: "healthy" | "degraded" | "unavailable";
+  /** One sentence. */
+  readonly headline: string;
+  /** One sentence per cause, the most severe first. Empty if the cluster is healthy. */
+  readonly reasons: readonly string[];
+}
+
+/** Explains work that is not finished. */
+export interface PendingWork {
+  /** A sentence that states what the work is doing or waiting for. Empty if no work remains. */
+  readonly reason: string;
+  /** Null if the work is blocked or there is no estimate yet. */
+  readonly etaMs: number | null;
+}
+
+/**
+ *     up            serves requests
+ *     refilling     serves requests, but still lacks some of its partitions
+ *     waiting       waits for the check of its restored data
+ *     stopping      is shutting down
+ *     unreachable   did not respond to this query, but other members are connected to it
+ *     down          did not respond, and no responding member is connected to it
+ */
+export type MemberCondition = "up" | "refilling" | "waiting" | "stopping" | "unreachable" | "down";
+
+export interface MemberOverview {
+  readonly id: string;
+  readonly address: string;
+  readonly zone: string;
+  readonly weight: number;
+  readonly state: MemberCondition;
+  /** 0 if the node responded. Null if no responding member has received data from it. */
+  readonly lastSeenMs: number | null;
+  /** Sentences about conditions of this node that an operator should know. */
+  readonly warnings: readonly string[];
+  /** Null if the node did not respond. */
+  readonly stats: MemberStats | null;
+}
+
+export interface MemberStats {
+  readonly version: string;
+  readonly uptimeMs: number;
+  /** Counted since the node started. Two readings give rates and percentiles. */
+  readonly requests: RequestsStatus;
+  readonly openRequests: number;
+  /** The load pressure, from 0 to 1. */
+  readonly pressure: number;
+  /** CPU time since the process started. */
+  readonly cpuMs: number;
+  readonly residentBytes: number;
+  readonly memoryLimitBytes: number;
+  /** Stored rows, including tombstones and hints. */
+  readonly keys: number;
+  readonly bytes: number;
+  /** Null for a node that stores its data in memory. */
+  readonly disk: { readonly sizeBytes: number; readonly freeBytes: number } | null;
+  /** Hints that this node stores for other nodes. */
+  readonly hints: number;
+  readonly tombstones: number;
+  /** Null unless the node is refilling. The counts are partitions. */
+  readonly refill:
+    | (PendingWork & { readonly remaining: number; readonly completed: number })
+    | null;
+}
+
+/** The hints that all responding nodes store for one target. */
+export interface TargetBacklog extends PendingWork {
+  readonly target: string;
+  /** The nodes that store the hints. */
+  readonly holders: readonly string[];
+  readonly keys: number;
+  readonly bytes: number;
+  readonly state: "waiting" | "delivering" | "backing-off" | "dropping";
+}
+
+/** Anti-entropy on all responding nodes. A pair is a node's partition and one other replica. */
+export interface RepairView extends PendingWork {
+  readonly pairs: number;
+  /** Pairs that were verified as in sync since their node started. */
+  readonly verified: number;
+  /** Pairs for which a repair was requested and has not finished. */
+  readonly pending: number;
+  /** By partition, the time since all of its replicas were verified, or null if they never were. */
+  readonly verifiedMs: readonly (number | null)[];
+}
+
+export interface TombstonesView extends PendingWork {
+  /** Tombstones that are not collected yet. Each deleted key counts once. */
+  readonly count: number;
+}
+
+export interface ChangeProgress extends PendingWork {
+  readonly isPaused: boolean;
+  readonly joining: readonly string[];
+  readonly leaving: readonly string[];
+  /** The number of partitions in each stage. */
+  readonly stages: {
+    readonly waiting: number;
+    readonly transferring: number;
+    readonly draining: number;
+    readonly moved: number;
+  };
+  readonly transfers: readonly TransferView[];
+}
+
+export interface TransferView {
+  readonly partition: number;
+  /** The node whose rows the receiver is waiting for, if any. */
+  readonly from: string | null;
+  readonly to: string;
+  readonly rows: number;
+  readonly bytes: number;
+}
+
+/** An entry of `GET /v1/events`, which returns `{ events }` with the newest first. */
+export interface EventEntry {
+  /** Unix milliseconds, by the clock of `node`. */
+  readonly time: number;
+  /** The node that recorded the event. */
+  readonly node: string;
+  readonly level: "info" | "warn" | "error";
+  /** The name of the event in the node's log. */
+  readonly kind: string;
+  /** A sentence. It never contains a key. */
+  readonly message: string;
+}
+
+/** The response of `GET /v1/locate/{bucket}/{key}`. */
+export interface KeyLocation {
+  readonly slot: number;
+  readonly partition: number;
+  /** The position on the ring, from 0 to 1. */
+  readonly position: number;
+  /** The partition's replicas, starting with the preferred coordinator. */
+  readonly replicas: readonly string[];
+  /** Nodes that become replicas when the layout change in progress completes. */
+  readonly pending: readonly string[];
+  /** The first nodes that store hints for unavailable replicas, in the order of use. */
+  readonly fallbacks: readonly string[];
+}
+
+/** The response of `GET /v1/grants`. */
+export interface GrantsView {
+  /** False if the gateway accepts requests without a token. */
+  readonly isTokenRequired: boolean;
+  /** As in the token file, such as `read carts/*` or `admin`. Empty without a valid token. */
+  readonly grants: readonly string[];
+}
