@@ -3,6 +3,7 @@
  *
  *     bundle/              the entry points in "exports" of package.json, and the shared chunks
  *     bin/gramme.js        the CLI, which uses the same chunks
+ *     gramme-console/      the web console, from the sources in console/
  *     gramme.schema.json   the JSON Schema of the configuration file
  *     .npmignore           the list of the files in dist/ that `npm pack` includes
  *     package.json         maps "gramme" to the unbundled modules, for tests and benchmarks
@@ -35,7 +36,7 @@ interface PackageManifest {
   readonly peerDependencies: Readonly<Record<string, string>>;
 }
 
-const FOLDERS = ["bin", "bundle"];
+const FOLDERS = ["bin", "bundle", "gramme-console"];
 const RELATIVE_IMPORT = /(?:\bfrom |\bimport[ (])"(\.[^"]*)\.[jt]s"/g;
 const PACKAGE = /^.*[/\\]node_modules[/\\](@[^/\\]+[/\\])?[^/\\]+/;
 
@@ -84,6 +85,34 @@ function importedDeclarations(path: string): string[] {
 
 function formatJson(value: unknown): string {
   return `${JSON.stringify(value, undefined, 2)}\n`;
+}
+
+/** Returns the files of the console by name. Its style sheets are joined, shared ones first. */
+async function bundleConsole(): Promise<Record<string, string>> {
+  const build = await rolldown({
+    input: "console/main.tsx",
+    platform: "browser",
+    logLevel: "warn",
+  });
+  const { output: chunks } = await build.generate({
+    minify: true,
+    codeSplitting: false,
+    postBanner: ({ moduleIds }) => licensesOf(moduleIds),
+  });
+  await build.close();
+  const sheets = readdirSync("console", { recursive: true, encoding: "utf8" })
+    .filter((path) => path.endsWith(".css") && !path.startsWith("playground"))
+    .toSorted()
+    .toSorted((one, other) => Number(other.startsWith("styles")) - Number(one.startsWith("styles")))
+    .map((path) => join("console", path));
+  return {
+    "index.html": readFileSync("console/index.html", "utf8"),
+    "icon.svg": readFileSync("console/icon.svg", "utf8"),
+    "console.js": chunks[0].code,
+    "console.css": ["node_modules/uplot/dist/uPlot.min.css", ...sheets]
+      .map((path) => readFileSync(path, "utf8"))
+      .join("\n"),
+  };
 }
 
 const manifest = JSON.parse(readFileSync("package.json", "utf8")) as PackageManifest;
@@ -162,6 +191,10 @@ for (const file of output) {
   replace(join("dist", file.fileName), file.type === "chunk" ? file.code : file.source);
 }
 const generated = new Set(output.map(({ fileName }) => fileName));
+for (const [name, content] of Object.entries(await bundleConsole())) {
+  replace(join("dist/gramme-console", name), content);
+  generated.add(`gramme-console/${name}`);
+}
 for (const folder of FOLDERS) {
   for (const name of readdirSync(join("dist", folder))) {
     if (!generated.has(`${folder}/${name}`)) rmSync(join("dist", folder, name), { force: true });
@@ -175,7 +208,7 @@ const declarations = reachable(
   entryPoints.map(({ types }) => types),
   importedDeclarations,
 );
-const shipped = ["/gramme.schema.json", "/bin/gramme.js", "/bundle/*.js"];
+const shipped = ["/gramme.schema.json", "/bin/gramme.js", "/bundle/*.js", "/gramme-console/*"];
 shipped.push(...[...declarations].map((path) => `/${path}`));
 replace("dist/.npmignore", ["*", "!*/", ...shipped.map((path) => `!${path}`), ""].join("\n"));
 

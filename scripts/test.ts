@@ -30,7 +30,7 @@ const SIMULATION_SUITE = [
 const LONG_SUITE = [
   /^test\/acceptance\//,
   /^test\/chaos\/chaos\./,
-  /^test\/(deploy|monitoring|package)\//,
+  /^test\/(browser|deploy|monitoring|package)\//,
   /^test\/conformance\/(log|level|lmdb|file|custom)-engine\./,
   /^test\/end-to-end\/(backup-|cli-|cluster-|durable-|grpc|host-joining|overlay-kills|rolling-)/,
   /^test\/end-to-end\/(memory-attacks|tutorials)\./,

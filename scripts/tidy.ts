@@ -53,7 +53,7 @@ const IGNORED_FOLDERS = new Set([
 export function tidy(): Finding[] {
   const paths = listFiles(".");
   const sources = paths
-    .filter((path) => /^(src|test|bench|examples|scripts)\/.*\.ts$/.test(path))
+    .filter((path) => /^(src|console|test|bench|examples|scripts)\/.*\.tsx?$/.test(path))
     .map((path) => readSource(path, readFileSync(path, "utf8")));
   const manifest = JSON.parse(readFileSync("package.json", "utf8")) as Manifest;
   const lock = JSON.parse(readFileSync("package-lock.json", "utf8")) as Lock;

@@ -103,7 +103,7 @@ function checkImport(path: string, specifier: string): string | undefined {
     if (!isProduct || mayImportPackage(path, specifier)) return undefined;
     return `this folder may not import the package "${specifier}"`;
   }
-  if (!/\.(ts|json)$/.test(target)) return `"${specifier}" must end in .ts`;
+  if (!/\.(tsx?|json)$/.test(target)) return `"${specifier}" must end in .ts`;
   if (path.startsWith("examples/") && target.startsWith("src/")) {
     return `examples use the public API: import "gramme", not "${specifier}"`;
   }

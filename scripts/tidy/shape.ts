@@ -24,7 +24,7 @@ function withoutStrings({ text, code, comments }: SourceText): string {
 }
 
 export function findMissingHeader(source: SourceText): Finding[] {
-  if (!source.path.startsWith("src/") || isTest(source.path)) return [];
+  if (!/^(src|console)\//.test(source.path) || isTest(source.path)) return [];
   const body = source.text.replace(/^#!.*\n/, "");
   if (/^\/\*\*|^\/\/ ?\S/.test(body)) return [];
   const message = "the file must start with a comment that explains its purpose";
@@ -38,7 +38,7 @@ export function findDefaultExport(source: SourceText): Finding[] {
 }
 
 export function findBadName(source: SourceText): Finding[] {
-  const parts = source.path.replace(/(\.test)?\.ts$/, "").split("/");
+  const parts = source.path.replace(/(\.test)?\.tsx?$/, "").split("/");
   return parts.flatMap((part) => {
     if (!/^[a-z0-9]+(-[a-z0-9]+)*$/.test(part)) {
       return [{ path: source.path, line: 1, message: `"${part}" is not kebab-case` }];

@@ -1,6 +1,7 @@
 /** The table of all HTTP routes, used by the router, the OpenAPI document and the tests. */
 import { jsonResponse, JSON_TYPE } from "./response.ts";
 import { BATCH_ROUTE } from "./batch-route.ts";
+import { CONSOLE_ROUTES } from "./console-routes.ts";
 import { KV_ROUTES } from "./kv-routes.ts";
 import { NODE_ROUTES } from "./node-routes.ts";
 import { openApi } from "./openapi.ts";
@@ -16,6 +17,7 @@ export const ROUTES: readonly Route[] = [
   BATCH_ROUTE,
   ...NODE_ROUTES,
   ...ADMIN_ROUTES,
+  ...CONSOLE_ROUTES,
   {
     method: "GET",
     path: "/openapi.json",

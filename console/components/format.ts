@@ -1,0 +1,49 @@
+/** Formats numbers, sizes and times for display. */
+
+const COUNT = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
+const SHORT = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
+const BYTE_UNITS = ["B", "KiB", "MiB", "GiB", "TiB"];
+
+export function formatCount(count: number): string {
+  return COUNT.format(count);
+}
+
+/** Keeps three significant digits, as in 12.3K. */
+export function formatShort(value: number): string {
+  return SHORT.format(value);
+}
+
+/** Returns "1 node" or "3 nodes". */
+export function plural(count: number, noun: string): string {
+  return `${formatCount(count)} ${noun}${count === 1 ? "" : "s"}`;
+}
+
+export function formatBytes(bytes: number): string {
+  const power = Math.min(BYTE_UNITS.length - 1, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
+  const value = bytes / 1024 ** power;
+  return `${value.toFixed(power > 0 && value < 100 ? 1 : 0)} ${BYTE_UNITS[power]}`;
+}
+
+export function formatDuration(ms: number): string {
+  if (ms < 999.5) return `${Number(ms.toPrecision(ms < 10 ? 2 : 3))} ms`;
+  const seconds = Math.round(ms / 1_000);
+  if (seconds < 120) return `${seconds} s`;
+  if (seconds < 7_200) return `${Math.round(seconds / 60)} min`;
+  if (seconds < 172_800) return `${Math.round(seconds / 3_600)} h`;
+  return `${Math.round(seconds / 86_400)} days`;
+}
+
+export function formatAgo(ms: number): string {
+  return ms < 1_000 ? "just now" : `${formatDuration(ms)} ago`;
+}
+
+/** Formats milliseconds since the Unix epoch as the local time of day. */
+export function formatTime(epochMs: number): string {
+  return new Date(epochMs).toLocaleTimeString("en-GB");
+}
+
+/** Capitalizes a message of the API and ends it with a period. A leading node ID is kept as is. */
+export function sentence(text: string): string {
+  const capitalized = text.replace(/^[a-z](?=[a-z]*[ ,])/, (first) => first.toUpperCase());
+  return /[.?!]$/.test(text) ? capitalized : `${capitalized}.`;
+}
