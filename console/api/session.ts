@@ -1,0 +1,42 @@
+/** The state that all views share: the token's grants, and one poll of the cluster's state. */
+import { createContext } from "preact";
+import { useContext } from "preact/hooks";
+import type { ClusterView, GrantsView } from "#src/core/node/cluster-view.ts";
+import type { Polled } from "./use-poll.ts";
+
+/** Decides which controls are shown. The API enforces the grants. */
+export interface Grants {
+  readonly canMonitor: boolean;
+  readonly isAdmin: boolean;
+  /** `path` is "bucket/key", or a prefix of it. */
+  readonly can: (permission: "read" | "write", path: string) => boolean;
+}
+
+export function grantsOf({ isTokenRequired, grants }: GrantsView): Grants {
+  const isAdmin = !isTokenRequired || grants.includes("admin");
+  const covers = (grant: string, wanted: string) =>
+    grant.endsWith("*") && wanted.startsWith(grant.slice(0, -1));
+  return {
+    isAdmin,
+    canMonitor: isAdmin || grants.includes("monitor"),
+    can: (permission, path) =>
+      !isTokenRequired || grants.some((grant) => covers(grant, `${permission} ${path}`)),
+  };
+}
+
+export const GrantsContext = createContext(grantsOf({ isTokenRequired: false, grants: [] }));
+
+export const ClusterContext = createContext<Polled<ClusterView>>({
+  data: undefined,
+  error: undefined,
+  refresh: () => {},
+});
+
+export function useGrants(): Grants {
+  return useContext(GrantsContext);
+}
+
+/** `data` stays undefined without the `monitor` grant. The frame displays the error. */
+export function useCluster(): Polled<ClusterView> {
+  return useContext(ClusterContext);
+}
