@@ -141,6 +141,7 @@ const bundle = await rolldown({
   input: {
     ...Object.fromEntries(entryPoints.map(({ name, source }) => [name, `dist/${source}`])),
     "bin/gramme": "dist/cli/main.js",
+    "bundle/link-filter": "dist/cli/node/link-filter.js",
     "bundle/sim-worker": "dist/cli/sim/sim-worker.js",
   },
   platform: "node",

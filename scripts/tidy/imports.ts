@@ -12,7 +12,14 @@ import { lineOf, type SourceText } from "./source-text.ts";
  */
 const LAYERS: Readonly<Record<string, readonly string[]>> = {
   src: ["cli", "*", "adapters conformance gateway", "overlay", "server client", "net sim", "core"],
-  "src/cli": ["*", "bench overlay", "node backup inspect cluster security sim", "kv", "shared"],
+  "src/cli": [
+    "*",
+    "dev",
+    "bench overlay",
+    "node backup inspect cluster security sim",
+    "kv",
+    "shared",
+  ],
   "src/gateway": ["http grpc redis", "backend", "auth"],
   "src/gateway/redis": ["*", "commands", "session", "resp"],
   "src/server": ["lifecycle", "transport telemetry", "admin", "runtime", "config", "disk", "*"],

@@ -31,7 +31,7 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
     {
       name: "dev",
       summary: "Run a local cluster for development",
-      load: async () => (await import("./node/dev.ts")).defineDev,
+      load: async () => (await import("./dev/dev.ts")).defineDev,
     },
     {
       name: "start",

@@ -71,6 +71,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   ["test/end-to-end/cli-start", "cli: start without arguments keeps its data", ["start --memory"]],
   ["test/end-to-end/cli-watch", "watch: ", ["watch --bucket --mode --prefix --count --json"]],
   ["test/end-to-end/cli-replica", "get --replica: ", ["get --replica"]],
+  ["test/end-to-end/cli-dev-server", "dev server: ", ["dev --console-port"]],
   ["test/end-to-end/cli-dev", "dev: a detached cluster", ["dev --detach --stop"]],
   [
     "test/end-to-end/cli-start",

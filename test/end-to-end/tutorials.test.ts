@@ -37,8 +37,8 @@ const START_COMMAND = "npm ci && npm start";
 /** test/package/ covers packing and installing. */
 const SKIPPED_COMMAND = /^npm (?:ci && npm (?:test|pack)|install \/path\/to\/\S+\.tgz)$/;
 
-/** The native, HTTP and Redis ports of the three nodes of `gramme dev`. */
-const DEFAULT_PORTS = [7400, 7401, 7402, 7480, 7481, 7482, 6379, 6380, 6381];
+/** The native, HTTP and Redis ports of the three nodes of `gramme dev`, and its console port. */
+const DEFAULT_PORTS = [7400, 7401, 7402, 7480, 7481, 7482, 6379, 6380, 6381, 7479];
 /** These commands keep running, as if in a terminal of their own. */
 const SERVER_COMMAND = /\bgramme(?:\.js)? (?:dev|start)\b/;
 const COMMAND_TIMEOUT_MS = 60_000;
@@ -151,6 +151,7 @@ class Sandbox {
       ...Object.fromEntries(inherited),
       GRAMME_BASE_PORT: String(this.#port(7400)),
       GRAMME_HTTP_PORT: String(this.#port(7480)),
+      GRAMME_CONSOLE_PORT: String(this.#port(7479)),
       GRAMME_REDIS_PORT: String(this.#port(6379)),
       GRAMME_NODE: at(this.#port(7400)),
       // Makes redis-cli format its replies as it does in a terminal.

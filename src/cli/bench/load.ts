@@ -21,6 +21,8 @@ export interface LoadPlan {
   readonly keys: number;
   readonly seconds: number;
   readonly warmUpSeconds: number;
+  /** Ends the run early. */
+  readonly signal?: AbortSignal;
 }
 
 export interface LoadResult {
@@ -104,13 +106,14 @@ class LoadGenerator {
   }
 
   #sendDue(nowMs: number = this.#elapsedMs): void {
-    const { rate, inFlight, keys, seconds } = this.#plan;
+    const { rate, inFlight, keys, seconds, signal } = this.#plan;
     while (this.#inFlight < inFlight) {
       const dueMs = rate === undefined ? nowMs : (this.#sent * 1_000) / rate;
       // Late requests get one extra second. Preloading stops early if no write succeeds.
-      const isDone = this.#isPreloading
+      const isComplete = this.#isPreloading
         ? this.#sent >= keys || (this.#all.count === 0 && this.#sent >= 2 * inFlight)
         : Math.max(Math.min(dueMs, nowMs), nowMs - 1_000) >= seconds * 1_000;
+      const isDone = isComplete || signal?.aborted === true;
       if (isDone && this.#inFlight === 0) this.#onEnd();
       if (isDone || dueMs > nowMs) return;
       this.#send(dueMs);

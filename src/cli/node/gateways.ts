@@ -266,11 +266,6 @@ export function grpcPortFlag(command: Command): void {
   );
 }
 
-/** Returns the gRPC arguments for the `dev` node with this index. */
-export function grpcArgs({ grpcPort }: GrpcPortFlags, index: number): readonly string[] {
-  return grpcPort === undefined ? [] : ["--grpc", `127.0.0.1:${grpcPort + index}`];
-}
-
 function onGrpcBug(error: unknown): void {
   printError("internal error while handling a gRPC call; this is a bug in gramme");
   printStderr(error instanceof Error ? (error.stack ?? error.message) : String(error));

@@ -27,7 +27,7 @@ export class DevControl {
   readonly #server: Server;
   readonly #sockets: Set<Socket> = new Set();
 
-  static async listen(basePort: number, addresses: readonly string[]): Promise<DevControl> {
+  static async listen(basePort: number, addresses: () => readonly string[]): Promise<DevControl> {
     await prepareDevFiles(basePort);
     const control = new DevControl(addresses);
     const path = socketPath(basePort);
@@ -41,11 +41,11 @@ export class DevControl {
     return control;
   }
 
-  private constructor(addresses: readonly string[]) {
+  private constructor(addresses: () => readonly string[]) {
     this.#server = createServer((socket) => {
       this.#sockets.add(socket);
       socket.on("error", () => {}).on("close", () => this.#sockets.delete(socket));
-      socket.write(`${addresses.join(",")}\n`);
+      socket.write(`${addresses().join(",")}\n`);
     });
     this.stopRequested = new Promise((resolve) => {
       this.#server.on("connection", (socket) => {

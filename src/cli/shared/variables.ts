@@ -7,6 +7,7 @@ const COMMAND_VARIABLES = [
   "BASE_PORT",
   "BUCKET",
   "CONFIG",
+  "CONSOLE_PORT",
   "GRPC_PORT",
   "HTTP_PORT",
   "NODE",

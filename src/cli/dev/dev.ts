@@ -5,8 +5,8 @@
  * hand. A node that exits is reported but not restarted, so that you can observe the cluster
  * without it. The nodes stop when this process ends, even if it is killed.
  */
-import { resolve } from "node:path";
 import { Option, type Command } from "commander";
+import { CLUSTER_DEFINED_FIELDS } from "../../server/config/node-settings.ts";
 import { SHARED_SETTINGS } from "../../server/config/process-settings.ts";
 import { DevControl, devLogPath, stopDevCluster } from "../shared/dev-control.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
@@ -14,6 +14,8 @@ import { BASE_PORT_DEFAULT, addExamples, integerIn, NODE_DEFAULT } from "../shar
 import { rejectFlags } from "../shared/ignored-input.ts";
 import { colorize, formatCount, print, printStderr } from "../shared/output.ts";
 import { waitForStopSignal } from "../shared/stop-signal.ts";
+import { DevCluster, NODES_MAX } from "./dev-cluster.ts";
+import type { DevServer } from "./dev-server.ts";
 import { Foreground, isBackgroundProcess, runInBackground } from "./detach.ts";
 import {
   httpPortFlag,
@@ -21,30 +23,26 @@ import {
   httpPortsOf,
   grpcPortFlag,
   type GrpcPortFlags,
-  grpcArgs,
   redisPortFlag,
   type RedisPortFlags,
   redisPortsOf,
-} from "./gateways.ts";
-import {
-  type DevNode,
-  LocalCluster,
-  localMembers,
-  type LocalClusterMember,
-} from "./local-cluster.ts";
-import { addSettingFlags, checkSettings, readSettings, toArgs } from "./resolved-config.ts";
-import { grammeCommand } from "./shell-command.ts";
+} from "../node/gateways.ts";
+import type { DevNode } from "../node/dev-node.ts";
+import { localMembers, type LocalClusterMember } from "../node/local-cluster.ts";
+import { addSettingFlags, checkSettings, readSettings, toArgs } from "../node/resolved-config.ts";
+import { grammeCommand } from "../node/shell-command.ts";
 import { defaultMaxMemory } from "../../server/config/max-memory.ts";
 
 interface DevFlags extends HttpPortFlags, GrpcPortFlags, RedisPortFlags {
   readonly dataDir: string;
+  readonly consolePort?: number;
   readonly memory?: true;
   readonly detach?: true;
   readonly stop?: true;
 }
 
 const DIR_DEFAULT = ".gramme/dev";
-const NODES_MAX = 32;
+const CONSOLE_PORT_DEFAULT = 7479;
 const PORT_MAX = 65_535;
 const STOP_TIMEOUT_MS = 30_000;
 
@@ -60,10 +58,15 @@ export function defineDev(command: Command): void {
       new Option(
         "--base-port <port>",
         "port of n0; each further node uses the next port. With another port than the default, " +
-          "HTTP and Redis are off unless you set --http-port and --redis-port",
+          "the console, HTTP and Redis are off unless you set their ports",
       )
         .env("GRAMME_BASE_PORT")
         .default(BASE_PORT_DEFAULT)
+        .argParser(integerIn(1, PORT_MAX)),
+    )
+    .addOption(
+      new Option("--console-port <port>", "port of the console, with controls to break the cluster")
+        .env("GRAMME_CONSOLE_PORT")
         .argParser(integerIn(1, PORT_MAX)),
     )
     .addOption(
@@ -90,29 +93,44 @@ export function defineDev(command: Command): void {
     if (flags.stop) return stop(command, flags.basePort);
     if (flags.detach && !isBackgroundProcess()) return runInBackground(flags.basePort);
     if (flags.memory) rejectFlags(command, ["--data-dir"], "has no effect with --memory");
+    const consolePort = consolePortOf(flags);
+    const dataDir = flags.memory === true ? undefined : flags.dataDir;
     const members = membersOf(flags);
     const configured = await readSettings(command, SHARED_SETTINGS);
     // Report an invalid setting once, before any node starts.
     const { id, address: listen } = members[0]!;
-    const storage = flags.memory === true ? {} : { dataDir: flags.dataDir };
-    checkSettings(configured, { id, listen, peers: members, ...storage });
+    checkSettings(configured, { id, listen, peers: members, ...(dataDir && { dataDir }) });
     const httpPorts = httpPortsOf(flags);
     const redisPorts = await redisPortsOf(flags);
     // The nodes share this machine's memory.
     const share = ["--max-memory", `${defaultMaxMemory(members.length)}B`];
-    const shared = [...toArgs(configured), ...(configured.has("maxMemory") ? [] : share)];
-    const argsFor = (member: LocalClusterMember): readonly string[] => {
-      const index = members.indexOf(member);
-      const dir =
-        flags.memory === true ? ["--memory"] : ["--data-dir", resolve(flags.dataDir, member.id)];
-      const httpPort = httpPorts[index];
-      const http = httpPort === undefined ? [] : ["--http", `127.0.0.1:${httpPort}`];
-      const redisPort = redisPorts[index];
-      const redis = redisPort === undefined ? [] : ["--redis", `127.0.0.1:${redisPort}`];
-      return [...shared, ...dir, ...http, ...grpcArgs(flags, index), ...redis];
-    };
-    await dev(new LocalCluster(members, argsFor), flags, { httpPorts, redisPorts });
+    const argsOf = (settings: typeof configured): readonly string[] => [
+      ...toArgs(settings),
+      ...(configured.has("maxMemory") ? [] : share),
+    ];
+    const forJoining = new Map(configured);
+    for (const name of CLUSTER_DEFINED_FIELDS) forJoining.delete(name);
+    const cluster = new DevCluster({
+      members,
+      dataDir,
+      initialArgs: argsOf(configured),
+      addedArgs: argsOf(forJoining),
+      basePort: flags.basePort,
+      gateways: { http: httpPorts[0], grpc: flags.grpcPort, redis: redisPorts[0] },
+      canCutLinks: consolePort !== undefined,
+    });
+    await dev(cluster, flags, { consolePort, httpPorts, redisPorts });
   });
+}
+
+/** Like the gateways, the console leaves its default port to the default cluster. */
+function consolePortOf(flags: DevFlags): number | undefined {
+  const { basePort, consolePort } = flags;
+  if (consolePort !== undefined && httpPortsOf(flags).length === 0) {
+    const problem = "--console-port requires the HTTP gateways of the nodes";
+    throw new CommandError(EXIT.usage, problem, "enable them with --http-port");
+  }
+  return consolePort ?? (basePort === BASE_PORT_DEFAULT ? CONSOLE_PORT_DEFAULT : undefined);
 }
 
 async function stop(command: Command, basePort: number): Promise<void> {
@@ -124,37 +142,49 @@ async function stop(command: Command, basePort: number): Promise<void> {
   else printStderr(`no ${cluster} is running`);
 }
 
-/** The gateway ports, one per node. A list is empty if its gateway is disabled. */
+/** The gateways have one port per node. A list is empty if its gateway is disabled. */
 interface GatewayPorts {
+  readonly consolePort: number | undefined;
   readonly httpPorts: readonly number[];
   readonly redisPorts: readonly number[];
 }
 
-async function dev(cluster: LocalCluster, flags: DevFlags, ports: GatewayPorts): Promise<void> {
-  const control = await DevControl.listen(flags.basePort, cluster.addresses);
+async function dev(cluster: DevCluster, flags: DevFlags, ports: GatewayPorts): Promise<void> {
+  const { local } = cluster;
+  const control = await DevControl.listen(flags.basePort, () => local.addresses);
   const foreground = flags.detach ? new Foreground() : undefined;
+  const reasons = [waitForStopSignal(), control.stopRequested];
+  if (foreground !== undefined) reasons.push(foreground.interrupted);
+  const stopped = Promise.race(reasons).then(() => "stopped" as const);
   let isReady = false;
+  let onEnded = (): void => {};
+  const ended = new Promise<void>((resolve) => (onEnded = resolve));
   const onExit = ({ id, commandLine }: DevNode, status: string): void => {
     if (!isReady) return;
     printStderr(`${colorize("red", id, process.stderr)} exited (${status}). Restart it with:`);
     printStderr(`  ${commandLine}`);
+    if (local.nodes.every(({ state }) => state === "stopped")) onEnded();
   };
-  const reasons = [waitForStopSignal(), control.stopRequested];
-  if (foreground !== undefined) reasons.push(foreground.interrupted);
-  const stopped = Promise.race(reasons).then(() => "stopped" as const);
-  cluster.start(onExit);
+  let server: DevServer | undefined;
   try {
-    if ((await Promise.race([cluster.ready(), stopped])) === "stopped") return;
+    if (ports.consolePort !== undefined) {
+      const { DevServer: Server } = await import("./dev-server.ts");
+      server = await Server.listen(ports.consolePort, cluster);
+      print(`Open the console: ${colorize("bold", server.url, process.stdout)}\n`);
+    }
+    local.start(onExit);
+    if ((await Promise.race([local.ready(), stopped])) === "stopped") return;
     isReady = true;
-    printReady(cluster.addresses, flags, ports);
+    printReady(local.addresses, flags, ports);
     foreground?.release();
-    if ((await Promise.race([cluster.ended(), stopped])) === "stopped") return;
+    if ((await Promise.race([ended, stopped])) === "stopped") return;
     throw new CommandError(
       EXIT.unavailable,
       "all nodes have exited",
       "see their output above for the cause, then run gramme dev again",
     );
   } finally {
+    server?.close();
     await cluster.stop();
     control.close();
   }
@@ -172,7 +202,7 @@ function membersOf(flags: DevFlags): readonly LocalClusterMember[] {
 function printReady(
   addresses: readonly string[],
   flags: DevFlags,
-  { httpPorts, redisPorts }: GatewayPorts,
+  { consolePort, httpPorts, redisPorts }: GatewayPorts,
 ): void {
   print(`ready ${formatCount(addresses.length, "node")} at ${addresses.join(" ")}`);
   const [first = ""] = addresses;
@@ -202,7 +232,10 @@ function printReady(
   const cause = isDefault
     ? "its default ports are in use"
     : `--base-port is not ${BASE_PORT_DEFAULT} and another cluster may need the default ports`;
-  if (httpPorts.length === 0 || redisPorts.length === 0) print("");
+  if (consolePort === undefined || redisPorts.length === 0) print("");
+  if (consolePort === undefined) {
+    print(`The console is off because ${cause}. Enable it with --console-port.`);
+  }
   if (httpPorts.length === 0) print(`HTTP is off because ${cause}. Enable it with --http-port.`);
   if (redisPorts.length === 0) print(`Redis is off because ${cause}. Enable it with --redis-port.`);
 }

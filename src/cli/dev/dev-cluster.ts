@@ -1,0 +1,202 @@
+/**
+ * The cluster of `gramme dev`, and the actions that the console performs on its processes. Actions
+ * run one at a time. See docs/internals/decisions/0044-dev-controls.md.
+ */
+import { existsSync, rmSync, writeFileSync } from "node:fs";
+import { resolve } from "node:path";
+import { HttpError } from "../../gateway/http/http-error.ts";
+import type { DevNode } from "../node/dev-node.ts";
+import { areFree, LocalCluster, type LocalClusterMember } from "../node/local-cluster.ts";
+import type { DevAction, DevLink, DevView } from "../shared/dev-api.ts";
+import { DEV_HOST } from "../shared/dev-control.ts";
+import { DevLoad } from "./dev-load.ts";
+
+export interface DevClusterOptions {
+  readonly members: readonly LocalClusterMember[];
+  /** Undefined if the nodes store their data in memory. */
+  readonly dataDir: string | undefined;
+  /** The shared arguments of `members`, and of added nodes, which get some from the cluster. */
+  readonly initialArgs: readonly string[];
+  readonly addedArgs: readonly string[];
+  /** The ports of n0. Each further node uses the next port. */
+  readonly basePort: number;
+  readonly gateways: Readonly<Record<"http" | "grpc" | "redis", number | undefined>>;
+  readonly canCutLinks: boolean;
+}
+
+export const NODES_MAX = 32;
+
+export class DevCluster {
+  readonly local: LocalCluster;
+  readonly #options: DevClusterOptions;
+  readonly #load: DevLoad = new DevLoad();
+  #cutLinks: readonly DevLink[] = [];
+  #lastAction: Promise<unknown> = Promise.resolve();
+
+  constructor(options: DevClusterOptions) {
+    this.#options = options;
+    const { members, dataDir } = options;
+    this.local = new LocalCluster(members, (member) => this.#argsOf(members.indexOf(member)));
+    // Nodes that were added in an earlier run are still members.
+    while (dataDir !== undefined && existsSync(addedMarker(dataDir, this.local.nodes.length))) {
+      this.#appendNode();
+    }
+    if (options.canCutLinks) void this.#setCutLinks([]);
+  }
+
+  view(): DevView {
+    const nodes = this.local.nodes.map((node) => {
+      const { id, state, pid } = node;
+      return { id, state, pid, problem: node.hasFailed ? node.failure().message : undefined };
+    });
+    return { nodes, cutLinks: this.#cutLinks, isLoadRunning: this.#load.isRunning };
+  }
+
+  node(id: string): DevNode {
+    const node = this.local.nodes.find((each) => each.id === id);
+    if (node !== undefined) return node;
+    const ids = this.local.nodes.map((each) => each.id).join(", ");
+    throw new HttpError("INVALID_ARGUMENT", `there is no node ${id}`, `Use one of ${ids}`);
+  }
+
+  httpPortOf(node: DevNode): number {
+    return this.#options.gateways.http! + this.local.nodes.indexOf(node);
+  }
+
+  /** Returns the nodes that can respond, with the best connected ones first. */
+  liveNodes(): readonly DevNode[] {
+    const rank = (node: DevNode): number =>
+      this.#cutPeersOf(node).length + (node.state === "starting" ? NODES_MAX : 0);
+    return this.local.nodes
+      .filter(({ state }) => state === "running" || state === "starting")
+      .sort((a, b) => rank(a) - rank(b));
+  }
+
+  perform(action: DevAction): Promise<void> {
+    const done = this.#lastAction.then(() => this.#perform(action));
+    this.#lastAction = done.catch(() => {});
+    return done;
+  }
+
+  async stop(): Promise<void> {
+    this.#load.stop();
+    await this.local.stop();
+  }
+
+  async #perform(action: DevAction): Promise<void> {
+    switch (action.kind) {
+      case "kill":
+        return (await this.#ownNode(action.node)).kill();
+      case "pause":
+        if (process.platform !== "win32") return (await this.#ownNode(action.node)).pause();
+        throw new HttpError("NOT_IMPLEMENTED", "Windows cannot pause a node", "Kill it instead");
+      case "resume":
+        return (await this.#ownNode(action.node)).resume();
+      case "restart": {
+        const node = await this.#ownNode(action.node);
+        await node.stop();
+        return this.local.startNode(node);
+      }
+      case "wipe": {
+        const node = await this.#ownNode(action.node);
+        await node.kill();
+        const { dataDir } = this.#options;
+        if (dataDir) rmSync(resolve(dataDir, node.id), { recursive: true, force: true });
+        return this.local.startNode(node);
+      }
+      case "add-node":
+        return this.#addNode();
+      case "cut":
+        return this.#cut(action.links);
+      case "heal": {
+        const { links = this.#cutLinks } = action;
+        for (const id of links.flat()) this.node(id);
+        return this.#setCutLinks(this.#cutLinks.filter((link) => !includesLink(links, link)));
+      }
+      case "start-load":
+        return this.#load.start(this.liveNodes().map(({ address }) => address));
+      case "stop-load":
+        return this.#load.stop();
+    }
+  }
+
+  /** Rejects a node that was restarted by hand, because its process is not a child of this one. */
+  async #ownNode(id: string): Promise<DevNode> {
+    const node = this.node(id);
+    if (node.state !== "stopped" || (await areFree([this.#portOf(node)]))) return node;
+    const problem = `${id} runs in a process that gramme dev did not start`;
+    throw new HttpError("CONFLICT", problem, `Stop the process at ${node.address}, and try again`);
+  }
+
+  async #cut(links: readonly DevLink[]): Promise<void> {
+    for (const id of new Set(links.flat())) await this.#ownNode(id);
+    const all = [...this.#cutLinks];
+    for (const link of links) {
+      if (link[0] === link[1]) {
+        throw new HttpError("INVALID_ARGUMENT", "a link needs two nodes", "Name different nodes");
+      }
+      if (!includesLink(all, link)) all.push(link);
+    }
+    await this.#setCutLinks(all);
+  }
+
+  async #setCutLinks(links: readonly DevLink[]): Promise<void> {
+    this.#cutLinks = links;
+    const block = (node: DevNode): Promise<void> =>
+      node.block(this.#cutPeersOf(node).map((id) => this.#portOf(this.node(id))));
+    await Promise.all(this.local.nodes.map(block));
+  }
+
+  #cutPeersOf({ id }: DevNode): readonly string[] {
+    return this.#cutLinks.flatMap(([a, b]) => (a === id ? [b] : b === id ? [a] : []));
+  }
+
+  async #addNode(): Promise<void> {
+    const { basePort, gateways, dataDir } = this.#options;
+    const index = this.local.nodes.length;
+    if (index >= NODES_MAX) {
+      const problem = `gramme dev runs at most ${NODES_MAX} nodes`;
+      throw new HttpError("CONFLICT", problem, "Start further nodes with gramme start --join");
+    }
+    const ports = [basePort, ...Object.values(gateways)].flatMap((port) =>
+      port === undefined ? [] : [port + index],
+    );
+    if (!(await areFree(ports))) {
+      const problem = `n${index} needs the ports ${ports.join(", ")}, and one of them is in use`;
+      throw new HttpError("CONFLICT", problem, "Free the port, or start gramme dev on other ports");
+    }
+    if (dataDir !== undefined) writeFileSync(addedMarker(dataDir, index), "");
+    const node = this.#appendNode();
+    await node.block([]);
+    this.local.startNode(node);
+  }
+
+  #appendNode(): DevNode {
+    const index = this.local.nodes.length;
+    const address = `${DEV_HOST}:${this.#options.basePort + index}`;
+    return this.local.add({ id: `n${index}`, address }, this.#argsOf(index));
+  }
+
+  #portOf(node: DevNode): number {
+    return this.#options.basePort + this.local.nodes.indexOf(node);
+  }
+
+  #argsOf(index: number): readonly string[] {
+    const { members, initialArgs, addedArgs, dataDir, gateways } = this.#options;
+    const args = index < members.length ? initialArgs : addedArgs;
+    const storage = dataDir ? ["--data-dir", resolve(dataDir, `n${index}`)] : ["--memory"];
+    const listeners = Object.entries(gateways).flatMap(([name, port]) =>
+      port === undefined ? [] : [`--${name}`, `${DEV_HOST}:${port + index}`],
+    );
+    return [...args, ...storage, ...listeners];
+  }
+}
+
+/** The marker is outside the node's own directory, so that it survives a wipe. */
+function addedMarker(dataDir: string, index: number): string {
+  return resolve(dataDir, `n${index}.added`);
+}
+
+function includesLink(links: readonly DevLink[], [a, b]: DevLink): boolean {
+  return links.some((link) => link.includes(a) && link.includes(b));
+}

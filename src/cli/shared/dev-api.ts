@@ -1,0 +1,27 @@
+/** The documents of `/v1/dev`, through which the console controls the processes of `gramme dev`. */
+
+export type DevNodeState = "starting" | "running" | "paused" | "stopped";
+
+/** The ids of two nodes. A link has no direction. */
+export type DevLink = readonly [string, string];
+
+export interface DevProcess {
+  readonly id: string;
+  readonly state: DevNodeState;
+  readonly pid?: number | undefined;
+  /** The reason why the node could not start. */
+  readonly problem?: string | undefined;
+}
+
+export interface DevView {
+  readonly nodes: readonly DevProcess[];
+  readonly cutLinks: readonly DevLink[];
+  readonly isLoadRunning: boolean;
+}
+
+export type DevAction =
+  | { readonly kind: "kill" | "pause" | "resume" | "restart" | "wipe"; readonly node: string }
+  | { readonly kind: "cut"; readonly links: readonly DevLink[] }
+  /** Without `links`, all links are healed. */
+  | { readonly kind: "heal"; readonly links?: readonly DevLink[] }
+  | { readonly kind: "add-node" | "start-load" | "stop-load" };
