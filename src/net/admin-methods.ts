@@ -18,7 +18,10 @@ import { CAS_RECOVERY_WAIT_REASONS, type CasRecoveryReport } from "../core/conse
 import { VIRTUAL_NODES_MAX } from "../core/model/ring/desired-layout.ts";
 import { LAYOUT_NODES_MAX, REPLICAS_MAX } from "../core/model/ring/layout.ts";
 import { checkNodeId, type NodeId } from "../core/model/ring/node-id.ts";
+import { PARTITION_COUNT_MAX } from "../core/model/ring/slot.ts";
 import { STRATEGIES } from "../core/model/ring/strategies.ts";
+import type { EventEntry } from "../core/node/cluster-view.ts";
+import type { WorkReport } from "../core/node/status.ts";
 import { ADDRESS_BYTES_MAX } from "../core/protocol/layout-codec.ts";
 import {
   PAIR_STATES,
@@ -42,6 +45,10 @@ interface UpgradeFinalized {
 }
 
 interface AdminApi {
+  "work.status": (params: NoParams) => WorkReport;
+  "events.list": (params: { readonly limit?: number | undefined }) => {
+    readonly events: readonly EventEntry[];
+  };
   "hints.list": (params: NoParams) => HintReport;
   "hints.deliver": (params: { readonly target?: NodeId | undefined }) => HintReport;
   "hints.drop": (params: { readonly target: NodeId }) => HintReport;
@@ -66,6 +73,8 @@ export type AdminResult<Method extends AdminMethod> = ReturnType<AdminApi[Method
 export const RESULT_ITEMS_MAX = 4_096;
 /** The longest rejection message in a result. A node truncates longer messages. */
 export const PROBLEM_LENGTH_MAX = 1_024;
+/** The number of recent events that a node keeps. */
+export const EVENTS_MAX = 200;
 
 type Schema<Value> = v.GenericSchema<unknown, Value>;
 
@@ -163,6 +172,21 @@ const LAYOUT_REPORT = v.object({
   ),
 });
 
+const WORK_REPORT = v.object({
+  hints: HINT_REPORT,
+  repair: REPAIR_REPORT,
+  layout: LAYOUT_REPORT,
+  verified: list(v.tuple([COUNT, COUNT]), PARTITION_COUNT_MAX),
+});
+
+const EVENT = v.object({
+  time: COUNT,
+  node: NODE_ID,
+  level: v.picklist(["info", "warn", "error"]),
+  kind: v.string(),
+  message: v.string(),
+});
+
 const LAYOUT_REJECTION = v.object({
   kind: v.literal("rejected"),
   problem: v.pipe(v.string(), v.maxLength(PROBLEM_LENGTH_MAX)),
@@ -189,6 +213,12 @@ const METHODS: {
     readonly result: Schema<AdminResult<Method>>;
   };
 } = {
+  "work.status": { permission: "monitor", params: NO_PARAMS, result: WORK_REPORT },
+  "events.list": {
+    permission: "monitor",
+    params: v.strictObject({ limit: v.optional(COUNT) }),
+    result: v.object({ events: list(EVENT, EVENTS_MAX) }),
+  },
   "hints.list": { permission: "admin", params: NO_PARAMS, result: HINT_REPORT },
   "hints.deliver": {
     permission: "admin",

@@ -3,6 +3,16 @@ import { byName, type CoveringTest } from "./covering-test.ts";
 
 export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
   [
+    "src/core/node/cluster-summary",
+    "cluster summary: a refilling node is usable for the partitions that it has",
+    [
+      "summary.verdict.level",
+      "summary.verdict.headline",
+      "summary.verdict.reasons",
+      "nodes[].refillingPartitions",
+    ],
+  ],
+  [
     "test/acceptance/coverage",
     "coverage: every status field is accurate and has a test",
     [

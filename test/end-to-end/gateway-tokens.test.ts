@@ -75,7 +75,16 @@ test("gateways: HTTP requires a token and enforces its grants", async () => {
     assert.equal(await status("shop", "/v1/kv/carts?prefix=use&values=false"), 403);
     assert.equal(await status("shop", "/v1/watch/carts?prefix=use"), 403);
     assert.equal(await status("shop", "/v1/repair", { method: "POST" }), 403);
-    const forOperators = ["/v1/status", "/v1/summary", "/v1/layout", "/v1/hints", "/metrics"];
+    const forOperators = [
+      "/v1/status",
+      "/v1/summary",
+      "/v1/cluster",
+      "/v1/events",
+      "/v1/locate/a/b",
+      "/v1/layout",
+      "/v1/hints",
+      "/metrics",
+    ];
     for (const path of forOperators) {
       assert.deepEqual([await status("shop", path), await status("root", path)], [403, 200], path);
       assert.equal(await status("monitor", path), path === "/v1/hints" ? 403 : 200, path);
@@ -85,6 +94,12 @@ test("gateways: HTTP requires a token and enforces its grants", async () => {
     for (const caller of ["monitor", "root"] as const) {
       const body = await (await fetch(`${base}/v1/status`, authHeaders(caller))).text();
       assert.equal(body.includes("sessions/secret"), caller === "root");
+    }
+    const view = await (await fetch(`${base}/v1/cluster`, authHeaders("monitor"))).text();
+    assert.ok(!view.includes("sessions/secret"));
+    for (const caller of [undefined, "monitor"] as const) {
+      const grants: unknown = await (await fetch(`${base}/v1/grants`, authHeaders(caller))).json();
+      assert.deepEqual(grants, { isTokenRequired: true, grants: caller ? [caller] : [] });
     }
     for (const path of [ada, "/v1/kv/carts", "/openapi.json", ...forOperators]) {
       assert.equal(await status(undefined, path), 401, path);

@@ -25,7 +25,7 @@ import {
 } from "../shared/output.ts";
 import { type PlanFlags, desiredLayoutFrom, addressMismatches } from "./layout-flags.ts";
 import { ClusterLayoutView } from "./layout-view.ts";
-import { estimateMove, type MoveEstimate } from "./move-estimate.ts";
+import { estimateMove, type MoveEstimate } from "../../core/node/move-estimate.ts";
 
 /** The maximum number of names listed as unable to fail. */
 const NAMES_SHOWN = 5;

@@ -14,6 +14,11 @@ import type {
   LayoutReport,
   LayoutWait,
 } from "../../core/cluster/rebalance/admin.ts";
+import {
+  countStages,
+  formatWait,
+  isBlocking,
+} from "../../core/cluster/rebalance/change-progress.ts";
 import { balanceOf } from "../../core/model/ring/balance.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeName } from "../../core/model/ring/node-id.ts";
@@ -31,11 +36,6 @@ import {
 const LAYOUT_TIMEOUT_MS = 1_000;
 const POLL_INTERVAL_MS = 10;
 const PAUSED = "no data moves until you run gramme layout resume or gramme layout revert";
-const BLOCKING_REASONS: ReadonlySet<LayoutWait["reason"]> = new Set([
-  "down",
-  "too-few-owners",
-  "voting",
-]);
 
 export class ClusterLayoutView {
   readonly layout: Layout;
@@ -102,7 +102,7 @@ export class ClusterLayoutView {
   /** Whether the change is paused or needs a node that is down, so that its end is unknown. */
   get isBlocked(): boolean {
     if (this.layout.change?.isPaused === true) return true;
-    return this.waits.some(({ reason }) => BLOCKING_REASONS.has(reason));
+    return this.waits.some(isBlocking);
   }
 
   /** Whether the change cannot continue without a majority that is down. */
@@ -132,9 +132,8 @@ export class ClusterLayoutView {
   get changeDocument(): object | null {
     const { change } = this.layout;
     if (change === undefined) return null;
-    const [waiting = 0, transferring = 0, draining = 0, moved = 0] = countStages(this.layout);
     const { strategy, replicas, leaving, lost, isPaused } = change;
-    const stages = { waiting, transferring, draining, moved };
+    const stages = countStages(this.layout);
     return {
       ...resolveStrategy(strategy),
       replicas,
@@ -148,15 +147,8 @@ export class ClusterLayoutView {
   }
 }
 
-/** Counts partitions by stage: waiting, transferring, draining and moved. */
-function countStages({ change }: Layout): readonly number[] {
-  const stages = [0, 0, 0, 0];
-  for (const stage of change?.stages ?? []) stages[stage]! += 1;
-  return stages;
-}
-
 function remainingPartitions(layout: Layout): number {
-  const [waiting = 0, transferring = 0, draining = 0] = countStages(layout);
+  const { waiting, transferring, draining } = countStages(layout);
   return waiting + transferring + draining;
 }
 
@@ -171,34 +163,6 @@ export function formatChange(layout: Layout): string {
   const out = leaving.length === 0 ? "" : `, removing ${leaving.map(nodeName).join(", ")}`;
   if (remaining === 0) return `${end}${out}: all partitions are in place`;
   return `${end}${out}: ${remaining} of ${partitionCount} partitions left to move`;
-}
-
-function formatWait(
-  { node: id, reason, partitions }: LayoutWait,
-  downVoters: readonly NodeId[],
-): string {
-  const node = nodeName(id);
-  const count = formatCount(partitions, "partition");
-  switch (reason) {
-    case "down":
-      return `${node} is unreachable, which blocks ${count}`;
-    case "too-few-owners":
-      return `start ${node}: more than half of the replicas of ${count} are unreachable`;
-    case "behind":
-      return `${node} has not applied the latest step for ${count}`;
-    case "receiving":
-      return `${node} is receiving ${count}`;
-    case "erasing":
-      return `${node} is erasing stale data of ${count}`;
-    case "voting": {
-      const problem = `${node} cannot reach a majority of voters for the next step`;
-      return downVoters.length === 0
-        ? problem
-        : `${problem}: start ${downVoters.map(nodeName).join(", ")}`;
-    }
-    case "handing-off":
-      return `${node} is still handing off data`;
-  }
 }
 
 /** `gramme layout show`: prints the members, their partitions and any change in progress. */

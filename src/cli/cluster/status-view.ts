@@ -22,6 +22,7 @@ interface DownNode {
 export type NodeEntry = NodeStatus | DownNode;
 
 const COLUMNS_MAX = 100;
+const VERDICT_COLORS = { healthy: "green", degraded: "yellow", unavailable: "red" } as const;
 const LEGEND = [
   "FORMAT is the format version in use, and the highest that the node supports.",
   "Counts begin when a node starts. KEYS and BYTES include tombstones and hints.",
@@ -46,6 +47,7 @@ export function formatStatus(
 function formatSummary(layout: Layout, summary: ClusterSummary): string {
   const { clusterId, epoch, strategy, replicas, partitionCount } = layout;
   const { members, availability, partitionsWithoutQuorum, requests, failedRequests } = summary;
+  const { level, reasons } = summary.verdict;
   const up = members.filter(({ isUp }) => isUp).length;
   const withQuorum = `${partitionCount - partitionsWithoutQuorum} of ${partitionCount} partitions`;
   return [
@@ -59,6 +61,8 @@ function formatSummary(layout: Layout, summary: ClusterSummary): string {
       `mean write ${formatLatency(summary.meanWriteMs)}`,
     `storage       ${formatBytes(summary.storedBytes)} in all replicas, ` +
       `cache hit rate ${formatPercent(summary.cacheHitRate)}`,
+    `health        ${colorize(VERDICT_COLORS[level], level)}`,
+    ...reasons.map((reason) => `              ${reason}`),
   ].join("\n");
 }
 

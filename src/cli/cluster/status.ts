@@ -12,18 +12,10 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import { resolveStrategy } from "../../core/model/ring/strategies.ts";
 import { summarizeCluster } from "../../core/node/cluster-summary.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
-import type { LoadReport } from "../../core/replication/admission/load-monitor.ts";
-import type { TombstoneGcReport } from "../../core/replication/tombstone-gc/tombstone-gc.ts";
+import { nodeWarnings } from "../../server/admin/node-warnings.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { adminFlags, addExamples, type AdminFlags } from "../shared/flags.ts";
-import {
-  formatCount,
-  print,
-  printJson,
-  printStderr,
-  formatDuration,
-  formatTable,
-} from "../shared/output.ts";
+import { print, printJson, printStderr, formatDuration, formatTable } from "../shared/output.ts";
 import { ClusterLayoutView, printChangeProgress } from "./layout-view.ts";
 import { listPairs, type NodePair, pairDocument } from "./repair-view.ts";
 import { formatStatus, type NodeEntry } from "./status-view.ts";
@@ -32,14 +24,8 @@ interface StatusFlags extends AdminFlags {
   readonly partitions?: true;
 }
 
-/** Warn about an expiring certificate early enough to notice and renew it. */
-const RENEW_BEFORE_MS = 30 * 24 * 60 * 60 * 1_000;
 /** The maximum number of missing connections to print. */
 const MISSING_SHOWN = 20;
-const GC_LAG_SHOWN_MS = 30_000;
-
-/** The load pressure, from 0 to 1, at which throttled background work is reported. */
-const PRESSURE_WARNING_MIN = 0.5;
 
 export function defineStatus(command: Command): void {
   adminFlags(command).option("--partitions", "show when each replica pair was last verified");
@@ -92,7 +78,8 @@ function clusterDocument(
 
 function printWarnings(nodes: readonly NodeEntry[]): void {
   for (const node of nodes) {
-    for (const warning of warningsOf(node)) printStderr(`${nodeName(node.id)} ${warning}`);
+    if (node.state === "down") printStderr(`${nodeName(node.id)} is unreachable: ${node.reason}`);
+    else for (const warning of nodeWarnings(node, Date.now())) printStderr(warning);
   }
   if (canFinalize(nodes)) {
     printStderr("the upgrade can still be rolled back; gramme finalize-upgrade completes it");
@@ -103,42 +90,12 @@ function printWarnings(nodes: readonly NodeEntry[]): void {
   if (hidden > 0) printStderr(`… and ${hidden} more: see --json`);
 }
 
-function* warningsOf(node: NodeEntry): Iterable<string> {
-  if (node.state === "down") return yield `is unreachable: ${node.reason}`;
-  const { restoreCheck, load, tombstones, casRecovering, certificateExpiresAt } = node;
-  if (restoreCheck !== null) yield `is waiting: ${restoreCheck}`;
-  for (const reason of node.notReady) yield `is not ready: ${reason}`;
-  for (const key of node.refill.damagedKeys) {
-    yield `waits for the damaged key ${JSON.stringify(key)}`;
-  }
-  if (node.memory.rowBytes >= node.memory.rowBytesMax) {
-    yield "has no memory for more rows and rejects writes: delete keys, or raise --max-memory";
-  }
-  const busy = formatThrottling(load);
-  if (busy !== "") yield `has slowed its background work because it is under load: ${busy}`;
-  for (const { kind, writeStall } of load.shares) {
-    if (writeStall === 0) continue;
-    yield `is slowing down writes as its ${kind} backlog keeps growing: write less, or add nodes`;
-  }
-  if (load.disk.isDegraded) yield `has a slow disk: ${formatSlowDisk(load)}`;
-  const blockedGc = formatBlockedGc(tombstones);
-  if (blockedGc !== "") yield blockedGc;
-  if (casRecovering) yield "is recovering its cas buckets: see gramme cas-recovery status";
-  if (expiresSoon(certificateExpiresAt)) {
-    yield `has a certificate that expires at ${certificateExpiresAt}: renew it`;
-  }
-}
-
 function canFinalize(nodes: readonly NodeEntry[]): boolean {
   return nodes.every((node) => isRunning(node) && node.formatVersion < node.formatMax);
 }
 
 function isRunning(node: NodeEntry): node is NodeStatus {
   return node.state === "running";
-}
-
-function expiresSoon(until: string | null): boolean {
-  return until !== null && Date.parse(until) < Date.now() + RENEW_BEFORE_MS;
 }
 
 /** Describes each missing connection from a running node to a peer. */
@@ -149,33 +106,6 @@ function missingConnections(nodes: readonly NodeEntry[]): readonly string[] {
       .filter(({ state }) => state !== "connected")
       .map((peer) => `${nodeName(id)} is not connected to ${nodeName(peer.id)}: ${peer.problem}`),
   );
-}
-
-/** Describes why tombstone GC is behind. Empty if it is not. */
-function formatBlockedGc(report: TombstoneGcReport): string {
-  const { state, tombstones, isScanned, lagMs, collectedPerSecond, waitingFor } = report;
-  const count = `${isScanned ? "" : "at least "}${formatCount(tombstones, "tombstone")}`;
-  if (state === "waiting-for-members") {
-    return `keeps ${count} until it can reach ${waitingFor.map(nodeName).join(", ")}`;
-  }
-  if (state === "blocked") return `keeps ${count} until the replicas agree and no hints remain`;
-  if (state === "idle" || lagMs < GC_LAG_SHOWN_MS) return "";
-  const seconds = Math.round(lagMs / 1_000);
-  return `is ${seconds} s behind with ${count}, and collects ${collectedPerSecond} per second`;
-}
-
-function formatSlowDisk({ disk }: LoadReport): string {
-  const ms = Math.round(disk.latencyMs);
-  return `a write takes ${ms} ms; it coordinates requests only when no other replica can`;
-}
-
-/** Describes the background work that is throttled in favor of clients. Empty if there is none. */
-function formatThrottling({ pressure, shares }: LoadReport): string {
-  const waiting = shares.filter(({ share }) => share < 1);
-  // Background work always runs slower while a node serves clients, which needs no warning.
-  if (pressure < PRESSURE_WARNING_MIN || waiting.length === 0) return "";
-  const slowed = waiting.map(({ kind, share }) => `${kind} at ${Math.round(share * 100)} %`);
-  return `${slowed.join(", ")} of its time; no action is needed unless this persists`;
 }
 
 function printPairs(pairs: readonly NodePair[]): void {

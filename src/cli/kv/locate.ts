@@ -11,7 +11,7 @@ import { decodeRecord } from "../../core/model/causality/record-codec.ts";
 import { EMPTY_RECORD, KEY_TTL, type CausalRecord } from "../../core/model/causality/record.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import { slotOf } from "../../core/model/ring/slot.ts";
+import { locateKey } from "../../core/node/locate-key.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
 import { sendRequest, withCluster } from "../shared/cluster.ts";
 import { adminFlags, addExamples, type AdminFlags } from "../shared/flags.ts";
@@ -47,9 +47,9 @@ export function defineLocate(command: Command): void {
       const request = clientRequest({ operation: "query", key, value: new Uint8Array(2) });
       const { receipt } = await sendRequest(client, request);
       const layout = client.layout();
-      const partition = layout.partitioner.of(key);
+      const { slot, partition } = locateKey(layout, key);
       const read = receiptDocument(receipt, request, layout);
-      const location = { key, slot: slotOf(key), partition, epoch: layout.epochOf(partition) };
+      const location = { key, slot, partition, epoch: layout.epochOf(partition) };
       if (flags.json) return printJson({ ...location, replicas, read });
       print(
         `${key}: slot ${location.slot}, partition ${partition}, ` +

@@ -46,9 +46,7 @@ export function printError(message: string, hint = ""): void {
 }
 
 /** Returns "1 hint" or "2 hints". The noun must have a regular plural. */
-export function formatCount(count: number, noun: string): string {
-  return `${count} ${noun}${count === 1 ? "" : "s"}`;
-}
+export { formatCount } from "../../core/base/format-count.ts";
 
 export function colorize(style: TextStyle, text: string, stream: Stream = process.stdout): string {
   return supportsColor(stream) ? styleText(style, text, { validateStream: false }) : text;

@@ -14,6 +14,7 @@ import { ConnectError } from "./connect-error.ts";
 import { withTimeout } from "./with-timeout.ts";
 import { RemoteClient } from "./remote-client.ts";
 import type { StoreRows } from "../api/store.ts";
+import type { AdminMethod, AdminParams, AdminResult } from "../../net/admin-methods.ts";
 import type { SocketEnv } from "../../net/tcp/batching-socket.ts";
 
 /** The part of `RunningNode` that this module uses. */
@@ -30,6 +31,9 @@ export interface LocalNodeRows {
     requester: { respond(response: BulkResponse): void },
   ): void;
 }
+
+/** Concurrent calls share the first connection attempt, so a short timeout must not end it. */
+const CONNECT_TIMEOUT_MS_MIN = 1_000;
 
 export class MemberRows implements StoreRows {
   readonly #local: LocalNodeRows;
@@ -51,29 +55,41 @@ export class MemberRows implements StoreRows {
     timeoutMs: number,
   ): Promise<BulkResponse | CallFailure> {
     if (node === this.#local.host.id) return this.#copyLocal(request, timeoutMs);
-    if (this.#isClosed) return unavailable("the store is closed");
-    try {
-      return await (await this.#connected(timeoutMs)).copy(node, request, timeoutMs);
-    } catch (error) {
-      if (error instanceof ConnectError) return unavailable(error.message);
-      throw error;
-    }
+    return this.#call(timeoutMs, (client) => client.copy(node, request, timeoutMs));
   }
 
   /** Returns the status of another member. */
-  async status(node: NodeId, timeoutMs: number): Promise<NodeStatus | CallFailure> {
-    try {
-      return await (await this.#connected(timeoutMs)).status(node);
-    } catch (error) {
-      if (error instanceof ConnectError) return unavailable(error.message);
-      throw error;
-    }
+  status(node: NodeId, timeoutMs: number): Promise<NodeStatus | CallFailure> {
+    return this.#call(timeoutMs, (client) => client.status(node, timeoutMs));
+  }
+
+  /** Calls an admin method on another member. */
+  admin<Method extends AdminMethod>(
+    node: NodeId,
+    method: Method,
+    params: AdminParams<Method>,
+    timeoutMs: number,
+  ): Promise<AdminResult<Method> | CallFailure> {
+    return this.#call(timeoutMs, (client) => client.admin(node, method, params, timeoutMs));
   }
 
   async close(): Promise<void> {
     this.#isClosed = true;
     const peers = await this.#peers?.catch(() => undefined);
     await peers?.close();
+  }
+
+  async #call<Result>(
+    timeoutMs: number,
+    send: (client: RemoteClient) => Promise<Result>,
+  ): Promise<Result | CallFailure> {
+    if (this.#isClosed) return unavailable("the store is closed");
+    try {
+      return await send(await this.#connected(Math.max(timeoutMs, CONNECT_TIMEOUT_MS_MIN)));
+    } catch (error) {
+      if (error instanceof ConnectError) return unavailable(error.message);
+      throw error;
+    }
   }
 
   async #copyLocal(

@@ -136,11 +136,12 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
   }
 
   /** Returns the status of a node, or of any connected node if `node` is undefined. */
-  async status(node?: NodeId): Promise<NodeStatus | CallFailure> {
-    const reply = await this.#call<string>(node, undefined, (to, settle) => {
+  async status(node?: NodeId, timeoutMs?: number): Promise<NodeStatus | CallFailure> {
+    const reply = await this.#call<string>(node, timeoutMs, (to, settle) => {
+      const { receivedBytes } = to;
       to.requestStatus(settle);
-      // All waiters share one response, so there is nothing to abandon.
-      return () => {};
+      // A live node responds at once, so after a timeout the next call must dial again or relay.
+      return () => to.suspect(receivedBytes);
     });
     return "response" in reply ? (JSON.parse(reply.response) as NodeStatus) : reply;
   }

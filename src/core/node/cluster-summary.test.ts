@@ -11,7 +11,11 @@ const IDLE = {
   state: "running",
   quorum: 2,
   bytes: 0,
-  refill: { remaining: 0 },
+  hints: 0,
+  refillingPartitions: [],
+  casRecovering: false,
+  memory: { rowBytes: 0, rowBytesMax: 1 },
+  load: { disk: { isDegraded: false } },
   requests: { reads: 0, writes: 0, failed: 0, readLatency: NONE, writeLatency: NONE },
   log: null,
   peers: [],
@@ -31,7 +35,7 @@ test("cluster summary: a partition needs a quorum of replicas that are up and re
   const cases = [
     summarize({}, {}, {}, null),
     summarize({}, {}, { state: "waiting" }, null),
-    summarize({}, {}, { refill: { remaining: 1 } }, null),
+    summarize({}, {}, { refillingPartitions: Array.from({ length: 16 }, (_, i) => i) }, null),
   ];
   assert.deepEqual(
     cases.map((each) => [each.availability, each.partitionsWithoutQuorum]),
@@ -41,6 +45,51 @@ test("cluster summary: a partition needs a quorum of replicas that are up and re
       [0.75, 8],
     ],
   );
+});
+
+test("cluster summary: a refilling node is usable for the partitions that it has", () => {
+  const { partitionsWithoutQuorum, verdict } = summarize({}, { refillingPartitions: [3] }, null);
+  assert.equal(partitionsWithoutQuorum, 1);
+  assert.equal(verdict.level, "unavailable");
+  assert.match(verdict.headline, /1 of 16 partitions/);
+  assert.deepEqual(verdict.reasons, [
+    "n2 is down or cut off.",
+    "n1 is refilling from the other replicas.",
+  ]);
+});
+
+test("cluster summary: cut links degrade the cluster, although every node responds", () => {
+  const cutFrom = (...ids: string[]): Partial<MemberActivity> => ({
+    peers: ids.map((id) => ({ id, state: "down", lastSeenMs: 1 })),
+  });
+  const cases = [
+    summarize({}, {}, {}),
+    summarize({}, {}, cutFrom("n0")),
+    summarize({}, {}, cutFrom("n0", "n1")),
+    summarize({}, cutFrom("n0"), cutFrom("n0", "n1")),
+  ];
+  assert.deepEqual(
+    cases.map(({ verdict, partitionsWithoutQuorum }) => [
+      verdict.level,
+      partitionsWithoutQuorum,
+      ...verdict.reasons,
+    ]),
+    [
+      ["healthy", 0],
+      ["degraded", 0, "The link between n0 and n2 is down."],
+      ["degraded", 0, "n2 is running, but cut off from all other nodes."],
+      ["unavailable", 16, "n0, n1 and n2 are running, but cut off from all other nodes."],
+    ],
+  );
+});
+
+test("cluster summary: a silent node that has connections is not reported as down", () => {
+  const { verdict } = summarize(
+    { peers: [{ id: "n2", state: "connected", lastSeenMs: 1 }] },
+    {},
+    null,
+  );
+  assert.deepEqual(verdict.reasons, ["n2 is connected, but not responding."]);
 });
 
 test("cluster summary: means and the hit rate are weighted by each node's count", () => {
@@ -62,7 +111,7 @@ test("cluster summary: means and the hit rate are weighted by each node's count"
 
 test("cluster summary: a node that is down was last seen when any peer last saw it", () => {
   const seeing = (lastSeenMs: number | null): Partial<MemberActivity> => ({
-    peers: [{ id: "n3", lastSeenMs }],
+    peers: [{ id: "n3", state: "down", lastSeenMs }],
   });
   const { members } = summarize(seeing(900), seeing(400), seeing(null), null, null);
   assert.deepEqual(

@@ -1,15 +1,16 @@
 /** Computes the availability and the totals of a cluster from the status of its members. */
 import type { Layout } from "../model/ring/layout.ts";
 import type { LogActivity } from "../storage/log/log-engine.ts";
-import type { LatencyTotal, NodeStatus, PeerStatus, RequestsStatus } from "./status.ts";
+import { assessCluster, type MemberSignals } from "./cluster-health.ts";
+import type { ClusterVerdict } from "./cluster-view.ts";
+import type { LatencyTotal, NodeStatus, RequestsStatus } from "./status.ts";
 
 /** The part of a member's status that the summary depends on. */
-export type MemberActivity = Pick<NodeStatus, "id" | "state" | "quorum" | "bytes"> & {
-  readonly refill: Pick<NodeStatus["refill"], "remaining">;
-  readonly requests: Omit<RequestsStatus, "durations">;
-  readonly log: Pick<LogActivity, "memoryReads" | "diskReads"> | null;
-  readonly peers: readonly Pick<PeerStatus, "id" | "lastSeenMs">[];
-};
+export type MemberActivity = MemberSignals &
+  Pick<NodeStatus, "bytes"> & {
+    readonly requests: Omit<RequestsStatus, "durations">;
+    readonly log: Pick<LogActivity, "memoryReads" | "diskReads"> | null;
+  };
 
 /** The totals of one or more nodes. Each node counts from its own start. */
 export interface ActivityTotals {
@@ -37,9 +38,10 @@ export interface MemberPresence {
 }
 
 export interface ClusterSummary extends ActivityTotals {
+  readonly verdict: ClusterVerdict;
   /** The share of the members that are up, from 0 to 1. */
   readonly availability: number;
-  /** Partitions with too few replicas that are up and refilled for the default R and W. */
+  /** Partitions with too few replicas that are usable and connected for the default R and W. */
   readonly partitionsWithoutQuorum: number;
   readonly members: readonly MemberPresence[];
 }
@@ -49,21 +51,15 @@ export function summarizeCluster(
   layout: Layout,
   responses: readonly MemberActivity[],
 ): ClusterSummary {
-  const byId = new Map(responses.map((member) => [member.id, member]));
-  const lastSeen = lastSeenByPeers(responses);
-  const members = layout.nodes.map(({ id }) => ({
-    id,
-    isUp: byId.get(id)?.state === "running",
-    lastSeenMs: byId.has(id) ? 0 : (lastSeen.get(id) ?? null),
-  }));
-  const quorum = Math.max(1, ...responses.map((member) => member.quorum));
+  const health = assessCluster(layout, responses);
+  const members = health.members.map(({ id, state, lastSeenMs }) => {
+    return { id, isUp: state === "up" || state === "refilling", lastSeenMs };
+  });
   return {
+    verdict: health.verdict,
     availability: members.filter(({ isUp }) => isUp).length / members.length,
-    partitionsWithoutQuorum: countPartitionsWithoutQuorum(layout, quorum, (id) => {
-      const member = byId.get(id);
-      return member?.state === "running" && member.refill.remaining === 0;
-    }),
-    ...sumActivity([...byId.values()]),
+    partitionsWithoutQuorum: health.unavailablePartitions.length,
+    ...sumActivity(responses),
     members,
   };
 }
@@ -97,12 +93,4 @@ export function countPartitionsWithoutQuorum(
     if (layout.owners(partition).filter((id) => isUsable(id)).length < quorum) count++;
   }
   return count;
-}
-
-function lastSeenByPeers(responses: readonly MemberActivity[]): ReadonlyMap<string, number> {
-  const lastSeen = new Map<string, number>();
-  for (const { id, lastSeenMs } of responses.flatMap(({ peers }) => peers)) {
-    if (lastSeenMs !== null) lastSeen.set(id, Math.min(lastSeenMs, lastSeen.get(id) ?? Infinity));
-  }
-  return lastSeen;
 }

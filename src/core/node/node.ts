@@ -377,6 +377,22 @@ export class Node {
     return this.#layouts.isStaleDataHandedOver;
   }
 
+  /** Returns the partitions that were verified with all other replicas, and the time since. */
+  verifiedPartitions(now: Instant): readonly (readonly [partition: number, ageMs: number])[] {
+    const layout = this.layout;
+    const verified: [number, number][] = [];
+    for (let partition = 0; partition < layout.partitionCount; partition++) {
+      if (!layout.isOwner(this.id, partition)) continue;
+      let oldestAt = now;
+      for (const peer of layout.owners(partition)) {
+        if (peer === this.id) continue;
+        oldestAt = Math.min(oldestAt, this.#antiEntropy.verifiedAt(partition, peer) ?? -Infinity);
+      }
+      if (oldestAt > -Infinity) verified.push([partition, Math.round(now - oldestAt)]);
+    }
+    return verified;
+  }
+
   refillReport(now: Instant): RefillReport {
     return this.#layouts.refillReport(now);
   }

@@ -4,8 +4,11 @@
  * status of another node must treat such a field as optional.
  */
 import type { BootReason } from "../cluster/identity/boot.ts";
+import type { LayoutReport } from "../cluster/rebalance/admin.ts";
 import type { RefillReport } from "../cluster/rebalance/refill.ts";
 import type { LoadReport } from "../replication/admission/load-monitor.ts";
+import type { RepairReport } from "../replication/anti-entropy/admin.ts";
+import type { HintReport } from "../replication/handoff/admin.ts";
 import type { TombstoneGcReport } from "../replication/tombstone-gc/tombstone-gc.ts";
 import type { EngineKind, SyncKind } from "../storage/engine.ts";
 import type { LogActivity } from "../storage/log/log-engine.ts";
@@ -129,6 +132,8 @@ export interface NodeStatus {
   readonly isWaitingToStop: boolean;
   /** The progress of the refill after a start with an empty or restored disk. */
   readonly refill: RefillReport;
+  /** The partitions that the node has yet to refill, in ascending order. */
+  readonly refillingPartitions: readonly number[];
   /** False for a layout voter that cannot vote yet. */
   readonly hasVote: boolean;
   /** The number of replicas that a request with the default R or W needs. */
@@ -177,6 +182,15 @@ export interface NodeStatus {
   readonly uptimeMs: number;
   /** Null for a node that stores its data in memory. */
   readonly storage: StorageStatus | null;
+}
+
+/** The details of a node's background work, which would make its status too large. */
+export interface WorkReport {
+  readonly hints: HintReport;
+  readonly repair: RepairReport;
+  readonly layout: LayoutReport;
+  /** The partitions that the node has verified with all other replicas, and the time since. */
+  readonly verified: readonly (readonly [partition: number, ageMs: number])[];
 }
 
 /** The use of a node's memory budget. */

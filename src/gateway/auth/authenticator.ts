@@ -6,7 +6,8 @@
  *
  * Without a token file, every request gets full access.
  */
-import { allows } from "../../net/auth/grant.ts";
+import type { GrantsView } from "../../core/node/cluster-view.ts";
+import { allows, formatGrant } from "../../net/auth/grant.ts";
 import type { StoreScope } from "../../client/api/bucket.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { AuthorizedBackend, AuthorizedScanPages, assertReadable } from "./authorized-backend.ts";
@@ -69,6 +70,14 @@ export class Authenticator {
   isAdmin(authorization: string | undefined): boolean {
     const token = this.#parseToken(authorization);
     return token === undefined ? this.file === undefined : allows(token.grants, "admin", "");
+  }
+
+  grantsOf(authorization: string | undefined): GrantsView {
+    if (this.file === undefined) {
+      return { isTokenRequired: false, grants: ["read *", "write *", "admin"] };
+    }
+    const grants = this.#parseToken(authorization)?.grants.map(formatGrant) ?? [];
+    return { isTokenRequired: true, grants };
   }
 
   tokenName(authorization: string | undefined): string | undefined {

@@ -12,11 +12,20 @@ import {
 } from "../../core/model/ring/desired-layout.ts";
 import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
 import { type PlanReport, planReport } from "../../core/model/ring/plan-report.ts";
+import { estimateMove } from "../../core/node/move-estimate.ts";
+import type { NodeStatus } from "../../core/node/status.ts";
 import { pendingPairCount } from "../../core/replication/anti-entropy/admin.ts";
-import { type AdminMethod, type AdminResult, checkAdminParams } from "../../net/admin-methods.ts";
+import type { HintReport } from "../../core/replication/handoff/admin.ts";
+import {
+  type AdminMethod,
+  type AdminParams,
+  type AdminResult,
+  checkAdminParams,
+} from "../../net/admin-methods.ts";
 import { createAdminHandlers } from "../../server/admin/admin-handlers.ts";
 import { validateMember } from "../../server/config/member-settings.ts";
 import { SettingsError } from "../../server/config/settings-error.ts";
+import type { ClusterMonitor } from "./cluster-monitor.ts";
 import type { ServedNode } from "./gateway-backend.ts";
 
 /** The desired layout. An omitted number, or 0, keeps the current value. */
@@ -33,16 +42,20 @@ interface DesiredMemberInput {
   readonly zone?: string | undefined;
 }
 
-interface LayoutPlan {
+export interface LayoutPlan extends Pick<PlanReport, "moved" | "movedMin" | "movedBytes"> {
   readonly epoch: number;
   readonly isNoop: boolean;
-  readonly members: Pick<
-    PlanReport["nodes"][number],
-    "id" | "before" | "after" | "gained" | "lost"
-  >[];
-  readonly moved: number;
-  readonly movedMin: number;
+  readonly members: PlanReport["nodes"][number][];
+  readonly etaMs: number;
   readonly risks: string[];
+}
+
+/** The result of a command that was sent to every member. */
+export interface ClusterCommandResult {
+  /** The pairs that are not verified yet, or the hints that are still stored. */
+  readonly remaining: number;
+  /** The members that did not confirm the command. */
+  readonly unreachable: readonly string[];
 }
 
 /** The epoch at which the change was committed. Data may still be moving. */
@@ -56,24 +69,70 @@ export async function callAdmin<Method extends AdminMethod>(
   method: Method,
   params: object,
 ): Promise<AdminResult<Method>> {
-  const checked = checkAdminParams(method, params);
-  if ("problem" in checked) throw new GrammeError("INVALID_ARGUMENT", checked.problem);
-  return createAdminHandlers(host)[method](checked.params);
+  return createAdminHandlers(host)[method](validParams(method, params));
 }
 
-export function planLayout(node: ServedNode, desired: DesiredLayoutInput | undefined): LayoutPlan {
+/** Validates the parameters and runs an admin method on every member. */
+export async function callAllNodes(
+  monitor: ClusterMonitor,
+  method: "repair.compare" | "hints.deliver" | "hints.drop",
+  params: object,
+): Promise<ClusterCommandResult> {
+  const valid = validParams(method, params);
+  const target = "target" in valid ? valid.target : undefined;
+  let remaining = 0;
+  const unreachable: string[] = [];
+  for (const { node, report } of await monitor.callAll(method, valid)) {
+    if (report === undefined) unreachable.push(node.id);
+    else if ("pending" in report) remaining += pendingPairCount(report);
+    else remaining += countHints(report, target);
+  }
+  return { remaining, unreachable };
+}
+
+function countHints({ targets }: HintReport, target: string | undefined): number {
+  const counted = targets.filter((each) => target === undefined || each.target === target);
+  return counted.reduce((sum, { keys }) => sum + keys, 0);
+}
+
+function validParams<Method extends AdminMethod>(
+  method: Method,
+  params: object,
+): AdminParams<Method> {
+  const checked = checkAdminParams(method, params);
+  if ("problem" in checked) throw new GrammeError("INVALID_ARGUMENT", checked.problem);
+  return checked.params;
+}
+
+/** The estimates of size and time come from `statuses`. */
+export function planLayout(
+  node: ServedNode,
+  desired: DesiredLayoutInput | undefined,
+  statuses: readonly NodeStatus[],
+): LayoutPlan {
   const layout = node.layout();
   const { epoch } = layout;
   const target = toTargetLayout(layout, desired);
   const isNoop = matchesTarget(layout, target);
   const planned = isNoop ? layout : planChange(layout, target);
   if ("problem" in planned) throw invalidRequest(planned.problem);
-  const report = planReport(layout, planned, () => undefined);
-  const { nodes, moved, movedMin, risks } = report;
-  const members = nodes.map(({ id, before, after, gained, lost }) => {
-    return { id, before, after, gained, lost };
-  });
-  return { epoch, isNoop, members, moved, movedMin, risks: [...risks] };
+  const bytes = new Map(statuses.map((status) => [status.id, status.bytes]));
+  const report = planReport(layout, planned, (id) => bytes.get(id));
+  const { nodes, moved, movedMin, movedBytes, risks } = report;
+  const { etaMs } = estimateMove(
+    report,
+    new Map(statuses.map(({ id, lastTransfer }) => [id, lastTransfer])),
+  );
+  return {
+    epoch,
+    isNoop,
+    members: [...nodes],
+    moved,
+    movedMin,
+    movedBytes,
+    etaMs,
+    risks: [...risks],
+  };
 }
 
 export async function applyLayout(

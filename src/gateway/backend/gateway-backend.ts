@@ -15,12 +15,12 @@ import { UNCOPIED_BYTES_MIN } from "../../core/base/bytes.ts";
 import { retryBudget } from "../../core/retry/retries.ts";
 import type { BucketMode } from "../../core/protocol/requests.ts";
 import type { Host } from "../../server/runtime/host.ts";
-import type { ClusterSummary } from "../../core/node/cluster-summary.ts";
 import type { StopVerdict } from "../../core/node/safe-to-stop.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
 import type { TrafficStats } from "../../server/runtime/traffic-stats.ts";
 import type { OverlayHost } from "../../overlay/overlay-host.ts";
 import { KeyPages } from "../../client/scan/key-pages.ts";
+import { ClusterMonitor } from "./cluster-monitor.ts";
 import { Readiness } from "./readiness.ts";
 import { ChangeFeedClient } from "../../client/api/change-feed.ts";
 import { BufferBudget } from "../../server/runtime/buffer-budget.ts";
@@ -30,7 +30,6 @@ export interface ServedNode extends LocalNodeRows {
   readonly host: Host;
   status(): NodeStatus;
   safeToStop(): Promise<StopVerdict>;
-  summary(): Promise<ClusterSummary>;
   /** Absent for a standalone node, which has no peers to wait for. */
   readonly readiness?: { readonly reasons: readonly string[] };
   readonly traffic?: TrafficStats;
@@ -68,6 +67,7 @@ export class GatewayBackend {
   #node: ServedNode | undefined = undefined;
   #overlay: OverlayHost | undefined = undefined;
   #rows: MemberRows | undefined = undefined;
+  #monitor: ClusterMonitor | undefined = undefined;
   #scope: StoreScope | undefined = undefined;
 
   serve(node: ServedNode): void {
@@ -108,6 +108,11 @@ export class GatewayBackend {
     );
   }
 
+  get monitor(): ClusterMonitor {
+    this.#monitor ??= new ClusterMonitor(this.node);
+    return this.#monitor;
+  }
+
   get overlay(): OverlayHost {
     return (
       this.#overlay ??
@@ -138,7 +143,7 @@ export class GatewayBackend {
 
   /** Closes the connections used to read rows from other nodes. */
   async close(): Promise<void> {
-    await this.#rows?.close();
+    await Promise.all([this.#rows?.close(), this.#monitor?.close()]);
   }
 
   #throwUnavailable(reason: string): never {

@@ -42,12 +42,12 @@ export function admin(backend: GatewayBackend): ServiceImpl<typeof Admin> {
         status: JSON.parse(JSON.stringify(status)) as JsonObject,
       };
     },
-    getSummary: async () => toSummaryResponse(await backend.node.summary()),
+    getSummary: async () => toSummaryResponse(await backend.monitor.summary()),
     getCluster: () => {
       const overlay = backend.runningOverlay;
       return overlay === undefined ? toClusterResponse(backend.node) : toOverlayResponse(overlay);
     },
-    planLayout: ({ desired }) => planLayout(backend.node, desired),
+    planLayout: ({ desired }) => planLayout(backend.node, desired, []),
     applyLayout: ({ desired, epoch }) => applyLayout(backend.node, desired, epoch),
     pauseLayout: () => controlLayoutChange(backend.node, "pause"),
     resumeLayout: () => controlLayoutChange(backend.node, "resume"),

@@ -6,22 +6,23 @@ import * as v from "valibot";
 import {
   applyLayout,
   callAdmin,
+  callAllNodes,
   controlLayoutChange,
   planLayout,
   startRepair,
 } from "../backend/admin-operations.ts";
-import type { ServedNode } from "../backend/gateway-backend.ts";
 import { bodySchemaOf, readJsonBody } from "./json-body.ts";
 import { jsonResponse, JSON_TYPE } from "./response.ts";
-import type { Route } from "./route.ts";
+import type { Route, RouteContext } from "./route.ts";
 
 interface AdminRouteSpec<Input> extends Pick<Route, "path" | "name" | "description"> {
   readonly requestBody: v.GenericSchema<unknown, Input>;
   readonly responses: string;
-  readonly execute: (node: ServedNode, input: Input) => object | Promise<object>;
+  readonly execute: (ctx: RouteContext, input: Input) => object | Promise<object>;
 }
 
 const COUNT = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
+const ALL_NODES = v.exactOptional(v.boolean());
 const MEMBER = v.strictObject({
   id: v.string(),
   address: v.exactOptional(v.string()),
@@ -34,7 +35,8 @@ const DESIRED_LAYOUT = v.strictObject({
   isForced: v.exactOptional(v.boolean()),
 });
 const EPOCH_DESCRIPTION = "The epoch at which the change was committed";
-const HINTS_DESCRIPTION = "The hints that this node still stores, by target";
+const HINTS_DESCRIPTION =
+  "The hints that this node still stores, by target, or with allNodes their total";
 
 export const ADMIN_ROUTES: readonly Route[] = [
   route({
@@ -43,7 +45,8 @@ export const ADMIN_ROUTES: readonly Route[] = [
     description: "Previews a layout with exactly these members, without changing anything",
     requestBody: v.strictObject({ desired: DESIRED_LAYOUT }),
     responses: "The partitions that would move, the risks, and the epoch that the plan is based on",
-    execute: (node, { desired }) => planLayout(node, desired),
+    execute: async ({ node, monitor }, { desired }) =>
+      planLayout(node, desired, await monitor.statuses()),
   }),
   route({
     path: "/v1/layout/apply",
@@ -51,7 +54,7 @@ export const ADMIN_ROUTES: readonly Route[] = [
     description: "Starts a change to the desired layout if the current epoch matches the plan",
     requestBody: v.strictObject({ desired: DESIRED_LAYOUT, epoch: COUNT }),
     responses: EPOCH_DESCRIPTION,
-    execute: (node, { desired, epoch }) => applyLayout(node, desired, epoch),
+    execute: ({ node }, { desired, epoch }) => applyLayout(node, desired, epoch),
   }),
   layoutControlRoute("pause", "Pauses the layout change in progress"),
   layoutControlRoute("resume", "Resumes a paused layout change"),
@@ -62,27 +65,37 @@ export const ADMIN_ROUTES: readonly Route[] = [
   route({
     path: "/v1/repair",
     name: "repair",
-    description: "Starts anti-entropy between this node and the other replicas",
-    requestBody: v.strictObject({ partition: v.exactOptional(COUNT) }),
+    description: "Starts anti-entropy between this node, or all nodes, and the other replicas",
+    requestBody: v.strictObject({ partition: v.exactOptional(COUNT), allNodes: ALL_NODES }),
     responses: "The number of comparisons that remain",
-    execute: (node, { partition }) => startRepair(node, partition),
+    execute: ({ node, monitor }, { partition, allNodes }) =>
+      allNodes
+        ? callAllNodes(monitor, "repair.compare", { partition })
+        : startRepair(node, partition),
   }),
   route({
     path: "/v1/hints/deliver",
     name: "deliverHints",
-    description: "Starts delivering the hints stored on this node",
-    requestBody: v.strictObject({ target: v.exactOptional(v.string()) }),
+    description: "Starts delivering the hints stored on this node, or on all nodes",
+    requestBody: v.strictObject({ target: v.exactOptional(v.string()), allNodes: ALL_NODES }),
     responses: HINTS_DESCRIPTION,
-    execute: (node, { target }) =>
-      callAdmin(node, "hints.deliver", { target: target || undefined }),
+    execute: ({ node, monitor }, { target, allNodes }) => {
+      const params = { target: target || undefined };
+      return allNodes
+        ? callAllNodes(monitor, "hints.deliver", params)
+        : callAdmin(node, "hints.deliver", params);
+    },
   }),
   route({
     path: "/v1/hints/drop",
     name: "dropHints",
-    description: "Discards the hints that this node stores for one target",
-    requestBody: v.strictObject({ target: v.string() }),
+    description: "Discards the hints that this node, or all nodes, store for one target",
+    requestBody: v.strictObject({ target: v.string(), allNodes: ALL_NODES }),
     responses: HINTS_DESCRIPTION,
-    execute: (node, { target }) => callAdmin(node, "hints.drop", { target }),
+    execute: ({ node, monitor }, { target, allNodes }) =>
+      allNodes
+        ? callAllNodes(monitor, "hints.drop", { target })
+        : callAdmin(node, "hints.drop", { target }),
   }),
 ];
 
@@ -93,7 +106,7 @@ function layoutControlRoute(action: "pause" | "resume" | "revert", description: 
     description,
     requestBody: v.strictObject({}),
     responses: EPOCH_DESCRIPTION,
-    execute: (node) => controlLayoutChange(node, action),
+    execute: ({ node }) => controlLayoutChange(node, action),
   });
 }
 
@@ -111,7 +124,7 @@ function route<Input>({ requestBody, responses, execute, ...named }: AdminRouteS
     responses: { 200: { type: JSON_TYPE, description: responses, schema: { type: "object" } } },
     handle: async (request, ctx) => {
       const input = await readJsonBody(request, requestBody);
-      return jsonResponse(await execute(ctx.node, input));
+      return jsonResponse(await execute(ctx, input));
     },
   };
 }

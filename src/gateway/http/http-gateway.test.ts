@@ -360,6 +360,17 @@ test("http: a non-loopback Host header is rejected", async () => {
   assert.match(await raw([`GET /healthz HTTP/1.0\r\n\r\n`]), /^HTTP\/1.1 200 /);
 });
 
+test("http: a page of another site cannot write, and a stored value is sandboxed", async () => {
+  const put = async (site: string): Promise<number> => {
+    const init = { method: "PUT", body: "<script>", headers: { "sec-fetch-site": site } };
+    return (await request("/v1/kv/pages/a", init)).status;
+  };
+  assert.deepEqual([await put("cross-site"), await put("same-origin")], [403, 204]);
+  const { headers } = await request("/v1/kv/pages/a");
+  assert.equal(headers.get("content-security-policy"), "sandbox");
+  assert.equal(headers.get("x-content-type-options"), "nosniff");
+});
+
 test("http: invalid HTTP closes the connection and does not affect later requests", async () => {
   assert.match(await raw(["\x00\xff nonsense\r\n\r\n"]), /^HTTP\/1.1 400 /);
   assert.match(await raw(["GET / HTTP/1.1\r\n", `x: ${"y".repeat(9_000)}\r\n`]), /^HTTP\/1.1 431 /);

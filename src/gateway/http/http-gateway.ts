@@ -18,6 +18,7 @@ import {
 import { createServer as createSecureServer } from "node:https";
 import type { Socket } from "node:net";
 import { pipeline, Readable } from "node:stream";
+import type { GrantsView } from "../../core/node/cluster-view.ts";
 import { formatAddress, parseAddress } from "../../net/tcp/address.ts";
 import { isLoopback } from "../../net/tcp/loopback.ts";
 import type { Credentials } from "../../net/tls/credentials.ts";
@@ -44,7 +45,7 @@ import { GatewayConnections, whenFirstInLine } from "../backend/gateway-connecti
 import type { BufferLease } from "../../server/runtime/buffer-budget.ts";
 import { HttpError, errorResponse } from "./http-error.ts";
 import { HTTP_LIMITS, type HttpLimits } from "./http-limits.ts";
-import type { HttpResponse } from "./response.ts";
+import { BYTES_TYPE, type HttpResponse } from "./response.ts";
 import { RouteContext } from "./route.ts";
 import { Router } from "./router.ts";
 import { ROUTES } from "./routes.ts";
@@ -228,6 +229,7 @@ export class HttpGateway {
   ): Promise<HttpResponse> {
     try {
       this.#assertLocalHost(request);
+      if (this.#authenticator.file === undefined) assertNotCrossSite(request);
       const { route, pathParams, query } = this.#router.find(
         request.method ?? "",
         request.url ?? "",
@@ -239,8 +241,8 @@ export class HttpGateway {
       const body = (): Promise<Uint8Array> => readBody(request, this.#limits.bodyBytesMax, lease);
       const ended = (): AbortSignal => createCloseSignal(response);
       const guard = this.#authenticator.authenticate(request.headers.authorization, route.auth);
-      const isAdmin = (): boolean => this.#authenticator.isAdmin(request.headers.authorization);
-      const ctx = new RouteContext(this.#backend, this.#metrics, guard, isAdmin);
+      const grants = (): GrantsView => this.#authenticator.grantsOf(request.headers.authorization);
+      const ctx = new RouteContext(this.#backend, this.#metrics, guard, grants);
       return await route.handle({ pathParams, query, header, body, closeSignal: ended }, ctx);
     } catch (error) {
       const result = errorResponse(error);
@@ -270,6 +272,19 @@ export class HttpGateway {
   }
 }
 
+/**
+ * Without tokens, any page in an operator's browser can reach the gateway. Only browsers send
+ * `Sec-Fetch-Site`, and unlike `Origin` it does not depend on the `Host` that a proxy forwards.
+ */
+function assertNotCrossSite({ method, headers }: IncomingMessage): void {
+  if (method === "GET" || method === "HEAD" || headers["sec-fetch-site"] !== "cross-site") return;
+  throw new HttpError(
+    "FORBIDDEN",
+    "a gateway without tokens does not accept changes from pages of other sites",
+    "Serve the page from the same site as the gateway, or enable --tokens",
+  );
+}
+
 function createTlsServer(credentials: Credentials, deps: ServerOptions): Server {
   const server = createSecureServer({ ...credentials.current.options, ...deps });
   credentials.attachTo(server);
@@ -282,6 +297,7 @@ function write(response: ServerResponse, result: HttpResponse, isLast: boolean):
   const lines = ["x-content-type-options", "nosniff", "cache-control", "no-store"];
   for (const name in headers) lines.push(name, headers[name]!);
   if (type !== undefined) lines.push("content-type", type);
+  if (type === BYTES_TYPE) lines.push("content-security-policy", "sandbox");
   if (isLast) lines.push("connection", "close");
   const hasLength = chunks === undefined && status !== 204;
   if (hasLength) lines.push("content-length", String(Buffer.byteLength(body)));

@@ -19,7 +19,7 @@ import { base64Of, BYTES_TYPE, jsonResponse, type HttpResponse } from "./respons
 import type { RouteRequest, BodySpec, RouteParameter, Route, RouteContext } from "./route.ts";
 
 const PATH = "/v1/kv/{bucket}/{key}";
-const KEY_PARAMETERS: readonly RouteParameter[] = [
+export const KEY_PARAMETERS: readonly RouteParameter[] = [
   BUCKET,
   {
     name: "key",

@@ -1,6 +1,10 @@
-/** Read-only routes for the node's status, health probes and Prometheus metrics. */
+/** Read-only routes for node and cluster status, health probes and Prometheus metrics. */
 import { layoutView } from "../../client/api/layout-view.ts";
+import { toFullKey } from "../../client/request/user-key.ts";
+import { locateKey } from "../../core/node/locate-key.ts";
 import { METRICS_CONTENT_TYPE } from "../../server/telemetry/registry.ts";
+import { KEY_PARAMETERS } from "./kv-routes.ts";
+import { bucketParam } from "./request-options.ts";
 import { jsonResponse, JSON_TYPE } from "./response.ts";
 import type { BodySpec, Route } from "./route.ts";
 
@@ -21,7 +25,44 @@ export const NODE_ROUTES: readonly Route[] = [
     name: "getSummary",
     description: "Queries all members for the availability and the totals of the cluster",
     responses: { 200: document("The summary, as in gramme status --json") },
-    handle: async (_request, { node }) => jsonResponse(await node.summary()),
+    handle: async (_request, { monitor }) => jsonResponse(await monitor.summary()),
+  }),
+  getRoute({
+    path: "/v1/cluster",
+    auth: "monitor",
+    name: "getCluster",
+    description: "Queries all members for the health of the cluster and the work that is pending",
+    responses: { 200: document("The verdict, the nodes, and the progress of background work") },
+    handle: async (_request, { monitor }) => jsonResponse(await monitor.view()),
+  }),
+  getRoute({
+    path: "/v1/events",
+    auth: "monitor",
+    name: "getEvents",
+    description: "Queries all members for their recent notable events",
+    responses: { 200: document("The events, with the newest first") },
+    handle: async (_request, { monitor }) => jsonResponse({ events: await monitor.events() }),
+  }),
+  {
+    method: "GET",
+    path: "/v1/locate/{bucket}/{key}",
+    auth: "monitor",
+    name: "locateKey",
+    description: "Returns the position of a key on the ring and its preference list",
+    parameters: KEY_PARAMETERS,
+    responses: { 200: document("The slot, partition, replicas and fallbacks of the key") },
+    handle: (request, { node }) => {
+      const key = toFullKey(bucketParam(request), request.pathParams["key"]!);
+      return jsonResponse(locateKey(node.layout(), key));
+    },
+  },
+  getRoute({
+    path: "/v1/grants",
+    auth: "none",
+    name: "getGrants",
+    description: "Returns the grants of the caller's token, and whether a token is required",
+    responses: { 200: document("The grants, which are empty for a missing or invalid token") },
+    handle: (_request, ctx) => jsonResponse(ctx.grants()),
   }),
   getRoute({
     path: "/v1/layout",

@@ -4,11 +4,13 @@
  */
 import type { JsonSchema } from "@valibot/to-json-schema";
 import type { Bucket } from "../../client/api/bucket.ts";
+import type { GrantsView } from "../../core/node/cluster-view.ts";
 import { type NodeStatus, withoutKeys } from "../../core/node/status.ts";
 import type { OverlayStatus } from "../../overlay/overlay-host.ts";
 import type { OverlayMetrics } from "../../overlay/overlay-metrics.ts";
 import { NodeMetrics } from "../../server/telemetry/node-metrics.ts";
 import type { ScopeGuard, AuthRequirement } from "../auth/authenticator.ts";
+import type { ClusterMonitor } from "../backend/cluster-monitor.ts";
 import type { GatewayBackend, ServedNode, WireMode } from "../backend/gateway-backend.ts";
 import type { Readiness } from "../backend/readiness.ts";
 import type { HttpResponse } from "./response.ts";
@@ -77,18 +79,18 @@ export class RouteContext {
   readonly #backend: GatewayBackend;
   readonly #metrics: NodeMetrics | OverlayMetrics;
   readonly #guard: ScopeGuard;
-  readonly #isAdmin: () => boolean;
+  readonly grants: () => GrantsView;
 
   constructor(
     backend: GatewayBackend,
     metrics: NodeMetrics | OverlayMetrics,
     guard: ScopeGuard,
-    isAdmin: () => boolean,
+    grants: () => GrantsView,
   ) {
     this.#backend = backend;
     this.#metrics = metrics;
     this.#guard = guard;
-    this.#isAdmin = isAdmin;
+    this.grants = grants;
   }
 
   get readiness(): Readiness {
@@ -99,6 +101,10 @@ export class RouteContext {
     return this.#backend.node;
   }
 
+  get monitor(): ClusterMonitor {
+    return this.#backend.monitor;
+  }
+
   bucket(name: string, mode: WireMode): Bucket<Uint8Array> {
     return this.#backend.bucket(name, mode, this.#guard);
   }
@@ -106,7 +112,8 @@ export class RouteContext {
   status(): NodeStatus | OverlayStatus {
     const overlay = this.#backend.runningOverlay;
     if (overlay !== undefined) return overlay.status();
-    return this.#isAdmin() ? this.node.status() : withoutKeys(this.node.status());
+    const isAdmin = this.grants().grants.includes("admin");
+    return isAdmin ? this.node.status() : withoutKeys(this.node.status());
   }
 
   metrics(): string {

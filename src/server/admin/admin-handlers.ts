@@ -1,10 +1,11 @@
 /** Implements the admin methods (`net/admin-methods.ts`) for the native protocol and gateways. */
 import { setTimeout as sleep } from "node:timers/promises";
-import type {
-  LayoutChangeRequest,
-  LayoutCommandResult,
-  LayoutRejection,
-  LayoutReport,
+import {
+  emptyReport,
+  type LayoutChangeRequest,
+  type LayoutCommandResult,
+  type LayoutRejection,
+  type LayoutReport,
 } from "../../core/cluster/rebalance/admin.ts";
 import type { LayoutAgreement } from "../../core/cluster/rebalance/layout-register.ts";
 import {
@@ -23,6 +24,7 @@ import {
   type AdminMethod,
   type AdminParams,
   type AdminResult,
+  EVENTS_MAX,
   PROBLEM_LENGTH_MAX,
   RESULT_ITEMS_MAX,
 } from "../../net/admin-methods.ts";
@@ -43,6 +45,13 @@ const CONTROL_RETRY_MS = 50;
 
 export function createAdminHandlers(host: Host): AdminHandlers {
   return {
+    "work.status": () => ({
+      hints: truncateHints(host.hints({ kind: "list" })),
+      repair: host.repair({ kind: "status", partition: undefined, from: 0 }),
+      layout: truncateLayoutReport(host.layoutReport()),
+      verified: host.verifiedPartitions(),
+    }),
+    "events.list": ({ limit = EVENTS_MAX }) => ({ events: host.recentEvents.list(limit) }),
     "hints.list": () => truncateHints(host.hints({ kind: "list" })),
     "hints.deliver": ({ target }) => truncateHints(host.hints({ kind: "deliver", target })),
     "hints.drop": ({ target }) => truncateHints(host.hints({ kind: "drop", target })),
@@ -67,6 +76,13 @@ export function createSuspendedAdminHandlers(generation: number, problem: string
   const casRecovery = (): CasRecoveryReport => EMPTY_CAS_RECOVERY_REPORT;
   const layout = (): LayoutRejection => rejection(problem);
   return {
+    "work.status": () => ({
+      hints: hints(),
+      repair: repair(),
+      layout: emptyReport(0),
+      verified: [],
+    }),
+    "events.list": () => ({ events: [] }),
     "hints.list": hints,
     "hints.deliver": hints,
     "hints.drop": hints,

@@ -1,15 +1,12 @@
-/** Fetches the status of the other members, for the cluster summary and for safe-to-stop. */
+/** Fetches the status of the other members, for safe-to-stop. */
 import * as v from "valibot";
-import type { MemberActivity } from "../../core/node/cluster-summary.ts";
 import type { MemberHealth } from "../../core/node/safe-to-stop.ts";
 import type { PeerStatus } from "../../core/node/status.ts";
 import { STATUS_QUERY } from "../transport/one-shot-request.ts";
 import { pollMembers, type PollOptions, queryNode } from "../transport/poll-members.ts";
 
-export type MemberStatus = MemberHealth &
-  MemberActivity & { readonly isWaitingToStop?: boolean | undefined };
+export type MemberStatus = MemberHealth & { readonly isWaitingToStop?: boolean | undefined };
 
-const LATENCY = v.object({ count: v.number(), totalMs: v.number() });
 /** A member may run an older release, so any field that is added here must be optional. */
 const HEALTH = v.object({
   id: v.string(),
@@ -22,16 +19,6 @@ const HEALTH = v.object({
   quorum: v.number(),
   refill: v.object({ remaining: v.number() }),
   storage: v.nullable(v.object({})),
-  bytes: v.number(),
-  requests: v.object({
-    reads: v.number(),
-    writes: v.number(),
-    failed: v.number(),
-    readLatency: LATENCY,
-    writeLatency: LATENCY,
-  }),
-  log: v.nullable(v.object({ memoryReads: v.number(), diskReads: v.number() })),
-  peers: v.array(v.object({ id: v.string(), lastSeenMs: v.nullable(v.number()) })),
 });
 
 /** Throws if the text is not a valid status. */

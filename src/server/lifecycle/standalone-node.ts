@@ -10,7 +10,6 @@ import { randomUUID } from "node:crypto";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
-import { type ClusterSummary, summarizeCluster } from "../../core/node/cluster-summary.ts";
 import { checkSafeToStop, type StopVerdict } from "../../core/node/safe-to-stop.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
 import type { BulkRequest } from "../../core/wire/bulk-codec.ts";
@@ -32,7 +31,6 @@ export interface StandaloneNode {
   handleBulkRequest(request: BulkRequest, requester: BulkRequester): void;
   status(): NodeStatus;
   safeToStop(): Promise<StopVerdict>;
-  summary(): Promise<ClusterSummary>;
 }
 
 export interface StandaloneSettings
@@ -74,7 +72,6 @@ export async function startStandaloneNode({
     handleBulkRequest: (request, requester) => transport.bulkData.handle(request, requester),
     status,
     safeToStop: async () => checkSafeToStop(host.layout(), ID, [status()]),
-    summary: async () => summarizeCluster(host.layout(), [status()]),
   };
 }
 

@@ -5,7 +5,6 @@ import { join } from "node:path";
 import { IDENTITY_FILES } from "../../core/cluster/identity/identity-file.ts";
 import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { type ClusterSummary, summarizeCluster } from "../../core/node/cluster-summary.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { checkSafeToStop, type StopVerdict } from "../../core/node/safe-to-stop.ts";
 import { type NodeStatus, type PeerStatus, withoutKeys } from "../../core/node/status.ts";
@@ -71,8 +70,6 @@ export interface RunningNode {
   /** Queries the other members to decide whether this node can be stopped now. */
   safeToStop(): Promise<StopVerdict>;
   readonly restartGate: RestartGate;
-  /** Queries the connected members for the availability and the totals of the cluster. */
-  summary(): Promise<ClusterSummary>;
   /** Rejects new requests, waits up to `limits.drainMs` for open ones, and closes the node. */
   stop(): Promise<void>;
 }
@@ -327,7 +324,6 @@ async function serve(
     readiness,
     safeToStop: () => fetchMembers().then((all) => checkSafeToStop(host.layout(), host.id, all)),
     restartGate,
-    summary: () => fetchMembers().then((all) => summarizeCluster(host.layout(), all)),
     stop: () => host.close(),
   };
 }

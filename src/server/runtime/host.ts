@@ -63,6 +63,7 @@ import { throwLater } from "../../net/tcp/throw-later.ts";
 import type { Tick, TickTask } from "../../net/tcp/tick.ts";
 import { recordSpan } from "../../net/telemetry.ts";
 import type { NodeEvent } from "./events.ts";
+import { RecentEvents } from "./recent-events.ts";
 import { RequestStats } from "./request-stats.ts";
 import { MemoryBudget } from "./memory-budget.ts";
 import { type GatedRequest, RequestGate } from "./request-gate.ts";
@@ -155,6 +156,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   readonly id: NodeId;
   readonly generation: number;
   readonly startedAt: number = performance.now();
+  readonly recentEvents: RecentEvents;
   readonly requests: RequestStats = new RequestStats();
   readonly memory: MemoryBudget;
   readonly #gate: RequestGate;
@@ -186,6 +188,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
 
   constructor(deps: HostDeps) {
     this.id = deps.id;
+    this.recentEvents = new RecentEvents(deps.id);
     this.generation = deps.generation;
     this.#tick = deps.tick;
     this.#tick.first = this;
@@ -358,6 +361,11 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     return this.#node.isStaleDataHandedOver;
   }
 
+  /** See `WorkReport.verified`. */
+  verifiedPartitions(): readonly (readonly [partition: number, ageMs: number])[] {
+    return this.#node.verifiedPartitions(performance.now());
+  }
+
   refillReport(): RefillReport {
     return this.#node.refillReport(performance.now());
   }
@@ -488,6 +496,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       this.requests.add(event);
       recordSpan(this.id, event);
     }
+    this.recentEvents.onEvent(event);
     for (const listener of this.#eventListeners) listener(event);
   }
 

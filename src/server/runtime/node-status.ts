@@ -42,6 +42,7 @@ export function buildNodeStatus(
   const layout = host.layout();
   const { keys, bytes } = host.stats();
   const { pairs, verified, oldestMs } = host.repair(REPAIR_STATUS_COMMAND);
+  const refill = host.refillReport();
   const { user, system } = process.cpuUsage();
   return {
     id: host.id,
@@ -55,7 +56,8 @@ export function buildNodeStatus(
     restoreCheck,
     notReady,
     isWaitingToStop,
-    refill: host.refillReport(),
+    refill,
+    refillingPartitions: refill.remaining === 0 ? [] : refillingPartitions(host),
     hasVote: host.hasVote,
     quorum,
     generation: host.generation,
@@ -81,6 +83,11 @@ export function buildNodeStatus(
     uptimeMs: Math.round(performance.now() - host.startedAt),
     storage: storage === undefined ? null : storageStatus(storage),
   };
+}
+
+function refillingPartitions(host: Host): readonly number[] {
+  const all = Array.from({ length: host.layout().partitionCount }, (_, partition) => partition);
+  return all.filter((partition) => host.isRefilling(partition));
 }
 
 function storageStatus(storage: NodeStorage): StorageStatus {

@@ -5,9 +5,8 @@
  *     n3   192 partitions, 3.1 GB    at 40 MB/s: 1 min 41 s
  *     n4    12 partitions, 0.2 GB                            the slowest node sets the total
  */
-import type { NodeId } from "../../core/model/ring/node-id.ts";
-import type { PlanReport } from "../../core/model/ring/plan-report.ts";
-import type { TransferStatus } from "../../core/node/status.ts";
+import type { PlannedNode } from "../model/ring/plan-report.ts";
+import type { TransferStatus } from "./status.ts";
 
 export interface MoveEstimate {
   readonly etaMs: number;
@@ -25,8 +24,8 @@ const BYTES_PER_SECOND = 2_000_000;
 const SAMPLE_BYTES_MIN = 10_000_000;
 
 export function estimateMove(
-  { nodes }: Pick<PlanReport, "nodes">,
-  moves: ReadonlyMap<NodeId, TransferStatus | null>,
+  { nodes }: { readonly nodes: readonly Pick<PlannedNode, "id" | "gained" | "incomingBytes">[] },
+  moves: ReadonlyMap<string, TransferStatus | null>,
 ): MoveEstimate {
   const measured = throughputOf([...moves.values()]);
   const bytesPerSecond = measured ?? BYTES_PER_SECOND;

@@ -1,0 +1,181 @@
+/**
+ * Judges the health of a cluster from the status of its members. `gramme status`, the summary and
+ * the console all use this function.
+ */
+import { formatCount } from "../base/format-count.ts";
+import type { Layout } from "../model/ring/layout.ts";
+import { nodeName } from "../model/ring/node-id.ts";
+import type { ClusterVerdict, MemberCondition } from "./cluster-view.ts";
+import type { NodeStatus, PeerStatus } from "./status.ts";
+
+/** The part of a member's status that the verdict depends on. */
+export type MemberSignals = Pick<
+  NodeStatus,
+  "id" | "state" | "quorum" | "hints" | "refillingPartitions" | "casRecovering"
+> & {
+  readonly peers: readonly Pick<PeerStatus, "id" | "state" | "lastSeenMs">[];
+  readonly memory: Pick<NodeStatus["memory"], "rowBytes" | "rowBytesMax">;
+  readonly load: { readonly disk: Pick<NodeStatus["load"]["disk"], "isDegraded"> };
+};
+
+type Link = readonly [string, string];
+
+export interface ClusterHealth {
+  readonly verdict: ClusterVerdict;
+  readonly quorum: number;
+  readonly unavailablePartitions: readonly number[];
+  /** In the order of the layout's nodes. */
+  readonly members: readonly {
+    readonly id: string;
+    readonly state: MemberCondition;
+    readonly lastSeenMs: number | null;
+  }[];
+  /** Pairs of running nodes in which at least one reports no connection to the other. */
+  readonly linksDown: readonly Link[];
+}
+
+const NAMES_MAX = 5;
+
+/** `responses` holds the members that responded. No other member counts as usable. */
+export function assessCluster(layout: Layout, responses: readonly MemberSignals[]): ClusterHealth {
+  const byId = new Map(responses.map((member) => [member.id, member]));
+  const lastSeen = new Map<string, number>();
+  const connected = new Set<string>();
+  for (const { peers } of responses) {
+    for (const { id, state, lastSeenMs } of peers) {
+      if (byId.has(id)) continue;
+      if (state === "connected") connected.add(id);
+      if (lastSeenMs !== null) lastSeen.set(id, Math.min(lastSeenMs, lastSeen.get(id) ?? Infinity));
+    }
+  }
+  const members = layout.nodes.map(({ id }): ClusterHealth["members"][number] => {
+    const member = byId.get(id);
+    if (member !== undefined) return { id, state: conditionOf(member), lastSeenMs: 0 };
+    const state = connected.has(id) ? "unreachable" : "down";
+    return { id, state, lastSeenMs: lastSeen.get(id) ?? null };
+  });
+  const running = responses.filter(({ state }) => state === "running");
+  const missing = missingLinks(running);
+  const linksDown = [...missing].flatMap(([id, peers]) =>
+    [...peers].filter((peer) => id < peer).map((peer): Link => [id, peer]),
+  );
+  const quorum = Math.max(1, ...responses.map((member) => member.quorum));
+  const unavailablePartitions = findUnavailable(layout, quorum, running, missing);
+  const reasons = [
+    ...memberReasons(members),
+    ...linkReasons(missing, linksDown),
+    ...capacityReasons(running),
+  ];
+  const verdict = verdictOf(layout, unavailablePartitions.length, reasons);
+  return { verdict, quorum, unavailablePartitions, members, linksDown };
+}
+
+/** Lists the first few nodes by name, as in "n0, n1 and n2". */
+export function formatNames(ids: readonly string[]): string {
+  const names = ids.slice(0, NAMES_MAX).map(nodeName);
+  const last = ids.length > NAMES_MAX ? `${ids.length - NAMES_MAX} more` : (names.pop() ?? "");
+  return names.length === 0 ? last : `${names.join(", ")} and ${last}`;
+}
+
+function conditionOf({ state, refillingPartitions }: MemberSignals): MemberCondition {
+  if (state === "running") return refillingPartitions.length > 0 ? "refilling" : "up";
+  return state === "waiting" ? "waiting" : "stopping";
+}
+
+/** Maps each running node to the running nodes that it has no connection with. */
+function missingLinks(running: readonly MemberSignals[]): ReadonlyMap<string, ReadonlySet<string>> {
+  const missing = new Map(running.map(({ id }) => [id, new Set<string>()]));
+  for (const { id, peers } of running) {
+    for (const peer of peers) {
+      if (peer.state === "connected" || !missing.has(peer.id)) continue;
+      missing.get(id)!.add(peer.id);
+      missing.get(peer.id)!.add(id);
+    }
+  }
+  return missing;
+}
+
+/** A partition is available if one of its replicas reaches a quorum of replicas that have it. */
+function findUnavailable(
+  layout: Layout,
+  quorum: number,
+  running: readonly MemberSignals[],
+  missing: ReadonlyMap<string, ReadonlySet<string>>,
+): readonly number[] {
+  const lacks = new Map(running.map((each) => [each.id, new Set(each.refillingPartitions)]));
+  const unavailable: number[] = [];
+  for (let partition = 0; partition < layout.partitionCount; partition++) {
+    const owners = layout.owners(partition).filter((id) => lacks.has(id));
+    const usable = owners.filter((id) => !lacks.get(id)!.has(partition));
+    const hasQuorum = owners.some((coordinator) => {
+      return usable.filter((id) => !missing.get(coordinator)!.has(id)).length >= quorum;
+    });
+    if (!hasQuorum) unavailable.push(partition);
+  }
+  return unavailable;
+}
+
+/** Returns one sentence about these nodes, or none if there are no nodes. */
+function sentence(nodes: readonly { readonly id: string }[], predicate: string): string[] {
+  if (nodes.length === 0) return [];
+  const names = formatNames(nodes.map(({ id }) => id));
+  return [`${names} ${nodes.length === 1 ? "is" : "are"} ${predicate}.`];
+}
+
+function memberReasons(members: ClusterHealth["members"]): readonly string[] {
+  const predicates = [
+    ["down", "down or cut off"],
+    ["unreachable", "connected, but not responding"],
+    ["waiting", "waiting for a check of restored data"],
+    ["stopping", "shutting down"],
+    ["refilling", "refilling from the other replicas"],
+  ] as const;
+  return predicates.flatMap(([state, predicate]) => {
+    const nodes = members.filter((member) => member.state === state);
+    return sentence(nodes, predicate);
+  });
+}
+
+function linkReasons(
+  missing: ReadonlyMap<string, ReadonlySet<string>>,
+  linksDown: readonly Link[],
+): readonly string[] {
+  const isIsolated = (id: string): boolean =>
+    missing.size > 2 && missing.get(id)!.size === missing.size - 1;
+  const isolated = [...missing.keys()].filter(isIsolated).map((id) => ({ id }));
+  const others = linksDown.filter((link) => !link.some(isIsolated));
+  const hidden = others.length - NAMES_MAX;
+  return [
+    ...sentence(isolated, "running, but cut off from all other nodes"),
+    ...others.slice(0, NAMES_MAX).map((link) => `The link between ${formatNames(link)} is down.`),
+    ...(hidden > 0 ? [`The list omits ${formatCount(hidden, "more link")}.`] : []),
+  ];
+}
+
+function capacityReasons(running: readonly MemberSignals[]): readonly string[] {
+  const full = running.filter(({ memory }) => memory.rowBytes >= memory.rowBytesMax);
+  const slow = running.filter(({ load }) => load.disk.isDegraded);
+  const recovering = running.filter(({ casRecovering }) => casRecovering);
+  const hints = running.reduce((sum, member) => sum + member.hints, 0);
+  return [
+    ...sentence(full, "out of memory and rejecting writes"),
+    ...sentence(slow, "writing to a slow disk"),
+    ...sentence(recovering, "recovering the state of cas buckets"),
+    ...(hints > 0 ? [`Hinted handoff has yet to deliver ${formatCount(hints, "hint")}.`] : []),
+  ];
+}
+
+function verdictOf(layout: Layout, unavailable: number, reasons: string[]): ClusterVerdict {
+  if (unavailable > 0) {
+    const share = `${unavailable} of ${layout.partitionCount} partitions`;
+    const headline = `Requests for keys in ${share} can fail, as too few replicas are usable.`;
+    return { level: "unavailable", headline, reasons };
+  }
+  if (reasons.length > 0) {
+    return { level: "degraded", headline: "Every key still has a quorum of replicas.", reasons };
+  }
+  const { length } = layout.nodes;
+  const up = length === 1 ? "The only node is up" : `All ${length} nodes are up and connected`;
+  const change = layout.change === undefined ? "" : ", and a layout change is in progress";
+  return { level: "healthy", headline: `${up}${change}.`, reasons };
+}

@@ -1,0 +1,158 @@
+/**
+ * Queries all members on behalf of a gateway. It connects to them as a client on first use, like
+ * `gramme status`, so it reaches a member behind a cut link through another member.
+ *
+ * All callers share one recent result. The result is reused for longer in a larger cluster, so that
+ * the CPU share of a polling console does not grow with the number of nodes or partitions.
+ */
+import { type LocalNodeRows, MemberRows } from "../../client/remote/member-rows.ts";
+import { type NodeReply, queryAllNodes } from "../../client/remote/query-all-nodes.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { type ClusterSummary, summarizeCluster } from "../../core/node/cluster-summary.ts";
+import type { ClusterView, EventEntry } from "../../core/node/cluster-view.ts";
+import type { NodeStatus } from "../../core/node/status.ts";
+import {
+  type AdminMethod,
+  type AdminParams,
+  type AdminResult,
+  EVENTS_MAX,
+} from "../../net/admin-methods.ts";
+import { createAdminHandlers } from "../../server/admin/admin-handlers.ts";
+import { describeCluster } from "../../server/admin/describe-cluster.ts";
+import type { Host } from "../../server/runtime/host.ts";
+
+export interface MonitoredNode extends LocalNodeRows {
+  readonly host: Host;
+  status(): NodeStatus;
+}
+
+interface MemberResponses extends Pick<ClusterView, "time"> {
+  readonly layout: Layout;
+  readonly statuses: readonly NodeStatus[];
+}
+
+const TIMEOUT_MS = 1_000;
+/** A member that no node is connected to is probably down, and must not delay every response. */
+const DISCONNECTED_TIMEOUT_MS = 150;
+/** Slightly less than the second after which a console polls again. */
+const REUSE_MS_MIN = 800;
+const REUSE_MS_PER_NODE = 100;
+const REUSE_MS_PER_PARTITION = 0.5;
+/** The number of events to fetch from all members together. */
+const EVENTS_FETCHED = 5 * EVENTS_MAX;
+/** Several nodes record the same event within this time. */
+const SAME_EVENT_MS = 5_000;
+
+export class ClusterMonitor {
+  readonly #node: MonitoredNode;
+  readonly #members: MemberRows;
+  /** The members that any node was connected to in the last poll. */
+  #connected: ReadonlySet<string> = new Set();
+  readonly #poll = this.#shared(() => this.#fetchPoll());
+  readonly #events = this.#shared(() => this.#fetchEvents());
+
+  constructor(node: MonitoredNode) {
+    this.#node = node;
+    this.#members = new MemberRows(node);
+  }
+
+  async statuses(): Promise<readonly NodeStatus[]> {
+    return (await this.#poll()).statuses;
+  }
+
+  async summary(): Promise<ClusterSummary> {
+    const { layout, statuses } = await this.#poll();
+    return summarizeCluster(layout, statuses);
+  }
+
+  async view(): Promise<ClusterView> {
+    return (await this.#poll()).view;
+  }
+
+  /** Returns the events of all responding members, with the newest first. */
+  events(): Promise<readonly EventEntry[]> {
+    return this.#events();
+  }
+
+  /** Calls an admin method on every member, including this node. */
+  callAll<Method extends AdminMethod>(
+    method: Method,
+    params: AdminParams<Method>,
+  ): Promise<readonly NodeReply<AdminResult<Method>>[]> {
+    const { host } = this.#node;
+    return queryAllNodes<AdminResult<Method>>(host.layout().nodes, async (id) => {
+      if (id === host.id) return createAdminHandlers(host)[method](params);
+      return this.#members.admin(id, method, params, this.#timeoutFor(id));
+    });
+  }
+
+  close(): Promise<void> {
+    return this.#members.close();
+  }
+
+  #timeoutFor(id: NodeId): number {
+    const isConnected = this.#node.host.isConnected(id) || this.#connected.has(id);
+    return isConnected ? TIMEOUT_MS : DISCONNECTED_TIMEOUT_MS;
+  }
+
+  async #fetchPoll(): Promise<MemberResponses & { readonly view: ClusterView }> {
+    const node = this.#node;
+    const [layout, time] = [node.layout(), Date.now()];
+    const [replies, reports] = await Promise.all([
+      queryAllNodes<NodeStatus>(layout.nodes, async (id) =>
+        id === node.host.id ? node.status() : this.#members.status(id, this.#timeoutFor(id)),
+      ),
+      this.callAll("work.status", {}),
+    ]);
+    const statuses = replies.flatMap(({ report }) => report ?? []);
+    const connected = new Set<string>();
+    for (const { peers } of statuses) {
+      for (const { id, state } of peers) if (state === "connected") connected.add(id);
+    }
+    this.#connected = connected;
+    const work = new Map(
+      reports.flatMap(({ node: { id }, report }) => (report ? [[id, report] as const] : [])),
+    );
+    const responses = { layout, time, statuses };
+    return { ...responses, view: describeCluster({ ...responses, servedBy: node.host.id, work }) };
+  }
+
+  async #fetchEvents(): Promise<readonly EventEntry[]> {
+    const share = Math.ceil(EVENTS_FETCHED / this.#node.host.layout().nodes.length);
+    const replies = await this.callAll("events.list", { limit: Math.min(EVENTS_MAX, share) });
+    return mergeEvents(replies.map(({ report }) => report?.events ?? []));
+  }
+
+  /** Returns a function whose callers share a query that is running or recent. */
+  #shared<Result>(query: () => Promise<Result>): () => Promise<Result> {
+    let latest: Promise<Result> | undefined;
+    let expiresAt = 0;
+    return () => {
+      const now = performance.now();
+      if (latest !== undefined && now < expiresAt) return latest;
+      const { nodes, partitionCount } = this.#node.host.layout();
+      const reuseMs = nodes.length * REUSE_MS_PER_NODE + partitionCount * REUSE_MS_PER_PARTITION;
+      expiresAt = Number.POSITIVE_INFINITY;
+      latest = query().finally(() => (expiresAt = now + Math.max(REUSE_MS_MIN, reuseMs)));
+      return latest;
+    };
+  }
+}
+
+/** Merges logs, with the newest first. An event that several nodes recorded is kept once. */
+export function mergeEvents(logs: readonly (readonly EventEntry[])[]): readonly EventEntry[] {
+  const oldestFirst = logs
+    .flatMap((log) => log.toReversed())
+    .sort((one, other) => one.time - other.time);
+  const seen = new Map<string, { readonly time: number; readonly nodes: Set<string> }>();
+  const distinct = oldestFirst.filter(({ time, node, message }) => {
+    const first = seen.get(message);
+    const isCopy =
+      first !== undefined && time < first.time + SAME_EVENT_MS && !first.nodes.has(node);
+    if (isCopy) first.nodes.add(node);
+    else seen.set(message, { time, nodes: new Set([node]) });
+    return !isCopy;
+  });
+  return distinct.slice(-EVENTS_MAX).reverse();
+}
