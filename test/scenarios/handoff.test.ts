@@ -128,3 +128,25 @@ test("handoff: when disabled, writes store no hints and use no fallbacks", () =>
   assert.deepEqual([outcomes[0]!.status, outcomes[1]!.code], ["ok", "QUORUM_NOT_MET"]);
   assert.equal(sim.eventCount("hint-stored") + sim.eventCount("fallback-requested"), 0);
 });
+
+// A connection can outlive a cut by several request timeouts. When it is closed, the writes in its
+// buffers are lost, and their operations are no longer open to notice.
+for (const [operation, cutMs] of [
+  ["put", 1_500],
+  ["put", 10_000],
+  ["delete", 1_500],
+] as const) {
+  test(`handoff: a replica that never acknowledges a ${operation} gets a hint (cut of ${cutMs} ms)`, () => {
+    const sim = new Simulation({ seed: 1, nodes: 3, connections: { timeoutMs: 6_000 } });
+    sim.runFor(200);
+    const client = sim.client("c", { node: "n1" });
+    answered(sim, client.put(KEY, "old", { w: "all" }));
+    sim.network.partition(["n3"]);
+    const write = operation === "put" ? client.put(KEY, "new", { w: 1 }) : client.delete(KEY);
+    assert.equal(answered(sim, write).entry.status, "ok");
+    sim.runFor(cutMs);
+    assert.deepEqual(sim.hints, [{ node: "n1", key: ID }]);
+    sim.network.heal();
+    assert.ok(sim.runUntil(() => sim.converged && sim.hints.length === 0, { within: 30_000 }));
+  });
+}

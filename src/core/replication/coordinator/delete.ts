@@ -141,6 +141,7 @@ export class DeleteOperation extends CoordinatorOperation {
       else if (isTimeForFallbacks) this.#quorumWrite.replaceUnresponsive(now);
       return this.#proceed(now);
     }
+    if (this.#isWriting) this.#quorumWrite.hintUnacknowledged(now);
     this.expire(now);
   }
 

@@ -119,6 +119,7 @@ export class PutOperation extends CoordinatorOperation {
       if (!this.hasResponded) this.#quorumWrite.replaceUnresponsive(now);
       return this.#proceed(now);
     }
+    this.#quorumWrite.hintUnacknowledged(now);
     this.expire(now);
   }
 

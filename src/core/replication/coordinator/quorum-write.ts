@@ -8,7 +8,7 @@
  * If a replica is disconnected, loses its connection or rejects the write, a fallback node stores
  * the write as a hint. A slow replica gets a fallback only if the quorum is still not met after
  * `fallbackDelayMs`. If no fallback is available, this node stores the hint itself, which does not
- * count toward the quorum.
+ * count toward the quorum. It also does so for a replica that has not acknowledged by the deadline.
  */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -129,6 +129,17 @@ export class QuorumWrite {
     }
   }
 
+  /**
+   * Stores a hint for each replica that has neither the write nor a hint at the deadline. The write
+   * may be in the buffer of a connection that closes later, when no operation is open to notice.
+   */
+  hintUnacknowledged(now: Instant): void {
+    const covered = this.tracker.acked | this.tracker.hinted;
+    for (let replica = 0; replica < this.#admitted.writeReplicas.length; replica++) {
+      if ((covered & (1 << replica)) === 0) this.#hintLocally(now, replica);
+    }
+  }
+
   onWriteAck(now: Instant, replica: number): void {
     this.#onReply(now, replica);
     this.tracker.accept(replica);
@@ -167,7 +178,6 @@ export class QuorumWrite {
 
   #replace(now: Instant, replica: number): void {
     const { id, epoch, gcEpoch, rowId, writeReplicas } = this.#admitted;
-    const { effects, hints, self } = this.#env;
     const target = writeReplicas[replica]!;
     this.#fallbackSelector ??= new FallbackSelector(this.#env, this.#admitted);
     const isAllowed = mayUseFallbacks(this.#env, this.#admitted);
@@ -175,11 +185,18 @@ export class QuorumWrite {
     if (node !== undefined) {
       this.tracker.expectFallback(replica);
       const left = remainingMs(this.#admitted, now);
-      effects.send(node, hint(id, epoch, gcEpoch, left, target, rowId.key, this.#delta));
-    } else if (target !== self && (this.#hintedLocally & (1 << replica)) === 0) {
-      this.#hintedLocally |= 1 << replica;
-      hints.storeLocalHint(now, rowId.key, target, this.#delta);
+      this.#env.effects.send(node, hint(id, epoch, gcEpoch, left, target, rowId.key, this.#delta));
+    } else {
+      this.#hintLocally(now, replica);
     }
+  }
+
+  #hintLocally(now: Instant, replica: number): void {
+    const { rowId, writeReplicas } = this.#admitted;
+    const target = writeReplicas[replica]!;
+    if (target === this.#env.self || (this.#hintedLocally & (1 << replica)) !== 0) return;
+    this.#hintedLocally |= 1 << replica;
+    this.#env.hints.storeLocalHint(now, rowId.key, target, this.#delta);
   }
 
   #onReply(now: Instant, replica: number): void {
