@@ -128,11 +128,13 @@ const entryPoints = Object.entries(manifest.exports).flatMap(([subpath, target])
 });
 
 let clientModules = new Set<string>();
+let simModules = new Set<string>();
 const findClientModules: Plugin = {
   name: "find-client-modules",
   buildEnd() {
     const importsOf = (id: string): string[] => this.getModuleInfo(id)?.importedIds ?? [];
     clientModules = reachable([resolve("dist/client/index.js")], importsOf);
+    simModules = reachable([resolve("dist/app-sim/index.js")], importsOf);
   },
 };
 
@@ -171,16 +173,17 @@ const { output } = await bundle.generate({
     mangle: { keepNames: true },
     codegen: { removeWhitespace: false, asciiOnly: true },
   },
-  // Automatic splitting would spread the client over more than 40 files. Its part of the core is a
-  // separate chunk, because `gramme/sim` must not import Node.js modules.
+  // Automatic splitting would spread the client over more than 40 files. Its part of the core and its
+  // API are separate chunks, because `gramme/sim` must not import Node.js modules.
   codeSplitting: {
     groups: [
       {
         name: "client-core",
-        priority: 1,
+        priority: 2,
         test: (id) => clientModules.has(id) && id.startsWith(resolve("dist/core")),
       },
-      { name: "client-api", test: (id) => clientModules.has(id) },
+      { name: "client-api", priority: 1, test: (id) => clientModules.has(id) && simModules.has(id) },
+      { name: "client-remote", test: (id) => clientModules.has(id) },
     ],
   },
   postBanner: ({ moduleIds }) => licensesOf(moduleIds),

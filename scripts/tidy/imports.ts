@@ -11,7 +11,7 @@ import { lineOf, type SourceText } from "./source-text.ts";
  * Layers in the same row do not import each other. `*` stands for the folder's own files.
  */
 const LAYERS: Readonly<Record<string, readonly string[]>> = {
-  src: ["cli", "*", "adapters conformance gateway", "overlay", "server client", "net sim", "core"],
+  src: ["cli", "*", "adapters app-sim conformance gateway", "overlay", "server client", "net sim", "core"],
   "src/cli": [
     "*",
     "dev",
@@ -115,8 +115,8 @@ function checkImport(path: string, specifier: string): string | undefined {
     return `examples use the public API: import "gramme", not "${specifier}"`;
   }
   if (!isProduct) return undefined;
-  if (target.startsWith("src/sim/") && !/^src\/(sim|cli)\//.test(path)) {
-    return `only the CLI may import the simulator ("${specifier}")`;
+  if (target.startsWith("src/sim/") && !/^src\/(sim|app-sim|cli)\//.test(path)) {
+    return `only the CLI and app-sim may import the simulator ("${specifier}")`;
   }
   return checkLayers(path, target);
 }

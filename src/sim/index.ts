@@ -1,5 +1,5 @@
 /**
- * `gramme/sim` simulates whole clusters in one thread, in virtual time.
+ * The pure part of `gramme/sim`. It simulates whole clusters in one thread, in virtual time.
  *
  *     const sim = new Simulation({ seed: 7 });     script one scenario
  *     runSeed(7)                                   run and check a random scenario with faults

@@ -185,7 +185,8 @@ for (const page of ["README.md", ...TUTORIALS]) {
     for (const { name } of files) {
       const command = `node ${name.replace(/\.ts$/, ".js")}`;
       const isRun = steps.some((step) => step.kind === "command" && step.command === command);
-      assert.ok(isRun, `the page never runs ${name}`);
+      const isImported = files.some(({ source }) => source.includes(`from "./${name}"`));
+      assert.ok(isRun || isImported, `the page never runs ${name}`);
     }
   });
 }

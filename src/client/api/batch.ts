@@ -6,6 +6,7 @@
  */
 import type { BatchOptions } from "../request/call-options.ts";
 import { checkNames, checkOptions, checkTtl } from "../request/call-options.ts";
+import type { ClientClock } from "../request/clock.ts";
 import type { Context } from "../request/context.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import { mapConcurrent } from "../request/map-concurrent.ts";
@@ -44,10 +45,11 @@ export async function runBatch<V>(
   bucket: SingleKeyOps<V>,
   items: readonly BatchItem<V>[],
   options: BatchOptions | undefined,
+  clock: ClientClock,
 ): Promise<BatchResult[]> {
   const checked: BatchOptions = checkOptions("batch", options);
   checkItems(bucket, items);
-  const budget = new TimeBudget(checked.timeoutMs);
+  const budget = new TimeBudget(checked.timeoutMs, clock);
   return mapConcurrent(items, async (item) => {
     try {
       return await runItem(bucket, item, budget.withRemaining(checked));

@@ -11,7 +11,7 @@ import type { Key } from "../../core/model/ring/key.ts";
 import type { BatchItem, BatchResult } from "./batch.ts";
 import { runBatch } from "./batch.ts";
 import type { SuccessOutcome, CallScope } from "../request/call.ts";
-import { Call, closed } from "../request/call.ts";
+import { Call, clockOf, closed } from "../request/call.ts";
 import type {
   BatchOptions,
   ReadWriteOptions,
@@ -93,7 +93,7 @@ export interface ClearOptions extends ReadWriteOptions, Pick<ScanOptions, "prefi
 /** The state shared by all buckets of a store. */
 export interface StoreScope extends CallScope {
   readonly updates: KeyQueue;
-  /** Undefined in an overlay, which cannot list its keys. */
+  /** Undefined in an overlay or a simulation, which cannot list its keys. */
   readonly pages: ScanPages | undefined;
   readonly changeFeed: ChangeFeedSource | undefined;
   ownersOf(key: Key): readonly string[];
@@ -143,7 +143,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
   get(key: UserKey, options?: GetOptions): Promise<V | undefined> {
     return new Promise((resolve, reject) => {
       const checked = checkOptions("get", options);
-      const request = keyRequest(this.mode, "get", toFullKey(this.name, key), EMPTY_BYTES, checked);
+      const request = keyRequest(this.#scope, this.mode, "get", toFullKey(this.name, key), EMPTY_BYTES, checked);
       const caller = { read: this.#readValue, resolve, reject };
       new Call(this.#scope, request, checked, caller).start();
     });
@@ -162,7 +162,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
   getSiblings(key: UserKey, options?: GetOptions): Promise<Siblings<V>> {
     return new Promise((resolve, reject) => {
       const checked = checkOptions("get", options);
-      const request = keyRequest(this.mode, "get", toFullKey(this.name, key), EMPTY_BYTES, checked);
+      const request = keyRequest(this.#scope, this.mode, "get", toFullKey(this.name, key), EMPTY_BYTES, checked);
       const caller = { read: this.#readSiblings, resolve, reject };
       new Call(this.#scope, request, checked, caller).start();
     });
@@ -207,7 +207,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
     return new Promise((resolve, reject) => {
       const checked = checkOptions("put", options);
       const at = toFullKey(this.name, key);
-      const request = keyRequest(this.mode, "put", at, encodeWith(this.#codec, value, at), checked);
+      const request = keyRequest(this.#scope, this.mode, "put", at, encodeWith(this.#codec, value, at), checked);
       new Call(this.#scope, request, checked, { read: readStored, resolve, reject }).start();
     });
   }
@@ -220,6 +220,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
     return new Promise((resolve, reject) => {
       const checked = checkOptions("delete", options);
       const request = keyRequest(
+        this.#scope,
         this.mode,
         "delete",
         toFullKey(this.name, key),
@@ -297,7 +298,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
   ): Promise<{ -readonly [Index in keyof Keys]: V | undefined }> {
     const checked = checkOptions("get", options);
     if (!Array.isArray(keys)) throw invalidOption("keys", "an array", keys);
-    const budget = new TimeBudget(checked.timeoutMs);
+    const budget = new TimeBudget(checked.timeoutMs, clockOf(this.#scope));
     const values = await mapConcurrent<UserKey, V | undefined>(keys, async (key) =>
       this.get(key, budget.withRemaining(checked)),
     );
@@ -319,7 +320,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * ```
    */
   batch(items: readonly BatchItem<V>[], options?: BatchOptions): Promise<BatchResult[]> {
-    return runBatch(this, items, options);
+    return runBatch(this, items, options, clockOf(this.#scope));
   }
 
   /** Returns a handle to the counter at this key. It sends no request. */
@@ -454,7 +455,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
   #valueOf(key: Key, options: GetOptions): Promise<V | typeof GONE> {
     return readListedValue(options, (getOptions) => {
       return new Promise<ListedRead<V>>((resolve, reject) => {
-        const request = keyRequest(this.mode, "get", key, EMPTY_BYTES, getOptions);
+        const request = keyRequest(this.#scope, this.mode, "get", key, EMPTY_BYTES, getOptions);
         new Call(this.#scope, request, getOptions, {
           read: this.#readListed,
           resolve,
@@ -517,6 +518,6 @@ function unexpectedOutcome(done: SuccessOutcome): never {
 
 function scanUnsupported(): GrammeError {
   const hint = "Use a store from open() or connect() for scans and watches";
-  const problem = "a store opened through the Kademlia overlay cannot list or watch keys";
+  const problem = "a simulated store, or one opened through the Kademlia overlay, cannot list or watch keys";
   return new GrammeError("INVALID_ARGUMENT", problem, { hint });
 }

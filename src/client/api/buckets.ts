@@ -127,7 +127,7 @@ export class OpenStoreScope implements StoreScope {
   readonly backend: RequestBackend;
   readonly ownersOf: (key: Key) => readonly string[];
   readonly retryBudget: RatioBudget = retryBudget();
-  readonly updates: KeyQueue = new KeyQueue();
+  readonly updates: KeyQueue;
   readonly pages: KeyPages | undefined;
   readonly changeFeed: ChangeFeedClient | undefined;
   isClosed = false;
@@ -139,6 +139,7 @@ export class OpenStoreScope implements StoreScope {
   ) {
     this.backend = backend;
     this.ownersOf = ownersOf;
+    this.updates = new KeyQueue(backend.clock);
     this.pages = rows === undefined ? undefined : new KeyPages(rows);
     this.changeFeed = rows === undefined ? undefined : new ChangeFeedClient(rows);
   }

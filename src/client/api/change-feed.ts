@@ -6,13 +6,13 @@
  * gets a gap when a member stops responding, and another if the member cannot resume from its last
  * position.
  */
-import { setTimeout as sleep } from "node:timers/promises";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { FROM_NOW, type ChangeFeedItem } from "../../core/wire/change-feed-codec.ts";
 import { FairSlots } from "../../net/auth/fair-slots.ts";
 import type { RowBackend } from "../scan/row-backend.ts";
 import { closed } from "../request/call.ts";
 import { GrammeError } from "../request/gramme-error.ts";
+import { sleep } from "../request/clock.ts";
 
 export interface ChangeFeedListener {
   onItem(item: ChangeFeedItem): void;

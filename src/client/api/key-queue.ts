@@ -5,6 +5,7 @@
  * no memory.
  */
 import { aborted } from "../request/call.ts";
+import { type ClientClock, SYSTEM_CLOCK } from "../request/clock.ts";
 import type { GrammeError } from "../request/gramme-error.ts";
 import { timedOut } from "../request/time-budget.ts";
 
@@ -17,6 +18,11 @@ export class KeyQueue {
    * The waiters of each locked key. An empty list means that the key is locked and has no waiters.
    */
   readonly #waiters: Map<string, Waiter[]> = new Map();
+  readonly #clock: ClientClock;
+
+  constructor(clock: ClientClock = SYSTEM_CLOCK) {
+    this.#clock = clock;
+  }
 
   get size(): number {
     return this.#waiters.size;
@@ -28,7 +34,7 @@ export class KeyQueue {
 
   /**
    * Acquires the lock. Returns undefined if it was free, and otherwise a promise that resolves once
-   * it is acquired. `deadlineAt` is a `performance.now()` time, or Infinity.
+   * it is acquired. `deadlineAt` is a time on the queue's clock, or Infinity.
    */
   acquire(
     key: string,
@@ -47,12 +53,12 @@ export class KeyQueue {
         reject(error);
       };
       const onAbort = (): void => abandon(aborted(signal!));
-      const timer =
+      const cancelTimeout =
         deadlineAt === Infinity
           ? undefined
-          : setTimeout(() => abandon(timedOut()), Math.max(0, deadlineAt - performance.now()));
+          : this.#clock.after(Math.max(0, deadlineAt - this.#clock.now()), () => abandon(timedOut()));
       const stopWaiting = (): void => {
-        clearTimeout(timer);
+        cancelTimeout?.();
         signal?.removeEventListener("abort", onAbort);
       };
       const waiter: Waiter = {

@@ -13,7 +13,7 @@ import {
   requestTimeoutMs,
   writeLevel,
 } from "../request/call-options.ts";
-import { Call, type CallScope, type SuccessOutcome } from "../request/call.ts";
+import { Call, type CallScope, clockOf, type SuccessOutcome } from "../request/call.ts";
 import { requestContext } from "../request/version.ts";
 
 export interface KeyRef {
@@ -23,6 +23,7 @@ export interface KeyRef {
 }
 
 export function keyRequest(
+  scope: CallScope,
   mode: BucketMode,
   operation: OperationKind,
   key: Key,
@@ -34,7 +35,7 @@ export function keyRequest(
     key,
     value,
     mode,
-    context: requestContext(mode, operation, options),
+    context: requestContext(mode, operation, options, clockOf(scope)),
     r: readLevel(options),
     w: writeLevel(options),
     pr: options.pr ?? "default",
@@ -52,7 +53,7 @@ export function sendRequest<T>(
   read: (done: SuccessOutcome) => T,
 ): Promise<T> {
   return new Promise((resolve, reject) => {
-    const built = keyRequest(mode, request.operation, key, request.value, options);
+    const built = keyRequest(scope, mode, request.operation, key, request.value, options);
     new Call(scope, built, options, { read, resolve, reject }).start();
   });
 }

@@ -3,6 +3,7 @@ import { encodeMutation } from "../../core/model/crdt/mutation.ts";
 import { effectiveExpiryOf, encodeQuery, NO_EXPIRY_CHECK } from "../../core/model/crdt/query.ts";
 import { decodeVersion } from "../../core/protocol/cas-options.ts";
 import type { GetOptions, ReadWriteOptions } from "../request/call-options.ts";
+import { clockOf } from "../request/call.ts";
 import { bytes } from "../request/codec.ts";
 import { hasPlainValuesOnly, readContextBase, readPlainValue } from "./context-update.ts";
 import { expiryStep, requestParts } from "./collections/collection-handle.ts";
@@ -21,7 +22,7 @@ export async function hasKey(ref: KeyRef, options: GetOptions): Promise<boolean>
  */
 export async function readTtl(ref: KeyRef, options: GetOptions): Promise<number | undefined> {
   const expiresAtMs = await readExpiry(ref, options);
-  return expiresAtMs === undefined ? undefined : Math.max(1, expiresAtMs - Date.now());
+  return expiresAtMs === undefined ? undefined : Math.max(1, expiresAtMs - clockOf(ref.scope).wallMs());
 }
 
 export async function touchKey(

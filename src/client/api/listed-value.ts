@@ -8,9 +8,9 @@
  * The last case occurs when fallbacks accepted the write for some replicas. Until the hints are
  * delivered, only one replica may have the key, and the read may not have queried it.
  */
-import { setTimeout as sleep } from "node:timers/promises";
 import type { GetOptions } from "../request/call-options.ts";
 import { GrammeError } from "../request/gramme-error.ts";
+import { sleep } from "../request/clock.ts";
 import { GONE } from "./scan.ts";
 
 export const NEVER_SEEN: unique symbol = Symbol("never-seen");

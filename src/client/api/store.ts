@@ -17,7 +17,8 @@ export interface StoreRows extends RowBackend {
 /** The backend of a store. */
 export interface StoreAccess {
   readonly backend: Backend;
-  readonly rows: StoreRows;
+  /** Undefined in a simulation, which has no scans or watches. */
+  readonly rows: StoreRows | undefined;
   /** Returns the status of the embedded node, or of all reachable nodes for a remote client. */
   status(): Promise<readonly NodeStatus[]>;
 }
@@ -46,7 +47,7 @@ export class Store extends Buckets {
    * sockets and the embedded node, if any. Calling it again is safe.
    */
   override async close(): Promise<void> {
-    await Promise.all([super.close(), this.#access.rows.close()]);
+    await Promise.all([super.close(), this.#access.rows?.close()]);
   }
 
   /** Returns the store's current view of the members and partition owners, without a request. */

@@ -13,7 +13,8 @@ import {
 } from "../../core/retry/update-retries.ts";
 import type { ReadWriteOptions, UpdateOptions } from "../request/call-options.ts";
 import { checkOptions } from "../request/call-options.ts";
-import { aborted } from "../request/call.ts";
+import { aborted, clockOf } from "../request/call.ts";
+import { sleep } from "../request/clock.ts";
 import { type Codec, decodeWith, encodeWith } from "../request/codec.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import { type Resolver, resolveWith } from "../request/resolver.ts";
@@ -70,7 +71,7 @@ export async function runUpdate<V>(
     throw new GrammeError("INVALID_ARGUMENT", "the callback and merge must be functions");
   }
   if (signal?.aborted === true) throw aborted(signal);
-  const budget = new TimeBudget(timeoutMs);
+  const budget = new TimeBudget(timeoutMs, clockOf(job.ref.scope));
   await job.queue.acquire(job.ref.key, signal, budget.deadlineAt);
   try {
     return await updateWithRetries(job, options, budget);
@@ -104,6 +105,7 @@ async function updateWithRetries<V>(
   budget: TimeBudget,
 ): Promise<V | undefined> {
   const { ref, codec } = job;
+  const clock = clockOf(ref.scope);
   const retries = new UpdateRetries(options.retries ?? UPDATE_RETRIES_DEFAULT);
   let base: UpdateBase | undefined = undefined;
   for (;;) {
@@ -119,12 +121,12 @@ async function updateWithRetries<V>(
       budget.withRemaining(options),
     );
     if (result === "applied") return value;
-    const wait = retries.afterConflict(Math.random());
+    const wait = retries.afterConflict(clock.random());
     if (wait === undefined) throw contended(ref);
     base = wait === "now" ? result.current : undefined;
     if (wait === "now") continue;
-    const waitMs = Math.min(wait, Math.max(0, budget.deadlineAt - performance.now()));
-    await new Promise((resolve) => setTimeout(resolve, waitMs));
+    const waitMs = Math.min(wait, Math.max(0, budget.deadlineAt - clock.now()));
+    await sleep(waitMs, clock);
   }
 }
 

@@ -9,12 +9,15 @@
 import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
+import type { ClientClock } from "./clock.ts";
 
 export type OutcomeCallback = (outcome: CallOutcome) => void;
 
 export interface RequestBackend {
   /** Set for a Kademlia overlay, which supports neither queries nor mutations. */
   readonly isOverlay?: true;
+  /** Set by a backend that runs in virtual time. */
+  readonly clock?: ClientClock;
   /**
    * Starts a request and returns an ID that the backend assigns; `request.id` is ignored. `settle`
    * is called exactly once, and never synchronously, unless the request is canceled. An error

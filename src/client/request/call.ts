@@ -17,6 +17,7 @@ import type { ClientRequest } from "../../core/protocol/requests.ts";
 import type { AnyOptions } from "./call-options.ts";
 import { RETRIES_DEFAULT } from "./call-options.ts";
 import type { RequestBackend } from "./backend.ts";
+import { type ClientClock, SYSTEM_CLOCK } from "./clock.ts";
 import { toGrammeError, GrammeError } from "./gramme-error.ts";
 import { activeTraceparent } from "../../net/telemetry.ts";
 
@@ -29,6 +30,10 @@ export interface CallScope {
   /** The retry budget shared by all calls of the store. */
   readonly retryBudget: RatioBudget;
   readonly isClosed: boolean;
+}
+
+export function clockOf({ backend }: CallScope): ClientClock {
+  return backend.clock ?? SYSTEM_CLOCK;
 }
 
 /** Receives the result of a call. `read` converts a successful outcome to the resolved value. */
@@ -48,7 +53,7 @@ export class Call<T> {
   readonly #retriesMax: number;
   #retries: Retries | undefined = undefined;
   #id = 0;
-  #timer: NodeJS.Timeout | undefined = undefined;
+  #cancelRetry: (() => void) | undefined = undefined;
   #isDone = false;
 
   constructor(
@@ -62,7 +67,7 @@ export class Call<T> {
     this.#request = traceparent === undefined ? request : { ...request, traceparent };
     this.#caller = caller;
     this.#retriesMax = options.retries ?? RETRIES_DEFAULT;
-    this.#deadlineAt = request.timeoutMs === 0 ? Infinity : performance.now() + request.timeoutMs;
+    this.#deadlineAt = request.timeoutMs === 0 ? Infinity : clockOf(scope).now() + request.timeoutMs;
     this.#signal = options.signal;
     this.#onAbort = options.signal === undefined ? undefined : () => this.#abort();
   }
@@ -101,14 +106,15 @@ export class Call<T> {
       this.#deadlineAt,
       this.#scope.retryBudget,
     ));
-    const waitMs = retries.waitMsAfter(failure, performance.now(), Math.random());
+    const clock = clockOf(this.#scope);
+    const waitMs = retries.waitMsAfter(failure, clock.now(), clock.random());
     if (waitMs === undefined || this.#scope.isClosed) return this.#fail(retries);
-    this.#timer = setTimeout(() => this.#retry(retries), waitMs);
+    this.#cancelRetry = clock.after(waitMs, () => this.#retry(retries));
   }
 
   #retry(retries: Retries): void {
-    this.#timer = undefined;
-    const request = retries.next(performance.now());
+    this.#cancelRetry = undefined;
+    const request = retries.next(clockOf(this.#scope).now());
     if (request === undefined || this.#scope.isClosed) return this.#fail(retries);
     this.#submit(request);
   }
@@ -119,14 +125,14 @@ export class Call<T> {
   }
 
   #abort(): void {
-    if (this.#timer === undefined) this.#scope.backend.cancel(this.#id);
+    if (this.#cancelRetry === undefined) this.#scope.backend.cancel(this.#id);
     this.#cleanUp();
     this.#caller.reject(aborted(this.#signal!));
   }
 
   #cleanUp(): void {
     this.#isDone = true;
-    if (this.#timer !== undefined) clearTimeout(this.#timer);
+    this.#cancelRetry?.();
     this.#signal?.removeEventListener("abort", this.#onAbort!);
   }
 }

@@ -1,19 +1,22 @@
 /** Shares one timeout among the requests of a call: each request gets the remaining time. */
 import type { CallOptions } from "./call-options.ts";
+import type { ClientClock } from "./clock.ts";
 import { GrammeError } from "./gramme-error.ts";
 
 export class TimeBudget {
-  /** A `performance.now()` time, or Infinity if the call has no timeout. */
+  /** A time on the clock, or Infinity if the call has no timeout. */
   readonly deadlineAt: number;
+  readonly #clock: ClientClock;
 
-  constructor(timeoutMs: number | undefined) {
-    this.deadlineAt = timeoutMs === undefined ? Infinity : performance.now() + timeoutMs;
+  constructor(timeoutMs: number | undefined, clock: ClientClock) {
+    this.#clock = clock;
+    this.deadlineAt = timeoutMs === undefined ? Infinity : clock.now() + timeoutMs;
   }
 
   /** Returns the options for the next request. Throws `TIMED_OUT` if no time remains. */
   withRemaining<Options extends CallOptions>(options: Options): Options {
     if (this.deadlineAt === Infinity) return options;
-    const timeoutMs = this.deadlineAt - performance.now();
+    const timeoutMs = this.deadlineAt - this.#clock.now();
     if (timeoutMs <= 0) throw timedOut();
     return { ...options, timeoutMs };
   }

@@ -13,6 +13,7 @@ import {
 } from "../../core/protocol/cas-options.ts";
 import type { BucketMode, OperationKind } from "../../core/protocol/requests.ts";
 import type { AnyOptions } from "./call-options.ts";
+import { type ClientClock, SYSTEM_CLOCK } from "./clock.ts";
 import { Context, contextBytes } from "./context.ts";
 import { GrammeError } from "./gramme-error.ts";
 
@@ -21,6 +22,7 @@ export function requestContext(
   mode: BucketMode,
   operation: OperationKind,
   options: Pick<AnyOptions, "context" | "ifVersion" | "ifAbsent"> & Pick<CasOptions, "keepsTtl">,
+  clock: ClientClock = SYSTEM_CLOCK,
 ): Uint8Array {
   const { context, ifVersion, ifAbsent } = options;
   if (mode !== "cas") {
@@ -31,7 +33,7 @@ export function requestContext(
   }
   if (operation === "get") return contextBytes(context);
   const expected = ifAbsent === true ? ABSENT : expectedVersion(context, ifVersion);
-  const casOptions = { operation: randomOperationId(), since: 0, expected };
+  const casOptions = { operation: randomOperationId(clock), since: 0, expected };
   return encodeCasOptions(options.keepsTtl ? { ...casOptions, keepsTtl: true } : casOptions);
 }
 
@@ -57,6 +59,6 @@ function expectedVersion(context: Context | undefined, ifVersion: unknown): CasO
   });
 }
 
-function randomOperationId(): number {
-  return 1 + Math.floor(Math.random() * (CAS_OPERATION_ID_LIMIT - 1));
+function randomOperationId(clock: ClientClock): number {
+  return 1 + Math.floor(clock.random() * (CAS_OPERATION_ID_LIMIT - 1));
 }

@@ -11,12 +11,12 @@
  * listed first: a hint that has been delivered by then is found on its replica, which is queried
  * afterwards.
  */
-import { setTimeout as sleep } from "node:timers/promises";
 import { levelCount } from "../../core/replication/coordinator/quorum.ts";
 import { failed } from "../../core/protocol/outcomes.ts";
 import type { Level } from "../../core/protocol/requests.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { sleep } from "../request/clock.ts";
 import { KeyUnion } from "./key-union.ts";
 import { readReplica, type ReadFailure } from "./read-replica.ts";
 import type { RetryingCalls } from "./retrying-calls.ts";

@@ -7,10 +7,10 @@
  *
  * A slice is the rows of one response. The position is an opaque token at which the node resumes.
  */
-import { setTimeout as sleep } from "node:timers/promises";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { BulkRequestBody, BulkRowsResponse } from "../../core/wire/bulk-codec.ts";
+import { sleep } from "../request/clock.ts";
 import type { RetryingCalls } from "./retrying-calls.ts";
 
 export interface RowReadPlan {

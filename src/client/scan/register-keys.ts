@@ -10,12 +10,12 @@
  * cluster without registers costs one request per node. Registers created later need not be listed,
  * but a layout change can give the node partitions with existing ones.
  */
-import { setTimeout as sleep } from "node:timers/promises";
 import { hasEnoughResponses } from "../../core/consensus/cas/register-migration.ts";
 import type { PartitionHolders } from "../../core/model/ring/layout-change.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { LIST_ID_LIMIT, type RegisterKeysResponse } from "../../core/wire/bulk-codec.ts";
+import { sleep } from "../request/clock.ts";
 import type { RetryingCalls } from "./retrying-calls.ts";
 
 export interface RegisterListing {

@@ -9,9 +9,9 @@
  * `requestLarge` therefore tries twice and does not mark the node as unreachable. All requests sent
  * here must be idempotent.
  */
-import { setTimeout as sleep } from "node:timers/promises";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { BulkResponse, BulkRequestBody, BulkRejected } from "../../core/wire/bulk-codec.ts";
+import { sleep } from "../request/clock.ts";
 import type { RowBackend } from "./row-backend.ts";
 
 /** The result for a node that was unreachable or stayed busy. */

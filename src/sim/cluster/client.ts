@@ -14,7 +14,7 @@ import { retryBudget } from "../../core/retry/retries.ts";
 import { Throttle } from "../../core/retry/throttle.ts";
 import type { MutationStep } from "../../core/model/crdt/mutation.ts";
 import { encodeMutation } from "../../core/model/crdt/mutation.ts";
-import type { OperationKind } from "../../core/protocol/requests.ts";
+import type { ClientRequest, OperationKind } from "../../core/protocol/requests.ts";
 import type { ClientState, ClientOperation, UpdateRequest } from "./client-operation.ts";
 import type { Clients, OperationOptions } from "./clients.ts";
 
@@ -74,6 +74,11 @@ export class Client implements ClientState {
     const { key, value } = target;
     const merged = { ...this.#defaults, ...options };
     return this.#clients.start(this, operation, { key, value, options: merged, update });
+  }
+
+  /** Sends one attempt of a request that the client library has built. */
+  send(request: ClientRequest, node: string): ClientOperation {
+    return this.#clients.send(this, request, node);
   }
 
   /** Disables retries. Attempts that are in flight still complete. */

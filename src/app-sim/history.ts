@@ -1,0 +1,142 @@
+/** Describes the steps of a run and their requests in plain words. */
+import { fromBinary, utf8Decode } from "../core/base/utf8.ts";
+import { decodeRecord } from "../core/model/causality/record-codec.ts";
+import { type DataType, partName } from "../core/model/crdt/data-type.ts";
+import { decodeMutation, type MutationStep } from "../core/model/crdt/mutation.ts";
+import {
+  decodeQuery,
+  NO_EXPIRY_CHECK,
+  versionTagOf,
+  visibleParts,
+} from "../core/model/crdt/query.ts";
+import { bytesEqual } from "../core/base/bytes.ts";
+import type { ClientRequest } from "../core/protocol/requests.ts";
+import type { CallOutcome } from "../core/retry/call-outcome.ts";
+import { valuesToUpdate } from "../core/retry/update-retries.ts";
+import type { Exchange } from "./simulated-backend.ts";
+
+/** One numbered entry of a history. The entry of an operation is completed when it ends. */
+export interface HistoryItem {
+  readonly title: string;
+  readonly node?: string;
+  readonly exchanges?: readonly Exchange[];
+  result?: string | undefined;
+}
+
+const LINES_MAX = 8;
+const VALUE_CHARS_MAX = 120;
+
+export function formatHistory(items: readonly HistoryItem[]): string {
+  const width = String(items.length).length;
+  const lines = items.flatMap(({ title, node, exchanges = [], result }, index) => {
+    const requests = withoutRepeats(
+      exchanges.map((each) => describe(each) + (each.node === node ? "" : ` (on ${each.node})`)),
+    );
+    const omitted = requests.length - LINES_MAX;
+    if (omitted > 1) requests.splice(LINES_MAX / 2, omitted, `(${omitted} lines are omitted)`);
+    const details = result === undefined ? requests : [...requests, result];
+    const indent = " ".repeat(width + 4);
+    return [`${String(index + 1).padStart(width)}. ${title}`, ...details.map((it) => indent + it)];
+  });
+  return lines.join("\n");
+}
+
+/** Formats a value that application code returned. */
+export function formatResult(value: unknown): string {
+  const replacer = (_key: string, part: unknown): unknown => {
+    if (part instanceof Set || part instanceof Map) return [...(part as Iterable<unknown>)];
+    return typeof part === "bigint" ? String(part) : part;
+  };
+  try {
+    return shorten(JSON.stringify(value, replacer));
+  } catch {
+    return "a value that is not JSON";
+  }
+}
+
+function withoutRepeats(lines: readonly string[]): string[] {
+  const groups: { readonly line: string; count: number }[] = [];
+  for (const line of lines) {
+    if (groups.at(-1)?.line === line) groups.at(-1)!.count++;
+    else groups.push({ line, count: 1 });
+  }
+  return groups.map(({ line, count }) => (count === 1 ? line : `${line} (${count} times)`));
+}
+
+function describe({ request, outcome }: Exchange): string {
+  const key = nameOf(request.key);
+  const { operation } = request;
+  let action = `reads ${key}`;
+  if (operation === "put") action = `writes ${key}: ${formatValue(request.value)}`;
+  if (operation === "delete") action = `deletes ${key}`;
+  if (operation === "mutate") {
+    const { dataType, steps } = decodeMutation(request.value)!;
+    action = steps.flatMap((step) => describeStep(step, dataType, key)).join(" and ");
+  }
+  return action + describeOutcome(request, outcome);
+}
+
+function describeStep(step: MutationStep, type: DataType | undefined, key: string): string[] {
+  const part = "path" in step && step.path !== "" ? `"${nameOf(partName(step.path))}"` : undefined;
+  switch (step.kind) {
+    case "replace":
+      return [`writes ${key}: ${formatValue(step.value)}`];
+    case "put":
+      if (type === "hash") return [`sets ${part} in ${key} to ${formatValue(step.value)}`];
+      return [part === undefined ? `writes ${key}` : `adds ${part} to ${key}`];
+    case "add":
+      return [`adds ${step.amount} to ${part === undefined ? key : `${part} in ${key}`}`];
+    case "remove":
+      return [`removes ${part ?? "the value"} from ${key}`];
+    case "clear":
+      return [`deletes ${key}`];
+    case "expire-at":
+    case "expire-after":
+      return [`sets the expiry of ${key}`];
+    case "require":
+    case "require-unchanged":
+      return [];
+  }
+}
+
+function describeOutcome(request: ClientRequest, outcome: CallOutcome | undefined): string {
+  if (outcome === undefined) return ", but has no response yet";
+  if (outcome.kind === "failed") return `, but fails with ${outcome.code}`;
+  if (outcome.kind === "not-found") return formatSiblings([]);
+  if (outcome.kind === "found") return formatSiblings(outcome.siblings.map(({ value }) => value));
+  if (outcome.kind !== "parts") return "";
+  const record = decodeRecord(outcome.parts)!;
+  if (request.operation === "mutate") {
+    const isRejected = decodeMutation(request.value)!.steps.some(
+      (step) =>
+        step.kind === "require-unchanged" && !bytesEqual(step.versionTag, versionTagOf(record)),
+    );
+    if (!isRejected) return "";
+    const current = formatSiblings(valuesToUpdate(record, request.mode));
+    return `, but is rejected, because the coordinator has${current.slice(1)}`;
+  }
+  const { dataType = "text" } = decodeQuery(request.value)!;
+  if (dataType === "text") return formatSiblings(valuesToUpdate(record, request.mode));
+  const parts = [...visibleParts(record, dataType, NO_EXPIRY_CHECK)].map(([name, value]) =>
+    dataType === "hash" ? `"${nameOf(name)}": ${formatValue(value)}` : `"${nameOf(name)}"`,
+  );
+  return `: ${shorten(`{${parts.sort().join(", ")}}`)}`;
+}
+
+function formatSiblings(values: readonly Uint8Array[]): string {
+  if (values.length === 0) return ": no value";
+  return `: ${values.length > 1 ? "the siblings " : ""}${values.map(formatValue).join(" and ")}`;
+}
+
+function formatValue(value: Uint8Array): string {
+  return shorten(utf8Decode(value) ?? `${value.length} bytes`);
+}
+
+function nameOf(binary: string): string {
+  return fromBinary(binary) ?? binary;
+}
+
+function shorten(text: string): string {
+  const line = text.replaceAll("\n", "\\n");
+  return line.length > VALUE_CHARS_MAX ? `${line.slice(0, VALUE_CHARS_MAX)}…` : line;
+}
