@@ -173,8 +173,8 @@ const { output } = await bundle.generate({
     mangle: { keepNames: true },
     codegen: { removeWhitespace: false, asciiOnly: true },
   },
-  // Automatic splitting would spread the client over more than 40 files. Its part of the core and its
-  // API are separate chunks, because `gramme/sim` must not import Node.js modules.
+  // Automatic splitting would spread the client over more than 40 files. Its part of the core and
+  // its API are separate chunks, because `gramme/sim` must not import Node.js modules.
   codeSplitting: {
     groups: [
       {
@@ -182,7 +182,11 @@ const { output } = await bundle.generate({
         priority: 2,
         test: (id) => clientModules.has(id) && id.startsWith(resolve("dist/core")),
       },
-      { name: "client-api", priority: 1, test: (id) => clientModules.has(id) && simModules.has(id) },
+      {
+        name: "client-api",
+        priority: 1,
+        test: (id) => clientModules.has(id) && simModules.has(id),
+      },
       { name: "client-remote", test: (id) => clientModules.has(id) },
     ],
   },

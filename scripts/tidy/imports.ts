@@ -11,7 +11,15 @@ import { lineOf, type SourceText } from "./source-text.ts";
  * Layers in the same row do not import each other. `*` stands for the folder's own files.
  */
 const LAYERS: Readonly<Record<string, readonly string[]>> = {
-  src: ["cli", "*", "adapters app-sim conformance gateway", "overlay", "server client", "net sim", "core"],
+  src: [
+    "cli",
+    "*",
+    "adapters app-sim conformance gateway",
+    "overlay",
+    "server client",
+    "net sim",
+    "core",
+  ],
   "src/cli": [
     "*",
     "dev",

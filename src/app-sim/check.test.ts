@@ -27,9 +27,10 @@ function visits(
     operations: {
       async visit({ db, state }) {
         const bucket = db.bucket("visits", json<number>(), options);
+        const level = kind === "cas" ? {} : ({ consistency: "one" } as const);
         if (kind === "counter") await bucket.counter("home").add();
-        else if (kind === "get and put") await bucket.put("home", ((await bucket.get("home")) ?? 0) + 1);
-        else await bucket.update("home", (n = 0) => n + 1, kind === "cas" ? {} : { consistency: "one" });
+        else if (kind !== "get and put") await bucket.update("home", (n = 0) => n + 1, level);
+        else await bucket.put("home", ((await bucket.get("home")) ?? 0) + 1);
         state.confirmed++;
       },
     },
@@ -93,21 +94,18 @@ test("checkApplication: timeouts, TTLs and sleep use virtual time", async () => 
     invariant: () => true,
   };
   const step = { kind: "run", client: "c1", operation: "expire", node: "n2", seed: 1 } as const;
-  assert.deepEqual(
-    (await replayApplication(app, { seed: 1, steps: [step] })).split(/\n */),
-    [
-      "1. c1 runs expire on n2.",
-      "writes default/c1: 1",
-      "reads default/c1: 1",
-      "reads default/c1: no value",
-      'adds "a" to default/set',
-      'sets "f" in default/map to 1',
-      'reads default/set: {"a"}',
-      'reads default/map: {"f": 1}',
-      "returns 21",
-      "2. The invariant runs on n1.",
-    ],
-  );
+  assert.deepEqual((await replayApplication(app, { seed: 1, steps: [step] })).split(/\n */), [
+    "1. c1 runs expire on n2.",
+    "writes default/c1: 1",
+    "reads default/c1: 1",
+    "reads default/c1: no value",
+    'adds "a" to default/set',
+    'sets "f" in default/map to 1',
+    'reads default/set: {"a"}',
+    'reads default/map: {"f": 1}',
+    "returns 21",
+    "2. The invariant runs on n1.",
+  ]);
 });
 
 test("checkApplication: an operation that never ends is a failure", async () => {
@@ -127,14 +125,20 @@ test("checkApplication: an operation that never ends is a failure", async () => 
 test("checkApplication: reports code that is not deterministic or waits for a real timer", async () => {
   const check = (operation: Application["operations"][string]): Promise<unknown> =>
     checkApplication({ operations: { operation }, invariant: () => true });
-  await assert.rejects(check(({ db }) => db.put("k", Math.random())), {
-    code: "INVALID_ARGUMENT",
-    message: /not deterministic: two runs of seed 1 differ in "writes default\/k: 0\./,
-  });
-  await assert.rejects(check(() => realSleep(60_000, undefined, { ref: false })), {
-    code: "INVALID_ARGUMENT",
-    message: /the operation operation waits for something outside the simulation/,
-  });
+  await assert.rejects(
+    check(({ db }) => db.put("k", Math.random())),
+    {
+      code: "INVALID_ARGUMENT",
+      message: /not deterministic: two runs of seed 1 differ in "writes default\/k: 0\./,
+    },
+  );
+  await assert.rejects(
+    check(() => realSleep(60_000, undefined, { ref: false })),
+    {
+      code: "INVALID_ARGUMENT",
+      message: /the operation operation waits for something outside the simulation/,
+    },
+  );
 });
 
 test("checkApplication: rejects invalid applications, options and plans", async () => {

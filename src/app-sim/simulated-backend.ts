@@ -1,4 +1,4 @@
-/** Connects the client API to a simulated cluster. Partitions do not separate clients from nodes. */
+/** Connects the client API to a simulated cluster. A client can reach every running node. */
 import type { Backend, OutcomeCallback } from "../client/request/backend.ts";
 import type { Layout } from "../core/model/ring/layout.ts";
 import type { ClientRequest } from "../core/protocol/requests.ts";

@@ -143,7 +143,14 @@ export class Bucket<V> implements SingleKeyOps<V> {
   get(key: UserKey, options?: GetOptions): Promise<V | undefined> {
     return new Promise((resolve, reject) => {
       const checked = checkOptions("get", options);
-      const request = keyRequest(this.#scope, this.mode, "get", toFullKey(this.name, key), EMPTY_BYTES, checked);
+      const request = keyRequest(
+        this.#scope,
+        this.mode,
+        "get",
+        toFullKey(this.name, key),
+        EMPTY_BYTES,
+        checked,
+      );
       const caller = { read: this.#readValue, resolve, reject };
       new Call(this.#scope, request, checked, caller).start();
     });
@@ -162,7 +169,14 @@ export class Bucket<V> implements SingleKeyOps<V> {
   getSiblings(key: UserKey, options?: GetOptions): Promise<Siblings<V>> {
     return new Promise((resolve, reject) => {
       const checked = checkOptions("get", options);
-      const request = keyRequest(this.#scope, this.mode, "get", toFullKey(this.name, key), EMPTY_BYTES, checked);
+      const request = keyRequest(
+        this.#scope,
+        this.mode,
+        "get",
+        toFullKey(this.name, key),
+        EMPTY_BYTES,
+        checked,
+      );
       const caller = { read: this.#readSiblings, resolve, reject };
       new Call(this.#scope, request, checked, caller).start();
     });
@@ -207,7 +221,14 @@ export class Bucket<V> implements SingleKeyOps<V> {
     return new Promise((resolve, reject) => {
       const checked = checkOptions("put", options);
       const at = toFullKey(this.name, key);
-      const request = keyRequest(this.#scope, this.mode, "put", at, encodeWith(this.#codec, value, at), checked);
+      const request = keyRequest(
+        this.#scope,
+        this.mode,
+        "put",
+        at,
+        encodeWith(this.#codec, value, at),
+        checked,
+      );
       new Call(this.#scope, request, checked, { read: readStored, resolve, reject }).start();
     });
   }
@@ -518,6 +539,6 @@ function unexpectedOutcome(done: SuccessOutcome): never {
 
 function scanUnsupported(): GrammeError {
   const hint = "Use a store from open() or connect() for scans and watches";
-  const problem = "a simulated store, or one opened through the Kademlia overlay, cannot list or watch keys";
+  const problem = "a Kademlia overlay store or a simulated store cannot list or watch keys";
   return new GrammeError("INVALID_ARGUMENT", problem, { hint });
 }

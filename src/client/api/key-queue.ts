@@ -56,7 +56,9 @@ export class KeyQueue {
       const cancelTimeout =
         deadlineAt === Infinity
           ? undefined
-          : this.#clock.after(Math.max(0, deadlineAt - this.#clock.now()), () => abandon(timedOut()));
+          : this.#clock.after(Math.max(0, deadlineAt - this.#clock.now()), () =>
+              abandon(timedOut()),
+            );
       const stopWaiting = (): void => {
         cancelTimeout?.();
         signal?.removeEventListener("abort", onAbort);

@@ -22,7 +22,9 @@ export async function hasKey(ref: KeyRef, options: GetOptions): Promise<boolean>
  */
 export async function readTtl(ref: KeyRef, options: GetOptions): Promise<number | undefined> {
   const expiresAtMs = await readExpiry(ref, options);
-  return expiresAtMs === undefined ? undefined : Math.max(1, expiresAtMs - clockOf(ref.scope).wallMs());
+  return expiresAtMs === undefined
+    ? undefined
+    : Math.max(1, expiresAtMs - clockOf(ref.scope).wallMs());
 }
 
 export async function touchKey(

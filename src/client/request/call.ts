@@ -67,7 +67,8 @@ export class Call<T> {
     this.#request = traceparent === undefined ? request : { ...request, traceparent };
     this.#caller = caller;
     this.#retriesMax = options.retries ?? RETRIES_DEFAULT;
-    this.#deadlineAt = request.timeoutMs === 0 ? Infinity : clockOf(scope).now() + request.timeoutMs;
+    this.#deadlineAt =
+      request.timeoutMs === 0 ? Infinity : clockOf(scope).now() + request.timeoutMs;
     this.#signal = options.signal;
     this.#onAbort = options.signal === undefined ? undefined : () => this.#abort();
   }
