@@ -145,6 +145,7 @@ const bundle = await rolldown({
     "bin/gramme": "dist/cli/main.js",
     "bundle/link-filter": "dist/cli/node/link-filter.js",
     "bundle/sim-worker": "dist/cli/sim/sim-worker.js",
+    "bundle/playground-worker": "dist/cli/sim/playground-worker.js",
   },
   platform: "node",
   // These packages are optional or loaded on demand.

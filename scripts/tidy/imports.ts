@@ -33,7 +33,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   "src/server": ["lifecycle", "transport telemetry", "admin", "runtime", "config", "disk", "*"],
   "src/client": ["*", "remote", "api", "scan", "request"],
   "src/net": ["tls *", "tcp fs", "auth"],
-  "src/sim": ["*", "subsystems", "mutations", "runner", "checks", "cluster", "storage"],
+  "src/sim": ["*", "playground", "subsystems", "mutations", "runner", "checks", "cluster", "storage"],
   "src/core": [
     "wire",
     "node",

@@ -61,7 +61,9 @@ export class OverlayCluster extends EventLoop {
   readonly traffic: { messages: number; bytes: number } = { messages: 0, bytes: 0 };
   readonly random: Random;
   onEvent: (by: OverlayProcess, event: KademliaEvent) => void = () => {};
-  onMessage: (by: OverlayProcess, message: KademliaMessage) => void = () => {};
+  /** `to` is undefined if no process has the destination address. */
+  onMessage: (by: OverlayProcess, message: KademliaMessage, to?: OverlayProcess) => void = () => {};
+  onDeliver: (to: OverlayProcess, message: KademliaMessage) => void = () => {};
   /** Requests without a response yet. */
   readonly #pending: Map<number, (outcome: OverlayOutcome) => void> = new Map();
   readonly #options: OverlayClusterOptions;
@@ -236,8 +238,8 @@ export class OverlayCluster extends EventLoop {
     const message = this.#options.intercept?.(from, original) ?? original;
     this.traffic.messages++;
     this.traffic.bytes += kademliaMessageBytes(message);
-    this.onMessage(from, message);
     const target = this.#resolve(to);
+    this.onMessage(from, message, target);
     if (target === undefined || !this.network.passes(from.index, target.index)) return;
     const { contact, bootCount } = from;
     for (const delayMs of this.network.delaysMs()) {
@@ -256,6 +258,7 @@ export class OverlayCluster extends EventLoop {
     message: KademliaMessage,
   ): void {
     if (to.node !== undefined && to.node !== target.contact.node) return;
+    this.onDeliver(target, message);
     this.run(target, (overlay, now) => overlay.receive(now, from.node, message));
   }
 
