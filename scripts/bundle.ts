@@ -4,6 +4,7 @@
  *     bundle/              the entry points in "exports" of package.json, and the shared chunks
  *     bin/gramme.js        the CLI, which uses the same chunks
  *     gramme-console/      the web console, from the sources in console/
+ *     gramme-playground/   the page of the playground, whose worker is in bundle/
  *     gramme.schema.json   the JSON Schema of the configuration file
  *     .npmignore           the list of the files in dist/ that `npm pack` includes
  *     package.json         maps "gramme" to the unbundled modules, for tests and benchmarks
@@ -36,7 +37,7 @@ interface PackageManifest {
   readonly peerDependencies: Readonly<Record<string, string>>;
 }
 
-const FOLDERS = ["bin", "bundle", "gramme-console"];
+const FOLDERS = ["bin", "bundle", "gramme-console", "gramme-playground"];
 const RELATIVE_IMPORT = /(?:\bfrom |\bimport[ (])"(\.[^"]*)\.[jt]s"/g;
 const PACKAGE = /^.*[/\\]node_modules[/\\](@[^/\\]+[/\\])?[^/\\]+/;
 
@@ -87,31 +88,37 @@ function formatJson(value: unknown): string {
   return `${JSON.stringify(value, undefined, 2)}\n`;
 }
 
-/** Returns the files of the console by name. Its style sheets are joined, shared ones first. */
-async function bundleConsole(): Promise<Record<string, string>> {
-  const build = await rolldown({
-    input: "console/main.tsx",
-    platform: "browser",
-    logLevel: "warn",
-  });
+async function bundleScript(input: string): Promise<string> {
+  const build = await rolldown({ input, platform: "browser", logLevel: "warn" });
   const { output: chunks } = await build.generate({
     minify: true,
     codeSplitting: false,
     postBanner: ({ moduleIds }) => licensesOf(moduleIds),
   });
   await build.close();
+  return chunks[0].code;
+}
+
+/** Returns the files of both web pages by path. Style sheets are joined, shared ones first. */
+async function bundlePages(): Promise<Record<string, string>> {
   const sheets = readdirSync("console", { recursive: true, encoding: "utf8" })
-    .filter((path) => path.endsWith(".css") && !path.startsWith("playground"))
-    .toSorted()
-    .toSorted((one, other) => Number(other.startsWith("styles")) - Number(one.startsWith("styles")))
-    .map((path) => join("console", path));
+    .filter((path) => path.endsWith(".css"))
+    .toSorted();
+  const shared = sheets.filter((path) => path.startsWith("styles"));
+  const playground = sheets.filter((path) => path.startsWith("playground"));
+  const views = sheets.filter((path) => !shared.includes(path) && !playground.includes(path));
+  const read = (...paths: string[]): string =>
+    paths.map((path) => readFileSync(join("console", path), "utf8")).join("\n");
+  const charts = "../node_modules/uplot/dist/uPlot.min.css";
   return {
-    "index.html": readFileSync("console/index.html", "utf8"),
-    "icon.svg": readFileSync("console/icon.svg", "utf8"),
-    "console.js": chunks[0].code,
-    "console.css": ["node_modules/uplot/dist/uPlot.min.css", ...sheets]
-      .map((path) => readFileSync(path, "utf8"))
-      .join("\n"),
+    "gramme-console/index.html": read("index.html"),
+    "gramme-console/icon.svg": read("icon.svg"),
+    "gramme-console/console.js": await bundleScript("console/main.tsx"),
+    "gramme-console/console.css": read(charts, ...shared, ...views),
+    "gramme-playground/index.html": read("playground/index.html"),
+    "gramme-playground/icon.svg": read("icon.svg"),
+    "gramme-playground/playground.js": await bundleScript("console/playground/main.tsx"),
+    "gramme-playground/playground.css": read(...shared, ...playground),
   };
 }
 
@@ -200,9 +207,9 @@ for (const file of output) {
   replace(join("dist", file.fileName), file.type === "chunk" ? file.code : file.source);
 }
 const generated = new Set(output.map(({ fileName }) => fileName));
-for (const [name, content] of Object.entries(await bundleConsole())) {
-  replace(join("dist/gramme-console", name), content);
-  generated.add(`gramme-console/${name}`);
+for (const [path, content] of Object.entries(await bundlePages())) {
+  replace(join("dist", path), content);
+  generated.add(path);
 }
 for (const folder of FOLDERS) {
   for (const name of readdirSync(join("dist", folder))) {
@@ -217,7 +224,7 @@ const declarations = reachable(
   entryPoints.map(({ types }) => types),
   importedDeclarations,
 );
-const shipped = ["/gramme.schema.json", "/bin/gramme.js", "/bundle/*.js", "/gramme-console/*"];
+const shipped = ["/gramme.schema.json", "/bin/gramme.js", "/bundle/*.js", "/gramme-*/*"];
 shipped.push(...[...declarations].map((path) => `/${path}`));
 replace("dist/.npmignore", ["*", "!*/", ...shipped.map((path) => `!${path}`), ""].join("\n"));
 

@@ -33,7 +33,16 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   "src/server": ["lifecycle", "transport telemetry", "admin", "runtime", "config", "disk", "*"],
   "src/client": ["*", "remote", "api", "scan", "request"],
   "src/net": ["tls *", "tcp fs", "auth"],
-  "src/sim": ["*", "playground", "subsystems", "mutations", "runner", "checks", "cluster", "storage"],
+  "src/sim": [
+    "*",
+    "playground",
+    "subsystems",
+    "mutations",
+    "runner",
+    "checks",
+    "cluster",
+    "storage",
+  ],
   "src/core": [
     "wire",
     "node",

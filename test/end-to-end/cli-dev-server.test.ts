@@ -36,6 +36,15 @@ test("dev server: its address is printed first, and only its page has the contro
   assert.match(withoutHttp.stderr, /--console-port requires .*\n.*--http-port/);
 });
 
+test("dev server: it serves the playground, and no other file of the package", async () => {
+  const page = await dev.fetch("playground");
+  assert.equal(page.url, `${dev.url}playground/`);
+  assert.match(await page.text(), /<title>Playground/);
+  const worker = await dev.fetch("playground/bundle/playground-worker.js");
+  assert.match(worker.headers.get("content-type")!, /^text\/javascript/);
+  assert.equal((await dev.fetch("playground/bundle/index.js")).status, 404);
+});
+
 test("dev server: it rejects other sites, other host names and invalid actions", async () => {
   const statusOf = async (action: object, headers = {}): Promise<number> =>
     (await dev.post("v1/dev/actions", action, headers)).status;

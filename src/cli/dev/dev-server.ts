@@ -4,6 +4,7 @@
  *     /             the console, with the controls of the development cluster
  *     /v1/dev       the processes and cut links; POST /v1/dev/actions changes them
  *     /v1/…         forwarded to the best connected node that runs
+ *     /playground/  the simulator in the browser
  *     /nodes/n2/…   all of the above, but forwarded to n2
  */
 import { once } from "node:events";
@@ -18,6 +19,7 @@ import type { DevNode } from "../node/dev-node.ts";
 import { listenFailure } from "../node/gateways.ts";
 import type { DevAction } from "../shared/dev-api.ts";
 import { DEV_HOST } from "../shared/dev-control.ts";
+import { mediaTypeOf, readPlaygroundFiles } from "../sim/playground-files.ts";
 import type { DevCluster } from "./dev-cluster.ts";
 import { forward } from "./forward.ts";
 
@@ -39,6 +41,7 @@ export class DevServer {
   readonly url: string;
   readonly #cluster: DevCluster;
   readonly #server: Server;
+  #playground: ReadonlyMap<string, string> | undefined;
 
   static async listen(port: number, cluster: DevCluster): Promise<DevServer> {
     const server = new DevServer(port, cluster);
@@ -82,8 +85,21 @@ export class DevServer {
     if (path === "/v1/dev" && isRead) return jsonResponse(this.#cluster.view());
     if (path === "/" && isRead) return consolePage();
     if (path.startsWith("/console/") && isRead) return consoleFile(path.slice("/console/".length));
+    if (/^\/playground(\/|$)/.test(path) && isRead) return this.#playgroundFile(path);
     await this.#forward(request, response, target, node);
     return undefined;
+  }
+
+  #playgroundFile(path: string): HttpResponse {
+    if (path === "/playground") {
+      return { status: 308, headers: { location: "playground/" }, type: "text/plain", body: "" };
+    }
+    const name = path.slice("/playground/".length) || "index.html";
+    const body = (this.#playground ??= readPlaygroundFiles()).get(name);
+    if (body === undefined) {
+      throw new HttpError("NO_SUCH_ROUTE", "the playground has no such file", "Open /playground/");
+    }
+    return { status: 200, type: mediaTypeOf(name), body };
   }
 
   /** A read moves on to the next node if one fails before it responds. A write is sent once. */

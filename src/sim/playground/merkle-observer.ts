@@ -18,9 +18,18 @@ export class MerkleObserver {
     const round = this.#rounds.get(pair);
     const found = findingsOf(message);
     if (round === undefined || found === undefined) return;
-    this.latest = { ...round, ...found };
-    this.#rounds.set(pair, this.latest);
+    const next = { ...round, ...found };
+    this.#rounds.set(pair, next);
+    // Several pairs of replicas find the same difference. The round that got furthest is shown.
+    const { latest } = this;
+    if (latest?.partition !== next.partition || depthOf(next) >= depthOf(latest)) {
+      this.latest = next;
+    }
   }
+}
+
+function depthOf({ branches, leaves, keys }: MerkleComparison): number {
+  return [branches, leaves, keys].filter(({ length }) => length > 0).length;
 }
 
 function findingsOf(message: AntiEntropyMessage): Partial<MerkleComparison> | undefined {

@@ -38,14 +38,16 @@ const SLOW_MOTION = 16;
 const IDLE = 0.5;
 const STEP_MS_MAX = 5_000;
 
-const SUMMARIES: readonly { id: string; title: string; summary: string }[] = SCENARIOS.map(({ id, title, summary }) => ({ id, title, summary }));
+const SUMMARIES: readonly { id: string; title: string; summary: string }[] = SCENARIOS.map(
+  ({ id, title, summary }) => ({ id, title, summary }),
+);
 
 export class Player {
   #session = new PlaygroundSession(parseLink(""));
   #topics = this.#session.scenario.topics;
   #speed = 1;
   #isPlaying = false;
-  /** After the user has paused, an action no longer resumes playback. */
+  /** An action starts playback, unless the user has paused it. */
   #isHeld = false;
   /** Real time that is not yet enough for a whole virtual millisecond. */
   #unspentMs = 0;
@@ -81,8 +83,7 @@ export class Player {
         this.#speed = this.#session.scenario.speed;
         this.#unspentMs = 0;
         this.#isHeld = false;
-        // The sandbox starts at once. A scenario or a replayed session waits for the user.
-        this.#isPlaying = this.#session.now === 0 && this.#session.scenario.steps.length === 0;
+        this.#isPlaying = false;
         return;
       case "act":
         this.#session.apply(command.action);
@@ -118,7 +119,10 @@ export class Player {
   }
 
   #step(): void {
-    const ids = (): string => this.#visible().map(({ id }) => id).join();
+    const ids = (): string =>
+      this.#visible()
+        .map(({ id }) => id)
+        .join();
     const before = ids();
     this.#isPlaying = false;
     this.#isHeld = true;

@@ -23,7 +23,7 @@ type RequestAction = Extract<PlaygroundAction, { readonly client: string }>;
 
 /** The cluster runs for this long before the session starts, so that startup traffic has ended. */
 const WARM_UP_MS = 10_000;
-const REQUESTS_SHOWN = 6;
+const REQUESTS_SHOWN = 4;
 
 export class RingWorld implements World {
   readonly nodes: readonly string[];

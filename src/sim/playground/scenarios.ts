@@ -43,8 +43,11 @@ const NO_HINTS = { hintedHandoff: false };
 const HEAL: PlaygroundAction = { kind: "heal-all" };
 
 function onRing(
-  { topics = DATA_TOPICS, speed = 1, ...about }: Pick<ScenarioSummary, "id" | "title" | "summary"> &
-    Partial<ScenarioSummary>,
+  {
+    topics = DATA_TOPICS,
+    speed = 1,
+    ...about
+  }: Pick<ScenarioSummary, "id" | "title" | "summary"> & Partial<ScenarioSummary>,
   options: Omit<SimulationOptions, "seed">,
   steps: readonly GuidedStep<RingSnapshot>[],
 ): GuidedScenario {
@@ -406,15 +409,17 @@ const LOOKUP_STEPS: readonly GuidedStep<OverlaySnapshot>[] = [
   {
     title: "Look up a key",
     text: "Each queried node returns the contacts whose IDs are closest to the key's ID by XOR.",
-    actions: () => [{ kind: "lookup", node: "n1", key: KEY }],
+    actions: () => [{ kind: "lookup", node: "n5", key: KEY }],
     outcome: lookupOutcome,
   },
   {
     title: "Crash the closest node and repeat",
     text: "A query that times out is skipped, and the lookup continues with the next contact.",
     actions: ({ lookup }) => [
-      ...(lookup?.result?.closest ?? []).slice(0, 1).map((node) => ({ kind: "crash", node }) as const),
-      { kind: "lookup", node: "n1", key: KEY },
+      ...(lookup?.result?.closest ?? [])
+        .slice(0, 1)
+        .map((node) => ({ kind: "crash", node }) as const),
+      { kind: "lookup", node: "n5", key: KEY },
     ],
     outcome: lookupOutcome,
   },

@@ -39,7 +39,7 @@ export interface NodeSnapshot {
   readonly peers: ReadonlyMap<string, string>;
 }
 
-export interface KeySnapshot {
+export interface KeyPlacement {
   readonly name: string;
   readonly partition: number;
   readonly replicas: readonly string[];
@@ -75,7 +75,7 @@ export interface RingSnapshot {
   /** The partitions that are moving to other replicas. */
   readonly moving: readonly number[];
   readonly isChanging: boolean;
-  readonly keys: readonly KeySnapshot[];
+  readonly keys: readonly KeyPlacement[];
   /** The latest requests, oldest first. */
   readonly requests: readonly RequestSnapshot[];
   readonly r: number;
