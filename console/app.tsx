@@ -1,48 +1,39 @@
-/** The frame of the console: navigation and the current view. */
-import { useEffect } from "preact/hooks";
-import { Icon, Logo } from "./components/icon.tsx";
-import { ThemeToggle } from "./components/theme.tsx";
-import { hrefOf, useRoute } from "./route.ts";
-import { DataView } from "./views/data/data-view.tsx";
-import { OperationsView } from "./views/operations/operations-view.tsx";
-import { OverviewView } from "./views/overview/overview-view.tsx";
-import { ReplicationView } from "./views/replication/replication-view.tsx";
-import { RingView } from "./views/ring/ring-view.tsx";
+/** Shows the sign-in form if the node requires a token, and otherwise the frame. */
+import { useMemo, useState } from "preact/hooks";
+import type { GrantsView } from "#src/core/node/cluster-view.ts";
+import { storeToken } from "./api/client.ts";
+import { GrantsContext, grantsOf } from "./api/session.ts";
+import { usePoll } from "./api/use-poll.ts";
+import { ErrorState, Loading } from "./components/states.tsx";
+import { Frame } from "./frame.tsx";
+import { SignIn } from "./sign-in.tsx";
 
-const VIEWS = [
-  { name: "overview", title: "Overview", View: OverviewView },
-  { name: "ring", title: "Ring", View: RingView },
-  { name: "replication", title: "Replication", View: ReplicationView },
-  { name: "data", title: "Data", View: DataView },
-  { name: "operations", title: "Operations", View: OperationsView },
-] as const;
+/** A token can be revoked or changed at any time. */
+const GRANTS_INTERVAL_MS = 5_000;
 
 export function App() {
-  const { view } = useRoute();
-  const current = VIEWS.find(({ name }) => name === view) ?? VIEWS[0];
-  useEffect(() => {
-    document.title = `${current.title} · Gramme`;
-  }, [current]);
+  const [session, setSession] = useState(0);
+  const onToken = (token: string | undefined) => {
+    storeToken(token);
+    setSession(session + 1);
+  };
+  // The key discards everything that was loaded with the previous token.
+  return <Session key={session} onToken={onToken} />;
+}
+
+function Session({ onToken }: { readonly onToken: (token: string | undefined) => void }) {
+  const { data, error } = usePoll<GrantsView>("v1/grants", GRANTS_INTERVAL_MS);
+  const grants = useMemo(() => data && grantsOf(data), [JSON.stringify(data)]);
+  if (data === undefined || grants === undefined) {
+    return <main class="sign-in">{error ? <ErrorState error={error} /> : <Loading />}</main>;
+  }
+  if (data.isTokenRequired && data.grants.length === 0) return <SignIn onToken={onToken} />;
   return (
-    <div class="frame">
-      <header class="sidebar">
-        <Logo />
-        <nav aria-label="Views">
-          {VIEWS.map(({ name, title }) => (
-            <a key={name} href={hrefOf(name)} aria-current={name === current.name && "page"}>
-              <Icon name={name} />
-              {title}
-            </a>
-          ))}
-        </nav>
-        <div class="sidebar-tools">
-          <ThemeToggle />
-        </div>
-      </header>
-      <main class="stack">
-        <h1>{current.title}</h1>
-        <current.View />
-      </main>
-    </div>
+    <GrantsContext.Provider value={grants}>
+      <Frame
+        sessionError={error}
+        onSignOut={data.isTokenRequired ? () => onToken(undefined) : undefined}
+      />
+    </GrantsContext.Provider>
   );
 }

@@ -1,0 +1,114 @@
+/** The navigation and the current view. It polls the cluster's state once for all views. */
+import { useEffect } from "preact/hooks";
+import type { ClusterView } from "#src/core/node/cluster-view.ts";
+import type { ApiError } from "./api/client.ts";
+import { ClusterContext, useGrants } from "./api/session.ts";
+import { usePoll } from "./api/use-poll.ts";
+import { Badge } from "./components/badge.tsx";
+import { Button } from "./components/button.tsx";
+import { formatTime, sentence } from "./components/format.ts";
+import { Icon, Logo } from "./components/icon.tsx";
+import { EmptyState, Notice } from "./components/states.tsx";
+import { ThemeToggle } from "./components/theme.tsx";
+import { hrefOf, useRoute } from "./route.ts";
+import { DataView } from "./views/data/data-view.tsx";
+import { OperationsView } from "./views/operations/operations-view.tsx";
+import { OverviewView } from "./views/overview/overview-view.tsx";
+import { TrafficContext, useTrafficHistory } from "./views/overview/traffic.ts";
+import { LEVELS } from "./views/overview/verdict.tsx";
+import { ReplicationView } from "./views/replication/replication-view.tsx";
+import { RingView } from "./views/ring/ring-view.tsx";
+
+const VIEWS = [
+  { name: "overview", title: "Overview", View: OverviewView },
+  { name: "ring", title: "Ring", View: RingView },
+  { name: "replication", title: "Replication", View: ReplicationView },
+  { name: "data", title: "Data", View: DataView },
+  { name: "operations", title: "Operations", View: OperationsView },
+] as const;
+
+const CLUSTER_INTERVAL_MS = 1_000;
+
+interface FrameProps {
+  /** The error of the last request for the grants, which every token may send. */
+  readonly sessionError: ApiError | undefined;
+  readonly onSignOut: (() => void) | undefined;
+}
+
+export function Frame({ sessionError, onSignOut }: FrameProps) {
+  const { canMonitor } = useGrants();
+  const cluster = usePoll<ClusterView>(canMonitor ? "v1/cluster" : undefined, CLUSTER_INTERVAL_MS);
+  const traffic = useTrafficHistory(cluster.data);
+  const error = canMonitor ? cluster.error : sessionError;
+  const { view } = useRoute();
+  const allowed = VIEWS.filter(({ name }) => canMonitor || name === "data");
+  const current = VIEWS.find(({ name }) => name === view) ?? allowed[0]!;
+  const level = cluster.data && LEVELS[error ? "unknown" : cluster.data.verdict.level];
+  useEffect(() => {
+    document.title = `${current.title} · Gramme`;
+  }, [current]);
+  return (
+    <div class="frame">
+      <header class="sidebar">
+        <Logo />
+        <nav aria-label="Views">
+          {allowed.map(({ name, title }) => (
+            <a key={name} href={hrefOf(name)} aria-current={name === current.name && "page"}>
+              <Icon name={name} />
+              {title}
+            </a>
+          ))}
+        </nav>
+        <div class="sidebar-tools">
+          <ThemeToggle />
+          {onSignOut && (
+            <Button variant="quiet" onClick={onSignOut}>
+              Sign out
+            </Button>
+          )}
+        </div>
+      </header>
+      <main class="stack">
+        <div class="page-header">
+          <h1>{current.title}</h1>
+          {level && (
+            <p class="row muted">
+              Served by {cluster.data?.servedBy}
+              <Badge tone={level.tone}>{level.label}</Badge>
+            </p>
+          )}
+        </div>
+        {error && <ConnectionBanner error={error} last={cluster.data} />}
+        <ClusterContext.Provider value={cluster}>
+          <TrafficContext.Provider value={traffic}>
+            {allowed.includes(current) ? (
+              <current.View />
+            ) : (
+              <EmptyState title="Your token does not allow this view">
+                Sign in with a token that has the monitor or admin grant.
+              </EmptyState>
+            )}
+          </TrafficContext.Provider>
+        </ClusterContext.Provider>
+      </main>
+    </div>
+  );
+}
+
+interface BannerProps {
+  readonly error: ApiError;
+  readonly last: ClusterView | undefined;
+}
+
+function ConnectionBanner({ error, last }: BannerProps) {
+  const node =
+    last === undefined ? "The node of this console" : `This console's node, ${last.servedBy},`;
+  const title =
+    error.code === "UNREACHABLE" ? `${node} is not responding.` : sentence(error.message);
+  return (
+    <Notice tone="danger" title={title}>
+      {last && `This page shows the state at ${formatTime(last.time)}. `}
+      {sentence(error.hint)} The console keeps retrying.
+    </Notice>
+  );
+}

@@ -1,0 +1,130 @@
+/** The table of members, with those that need attention first. */
+import { useState } from "preact/hooks";
+import type { ClusterView, MemberOverview, MemberStats } from "#src/core/node/cluster-view.ts";
+import { Card } from "../../components/card.tsx";
+import {
+  formatAgo,
+  formatBytes,
+  formatCount,
+  formatDuration,
+  formatShort,
+} from "../../components/format.ts";
+import { Meter } from "../../components/meter.tsx";
+import { NodeName } from "../../components/node-color.tsx";
+import { NodeState } from "../../components/node-state.tsx";
+import { EmptyState } from "../../components/states.tsx";
+import { type Column, compareValues, Table } from "../../components/table.tsx";
+import type { TrafficSample } from "./traffic.ts";
+
+interface NodesCardProps {
+  readonly cluster: ClusterView;
+  readonly sample: TrafficSample | undefined;
+}
+
+/** A smaller cluster fits on the screen, so it keeps its order and needs no filter. */
+const MANY_NODES = 9;
+
+export function NodesCard({ cluster, sample }: NodesCardProps) {
+  const [filter, setFilter] = useState("");
+  const isLarge = cluster.nodes.length >= MANY_NODES;
+  const rank = ({ state, warnings }: MemberOverview) =>
+    !isLarge || state !== "up" ? 0 : warnings.length > 0 ? 1 : 2;
+  const matches = ({ id, zone, state, address, stats }: MemberOverview) =>
+    [id, zone, state, address, stats?.version].join(" ").toLowerCase().includes(filter);
+  const rows = cluster.nodes
+    .filter((node) => !isLarge || matches(node))
+    .toSorted((one, other) => rank(one) - rank(other) || compareValues(one.id, other.id));
+  const search = (
+    <input
+      type="search"
+      aria-label="Filter nodes"
+      placeholder="Filter by ID, zone or state"
+      onInput={(event) => setFilter(event.currentTarget.value.trim().toLowerCase())}
+    />
+  );
+  return (
+    <Card title="Nodes" actions={isLarge && search}>
+      {rows.length === 0 ? (
+        <EmptyState title="No node matches the filter" />
+      ) : (
+        <Table label="Members" columns={columnsOf(sample)} rows={rows} rowKey={({ id }) => id} />
+      )}
+    </Card>
+  );
+}
+
+function numeric(
+  header: string,
+  valueOf: (node: MemberOverview) => number | undefined,
+  format: (value: number) => string,
+): Column<MemberOverview> {
+  const cell = (node: MemberOverview) => {
+    const value = valueOf(node);
+    return value === undefined ? "–" : format(value);
+  };
+  return { header, isNumeric: true, cell, sortBy: (node) => valueOf(node) ?? -1 };
+}
+
+function columnsOf(sample: TrafficSample | undefined): Column<MemberOverview>[] {
+  return [
+    {
+      header: "Node",
+      sortBy: ({ id }) => id,
+      cell: ({ id, address }) => (
+        <span class="node-address">
+          <NodeName id={id} /> <small class="muted">{address}</small>
+        </span>
+      ),
+    },
+    { header: "State", sortBy: ({ state }) => state, cell: (node) => <State node={node} /> },
+    { header: "Zone", sortBy: ({ zone }) => zone, cell: ({ zone }) => zone || "–" },
+    {
+      header: "Version",
+      sortBy: ({ stats }) => stats?.version ?? "",
+      cell: ({ stats }) => stats?.version ?? "–",
+    },
+    numeric("Uptime", ({ stats }) => stats?.uptimeMs, formatDuration),
+    numeric("Requests/s", ({ id }) => sample?.nodes.get(id)?.requests, formatShort),
+    numeric(
+      "CPU",
+      ({ id }) => sample?.nodes.get(id)?.cpu,
+      (cpu) => `${Math.round(100 * cpu)}%`,
+    ),
+    {
+      header: "Memory",
+      isNumeric: true,
+      sortBy: ({ stats }) => stats?.residentBytes ?? -1,
+      cell: ({ id, stats }) => (stats ? <Memory id={id} stats={stats} /> : "–"),
+    },
+    numeric("Rows", ({ stats }) => stats?.keys, formatCount),
+    numeric("Data", ({ stats }) => stats?.bytes, formatBytes),
+    numeric("Disk free", ({ stats }) => stats?.disk?.freeBytes, formatBytes),
+  ];
+}
+
+function State({ node }: { readonly node: MemberOverview }) {
+  const { state, stats, lastSeenMs, warnings } = node;
+  return (
+    <>
+      <NodeState state={state} />
+      {stats === null && lastSeenMs !== null && (
+        <small class="node-note muted">Last seen {formatAgo(lastSeenMs)}</small>
+      )}
+      {warnings.map((warning) => (
+        <small key={warning} class="node-note tone-warning">
+          {warning}
+        </small>
+      ))}
+    </>
+  );
+}
+
+function Memory({ id, stats }: { readonly id: string; readonly stats: MemberStats }) {
+  const { residentBytes, memoryLimitBytes } = stats;
+  return (
+    <span class="with-meter" title={`The limit is ${formatBytes(memoryLimitBytes)}.`}>
+      {formatBytes(residentBytes)}
+      <Meter label={`Memory of ${id}`} fraction={residentBytes / memoryLimitBytes} />
+    </span>
+  );
+}

@@ -1,0 +1,74 @@
+/** The state of the cluster in words, with its causes and the affected keys. */
+import type { ClusterView } from "#src/core/node/cluster-view.ts";
+import { formatCount, plural } from "../../components/format.ts";
+import { Icon } from "../../components/icon.tsx";
+import { hrefOf } from "../../route.ts";
+
+export const LEVELS = {
+  healthy: { label: "Healthy", tone: "good", icon: "good" },
+  degraded: { label: "Degraded", tone: "warning", icon: "warning" },
+  unavailable: { label: "Unavailable", tone: "danger", icon: "danger" },
+  unknown: { label: "Unknown", tone: "neutral", icon: "warning" },
+} as const;
+
+const REASONS_SHOWN = 4;
+const PARTITIONS_SHOWN = 12;
+
+interface VerdictProps {
+  readonly cluster: ClusterView;
+  /** Whether the last attempt to load the state has failed. */
+  readonly isStale: boolean;
+}
+
+export function Verdict({ cluster, isStale }: VerdictProps) {
+  const { level, headline, reasons } = cluster.verdict;
+  const { tone, icon } = LEVELS[isStale ? "unknown" : level];
+  return (
+    <section class={`verdict tone-${tone}`} aria-label="Verdict">
+      <Icon name={icon} />
+      <div>
+        <h2 aria-live="polite">{isStale ? `Last known state: ${headline}` : headline}</h2>
+        {reasons.length === 0 ? (
+          <p>
+            Each key is stored on {plural(cluster.replicas, "node")}, and a request needs{" "}
+            {cluster.quorum} of them by default.
+          </p>
+        ) : (
+          <Reasons reasons={reasons.slice(0, REASONS_SHOWN)} />
+        )}
+        {reasons.length > REASONS_SHOWN && (
+          <details>
+            <summary>{plural(reasons.length - REASONS_SHOWN, "more reason")}</summary>
+            <Reasons reasons={reasons.slice(REASONS_SHOWN)} />
+          </details>
+        )}
+        <UnavailableKeys cluster={cluster} />
+      </div>
+    </section>
+  );
+}
+
+function Reasons({ reasons }: { readonly reasons: readonly string[] }) {
+  return (
+    <ul>
+      {reasons.map((reason) => (
+        <li key={reason}>{reason}</li>
+      ))}
+    </ul>
+  );
+}
+
+function UnavailableKeys({ cluster }: { readonly cluster: ClusterView }) {
+  const { unavailablePartitions: partitions, partitionCount } = cluster;
+  if (partitions.length === 0) return null;
+  const more = partitions.length - PARTITIONS_SHOWN;
+  const listed = partitions.slice(0, PARTITIONS_SHOWN).join(", ");
+  return (
+    <p>
+      {partitions.length === partitionCount
+        ? "This affects all partitions."
+        : `Affected partitions: ${listed}${more > 0 ? ` and ${formatCount(more)} more` : ""}.`}{" "}
+      <a href={hrefOf("ring")}>Check a key on the ring</a>
+    </p>
+  );
+}
