@@ -92,7 +92,7 @@ export function listImports(source: SourceText): Import[] {
 
 export function findForbiddenImports(source: SourceText): Finding[] {
   return listImports(source).flatMap(({ specifier, line }) => {
-    const message = checkImport(source.path, specifier);
+    const message = checkImport(source.path, specifier) ?? checkConsole(source, specifier);
     return message === undefined ? [] : [{ path: source.path, line, message }];
   });
 }
@@ -136,6 +136,15 @@ function checkImport(path: string, specifier: string): string | undefined {
     return `only the CLI and app-sim may import the simulator ("${specifier}")`;
   }
   return checkLayers(path, target);
+}
+
+/** The console is a client of the HTTP API. Only the playground runs the simulator's code. */
+function checkConsole({ path, text }: SourceText, specifier: string): string | undefined {
+  if (!/^console\/(?!playground\/)/.test(path)) return undefined;
+  if (!resolve(path, specifier)?.startsWith("src/")) return undefined;
+  const others = text.replace(/^import type [^;]*;/gm, "");
+  if (!others.includes(`"${specifier}"`)) return undefined;
+  return `the console may import only types from src/ ("${specifier}")`;
 }
 
 function mayImportPackage(path: string, specifier: string): boolean {
