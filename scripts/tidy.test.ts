@@ -155,6 +155,7 @@ test("imports: core layers import only lower layers", () => {
 test("imports: top-level layers import only lower layers", () => {
   const rule = findForbiddenImports;
   rejects(rule, "src/sim/a.ts", 'import "../net/b.ts";', 'import "node:fs";');
+  rejects(rule, "console/a.tsx", 'import { b } from "#src/core/b.ts";');
   rejects(rule, "src/server/a.ts", 'import "../sim/b.ts";', 'import "commander";');
   rejects(rule, "src/server/a.ts", 'import "../client/b.ts";', 'import "../gateway/http/b.ts";');
   rejects(rule, "src/client/a.ts", 'import "../server/b.ts";', 'import "../cli/b.ts";');
