@@ -4,17 +4,17 @@
  *     npm run screenshots                  the pictures in docs/images/
  *     npm run screenshots -- --all FOLDER  every view, in both themes, healthy and degraded
  */
+import assert from "node:assert/strict";
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import type { Page } from "playwright-core";
 import { launchChromium } from "../test/browser/chromium.ts";
-import { Dev } from "../test/support/cli.ts";
-import { freeBasePort } from "../test/support/ports.ts";
+import { DevConsole } from "../test/support/dev-console.ts";
+import { eventually } from "../test/support/eventually.ts";
 
 const VIEWS = ["Overview", "Ring", "Replication", "Data", "Operations"];
-const NODES = 5;
 /** The charts need this long to fill. */
 const TRAFFIC_MS = 12_000;
 /** The pictures in the documentation, by "VIEW-STATE-THEME". */
@@ -27,32 +27,24 @@ const { all } = parseArgs({ options: { all: { type: "string" } } }).values;
 const folder = all ?? "docs/images";
 mkdirSync(folder, { recursive: true });
 
-const port = await freeBasePort(NODES + 1);
-const flags = ["--console-port", `${port}`, "--http-port", `${port + 1}`, "--partitions", "64"];
-const origin = `http://127.0.0.1:${port}`;
 const browser = await launchChromium();
-const dev = await Dev.start(flags, NODES);
+const dev = await DevConsole.start(["--memory", "--nodes", "4", "--partitions", "64"]);
 try {
   const page = await browser.newPage({ viewport: { width: 1280, height: 800 } });
-  await send("POST", "dev/actions", { kind: "start-load" });
-  await send("PUT", "kv/carts/alice", { items: ["book", "ink"] });
-  await send("POST", "repair", {});
+  await eventually("the example is stored", async () => {
+    const body = JSON.stringify({ items: ["book", "ink"] });
+    assert.ok((await dev.fetch("v1/kv/carts/alice", { method: "PUT", body })).ok);
+  });
+  await dev.perform({ kind: "start-load" });
   // A node's own console has no development panel.
-  await page.goto(all === undefined ? `http://127.0.0.1:${port + 1}` : origin);
+  await page.goto(all === undefined ? dev.nodeUrl : dev.url);
   await sleep(TRAFFIC_MS);
   await capture(page, "healthy");
-  await send("POST", "dev/actions", { kind: "kill", node: "n3" });
+  await dev.perform({ kind: "kill", node: "n3" });
   await sleep(TRAFFIC_MS);
   await capture(page, "degraded");
 } finally {
-  await Promise.all([browser.close(), dev.stop()]);
-}
-
-async function send(method: string, path: string, document: object): Promise<void> {
-  const headers = { "content-type": "application/json" };
-  const body = JSON.stringify(document);
-  const response = await fetch(`${origin}/v1/${path}`, { method, headers, body });
-  if (!response.ok) throw new Error(`${method} ${path}: ${await response.text()}`);
+  await Promise.all([browser.close(), dev.running.stop()]);
 }
 
 async function capture(page: Page, state: string): Promise<void> {

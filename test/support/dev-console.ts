@@ -26,6 +26,11 @@ export class DevConsole {
     this.url = url;
   }
 
+  /** The HTTP port of n0. */
+  get nodeUrl(): string {
+    return `http://${at(this.basePort + NODES_MAX)}/`;
+  }
+
   fetch(path: string, init?: RequestInit): Promise<Response> {
     return fetch(this.url + path, init);
   }
