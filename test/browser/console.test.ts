@@ -12,6 +12,7 @@ import { eventually } from "../support/eventually.ts";
 import { at, freePorts } from "../support/ports.ts";
 import { assertAccessible, browserTest } from "./browser.ts";
 
+const ENV = { GRAMME_SECRET: "the shared secret of the console test cluster" };
 const folder = mkdtempSync(join(tmpdir(), "gramme-console-"));
 const tokenFile = join(folder, "tokens.json");
 const tokens = { operator: "", shop: "" };
@@ -32,7 +33,7 @@ before(async () => {
     addresses.map((address, index) => {
       const flags = ["--listen", address, "--peers", peers, "--tokens", tokenFile, ...SMALL_RING];
       if (index === 0) flags.push("--http", http!);
-      return RunningProcess.start(["start", "--id", `n${index}`, ...flags]);
+      return RunningProcess.start(["start", "--id", `n${index}`, ...flags], ENV);
     }),
   );
 });
