@@ -7,7 +7,7 @@ export function nodeColor(id: string): string {
   let hash = 0;
   for (const char of id) hash = (hash * 31 + char.charCodeAt(0)) % 1_000_003;
   const number = /\d{1,9}$/.exec(id)?.[0];
-  return `var(--node-${(number === undefined ? hash : Number(number)) % COLORS})`;
+  return `var(--node-${(number === undefined ? hash : Number(number) + 1) % COLORS})`;
 }
 
 export function NodeName({ id }: { readonly id: string }) {

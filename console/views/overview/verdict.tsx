@@ -23,11 +23,14 @@ interface VerdictProps {
 export function Verdict({ cluster, isStale }: VerdictProps) {
   const { level, headline, reasons } = cluster.verdict;
   const { tone, icon } = LEVELS[isStale ? "unknown" : level];
+  const title = isStale ? `Last known state: ${level}` : LEVELS[level].label;
   return (
     <section class={`verdict tone-${tone}`} aria-label="Verdict">
       <Icon name={icon} />
       <div>
-        <h2 aria-live="polite">{isStale ? `Last known state: ${headline}` : headline}</h2>
+        <h2 aria-live="polite">
+          {title}. {headline}
+        </h2>
         {reasons.length === 0 ? (
           <p>
             Each key is stored on {plural(cluster.replicas, "node")}, and a request needs{" "}

@@ -41,7 +41,7 @@ export function AntiEntropyCard({ repair }: { readonly repair: RepairView }) {
   return (
     <Card
       title="Anti-entropy"
-      description="Replicas compare their Merkle trees in the background, and exchange what differs."
+      description="Replicas compare Merkle trees in the background and exchange what differs."
     >
       {pairs === 0 ? (
         <p>No partition has a second replica to compare with.</p>

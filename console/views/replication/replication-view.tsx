@@ -57,7 +57,7 @@ function HintsCard({ cluster: { hints } }: Props) {
   return (
     <Card
       title="Hinted handoff"
-      description="A write that a replica misses is stored as a hint, and delivered when it returns."
+      description="Writes that a replica misses are stored as hints until it returns."
     >
       {hints.length === 0 ? (
         <EmptyState title="No hints are waiting" />

@@ -52,7 +52,7 @@ function RingContent({ cluster, layout }: RingContentProps) {
           description="Each track is one replica. The outer track is the preferred coordinator."
         >
           <Ring
-            label={`${plural(layout.partitionCount, "partition")} on ${plural(layout.nodes.length, "node")}`}
+            label={`${layout.partitionCount} partitions on ${plural(layout.nodes.length, "node")}`}
             partitions={layout.owners}
             isFaded={(id) => (highlighted === undefined ? missing.has(id) : id !== highlighted)}
             marks={marks}
