@@ -17,7 +17,14 @@ export type { Counter } from "./api/collections/counter.ts";
 export type { FieldMap } from "./api/collections/field-map.ts";
 export type { MemberSet } from "./api/collections/member-set.ts";
 export type { OrderOptions, SortedSet } from "./api/collections/sorted-set.ts";
-export type { Bucket, BucketOptions, ClearOptions, ScanEntry } from "./api/bucket.ts";
+export type {
+  Bucket,
+  BucketOptions,
+  ClearOptions,
+  EntriesOptions,
+  ScanEntry,
+  TypedEntry,
+} from "./api/bucket.ts";
 export type { Scan, ScanOptions } from "./api/scan.ts";
 export type { Watch, WatchEvent, WatchOptions } from "./api/watch.ts";
 export type { Siblings, PutResult, Versioned } from "./api/single-key.ts";

@@ -139,7 +139,7 @@ test("auth: every admin method needs a grant, and raw rows need data grants too"
     for (const request of [
       { kind: "rows-request", epoch, partition: 0, bytesMax: 1_000, position: EMPTY_BYTES },
       { kind: "merge-request", epoch, records },
-      { kind: "record-request", epoch, key: records[0]!.key },
+      { kind: "record-request", epoch, isCas: false, key: records[0]!.key },
       { kind: "register-keys-request", epoch, partition: 0, list: 1, page: 0, prefix: "" },
     ] as const) {
       await assert.rejects(narrow.copy(node, request, 5_000), isForbidden);

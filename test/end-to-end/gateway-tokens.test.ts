@@ -18,6 +18,7 @@ import { KV } from "#src/gateway/grpc/generated/gramme/v1/kv_pb.ts";
 import { Health } from "#src/gateway/grpc/generated/grpc/health/v1/health_pb.ts";
 import { GrpcGateway } from "#src/gateway/grpc/grpc-gateway.ts";
 import { HttpGateway } from "#src/gateway/http/http-gateway.ts";
+import type { BucketsDocument } from "#src/gateway/http/key-documents.ts";
 import { startStandaloneNode } from "#src/server/lifecycle/standalone-node.ts";
 import { Certificates } from "../support/certificates.ts";
 import { gramme, RunningProcess } from "../support/cli.ts";
@@ -31,6 +32,7 @@ const GRANTS = {
   writer: ["write carts/*"],
   shop: ["read carts/user:*", "write carts/user:*"],
   monitor: ["monitor"],
+  operator: ["admin"],
   root: ["read *", "write *", "admin"],
 };
 type Caller = keyof typeof GRANTS;
@@ -73,6 +75,21 @@ test("gateways: HTTP requires a token and enforces its grants", async () => {
     assert.equal(await status("writer", ada), 403);
     assert.equal(await status("shop", "/v1/kv/carts?prefix=user:"), 200);
     assert.equal(await status("shop", "/v1/kv/carts?prefix=use&values=false"), 403);
+    for (const key of ["carts/admin", "secrets/a"]) await status("root", `/v1/kv/${key}`, put);
+    const buckets = async (caller: Caller): Promise<string[]> => {
+      const response = await fetch(`${base}/v1/buckets`, authHeaders(caller));
+      return ((await response.json()) as BucketsDocument).buckets.map(({ name }) => name);
+    };
+    assert.deepEqual(await buckets("root"), ["carts", "secrets"]);
+    assert.deepEqual(await buckets("shop"), ["carts"]);
+    assert.deepEqual([await buckets("writer"), await buckets("monitor")], [[], []]);
+    assert.equal(await status(undefined, "/v1/buckets"), 401);
+    assert.equal(await status("shop", "/v1/inspect/carts/user:ada"), 200);
+    assert.equal(await status("shop", "/v1/inspect/carts/admin"), 403);
+    for (const caller of ["shop", "operator", "root"] as const) {
+      const expected = caller === "root" ? 200 : 403;
+      assert.equal(await status(caller, "/v1/replicas/carts/user:ada"), expected, caller);
+    }
     assert.equal(await status("shop", "/v1/watch/carts?prefix=use"), 403);
     assert.equal(await status("shop", "/v1/repair", { method: "POST" }), 403);
     const forOperators = [

@@ -25,8 +25,8 @@ const KINDS: Readonly<Record<string, string>> = {
 };
 
 const FORMS = `
-  SET t v |NX|XX |GET |KEEPTTL|PXAT~4000000000000; GET t; SETNX t v; GETSET t v; GETDEL t
-  APPEND t v; SETRANGE t n v; GETRANGE t i i; STRLEN t; MGET t t c; MSET t v t v; MSETNX t v t v
+  SET t v |NX|XX |GET |KEEPTTL|PXAT~4000000000000; GET t; GET k; SETNX t v; GETSET t v; GETDEL t
+  APPEND t v; SETRANGE t n v; GETRANGE t i i; STRLEN t; MGET t k c; MSET t v t v; MSETNX t v t v
   GETEX t PERSIST; INCR c; INCRBY c i; DECR c; SET c i; GET c; DEL k; EXISTS k k; TYPE k
   PERSIST k; PEXPIRETIME k; PEXPIREAT k 4000000000000|4000000005000 |NX|XX|GT|LT; RENAME l l
   RENAME c c; RENAMENX t t; COPY z z |REPLACE; COPY h h |REPLACE; SETBIT t o b; GETBIT t o

@@ -3,7 +3,7 @@ import type { Command } from "commander";
 import { nodeName } from "../../core/model/ring/node-id.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
-import { readReplica } from "../../client/scan/read-replica.ts";
+import { readCopy } from "../../client/scan/read-replica.ts";
 import { RetryingCalls } from "../../client/scan/retrying-calls.ts";
 import { decodeRecord } from "../../core/model/causality/record-codec.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../../core/model/causality/record.ts";
@@ -80,18 +80,14 @@ async function fetchCopy(
     const problem = `--replica: ${replica} is not a replica of this key`;
     throw new CommandError(EXIT.usage, problem, `choose one of ${owners.map(nodeName).join(", ")}`);
   }
-  let record = EMPTY_RECORD as CausalRecord | undefined;
-  const failure = await readReplica(new RetryingCalls(client, { timeoutMs, triesMax: 1 }), node, {
-    nextRequest: (epoch) => ({ kind: "record-request", epoch, key }),
-    onSlice: ({ records: [found], damaged }) => {
-      if (found !== undefined) record = decodeRecord(found.record);
-      else if (damaged.length > 0) record = undefined;
-    },
-  });
-  if (failure !== undefined) {
-    const problem = `cannot read from ${replica}: ${failure.problem}`;
+  const calls = new RetryingCalls(client, { timeoutMs, triesMax: 1 });
+  const copy = await readCopy(calls, node, key, false);
+  if (copy.kind === "unavailable") {
+    const problem = `cannot read from ${replica}: ${copy.problem}`;
     throw new CommandError(EXIT.unavailable, problem, "check the node with gramme status");
   }
+  if (copy.kind === "absent") return EMPTY_RECORD;
+  const record = copy.kind === "stored" ? decodeRecord(copy.bytes) : undefined;
   if (record !== undefined) return record;
   const problem = `the copy on ${replica} is damaged`;
   throw new CommandError(EXIT.damaged, problem, "repair it with gramme get --consistency all");

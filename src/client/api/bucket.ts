@@ -4,7 +4,7 @@
  */
 import { AssertionFailure } from "../../core/base/assert.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
-import type { DataType } from "../../core/model/crdt/data-type.ts";
+import type { DataType, KeyType } from "../../core/model/crdt/data-type.ts";
 import { isEmptySealedContext } from "../../core/model/causality/sealed-context.ts";
 import type { BucketMode, ClientRequest } from "../../core/protocol/requests.ts";
 import type { Key } from "../../core/model/ring/key.ts";
@@ -40,6 +40,7 @@ import {
   checkScanOptions,
   GONE,
   Scan,
+  type ScanDeps,
   type ScanOptions,
   type ScanPages,
   toUserKey,
@@ -85,6 +86,22 @@ export interface ScanEntry<V> {
   readonly key: UserKey;
   /** The value that `get` returns for the key. */
   readonly value: V;
+}
+
+/** A key and its type, as returned by {@link Bucket.entries}. */
+export interface TypedEntry<V> {
+  /** A string, or a `Uint8Array` if the key is not valid UTF-8. */
+  readonly key: UserKey;
+  /** What the key holds. Only Redis clients create lists. */
+  readonly type: KeyType;
+  /** The value of a plain value or counter, if `values` was set. */
+  readonly value?: V;
+}
+
+/** Options for {@link Bucket.entries}. */
+export interface EntriesOptions extends ScanOptions, GetOptions {
+  /** Also reads the values. The default is false. */
+  readonly values?: boolean | undefined;
 }
 
 /** Options for {@link Bucket.clear}. */
@@ -372,8 +389,8 @@ export class Bucket<V> implements SingleKeyOps<V> {
    *
    * A key that exists during the whole scan is returned exactly once, with the value that `get`
    * returns. Keys that are written or deleted during the scan may or may not appear. Sets, maps and
-   * sorted sets have no such value and appear only in `keys`. Read options apply to each read, and
-   * `r` also sets how many replicas must list their keys.
+   * sorted sets have no such value and appear only in `keys` and `entries`. Read options apply to
+   * each read, and `r` also sets how many replicas must list their keys.
    *
    * @example
    * ```ts
@@ -397,6 +414,30 @@ export class Bucket<V> implements SingleKeyOps<V> {
       const isGone = this.mode === "cas" && (await this.#valueOf(key, { signal })) === GONE;
       return isGone ? GONE : toUserKey(key);
     });
+  }
+
+  /**
+   * Iterates over the keys of the bucket and their types, with the guarantees of `scan`. With
+   * `values: true`, it also reads the value of each key that has one.
+   *
+   * @example
+   * ```ts
+   * for await (const { key, type } of db.entries()) console.log(key, type); // tags set
+   * ```
+   */
+  entries(options: EntriesOptions = {}): Scan<TypedEntry<V>> {
+    const { prefix, limit, cursor, values = false, ...readOptions } = options;
+    const getOptions = checkOptions("get", readOptions);
+    const { signal, r = readOptions.consistency } = getOptions;
+    const read = async (listed: Key, type: KeyType = "value") => {
+      const entry = { key: toUserKey(listed), type };
+      const hasValue = type === "value" || type === "counter";
+      if (!hasValue || !(values || this.mode === "cas")) return entry;
+      const value = await this.#valueOf(listed, getOptions);
+      if (value === GONE) return GONE;
+      return values ? { ...entry, value } : entry;
+    };
+    return this.#scan<TypedEntry<V>>({ prefix, limit, cursor, signal, r }, read, true);
   }
 
   /**
@@ -462,7 +503,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
     return new CollectionHandle({ ...this.#ref(key), shape });
   }
 
-  #scan<Item>(options: ScanOptions, read: (key: Key) => Promise<Item | typeof GONE>): Scan<Item> {
+  #scan<Item>(options: ScanOptions, read: ScanDeps<Item>["read"], withTypes = false): Scan<Item> {
     const { pages } = this.#scope;
     checkScanOptions(options);
     if (pages === undefined) throw scanUnsupported();
@@ -470,7 +511,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
       if (this.#scope.isClosed) throw closed();
     };
     const isCas = this.mode === "cas";
-    return new Scan({ pages, bucket: this.name, isCas, read, assertOpen }, options);
+    return new Scan({ pages, bucket: this.name, isCas, withTypes, read, assertOpen }, options);
   }
 
   #valueOf(key: Key, options: GetOptions): Promise<V | typeof GONE> {

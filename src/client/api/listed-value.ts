@@ -2,7 +2,7 @@
  * Reads the value of a key that a scan has listed.
  *
  *     the read finds a value ─────────────────────▶ the value
- *     the read finds a tombstone ─────────────────▶ GONE
+ *     the read finds a tombstone or collection ───▶ GONE
  *     no queried replica has ever seen the key ───▶ read again from all replicas
  *
  * The last case occurs when fallbacks accepted the write for some replicas. Until the hints are
@@ -29,11 +29,11 @@ export async function readListedValue<V>(
   // An explicit read level is respected: the read is not widened to all replicas.
   const hasExplicitLevel = options.r !== undefined || options.consistency !== undefined;
   for (let tries = 1; ; tries++) {
-    const seen = await read(options);
+    const seen = await read(options).catch(goneIfCollection);
     if (seen !== NEVER_SEEN) return seen;
     if (hasExplicitLevel) return GONE;
     try {
-      const resultFromAll = await read({ ...options, r: "all" });
+      const resultFromAll = await read({ ...options, r: "all" }).catch(goneIfCollection);
       return resultFromAll === NEVER_SEEN ? GONE : resultFromAll;
     } catch (error) {
       const isReplicaDown = GrammeError.is(error, "QUORUM_NOT_MET");
@@ -41,4 +41,9 @@ export async function readListedValue<V>(
     }
     await sleep(RETRY_DELAY_MS);
   }
+}
+
+function goneIfCollection(error: unknown): typeof GONE {
+  if (GrammeError.is(error, "WRONG_TYPE")) return GONE;
+  throw error;
 }

@@ -4,6 +4,7 @@
  */
 import { binaryToBytes, bytesToBinary, fromBinary, toBinary } from "../../core/base/utf8.ts";
 import type { Level } from "../../core/protocol/requests.ts";
+import type { KeyType } from "../../core/model/crdt/data-type.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import { userKeyOf } from "../../core/model/ring/key.ts";
 import type { KeyPage, KeyPages } from "../scan/key-pages.ts";
@@ -43,8 +44,10 @@ export interface ScanDeps<Item> {
   readonly bucket: string;
   /** Whether the bucket has mode `cas`. */
   readonly isCas: boolean;
+  /** Whether `read` needs the types of the keys. */
+  readonly withTypes?: boolean;
   /** Returns the item for a listed key, or `GONE` if the key no longer exists. */
-  readonly read: (key: Key) => Promise<Item | typeof GONE>;
+  readonly read: (key: Key, type: KeyType | undefined) => Promise<Item | typeof GONE>;
   /** Throws `CLOSED` if the store is closed. */
   readonly assertOpen: () => void;
 }
@@ -119,10 +122,10 @@ export class Scan<Item> implements AsyncIterable<Item> {
   async *[Symbol.asyncIterator](): AsyncGenerator<Item, void> {
     const { pages, read } = this.#deps;
     while (this.#checkpoint !== undefined && this.#remaining > 0) {
-      const { keys, next } = await this.#fetchPage(this.#checkpoint);
+      const { keys, types, next } = await this.#fetchPage(this.#checkpoint);
       for (let at = 0; at < keys.length; at += READ_CONCURRENCY) {
         const chunk = keys.slice(at, at + READ_CONCURRENCY);
-        const items = await Promise.all(chunk.map(read));
+        const items = await Promise.all(chunk.map((key, index) => read(key, types?.[at + index])));
         for (const [index, item] of items.entries()) {
           if (this.#remaining === 0) return;
           const after = chunk[index]!;
@@ -144,18 +147,22 @@ export class Scan<Item> implements AsyncIterable<Item> {
   }
 
   async #fetchPage({ cursor, after }: ScanCheckpoint): Promise<KeyPage> {
-    const { pages, bucket, isCas, assertOpen } = this.#deps;
+    const { pages, bucket, isCas, withTypes = false, assertOpen } = this.#deps;
     assertOpen();
     if (this.#signal?.aborted === true) throw aborted(this.#signal);
     const count = Math.min(this.#remaining, PAGE_KEYS);
     const request = { bucket, prefix: this.#prefix, r: this.#r, isCas, cursor, count };
-    const fetchPage = await pages.page(request).catch((error: unknown) => {
-      throw error instanceof ScanFailure ? scanError(error) : error;
-    });
+    const fetchPage = await pages
+      .page(withTypes ? { ...request, withTypes } : request)
+      .catch((error: unknown) => {
+        throw error instanceof ScanFailure ? scanError(error) : error;
+      });
     if (after === undefined) return fetchPage;
     // Keys with the same hash share a cursor and are ordered by their bytes.
     const isRemaining = (key: Key): boolean => key > after || pages.cursorAt(key) !== cursor;
-    return { ...fetchPage, keys: fetchPage.keys.filter(isRemaining) };
+    const { keys, types, next } = fetchPage;
+    const remainingTypes = types && { types: types.filter((_, at) => isRemaining(keys[at]!)) };
+    return { keys: keys.filter(isRemaining), ...remainingTypes, next };
   }
 }
 

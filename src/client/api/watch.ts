@@ -126,6 +126,7 @@ export class Watch<V> implements AsyncIterable<WatchEvent<V>>, Disposable {
     try {
       return { type: "change", key, value: await this.#bucket.get(key, this.#getOptions) };
     } catch (error) {
+      if (GrammeError.is(error, "WRONG_TYPE")) return { type: "change", key, value: undefined };
       if (this.#isDone || (GrammeError.is(error) && error.retryable)) return GAP;
       throw error;
     }

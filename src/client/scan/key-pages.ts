@@ -10,7 +10,8 @@
  *
  *     position = partition · 2^24 + hash          cursor = position · 2^15 + nonce
  */
-import type { Key } from "../../core/model/ring/key.ts";
+import type { KeyType } from "../../core/model/crdt/data-type.ts";
+import { bucketOf, type Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { failed } from "../../core/protocol/outcomes.ts";
 import type { Level } from "../../core/protocol/requests.ts";
@@ -40,10 +41,14 @@ export interface KeyPageQuery extends KeyQuery {
   readonly cursor: number;
   /** The page size. A page has a few more keys if their hashes are equal. */
   readonly count: number;
+  /** Also returns the types of the keys, which requires decoding their metadata. */
+  readonly withTypes?: boolean;
 }
 
 export interface KeyPage {
   readonly keys: readonly Key[];
+  /** If requested, the type of each key. It is unknown for damaged keys and `cas` keys. */
+  readonly types?: readonly (KeyType | undefined)[];
   /** The cursor of the next page, or 0 after the last page. */
   readonly next: number;
 }
@@ -52,6 +57,12 @@ export interface KeyCount {
   readonly count: number;
   /** If false, the count is extrapolated from a sample of partitions. */
   readonly isExact: boolean;
+}
+
+export interface BucketListing {
+  readonly names: readonly string[];
+  /** If false, the names come from a sample of partitions, so small buckets may be missing. */
+  readonly isComplete: boolean;
 }
 
 /** Lists the keys of a partition, starting at a hash. */
@@ -88,36 +99,41 @@ export class KeyPages {
 
   /** Rejects with a ScanFailure if too few nodes are reachable. */
   async page(query: KeyPageQuery): Promise<KeyPage> {
-    const { cursor, count } = query;
-    const keyPrefix = keyPrefixOf(query);
+    const { cursor, count, withTypes = false } = query;
+    const listing = `${withTypes} ${keyPrefixOf(query)}`;
     const list = this.#listing(query);
     let buffer =
-      this.#readAhead.take(keyPrefix, cursor) ?? emptyBufferAt(Math.floor(cursor / CURSOR_NONCES));
+      this.#readAhead.take(listing, cursor) ??
+      emptyBufferAt(Math.floor(cursor / CURSOR_NONCES), withTypes);
     let concurrency = 1;
     while (buffer.keys.length - buffer.returned < count && buffer.next < this.#end) {
       buffer = await this.#readMore(buffer, list, Math.min(concurrency, PARTITION_CONCURRENCY_MAX));
       concurrency *= 2;
     }
-    return this.#takePage(buffer, keyPrefix, count);
+    return this.#takePage(buffer, listing, count);
   }
 
   /** Counts keys, exactly for small buckets or if `mustBeExact` is set. Rejects like `page`. */
   async count(query: KeyQuery, mustBeExact = false): Promise<KeyCount> {
-    const list = this.#listing(query);
-    const { partitionCount } = this.#backend.layout();
     let count = 0;
-    let read = 0;
-    const endsAt = performance.now() + SAMPLE_MS_MAX;
-    const isEnough = (): boolean => count >= SAMPLE_KEYS_MIN || performance.now() > endsAt;
-    while (read < partitionCount && (mustBeExact || !isEnough())) {
-      const concurrency = Math.min(PARTITION_CONCURRENCY_MAX, partitionCount - read);
-      const counting = Array.from({ length: concurrency }, () => {
-        return countIn(list, (read++ * COUNT_STRIDE) % partitionCount);
-      });
-      for (const some of await Promise.all(counting)) count += some;
-    }
-    const isExact = read >= partitionCount;
-    return { count: isExact ? count : Math.round((count / read) * partitionCount), isExact };
+    const share = await this.#sample(query, mustBeExact, () => count++);
+    return { count: Math.round(count / share), isExact: share === 1 };
+  }
+
+  /**
+   * Lists the buckets that have a key for which `isVisible` returns true. There is no index of
+   * buckets, so it reads the same bounded sample as `count`, from whichever replicas respond.
+   */
+  async buckets(isCas: boolean, isVisible: (key: Key) => boolean): Promise<BucketListing> {
+    const names = new Set<string>();
+    const query = { bucket: "", isBucketPrefix: true, r: "one", isCas } as const;
+    const share = await this.#sample(query, false, (key) => {
+      if (isVisible(key)) names.add(bucketOf(key));
+    }).catch((error: unknown) => {
+      if (error instanceof ScanFailure) return 0;
+      throw error;
+    });
+    return { names: [...names].sort(), isComplete: share === 1 };
   }
 
   /** Returns the cursor that resumes at this key and the other keys with its hash. */
@@ -127,6 +143,32 @@ export class KeyPages {
 
   get #end(): number {
     return this.#backend.layout().partitionCount * HASH_END;
+  }
+
+  /** Visits all keys of some partitions, and returns the fraction of partitions that it read. */
+  async #sample(query: KeyQuery, readsAll: boolean, visit: (key: Key) => void): Promise<number> {
+    const list = this.#listing(query);
+    const { partitionCount } = this.#backend.layout();
+    let count = 0;
+    let read = 0;
+    const endsAt = performance.now() + SAMPLE_MS_MAX;
+    const isEnough = (): boolean => count >= SAMPLE_KEYS_MIN || performance.now() > endsAt;
+    const readPartition = async (partition: number): Promise<void> => {
+      for (let from = 0; from < HASH_END;) {
+        const union = await list(partition, from);
+        const present = union.present();
+        for (const { key } of present) visit(key);
+        count += present.length;
+        from = union.until;
+      }
+    };
+    while (read < partitionCount && (readsAll || !isEnough())) {
+      const length = Math.min(PARTITION_CONCURRENCY_MAX, partitionCount - read);
+      await Promise.all(
+        Array.from({ length }, () => readPartition((read++ * COUNT_STRIDE) % partitionCount)),
+      );
+    }
+    return read / partitionCount;
   }
 
   #listing(query: KeyQuery): ListKeys {
@@ -151,32 +193,37 @@ export class KeyPages {
     });
     const keys = buffer.keys.slice(buffer.returned);
     const positions = buffer.positions.slice(buffer.returned);
+    const types = buffer.types?.slice(buffer.returned);
     let nextPosition = next;
     for (const [index, union] of (await Promise.all(reading)).entries()) {
       const start = (first + index) * HASH_END;
       for (const { key, hash } of union.present()) {
         keys.push(key);
         positions.push(start + hash);
+        types?.push(union.typeOf(key));
       }
       nextPosition = start + union.until;
       // The partition was truncated, and its remaining keys must precede those of later partitions.
       if (union.until !== HASH_END) break;
     }
-    return { keys, positions, returned: 0, next: nextPosition };
+    return { keys, positions, types, returned: 0, next: nextPosition };
   }
 
-  #takePage(buffer: ReadAhead, keyPrefix: string, count: number): KeyPage {
-    const { keys, positions, returned, next } = buffer;
+  #takePage(buffer: ReadAhead, listing: string, count: number): KeyPage {
+    const { keys, positions, types, returned, next } = buffer;
     let end = Math.min(returned + count, keys.length);
     // Keys with equal hashes stay on one page, because a cursor cannot point between them.
     while (end > returned && end < keys.length && positions[end] === positions[end - 1]) end++;
-    const page = keys.slice(returned, end);
+    const page = {
+      keys: keys.slice(returned, end),
+      ...(types && { types: types.slice(returned, end) }),
+    };
     if (end === keys.length) {
-      return { keys: page, next: next < this.#end ? next * CURSOR_NONCES : 0 };
+      return { ...page, next: next < this.#end ? next * CURSOR_NONCES : 0 };
     }
     const cursor = positions[end]! * CURSOR_NONCES + Math.floor(Math.random() * CURSOR_NONCES);
-    this.#readAhead.put(keyPrefix, cursor, { ...buffer, returned: end });
-    return { keys: page, next: cursor };
+    this.#readAhead.put(listing, cursor, { ...buffer, returned: end });
+    return { ...page, next: cursor };
   }
 }
 
@@ -184,14 +231,8 @@ function keyPrefixOf({ bucket, isBucketPrefix = false, prefix = "" }: KeyQuery):
   return isBucketPrefix ? bucket : `${bucket}/${prefix}`;
 }
 
-async function countIn(list: ListKeys, partition: number, from = 0): Promise<number> {
-  const union = await list(partition, from);
-  const count = union.present().length;
-  return union.until === HASH_END ? count : count + (await countIn(list, partition, union.until));
-}
-
-function emptyBufferAt(next: number): ReadAhead {
-  return { keys: [], positions: [], returned: 0, next };
+function emptyBufferAt(next: number, withTypes: boolean): ReadAhead {
+  return { keys: [], positions: [], types: withTypes ? [] : undefined, returned: 0, next };
 }
 
 /**
@@ -205,6 +246,7 @@ interface ReadAhead {
   readonly keys: readonly Key[];
   /** The position of each key. */
   readonly positions: readonly number[];
+  readonly types: KeyPage["types"];
   /** The number of keys already returned. */
   readonly returned: number;
   /** The position at which reading continues. */
@@ -220,8 +262,8 @@ class ReadAheadCache {
   readonly #readAhead: Map<string, ReadAhead> = new Map();
   #keys = 0;
 
-  put(keyPrefix: string, cursor: number, buffer: ReadAhead): void {
-    this.#readAhead.set(nameOf(keyPrefix, cursor), buffer);
+  put(listing: string, cursor: number, buffer: ReadAhead): void {
+    this.#readAhead.set(nameOf(listing, cursor), buffer);
     this.#keys += buffer.keys.length;
     for (const name of this.#readAhead.keys()) {
       const isFull = this.#readAhead.size > ENTRIES_MAX || this.#keys > KEYS_MAX;
@@ -230,8 +272,8 @@ class ReadAheadCache {
     }
   }
 
-  take(keyPrefix: string, cursor: number): ReadAhead | undefined {
-    return this.#drop(nameOf(keyPrefix, cursor));
+  take(listing: string, cursor: number): ReadAhead | undefined {
+    return this.#drop(nameOf(listing, cursor));
   }
 
   #drop(name: string): ReadAhead | undefined {
@@ -243,8 +285,8 @@ class ReadAheadCache {
   }
 }
 
-function nameOf(keyPrefix: string, cursor: number): string {
-  return `${cursor} ${keyPrefix}`;
+function nameOf(listing: string, cursor: number): string {
+  return `${cursor} ${listing}`;
 }
 
 /**

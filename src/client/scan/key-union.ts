@@ -15,7 +15,9 @@
 import { bytesEqual, EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { hash32OfString } from "../../core/base/hash.ts";
 import { decodeRecord, encodeRecord, mayBeDead } from "../../core/model/causality/record-codec.ts";
-import { KEY_TTL } from "../../core/model/causality/record.ts";
+import { CausalRecord, EXPIRING, KEY_TTL, REGISTER } from "../../core/model/causality/record.ts";
+import { type KeyType, keyTypeOf } from "../../core/model/crdt/data-type.ts";
+import { NO_EXPIRY_CHECK } from "../../core/model/crdt/query.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { BulkRowsResponse } from "../../core/wire/bulk-codec.ts";
 
@@ -65,6 +67,17 @@ export class KeyUnion {
       if (isPresent(metadata)) present.push({ key, hash: hashOf(key) });
     }
     return present.sort((left, right) => left.hash - right.hash || (left.key < right.key ? -1 : 1));
+  }
+
+  /** Returns the type of a key that `present` returned, or undefined if it is unreadable. */
+  typeOf(key: Key): KeyType | undefined {
+    const record = decodeRecord(this.#metadataByKey.get(key)!);
+    if (record === undefined) return undefined;
+    // Metadata has no expiry times. The nodes have already replaced expired records.
+    const parts = record.dots
+      .filter(({ kind }) => kind !== KEY_TTL)
+      .map((dot) => (dot.kind === EXPIRING ? { ...dot, kind: REGISTER } : dot));
+    return keyTypeOf(new CausalRecord(record.context, parts), NO_EXPIRY_CHECK);
   }
 
   #isWithin(key: Key): boolean {

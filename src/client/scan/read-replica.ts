@@ -1,5 +1,5 @@
 /**
- * Reads a partition from one node, slice by slice.
+ * Reads one key from one node, or a partition slice by slice.
  *
  *     start ─▶ slice ─▶ slice ─▶ … ─▶ end
  *       ▲        │ the node restarted and lost the position
@@ -8,6 +8,7 @@
  * A slice is the rows of one response. The position is an opaque token at which the node resumes.
  */
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
+import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { BulkRequestBody, BulkRowsResponse } from "../../core/wire/bulk-codec.ts";
 import { sleep } from "../request/clock.ts";
@@ -65,4 +66,28 @@ export async function readReplica(
     position = response.next;
     if (position.length === 0) return undefined;
   }
+}
+
+/** What one replica stores for a key: an encoded record, or the acceptor state of a `cas` key. */
+export type StoredCopy =
+  | { readonly kind: "stored"; readonly bytes: Uint8Array }
+  | { readonly kind: "absent" | "damaged" }
+  | { readonly kind: "unavailable"; readonly problem: string };
+
+/** Reads one replica's copy of a key, without a quorum and without read repair. */
+export async function readCopy(
+  calls: RetryingCalls,
+  node: NodeId,
+  key: Key,
+  isCas: boolean,
+): Promise<StoredCopy> {
+  let copy: StoredCopy = { kind: "absent" };
+  const failure = await readReplica(calls, node, {
+    nextRequest: (epoch) => ({ kind: "record-request", epoch, isCas, key }),
+    onSlice: ({ records: [found], damaged }) => {
+      if (found !== undefined) copy = { kind: "stored", bytes: found.record };
+      else if (damaged.length > 0) copy = { kind: "damaged" };
+    },
+  });
+  return failure === undefined ? copy : { kind: "unavailable", problem: failure.problem };
 }

@@ -71,6 +71,8 @@ export interface BulkRecordRequest {
   readonly kind: "record-request";
   readonly id: number;
   readonly epoch: number;
+  /** Reads the acceptor state of a `cas` key instead of a record. */
+  readonly isCas: boolean;
   readonly key: Key;
 }
 
@@ -197,7 +199,10 @@ const REQUESTS = new MessageTable<BulkRequest, FrameKind>({
     code: FRAME_KIND.keysRequest,
     fields: { ...partitionHeader, isHinted: bool, position, prefix: binary(PREFIX_BYTES_MAX) },
   },
-  "record-request": { code: FRAME_KIND.recordRequest, fields: { id: u64, epoch: varint, key } },
+  "record-request": {
+    code: FRAME_KIND.recordRequest,
+    fields: { id: u64, epoch: varint, isCas: bool, key },
+  },
   "merge-request": {
     code: FRAME_KIND.mergeRequest,
     fields: { id: u64, epoch: varint, records: nonEmpty(restList(keyRecord, MERGE_RECORDS_MAX)) },

@@ -357,7 +357,10 @@ const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkRe
       position: Uint8Array.of(1, 2, 3),
     },
   ],
-  ["record-request", { kind: "record-request", id: 1, epoch: 300, key: keyOf("a", "b") }],
+  [
+    "record-request",
+    { kind: "record-request", id: 1, epoch: 300, isCas: false, key: keyOf("a", "b") },
+  ],
   ["news-ask", { kind: "change-feed-request", id: 1, from: 300, prefix: "a/" }],
   [
     "news-told",

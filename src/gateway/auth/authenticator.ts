@@ -7,7 +7,7 @@
  * Without a token file, every request gets full access.
  */
 import type { GrantsView } from "../../core/node/cluster-view.ts";
-import { allows, formatGrant } from "../../net/auth/grant.ts";
+import { formatGrant } from "../../net/auth/grant.ts";
 import type { StoreScope } from "../../client/api/bucket.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { AuthorizedBackend, AuthorizedScanPages, assertReadable } from "./authorized-backend.ts";
@@ -52,24 +52,24 @@ export class Authenticator {
    * missing or invalid, and FORBIDDEN if it lacks the required grant.
    */
   authenticate(authorization: string | undefined, requirement: AuthRequirement): ScopeGuard {
-    const { file } = this;
-    if (file === undefined) return ALLOW_ALL;
-    if (requirement === "none") return DENY_ALL;
-    const token = this.#parseToken(authorization);
-    if (token === undefined) throw new UnauthenticatedError();
-    const access = new TokenAccess(file, token);
+    if (requirement === "none") return this.file === undefined ? ALLOW_ALL : DENY_ALL;
+    const access = this.access(authorization);
+    if (access === undefined) return ALLOW_ALL;
     const rejection = requirement === "token" ? undefined : access.checkPermission(requirement);
     if (rejection !== undefined) throw new GrammeError(rejection.code, rejection.detail);
     return guardFor(access);
   }
 
-  isUnauthenticated(authorization: string | undefined): boolean {
-    return this.file !== undefined && this.#parseToken(authorization) === undefined;
+  /** Returns undefined without a token file. Throws UnauthenticatedError like `authenticate`. */
+  access(authorization: string | undefined): TokenAccess | undefined {
+    if (this.file === undefined) return undefined;
+    const token = this.#parseToken(authorization);
+    if (token === undefined) throw new UnauthenticatedError();
+    return new TokenAccess(this.file, token);
   }
 
-  isAdmin(authorization: string | undefined): boolean {
-    const token = this.#parseToken(authorization);
-    return token === undefined ? this.file === undefined : allows(token.grants, "admin", "");
+  isUnauthenticated(authorization: string | undefined): boolean {
+    return this.file !== undefined && this.#parseToken(authorization) === undefined;
   }
 
   grantsOf(authorization: string | undefined): GrantsView {

@@ -8,6 +8,7 @@ import type { RequestBackend, OutcomeCallback } from "../../client/request/backe
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import type { KeyPage, KeyPageQuery } from "../../client/scan/key-pages.ts";
 import type { Key } from "../../core/model/ring/key.ts";
+import type { Failed } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import type { TokenAccess } from "../../net/auth/token-access.ts";
 
@@ -68,7 +69,15 @@ export class AuthorizedScanPages implements ScanPages {
  * toward the rate limit.
  */
 export function assertReadable(access: TokenAccess, prefix: string): void {
-  const rejection = access.checkPermission("read", prefix) ?? access.checkRate();
+  throwRejection(access.checkPermission("read", prefix) ?? access.checkRate());
+}
+
+/** Counts one request toward the rate limit, and throws if the token exceeds it. */
+export function assertWithinRate(access: TokenAccess): void {
+  throwRejection(access.checkRate());
+}
+
+function throwRejection(rejection: Failed | undefined): void {
   if (rejection === undefined) return;
   const { code, detail, retryAfterMs } = rejection;
   throw new GrammeError(

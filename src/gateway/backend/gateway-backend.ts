@@ -21,6 +21,7 @@ import type { TrafficStats } from "../../server/runtime/traffic-stats.ts";
 import type { OverlayHost } from "../../overlay/overlay-host.ts";
 import { KeyPages } from "../../client/scan/key-pages.ts";
 import { ClusterMonitor } from "./cluster-monitor.ts";
+import type { RowBackend } from "../../client/scan/row-backend.ts";
 import { Readiness } from "./readiness.ts";
 import { ChangeFeedClient } from "../../client/api/change-feed.ts";
 import { BufferBudget } from "../../server/runtime/buffer-budget.ts";
@@ -56,6 +57,8 @@ const POOLED_BYTES_CODEC: Codec<Uint8Array> = {
 /** The buffer budget of a gateway whose node is starting, or is an overlay node. */
 const OWN_BUFFER_BYTES = 128 * 1024 * 1024;
 
+const NEEDS_MEMBER = "this call requires a cluster member, but this is a Kademlia overlay node";
+
 /** A cluster call reached an overlay node, or an overlay call reached a cluster member. */
 export class WrongNodeKindError extends Error {
   override readonly name = "WrongNodeKindError";
@@ -68,6 +71,7 @@ export class GatewayBackend {
   #overlay: OverlayHost | undefined = undefined;
   #rows: MemberRows | undefined = undefined;
   #monitor: ClusterMonitor | undefined = undefined;
+  #pages: KeyPages | undefined = undefined;
   #scope: StoreScope | undefined = undefined;
 
   serve(node: ServedNode): void {
@@ -75,13 +79,14 @@ export class GatewayBackend {
     this.#node = node;
     this.buffers = host.memory.buffers;
     this.#rows = new MemberRows(node);
+    this.#pages = new KeyPages(this.#rows);
     const ownersOf: StoreScope["ownersOf"] = (key) => host.layout().ownersOf(key);
     const changeFeed = new ChangeFeedClient(this.#rows);
     this.readiness.leaving.addEventListener("abort", () => changeFeed.close());
     this.#scope = createScope({
       backend: host,
       ownersOf,
-      pages: new KeyPages(this.#rows),
+      pages: this.#pages,
       changeFeed,
     });
     this.readiness.serve(host, node.readiness);
@@ -100,12 +105,7 @@ export class GatewayBackend {
   }
 
   get node(): ServedNode {
-    return (
-      this.#node ??
-      this.#throwUnavailable(
-        "this call requires a cluster member, but this is a Kademlia overlay node",
-      )
-    );
+    return this.#node ?? this.#throwUnavailable(NEEDS_MEMBER);
   }
 
   get monitor(): ClusterMonitor {
@@ -137,8 +137,21 @@ export class GatewayBackend {
    * one program, two clients cannot be expected to coordinate.
    */
   bucket(name: string, mode: WireMode, guard: ScopeGuard): Bucket<Uint8Array> {
-    const scope = this.#scope ?? this.#throwUnavailable("this node has no store");
-    return new Bucket(guard(scope), name, POOLED_BYTES_CODEC, { mode });
+    return new Bucket(this.scope(guard), name, POOLED_BYTES_CODEC, { mode });
+  }
+
+  scope(guard: ScopeGuard): StoreScope {
+    return guard(this.#scope ?? this.#throwUnavailable("this node has no store"));
+  }
+
+  /** Reads the rows of any member. It bypasses grants, so the caller must check them. */
+  get rows(): RowBackend {
+    return this.#rows ?? this.#throwUnavailable(NEEDS_MEMBER);
+  }
+
+  /** Lists keys. It bypasses grants, so the caller must check them. */
+  get pages(): KeyPages {
+    return this.#pages ?? this.#throwUnavailable(NEEDS_MEMBER);
   }
 
   /** Closes the connections used to read rows from other nodes. */

@@ -18,7 +18,6 @@ import {
 import { createServer as createSecureServer } from "node:https";
 import type { Socket } from "node:net";
 import { pipeline, Readable } from "node:stream";
-import type { GrantsView } from "../../core/node/cluster-view.ts";
 import { formatAddress, parseAddress } from "../../net/tcp/address.ts";
 import { isLoopback } from "../../net/tcp/loopback.ts";
 import type { Credentials } from "../../net/tls/credentials.ts";
@@ -241,8 +240,8 @@ export class HttpGateway {
       const body = (): Promise<Uint8Array> => readBody(request, this.#limits.bodyBytesMax, lease);
       const ended = (): AbortSignal => createCloseSignal(response);
       const guard = this.#authenticator.authenticate(request.headers.authorization, route.auth);
-      const grants = (): GrantsView => this.#authenticator.grantsOf(request.headers.authorization);
-      const ctx = new RouteContext(this.#backend, this.#metrics, guard, grants);
+      const caller = { authenticator: this.#authenticator, header: request.headers.authorization };
+      const ctx = new RouteContext(this.#backend, this.#metrics, guard, caller);
       return await route.handle({ pathParams, query, header, body, closeSignal: ended }, ctx);
     } catch (error) {
       const result = errorResponse(error);

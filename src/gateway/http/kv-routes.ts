@@ -5,7 +5,7 @@
 import { errorDocument, HttpError } from "./http-error.ts";
 import {
   IF_NONE_MATCH,
-  BUCKET,
+  KEY_PARAMETERS,
   bucketParam,
   parseCallOptions,
   READ_QUORUM,
@@ -19,15 +19,6 @@ import { base64Of, BYTES_TYPE, jsonResponse, type HttpResponse } from "./respons
 import type { RouteRequest, BodySpec, RouteParameter, Route, RouteContext } from "./route.ts";
 
 const PATH = "/v1/kv/{bucket}/{key}";
-export const KEY_PARAMETERS: readonly RouteParameter[] = [
-  BUCKET,
-  {
-    name: "key",
-    in: "path",
-    valueType: "text",
-    description: "The key: 1 to 4096 bytes, percent-encoded (write / as %2F)",
-  },
-];
 const SIBLINGS: RouteParameter = {
   name: "siblings",
   in: "query",
@@ -51,7 +42,12 @@ export const KV_ROUTES: readonly Route[] = [
     name: "getValue",
     description: "Reads a value",
     parameters: [...KEY_PARAMETERS, SIBLINGS, ...READ_PARAMETERS],
-    responses: { 200: VALUE, 300: SIBLING_VALUES, 404: "The key has no value" },
+    responses: {
+      200: VALUE,
+      300: SIBLING_VALUES,
+      404: "The key has no value",
+      409: "The key holds a collection, which /v1/inspect returns",
+    },
     handle: get,
   },
   {

@@ -3,8 +3,7 @@ import { layoutView } from "../../client/api/layout-view.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
 import { locateKey } from "../../core/node/locate-key.ts";
 import { METRICS_CONTENT_TYPE } from "../../server/telemetry/registry.ts";
-import { KEY_PARAMETERS } from "./kv-routes.ts";
-import { bucketParam } from "./request-options.ts";
+import { bucketParam, KEY_PARAMETERS } from "./request-options.ts";
 import { jsonResponse, JSON_TYPE } from "./response.ts";
 import type { BodySpec, Route } from "./route.ts";
 

@@ -30,8 +30,12 @@ function query(
   return { name, in: "query", valueType, description };
 }
 
+export const MODE: RouteParameter = {
+  ...query("mode", "text", "The bucket mode (default: overwrite)"),
+  allowedValues: MODES,
+};
 export const COMMON_PARAMETERS: readonly RouteParameter[] = [
-  { ...query("mode", "text", "The bucket mode (default: overwrite)"), allowedValues: MODES },
+  MODE,
   { ...query("consistency", "text", "Sets r and w"), allowedValues: LEVELS },
   query(
     "session",
@@ -101,6 +105,22 @@ export const BUCKET: RouteParameter = {
   description: "The bucket name: 1 to 64 characters from A-Z a-z 0-9 . _ -",
 };
 
+export const PATH_ENCODING: RouteParameter = {
+  ...query("path", "text", "Set it if the bucket and key in the path are encoded as base64url"),
+  allowedValues: ["base64url"],
+};
+
+export const KEY_PARAMETERS: readonly RouteParameter[] = [
+  BUCKET,
+  {
+    name: "key",
+    in: "path",
+    valueType: "text",
+    description: "The key: 1 to 4096 bytes, percent-encoded (write / as %2F)",
+  },
+  PATH_ENCODING,
+];
+
 /** Returns the bucket name as a binary string, so that any invalid bytes fail name validation. */
 export function bucketParam({ pathParams }: RouteRequest): string {
   return bytesToBinary(pathParams["bucket"]!);
@@ -111,7 +131,8 @@ export function parseCallOptions(request: RouteRequest): { mode: WireMode; optio
   const { mode = "overwrite" } = request.query;
   const options: Record<string, unknown> = {};
   for (const name in request.query) {
-    if (name !== "mode" && name !== "siblings") options[name] = request.query[name];
+    if (name === "mode" || name === "siblings" || name === "path") continue;
+    options[name] = request.query[name];
   }
   const [consistency, traceparent] = [
     request.header("gramme-consistency"),

@@ -1,5 +1,6 @@
 /** The response that a route handler returns, and helpers for JSON bodies. */
 import { isUtf8 } from "node:buffer";
+import type { TextOrBytes } from "./key-documents.ts";
 
 export interface HttpResponse {
   readonly status: number;
@@ -21,9 +22,6 @@ export function jsonResponse(document: unknown, status = 200): HttpResponse {
 export function base64Of(value: Uint8Array): string {
   return Buffer.from(value.buffer, value.byteOffset, value.length).toString("base64");
 }
-
-/** A key or value in a JSON document: a string if it is valid UTF-8, otherwise base64. */
-export type TextOrBytes = string | { readonly base64: string };
 
 export function textOrBytes(value: string | Uint8Array): TextOrBytes {
   if (typeof value === "string") return value;

@@ -3,13 +3,16 @@
  * document and the documentation tests all read these definitions.
  */
 import type { JsonSchema } from "@valibot/to-json-schema";
-import type { Bucket } from "../../client/api/bucket.ts";
+import type { Bucket, StoreScope } from "../../client/api/bucket.ts";
+import type { KeyPages } from "../../client/scan/key-pages.ts";
+import type { RowBackend } from "../../client/scan/row-backend.ts";
 import type { GrantsView } from "../../core/node/cluster-view.ts";
 import { type NodeStatus, withoutKeys } from "../../core/node/status.ts";
+import type { TokenAccess } from "../../net/auth/token-access.ts";
 import type { OverlayStatus } from "../../overlay/overlay-host.ts";
 import type { OverlayMetrics } from "../../overlay/overlay-metrics.ts";
 import { NodeMetrics } from "../../server/telemetry/node-metrics.ts";
-import type { ScopeGuard, AuthRequirement } from "../auth/authenticator.ts";
+import type { Authenticator, ScopeGuard, AuthRequirement } from "../auth/authenticator.ts";
 import type { ClusterMonitor } from "../backend/cluster-monitor.ts";
 import type { GatewayBackend, ServedNode, WireMode } from "../backend/gateway-backend.ts";
 import type { Readiness } from "../backend/readiness.ts";
@@ -73,24 +76,30 @@ export interface RouteRequest {
   closeSignal(): AbortSignal;
 }
 
+interface CallerCredential {
+  readonly authenticator: Authenticator;
+  /** The `Authorization` header. */
+  readonly header: string | undefined;
+}
+
 /** Gives a handler access to the node and its metrics. Buckets enforce the caller's grants. */
 
 export class RouteContext {
   readonly #backend: GatewayBackend;
   readonly #metrics: NodeMetrics | OverlayMetrics;
   readonly #guard: ScopeGuard;
-  readonly grants: () => GrantsView;
+  readonly #caller: CallerCredential;
 
   constructor(
     backend: GatewayBackend,
     metrics: NodeMetrics | OverlayMetrics,
     guard: ScopeGuard,
-    grants: () => GrantsView,
+    caller: CallerCredential,
   ) {
     this.#backend = backend;
     this.#metrics = metrics;
     this.#guard = guard;
-    this.grants = grants;
+    this.#caller = caller;
   }
 
   get readiness(): Readiness {
@@ -103,6 +112,30 @@ export class RouteContext {
 
   get monitor(): ClusterMonitor {
     return this.#backend.monitor;
+  }
+
+  /** The caller's token, or undefined if the gateway requires none. */
+  get access(): TokenAccess | undefined {
+    return this.#caller.authenticator.access(this.#caller.header);
+  }
+
+  /** Enforces the caller's grants, like a bucket. */
+  get scope(): StoreScope {
+    return this.#backend.scope(this.#guard);
+  }
+
+  /** Bypasses the caller's grants, so the handler must check `access`. */
+  get rows(): RowBackend {
+    return this.#backend.rows;
+  }
+
+  /** Bypasses the caller's grants, like `rows`. */
+  get pages(): KeyPages {
+    return this.#backend.pages;
+  }
+
+  grants(): GrantsView {
+    return this.#caller.authenticator.grantsOf(this.#caller.header);
   }
 
   bucket(name: string, mode: WireMode): Bucket<Uint8Array> {

@@ -47,9 +47,12 @@ export class Router {
         : methodNotAllowedError(method, candidates);
     }
     const input = entry.pattern.exec(path)!;
+    const query = parseQuery(entry.route, url.slice(path.length + 1));
     const pathParams: Record<string, Uint8Array> = {};
     for (const [index, name] of entry.names.entries()) {
-      const bytes = percentDecode(input[index + 1]!);
+      const text = input[index + 1]!;
+      const bytes =
+        query["path"] === "base64url" ? base64UrlDecode(name, text) : percentDecode(text);
       if (bytes === undefined) {
         const hint = "Encode a byte as % and two hex digits, and % itself as %25";
         throw new HttpError(
@@ -60,11 +63,7 @@ export class Router {
       }
       pathParams[name] = bytes;
     }
-    return {
-      route: entry.route,
-      pathParams,
-      query: parseQuery(entry.route, url.slice(path.length + 1)),
-    };
+    return { route: entry.route, pathParams, query };
   }
 
   #match(method: string, path: string): CompiledRoute | undefined {
@@ -147,6 +146,14 @@ function methodNotAllowedError(method: string, candidates: readonly CompiledRout
 
 function quote(text: string): string {
   return JSON.stringify(text.slice(0, 40));
+}
+
+/** This encoding exists for the names `.` and `..`, which clients remove from a path. */
+function base64UrlDecode(name: string, text: string): Uint8Array {
+  const bytes = Buffer.from(text, "base64url");
+  if (bytes.toString("base64url") === text) return new Uint8Array(bytes);
+  const hint = "Encode the bucket and the key as base64url without padding";
+  throw new HttpError("MALFORMED", `the ${name} in the path is not valid base64url`, hint);
 }
 
 const PERCENT = "%".charCodeAt(0);

@@ -2,6 +2,7 @@
 import { jsonResponse, JSON_TYPE } from "./response.ts";
 import { BATCH_ROUTE } from "./batch-route.ts";
 import { CONSOLE_ROUTES } from "./console-routes.ts";
+import { INSPECT_ROUTES } from "./inspect-routes.ts";
 import { KV_ROUTES } from "./kv-routes.ts";
 import { NODE_ROUTES } from "./node-routes.ts";
 import { openApi } from "./openapi.ts";
@@ -13,6 +14,7 @@ import { WATCH_ROUTE } from "./watch-route.ts";
 export const ROUTES: readonly Route[] = [
   ...KV_ROUTES,
   SCAN_ROUTE,
+  ...INSPECT_ROUTES,
   WATCH_ROUTE,
   BATCH_ROUTE,
   ...NODE_ROUTES,

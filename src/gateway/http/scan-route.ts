@@ -3,19 +3,20 @@
  *
  *     {"key":"ada","value":"1815"}
  *     {"key":{"base64":"AP8="},"value":{"base64":"AAEC"}}
+ *     {"key":"tags","type":"set"}
  *     {"next":null}
  *
  * The status cannot change once the response has started, so a later error is reported in the final
  * line. A response without a final line was truncated.
  */
-import type { Scan, ScanOptions } from "../../client/api/scan.ts";
-import type { CallOptions } from "../../client/request/call-options.ts";
+import type { Scan } from "../../client/api/scan.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { errorDocument } from "./http-error.ts";
 import {
   BUCKET,
   bucketParam,
   parseCallOptions,
+  PATH_ENCODING,
   PREFIX,
   READ_PARAMETERS,
 } from "./request-options.ts";
@@ -46,7 +47,7 @@ export const SCAN_ROUTE: Route = {
   auth: "token",
   name: "scanBucket",
   description: "Lists the keys and values of a bucket, in unspecified order",
-  parameters: [BUCKET, ...PARAMETERS, ...READ_PARAMETERS],
+  parameters: [BUCKET, PATH_ENCODING, ...PARAMETERS, ...READ_PARAMETERS],
   responses: {
     200: { type: LINES, description: "One JSON object per line; the last line has `next`" },
   },
@@ -55,14 +56,12 @@ export const SCAN_ROUTE: Route = {
 
 async function scan(request: RouteRequest, ctx: RouteContext): Promise<HttpResponse> {
   const { mode, options } = parseCallOptions(request);
-  const { values = true, ...scanning }: ScanOptions & CallOptions & { values?: boolean } = options;
-  const { traceparent: _, consistency: r, ...listing } = scanning;
-  const bucket = ctx.bucket(bucketParam(request), mode);
-  const chunks = values
-    ? lines(bucket.scan(scanning), ({ key, value }) => {
-        return { key: textOrBytes(key), value: textOrBytes(value) };
-      })
-    : lines(bucket.keys({ r, ...listing }), (key) => ({ key: textOrBytes(key) }));
+  const found = ctx.bucket(bucketParam(request), mode).entries({ values: true, ...options });
+  const chunks = lines(found, ({ key, type, value }) => ({
+    key: textOrBytes(key),
+    type: type === "value" ? undefined : type,
+    value: value && textOrBytes(value),
+  }));
   // Fetch the first line before responding, so that an early failure gets an error status.
   const first = await chunks.next();
   return { status: 200, type: LINES, chunks: withFirst(first.value ?? "", chunks) };

@@ -202,7 +202,7 @@ export class BulkDataService {
   }
 
   #readRecord(request: BulkRecordRequest, requester: BulkRequester): void {
-    const { id, key } = request;
+    const { id, isCas, key } = request;
     const layout = this.#host.layout();
     const partition = layout.partitioner.of(key);
     if (layout.epochOf(partition) > request.epoch) {
@@ -213,9 +213,11 @@ export class BulkDataService {
     if (this.#host.isRefilling(partition)) return this.#reject(request, requester, "refilling");
     // A host that has stopped would report the row as absent.
     if (this.#host.state === "stopped") return this.#reject(request, requester, "busy");
-    const row = this.#host.row(key);
+    const row = isCas ? this.#host.acceptorRow(key) : this.#host.row(key);
     const records =
-      row === undefined || row === DAMAGED ? [] : [{ key, record: recordBytesOf(row) }];
+      row === undefined || row === DAMAGED
+        ? []
+        : [{ key, record: isCas ? row : recordBytesOf(row) }];
     const damaged = row === DAMAGED ? [key] : [];
     requester.respond({ kind: "rows-response", id, next: EMPTY_BYTES, damaged, records });
   }

@@ -19,6 +19,7 @@ import { type LayoutReport, emptyReport } from "../../core/cluster/rebalance/adm
 import type { RefillReport } from "../../core/cluster/rebalance/refill.ts";
 import type { LayoutAgreement } from "../../core/cluster/rebalance/layout-register.ts";
 import { statsWithoutSystemRows } from "../../core/cluster/rebalance/system-rows.ts";
+import { ACCEPTOR_PARTITION_BASE } from "../../core/consensus/cas/acceptor-store.ts";
 import type { Registers } from "../../core/consensus/cas/registers.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
@@ -277,6 +278,12 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   row(key: Key): RowRead {
     if (this.#stopped !== undefined) return undefined;
     return this.#engine.get(this.#node.layout.partitioner.of(key), key);
+  }
+
+  /** Like `row`, for the acceptor state of a `cas` key. */
+  acceptorRow(key: Key): RowRead {
+    if (this.#stopped !== undefined) return undefined;
+    return this.#engine.get(ACCEPTOR_PARTITION_BASE + this.#node.layout.partitioner.of(key), key);
   }
 
   /** Returns about the size of a key's local row without reading it, or 0 if it is not known. */

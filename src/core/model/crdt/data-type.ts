@@ -13,11 +13,22 @@
  */
 import { isExpired, isDead } from "../causality/register.ts";
 import type { CausalRecord } from "../causality/record.ts";
-import { KEY_TTL } from "../causality/record.ts";
+import { COUNT, KEY_TTL } from "../causality/record.ts";
 
 /** The order defines both the wire codes and the precedence of types. Append only. */
 export const DATA_TYPES = ["text", "hash", "set", "sorted-set", "list"] as const;
 export type DataType = (typeof DATA_TYPES)[number];
+
+/** The types as the API names them. A counter is a text with increments. */
+export type KeyType = "value" | "counter" | "map" | "set" | "sorted-set" | "list";
+
+const TYPE_NAMES: Readonly<Record<DataType, KeyType>> = {
+  text: "value",
+  hash: "map",
+  set: "set",
+  "sorted-set": "sorted-set",
+  list: "list",
+};
 
 const PREFIXES: Readonly<{ [Each in DataType]: string }> = {
   text: "",
@@ -65,5 +76,12 @@ export function checkDataType(
   if (dataType === undefined) return undefined;
   const actual = dataTypeOf(record, wallMs);
   if (actual === undefined || actual === dataType) return undefined;
-  return `the key holds a ${actual}, not a ${dataType}`;
+  return `the key holds a ${TYPE_NAMES[actual]}, not a ${TYPE_NAMES[dataType]}`;
+}
+
+/** Returns the type of a key as users know it, or undefined if it has no live parts. */
+export function keyTypeOf(record: CausalRecord, wallMs: number): KeyType | undefined {
+  const dataType = dataTypeOf(record, wallMs);
+  if (dataType === "text" && record.dots.some(({ kind }) => kind === COUNT)) return "counter";
+  return dataType && TYPE_NAMES[dataType];
 }

@@ -181,6 +181,8 @@ export class GetOperation extends CoordinatorOperation {
 
   #valueOutcome(record: CausalRecord, stored: number): Outcome {
     const all = siblingsOf(record, this.env.wall.ms);
+    const problem = all.length === 0 ? checkDataType(record, "text", this.env.wall.ms) : undefined;
+    if (problem !== undefined) return failed("WRONG_TYPE", problem);
     const siblings = this.admitted.request.mode === "lww" ? all.slice(0, 1) : all;
     const context = this.seal(record.context);
     const receipt = this.receipt(this.quorumRead.tracker, stored, siblings.length);

@@ -9,6 +9,7 @@ import { GrammeError } from "../../../client/request/gramme-error.ts";
 import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
 import { receiptOf } from "../../../client/request/receipt.ts";
 import { toFullKey } from "../../../client/request/user-key.ts";
+import { encodeQuery } from "../../../core/model/crdt/query.ts";
 import { clientRequest, type ClientRequest } from "../../../core/protocol/requests.ts";
 import { bitCount } from "../../../core/replication/coordinator/quorum.ts";
 import { parseCount, parseInteger, textOf } from "../resp/arguments.ts";
@@ -174,9 +175,11 @@ async function pollReplicas(
   timeoutMs: number,
 ): Promise<void> {
   const { key } = written;
+  // Unlike a get, a query succeeds for a key of any type.
+  const value = encodeQuery({ dataType: undefined, paths: [""] });
   for (let r = owners; r > bitCount(written.stored); r--) {
     try {
-      const request = clientRequest({ operation: "get", key, r, pr: r, timeoutMs });
+      const request = clientRequest({ operation: "query", key, value, r, pr: r, timeoutMs });
       const { answered, stored, epoch } = (await sendRequest(scope, request, { retries: 0 }))
         .receipt;
       // Agreement among replicas proves nothing unless one of them is known to store the write.

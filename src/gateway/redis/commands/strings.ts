@@ -1,6 +1,7 @@
 /** The string commands. Increments are in `numbers.ts`, and bit operations are in `bits.ts`. */
 import { toFullKey } from "../../../client/request/user-key.ts";
 import type { SuccessOutcome } from "../../../client/request/call.ts";
+import { GrammeError } from "../../../client/request/gramme-error.ts";
 import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
 import type { MutationStep } from "../../../core/model/crdt/mutation.ts";
 import { clientRequest } from "../../../core/protocol/requests.ts";
@@ -216,9 +217,16 @@ function mutateReturningOld(key: Key, steps: readonly MutationStep[]): StoreCall
 function getMany(session: RedisSession, args: CommandArgs): Promise<RespReply> {
   return session.buildReply((size) =>
     mapConcurrent(args.slice(1), async (key) => {
-      return size.add(valueReply(await session.keyspace.send(getRequest(session, key))));
+      const read = session.keyspace.send(getRequest(session, key));
+      return size.add(await read.then(valueReply, nilForCollection));
     }),
   );
+}
+
+/** `MGET` never fails because of a key's type. */
+function nilForCollection(error: unknown): null {
+  if (GrammeError.is(error, "WRONG_TYPE")) return null;
+  throw error;
 }
 
 interface Pair {

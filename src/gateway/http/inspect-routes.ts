@@ -1,0 +1,104 @@
+/** The routes for browsing data: the buckets, a key of any type, and each replica's copy of it. */
+import { collectionRecord } from "../../client/api/collections/collection-handle.ts";
+import { readPlainValue } from "../../client/api/context-update.ts";
+import { sendRequest } from "../../client/api/key-request.ts";
+import { checkOptions } from "../../client/request/call-options.ts";
+import { Context } from "../../client/request/context.ts";
+import { toFullKey } from "../../client/request/user-key.ts";
+import { encodeQuery, NO_EXPIRY_CHECK } from "../../core/model/crdt/query.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import { decodeVersion } from "../../core/protocol/cas-options.ts";
+import { assertReadable, assertWithinRate } from "../auth/authorized-backend.ts";
+import { WrongNodeKindError } from "../backend/gateway-backend.ts";
+import { casContents, NO_CONTENTS, recordContents } from "./key-contents.ts";
+import type { BucketsDocument, InspectedKey } from "./key-documents.ts";
+import { compareCopies } from "./replica-copies.ts";
+import {
+  bucketParam,
+  KEY_PARAMETERS,
+  MODE,
+  parseCallOptions,
+  READ_PARAMETERS,
+} from "./request-options.ts";
+import { jsonResponse, JSON_TYPE } from "./response.ts";
+import type { Route, RouteContext, RouteRequest } from "./route.ts";
+
+const ALL_PARTS = encodeQuery({ dataType: undefined, paths: undefined });
+
+export const INSPECT_ROUTES: readonly Route[] = [
+  {
+    method: "GET",
+    path: "/v1/buckets",
+    auth: "token",
+    name: "listBuckets",
+    description: "Lists the buckets that have keys that the token may read",
+    parameters: [],
+    responses: okResponse("The buckets, and whether the list is complete"),
+    handle: async (_request, ctx) => jsonResponse(await listBuckets(ctx)),
+  },
+  {
+    method: "GET",
+    path: "/v1/inspect/{bucket}/{key}",
+    auth: "token",
+    name: "inspectKey",
+    description: "Reads a key of any type",
+    parameters: [...KEY_PARAMETERS, ...READ_PARAMETERS],
+    responses: okResponse("The type, siblings or members, TTL and context of the key"),
+    handle: async (request, ctx) => jsonResponse(await inspectKey(request, ctx)),
+  },
+  {
+    method: "GET",
+    path: "/v1/replicas/{bucket}/{key}",
+    auth: "admin",
+    name: "getReplicas",
+    description: "Reads each replica's copy of a key, without a quorum and without read repair",
+    parameters: [...KEY_PARAMETERS, MODE],
+    responses: okResponse("The copies, starting with the preferred coordinator's"),
+    handle: async (request, { access, rows }) => {
+      const key = keyParam(request);
+      if (access !== undefined) assertReadable(access, key);
+      const isCas = request.query["mode"] === "cas";
+      return jsonResponse({ replicas: await compareCopies(rows, key, isCas) });
+    },
+  },
+];
+
+async function listBuckets({ access, pages }: RouteContext): Promise<BucketsDocument> {
+  if (access !== undefined) assertWithinRate(access);
+  const isVisible = (key: Key): boolean => access?.checkPermission("read", key) === undefined;
+  const plain = await pages.buckets(false, isVisible);
+  const cas = await pages.buckets(true, isVisible);
+  const buckets = [
+    ...plain.names.map((name) => ({ name, isCas: false })),
+    ...cas.names.map((name) => ({ name, isCas: true })),
+  ];
+  return { buckets, isComplete: plain.isComplete && cas.isComplete };
+}
+
+async function inspectKey(request: RouteRequest, ctx: RouteContext): Promise<InspectedKey> {
+  const { mode, options } = parseCallOptions(request);
+  const checked = checkOptions("get", options);
+  const ref = { scope: ctx.scope, mode, key: keyParam(request) };
+  if (ref.scope.backend.isOverlay) {
+    throw new WrongNodeKindError("a Kademlia overlay node cannot inspect keys");
+  }
+  if (mode === "cas") {
+    const read = await readPlainValue(ref, checked);
+    const context = new Context(read.context).toString();
+    if (read.kind !== "found") return { ...NO_CONTENTS, context };
+    const stored = { version: decodeVersion(read.context)!, value: read.siblings[0]!.value };
+    return { ...casContents(stored, Infinity), context };
+  }
+  const query = { operation: "query", value: ALL_PARTS } as const;
+  const read = await sendRequest(ref, query, checked, (done) => done);
+  const contents = recordContents(collectionRecord(read), NO_EXPIRY_CHECK, Infinity);
+  return { ...contents, context: new Context(read.context).toString() };
+}
+
+function keyParam(request: RouteRequest): Key {
+  return toFullKey(bucketParam(request), request.pathParams["key"]!);
+}
+
+function okResponse(description: string): Route["responses"] {
+  return { 200: { type: JSON_TYPE, description, schema: { type: "object" } } };
+}

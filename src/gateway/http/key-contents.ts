@@ -1,0 +1,85 @@
+/** Describes a stored record or `cas` value of any type as JSON, with bounded sizes. */
+import { bytesEqual } from "../../core/base/bytes.ts";
+import { binaryToBytes } from "../../core/base/utf8.ts";
+import type { CasValue } from "../../core/consensus/cas/cas-value.ts";
+import { formatActor } from "../../core/model/causality/actor.ts";
+import { parseNumber } from "../../core/model/causality/counter.ts";
+import { type CausalRecord, KEY_TTL } from "../../core/model/causality/record.ts";
+import { registerTime, registerValue, siblingsOf } from "../../core/model/causality/register.ts";
+import { type DataType, dataTypeOf, keyTypeOf } from "../../core/model/crdt/data-type.ts";
+import { effectiveExpiryOf, visibleParts } from "../../core/model/crdt/query.ts";
+import type { KeyContents, PartDocument, SiblingDocument, ValueDocument } from "./key-documents.ts";
+import { textOrBytes } from "./response.ts";
+
+export const PREVIEW_BYTES = 1_024;
+const MEMBERS_MAX = 100;
+
+export const NO_CONTENTS: KeyContents = {
+  type: null,
+  siblings: [],
+  members: [],
+  memberCount: 0,
+  ttlMs: null,
+};
+
+/** Expiry is checked at `wallMs`. Plain values are truncated to `bytesMax`. */
+export function recordContents(
+  record: CausalRecord,
+  wallMs: number,
+  bytesMax: number,
+): KeyContents {
+  const dataType = dataTypeOf(record, wallMs);
+  if (dataType === undefined) return NO_CONTENTS;
+  const type = keyTypeOf(record, wallMs)!;
+  const contents = { ...NO_CONTENTS, type, ttlMs: ttlUntil(effectiveExpiryOf(record, wallMs)) };
+  if (dataType !== "text") return { ...contents, ...membersOf(record, dataType, wallMs) };
+  const siblings = siblingsOf(record, wallMs).map(({ value, writtenMs }): SiblingDocument => {
+    if (type === "counter") return valueDocument(value, bytesMax);
+    const dot = record.dots.find((each) => {
+      if (each.kind === KEY_TTL || each.path !== "") return false;
+      return registerTime(each.payload).ms === writtenMs && bytesEqual(registerValue(each), value);
+    })!;
+    return {
+      ...valueDocument(value, bytesMax),
+      version: `${formatActor(dot)}:${dot.n}`,
+      writtenMs,
+    };
+  });
+  return { ...contents, siblings };
+}
+
+export function casContents({ version, value }: CasValue, bytesMax: number): KeyContents {
+  return {
+    ...NO_CONTENTS,
+    type: "value",
+    siblings: [{ ...valueDocument(value, bytesMax), version: String(version.counter) }],
+    ttlMs: ttlUntil(version.expiresAtMs || Infinity),
+  };
+}
+
+function membersOf(
+  record: CausalRecord,
+  dataType: DataType,
+  wallMs: number,
+): Pick<KeyContents, "members" | "memberCount"> {
+  const parts = Array.from(visibleParts(record, dataType, wallMs), ([name, value]) => {
+    return { name, value, score: dataType === "sorted-set" ? (parseNumber(value) ?? 0) : 0 };
+  });
+  parts.sort((left, right) => left.score - right.score || (left.name < right.name ? -1 : 1));
+  const members = parts.slice(0, MEMBERS_MAX).map(({ name, value }): PartDocument => ({
+    ...(dataType !== "list" && { name: valueDocument(binaryToBytes(name), PREVIEW_BYTES) }),
+    ...(dataType !== "set" && { value: valueDocument(value, PREVIEW_BYTES) }),
+  }));
+  return { members, memberCount: parts.length };
+}
+
+function valueDocument(value: Uint8Array, bytesMax: number): ValueDocument {
+  let end = Math.min(value.length, bytesMax);
+  // Text that is cut inside a character would no longer be valid UTF-8.
+  while (end > bytesMax - 3 && ((value[end] ?? 0) & 0xc0) === 0x80) end--;
+  return { value: textOrBytes(value.subarray(0, end)), bytes: value.length };
+}
+
+function ttlUntil(expiresAtMs: number): number | null {
+  return expiresAtMs === Infinity ? null : Math.max(1, expiresAtMs - Date.now());
+}

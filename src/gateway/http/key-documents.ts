@@ -1,0 +1,65 @@
+/** The responses of the routes that inspect data. The console imports these types. */
+
+/** A key or value in a JSON document: a string if it is valid UTF-8, otherwise base64. */
+export type TextOrBytes = string | { readonly base64: string };
+
+/** The response of `GET /v1/buckets`. */
+export interface BucketsDocument {
+  /** A name appears twice if it has both `cas` keys and other keys. */
+  readonly buckets: readonly { readonly name: string; readonly isCas: boolean }[];
+  /** False if only some partitions were read, so that small buckets may be missing. */
+  readonly isComplete: boolean;
+}
+
+/** A value, or its first bytes if the document limits its size. */
+export interface ValueDocument {
+  readonly value: TextOrBytes;
+  /** The size of the whole value. */
+  readonly bytes: number;
+}
+
+export interface SiblingDocument extends ValueDocument {
+  /** Identifies the write: its dot, or its fencing token in a `cas` bucket. A counter has none. */
+  readonly version?: string;
+  /** Unix milliseconds. Counters and `cas` values have no write time. */
+  readonly writtenMs?: number;
+}
+
+/** A map has names and values, a set only names, and a list only values. A score is a value. */
+export interface PartDocument {
+  readonly name?: ValueDocument;
+  readonly value?: ValueDocument;
+}
+
+/** What a key holds. */
+export interface KeyContents {
+  /** Null if the key does not exist. */
+  readonly type: "value" | "counter" | "map" | "set" | "sorted-set" | "list" | null;
+  /** The concurrent values of a plain value or counter, newest first. */
+  readonly siblings: readonly SiblingDocument[];
+  /** The first members of a collection, in the collection's order. */
+  readonly members: readonly PartDocument[];
+  readonly memberCount: number;
+  /** The time until the key expires, or null if it does not. */
+  readonly ttlMs: number | null;
+}
+
+/** The response of `GET /v1/inspect/{bucket}/{key}`. */
+export interface InspectedKey extends KeyContents {
+  /** The `Gramme-Context` for a write, or the entity tag without quotes in a `cas` bucket. */
+  readonly context: string;
+}
+
+/** An element of `replicas` in the response of `GET /v1/replicas/{bucket}/{key}`. */
+export interface CopyDocument {
+  readonly node: string;
+  /** The node becomes a replica when the layout change in progress completes. */
+  readonly isPending: boolean;
+  readonly state: "live" | "tombstone" | "expired" | "absent" | "damaged" | "unavailable";
+  /** Whether the copy includes every write that the other responding replicas have. */
+  readonly isCurrent: boolean;
+  /** Set in the state `live`. */
+  readonly contents?: KeyContents;
+  /** Set in the state `unavailable`. */
+  readonly problem?: string;
+}

@@ -1,0 +1,80 @@
+/** Reads each replica's copy of a key and compares the copies, without repairing them. */
+import { readCopy, type StoredCopy } from "../../client/scan/read-replica.ts";
+import { RetryingCalls } from "../../client/scan/retrying-calls.ts";
+import type { RowBackend } from "../../client/scan/row-backend.ts";
+import { casValueExpiry, decodeCasValue } from "../../core/consensus/cas/cas-value.ts";
+import { decodeAcceptorState } from "../../core/consensus/paxos/acceptor-state.ts";
+import { decodeEnvelope } from "../../core/consensus/paxos/envelope.ts";
+import { bytesEqual, EMPTY_BYTES } from "../../core/base/bytes.ts";
+import { decodeRecord } from "../../core/model/causality/record-codec.ts";
+import { EMPTY_RECORD } from "../../core/model/causality/record.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import { isHigherBallot, NO_BALLOT } from "../../core/protocol/ballot.ts";
+import { casContents, PREVIEW_BYTES, recordContents } from "./key-contents.ts";
+import type { CopyDocument } from "./key-documents.ts";
+
+type ComparedCopy = Omit<CopyDocument, "node" | "isPending">;
+
+const REPLICA_TIMEOUT_MS = 1_500;
+
+export async function compareCopies(
+  rows: RowBackend,
+  key: Key,
+  isCas: boolean,
+): Promise<readonly CopyDocument[]> {
+  const layout = rows.layout();
+  const { owners, all } = layout.holders(layout.partitioner.of(key));
+  const calls = new RetryingCalls(rows, { timeoutMs: REPLICA_TIMEOUT_MS, triesMax: 1 });
+  const copies = await Promise.all(all.map((node) => readCopy(calls, node, key, isCas)));
+  const compared = isCas ? compareAcceptors(copies) : compareRecords(copies);
+  return all.map((node, at) => ({ node, isPending: !owners.includes(node), ...compared[at]! }));
+}
+
+function compareRecords(copies: readonly StoredCopy[]): readonly ComparedCopy[] {
+  const records = copies.map((copy) => {
+    if (copy.kind === "stored") return decodeRecord(copy.bytes);
+    return copy.kind === "absent" ? EMPTY_RECORD : undefined;
+  });
+  let merged = EMPTY_RECORD;
+  for (const record of records) merged = merged.join(record ?? EMPTY_RECORD);
+  return records.map((record, at) => {
+    if (record === undefined) return unreadable(copies[at]!);
+    const isCurrent = record.absorbs(merged);
+    if (record.context.length === 0) return { state: "absent", isCurrent };
+    if (record.isTombstone) return { state: "tombstone", isCurrent };
+    const contents = recordContents(record, Date.now(), PREVIEW_BYTES);
+    if (contents.type === null) return { state: "expired", isCurrent };
+    return { state: "live", isCurrent, contents };
+  });
+}
+
+/** The value with the highest ballot is the newest, although a majority may not have it yet. */
+function compareAcceptors(copies: readonly StoredCopy[]): readonly ComparedCopy[] {
+  const votes = copies.map((copy) => {
+    if (copy.kind === "stored") return decodeAcceptorState(copy.bytes);
+    return copy.kind === "absent" ? { accepted: NO_BALLOT, value: EMPTY_BYTES } : undefined;
+  });
+  let newest = { accepted: NO_BALLOT, value: EMPTY_BYTES };
+  for (const vote of votes) {
+    if (vote !== undefined && isHigherBallot(vote.accepted, newest.accepted)) newest = vote;
+  }
+  const newestValue = decodeEnvelope(newest.value)?.value;
+  return votes.map((vote, at) => {
+    if (vote === undefined) return unreadable(copies[at]!);
+    const value = decodeEnvelope(vote.value)?.value;
+    const isCurrent = bytesEqual(value ?? EMPTY_BYTES, newestValue ?? EMPTY_BYTES);
+    if (vote.value.length === 0) return { state: "absent", isCurrent };
+    if (value === undefined) return { state: "tombstone", isCurrent };
+    if (casValueExpiry(value) <= Date.now()) return { state: "expired", isCurrent };
+    return {
+      state: "live",
+      isCurrent,
+      contents: casContents(decodeCasValue(value), PREVIEW_BYTES),
+    };
+  });
+}
+
+function unreadable(copy: StoredCopy): ComparedCopy {
+  if (copy.kind !== "unavailable") return { state: "damaged", isCurrent: false };
+  return { state: "unavailable", isCurrent: false, problem: copy.problem };
+}

@@ -1,0 +1,103 @@
+/** Tests the HTTP routes that list buckets, read keys of any type and compare replicas. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { CopyDocument, InspectedKey } from "#src/gateway/http/key-documents.ts";
+import { connect } from "#src/index.ts";
+import { Dev } from "../support/cli.ts";
+import { eventually } from "../support/eventually.ts";
+import { at, freeBasePort } from "../support/ports.ts";
+
+test("http: inspecting data", async (t) => {
+  const port = await freeBasePort(3);
+  const dev = await Dev.start(["--memory", "--http-port", `${port}`]);
+  t.after(() => dev.stop());
+  await using db = await connect(dev.addresses);
+  const send = (path: string, init = {}): Promise<Response> =>
+    fetch(`http://${at(port)}/v1/${path}`, init);
+  const json = async <T>(path: string): Promise<T> => (await (await send(path)).json()) as T;
+  const put = async (path: string, body: string): Promise<void> =>
+    assert.equal((await send(`kv/${path}`, { method: "PUT", body })).status, 204);
+  const replicas = async (path: string): Promise<CopyDocument[]> => {
+    const found = await json<{ replicas: CopyDocument[] }>(`replicas/${path}`);
+    return found.replicas.sort((left, right) => left.node.localeCompare(right.node));
+  };
+  const states = async (path: string): Promise<string> =>
+    (await replicas(path)).map(({ state, isCurrent }) => state + (isCurrent ? "" : "!")).join(" ");
+
+  await t.test("collections are listed with their types, and are not plain values", async () => {
+    await db.put("text", "a", { ttlMs: 600_000 });
+    await db.counter("visits").add(2);
+    await db.set("tags").add("red");
+    await db.set("tags").expire(600_000);
+    await db.map("user").set("name", "Ada");
+    for (let n = 0; n < 101; n++) await db.sortedSet("top").set(`m${n}`, n);
+    const lines: string[] = [];
+    for (let cursor: string | null = "0"; cursor !== null;) {
+      const page: string[] = (await (await send(`kv/default?limit=2&cursor=${cursor}`)).text())
+        .trim()
+        .split("\n");
+      cursor = (JSON.parse(page.pop()!) as { next: string | null }).next;
+      lines.push(...page);
+    }
+    assert.deepEqual(lines.sort(), [
+      '{"key":"tags","type":"set"}',
+      '{"key":"text","value":"a"}',
+      '{"key":"top","type":"sorted-set"}',
+      '{"key":"user","type":"map"}',
+      '{"key":"visits","type":"counter","value":"2"}',
+    ]);
+    const plain = await send("kv/default/tags");
+    assert.equal(plain.status, 409);
+    assert.match(await plain.text(), /WRONG_TYPE.*the key holds a set, not a value/);
+    await assert.rejects(db.get("user"), { code: "WRONG_TYPE" });
+    assert.equal((await db.scan().toArray()).length, 2);
+    const top = await json<InspectedKey>("inspect/default/top");
+    assert.deepEqual([top.type, top.memberCount, top.members.length], ["sorted-set", 101, 100]);
+    assert.deepEqual([top.members[10]?.name?.value, top.members[10]?.value?.value], ["m10", "10"]);
+    assert.ok((await json<InspectedKey>("inspect/default/tags")).ttlMs! > 500_000);
+    assert.equal((await json<InspectedKey>("inspect/default/missing")).type, null);
+  });
+
+  await t.test("a watch continues after a collection changes", async () => {
+    using watch = await db.watch({ prefix: "tags" });
+    await db.set("tags").add("blue");
+    const { value } = await watch[Symbol.asyncIterator]().next();
+    assert.deepEqual(value, { type: "change", key: "tags", value: undefined });
+  });
+
+  await t.test("base64url addresses the key .., and buckets are listed", async () => {
+    await put("Y2FydHM/Li4?path=base64url", "42");
+    assert.equal(await db.bucket("carts").get(".."), 42);
+    assert.equal((await send("kv/Y2FydHM/a.b?path=base64url")).status, 400);
+    await put("stock/tea?mode=cas", "7");
+    await put("empty/key", "");
+    await db.bucket("empty").delete("key", { w: "all" });
+    assert.deepEqual(await json("buckets"), {
+      buckets: [
+        { name: "carts", isCas: false },
+        { name: "default", isCas: false },
+        { name: "stock", isCas: true },
+      ],
+      isComplete: true,
+    });
+  });
+
+  await t.test("replicas report their own copies", async () => {
+    for (const value of ["book", `a${"é".repeat(600)}`]) {
+      await put("carts/bob?mode=siblings&w=all", value);
+    }
+    const { siblings } = (await replicas("carts/bob"))[1]!.contents!;
+    const previews = new Set(siblings.map(({ value }) => value));
+    assert.deepEqual(previews, new Set([`a${"é".repeat(511)}`, "book"]));
+    assert.equal(new Set(siblings.map(({ version }) => version)).size, 2);
+    assert.equal(await states("empty/key"), "tombstone tombstone tombstone");
+    assert.equal(await states("carts/nobody"), "absent absent absent");
+    await eventually("all acceptors have the value", async () => {
+      assert.equal(await states("stock/tea?mode=cas"), "live live live");
+    });
+    assert.equal((await replicas("stock/tea?mode=cas"))[2]!.contents!.siblings[0]!.value, "7");
+    await dev.killNode("n2");
+    assert.equal(await states("carts/bob"), "live live unavailable!");
+    assert.equal((await json<{ buckets: object[] }>("buckets")).buckets.length, 3);
+  });
+});
