@@ -39,7 +39,7 @@ export function ErrorState({ error }: { readonly error: (Error & { hint?: string
   if (error === undefined) return null;
   return (
     <Notice tone="danger" title={sentence(error.message)}>
-      {error.hint && sentence(error.hint)}
+      {error.hint && !error.message.includes(error.hint) && sentence(error.hint)}
     </Notice>
   );
 }

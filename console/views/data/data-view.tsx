@@ -1,6 +1,107 @@
-/** The Data view. */
-import { EmptyState } from "../../components/states.tsx";
+/** The Data view: `#/data?bucket=carts&key=alice`, with `mode=cas` for a `cas` bucket. */
+import { useState } from "preact/hooks";
+import type { BucketsDocument } from "#src/gateway/http/key-documents.ts";
+import { getJson } from "../../api/client.ts";
+import { Button } from "../../components/button.tsx";
+import { Card } from "../../components/card.tsx";
+import { Field } from "../../components/field.tsx";
+import { EmptyState, ErrorState } from "../../components/states.tsx";
+import { useRoute } from "../../route.ts";
+import { dataHref, KeyList } from "./key-list.tsx";
+import { KeyPanel } from "./key-panel.tsx";
+import type { BucketRef } from "./requests.ts";
+import { useLoad } from "./use-load.ts";
 
 export function DataView() {
-  return <EmptyState title="This view has no content yet" />;
+  const { params } = useRoute();
+  const [consistency, setConsistency] = useState("");
+  const [revision, setRevision] = useState(0);
+  const [bucket, name] = [params.get("bucket") ?? "", params.get("key") ?? ""];
+  const selected = { bucket, isCas: params.get("mode") === "cas", consistency };
+  const { data, error } = useLoad(() => getJson<BucketsDocument>("v1/buckets"), []);
+  const buckets = [...(data?.buckets ?? [])];
+  const isSelected = (each: (typeof buckets)[number]) =>
+    each.name === bucket && each.isCas === selected.isCas;
+  if (bucket !== "" && !buckets.some(isSelected)) buckets.push({ ...selected, name: bucket });
+  const bucketId = `${selected.isCas} ${bucket}`;
+  return (
+    <>
+      <Card title="Buckets">
+        <ErrorState error={error} />
+        <nav class="row" aria-label="Bucket list">
+          {buckets.map((each) => (
+            <a
+              key={`${each.isCas} ${each.name}`}
+              class="data-bucket"
+              href={dataHref({ bucket: each.name, isCas: each.isCas })}
+              aria-current={isSelected(each)}
+            >
+              {each.name}
+              {each.isCas && <small> cas</small>}
+            </a>
+          ))}
+          {buckets.length === 0 && !error && (
+            <p class="muted">{data ? "No buckets were found." : "Loading…"}</p>
+          )}
+        </nav>
+        {data?.isComplete === false && (
+          <p class="muted">
+            This list comes from a sample of the keys. You can open any other bucket by name.
+          </p>
+        )}
+        <div class="data-tools">
+          <OpenForm key={bucketId} {...selected} />
+          <Field label="Consistency">
+            <select value={consistency} onChange={(e) => setConsistency(e.currentTarget.value)}>
+              <option value="">Default</option>
+              <option value="one">One replica</option>
+              <option value="all">All replicas</option>
+            </select>
+          </Field>
+        </div>
+      </Card>
+      {bucket === "" ? (
+        <EmptyState title="Choose a bucket">
+          To create a key, enter a bucket and a key above.
+        </EmptyState>
+      ) : (
+        <div class="data-browser">
+          <KeyList key={bucketId} bucket={selected} selected={name} revision={revision} />
+          {name === "" ? (
+            <EmptyState title="Choose a key">Its value and replicas appear here.</EmptyState>
+          ) : (
+            <KeyPanel
+              key={`${bucketId}/${name}`}
+              target={{ ...selected, name }}
+              onChange={() => setRevision((count) => count + 1)}
+            />
+          )}
+        </div>
+      )}
+    </>
+  );
+}
+
+function OpenForm({ bucket, isCas }: BucketRef) {
+  const open = (event: SubmitEvent) => {
+    event.preventDefault();
+    const form = new FormData(event.currentTarget as HTMLFormElement);
+    const typed = { bucket: (form.get("bucket") as string).trim(), isCas: form.has("cas") };
+    location.hash = dataHref(typed, form.get("key") as string);
+  };
+  return (
+    <form class="row bottom" onSubmit={open}>
+      <Field label="Bucket">
+        <input name="bucket" required defaultValue={bucket} spellcheck={false} />
+      </Field>
+      <Field label="Key">
+        <input name="key" placeholder="New or existing" spellcheck={false} />
+      </Field>
+      <label class="row data-check">
+        <input type="checkbox" name="cas" defaultChecked={isCas} />
+        cas mode
+      </label>
+      <Button type="submit">Open</Button>
+    </form>
+  );
 }

@@ -1,0 +1,77 @@
+/** Each replica's copy of a key, side by side. */
+import type { CopyDocument } from "#src/gateway/http/key-documents.ts";
+import { Badge } from "../../components/badge.tsx";
+import { Card } from "../../components/card.tsx";
+import { formatDuration, sentence } from "../../components/format.ts";
+import { NodeName } from "../../components/node-color.tsx";
+import { ErrorState } from "../../components/states.tsx";
+import type { Loaded } from "./use-load.ts";
+import { Members, Value } from "./values.tsx";
+
+interface CopyProps {
+  readonly copy: CopyDocument;
+  /** The copies that could be read. */
+  readonly readable: readonly CopyDocument[];
+}
+
+const STATES = {
+  tombstone: "The key was deleted. This replica stores a tombstone.",
+  expired: "The key has expired.",
+  absent: "This replica has no copy.",
+  damaged: "This copy is corrupt. A read from all replicas repairs it.",
+};
+
+export function ReplicaCopies({ data = [], error }: Loaded<readonly CopyDocument[]>) {
+  const readable = data.filter(({ state }) => state !== "unavailable" && state !== "damaged");
+  const differ = readable.some(({ isCurrent }) => !isCurrent);
+  const agreement =
+    readable.length === data.length
+      ? "All replicas agree."
+      : `Only ${readable.length} of ${data.length} replicas could be read.`;
+  const difference = "The replicas differed when you opened the key. Reading it may repair them.";
+  return (
+    <Card title="Replicas" description={!error && (differ ? difference : agreement)}>
+      <ErrorState error={error} />
+      <ul class="data-columns">
+        {data.map((copy) => (
+          <Copy key={copy.node} copy={copy} readable={readable} />
+        ))}
+      </ul>
+    </Card>
+  );
+}
+
+function Copy({ copy, readable }: CopyProps) {
+  const { node, state, isCurrent, isPending, contents, problem } = copy;
+  const lacking = (version: string | undefined) =>
+    readable.filter((other) => !other.contents?.siblings.some((each) => each.version === version));
+  const status = readable.includes(copy) ? "behind" : state;
+  return (
+    <li>
+      <div class="data-heading">
+        <NodeName id={node} />
+        {isPending && <Badge>pending</Badge>}
+        <Badge tone={isCurrent ? "good" : status === "behind" ? "warning" : "danger"}>
+          {isCurrent ? "up to date" : status}
+        </Badge>
+      </div>
+      {state !== "live" && (
+        <p class="muted">{state === "unavailable" ? sentence(problem!) : STATES[state]}</p>
+      )}
+      {contents?.siblings.map((sibling) => {
+        const missing = lacking(sibling.version).map((other) => other.node);
+        return (
+          <div key={sibling.version} class={missing.length > 0 ? "data-differs" : undefined}>
+            <Value shown={sibling} />
+            {sibling.version && <small class="muted data-version">{sibling.version}</small>}
+            {missing.length > 0 && <Badge tone="warning">not on {missing.join(", ")}</Badge>}
+          </div>
+        );
+      })}
+      {contents && contents.memberCount > 0 && (
+        <Members label={`Members on ${node}`} contents={contents} />
+      )}
+      {contents?.ttlMs && <small class="muted">Expires in {formatDuration(contents.ttlMs)}</small>}
+    </li>
+  );
+}

@@ -1,0 +1,175 @@
+/** Tests the console's Data view against a real cluster. */
+import assert from "node:assert/strict";
+import { readFile } from "node:fs/promises";
+import { after } from "node:test";
+import type { Locator, Page } from "playwright-core";
+import { connect } from "#src/index.ts";
+import type { InspectedKey } from "#src/gateway/http/key-documents.ts";
+import { Dev } from "../support/cli.ts";
+import { at, freeBasePort } from "../support/ports.ts";
+import { assertAccessible, browserTest } from "./browser.ts";
+
+const port = await freeBasePort(3);
+const dev = await Dev.start(["--memory", "--http-port", `${port}`]);
+after(() => dev.stop());
+const base = `http://${at(port)}`;
+
+async function put(path: string, body: string | Uint8Array): Promise<void> {
+  const url = `${base}/v1/kv/${path}${path.includes("?") ? "&" : "?"}timeoutMs=10000`;
+  assert.equal((await fetch(url, { method: "PUT", body })).status, 204);
+}
+
+async function inspect(path: string): Promise<InspectedKey> {
+  return (await (await fetch(`${base}/v1/inspect/${path}`)).json()) as InspectedKey;
+}
+
+async function valuesOf(path: string): Promise<unknown[]> {
+  return (await inspect(path)).siblings.map(({ value }) => value);
+}
+
+function click(scope: Page | Locator, name: string): Promise<void> {
+  return scope.getByRole("button", { name, exact: true }).click();
+}
+
+function card(page: Page, name: string): Locator {
+  return page.getByRole("region", { name, exact: true });
+}
+
+async function openKey(page: Page, name: string): Promise<Locator> {
+  await card(page, "Keys").getByText(name, { exact: true }).click();
+  return card(page, name);
+}
+
+async function save(page: Page, value: string): Promise<void> {
+  await page.getByRole("textbox", { name: /^Value/ }).fill(value);
+  await click(page, "Save");
+}
+
+browserTest("data: an edit keeps the TTL and a concurrent write", async (page) => {
+  await page.goto(`${base}/#/data`);
+  await page.getByRole("textbox", { name: "Bucket" }).fill("carts");
+  await page.getByRole("textbox", { name: "Key" }).fill("ada");
+  await click(page, "Open");
+  await click(page, "Create");
+  await page.getByLabel("TTL in seconds").fill("3600");
+  await assertAccessible(page);
+  await save(page, '["book"]');
+  await click(page, "Edit");
+  await put("carts/ada?ttlMs=60000&w=all", '["book","ink"]');
+  await save(page, '["book","pen"]');
+  await page.getByText("2 siblings").waitFor();
+  assert.deepEqual(await page.locator("mark").allTextContents(), ['  "pen"\n', '  "ink"\n']);
+  await assertAccessible(page);
+  await click(page, "Merge");
+  await save(page, '["book","ink","pen"]');
+  await page.getByRole("button", { name: "Edit", exact: true }).waitFor();
+  assert.deepEqual(await valuesOf("carts/ada"), ['["book","ink","pen"]']);
+  const { ttlMs } = await inspect("carts/ada");
+  assert.ok(ttlMs! > 3_000_000 && ttlMs! < 3_600_000, `${ttlMs}`);
+
+  await put("carts/ada?mode=siblings&w=all", "tea");
+  await click(page, "Refresh");
+  await click(page.getByRole("listitem").filter({ hasText: "Newest" }), "Keep this value");
+  await click(page, "Resolve siblings");
+  await page.getByRole("button", { name: "Edit", exact: true }).waitFor();
+  assert.deepEqual(await valuesOf("carts/ada"), ["tea"]);
+  await click(page, "Delete");
+  await click(page, "Delete key");
+  await page.getByText("This key does not exist").waitFor();
+  await card(page, "Replicas").getByText("tombstone").first().waitFor();
+});
+
+browserTest("data: keys and values are bytes, and never markup", async (page) => {
+  const markup = "<img src=x onerror=alert(1)>";
+  const large = "0123456789".repeat(90_000);
+  await put(`odd/${encodeURIComponent(markup)}`, `<script>alert(1)</script>${markup}`);
+  await put("odd/%ff%00%5Cx41", Uint8Array.of(0, 255));
+  await put("odd/large", large);
+  for (const key of ["Lg", "Li4"]) await put(`b2Rk/${key}?path=base64url`, "a\r\n");
+  await page.goto(`${base}/#/data`);
+  await page.getByRole("link", { name: "odd" }).click();
+  await (await openKey(page, markup)).getByText("<script>").waitFor();
+  assert.equal(await page.locator("main img, main script").count(), 0);
+  for (const [name, path, hex, changed] of [
+    [String.raw`\xff\x00\x5cx41`, "odd/%ff%00%5Cx41", "00 ff", "00"],
+    [".", "b2Rk/Lg?path=base64url", "61 0d 0a", "01"],
+    ["..", "b2Rk/Li4?path=base64url", "61 0d 0a", "02"],
+  ] as const) {
+    const key = await openKey(page, name);
+    await click(key, "Edit");
+    assert.equal(await key.getByRole("textbox").inputValue(), hex);
+    await save(page, changed);
+    await key.getByText("Binary, 1 B").waitFor();
+    assert.deepEqual(await valuesOf(path), [String.fromCharCode(Number(changed))]);
+  }
+  const key = await openKey(page, "large");
+  await key.getByText("too large to edit").waitFor();
+  const [download] = await Promise.all([page.waitForEvent("download"), click(key, "Download")]);
+  assert.ok((await readFile(await download.path(), "utf8")) === large);
+  await page.setViewportSize({ width: 380, height: 700 });
+  assert.ok(await page.evaluate("document.documentElement.scrollWidth <= 380"));
+});
+
+browserTest("data: keys are paged and filtered, and collections are read-only", async (page) => {
+  await using db = await connect(dev.addresses);
+  for (let n = 0; n < 54; n++) await put(`many/user:${n}`, "");
+  await db.bucket("many").sortedSet("top").set("ada", 7, { timeoutMs: 10_000 });
+  await page.goto(`${base}/#/data?bucket=many`);
+  const links = card(page, "Keys").getByRole("link");
+  await links.nth(49).waitFor();
+  const names = await links.allTextContents();
+  await click(page, "Next");
+  await page.getByText("Page 2").waitFor();
+  await links.nth(4).waitFor();
+  assert.equal(new Set([...names, ...(await links.allTextContents())]).size, 55);
+  await page.getByLabel("Prefix").fill("to");
+  await page.keyboard.press("Enter");
+  const key = await openKey(page, "top");
+  await key.getByRole("row", { name: "ada 7" }).waitFor();
+  assert.deepEqual(await key.getByRole("button").allTextContents(), ["Refresh", "Delete"]);
+  await assertAccessible(page);
+});
+
+browserTest(
+  "data: an edit of a cas key fails if the key has changed",
+  async (page) => {
+    await page.goto(`${base}/#/data?bucket=stock&mode=cas&key=tea`);
+    await click(page, "Create");
+    await save(page, "7");
+    await click(page, "Edit");
+    await put("stock/tea?mode=cas", "6");
+    await save(page, "70");
+    await page.getByRole("alert").getByText("CONFLICT").waitFor();
+    assert.deepEqual(await valuesOf("stock/tea?mode=cas"), ["6"]);
+  },
+  { expectedFailures: /^412 / },
+);
+
+browserTest(
+  "data: the replicas show which copies are behind or unavailable",
+  async (page) => {
+    await put("carts/bob?w=all", "old");
+    await put("carts/eve?w=all", "new");
+    await dev.killNode("n2");
+    // A live cluster repairs a difference within moments, so n1 reports the copy of another key.
+    await page.route("**/v1/replicas/**", async (route) => {
+      const read = async (key: string) => {
+        const response = await fetch(`${base}/v1/replicas/carts/${key}`);
+        return ((await response.json()) as { replicas: { node: string }[] }).replicas;
+      };
+      const stale = { ...(await read("bob")).find(({ node }) => node === "n1"), isCurrent: false };
+      const replicas = (await read("eve")).map((copy) => (copy.node === "n1" ? stale : copy));
+      await route.fulfill({ json: { replicas } });
+    });
+    await page.goto(`${base}/#/data?bucket=carts&key=eve`);
+    const copy = (node: string): Locator =>
+      card(page, "Replicas")
+        .getByRole("listitem")
+        .filter({ has: page.getByText(node, { exact: true }) });
+    assert.match(await copy("n0").innerText(), /up to date\s+new.*not on n1/s);
+    assert.match(await copy("n1").innerText(), /behind\s+old.*not on n0/s);
+    assert.match(await copy("n2").innerText(), /unavailable/);
+    await assertAccessible(page);
+  },
+  { colorScheme: "dark" },
+);
