@@ -17,6 +17,7 @@ import { eventually } from "../test/support/eventually.ts";
 const VIEWS = ["Overview", "Ring", "Replication", "Data", "Operations"];
 /** The charts need this long to fill. */
 const TRAFFIC_MS = 12_000;
+const WARM_UP_MS = 4_000;
 /** The pictures in the documentation, by "VIEW-STATE-THEME". */
 const PUBLISHED: Readonly<Record<string, string>> = {
   "overview-degraded-light": "overview",
@@ -36,6 +37,7 @@ try {
     assert.ok((await dev.fetch("v1/kv/carts/alice", { method: "PUT", body })).ok);
   });
   await dev.perform({ kind: "start-load" });
+  await sleep(WARM_UP_MS);
   // A node's own console has no development panel.
   await page.goto(all === undefined ? dev.nodeUrl : dev.url);
   await sleep(TRAFFIC_MS);

@@ -1,6 +1,7 @@
 /** The table of members, with those that need attention first. */
 import { useState } from "preact/hooks";
 import type { ClusterView, MemberOverview, MemberStats } from "#src/core/node/cluster-view.ts";
+import { Badge } from "../../components/badge.tsx";
 import { Card } from "../../components/card.tsx";
 import {
   formatAgo,
@@ -8,6 +9,7 @@ import {
   formatCount,
   formatDuration,
   formatShort,
+  plural,
 } from "../../components/format.ts";
 import { Meter } from "../../components/meter.tsx";
 import { NodeName } from "../../components/node-color.tsx";
@@ -27,13 +29,14 @@ const MANY_NODES = 9;
 export function NodesCard({ cluster, sample }: NodesCardProps) {
   const [filter, setFilter] = useState("");
   const isLarge = cluster.nodes.length >= MANY_NODES;
-  const rank = ({ state, warnings }: MemberOverview) =>
-    !isLarge || state !== "up" ? 0 : warnings.length > 0 ? 1 : 2;
+  const rank = (node: MemberOverview) =>
+    !isLarge || node.state !== "up" ? 0 : node.warnings.length > 0 ? 1 : 2;
   const matches = ({ id, zone, state, address, stats }: MemberOverview) =>
     [id, zone, state, address, stats?.version].join(" ").toLowerCase().includes(filter);
   const rows = cluster.nodes
     .filter((node) => !isLarge || matches(node))
     .toSorted((one, other) => rank(one) - rank(other) || compareValues(one.id, other.id));
+  const warnings = rows.flatMap((node) => node.warnings);
   const search = (
     <input
       type="search"
@@ -48,6 +51,16 @@ export function NodesCard({ cluster, sample }: NodesCardProps) {
         <EmptyState title="No node matches the filter" />
       ) : (
         <Table label="Members" columns={columnsOf(sample)} rows={rows} rowKey={({ id }) => id} />
+      )}
+      {warnings.length > 0 && (
+        <details class="node-warnings">
+          <summary>Show {plural(warnings.length, "warning")}</summary>
+          <ul>
+            {warnings.map((warning) => (
+              <li key={warning}>{warning}</li>
+            ))}
+          </ul>
+        </details>
       )}
     </Card>
   );
@@ -106,15 +119,11 @@ function State({ node }: { readonly node: MemberOverview }) {
   const { state, stats, lastSeenMs, warnings } = node;
   return (
     <>
-      <NodeState state={state} />
+      <NodeState state={state} />{" "}
+      {warnings.length > 0 && <Badge tone="warning">{plural(warnings.length, "warning")}</Badge>}
       {stats === null && lastSeenMs !== null && (
         <small class="node-note muted">Last seen {formatAgo(lastSeenMs)}</small>
       )}
-      {warnings.map((warning) => (
-        <small key={warning} class="node-note tone-warning">
-          {warning}
-        </small>
-      ))}
     </>
   );
 }

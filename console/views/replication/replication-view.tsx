@@ -96,7 +96,7 @@ function RefillsCard({ cluster: { nodes } }: Props) {
   return (
     <Card
       title="Refills"
-      description="A node with an empty or restored disk copies its partitions from other replicas."
+      description="An empty or restored node copies its partitions from other replicas."
     >
       {refills.length === 0 && <EmptyState title="No node is refilling" />}
       {refills.map((refill) => {
