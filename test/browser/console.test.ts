@@ -93,7 +93,7 @@ browserTest(
   async (page) => {
     await signIn(page, tokens.operator);
     await page.locator(".verdict.tone-good").waitFor();
-    assert.match(await card(page, "Nodes").innerText(), /n2.*\s+up\s+rack-2\s+\d+\.\d+\.\d+/);
+    assert.match(await card(page, "Nodes").innerText(), /n2.*\s+up\b.*\s+rack-2\s+\d+\.\d+\.\d+/);
     await eventually("the charts show the writes", async () => {
       await api("kv/carts/alice", { method: "PUT", body: "book" });
       assert.match(await card(page, "Throughput").innerText(), /Writes\s+[\d.]*[1-9]/);

@@ -9,6 +9,7 @@ import { Field } from "../../components/field.tsx";
 import { NodeName } from "../../components/node-color.tsx";
 import { NodeState } from "../../components/node-state.tsx";
 import { ErrorState } from "../../components/states.tsx";
+import { base64Url, bytesOf, unescapeKey } from "../data/bytes.ts";
 
 interface LocateCardProps {
   readonly cluster: ClusterView;
@@ -22,7 +23,8 @@ export function LocateCard(props: LocateCardProps) {
   const { layout, partition, location, onSelect } = props;
   const [bucket, setBucket] = useState("default");
   const [key, setKey] = useState("");
-  const path = `v1/locate/${encodeURIComponent(bucket)}/${encodeURIComponent(key)}`;
+  const names = [bytesOf(bucket), unescapeKey(key)].map(base64Url);
+  const path = `v1/locate/${names.join("/")}?path=base64url`;
   const hasKey = bucket !== "" && key !== "";
   const found = usePoll<KeyLocation>(hasKey ? path : undefined);
   useEffect(found.refresh, [layout.epoch]);
