@@ -5,6 +5,8 @@ import { storeToken } from "./api/client.ts";
 import { GrantsContext, grantsOf } from "./api/session.ts";
 import { usePoll } from "./api/use-poll.ts";
 import { ErrorState, Loading } from "./components/states.tsx";
+import { isDevCluster } from "./dev/dev-client.ts";
+import { DevPanel } from "./dev/dev-panel.tsx";
 import { Frame } from "./frame.tsx";
 import { SignIn } from "./sign-in.tsx";
 
@@ -25,6 +27,15 @@ function Session({ onToken }: { readonly onToken: (token: string | undefined) =>
   const { data, error } = usePoll<GrantsView>("v1/grants", GRANTS_INTERVAL_MS);
   const grants = useMemo(() => data && grantsOf(data), [JSON.stringify(data)]);
   if (data === undefined || grants === undefined) {
+    if (error && isDevCluster()) {
+      // No node is running, and the panel can restart them.
+      return (
+        <main class="stack dev-alone">
+          <ErrorState error={error} />
+          <DevPanel />
+        </main>
+      );
+    }
     return <main class="sign-in">{error ? <ErrorState error={error} /> : <Loading />}</main>;
   }
   if (data.isTokenRequired && data.grants.length === 0) return <SignIn onToken={onToken} />;

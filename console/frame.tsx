@@ -10,6 +10,8 @@ import { formatTime, sentence } from "./components/format.ts";
 import { Icon, Logo } from "./components/icon.tsx";
 import { EmptyState, Notice } from "./components/states.tsx";
 import { ThemeToggle } from "./components/theme.tsx";
+import { isDevCluster } from "./dev/dev-client.ts";
+import { DevPanel } from "./dev/dev-panel.tsx";
 import { hrefOf, useRoute } from "./route.ts";
 import { DataView } from "./views/data/data-view.tsx";
 import { OperationsView } from "./views/operations/operations-view.tsx";
@@ -78,6 +80,7 @@ export function Frame({ sessionError, onSignOut }: FrameProps) {
             </p>
           )}
         </div>
+        {isDevCluster() && <DevPanel />}
         {error && <ConnectionBanner error={error} last={cluster.data} />}
         <ClusterContext.Provider value={cluster}>
           <TrafficContext.Provider value={traffic}>

@@ -9,6 +9,7 @@
  */
 import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
+import { setTimeout as sleep } from "node:timers/promises";
 import * as v from "valibot";
 import { consoleFile } from "../../gateway/http/console-routes.ts";
 import { errorResponse, HttpError } from "../../gateway/http/http-error.ts";
@@ -23,6 +24,8 @@ import { mediaTypeOf, readPlaygroundFiles } from "../sim/playground-files.ts";
 import type { DevCluster } from "./dev-cluster.ts";
 import { forward } from "./forward.ts";
 
+const STARTUP_WAIT_MS = 4_000;
+const STARTUP_POLL_MS = 50;
 const ACTION_BYTES_MAX = 64 * 1024;
 /** The limit of a node's gateway, which a long key and its context need. */
 const HEADER_BYTES_MAX = 64 * 1024;
@@ -109,6 +112,7 @@ export class DevServer {
     path: string,
     chosen: DevNode | undefined,
   ): Promise<void> {
+    if (chosen === undefined) await this.#waitForStartup();
     for (const node of chosen === undefined ? this.#cluster.liveNodes() : [chosen]) {
       if (node.state === "paused") continue;
       const target = { port: this.#cluster.httpPortOf(node), path, signal: node.interrupted };
@@ -121,6 +125,14 @@ export class DevServer {
     }
     const problem = chosen === undefined ? "no node responds" : `${chosen.id} does not respond`;
     throw new HttpError("UNAVAILABLE", problem, "Restart or resume it in the console");
+  }
+
+  /** The address is printed before the nodes are up, and the first page should show no error. */
+  async #waitForStartup(): Promise<void> {
+    for (let waitedMs = 0; waitedMs < STARTUP_WAIT_MS; waitedMs += STARTUP_POLL_MS) {
+      if (this.#cluster.liveNodes()[0]?.state !== "starting") return;
+      await sleep(STARTUP_POLL_MS);
+    }
   }
 
   /** A page of another site can neither choose `Host` (DNS rebinding) nor hide its `Origin`. */
