@@ -2,6 +2,7 @@
  * The documents that describe a whole cluster, as the HTTP API returns them. Their size grows with
  * the number of nodes plus the number of partitions, and never with the number of node pairs.
  */
+import type { PlanReport } from "../model/ring/plan-report.ts";
 import type { RequestsStatus } from "./status.ts";
 
 /** The response of `GET /v1/cluster`. The replicas of each partition are in `GET /v1/layout`. */
@@ -181,3 +182,35 @@ export interface GrantsView {
   /** As in the token file, such as `read carts/*` or `admin`. Empty without a valid token. */
   readonly grants: readonly string[];
 }
+
+/** The desired layout. An omitted number, or 0, keeps the current value. */
+export interface DesiredLayoutInput {
+  readonly members: readonly DesiredMemberInput[];
+  readonly replicas?: number;
+  readonly isForced?: boolean;
+}
+
+export interface DesiredMemberInput {
+  readonly id: string;
+  readonly address?: string;
+  readonly weight?: number;
+  readonly zone?: string | undefined;
+}
+
+/** The response of `POST /v1/layout/plan`. Sizes and times are estimates. */
+export interface LayoutPlan extends Pick<PlanReport, "moved" | "movedMin" | "movedBytes"> {
+  readonly epoch: number;
+  readonly isNoop: boolean;
+  readonly members: PlanReport["nodes"][number][];
+  readonly etaMs: number;
+  readonly risks: string[];
+}
+
+/** The result of a command that was sent to every member. */
+export interface ClusterCommandResult {
+  /** The pairs that are not verified yet, or the hints that are still stored. */
+  readonly remaining: number;
+  /** The members that did not confirm the command. */
+  readonly unreachable: readonly string[];
+}
+

@@ -11,7 +11,8 @@ import {
   planChange,
 } from "../../core/model/ring/desired-layout.ts";
 import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
-import { type PlanReport, planReport } from "../../core/model/ring/plan-report.ts";
+import { planReport } from "../../core/model/ring/plan-report.ts";
+import type { ClusterCommandResult, DesiredLayoutInput, DesiredMemberInput, LayoutPlan } from "../../core/node/cluster-view.ts";
 import { estimateMove } from "../../core/node/move-estimate.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
 import { pendingPairCount } from "../../core/replication/anti-entropy/admin.ts";
@@ -27,36 +28,6 @@ import { validateMember } from "../../server/config/member-settings.ts";
 import { SettingsError } from "../../server/config/settings-error.ts";
 import type { ClusterMonitor } from "./cluster-monitor.ts";
 import type { ServedNode } from "./gateway-backend.ts";
-
-/** The desired layout. An omitted number, or 0, keeps the current value. */
-export interface DesiredLayoutInput {
-  readonly members: readonly DesiredMemberInput[];
-  readonly replicas?: number;
-  readonly isForced?: boolean;
-}
-
-interface DesiredMemberInput {
-  readonly id: string;
-  readonly address?: string;
-  readonly weight?: number;
-  readonly zone?: string | undefined;
-}
-
-export interface LayoutPlan extends Pick<PlanReport, "moved" | "movedMin" | "movedBytes"> {
-  readonly epoch: number;
-  readonly isNoop: boolean;
-  readonly members: PlanReport["nodes"][number][];
-  readonly etaMs: number;
-  readonly risks: string[];
-}
-
-/** The result of a command that was sent to every member. */
-export interface ClusterCommandResult {
-  /** The pairs that are not verified yet, or the hints that are still stored. */
-  readonly remaining: number;
-  /** The members that did not confirm the command. */
-  readonly unreachable: readonly string[];
-}
 
 /** The epoch at which the change was committed. Data may still be moving. */
 interface CommittedEpoch {

@@ -1,0 +1,158 @@
+/** Edits the desired members. Nothing changes until the operator applies the previewed plan. */
+import { useState } from "preact/hooks";
+import type { ClusterView } from "#src/core/node/cluster-view.ts";
+import type { DesiredLayoutInput, LayoutPlan } from "#src/core/node/cluster-view.ts";
+import { postJson } from "../../api/client.ts";
+import { useAction } from "../../api/use-action.ts";
+import { Badge } from "../../components/badge.tsx";
+import { Button } from "../../components/button.tsx";
+import { Card } from "../../components/card.tsx";
+import { Field } from "../../components/field.tsx";
+import { NodeName } from "../../components/node-color.tsx";
+import { ErrorState } from "../../components/states.tsx";
+import { type Column, compareValues, Table } from "../../components/table.tsx";
+import { PlanPreview } from "./plan-preview.tsx";
+
+/** Numbers stay text until the preview, so that a field can be empty while the operator types. */
+interface DraftMember {
+  readonly key: string;
+  readonly id: string;
+  readonly address: string;
+  readonly zone: string;
+  readonly weight: string;
+  readonly role: "member" | "removed" | "new";
+}
+
+interface Draft {
+  readonly members: readonly DraftMember[];
+  readonly replicas: string;
+  readonly isForced: boolean;
+}
+
+export function MembershipCard({ cluster }: { readonly cluster: ClusterView }) {
+  const [edited, setEdited] = useState<Draft>();
+  const [preview, setPreview] = useState<{ readonly draft: Draft; readonly plan: LayoutPlan }>();
+  const action = useAction();
+  const draft = edited ?? draftOf(cluster);
+  const edit = (fields: Partial<Draft>) => setEdited({ ...draft, ...fields });
+  const add = () => {
+    const blank = { key: ` ${performance.now()}`, id: "", address: "", zone: "", weight: "1" };
+    edit({ members: [...draft.members, { ...blank, role: "new" }] });
+  };
+  const plan = (event: Event) => {
+    event.preventDefault();
+    action.run(async () => {
+      setPreview(undefined);
+      setPreview({ draft, plan: await postJson("v1/layout/plan", { desired: desiredOf(draft) }) });
+    });
+  };
+  return (
+    <Card
+      title="Membership"
+      description="Edit the members, then preview what would move. Start a new node with --join first."
+      actions={<Button onClick={add}>Add member</Button>}
+    >
+      <form class="stack membership" onSubmit={plan}>
+        <Table
+          label="Desired members"
+          columns={memberColumns(draft.members, (members) => edit({ members }))}
+          rows={draft.members}
+          rowKey={({ key }) => key}
+        />
+        <div class="row bottom">
+          <Field label="Replicas (N)">
+            <input type="number" min={1} required value={draft.replicas} onInput={(event) => edit({ replicas: event.currentTarget.value })} />
+          </Field>
+          <label class="row force">
+            <input type="checkbox" checked={draft.isForced} onChange={(event) => edit({ isForced: event.currentTarget.checked })} />
+            Allow too few nodes or zones
+          </label>
+          <Button disabled={edited === undefined} onClick={() => setEdited(undefined)}>
+            Discard edits
+          </Button>
+          <Button type="submit" variant="primary" disabled={edited === undefined || action.isRunning}>
+            Preview change
+          </Button>
+        </div>
+      </form>
+      {edited !== undefined && <ErrorState error={action.error} />}
+      {preview?.draft === draft && (
+        <PlanPreview plan={preview.plan} desired={desiredOf(draft)} onApplied={() => setEdited(undefined)} />
+      )}
+    </Card>
+  );
+}
+
+function draftOf({ nodes, replicas }: ClusterView): Draft {
+  const members = nodes
+    .map(({ id, address, zone, weight }): DraftMember => {
+      return { key: id, id, address, zone, weight: String(weight), role: "member" };
+    })
+    .toSorted((one, other) => compareValues(one.id, other.id));
+  return { members, replicas: String(replicas), isForced: false };
+}
+
+function desiredOf({ members, replicas, isForced }: Draft): DesiredLayoutInput {
+  return {
+    members: members
+      .filter(({ role }) => role !== "removed")
+      .map(({ id, address, zone, weight }) => ({ id, address, zone, weight: Number(weight) })),
+    replicas: Number(replicas),
+    isForced,
+  };
+}
+
+function memberColumns(
+  members: readonly DraftMember[],
+  onChange: (members: readonly DraftMember[]) => void,
+): readonly Column<DraftMember>[] {
+  const update = (member: DraftMember, fields: Partial<DraftMember>) =>
+    onChange(members.map((each) => (each === member ? { ...each, ...fields } : each)));
+  const nameOf = ({ role, id }: DraftMember) => (role === "new" ? "the new member" : id);
+  const input = (member: DraftMember, field: "id" | "address" | "zone" | "weight", label: string) => (
+    <input
+      aria-label={`${label} of ${nameOf(member)}`}
+      {...(field === "weight" && { type: "number", min: 1 })}
+      placeholder={{ id: "name", address: "host:port", zone: "none", weight: "" }[field]}
+      required={field !== "zone"}
+      disabled={member.role === "removed"}
+      value={member[field]}
+      onInput={(event) => update(member, { [field]: event.currentTarget.value })}
+    />
+  );
+  const toggle = (member: DraftMember) => {
+    if (member.role === "new") onChange(members.filter((each) => each !== member));
+    else update(member, { role: member.role === "removed" ? "member" : "removed" });
+  };
+  return [
+    {
+      header: "Node",
+      cell: (member) =>
+        member.role === "new" ? input(member, "id", "ID") : (
+          <span class="row">
+            <NodeName id={member.id} />
+            {member.role === "removed" && <Badge tone="danger">to remove</Badge>}
+          </span>
+        ),
+    },
+    {
+      header: "Address",
+      cell: (member) =>
+        member.role === "new" ? input(member, "address", "Address") : <span class="muted">{member.address}</span>,
+    },
+    { header: "Zone", cell: (member) => input(member, "zone", "Zone") },
+    { header: "Weight", cell: (member) => input(member, "weight", "Weight") },
+    {
+      header: "Action",
+      isNumeric: true,
+      cell: (member) => {
+        const verb = member.role === "removed" ? "Keep" : "Remove";
+        return (
+          <Button isSmall aria-label={`${verb} ${nameOf(member)}`} onClick={() => toggle(member)}>
+            {verb}
+          </Button>
+        );
+      },
+    },
+  ];
+}

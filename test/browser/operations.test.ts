@@ -1,0 +1,81 @@
+/** Tests the Operations view against real nodes. */
+import { after } from "node:test";
+import type { Page } from "playwright-core";
+import { gramme, RunningProcess, SMALL_RING } from "../support/cli.ts";
+import { at, freePorts } from "../support/ports.ts";
+import { assertAccessible, browserTest } from "./browser.ts";
+
+const [http = "", ...addresses] = (await freePorts(4)).map(at);
+const nodes: RunningProcess[] = [];
+after(() => Promise.all(nodes.map((node) => node.stop("SIGKILL"))));
+
+async function start(index: number, ...flags: string[]): Promise<void> {
+  const args = ["start", "--id", `n${index}`, "--listen", addresses[index]!, ...flags];
+  nodes[index] = await RunningProcess.start(args);
+}
+
+function click(page: Page, name: string): Promise<void> {
+  return page.getByRole("button", { name, exact: true }).click();
+}
+
+function see(page: Page, text: string | RegExp): Promise<void> {
+  return page.getByText(text).first().waitFor();
+}
+
+browserTest(
+  "operations: plans, applies, pauses and reverts a change, repairs, and drops hints",
+  async (page) => {
+    const shared = ["--peers", `n0=${addresses[0]},n1=${addresses[1]}`, "--replicas", "1", ...SMALL_RING];
+    await Promise.all([start(0, ...shared, "--http", http), start(1, ...shared)]);
+    await page.goto(`http://${http}/#/operations`);
+
+    await click(page, "Remove n1");
+    await page.getByLabel("Replicas (N)").fill("3");
+    await click(page, "Preview change");
+    await see(page, "1 node cannot hold 3 replicas");
+    await click(page, "Discard edits");
+
+    // The new member is not running, so the change cannot complete before it is reverted.
+    await click(page, "Add member");
+    await page.getByLabel("ID of the new member").fill("n2");
+    await page.getByLabel("Address of the new member").fill(addresses[2]!);
+    await click(page, "Preview change");
+    await see(page, "The change moves 5 partition copies");
+    await see(page, "Each key has one replica");
+    await assertAccessible(page);
+    await click(page, "Apply");
+    await click(page, "Apply change");
+    await see(page, /The change is blocked: .*n2/);
+    await click(page, "Pause");
+    await see(page, "An operator has paused the change.");
+    await click(page, "Resume");
+    await page.getByRole("button", { name: "Pause" }).waitFor();
+    await click(page, "Revert");
+    await assertAccessible(page);
+    await click(page, "Revert change");
+    await see(page, "The layout change is complete. The cluster has 2 nodes");
+
+    await page.getByLabel("Zone of n0").fill("west");
+    await page.getByLabel("Zone of n1").fill("east");
+    await page.getByLabel("Replicas (N)").fill("2");
+    await click(page, "Preview change");
+    await click(page, "Apply");
+    await click(page, "Apply change");
+    await see(page, "The cluster has 2 nodes and 2 replicas");
+
+    await click(page, "Start repair");
+    await see(page, "The repair was started.");
+    await see(page, "32 of 32 replica pairs verified");
+
+    await nodes[1]!.stop("SIGKILL");
+    await see(page, "n0 lost its connection to n1.");
+    await gramme(["put", "k", "v", "-w", "1", "--node", addresses[0]!]);
+    await see(page, "Delivery waits until n0 can reach n1.");
+    await click(page, "Deliver now");
+    await see(page, "The command did not reach n1.");
+    await click(page, "Drop the hints for n1");
+    await click(page, "Drop hints");
+    await see(page, "No hints are stored");
+  },
+  { expectedFailures: /^400 .*layout\/plan$/ },
+);
