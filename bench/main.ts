@@ -25,6 +25,7 @@ import { benchRefill, formatRefill, type RefillResult } from "./refill.ts";
 import { benchStorage, formatStorage } from "./storage.ts";
 import { benchUpdates, formatUpdates } from "./updates.ts";
 import { benchGateways, formatGateways } from "./gateways.ts";
+import { benchConsole, type ConsoleResult, formatConsole } from "./console.ts";
 import { benchAttacks, formatAttacks } from "./attacks.ts";
 
 const SIMULATION_TIMEOUT_MS = 120_000;
@@ -39,6 +40,7 @@ const { values, positionals } = parseArgs({
     races: { type: "string", default: "1000" },
     "refill-keys": { type: "string", default: "5000,1000000" },
     "expired-keys": { type: "string", default: "200000" },
+    "console-nodes": { type: "string", default: "3,100" },
     churn: { type: "string", default: "600" },
     backlog: { type: "string", default: "200" },
     "no-record": { type: "boolean", default: false },
@@ -75,6 +77,9 @@ switch (name) {
   case "refill":
     await refill();
     break;
+  case "console":
+    await openConsole();
+    break;
   case "expiry":
     await expiry();
     break;
@@ -96,7 +101,7 @@ switch (name) {
   default:
     console.error(
       `unknown benchmark ${name}; use cluster, drain, durable, failures, changes, storage, ` +
-        "attacks, updates, refill, expiry, redis, gateways, package, micro or simulation",
+        "attacks, updates, refill, console, expiry, redis, gateways, package, micro or simulation",
     );
     process.exitCode = 2;
 }
@@ -144,6 +149,13 @@ async function updates(): Promise<void> {
   const result = await benchUpdates(positive("races", values.races, 1e6));
   console.log(formatUpdates(result));
   record("updates", [result]);
+}
+
+async function openConsole(): Promise<void> {
+  const results: ConsoleResult[] = [];
+  for (const nodes of values["console-nodes"].split(",")) results.push(await benchConsole(Number(nodes)));
+  console.log(formatConsole(results));
+  record("console", results);
 }
 
 async function refill(): Promise<void> {
