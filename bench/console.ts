@@ -26,7 +26,8 @@ export async function benchConsole(nodes: number): Promise<ConsoleResult> {
   const peers = members.map(({ id, address }) => `${id}=${address}`).join(",");
   const args = ["--id", "n0", "--listen", addresses[0]!, "--peers", peers, "--http", http!];
   const serving = new NodeProcess("n0", [...args, "--memory"], READY_WITHIN_MS);
-  const get = async (path: string): Promise<string> => (await fetch(`http://${http}/v1/${path}`)).text();
+  const get = async (path: string): Promise<string> =>
+    (await fetch(`http://${http}/v1/${path}`)).text();
   /** Polls like the Operations view, which sends the most requests. */
   const cpuPercent = async (isOpen: boolean): Promise<number> => {
     const before = JSON.parse(await get("status")) as NodeStatus;

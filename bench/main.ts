@@ -153,7 +153,9 @@ async function updates(): Promise<void> {
 
 async function openConsole(): Promise<void> {
   const results: ConsoleResult[] = [];
-  for (const nodes of values["console-nodes"].split(",")) results.push(await benchConsole(Number(nodes)));
+  for (const nodes of values["console-nodes"].split(",")) {
+    results.push(await benchConsole(Number(nodes)));
+  }
   console.log(formatConsole(results));
   record("console", results);
 }

@@ -76,7 +76,11 @@ async function errorOf(response: Response): Promise<ApiError> {
     | { readonly error?: Pick<ApiError, "code" | "message" | "hint"> }
     | undefined;
   const error = document?.error;
-  if (error?.code !== undefined) return new ApiError(error.code, error.message, error.hint, status);
+  if (error?.code !== undefined) {
+    // A message may repeat the code and the hint, which are displayed separately.
+    const problem = error.message.replace(`${error.code}: `, "").replace(`. ${error.hint}.`, "");
+    return new ApiError(error.code, problem, error.hint, status);
+  }
   const hint = "Check the node, and any proxy in front of it";
   return new ApiError("BAD_RESPONSE", `the response has status ${status}`, hint, status);
 }

@@ -25,7 +25,13 @@ function see(page: Page, text: string | RegExp): Promise<void> {
 browserTest(
   "operations: plans, applies, pauses and reverts a change, repairs, and drops hints",
   async (page) => {
-    const shared = ["--peers", `n0=${addresses[0]},n1=${addresses[1]}`, "--replicas", "1", ...SMALL_RING];
+    const shared = [
+      "--peers",
+      `n0=${addresses[0]},n1=${addresses[1]}`,
+      "--replicas",
+      "1",
+      ...SMALL_RING,
+    ];
     await Promise.all([start(0, ...shared, "--http", http), start(1, ...shared)]);
     await page.goto(`http://${http}/#/operations`);
 

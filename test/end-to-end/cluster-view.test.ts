@@ -5,7 +5,13 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import type { ClusterSummary } from "#src/core/node/cluster-summary.ts";
-import type { ClusterCommandResult, ClusterView, EventEntry, KeyLocation, LayoutPlan } from "#src/core/node/cluster-view.ts";
+import type {
+  ClusterCommandResult,
+  ClusterView,
+  EventEntry,
+  KeyLocation,
+  LayoutPlan,
+} from "#src/core/node/cluster-view.ts";
 import { type Grant, parseGrant } from "#src/net/auth/grant.ts";
 import { writeTokens } from "#src/net/auth/token-file.ts";
 import { generateToken, hashToken } from "#src/net/auth/token.ts";

@@ -18,7 +18,8 @@ export function ChangeCard({ change }: { readonly change: ChangeProgress }) {
   const { isAdmin } = useGrants();
   const action = useAction();
   const [isConfirming, setConfirming] = useState(false);
-  const send = (command: string) => action.run(() => postJson(`v1/layout/${command}`).then(refresh));
+  const send = (command: string) =>
+    action.run(() => postJson(`v1/layout/${command}`).then(refresh));
   const total = stages.waiting + stages.transferring + stages.draining + stages.moved;
   const description = [
     joining.length > 0 && `It adds ${joining.join(", ")}.`,
@@ -36,7 +37,11 @@ export function ChangeCard({ change }: { readonly change: ChangeProgress }) {
     </>
   );
   return (
-    <Card title="Layout change" description={description.filter(Boolean).join(" ")} actions={actions}>
+    <Card
+      title="Layout change"
+      description={description.filter(Boolean).join(" ")}
+      actions={actions}
+    >
       <Meter label="Partitions in place" fraction={stages.moved / total} />
       <WorkStatus work={change} />
       <ErrorState error={action.error} />

@@ -25,7 +25,12 @@ export function EventLog() {
       {rows?.length === 0 && <EmptyState title="There are no events yet" />}
       {rows !== undefined && rows.length > 0 && (
         <div class="events">
-          <Table<(typeof rows)[number]> label="Events" columns={COLUMNS} rows={rows} rowKey={({ index }) => index} />
+          <Table<(typeof rows)[number]>
+            label="Events"
+            columns={COLUMNS}
+            rows={rows}
+            rowKey={({ index }) => index}
+          />
         </div>
       )}
     </Card>

@@ -1,6 +1,10 @@
 /** Commands for all nodes: start a repair, and deliver or drop hints. */
 import { useState } from "preact/hooks";
-import type { ClusterCommandResult, RepairView, TargetBacklog } from "#src/core/node/cluster-view.ts";
+import type {
+  ClusterCommandResult,
+  RepairView,
+  TargetBacklog,
+} from "#src/core/node/cluster-view.ts";
 import { postJson } from "../../api/client.ts";
 import { useCluster } from "../../api/session.ts";
 import { useAction } from "../../api/use-action.ts";
@@ -44,7 +48,11 @@ export function RepairCard({ repair }: { readonly repair: RepairView }) {
     <Card
       title="Repair"
       description="Anti-entropy runs by itself. A repair compares all replicas now."
-      actions={<Button disabled={isRunning || pairs === 0} onClick={start}>Start repair</Button>}
+      actions={
+        <Button disabled={isRunning || pairs === 0} onClick={start}>
+          Start repair
+        </Button>
+      }
     >
       <p>{`${formatCount(done)} of ${plural(pairs, "replica pair")} verified`}</p>
       <Meter label="Verified pairs" fraction={done / pairs} />
@@ -62,7 +70,11 @@ export function HintsCard({ hints }: { readonly hints: readonly TargetBacklog[] 
     <Card
       title="Hints"
       description="Nodes store writes as hints while a replica is unavailable."
-      actions={<Button disabled={isRunning || hints.length === 0} onClick={deliver}>Deliver now</Button>}
+      actions={
+        <Button disabled={isRunning || hints.length === 0} onClick={deliver}>
+          Deliver now
+        </Button>
+      }
     >
       {hints.length === 0 && <EmptyState title="No hints are stored" />}
       {hints.map((backlog) => (
@@ -70,7 +82,12 @@ export function HintsCard({ hints }: { readonly hints: readonly TargetBacklog[] 
           <div class="row hint-target">
             <NodeName id={backlog.target} />
             <span>{`${plural(backlog.keys, "hint")}, ${formatBytes(backlog.bytes)}`}</span>
-            <Button isSmall variant="danger" aria-label={`Drop the hints for ${backlog.target}`} onClick={() => setToDrop(backlog.target)}>
+            <Button
+              isSmall
+              variant="danger"
+              aria-label={`Drop the hints for ${backlog.target}`}
+              onClick={() => setToDrop(backlog.target)}
+            >
               Drop
             </Button>
           </div>
@@ -82,7 +99,9 @@ export function HintsCard({ hints }: { readonly hints: readonly TargetBacklog[] 
         <ConfirmDialog
           title={`Drop the hints for ${toDrop}?`}
           confirmLabel="Drop hints"
-          onConfirm={() => send("v1/hints/drop", { target: toDrop }, `The hints for ${toDrop} were dropped.`)}
+          onConfirm={() =>
+            send("v1/hints/drop", { target: toDrop }, `The hints for ${toDrop} were dropped.`)
+          }
           onClose={() => setToDrop(undefined)}
         >
           This cannot be undone. A write that is stored only in these hints is lost. Anti-entropy

@@ -49,7 +49,7 @@ export function MembershipCard({ cluster }: { readonly cluster: ClusterView }) {
   return (
     <Card
       title="Membership"
-      description="Edit the members, then preview what would move. Start a new node with --join first."
+      description="Edit the members and preview what would move. Start new nodes with --join."
       actions={<Button onClick={add}>Add member</Button>}
     >
       <form class="stack membership" onSubmit={plan}>
@@ -61,23 +61,41 @@ export function MembershipCard({ cluster }: { readonly cluster: ClusterView }) {
         />
         <div class="row bottom">
           <Field label="Replicas (N)">
-            <input type="number" min={1} required value={draft.replicas} onInput={(event) => edit({ replicas: event.currentTarget.value })} />
+            <input
+              type="number"
+              min={1}
+              required
+              value={draft.replicas}
+              onInput={(event) => edit({ replicas: event.currentTarget.value })}
+            />
           </Field>
           <label class="row force">
-            <input type="checkbox" checked={draft.isForced} onChange={(event) => edit({ isForced: event.currentTarget.checked })} />
+            <input
+              type="checkbox"
+              checked={draft.isForced}
+              onChange={(event) => edit({ isForced: event.currentTarget.checked })}
+            />
             Allow too few nodes or zones
           </label>
           <Button disabled={edited === undefined} onClick={() => setEdited(undefined)}>
             Discard edits
           </Button>
-          <Button type="submit" variant="primary" disabled={edited === undefined || action.isRunning}>
+          <Button
+            type="submit"
+            variant="primary"
+            disabled={edited === undefined || action.isRunning}
+          >
             Preview change
           </Button>
         </div>
       </form>
       {edited !== undefined && <ErrorState error={action.error} />}
       {preview?.draft === draft && (
-        <PlanPreview plan={preview.plan} desired={desiredOf(draft)} onApplied={() => setEdited(undefined)} />
+        <PlanPreview
+          plan={preview.plan}
+          desired={desiredOf(draft)}
+          onApplied={() => setEdited(undefined)}
+        />
       )}
     </Card>
   );
@@ -109,7 +127,11 @@ function memberColumns(
   const update = (member: DraftMember, fields: Partial<DraftMember>) =>
     onChange(members.map((each) => (each === member ? { ...each, ...fields } : each)));
   const nameOf = ({ role, id }: DraftMember) => (role === "new" ? "the new member" : id);
-  const input = (member: DraftMember, field: "id" | "address" | "zone" | "weight", label: string) => (
+  const input = (
+    member: DraftMember,
+    field: "id" | "address" | "zone" | "weight",
+    label: string,
+  ) => (
     <input
       aria-label={`${label} of ${nameOf(member)}`}
       {...(field === "weight" && { type: "number", min: 1 })}
@@ -128,7 +150,9 @@ function memberColumns(
     {
       header: "Node",
       cell: (member) =>
-        member.role === "new" ? input(member, "id", "ID") : (
+        member.role === "new" ? (
+          input(member, "id", "ID")
+        ) : (
           <span class="row">
             <NodeName id={member.id} />
             {member.role === "removed" && <Badge tone="danger">to remove</Badge>}
@@ -138,7 +162,11 @@ function memberColumns(
     {
       header: "Address",
       cell: (member) =>
-        member.role === "new" ? input(member, "address", "Address") : <span class="muted">{member.address}</span>,
+        member.role === "new" ? (
+          input(member, "address", "Address")
+        ) : (
+          <span class="muted">{member.address}</span>
+        ),
     },
     { header: "Zone", cell: (member) => input(member, "zone", "Zone") },
     { header: "Weight", cell: (member) => input(member, "weight", "Weight") },

@@ -38,7 +38,7 @@ export function PlanPreview({ plan, desired, onApplied }: PlanPreviewProps) {
     });
   const copies = `${formatCount(plan.moved)} partition ${plan.moved === 1 ? "copy" : "copies"}`;
   const eta = formatDuration(Math.max(1_000, plan.etaMs));
-  const summary = `The change moves ${copies} (about ${formatBytes(plan.movedBytes)}) in about ${eta}.`;
+  const summary = `The change moves ${copies} (${formatBytes(plan.movedBytes)}) in about ${eta}.`;
   const kept = new Set(desired.members.map(({ id }) => id));
   const removed = plan.members.map(({ id }) => id).filter((id) => !kept.has(id));
   return (
@@ -55,7 +55,12 @@ export function PlanPreview({ plan, desired, onApplied }: PlanPreviewProps) {
         </Button>
       </div>
       {isConfirming && (
-        <ConfirmDialog title="Apply the layout change?" confirmLabel="Apply change" onConfirm={apply} onClose={() => setConfirming(false)}>
+        <ConfirmDialog
+          title="Apply the layout change?"
+          confirmLabel="Apply change"
+          onConfirm={apply}
+          onClose={() => setConfirming(false)}
+        >
           {summary} {removed.length > 0 && `It removes ${removed.join(", ")} from the cluster. `}
           You can pause or revert it until it completes.
         </ConfirmDialog>

@@ -213,4 +213,3 @@ export interface ClusterCommandResult {
   /** The members that did not confirm the command. */
   readonly unreachable: readonly string[];
 }
-

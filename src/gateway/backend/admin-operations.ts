@@ -12,7 +12,12 @@ import {
 } from "../../core/model/ring/desired-layout.ts";
 import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
 import { planReport } from "../../core/model/ring/plan-report.ts";
-import type { ClusterCommandResult, DesiredLayoutInput, DesiredMemberInput, LayoutPlan } from "../../core/node/cluster-view.ts";
+import type {
+  ClusterCommandResult,
+  DesiredLayoutInput,
+  DesiredMemberInput,
+  LayoutPlan,
+} from "../../core/node/cluster-view.ts";
 import { estimateMove } from "../../core/node/move-estimate.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
 import { pendingPairCount } from "../../core/replication/anti-entropy/admin.ts";
