@@ -65,6 +65,10 @@ export function isolatedReplicas(base: RunOptions): RunOptions {
   };
 }
 
+function deletesOnIsolatedReplicas(base: RunOptions): RunOptions {
+  return { ...isolatedReplicas(base), workload: { ...base.workload, puts: 1, deletes: 2 } };
+}
+
 export const HANDOFF_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "fallback-counted-early",
@@ -81,7 +85,7 @@ export const HANDOFF_BUGS: readonly (readonly [string, InjectedBug])[] = [
       description: "a fallback's existing hint counts as an acknowledgement of a delete",
       checker: "S6",
       apply: hintCountedAsDelete,
-      provoke: isolatedReplicas,
+      provoke: deletesOnIsolatedReplicas,
     },
   ],
   [

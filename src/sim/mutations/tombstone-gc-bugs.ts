@@ -151,6 +151,13 @@ function frequentDeletes(base: RunOptions): RunOptions {
   };
 }
 
+/** A hint would deliver a missed delete, and would block its collection until then. */
+function deletesWithoutHints(base: RunOptions): RunOptions {
+  const frequent = frequentDeletes(base);
+  const config = { ...frequent.simulation.config, hintedHandoff: false };
+  return { ...frequent, simulation: { ...frequent.simulation, config } };
+}
+
 export const TOMBSTONE_GC_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "stale-gc-epoch-accepted",
@@ -185,7 +192,7 @@ export const TOMBSTONE_GC_BUGS: readonly (readonly [string, InjectedBug])[] = [
       description: "a tombstone is collected while a replica still holds the value",
       checker: "S3",
       apply: gcIgnoresReplicas,
-      provoke: frequentDeletes,
+      provoke: deletesWithoutHints,
     },
   ],
   [
