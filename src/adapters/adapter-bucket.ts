@@ -1,4 +1,4 @@
-/** The parts that all adapters share: selecting their bucket, and converting TTLs. */
+/** The parts that all adapters share: selecting their bucket, reading values, and converting TTLs. */
 import type { Bucket } from "../client/api/bucket.ts";
 import type { Buckets } from "../client/api/buckets.ts";
 import { invalidOption } from "../client/request/call-options.ts";
@@ -19,6 +19,16 @@ export function selectBucket<V>(
   const problem = `a put does not replace the old value in a bucket of mode ${target.mode}`;
   const hint = "Pass a bucket of mode overwrite, lww or cas to the adapter";
   throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
+}
+
+/** Reads a value. A set or map counts as missing, because the adapted libraries have neither. */
+export async function getPlainValue<V>(bucket: Bucket<V>, key: string): Promise<V | undefined> {
+  try {
+    return await bucket.get(key);
+  } catch (error) {
+    if (error instanceof GrammeError && error.code === "WRONG_TYPE") return undefined;
+    throw error;
+  }
 }
 
 /**

@@ -3,7 +3,8 @@ import { EventEmitter } from "node:events";
 import type { Bucket } from "../client/api/bucket.ts";
 import type { Buckets } from "../client/api/buckets.ts";
 import { text } from "../client/request/codec.ts";
-import { putWithTtl, selectBucket, toTtlMs } from "./adapter-bucket.ts";
+import { mapConcurrent } from "../client/request/map-concurrent.ts";
+import { getPlainValue, putWithTtl, selectBucket, toTtlMs } from "./adapter-bucket.ts";
 
 /**
  * Stores the entries of one Keyv instance in Gramme. It never closes the store.
@@ -28,12 +29,11 @@ export class KeyvGramme extends EventEmitter {
 
   /** Returns the serialized entry. Keyv chooses the type parameter. */
   async get<Value = string>(key: string): Promise<Value | undefined> {
-    return (await this.#bucket.get(this.#prefix + key)) as Value | undefined;
+    return (await getPlainValue(this.#bucket, this.#prefix + key)) as Value | undefined;
   }
 
   async getMany<Value = string>(keys: string[]): Promise<(Value | undefined)[]> {
-    const values = await this.#bucket.getMany(keys.map((key) => this.#prefix + key));
-    return values as (Value | undefined)[];
+    return mapConcurrent(keys, (key) => this.get<Value>(key));
   }
 
   /** `ttl` is in milliseconds. */

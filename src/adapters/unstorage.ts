@@ -3,7 +3,7 @@ import type { Bucket } from "../client/api/bucket.ts";
 import type { Buckets } from "../client/api/buckets.ts";
 import { checkNames, invalidOption } from "../client/request/call-options.ts";
 import { bytes, encodeWith, text } from "../client/request/codec.ts";
-import { putWithTtl, selectBucket, toTtlMs } from "./adapter-bucket.ts";
+import { getPlainValue, putWithTtl, selectBucket, toTtlMs } from "./adapter-bucket.ts";
 
 /** Options of the driver, and of a single write, which takes precedence. */
 export interface GrammeDriverOptions {
@@ -61,10 +61,10 @@ export function grammeDriver(
     getInstance: () => bucket,
     hasItem: (key) => bucket.has(key),
     getItem: async (key) => {
-      const value = await bucket.get(key);
+      const value = await getPlainValue(bucket, key);
       return value === undefined ? null : DECODER.decode(value);
     },
-    getItemRaw: async (key) => (await bucket.get(key)) ?? null,
+    getItemRaw: async (key) => (await getPlainValue(bucket, key)) ?? null,
     setItem: set,
     setItemRaw: set,
     removeItem: async (key) => void (await bucket.delete(key)),

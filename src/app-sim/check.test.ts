@@ -157,3 +157,9 @@ test("checkApplication: rejects invalid applications, options and plans", async 
     await assert.rejects(call, { code: "INVALID_ARGUMENT", message });
   }
 });
+
+test("replayApplication: finishes while fake timers are installed", async (t) => {
+  t.mock.timers.enable({ apis: ["setImmediate", "setTimeout"] });
+  const step = { kind: "run", client: "c1", operation: "visit", node: "n1", seed: 1 } as const;
+  assert.match(await replayApplication(visits("counter"), { seed: 1, steps: [step] }), /adds 1/);
+});

@@ -165,6 +165,11 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
     ["nodes[].casRecovering"],
   ],
   [
+    "test/end-to-end/cluster-view",
+    "cluster view: reports a paused node, its hints, and the recovery",
+    ["nodes[].blockedHints"],
+  ],
+  [
     "test/end-to-end/cli-tombstones",
     "tombstones: stay while a member is down, and status names that member",
     [

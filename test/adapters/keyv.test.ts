@@ -67,3 +67,11 @@ test("a TTL of more than 100 years is shortened", async () => {
   await keyv.set("a", 1, Number.MAX_SAFE_INTEGER);
   assert.equal(await keyv.get("a"), 1);
 });
+
+test("a collection reads as missing, so it does not fail getMany", async () => {
+  await using db = await open({ memory: true });
+  const adapter = new KeyvGramme(db);
+  await adapter.set("k", "v");
+  await db.bucket("keyv", text).set("/tags").add("a");
+  assert.deepEqual(await adapter.getMany(["k", "tags"]), ["v", undefined]);
+});

@@ -67,3 +67,12 @@ test("rejects invalid options", async () => {
   assert.throws(() => grammeDriver(db, { base: "a" } as never), /unknown option base/);
   assert.throws(() => grammeDriver(db, { ttl: -1 }), /ttl must be at least 0/);
 });
+
+test("a collection reads as null, so it does not fail a snapshot", async () => {
+  await using db = await open({ memory: true });
+  const storage = createStorage({ driver: grammeDriver(db) });
+  await storage.setItem("k", "v");
+  await db.bucket("unstorage", bytes).set("tags").add("a");
+  assert.equal(await storage.getItemRaw("tags"), null);
+  assert.deepEqual({ ...(await snapshot(storage, "")) }, { k: "v", tags: null });
+});

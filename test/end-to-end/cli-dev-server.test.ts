@@ -10,7 +10,7 @@ import { after, before, test } from "node:test";
 import { gramme } from "../support/cli.ts";
 import { DevConsole } from "../support/dev-console.ts";
 import { eventually } from "../support/eventually.ts";
-import { at, untilFree } from "../support/ports.ts";
+import { at, freeBasePort, untilFree } from "../support/ports.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "gramme-dev-"));
 let dev: DevConsole;
@@ -112,4 +112,32 @@ test("dev server: the next run follows added and removed nodes, even after a kil
     dev = await DevConsole.start(["--data-dir", dir], dev.basePort);
   });
   assert.equal(await put("nodes/n3/", "?w=all"), 204);
+});
+
+test("dev server: an action waits for the startup, and the console outlives all nodes", async () => {
+  const port = await freeBasePort(9);
+  const killing = eventually(
+    "the console accepts an action",
+    async () => {
+      const response = await fetch(`http://${at(port + 8)}/v1/dev/actions`, {
+        method: "POST",
+        headers: { "content-type": "application/json" },
+        body: JSON.stringify({ kind: "kill", node: "n0" }),
+      });
+      assert.equal(response.status, 200, await response.text());
+    },
+    30_000,
+  );
+  const single = await DevConsole.start(["--memory", "--nodes", "1"], port);
+  try {
+    await killing;
+    await single.perform({ kind: "restart", node: "n0" });
+    await single.untilState("n0", "running");
+    process.kill((await single.view()).nodes[0]!.pid!, "SIGKILL");
+    await single.untilState("n0", "stopped");
+    await single.perform({ kind: "restart", node: "n0" });
+    await single.untilState("n0", "running");
+  } finally {
+    await single.running.stop();
+  }
 });

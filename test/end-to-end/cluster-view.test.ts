@@ -90,6 +90,14 @@ test("cluster view: concurrent callers share one query", async () => {
   assert.ok(new Set(views.map(({ time }) => time)).size <= 2);
 });
 
+test("cluster view: an admin command discards the shared result", async () => {
+  for (const allNodes of [false, true]) {
+    const earlier = await call<ClusterView>("cluster");
+    await call("hints/deliver", { allNodes });
+    assert.ok((await call<ClusterView>("cluster")).time > earlier.time);
+  }
+});
+
 test("cluster view: locate agrees with the CLI, and a plan shows what moves", async () => {
   await cli("put", "secret-key", "v", "-w", "all");
   const found = await call<KeyLocation>("locate/default/secret-key");
@@ -120,7 +128,9 @@ test("cluster view: reports a paused node, its hints, and the recovery", async (
   assert.match(hints[0]!.reason, /^Delivery waits until n[01] can reach n2\.$/);
   const status = JSON.parse(await cli("status", "--json", "--timeout", "1500")) as {
     summary: ClusterSummary;
+    nodes: readonly { blockedHints?: number }[];
   };
+  assert.ok(status.nodes.some(({ blockedHints }) => blockedHints === 1));
   assert.deepEqual(status.summary.verdict, verdict);
   assert.deepEqual(await call("hints/deliver", { allNodes: true }), {
     remaining: 1,

@@ -46,7 +46,7 @@ export function defineStatus(command: Command): void {
         : undefined;
       const change = view?.changeDocument ?? null;
       const responses = nodes.filter((node) => node.state !== "down");
-      const summary = summarizeCluster(layout, responses);
+      const summary = summarizeCluster(layout, responses, new Date().toISOString());
       if (flags.json) {
         return printJson({ ...clusterDocument(layout, nodes, pairs), summary, change });
       }

@@ -31,6 +31,7 @@ export class DevCluster {
   readonly #options: DevClusterOptions;
   readonly #load: DevLoad = new DevLoad();
   #cutLinks: readonly DevLink[] = [];
+  #ready: Promise<void> = Promise.resolve();
   #lastAction: Promise<unknown> = Promise.resolve();
 
   constructor(options: DevClusterOptions) {
@@ -42,6 +43,13 @@ export class DevCluster {
       this.#appendNode();
     }
     if (options.canCutLinks) void this.#setCutLinks([]);
+  }
+
+  /** Starts the nodes, and waits until the cluster is ready. */
+  start(onExit: (node: DevNode, status: string) => void): Promise<void> {
+    this.local.start(onExit);
+    this.#ready = this.local.ready();
+    return this.#ready;
   }
 
   view(): DevView {
@@ -72,8 +80,9 @@ export class DevCluster {
       .sort((a, b) => rank(a) - rank(b));
   }
 
+  /** Waits for the startup first, because its readiness check needs every node and link. */
   perform(action: DevAction): Promise<void> {
-    const done = this.#lastAction.then(() => this.#perform(action));
+    const done = this.#lastAction.then(() => this.#ready).then(() => this.#perform(action));
     this.#lastAction = done.catch(() => {});
     return done;
   }

@@ -156,6 +156,7 @@ async function dev(cluster: DevCluster, flags: DevFlags, ports: GatewayPorts): P
   const reasons = [waitForStopSignal(), control.stopRequested];
   if (foreground !== undefined) reasons.push(foreground.interrupted);
   const stopped = Promise.race(reasons).then(() => "stopped" as const);
+  let server: DevServer | undefined;
   let isReady = false;
   let onEnded = (): void => {};
   const ended = new Promise<void>((resolve) => (onEnded = resolve));
@@ -163,17 +164,16 @@ async function dev(cluster: DevCluster, flags: DevFlags, ports: GatewayPorts): P
     if (!isReady) return;
     printStderr(`${colorize("red", id, process.stderr)} exited (${status}). Restart it with:`);
     printStderr(`  ${commandLine}`);
-    if (local.nodes.every(({ state }) => state === "stopped")) onEnded();
+    // The console can restart the nodes, and shows why one failed.
+    if (server === undefined && local.nodes.every(({ state }) => state === "stopped")) onEnded();
   };
-  let server: DevServer | undefined;
   try {
     if (ports.consolePort !== undefined) {
       const { DevServer: Server } = await import("./dev-server.ts");
       server = await Server.listen(ports.consolePort, cluster);
       print(`Open the console: ${colorize("bold", server.url, process.stdout)}\n`);
     }
-    local.start(onExit);
-    if ((await Promise.race([local.ready(), stopped])) === "stopped") return;
+    if ((await Promise.race([cluster.start(onExit), stopped])) === "stopped") return;
     isReady = true;
     printReady(local.addresses, flags, ports);
     foreground?.release();

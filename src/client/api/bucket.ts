@@ -323,7 +323,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
 
   /**
    * Returns the values of several keys, in the order of `keys`. Each key is read separately, so the
-   * result is not a snapshot. The call fails if any read fails.
+   * result is not a snapshot. The call fails if any read fails, such as that of a set or map.
    *
    * @example
    * ```ts

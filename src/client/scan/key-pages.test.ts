@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Key } from "../../core/model/ring/key.ts";
+import { unavailable } from "../../core/retry/call-outcome.ts";
 import { KeyPages } from "./key-pages.ts";
 import { HASH_END, hashOf, KeyUnion } from "./key-union.ts";
 import { OWNERS, FakeRows } from "./fake-rows.test.ts";
@@ -70,6 +71,31 @@ test("key pages: counts keys", async () => {
     (await pages.count({ bucket: "b", isCoordinator: ([first]) => first === OWNERS[1] })).count,
     0,
   );
+});
+
+test("key pages: concurrent bucket listings share a sample, but not their filters", async () => {
+  const { rows } = rowsWith(5);
+  const pages = new KeyPages(rows);
+  await pages.buckets(false, () => true);
+  const requestsOfOne = rows.requests.splice(0).length;
+  const both = await Promise.all([true, false].map((is) => pages.buckets(false, () => is)));
+  assert.deepEqual(
+    both.map(({ names }) => names),
+    [["b"], []],
+  );
+  assert.equal(rows.requests.length, requestsOfOne);
+});
+
+test("key pages: a bucket listing continues after an unavailable partition", async () => {
+  const rows = new FakeRows();
+  const keys = Array.from({ length: 50 }, (_, index) => `b${index}/k` as Key);
+  for (const key of keys) rows.put(key, OWNERS);
+  const copy = rows.copy.bind(rows);
+  rows.copy = async (node, request) =>
+    "partition" in request && request.partition === 0 ? unavailable("down") : copy(node, request);
+  const { names, isComplete } = await new KeyPages(rows).buckets(false, () => true);
+  const reachable = keys.filter((key) => rows.layout().partitioner.of(key) !== 0);
+  assert.deepEqual([names.length, isComplete], [reachable.length, false]);
 });
 
 test("key union: keeps the lowest hashes when full, and reports where to resume", () => {

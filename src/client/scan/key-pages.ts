@@ -65,6 +65,11 @@ export interface BucketListing {
   readonly isComplete: boolean;
 }
 
+interface KeySample {
+  readonly keys: readonly Key[];
+  readonly isComplete: boolean;
+}
+
 /** Lists the keys of a partition, starting at a hash. */
 type ListKeys = (partition: number, from: number) => Promise<KeyUnion>;
 
@@ -89,6 +94,8 @@ export class KeyPages {
   readonly #calls: RetryingCalls;
   readonly #partitions: PartitionKeys;
   readonly #readAhead: ReadAheadCache = new ReadAheadCache();
+  /** The running samples of `buckets`, by `isCas`. */
+  readonly #bucketSamples: Map<boolean, Promise<KeySample>> = new Map();
 
   constructor(backend: RowBackend) {
     this.#backend = backend;
@@ -116,24 +123,28 @@ export class KeyPages {
   /** Counts keys, exactly for small buckets or if `mustBeExact` is set. Rejects like `page`. */
   async count(query: KeyQuery, mustBeExact = false): Promise<KeyCount> {
     let count = 0;
-    const share = await this.#sample(query, mustBeExact, () => count++);
+    const share = await this.#sample(this.#listing(query), mustBeExact, () => count++);
     return { count: Math.round(count / share), isExact: share === 1 };
   }
 
   /**
    * Lists the buckets that have a key for which `isVisible` returns true. There is no index of
    * buckets, so it reads the same bounded sample as `count`, from whichever replicas respond.
+   * Concurrent callers share one sample.
    */
   async buckets(isCas: boolean, isVisible: (key: Key) => boolean): Promise<BucketListing> {
+    let sample = this.#bucketSamples.get(isCas);
+    if (sample === undefined) {
+      sample = this.#sampleAllBuckets(isCas).finally(() => this.#bucketSamples.delete(isCas));
+      this.#bucketSamples.set(isCas, sample);
+    }
+    const { keys, isComplete } = await sample;
     const names = new Set<string>();
-    const query = { bucket: "", isBucketPrefix: true, r: "one", isCas } as const;
-    const share = await this.#sample(query, false, (key) => {
-      if (isVisible(key)) names.add(bucketOf(key));
-    }).catch((error: unknown) => {
-      if (error instanceof ScanFailure) return 0;
-      throw error;
-    });
-    return { names: [...names].sort(), isComplete: share === 1 };
+    for (const key of keys) {
+      const name = bucketOf(key);
+      if (!names.has(name) && isVisible(key)) names.add(name);
+    }
+    return { names: [...names].sort(), isComplete };
   }
 
   /** Returns the cursor that resumes at this key and the other keys with its hash. */
@@ -145,9 +156,23 @@ export class KeyPages {
     return this.#backend.layout().partitionCount * HASH_END;
   }
 
+  /** Skips the partitions that cannot be listed. */
+  async #sampleAllBuckets(isCas: boolean): Promise<KeySample> {
+    const list = this.#listing({ bucket: "", isBucketPrefix: true, r: "one", isCas });
+    let hasSkipped = false;
+    const listOrSkip: ListKeys = (partition, from) =>
+      list(partition, from).catch((error: unknown) => {
+        if (!(error instanceof ScanFailure)) throw error;
+        hasSkipped = true;
+        return new KeyUnion(from);
+      });
+    const keys: Key[] = [];
+    const share = await this.#sample(listOrSkip, false, (key) => keys.push(key));
+    return { keys, isComplete: share === 1 && !hasSkipped };
+  }
+
   /** Visits all keys of some partitions, and returns the fraction of partitions that it read. */
-  async #sample(query: KeyQuery, readsAll: boolean, visit: (key: Key) => void): Promise<number> {
-    const list = this.#listing(query);
+  async #sample(list: ListKeys, readsAll: boolean, visit: (key: Key) => void): Promise<number> {
     const { partitionCount } = this.#backend.layout();
     let count = 0;
     let read = 0;

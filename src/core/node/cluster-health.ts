@@ -11,11 +11,21 @@ import type { NodeStatus, PeerStatus } from "./status.ts";
 /** The part of a member's status that the verdict depends on. */
 export type MemberSignals = Pick<
   NodeStatus,
-  "id" | "state" | "quorum" | "hints" | "refillingPartitions" | "casRecovering"
+  | "id"
+  | "state"
+  | "quorum"
+  | "hints"
+  | "blockedHints"
+  | "refillingPartitions"
+  | "casRecovering"
+  | "certificateExpiresAt"
 > & {
   readonly peers: readonly Pick<PeerStatus, "id" | "state" | "lastSeenMs">[];
   readonly memory: Pick<NodeStatus["memory"], "rowBytes" | "rowBytesMax">;
-  readonly load: { readonly disk: Pick<NodeStatus["load"]["disk"], "isDegraded"> };
+  readonly load: {
+    readonly disk: Pick<NodeStatus["load"]["disk"], "isDegraded">;
+    readonly shares: readonly { readonly writeStall: number }[];
+  };
 };
 
 type Link = readonly [string, string];
@@ -35,9 +45,18 @@ export interface ClusterHealth {
 }
 
 const NAMES_MAX = 5;
+/** A slow replica causes hints in normal operation, so a node may be delivering this many. */
+const ROUTINE_HINTS_MAX = 100;
 
-/** `responses` holds the members that responded. No other member counts as usable. */
-export function assessCluster(layout: Layout, responses: readonly MemberSignals[]): ClusterHealth {
+/**
+ * `responses` holds the members that responded. No other member counts as usable. `isoTime` is the
+ * current time in ISO 8601 format.
+ */
+export function assessCluster(
+  layout: Layout,
+  responses: readonly MemberSignals[],
+  isoTime: string,
+): ClusterHealth {
   const byId = new Map(responses.map((member) => [member.id, member]));
   const lastSeen = new Map<string, number>();
   const connected = new Set<string>();
@@ -64,7 +83,8 @@ export function assessCluster(layout: Layout, responses: readonly MemberSignals[
   const reasons = [
     ...memberReasons(members),
     ...linkReasons(missing, linksDown),
-    ...capacityReasons(running),
+    ...faultReasons(running, isoTime),
+    ...hintReasons(running),
   ];
   const verdict = verdictOf(layout, unavailablePartitions.length, reasons);
   return { verdict, quorum, unavailablePartitions, members, linksDown };
@@ -95,7 +115,14 @@ function missingLinks(running: readonly MemberSignals[]): ReadonlyMap<string, Re
   return missing;
 }
 
-/** A partition is available if one of its replicas reaches a quorum of replicas that have it. */
+function isFull({ memory }: MemberSignals): boolean {
+  return memory.rowBytes >= memory.rowBytesMax;
+}
+
+/**
+ * A partition is available if one of its replicas reaches a quorum of replicas that have it, and a
+ * quorum that accepts writes. While it moves, writes also need a quorum of its co-owners.
+ */
 function findUnavailable(
   layout: Layout,
   quorum: number,
@@ -103,12 +130,21 @@ function findUnavailable(
   missing: ReadonlyMap<string, ReadonlySet<string>>,
 ): readonly number[] {
   const lacks = new Map(running.map((each) => [each.id, new Set(each.refillingPartitions)]));
+  const writable = new Set(running.filter((each) => !isFull(each)).map(({ id }) => id));
+  const acceptsWrites = (id: string): boolean => writable.has(id);
   const unavailable: number[] = [];
   for (let partition = 0; partition < layout.partitionCount; partition++) {
-    const owners = layout.owners(partition).filter((id) => lacks.has(id));
-    const usable = owners.filter((id) => !lacks.get(id)!.has(partition));
-    const hasQuorum = owners.some((coordinator) => {
-      return usable.filter((id) => !missing.get(coordinator)!.has(id)).length >= quorum;
+    const { owners, coOwners } = layout.holders(partition);
+    const readers = owners.filter((id) => lacks.get(id)?.has(partition) === false);
+    const writers = owners.filter(acceptsWrites);
+    const hasQuorum = writers.some((coordinator) => {
+      const reached = (ids: readonly string[]): number =>
+        ids.filter((id) => !missing.get(coordinator)!.has(id)).length;
+      return (
+        reached(readers) >= quorum &&
+        reached(writers) >= quorum &&
+        reached(coOwners.filter(acceptsWrites)) >= Math.min(quorum, coOwners.length)
+      );
     });
     if (!hasQuorum) unavailable.push(partition);
   }
@@ -152,17 +188,25 @@ function linkReasons(
   ];
 }
 
-function capacityReasons(running: readonly MemberSignals[]): readonly string[] {
-  const full = running.filter(({ memory }) => memory.rowBytes >= memory.rowBytesMax);
+function faultReasons(running: readonly MemberSignals[], isoTime: string): readonly string[] {
+  const full = running.filter(isFull);
+  const stalling = running.filter(({ load }) => load.shares.some((each) => each.writeStall > 0));
+  const expired = running.filter(({ certificateExpiresAt: at }) => at !== null && at < isoTime);
   const slow = running.filter(({ load }) => load.disk.isDegraded);
   const recovering = running.filter(({ casRecovering }) => casRecovering);
-  const hints = running.reduce((sum, member) => sum + member.hints, 0);
   return [
     ...sentence(full, "out of memory and rejecting writes"),
+    ...sentence(stalling, "slowing down writes because of a growing backlog"),
+    ...sentence(expired, "using an expired certificate"),
     ...sentence(slow, "writing to a slow disk"),
     ...sentence(recovering, "recovering the state of cas buckets"),
-    ...(hints > 0 ? [`Hinted handoff has yet to deliver ${formatCount(hints, "hint")}.`] : []),
   ];
+}
+
+function hintReasons(running: readonly MemberSignals[]): readonly string[] {
+  if (!running.some((each) => each.blockedHints > 0 || each.hints > ROUTINE_HINTS_MAX)) return [];
+  const hints = running.reduce((sum, member) => sum + member.hints, 0);
+  return [`Hinted handoff has yet to deliver ${formatCount(hints, "hint")}.`];
 }
 
 function verdictOf(layout: Layout, unavailable: number, reasons: string[]): ClusterVerdict {

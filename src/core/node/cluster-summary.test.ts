@@ -1,21 +1,25 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { balancedPlacement } from "../model/ring/balanced-placement.ts";
+import { holdersOf, TRANSFERRING } from "../model/ring/layout-change.ts";
 import { Layout } from "../model/ring/layout.ts";
 import { nodeId } from "../model/ring/node-id.ts";
 import { planLayout } from "../model/ring/placement.ts";
 import { type ClusterSummary, type MemberActivity, summarizeCluster } from "./cluster-summary.ts";
 
+const NOW = "2030-01-01T00:00:00.000Z";
 const NONE = { count: 0, totalMs: 0 };
 const IDLE = {
   state: "running",
   quorum: 2,
   bytes: 0,
   hints: 0,
+  blockedHints: 0,
+  certificateExpiresAt: null,
   refillingPartitions: [],
   casRecovering: false,
   memory: { rowBytes: 0, rowBytesMax: 1 },
-  load: { disk: { isDegraded: false } },
+  load: { disk: { isDegraded: false }, shares: [] },
   requests: { reads: 0, writes: 0, failed: 0, readLatency: NONE, writeLatency: NONE },
   log: null,
   peers: [],
@@ -28,7 +32,7 @@ function summarize(...states: readonly (Partial<MemberActivity> | null)[]): Clus
   const layout = planLayout(balancedPlacement, head);
   assert.ok(layout instanceof Layout);
   const members = states.flatMap((state, i) => (state ? { ...IDLE, id: `n${i}`, ...state } : []));
-  return summarizeCluster(layout, members);
+  return summarizeCluster(layout, members, NOW);
 }
 
 test("cluster summary: a partition needs a quorum of replicas that are up and refilled", () => {
@@ -81,6 +85,33 @@ test("cluster summary: cut links degrade the cluster, although every node respon
       ["unavailable", 16, "n0, n1 and n2 are running, but cut off from all other nodes."],
     ],
   );
+});
+
+test("cluster summary: full nodes do not count toward the write quorum", () => {
+  const full = { memory: { rowBytes: 1, rowBytesMax: 1 } };
+  assert.equal(summarize({}, {}, full).verdict.level, "degraded");
+  assert.equal(summarize({}, full, full).partitionsWithoutQuorum, 16);
+});
+
+test("cluster summary: a moving partition also needs a quorum of its co-owners", () => {
+  const ids = ["n0", "n1", "n2", "n3", "n4"].map(nodeId);
+  const holders = holdersOf(ids.slice(0, 3), ids.slice(2), TRANSFERRING);
+  const layout = { nodes: ids.map((id) => ({ id })), partitionCount: 1, holders: () => holders };
+  const withoutQuorum = (up: number): number => {
+    const members = ids.slice(0, up).map((id) => ({ ...IDLE, id }));
+    return summarizeCluster(layout as unknown as Layout, members, NOW).partitionsWithoutQuorum;
+  };
+  assert.deepEqual([withoutQuorum(3), withoutQuorum(4)], [1, 0]);
+});
+
+test("cluster summary: stalls, expired certificates and blocked or many hints are reasons", () => {
+  const reasonsOf = (state: Partial<MemberActivity>): string =>
+    summarize(state, {}, {}).verdict.reasons.join(" ");
+  assert.match(reasonsOf({ load: { ...IDLE.load, shares: [{ writeStall: 0.1 }] } }), /slowing/);
+  assert.match(reasonsOf({ certificateExpiresAt: "2029-12-31T00:00:00.000Z" }), /expired/);
+  assert.match(reasonsOf({ hints: 1, blockedHints: 1 }), /deliver 1 hint/);
+  assert.match(reasonsOf({ hints: 101 }), /deliver 101 hints/);
+  assert.equal(reasonsOf({ hints: 100, certificateExpiresAt: "2030-01-02T00:00:00.000Z" }), "");
 });
 
 test("cluster summary: a silent node that has connections is not reported as down", () => {

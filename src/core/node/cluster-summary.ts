@@ -50,8 +50,9 @@ export interface ClusterSummary extends ActivityTotals {
 export function summarizeCluster(
   layout: Layout,
   responses: readonly MemberActivity[],
+  isoTime: string,
 ): ClusterSummary {
-  const health = assessCluster(layout, responses);
+  const health = assessCluster(layout, responses, isoTime);
   const members = health.members.map(({ id, state, lastSeenMs }) => {
     return { id, isUp: state === "up" || state === "refilling", lastSeenMs };
   });

@@ -160,6 +160,8 @@ export interface NodeStatus {
   readonly memory: MemoryStatus;
   /** Number of hints stored for unavailable replicas, one per key and target. */
   readonly hints: number;
+  /** The part of `hints` whose target is unreachable, or did not accept the last delivery. */
+  readonly blockedHints: number;
   /** Anti-entropy progress. */
   readonly repair: AntiEntropyStatus;
   /** The current load, and how much background work is throttled. */

@@ -58,7 +58,7 @@ export async function callAllNodes(
   const target = "target" in valid ? valid.target : undefined;
   let remaining = 0;
   const unreachable: string[] = [];
-  for (const { node, report } of await monitor.callAll(method, valid)) {
+  for (const { node, report } of await monitor.commandAll(method, valid)) {
     if (report === undefined) unreachable.push(node.id);
     else if ("pending" in report) remaining += pendingPairCount(report);
     else remaining += countHints(report, target);

@@ -3,7 +3,8 @@
  * `gramme status`, so it reaches a member behind a cut link through another member.
  *
  * All callers share one recent result. The result is reused for longer in a larger cluster, so that
- * the CPU share of a polling console does not grow with the number of nodes or partitions.
+ * the CPU share of a polling console does not grow with the number of nodes or partitions. A new
+ * layout epoch or an admin command discards the result.
  */
 import { type LocalNodeRows, MemberRows } from "../../client/remote/member-rows.ts";
 import { type NodeReply, queryAllNodes } from "../../client/remote/query-all-nodes.ts";
@@ -62,8 +63,8 @@ export class ClusterMonitor {
   }
 
   async summary(): Promise<ClusterSummary> {
-    const { layout, statuses } = await this.#poll();
-    return summarizeCluster(layout, statuses);
+    const { layout, statuses, time } = await this.#poll();
+    return summarizeCluster(layout, statuses, new Date(time).toISOString());
   }
 
   async view(): Promise<ClusterView> {
@@ -75,8 +76,22 @@ export class ClusterMonitor {
     return this.#events();
   }
 
-  /** Calls an admin method on every member, including this node. */
-  callAll<Method extends AdminMethod>(
+  /** Runs an admin command on every member, including this node. */
+  async commandAll<Method extends AdminMethod>(
+    method: Method,
+    params: AdminParams<Method>,
+  ): Promise<readonly NodeReply<AdminResult<Method>>[]> {
+    const replies = await this.#callAll(method, params);
+    // A poll may have reached another member before the command did.
+    this.#node.host.adminCommandCount++;
+    return replies;
+  }
+
+  close(): Promise<void> {
+    return this.#members.close();
+  }
+
+  #callAll<Method extends AdminMethod>(
     method: Method,
     params: AdminParams<Method>,
   ): Promise<readonly NodeReply<AdminResult<Method>>[]> {
@@ -85,10 +100,6 @@ export class ClusterMonitor {
       if (id === host.id) return createAdminHandlers(host)[method](params);
       return this.#members.admin(id, method, params, this.#timeoutFor(id));
     });
-  }
-
-  close(): Promise<void> {
-    return this.#members.close();
   }
 
   #timeoutFor(id: NodeId): number {
@@ -103,7 +114,7 @@ export class ClusterMonitor {
       queryAllNodes<NodeStatus>(layout.nodes, async (id) =>
         id === node.host.id ? node.status() : this.#members.status(id, this.#timeoutFor(id)),
       ),
-      this.callAll("work.status", {}),
+      this.#callAll("work.status", {}),
     ]);
     const statuses = replies.flatMap(({ report }) => report ?? []);
     const connected = new Set<string>();
@@ -120,22 +131,25 @@ export class ClusterMonitor {
 
   async #fetchEvents(): Promise<readonly EventEntry[]> {
     const share = Math.ceil(EVENTS_FETCHED / this.#node.host.layout().nodes.length);
-    const replies = await this.callAll("events.list", { limit: Math.min(EVENTS_MAX, share) });
+    const replies = await this.#callAll("events.list", { limit: Math.min(EVENTS_MAX, share) });
     return mergeEvents(replies.map(({ report }) => report?.events ?? []));
   }
 
   /** Returns a function whose callers share a query that is running or recent. */
   #shared<Result>(query: () => Promise<Result>): () => Promise<Result> {
-    let latest: Promise<Result> | undefined;
-    let expiresAt = 0;
+    let latest: { result: Promise<Result>; version: string; expiresAt: number } | undefined;
     return () => {
       const now = performance.now();
-      if (latest !== undefined && now < expiresAt) return latest;
-      const { nodes, partitionCount } = this.#node.host.layout();
+      const { host } = this.#node;
+      const { epoch, nodes, partitionCount } = host.layout();
+      const version = `${epoch} ${host.adminCommandCount}`;
+      if (latest?.version === version && now < latest.expiresAt) return latest.result;
       const reuseMs = nodes.length * REUSE_MS_PER_NODE + partitionCount * REUSE_MS_PER_PARTITION;
-      expiresAt = Number.POSITIVE_INFINITY;
-      latest = query().finally(() => (expiresAt = now + Math.max(REUSE_MS_MIN, reuseMs)));
-      return latest;
+      const entry = { result: query(), version, expiresAt: Number.POSITIVE_INFINITY };
+      const setExpiry = (): void => void (entry.expiresAt = now + Math.max(REUSE_MS_MIN, reuseMs));
+      void entry.result.then(setExpiry, setExpiry);
+      latest = entry;
+      return entry.result;
     };
   }
 }

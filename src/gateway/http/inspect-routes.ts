@@ -63,8 +63,11 @@ export const INSPECT_ROUTES: readonly Route[] = [
   },
 ];
 
-async function listBuckets({ access, pages }: RouteContext): Promise<BucketsDocument> {
+async function listBuckets(ctx: RouteContext): Promise<BucketsDocument> {
+  const { access, pages } = ctx;
   if (access !== undefined) assertWithinRate(access);
+  const canRead = ctx.grants().grants.some((grant) => grant.startsWith("read "));
+  if (!canRead) return { buckets: [], isComplete: true };
   const isVisible = (key: Key): boolean => access?.checkPermission("read", key) === undefined;
   const plain = await pages.buckets(false, isVisible);
   const cas = await pages.buckets(true, isVisible);

@@ -44,6 +44,11 @@ const CONTROL_RETRIES_MAX = 50;
 const CONTROL_RETRY_MS = 50;
 
 export function createAdminHandlers(host: Host): AdminHandlers {
+  /** Counts a command that has run. The layout commands need no count, as they change the epoch. */
+  const counted = <Result>(result: Result): Result => {
+    host.adminCommandCount++;
+    return result;
+  };
   return {
     "work.status": () => ({
       hints: truncateHints(host.hints({ kind: "list" })),
@@ -53,19 +58,21 @@ export function createAdminHandlers(host: Host): AdminHandlers {
     }),
     "events.list": ({ limit = EVENTS_MAX }) => ({ events: host.recentEvents.list(limit) }),
     "hints.list": () => truncateHints(host.hints({ kind: "list" })),
-    "hints.deliver": ({ target }) => truncateHints(host.hints({ kind: "deliver", target })),
-    "hints.drop": ({ target }) => truncateHints(host.hints({ kind: "drop", target })),
+    "hints.deliver": ({ target }) =>
+      counted(truncateHints(host.hints({ kind: "deliver", target }))),
+    "hints.drop": ({ target }) => counted(truncateHints(host.hints({ kind: "drop", target }))),
     "repair.status": ({ partition }) => host.repair({ kind: "status", partition, from: 0 }),
-    "repair.compare": ({ partition }) => host.repair({ kind: "compare", partition, from: 0 }),
+    "repair.compare": ({ partition }) =>
+      counted(host.repair({ kind: "compare", partition, from: 0 })),
     "repair.list": ({ partition, from }) => host.repair({ kind: "list", partition, from }),
     "cas-recovery.list": () => host.registers.executeRecoveryCommand("list"),
-    "cas-recovery.force": () => host.registers.executeRecoveryCommand("force"),
+    "cas-recovery.force": () => counted(host.registers.executeRecoveryCommand("force")),
     "layout.status": () => truncateLayoutReport(host.layoutReport()),
     "layout.change": (request) => changeLayout(host, request),
     "layout.revert": () => controlChange(host, "revert"),
     "layout.pause": () => controlChange(host, "pause"),
     "layout.resume": () => controlChange(host, "resume"),
-    "upgrade.finalize": () => finalizeUpgrade(host),
+    "upgrade.finalize": () => counted(finalizeUpgrade(host)),
   };
 }
 

@@ -39,7 +39,11 @@ const WAITS_MAX = 5;
 export function describeCluster(poll: ClusterPoll): ClusterView {
   const { layout, servedBy, time, statuses } = poll;
   const { clusterId, epoch, replicas, partitionCount } = layout;
-  const { members, linksDown, ...health } = assessCluster(layout, statuses);
+  const { members, linksDown, ...health } = assessCluster(
+    layout,
+    statuses,
+    new Date(time).toISOString(),
+  );
   const byId = new Map(statuses.map((status) => [status.id, status]));
   const nodes = layout.nodes.map(({ id, address, zone, weight }, index) => {
     const status = byId.get(id);

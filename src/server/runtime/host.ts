@@ -160,6 +160,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   readonly recentEvents: RecentEvents;
   readonly requests: RequestStats = new RequestStats();
   readonly memory: MemoryBudget;
+  /** Grows with each admin command, so that cached reports can be discarded. */
+  adminCommandCount = 0;
   readonly #gate: RequestGate;
   readonly #requestTimeoutMs: number;
   readonly #node: Node;

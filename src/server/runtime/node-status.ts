@@ -43,6 +43,10 @@ export function buildNodeStatus(
   const { keys, bytes } = host.stats();
   const { pairs, verified, oldestMs } = host.repair(REPAIR_STATUS_COMMAND);
   const refill = host.refillReport();
+  const { targets } = host.hints({ kind: "list" });
+  const blocked = targets.filter(
+    ({ state, downMs }) => state === "backing-off" || downMs !== undefined,
+  );
   const { user, system } = process.cpuUsage();
   return {
     id: host.id,
@@ -70,7 +74,8 @@ export function buildNodeStatus(
     cpuMs: Math.round((user + system) / 1_000),
     residentBytes: process.memoryUsage.rss(),
     memory: host.memory.status(),
-    hints: host.hints({ kind: "list" }).targets.reduce((sum, target) => sum + target.keys, 0),
+    hints: targets.reduce((sum, target) => sum + target.keys, 0),
+    blockedHints: blocked.reduce((sum, target) => sum + target.keys, 0),
     repair: { pairs, verified, oldestVerifiedMs: oldestMs ?? null },
     load: host.load(),
     tombstones: host.tombstones(),

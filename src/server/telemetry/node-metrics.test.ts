@@ -142,6 +142,7 @@ function report(n: number): MetricsSnapshot {
       waitingFor: Array.from({ length: n }, () => N2),
     },
     casRecovering: isUp,
+    blockedHints: n,
     isWaitingToStop: false,
     quorum: 1,
     certificateExpiresAt: new Date(n * 1_000).toISOString(),
