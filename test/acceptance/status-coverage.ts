@@ -3,7 +3,7 @@ import { byName, type CoveringTest } from "./covering-test.ts";
 
 export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
   [
-    "src/core/node/cluster-summary",
+    "core/node/cluster-summary",
     "cluster summary: a refilling node is usable for the partitions that it has",
     [
       "summary.verdict.level",
