@@ -1,4 +1,4 @@
-/** The parts that all adapters share: selecting their bucket, reading values, and converting TTLs. */
+/** The parts that all adapters share: selecting their bucket, reading, and converting TTLs. */
 import type { Bucket } from "../client/api/bucket.ts";
 import type { Buckets } from "../client/api/buckets.ts";
 import { invalidOption } from "../client/request/call-options.ts";
