@@ -1,5 +1,5 @@
 /** The navigation and the current view. It polls the cluster's state once for all views. */
-import { useEffect } from "preact/hooks";
+import { useEffect, useMemo } from "preact/hooks";
 import type { ClusterView } from "#src/core/node/cluster-view.ts";
 import type { ApiError } from "./api/client.ts";
 import { ClusterContext, useGrants } from "./api/session.ts";
@@ -30,6 +30,8 @@ const VIEWS = [
 ] as const;
 
 const CLUSTER_INTERVAL_MS = 1_000;
+/** A large cluster caches its view for longer than this. The header then shows the view's time. */
+const FRESH_MS = 3_000;
 
 interface FrameProps {
   /** The error of the last request for the grants, which every token may send. */
@@ -46,6 +48,8 @@ export function Frame({ sessionError, onSignOut }: FrameProps) {
   const allowed = VIEWS.filter(({ name }) => canMonitor || name === "data");
   const current = VIEWS.find(({ name }) => name === view) ?? allowed[0]!;
   const level = cluster.data && LEVELS[error ? "unknown" : cluster.data.verdict.level];
+  const receivedAt = useMemo(() => performance.now(), [cluster.data?.time]);
+  const isOld = performance.now() - receivedAt > FRESH_MS;
   useEffect(() => {
     document.title = `${current.title} · Gramme`;
   }, [current]);
@@ -76,6 +80,7 @@ export function Frame({ sessionError, onSignOut }: FrameProps) {
           {level && (
             <p class="row muted">
               Served by {cluster.data?.servedBy}
+              {isOld && `, as of ${formatTime(cluster.data!.time)}`}
               <Badge tone={level.tone}>{level.label}</Badge>
             </p>
           )}

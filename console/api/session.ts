@@ -29,6 +29,7 @@ export const GrantsContext = createContext(grantsOf({ isTokenRequired: false, gr
 export const ClusterContext = createContext<Polled<ClusterView>>({
   data: undefined,
   error: undefined,
+  isLoading: false,
   refresh: () => {},
 });
 

@@ -7,11 +7,14 @@ export interface Polled<T> {
   readonly data: T | undefined;
   /** The error of the last request, if it failed. */
   readonly error: ApiError | undefined;
+  /** True until the first request after a refresh or a change of path has finished. */
+  readonly isLoading: boolean;
   readonly refresh: () => void;
 }
 
 interface PollState<T> {
   readonly path?: string;
+  readonly refreshes?: number;
   readonly data?: T | undefined;
   readonly error?: ApiError;
 }
@@ -30,11 +33,11 @@ export function usePoll<T>(path: string | undefined, intervalMs?: number): Polle
     const load = async () => {
       try {
         const data = await getJson<T>(path, { timeoutMs: TIMEOUT_MS });
-        if (!stop.signal.aborted) setState({ path, data });
+        if (!stop.signal.aborted) setState({ path, refreshes, data });
       } catch (error) {
         if (stop.signal.aborted) return;
         const kept = (last: PollState<T>) => (last.path === path ? last.data : undefined);
-        setState((last) => ({ path, data: kept(last), error: error as ApiError }));
+        setState((last) => ({ path, refreshes, data: kept(last), error: error as ApiError }));
       }
       if (intervalMs === undefined || stop.signal.aborted) return;
       timer = setTimeout(loadWhenVisible, intervalMs);
@@ -51,5 +54,6 @@ export function usePoll<T>(path: string | undefined, intervalMs?: number): Polle
     };
   }, [path, intervalMs, refreshes]);
   const { data, error } = state.path === path ? state : {};
-  return { data, error, refresh: () => setRefreshes((count) => count + 1) };
+  const isLoading = path !== undefined && (state.path !== path || state.refreshes !== refreshes);
+  return { data, error, isLoading, refresh: () => setRefreshes((count) => count + 1) };
 }

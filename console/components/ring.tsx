@@ -3,6 +3,7 @@
  * first replica. The view box is 400 by 400 with the origin in the center.
  */
 import type { ComponentChildren } from "preact";
+import { useMemo } from "preact/hooks";
 import { nodeColor } from "./node-color.tsx";
 
 interface RingProps {
@@ -11,7 +12,7 @@ interface RingProps {
   /** The replicas of each partition. */
   readonly partitions: readonly (readonly string[])[];
   /** Replicas for which this returns true are drawn faintly. */
-  readonly isFaded?: (node: string, partition: number) => boolean;
+  readonly isFaded?: (node: string) => boolean;
   /** Partitions with a mark outside the ring, by CSS color. */
   readonly marks?: ReadonlyMap<number, string>;
   readonly selected?: number | undefined;
@@ -43,25 +44,36 @@ function sector(partition: number, count: number, inner: number, outer: number):
   return `${outside}L${at(to, inner)}${arc(inner)} 0 ${at(from, inner)}Z`;
 }
 
+/** Sectors of the same color share a path, so thousands of partitions need few elements. */
+function fillSectors(sectors: readonly (readonly [fill: string, path: string])[]) {
+  const paths = new Map<string, string>();
+  for (const [fill, path] of sectors) paths.set(fill, (paths.get(fill) ?? "") + path);
+  return [...paths].map(([fill, path]) => <path key={fill} d={path} style={{ fill }} />);
+}
+
+function drawTracks(partitions: RingProps["partitions"], isFaded: RingProps["isFaded"]) {
+  const width = (OUTER - INNER) / Math.max(1, ...partitions.map(({ length }) => length));
+  const sectors = partitions.flatMap((replicas, partition) =>
+    replicas.map((node, track) => {
+      const color = nodeColor(node);
+      const fill = isFaded?.(node) ? `color-mix(in srgb, ${color} 16%, transparent)` : color;
+      const outer = OUTER - track * width;
+      return [fill, sector(partition, partitions.length, outer - width + 2, outer)] as const;
+    }),
+  );
+  return <g>{fillSectors(sectors)}</g>;
+}
+
 export function Ring(props: RingProps) {
   const { label, partitions, isFaded, marks, selected, position, onSelect, children } = props;
   const count = partitions.length;
-  const width = (OUTER - INNER) / Math.max(1, ...partitions.map(({ length }) => length));
-  // Sectors of the same color share a path, so thousands of partitions need few elements.
-  const paths = new Map<string, string>();
-  const add = (fill: string, path: string) => paths.set(fill, (paths.get(fill) ?? "") + path);
-  for (const [partition, replicas] of partitions.entries()) {
-    for (const [track, node] of replicas.entries()) {
-      const color = nodeColor(node);
-      const faded = `color-mix(in srgb, ${color} 16%, transparent)`;
-      const outer = OUTER - track * width;
-      const path = sector(partition, count, outer - width + 2, outer);
-      add(isFaded?.(node, partition) ? faded : color, path);
-    }
-  }
-  for (const [partition, color] of marks ?? []) {
-    add(color, sector(partition, count, OUTER + 5, OUTER + 10));
-  }
+  // The tracks have up to 50,000 sectors, so a poll or a selection must not draw them again.
+  const nodes = useMemo(() => [...new Set(partitions.flat())], [partitions]);
+  const faded = nodes.filter((node) => isFaded?.(node)).join();
+  const tracks = useMemo(() => drawTracks(partitions, isFaded), [partitions, faded]);
+  const marked = [...(marks ?? [])].map(
+    ([partition, color]) => [color, sector(partition, count, OUTER + 5, OUTER + 10)] as const,
+  );
   const select = (event: MouseEvent) => {
     const box = (event.currentTarget as Element).getBoundingClientRect();
     const x = event.clientX - box.left - box.width / 2;
@@ -70,9 +82,8 @@ export function Ring(props: RingProps) {
   };
   return (
     <svg class="ring" viewBox="-200 -200 400 400" role="img" aria-label={label}>
-      {[...paths].map(([fill, path]) => (
-        <path key={fill} d={path} style={{ fill }} />
-      ))}
+      {tracks}
+      {fillSectors(marked)}
       {selected !== undefined && (
         <path class="ring-selected" d={sector(selected, count, INNER - 1, OUTER + 3)} />
       )}

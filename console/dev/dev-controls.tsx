@@ -1,6 +1,8 @@
 /** The buttons that act on the processes and links of the development cluster. */
 import { useState } from "preact/hooks";
 import type { DevAction, DevLink, DevProcess, DevView } from "#src/cli/shared/dev-api.ts";
+import type { NodeStatus } from "STATUSPATH";
+import { usePoll } from "../api/use-poll.ts";
 import { Badge } from "../components/badge.tsx";
 import { Button } from "../components/button.tsx";
 import { ConfirmDialog } from "../components/confirm-dialog.tsx";
@@ -12,10 +14,18 @@ interface ControlsProps {
   readonly act: (action: DevAction) => void;
 }
 
+interface NodeControlsProps extends ControlsProps {
+  readonly node: DevProcess;
+  readonly isOnDisk: boolean;
+}
+
 const TONES = { running: "good", starting: "info", paused: "warning", stopped: "danger" } as const;
 
 export function DevControls({ view, act }: ControlsProps) {
   const { nodes, isLoadRunning } = view;
+  // All nodes use the same engine. While it is unknown, Kill and Restart ask first.
+  const { data: status } = usePoll<NodeStatus>("v1/status");
+  const isOnDisk = status !== undefined && status.engine !== "memory";
   const links = nodes.flatMap((a, index) =>
     nodes.slice(index + 1).map((b): DevLink => [a.id, b.id]),
   );
@@ -24,7 +34,7 @@ export function DevControls({ view, act }: ControlsProps) {
     <div class="dev-controls">
       <ul class="dev-nodes">
         {nodes.map((node) => (
-          <NodeControls key={node.id} node={node} view={view} act={act} />
+          <NodeControls key={node.id} node={node} isOnDisk={isOnDisk} view={view} act={act} />
         ))}
       </ul>
       {links.length > 0 && (
@@ -67,13 +77,19 @@ export function DevControls({ view, act }: ControlsProps) {
   );
 }
 
-function NodeControls({ node, view, act }: ControlsProps & { readonly node: DevProcess }) {
+function NodeControls({ node, isOnDisk, view, act }: NodeControlsProps) {
   const { id, state, pid, problem } = node;
-  const [isConfirming, setConfirming] = useState(false);
+  const [asked, setAsked] = useState<"kill" | "restart" | "wipe">();
   const links = linksOf(view, id);
   const isIsolated = links.every((link) => isCut(view, link));
+  const start = (action: DevAction) => {
+    const { kind } = action;
+    const mayLoseData = !isOnDisk && state !== "stopped";
+    if (mayLoseData && (kind === "kill" || kind === "restart")) setAsked(kind);
+    else act(action);
+  };
   const button = (label: string, action: DevAction, disabled = false) => (
-    <Button isSmall aria-label={`${label} ${id}`} disabled={disabled} onClick={() => act(action)}>
+    <Button isSmall aria-label={`${label} ${id}`} disabled={disabled} onClick={() => start(action)}>
       {label}
     </Button>
   );
@@ -100,17 +116,28 @@ function NodeControls({ node, view, act }: ControlsProps & { readonly node: DevP
           isSmall
           variant="danger"
           aria-label={`Wipe ${id}`}
-          onClick={() => setConfirming(true)}
+          onClick={() => setAsked("wipe")}
         >
           Wipe
         </Button>
       </div>
-      {isConfirming && (
+      {(asked === "kill" || asked === "restart") && (
+        <ConfirmDialog
+          title={`${asked === "kill" ? "Kill" : "Restart"} ${id}?`}
+          confirmLabel={asked === "kill" ? "Kill the node" : "Restart the node"}
+          onConfirm={() => act({ kind: asked, node: id })}
+          onClose={() => setAsked(undefined)}
+        >
+          With <code>--memory</code>, this deletes the data of {id}. Writes and hints that only {id}{" "}
+          stores are lost.
+        </ConfirmDialog>
+      )}
+      {asked === "wipe" && (
         <ConfirmDialog
           title={`Wipe ${id}?`}
           confirmLabel="Delete its data"
           onConfirm={() => act({ kind: "wipe", node: id })}
-          onClose={() => setConfirming(false)}
+          onClose={() => setAsked(undefined)}
         >
           This kills {id}, deletes its data and starts it again. It then refills from the other
           replicas. Writes and hints that only {id} stores are lost.

@@ -21,9 +21,12 @@ export function Clients(props: Controls & { world: RingSnapshot; choose: (key: s
   const { frame, act, world, choose } = props;
   const { r, w } = world;
   const [client, setClient] = useState("alice");
-  const [node, setNode] = useState("n1");
+  const [chosenNode, setNode] = useState("n1");
   const [key, setKey] = useState("cart");
   const [value, setValue] = useState("milk");
+  const members = world.nodes.filter(({ isMember }) => isMember).map(({ id }) => id);
+  // A node that has joined no longer exists after the session starts over.
+  const node = members.includes(chosenNode) ? chosenNode : members[0]!;
   const request = (kind: "put" | "get" | "delete") => {
     choose(key);
     act(kind === "put" ? { kind, client, node, key, value } : { kind, client, node, key });
@@ -32,7 +35,6 @@ export function Clients(props: Controls & { world: RingSnapshot; choose: (key: s
     event.preventDefault();
     request("put");
   };
-  const members = world.nodes.filter(({ isMember }) => isMember).map(({ id }) => id);
   const levels = oneTo(frame.replicas);
   const isSandbox = frame.steps.length === 0;
   const description = "A write replaces only the versions that its client has seen.";

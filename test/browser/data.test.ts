@@ -61,7 +61,12 @@ browserTest("data: an edit keeps the TTL and a concurrent write", async (page) =
   assert.deepEqual(await page.locator("mark").allTextContents(), ['  "pen"\n', '  "ink"\n']);
   await assertAccessible(page);
   await click(page, "Merge");
+  await page.getByText("Saving replaces all 2 siblings.").waitFor();
+  await click(page, "Save");
+  await click(page.getByRole("dialog", { name: "Replace all 2 siblings?" }), "Cancel");
+  assert.equal((await valuesOf("carts/ada")).length, 2);
   await save(page, '["book","ink","pen"]');
+  await click(page, "Replace siblings");
   await page.getByRole("button", { name: "Edit", exact: true }).waitFor();
   assert.deepEqual(await valuesOf("carts/ada"), ['["book","ink","pen"]']);
   const { ttlMs } = await inspect("carts/ada");

@@ -49,6 +49,7 @@ browserTest(
     await click(page, "Merge");
     await page.getByRole("textbox", { name: /^Value/ }).fill("book, lamp, pen");
     await click(page, "Save");
+    await click(page, "Replace siblings");
     await page.getByRole("button", { name: "Edit", exact: true }).waitFor();
     assert.equal(await (await read()).text(), "book, lamp, pen");
   },

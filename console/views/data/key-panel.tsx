@@ -107,6 +107,7 @@ function KeyCard({ target, loaded: { data: read, error }, onChange }: KeyCardPro
       {step === "edit" && (
         <ValueEditor
           initial={newest?.value ?? ""}
+          siblingCount={siblings.length}
           hasTtl={read!.ttlMs !== null}
           onSave={save}
           onCancel={close}

@@ -3,38 +3,50 @@ import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { TextOrBytes } from "#src/gateway/http/key-documents.ts";
 import { useAction } from "../../api/use-action.ts";
 import { Button } from "../../components/button.tsx";
+import { ConfirmDialog } from "../../components/confirm-dialog.tsx";
 import { Field } from "../../components/field.tsx";
 import { ErrorState } from "../../components/states.tsx";
 import { type Bytes, bytesOf, fromHex, isPlainText, toHex } from "./bytes.ts";
 
 interface ValueEditorProps {
   readonly initial: TextOrBytes;
+  /** The number of values that a save replaces. */
+  readonly siblingCount: number;
   readonly hasTtl: boolean;
   /** `ttlMs` is undefined to keep the expiry time, and Infinity to remove it. */
   readonly onSave: (value: Bytes, ttlMs: number | undefined) => Promise<void>;
   readonly onCancel: () => void;
 }
 
-export function ValueEditor({ initial, hasTtl, onSave, onCancel }: ValueEditorProps) {
+export function ValueEditor(props: ValueEditorProps) {
+  const { initial, siblingCount, hasTtl, onSave, onCancel } = props;
   const [isHex, setIsHex] = useState(!isPlainText(initial));
   const [text, setText] = useState(() =>
     isPlainText(initial) ? initial : toHex(bytesOf(initial)),
   );
   const [ttl, setTtl] = useState("");
+  const [isConfirming, setConfirming] = useState(false);
   const field = useRef<HTMLTextAreaElement>(null);
   useLayoutEffect(() => field.current?.focus(), []);
   const { run, isRunning, error } = useAction();
-  const save = (event: SubmitEvent) => {
-    event.preventDefault();
+  const save = () => {
     const ttlMs = ttl === "" ? undefined : Number(ttl) * 1_000 || Infinity;
     run(async () => onSave(isHex ? fromHex(text) : bytesOf(text), ttlMs));
+  };
+  const submit = (event: SubmitEvent) => {
+    event.preventDefault();
+    if (siblingCount > 1) setConfirming(true);
+    else save();
   };
   const convert = async () => {
     setText(isHex ? textOf(fromHex(text)) : toHex(bytesOf(text)));
     setIsHex(!isHex);
   };
   return (
-    <form class="stack" onSubmit={save}>
+    <form class="stack" onSubmit={submit}>
+      {siblingCount > 1 && (
+        <p>The editor starts with the newest value. Saving replaces all {siblingCount} siblings.</p>
+      )}
       <Field label={isHex ? "Value in hex" : "Value"}>
         <textarea
           ref={field}
@@ -66,6 +78,16 @@ export function ValueEditor({ initial, hasTtl, onSave, onCancel }: ValueEditorPr
           </Button>
         </div>
       </div>
+      {isConfirming && (
+        <ConfirmDialog
+          title={`Replace all ${siblingCount} siblings?`}
+          confirmLabel="Replace siblings"
+          onConfirm={save}
+          onClose={() => setConfirming(false)}
+        >
+          Only the value in the editor is kept. You cannot undo this.
+        </ConfirmDialog>
+      )}
     </form>
   );
 }

@@ -17,8 +17,11 @@ export interface TrafficSample {
 }
 
 const HISTORY_MS = 300_000;
-/** Readings that are further apart, as after a hidden tab, leave a gap in the charts. */
-const INTERVAL_MS_MAX = 15_000;
+/**
+ * Readings that are further apart, as after a hidden tab, leave a gap in the charts. The limit must
+ * exceed the time for which a node caches its view: 18 s with 100 nodes and 16,384 partitions.
+ */
+const INTERVAL_MS_MAX = 120_000;
 const FIRST_BUCKET_MS = 1 / 8;
 
 export const TrafficContext = createContext<readonly TrafficSample[]>([]);
@@ -27,9 +30,11 @@ export function useTrafficHistory(cluster: ClusterView | undefined): readonly Tr
   const last = useRef<{ cluster?: ClusterView; samples: TrafficSample[] }>({ samples: [] });
   return useMemo(() => {
     const { cluster: before, samples } = last.current;
-    if (cluster === undefined || (before && cluster.time <= before.time)) return samples;
+    if (cluster === undefined || cluster.time === before?.time) return samples;
     const recent = samples.filter(({ time }) => time > cluster.time - HISTORY_MS);
-    last.current = { cluster, samples: before ? [...recent, sampleOf(before, cluster)] : [] };
+    // The history restarts if the clock of the serving node steps back.
+    const isLater = before !== undefined && cluster.time > before.time;
+    last.current = { cluster, samples: isLater ? [...recent, sampleOf(before, cluster)] : [] };
     return last.current.samples;
   }, [cluster]);
 }

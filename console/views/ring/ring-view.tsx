@@ -5,11 +5,11 @@ import type { ClusterView, KeyLocation } from "#src/core/node/cluster-view.ts";
 import { useCluster } from "../../api/session.ts";
 import { usePoll } from "../../api/use-poll.ts";
 import { Card } from "../../components/card.tsx";
+import { ChangeCard } from "../../components/change-card.tsx";
 import { formatCount, plural } from "../../components/format.ts";
 import { Ring } from "../../components/ring.tsx";
 import { ErrorState, Loading } from "../../components/states.tsx";
 import { BalanceCard } from "./balance-card.tsx";
-import { ChangeCard } from "./change-card.tsx";
 import { LocateCard } from "./locate-card.tsx";
 
 export function RingView() {
@@ -17,10 +17,10 @@ export function RingView() {
   const layout = usePoll<LayoutView>("v1/layout");
   // The layout is large, so it is loaded again only when it has changed or failed to load.
   const isOutdated =
-    layout.error !== undefined || (layout.data && layout.data.epoch !== cluster?.epoch);
+    layout.error !== undefined || (layout.data && cluster && layout.data.epoch < cluster.epoch);
   useEffect(() => {
-    if (isOutdated) layout.refresh();
-  }, [cluster]);
+    if (isOutdated && !layout.isLoading) layout.refresh();
+  }, [cluster?.time]);
   if (cluster !== undefined && layout.data !== undefined) {
     return <RingContent cluster={cluster} layout={layout.data} />;
   }
@@ -90,7 +90,11 @@ function RingContent({ cluster, layout }: RingContentProps) {
           <BalanceCard layout={layout} highlighted={highlighted} onHighlight={setHighlighted} />
         </div>
       </div>
-      <ChangeCard cluster={cluster} />
+      {cluster.change === null ? (
+        <Card title="Transfers" description="No layout change is in progress." />
+      ) : (
+        <ChangeCard title="Transfers" change={cluster.change} />
+      )}
     </>
   );
 }

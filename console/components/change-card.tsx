@@ -1,12 +1,20 @@
 /** The progress of a layout change, and its transfers in flight. */
-import type { ClusterView, TransferView } from "#src/core/node/cluster-view.ts";
-import { Badge } from "../../components/badge.tsx";
-import { Card } from "../../components/card.tsx";
-import { formatBytes, formatCount } from "../../components/format.ts";
-import { Meter } from "../../components/meter.tsx";
-import { NodeName } from "../../components/node-color.tsx";
-import { Pending } from "../../components/pending.tsx";
-import { type Column, Table } from "../../components/table.tsx";
+import type { ComponentChildren } from "preact";
+import type { ChangeProgress, TransferView } from "#src/core/node/cluster-view.ts";
+import { Badge } from "./badge.tsx";
+import { Card } from "./card.tsx";
+import { formatBytes, formatCount } from "./format.ts";
+import { Meter } from "./meter.tsx";
+import { NodeName } from "./node-color.tsx";
+import { Pending } from "./pending.tsx";
+import { type Column, Table } from "./table.tsx";
+
+interface ChangeCardProps {
+  readonly title: string;
+  readonly change: ChangeProgress;
+  readonly controls?: ComponentChildren;
+  readonly children?: ComponentChildren;
+}
 
 const COLUMNS: readonly Column<TransferView>[] = [
   { header: "Partition", cell: ({ partition }) => partition },
@@ -16,26 +24,25 @@ const COLUMNS: readonly Column<TransferView>[] = [
   { header: "Received", isNumeric: true, cell: ({ bytes }) => formatBytes(bytes) },
 ];
 
-export function ChangeCard({ cluster: { change } }: { readonly cluster: ClusterView }) {
-  if (change === null) {
-    return <Card title="Transfers" description="No layout change is in progress." />;
-  }
+export function ChangeCard({ title, change, controls, children }: ChangeCardProps) {
   const { waiting, transferring, draining, moved } = change.stages;
   const total = waiting + transferring + draining + moved;
   return (
     <Card
-      title="Transfers"
+      title={title}
       description={`${formatCount(moved)} of ${formatCount(total)} partitions have moved.`}
       actions={
         <>
           {change.joining.length > 0 && <span>Joining: {change.joining.join(", ")}</span>}
           {change.leaving.length > 0 && <span>Leaving: {change.leaving.join(", ")}</span>}
           {change.isPaused && <Badge tone="warning">paused</Badge>}
+          {controls}
         </>
       }
     >
       <Meter label="Partitions moved" fraction={moved / total} />
       <Pending work={change} />
+      {children}
       {change.transfers.length > 0 && (
         <Table
           label="Transfers in flight"
