@@ -2,6 +2,7 @@
 
 const COUNT = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
 const SHORT = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
+const DATE_TIME = new Intl.DateTimeFormat("sv", { dateStyle: "short", timeStyle: "medium" });
 const BYTE_UNITS = ["B", "KiB", "MiB", "GiB", "TiB"];
 
 export function formatCount(count: number): string {
@@ -40,6 +41,11 @@ export function formatAgo(ms: number): string {
 /** Formats milliseconds since the Unix epoch as the local time of day. */
 export function formatTime(epochMs: number): string {
   return new Date(epochMs).toLocaleTimeString("en-GB");
+}
+
+/** Formats milliseconds since the Unix epoch in local time, as in 2025-01-31 14:05:09. */
+export function formatDateTime(epochMs: number): string {
+  return DATE_TIME.format(epochMs);
 }
 
 /** Capitalizes a message of the API and ends it with a period. A leading node ID is kept as is. */

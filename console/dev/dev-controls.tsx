@@ -1,7 +1,7 @@
 /** The buttons that act on the processes and links of the development cluster. */
 import { useState } from "preact/hooks";
 import type { DevAction, DevLink, DevProcess, DevView } from "#src/cli/shared/dev-api.ts";
-import type { NodeStatus } from "STATUSPATH";
+import type { NodeStatus } from "#src/core/node/status.ts";
 import { usePoll } from "../api/use-poll.ts";
 import { Badge } from "../components/badge.tsx";
 import { Button } from "../components/button.tsx";
@@ -23,9 +23,9 @@ const TONES = { running: "good", starting: "info", paused: "warning", stopped: "
 
 export function DevControls({ view, act }: ControlsProps) {
   const { nodes, isLoadRunning } = view;
-  // All nodes use the same engine. While it is unknown, Kill and Restart ask first.
+  // All nodes have the same kind of storage. While it is unknown, Kill and Restart ask first.
   const { data: status } = usePoll<NodeStatus>("v1/status");
-  const isOnDisk = status !== undefined && status.engine !== "memory";
+  const isOnDisk = status !== undefined && status.storage !== null;
   const links = nodes.flatMap((a, index) =>
     nodes.slice(index + 1).map((b): DevLink => [a.id, b.id]),
   );
@@ -112,12 +112,7 @@ function NodeControls({ node, isOnDisk, view, act }: NodeControlsProps) {
             kind: isIsolated ? "heal" : "cut",
             links,
           })}
-        <Button
-          isSmall
-          variant="danger"
-          aria-label={`Wipe ${id}`}
-          onClick={() => setAsked("wipe")}
-        >
+        <Button isSmall variant="danger" aria-label={`Wipe ${id}`} onClick={() => setAsked("wipe")}>
           Wipe
         </Button>
       </div>

@@ -1,7 +1,10 @@
 /** Tests the Operations view against real nodes. */
+import assert from "node:assert/strict";
 import { after } from "node:test";
 import type { Page } from "playwright-core";
+import type { ClusterView } from "#src/core/node/cluster-view.ts";
 import { gramme, RunningProcess, SMALL_RING } from "../support/cli.ts";
+import { eventually } from "../support/eventually.ts";
 import { at, freePorts } from "../support/ports.ts";
 import { assertAccessible, browserTest } from "./browser.ts";
 
@@ -20,6 +23,28 @@ function click(page: Page, name: string): Promise<void> {
 
 function see(page: Page, text: string | RegExp): Promise<void> {
   return page.getByText(text).first().waitFor();
+}
+
+async function fetchCluster(): Promise<ClusterView> {
+  return (await (await fetch(`http://${http}/v1/cluster`)).json()) as ClusterView;
+}
+
+/** Changes the zone of every node, and waits for the change without the page noticing it. */
+async function changeZonesUnnoticed(page: Page): Promise<void> {
+  const before = await fetchCluster();
+  await page.route("**/v1/cluster", (route) => route.fulfill({ json: before }));
+  const members = before.nodes.map(({ id, address }) => ({ id, address, zone: `rack-${id}` }));
+  const response = await fetch(`http://${http}/v1/layout/apply`, {
+    method: "POST",
+    headers: { "content-type": "application/json" },
+    body: JSON.stringify({ desired: { members }, epoch: before.epoch }),
+  });
+  assert.ok(response.ok, await response.text());
+  await eventually("the change completes", async () => {
+    const { epoch, change } = await fetchCluster();
+    assert.ok(epoch > before.epoch && change === null);
+  });
+  await page.unroute("**/v1/cluster");
 }
 
 browserTest(
@@ -72,6 +97,16 @@ browserTest(
     await click(page, "Start repair");
     await see(page, "The repair was started.");
     await see(page, "32 of 32 replica pairs verified");
+
+    await page.getByLabel("Weight of n0").fill("2");
+    await changeZonesUnnoticed(page);
+    await click(page, "Preview change");
+    await see(page, "The layout has changed. Discard the edits");
+    assert.equal(await page.getByRole("button", { name: "Apply" }).count(), 0);
+    await click(page, "Discard edits");
+    await eventually("the form shows the new zones", async () =>
+      assert.equal(await page.getByLabel("Zone of n0").inputValue(), "rack-n0"),
+    );
 
     await nodes[1]!.stop("SIGKILL");
     await see(page, "n0 lost its connection to n1.");

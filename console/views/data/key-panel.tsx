@@ -6,7 +6,7 @@ import { useAction } from "../../api/use-action.ts";
 import { Button } from "../../components/button.tsx";
 import { Card } from "../../components/card.tsx";
 import { ConfirmDialog } from "../../components/confirm-dialog.tsx";
-import { formatDuration, plural } from "../../components/format.ts";
+import { formatDateTime, formatDuration, plural } from "../../components/format.ts";
 import { EmptyState, ErrorState, Loading, Notice } from "../../components/states.tsx";
 import { type Bytes, bytesOf, unescapeKey } from "./bytes.ts";
 import { ReplicaCopies } from "./replica-copies.tsx";
@@ -149,9 +149,7 @@ function Siblings({ siblings, onKeep }: SiblingsProps) {
           <li key={at}>
             <div class="data-heading">
               <strong>{at === 0 ? "Newest" : "Older"}</strong>
-              <small class="muted">
-                {sibling.writtenMs && new Date(sibling.writtenMs).toLocaleString("sv")}
-              </small>
+              <small class="muted">{sibling.writtenMs && formatDateTime(sibling.writtenMs)}</small>
             </div>
             <Value shown={sibling} common={common} />
             <div class="row">

@@ -14,8 +14,8 @@ import { ConfirmDialog } from "../../components/confirm-dialog.tsx";
 import { formatBytes, formatCount, plural } from "../../components/format.ts";
 import { Meter } from "../../components/meter.tsx";
 import { NodeName } from "../../components/node-color.tsx";
+import { Pending } from "../../components/pending.tsx";
 import { EmptyState, ErrorState, Notice } from "../../components/states.tsx";
-import { WorkStatus } from "./work-status.tsx";
 
 /** `outcome` renders the result of the last command. */
 function useClusterCommand() {
@@ -56,7 +56,7 @@ export function RepairCard({ repair }: { readonly repair: RepairView }) {
     >
       <p>{`${formatCount(done)} of ${plural(pairs, "replica pair")} verified`}</p>
       <Meter label="Verified pairs" fraction={done / pairs} />
-      {repair.reason !== "" && <WorkStatus work={repair} />}
+      <Pending work={repair} />
       {outcome}
     </Card>
   );
@@ -91,7 +91,7 @@ export function HintsCard({ hints }: { readonly hints: readonly TargetBacklog[] 
               Drop
             </Button>
           </div>
-          <WorkStatus work={backlog} />
+          <Pending work={backlog} />
         </div>
       ))}
       {outcome}
@@ -100,7 +100,11 @@ export function HintsCard({ hints }: { readonly hints: readonly TargetBacklog[] 
           title={`Drop the hints for ${toDrop}?`}
           confirmLabel="Drop hints"
           onConfirm={() =>
-            send("v1/hints/drop", { target: toDrop }, `The hints for ${toDrop} were dropped.`)
+            send(
+              "v1/hints/drop",
+              { target: toDrop },
+              `Dropping the hints for ${toDrop} was started.`,
+            )
           }
           onClose={() => setToDrop(undefined)}
         >

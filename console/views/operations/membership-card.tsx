@@ -9,7 +9,7 @@ import { Button } from "../../components/button.tsx";
 import { Card } from "../../components/card.tsx";
 import { Field } from "../../components/field.tsx";
 import { NodeName } from "../../components/node-color.tsx";
-import { ErrorState } from "../../components/states.tsx";
+import { ErrorState, Notice } from "../../components/states.tsx";
 import { type Column, compareValues, Table } from "../../components/table.tsx";
 import { PlanPreview } from "./plan-preview.tsx";
 
@@ -24,6 +24,8 @@ interface DraftMember {
 }
 
 interface Draft {
+  /** The epoch of the layout from which the members were copied. */
+  readonly epoch: number;
   readonly members: readonly DraftMember[];
   readonly replicas: string;
   readonly isForced: boolean;
@@ -32,18 +34,31 @@ interface Draft {
 export function MembershipCard({ cluster }: { readonly cluster: ClusterView }) {
   const [edited, setEdited] = useState<Draft>();
   const [preview, setPreview] = useState<{ readonly draft: Draft; readonly plan: LayoutPlan }>();
+  const [isApplied, setApplied] = useState(false);
   const action = useAction();
   const draft = edited ?? draftOf(cluster);
-  const edit = (fields: Partial<Draft>) => setEdited({ ...draft, ...fields });
+  const edit = (fields: Partial<Draft>) => {
+    setApplied(false);
+    setEdited({ ...draft, ...fields });
+  };
+  const onApplied = () => {
+    setApplied(true);
+    setEdited(undefined);
+  };
   const add = () => {
     const blank = { key: ` ${performance.now()}`, id: "", address: "", zone: "", weight: "1" };
     edit({ members: [...draft.members, { ...blank, role: "new" }] });
   };
-  const plan = (event: Event) => {
+  const showPlan = (event: Event) => {
     event.preventDefault();
     action.run(async () => {
       setPreview(undefined);
-      setPreview({ draft, plan: await postJson("v1/layout/plan", { desired: desiredOf(draft) }) });
+      const plan = await postJson<LayoutPlan>("v1/layout/plan", { desired: desiredOf(draft) });
+      // The draft lists every member, so it would undo any change that was made after its copy.
+      if (plan.epoch !== draft.epoch) {
+        throw new Error("The layout has changed. Discard the edits and enter them again.");
+      }
+      setPreview({ draft, plan });
     });
   };
   return (
@@ -52,7 +67,7 @@ export function MembershipCard({ cluster }: { readonly cluster: ClusterView }) {
       description="Edit the members and preview what would move. Start new nodes with --join."
       actions={<Button onClick={add}>Add member</Button>}
     >
-      <form class="stack membership" onSubmit={plan}>
+      <form class="stack membership" onSubmit={showPlan}>
         <Table
           label="Desired members"
           columns={memberColumns(draft.members, (members) => edit({ members }))}
@@ -89,25 +104,22 @@ export function MembershipCard({ cluster }: { readonly cluster: ClusterView }) {
           </Button>
         </div>
       </form>
+      {isApplied && <Notice tone="good" title="The layout change was started." />}
       {edited !== undefined && <ErrorState error={action.error} />}
       {preview?.draft === draft && (
-        <PlanPreview
-          plan={preview.plan}
-          desired={desiredOf(draft)}
-          onApplied={() => setEdited(undefined)}
-        />
+        <PlanPreview plan={preview.plan} desired={desiredOf(draft)} onApplied={onApplied} />
       )}
     </Card>
   );
 }
 
-function draftOf({ nodes, replicas }: ClusterView): Draft {
+function draftOf({ epoch, nodes, replicas }: ClusterView): Draft {
   const members = nodes
     .map(({ id, address, zone, weight }): DraftMember => {
       return { key: id, id, address, zone, weight: String(weight), role: "member" };
     })
     .toSorted((one, other) => compareValues(one.id, other.id));
-  return { members, replicas: String(replicas), isForced: false };
+  return { epoch, members, replicas: String(replicas), isForced: false };
 }
 
 function desiredOf({ members, replicas, isForced }: Draft): DesiredLayoutInput {

@@ -1,15 +1,15 @@
 /** The Operations view: membership changes, repair, hints and the event log. */
 import { useCluster, useGrants } from "../../api/session.ts";
 import { Loading, Notice } from "../../components/states.tsx";
-import { ChangeCard } from "./change-card.tsx";
+import { ChangeControls } from "./change-controls.tsx";
 import { EventLog } from "./event-log.tsx";
 import { HintsCard, RepairCard } from "./maintenance-cards.tsx";
 import { MembershipCard } from "./membership-card.tsx";
 
 export function OperationsView() {
-  const { data: cluster } = useCluster();
+  const { data: cluster, error } = useCluster();
   const { isAdmin } = useGrants();
-  if (cluster === undefined) return <Loading />;
+  if (cluster === undefined) return error === undefined ? <Loading /> : null;
   return (
     <>
       {!isAdmin && (
@@ -17,7 +17,7 @@ export function OperationsView() {
           Sign in with a token that has the admin grant to change the cluster.
         </Notice>
       )}
-      {cluster.change !== null && <ChangeCard change={cluster.change} />}
+      {cluster.change !== null && <ChangeControls change={cluster.change} />}
       {isAdmin && cluster.change === null && <MembershipCard cluster={cluster} />}
       {isAdmin && (
         <div class="columns">

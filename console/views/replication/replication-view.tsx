@@ -3,13 +3,13 @@ import type { ClusterView, TargetBacklog } from "#src/core/node/cluster-view.ts"
 import { useCluster } from "../../api/session.ts";
 import { Badge, type Tone } from "../../components/badge.tsx";
 import { Card } from "../../components/card.tsx";
+import { ChangeCard } from "../../components/change-card.tsx";
 import { formatBytes, formatCount, plural } from "../../components/format.ts";
 import { Meter } from "../../components/meter.tsx";
 import { NodeName } from "../../components/node-color.tsx";
 import { Pending } from "../../components/pending.tsx";
 import { EmptyState, Loading } from "../../components/states.tsx";
 import { type Column, Table } from "../../components/table.tsx";
-import { ChangeCard } from "../ring/change-card.tsx";
 import { AntiEntropyCard } from "./anti-entropy-card.tsx";
 
 interface Props {
@@ -48,7 +48,7 @@ export function ReplicationView() {
         <TombstonesCard cluster={cluster} />
         <RefillsCard cluster={cluster} />
       </div>
-      {cluster.change && <ChangeCard cluster={cluster} />}
+      {cluster.change && <ChangeCard title="Transfers" change={cluster.change} />}
     </>
   );
 }

@@ -5,28 +5,19 @@ import { postJson } from "../../api/client.ts";
 import { useCluster, useGrants } from "../../api/session.ts";
 import { useAction } from "../../api/use-action.ts";
 import { Button } from "../../components/button.tsx";
-import { Card } from "../../components/card.tsx";
+import { ChangeCard } from "../../components/change-card.tsx";
 import { ConfirmDialog } from "../../components/confirm-dialog.tsx";
-import { formatCount, plural } from "../../components/format.ts";
-import { Meter } from "../../components/meter.tsx";
 import { ErrorState } from "../../components/states.tsx";
-import { WorkStatus } from "./work-status.tsx";
 
-export function ChangeCard({ change }: { readonly change: ChangeProgress }) {
-  const { isPaused, joining, leaving, stages } = change;
+export function ChangeControls({ change }: { readonly change: ChangeProgress }) {
+  const { isPaused } = change;
   const { refresh } = useCluster();
   const { isAdmin } = useGrants();
   const action = useAction();
   const [isConfirming, setConfirming] = useState(false);
   const send = (command: string) =>
     action.run(() => postJson(`v1/layout/${command}`).then(refresh));
-  const total = stages.waiting + stages.transferring + stages.draining + stages.moved;
-  const description = [
-    joining.length > 0 && `It adds ${joining.join(", ")}.`,
-    leaving.length > 0 && `It removes ${leaving.join(", ")}.`,
-    `${formatCount(stages.moved)} of ${plural(total, "partition")} are in place.`,
-  ];
-  const actions = isAdmin && (
+  const controls = isAdmin && (
     <>
       <Button disabled={action.isRunning} onClick={() => send(isPaused ? "resume" : "pause")}>
         {isPaused ? "Resume" : "Pause"}
@@ -37,13 +28,7 @@ export function ChangeCard({ change }: { readonly change: ChangeProgress }) {
     </>
   );
   return (
-    <Card
-      title="Layout change"
-      description={description.filter(Boolean).join(" ")}
-      actions={actions}
-    >
-      <Meter label="Partitions in place" fraction={stages.moved / total} />
-      <WorkStatus work={change} />
+    <ChangeCard title="Layout change" change={change} controls={controls}>
       <ErrorState error={action.error} />
       {isConfirming && (
         <ConfirmDialog
@@ -55,6 +40,6 @@ export function ChangeCard({ change }: { readonly change: ChangeProgress }) {
           The partitions that have moved return to their previous replicas.
         </ConfirmDialog>
       )}
-    </Card>
+    </ChangeCard>
   );
 }
