@@ -144,7 +144,7 @@ browserTest(
     await click(page, "Edit");
     await put("stock/tea?mode=cas", "6");
     await save(page, "70");
-    await page.getByRole("alert").getByText("CONFLICT").waitFor();
+    await page.getByRole("alert").getByText("expected version").waitFor();
     assert.deepEqual(await valuesOf("stock/tea?mode=cas"), ["6"]);
   },
   { expectedFailures: /^412 / },
