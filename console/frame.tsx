@@ -80,7 +80,7 @@ export function Frame({ sessionError, onSignOut }: FrameProps) {
           {level && (
             <p class="row muted">
               Served by {cluster.data?.servedBy}
-              {isOld && `, as of ${formatTime(cluster.data!.time)}`}
+              {isOld && `, as of ${formatTime(cluster.data.time)}`}
               <Badge tone={level.tone}>{level.label}</Badge>
             </p>
           )}

@@ -123,8 +123,8 @@ function NodeControls({ node, isOnDisk, view, act }: NodeControlsProps) {
           onConfirm={() => act({ kind: asked, node: id })}
           onClose={() => setAsked(undefined)}
         >
-          With <code>--memory</code>, this deletes the data of {id}. Writes and hints that only {id}{" "}
-          stores are lost.
+          With <code>--memory</code>, this deletes the data of {id}. Writes and hints that no other
+          node stores are lost.
         </ConfirmDialog>
       )}
       {asked === "wipe" && (
