@@ -166,7 +166,7 @@ export class RingWorld implements World {
     if (proposer === undefined) throw new PlaygroundError("Restart a member first.");
     this.activity.write("transfer", `${proposer} proposes a layout that includes ${node}.`);
     sim.changeMembers([...sim.members, node], proposer, ({ kind }) => {
-      const text = kind === "agreed" ? "have agreed on" : "could not be reached to agree on";
+      const text = kind === "agreed" ? "have agreed on" : "have not agreed on";
       this.activity.write("transfer", `The voters ${text} the layout.`);
     });
   }
