@@ -3,6 +3,7 @@
  * accepts an outdated boot of a peer.
  */
 import { QuorumRead } from "../../core/replication/coordinator/quorum-read.ts";
+import type { RecordRead } from "../../core/replication/coordinator/record-read.ts";
 import { QuorumTracker } from "../../core/replication/coordinator/quorum.ts";
 import { FallbackSelector } from "../../core/replication/coordinator/fallback-selector.ts";
 import { Peers } from "../../core/cluster/membership/peers.ts";
@@ -33,7 +34,7 @@ function noSpeculativeReads(): Undo {
       QuorumRead.prototype,
       "onLost",
       () =>
-        function (this: QuorumRead, _now, replica) {
+        function (this: RecordRead, _now, replica) {
           this.tracker.reject(replica);
         },
     ),

@@ -4,6 +4,7 @@ import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
 import { Coordinator } from "../../core/replication/coordinator/coordinator.ts";
 import { QuorumRead } from "../../core/replication/coordinator/quorum-read.ts";
+import type { RecordRead } from "../../core/replication/coordinator/record-read.ts";
 import {
   CoordinatorOperation,
   type AdmittedRequest,
@@ -64,7 +65,7 @@ function readQuorumIgnored(): Undo {
     QuorumRead.prototype,
     "start",
     (original) =>
-      function (this: QuorumRead, now) {
+      function (this: RecordRead, now) {
         Object.assign(this.tracker, { needed: 1 });
         original.call(this, now);
       },
@@ -77,7 +78,7 @@ function digestMismatchIgnored(): Undo {
     QuorumRead.prototype,
     "onReadResponse",
     () =>
-      function (this: QuorumRead, now, replica) {
+      function (this: RecordRead, now, replica) {
         this.onDigestMatch(now, replica);
       },
   );

@@ -22,12 +22,12 @@ import type { RejectReason } from "../../protocol/messages.ts";
 import { type Outcome, failed } from "../../protocol/outcomes.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import type { CoordinatorEnv } from "./env.ts";
-import { QuorumRead } from "./quorum-read.ts";
+import { RecordRead } from "./record-read.ts";
 import { CoordinatorOperation, type AdmittedRequest } from "./operation.ts";
 import { QuorumWrite } from "./quorum-write.ts";
 
 export class DeleteOperation extends CoordinatorOperation {
-  readonly #quorumRead: QuorumRead;
+  readonly #quorumRead: RecordRead;
   readonly #quorumWrite: QuorumWrite;
   #isWriting = false;
   #existed = false;
@@ -37,7 +37,7 @@ export class DeleteOperation extends CoordinatorOperation {
 
   constructor(env: CoordinatorEnv, admitted: AdmittedRequest, before?: DeleteOperation) {
     super(env, admitted);
-    this.#quorumRead = new QuorumRead(env, admitted);
+    this.#quorumRead = new RecordRead(env, admitted);
     this.#quorumWrite = new QuorumWrite(env, admitted);
     this.#isResumed = before !== undefined;
     if (before === undefined) return;

@@ -17,18 +17,12 @@
  * If too few replicas are reachable, the read queries the fallbacks that may hold hints for them. A
  * fallback with a hint counts in place of its replica. One without a hint does not count, because
  * that is no evidence about the key.
+ *
+ * A subclass defines what is read: the record of one key (`record-read.ts`) or a page of a range.
  */
 import type { Instant } from "../../base/instant.ts";
-import {
-  ABSENT_DIGEST,
-  decodeRecord,
-  digestOf,
-  encodeRecord,
-  type RecordDigest,
-} from "../../model/causality/record-codec.ts";
-import { EMPTY_RECORD, type CausalRecord } from "../../model/causality/record.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import { type RejectReason, hintRead, read, readRepair } from "../../protocol/messages.ts";
+import { type ReplicationMessage, type RejectReason, hintRead } from "../../protocol/messages.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import { type AdmittedRequest, remainingMs } from "./operation.ts";
@@ -41,16 +35,23 @@ import { FallbackSelector } from "./fallback-selector.ts";
  */
 const FALLBACK_READS_MAX = 4;
 
-export class QuorumRead {
+/** What a replica returns for a read. */
+export interface Mergeable<T> {
+  /** Returns `this` if `other` adds nothing. */
+  join(other: T): T;
+  absorbs(other: T): boolean;
+}
+
+export abstract class QuorumRead<T extends Mergeable<T>> {
   readonly tracker: QuorumTracker;
-  readonly #env: CoordinatorEnv;
-  readonly #admitted: AdmittedRequest;
+  protected readonly env: CoordinatorEnv;
+  protected readonly admitted: AdmittedRequest;
   readonly #self: number;
   /** Created when the first fallback is needed. */
   #fallbackSelector: FallbackSelector | undefined = undefined;
-  #fallbackReadsLeft = FALLBACK_READS_MAX;
+  protected fallbackReadsLeft: number = FALLBACK_READS_MAX;
   /** The merged records that fallbacks returned. */
-  #hinted: CausalRecord | undefined = undefined;
+  #hinted: T | undefined = undefined;
   /** A bitmask of the replicas that were queried. */
   #queried = 0;
   /**
@@ -62,16 +63,16 @@ export class QuorumRead {
   #damaged = 0;
   /** The replicas that were found to be refilling. */
   #refilling = 0;
-  #digest: RecordDigest = ABSENT_DIGEST;
-  #local: CausalRecord = EMPTY_RECORD;
+  #local: T;
   /** The records that other replicas returned, by replica. Undefined until one differs. */
-  #others: (CausalRecord | undefined)[] | undefined = undefined;
-  #merged: CausalRecord | undefined = undefined;
+  #others: (T | undefined)[] | undefined = undefined;
+  #merged: T | undefined = undefined;
   #isRepairing = false;
 
-  constructor(env: CoordinatorEnv, admitted: AdmittedRequest) {
-    this.#env = env;
-    this.#admitted = admitted;
+  constructor(env: CoordinatorEnv, admitted: AdmittedRequest, empty: T) {
+    this.#local = empty;
+    this.env = env;
+    this.admitted = admitted;
     this.tracker = new QuorumTracker(
       admitted.replicas.length,
       admitted.readNeeded,
@@ -80,17 +81,29 @@ export class QuorumRead {
     this.#self = admitted.replicas.indexOf(env.self);
   }
 
+  /** Reads the local copy, whose digest all requests carry. */
+  protected abstract readLocal(): T | typeof DAMAGED;
+  /** Reads the local copy again after a refill, without changing the digest. */
+  protected abstract rereadLocal(): T | typeof DAMAGED;
+  protected abstract request(now: Instant): ReplicationMessage;
+  /** Decodes a response, which is a view of the receive buffer. */
+  protected abstract decode(bytes: Uint8Array): T | undefined;
+  /** Brings a replica that returned `theirs`, or that is damaged, up to date. */
+  protected abstract repair(target: NodeId, merged: T, theirs: T | undefined, late: boolean): void;
+
   /**
    * Reads the local row and queries the cheapest replicas, which are those with the lowest expected
    * response time. Disconnected replicas fail immediately.
    */
   start(now: Instant): void {
-    const { replicas } = this.#admitted;
-    if (!this.#readLocal()) this.#markDamaged(this.#self);
+    const { replicas } = this.admitted;
+    const local = this.readLocal();
+    if (local !== DAMAGED) this.#local = local;
+    if (local === DAMAGED) this.#markDamaged(this.#self);
     else if (this.#isSelfRefilling) this.#refilling = 1 << this.#self;
     else this.tracker.accept(this.#self);
     for (let replica = 0; replica < replicas.length; replica++) {
-      if (replica !== this.#self && !this.#env.liveness.isConnected(replicas[replica]!)) {
+      if (replica !== this.#self && !this.env.liveness.isConnected(replicas[replica]!)) {
         this.tracker.reject(replica);
       }
     }
@@ -104,11 +117,11 @@ export class QuorumRead {
 
   /** Returns the highest p95 latency of the pending replicas, or Infinity if one is unknown. */
   pendingP95Ms(): number {
-    const { replicas } = this.#admitted;
+    const { replicas } = this.admitted;
     let longest = 0;
     for (let replica = 0; replica < replicas.length; replica++) {
       if (!this.isAwaited(replica)) continue;
-      longest = Math.max(longest, this.#env.liveness.p95Ms(replicas[replica]!));
+      longest = Math.max(longest, this.env.liveness.p95Ms(replicas[replica]!));
     }
     return longest;
   }
@@ -116,20 +129,20 @@ export class QuorumRead {
   /** Sends a hedge to the cheapest remaining replica, if the budget allows it. */
   hedge(now: Instant): void {
     const replica = this.#cheapest();
-    if (replica < 0 || !this.#env.hedges.take()) return;
-    const { replicas, rowId } = this.#admitted;
+    if (replica < 0 || !this.env.hedges.take()) return;
+    const { replicas, rowId } = this.admitted;
     this.#hedge = replica;
-    this.#env.effects.emit({ kind: "hedge-sent", key: rowId.key, peer: replicas[replica]! });
+    this.env.effects.emit({ kind: "hedge-sent", key: rowId.key, peer: replicas[replica]! });
     this.#query(now, replica);
   }
 
   /** Queries all remaining replicas, and the next fallback for each one that has not responded. */
   speculate(now: Instant): void {
     this.#retryLocal();
-    const { replicas, rowId } = this.#admitted;
+    const { replicas, rowId } = this.admitted;
     for (let replica = 0; replica < replicas.length; replica++) {
       if (!this.#canQuery(replica)) continue;
-      this.#env.effects.emit({
+      this.env.effects.emit({
         kind: "speculative-read-sent",
         key: rowId.key,
         peer: replicas[replica]!,
@@ -150,14 +163,14 @@ export class QuorumRead {
   }
 
   onReadResponse(now: Instant, replica: number, bytes: Uint8Array): void {
-    const record = bytes.length === 0 ? EMPTY_RECORD : decodeRecord(bytes.slice());
+    const record = this.decode(bytes);
     // Undecodable bytes mean that the replica's row is damaged.
     if (record === undefined) return this.onRejected(now, replica, "damaged");
     this.#onReply(now, replica);
-    const { effects } = this.#env;
-    const { rowId, replicas } = this.#admitted;
+    const { effects } = this.env;
+    const { rowId, replicas } = this.admitted;
     effects.emit({ kind: "digest-mismatch", key: rowId.key, peer: replicas[replica]! });
-    this.#others ??= new Array<CausalRecord | undefined>(replicas.length).fill(undefined);
+    this.#others ??= new Array<T | undefined>(replicas.length).fill(undefined);
     this.#others[replica] = record;
     this.tracker.accept(replica);
     if (this.#isRepairing) this.#onLateRecord(now, replica, record);
@@ -185,7 +198,7 @@ export class QuorumRead {
   }
 
   onHintReadResponse(now: Instant, node: NodeId, bytes: Uint8Array): void {
-    const record = decodeRecord(bytes.slice());
+    const record = bytes.length === 0 ? undefined : this.decode(bytes);
     if (record === undefined) return this.onFallbackLost(now, node);
     this.#hinted = this.#hinted === undefined ? record : this.#hinted.join(record);
     this.tracker.acceptFallback(this.#fallbackSelector!.onAck(node));
@@ -202,10 +215,10 @@ export class QuorumRead {
   abandonPending(now: Instant): void {
     const pending = this.#queried & ~(this.tracker.acked | this.tracker.failed);
     if (pending === 0) return;
-    const { replicas } = this.#admitted;
+    const { replicas } = this.admitted;
     for (let replica = 0; replica < replicas.length; replica++) {
       if ((pending & (1 << replica)) === 0) continue;
-      this.#env.liveness.onAbandoned(replicas[replica]!, now - this.#queriedAtOf(replica));
+      this.env.liveness.onAbandoned(replicas[replica]!, now - this.#queriedAtOf(replica));
     }
   }
 
@@ -223,7 +236,7 @@ export class QuorumRead {
   }
 
   /** Returns the merge of all records received. The result is cached. */
-  merged(): CausalRecord {
+  merged(): T {
     if (this.#merged !== undefined) return this.#merged;
     let merged = this.#local;
     for (const other of this.#others ?? []) if (other !== undefined) merged = merged.join(other);
@@ -236,7 +249,7 @@ export class QuorumRead {
     const merged = this.merged();
     const local = this.#local;
     let mask = 0;
-    for (let replica = 0; replica < this.#admitted.replicas.length; replica++) {
+    for (let replica = 0; replica < this.admitted.replicas.length; replica++) {
       if ((this.tracker.acked & (1 << replica)) === 0) continue;
       if ((this.#others?.[replica] ?? local).absorbs(merged)) mask |= 1 << replica;
     }
@@ -255,7 +268,7 @@ export class QuorumRead {
     if (this.#others === undefined && this.#hinted === undefined && this.#damaged === 0) return;
     const merged = this.merged();
     const local = this.#local;
-    for (let replica = 0; replica < this.#admitted.replicas.length; replica++) {
+    for (let replica = 0; replica < this.admitted.replicas.length; replica++) {
       const bit = 1 << replica;
       if ((this.tracker.acked & ~skipMask & bit) === 0) continue;
       if (!(this.#others?.[replica] ?? local).absorbs(merged)) {
@@ -281,7 +294,7 @@ export class QuorumRead {
    * and not absent.
    */
   #repairDamaged(late: boolean): void {
-    const { replicas } = this.#admitted;
+    const { replicas } = this.admitted;
     const allMask = (1 << replicas.length) - 1;
     const damaged = this.#damaged;
     if (damaged === 0 || this.tracker.acked === 0) return;
@@ -289,24 +302,25 @@ export class QuorumRead {
     if (!isMajority && (this.tracker.acked | damaged) !== allMask) return;
     this.#damaged = 0;
     for (let replica = 0; replica < replicas.length; replica++) {
-      if ((damaged & (1 << replica)) !== 0) this.#repair(replica, this.merged(), late);
+      if ((damaged & (1 << replica)) === 0) continue;
+      this.repair(replicas[replica]!, this.merged(), undefined, late);
     }
   }
 
-  #onLateRecord(now: Instant, replica: number, record: CausalRecord): void {
+  #onLateRecord(now: Instant, replica: number, record: T): void {
     const before = this.merged();
     this.#merged = before.join(record);
     if (!record.absorbs(this.#merged)) this.#repairIfAllowed(now, replica, true);
     this.#repairDamaged(true);
     if (this.#merged === before) return;
     // The late replica had newer data, so all replicas that responded earlier are stale.
-    for (let other = 0; other < this.#admitted.replicas.length; other++) {
+    for (let other = 0; other < this.admitted.replicas.length; other++) {
       if (other === replica || (this.tracker.acked & (1 << other)) === 0) continue;
       this.#repairIfAllowed(now, other, true);
     }
   }
 
-  #repairIfStale(now: Instant, replica: number, theirs: CausalRecord): void {
+  #repairIfStale(now: Instant, replica: number, theirs: T): void {
     if (!theirs.absorbs(this.merged())) this.#repairIfAllowed(now, replica, true);
   }
 
@@ -315,34 +329,13 @@ export class QuorumRead {
    * rows bypass this check.
    */
   #repairIfAllowed(now: Instant, replica: number, late: boolean): void {
-    if (!this.#env.config.readRepair) return;
-    if (this.#env.mayRepair(now)) this.#repair(replica, this.merged(), late);
-  }
-
-  #repair(replica: number, merged: CausalRecord, late: boolean): void {
-    const { rowId, replicas, epoch, gcEpoch } = this.#admitted;
-    const { effects, localReplica } = this.#env;
-    const target = replicas[replica]!;
-    const bytes = encodeRecord(merged);
-    if (replica === this.#self) localReplica.repair(rowId, { record: merged, bytes });
-    else effects.send(target, readRepair(epoch, gcEpoch, rowId.key, bytes));
-    effects.emit({ kind: "read-repaired", key: rowId.key, target, late });
-  }
-
-  /** Returns false if the local row is damaged or does not decode. */
-  #readLocal(): boolean {
-    const { rowId } = this.#admitted;
-    const bytes = this.#env.localReplica.recordBytes(rowId.partition, rowId.key);
-    if (bytes === undefined) return true;
-    const record = bytes === DAMAGED ? undefined : decodeRecord(bytes);
-    if (bytes === DAMAGED || record === undefined) return false;
-    this.#local = record;
-    this.#digest = digestOf(bytes);
-    return true;
+    if (!this.env.config.readRepair || !this.env.mayRepair(now)) return;
+    const theirs = this.#others?.[replica] ?? this.#local;
+    this.repair(this.admitted.replicas[replica]!, this.merged(), theirs, late);
   }
 
   get #isSelfRefilling(): boolean {
-    return this.#env.isRefilling(this.#admitted.rowId.partition);
+    return this.env.isRefilling(this.admitted.rowId.partition);
   }
 
   #onRefilling(now: Instant, replica: number): void {
@@ -360,13 +353,13 @@ export class QuorumRead {
   #retryLocal(): void {
     const self = this.#self;
     if (!this.tracker.isPending(self) || this.#isSelfRefilling) return;
-    const { rowId, replicas, epoch } = this.#admitted;
+    const { rowId, replicas, epoch } = this.admitted;
     // The refill also ends if the partition moves away, and the row is then still incomplete.
-    if (this.#env.layout().epochOf(rowId.partition) !== epoch) return;
-    const row = this.#env.localReplica.load(rowId.partition, rowId.key);
-    if (row === DAMAGED) return this.#markDamaged(self);
-    this.#others ??= new Array<CausalRecord | undefined>(replicas.length).fill(undefined);
-    this.#others[self] = row.record;
+    if (this.env.layout().epochOf(rowId.partition) !== epoch) return;
+    const local = this.rereadLocal();
+    if (local === DAMAGED) return this.#markDamaged(self);
+    this.#others ??= new Array<T | undefined>(replicas.length).fill(undefined);
+    this.#others[self] = local;
     this.tracker.accept(self);
   }
 
@@ -391,7 +384,7 @@ export class QuorumRead {
     const waiting = this.#queried & ~(tracker.acked | tracker.failed);
     let missing =
       tracker.needed - tracker.got - bitCount(waiting) - bitCount(tracker.awaitingFallback);
-    for (let replica = 0; replica < this.#admitted.replicas.length && missing > 0; replica++) {
+    for (let replica = 0; replica < this.admitted.replicas.length && missing > 0; replica++) {
       const bit = 1 << replica;
       const isDown =
         (tracker.failed & ~(tracker.hinted | tracker.awaitingFallback | this.#damaged) & bit) !== 0;
@@ -400,24 +393,24 @@ export class QuorumRead {
   }
 
   #queryFallback(now: Instant, replica: number): boolean {
-    if (this.#fallbackReadsLeft === 0) return false;
-    this.#fallbackReadsLeft--;
-    this.#fallbackSelector ??= new FallbackSelector(this.#env, this.#admitted);
+    if (this.fallbackReadsLeft === 0) return false;
+    this.fallbackReadsLeft--;
+    this.#fallbackSelector ??= new FallbackSelector(this.env, this.admitted);
     const node = this.#fallbackSelector.nextInOrder(replica);
     if (node === undefined) return false;
-    const { id, epoch, rowId, replicas } = this.#admitted;
+    const { id, epoch, rowId, replicas } = this.admitted;
     this.tracker.expectFallback(replica);
-    const left = remainingMs(this.#admitted, now);
-    this.#env.effects.send(node, hintRead(id, epoch, left, replicas[replica]!, rowId.key));
+    const left = remainingMs(this.admitted, now);
+    this.env.effects.send(node, hintRead(id, epoch, left, replicas[replica]!, rowId.key));
     return true;
   }
 
   #cheapest(): number {
     let best = -1;
     let bestCost = Number.POSITIVE_INFINITY;
-    for (let replica = 0; replica < this.#admitted.replicas.length; replica++) {
+    for (let replica = 0; replica < this.admitted.replicas.length; replica++) {
       if (!this.#canQuery(replica) || (this.#refilling & (1 << replica)) !== 0) continue;
-      const cost = this.#env.liveness.cost(this.#admitted.replicas[replica]!);
+      const cost = this.env.liveness.cost(this.admitted.replicas[replica]!);
       if (cost < bestCost) {
         best = replica;
         bestCost = cost;
@@ -435,37 +428,34 @@ export class QuorumRead {
   }
 
   #query(now: Instant, replica: number): void {
-    const { id, epoch, rowId, replicas, startedAt } = this.#admitted;
+    const { replicas, startedAt } = this.admitted;
     const target = replicas[replica]!;
     this.#queried |= 1 << replica;
     if (now !== startedAt) {
       this.#queriedAt ??= new Array<Instant>(replicas.length).fill(startedAt);
       this.#queriedAt[replica] = now;
     }
-    this.#env.liveness.onRequestSent(target);
-    this.#env.effects.send(
-      target,
-      read(id, epoch, remainingMs(this.#admitted, now), rowId.key, this.#digest),
-    );
+    this.env.liveness.onRequestSent(target);
+    this.env.effects.send(target, this.request(now));
   }
 
   #onReply(now: Instant, replica: number): void {
     if (!this.tracker.isPending(replica)) return;
-    const { liveness, effects } = this.#env;
-    const peer = this.#admitted.replicas[replica]!;
+    const { liveness, effects } = this.env;
+    const peer = this.admitted.replicas[replica]!;
     const elapsedMs = now - this.#queriedAtOf(replica);
     liveness.onRead(peer, elapsedMs);
     effects.emit({ kind: "replica-responded", peer, phase: "read", elapsedMs });
   }
 
   #queriedAtOf(replica: number): Instant {
-    return this.#queriedAt?.[replica] ?? this.#admitted.startedAt;
+    return this.#queriedAt?.[replica] ?? this.admitted.startedAt;
   }
 
   /** Emits `hedge-won` if the hedged replica's response is part of the quorum. */
   #emitHedgeWon(): void {
     if (this.#hedge < 0 || (this.tracker.acked & (1 << this.#hedge)) === 0) return;
-    const { rowId, replicas } = this.#admitted;
-    this.#env.effects.emit({ kind: "hedge-won", key: rowId.key, peer: replicas[this.#hedge]! });
+    const { rowId, replicas } = this.admitted;
+    this.env.effects.emit({ kind: "hedge-won", key: rowId.key, peer: replicas[this.#hedge]! });
   }
 }
