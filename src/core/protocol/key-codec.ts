@@ -3,12 +3,18 @@
  *
  *     0c 63 61 72 74 73 2f 75 73 65 72 3a 37        "carts/user:7"
  *
- * The reader validates the bytes in one pass and allocates a string only for a valid key.
+ * The reader validates a plain key in one pass, before it allocates a string.
  */
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { decodeBinaryString } from "../base/bytes.ts";
 import type { Key } from "../model/ring/key.ts";
-import { BUCKET_LENGTH_MAX, USER_KEY_BYTES_MAX } from "../model/ring/key.ts";
+import {
+  BUCKET_LENGTH_MAX,
+  isOrderedMark,
+  KEY_BYTES_MAX,
+  USER_KEY_BYTES_MAX,
+} from "../model/ring/key.ts";
+import { isValidKey } from "../model/ring/tuple.ts";
 import { isBucketName } from "./field-codec.ts";
 
 const SLASH = 0x2f;
@@ -18,24 +24,32 @@ export function writeKey(writer: ByteWriter, key: Key): void {
   writer.binary(key);
 }
 
-/** Reads a key. Invalid bytes fail the reader. */
+/** Reads a key of any kind. Invalid bytes fail the reader. */
 export function readKey(reader: ByteReader): Key {
   const length = reader.varint();
   const start = reader.offset;
   const end = start + length;
-  if (end > reader.end || !isKey(reader.bytes, start, end)) {
+  const key = end > reader.end ? undefined : decodeKey(reader.bytes, start, end);
+  if (key === undefined) {
     reader.fail();
     return NO_KEY;
   }
   reader.offset = end;
-  return decodeBinaryString(reader.bytes, start, end) as Key;
+  return key;
 }
 
-function isKey(bytes: Uint8Array, start: number, end: number): boolean {
-  const bucketEndMax = Math.min(end, start + BUCKET_LENGTH_MAX + 1);
+function decodeKey(bytes: Uint8Array, start: number, end: number): Key | undefined {
+  const keyspaceEndMax = Math.min(end, start + BUCKET_LENGTH_MAX + 2);
   let slash = start;
-  while (slash < bucketEndMax && bytes[slash] !== SLASH) slash++;
-  if (slash === bucketEndMax || !isBucketName(bytes, start, slash)) return false;
+  while (slash < keyspaceEndMax && bytes[slash] !== SLASH) slash++;
+  if (slash === keyspaceEndMax || slash === start) return undefined;
+  if (isOrderedMark(bytes[slash - 1]!)) {
+    if (end - start > KEY_BYTES_MAX) return undefined;
+    const key = decodeBinaryString(bytes, start, end);
+    return isValidKey(key) ? key : undefined;
+  }
   const userKeyBytes = end - slash - 1;
-  return userKeyBytes >= 1 && userKeyBytes <= USER_KEY_BYTES_MAX;
+  if (slash - start > BUCKET_LENGTH_MAX || !isBucketName(bytes, start, slash)) return undefined;
+  if (userKeyBytes < 1 || userKeyBytes > USER_KEY_BYTES_MAX) return undefined;
+  return decodeBinaryString(bytes, start, end) as Key;
 }

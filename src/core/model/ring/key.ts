@@ -7,6 +7,15 @@
  * User keys are bytes. They are held as binary strings, with one character per byte, because a
  * `Map` compares strings by content but arrays by identity. Binary strings sort in byte order, and
  * two keys are equal exactly when their buckets and bytes are equal.
+ *
+ * The text up to and including the first slash is the key's keyspace. A bucket has three:
+ *
+ *     "orders/"  user key                                   plain keys
+ *     "orders,/" length u16 | partition key | sort key      tuple keys (tuple.ts)
+ *     "orders#/" length u16 | partition key | sort key      chunks of large collections
+ *
+ * The last two are ordered: engines return their rows in key order. Only the partition key decides
+ * placement, and its length comes first so that the rows of one partition key are adjacent.
  */
 import { assert } from "../../base/assert.ts";
 
@@ -14,6 +23,24 @@ export type Key = string & { readonly __brand: "Key" };
 
 export const BUCKET_LENGTH_MAX = 64;
 export const USER_KEY_BYTES_MAX = 4096;
+export const CHUNK_ID_BYTES_MAX = 16;
+/** The size of the length that precedes the partition key of an ordered key. */
+export const PARTITION_KEY_LENGTH_BYTES = 2;
+/** The longest key is a chunk of a collection with the longest bucket name and user key. */
+export const KEY_BYTES_MAX: number =
+  BUCKET_LENGTH_MAX + 2 + PARTITION_KEY_LENGTH_BYTES + USER_KEY_BYTES_MAX + CHUNK_ID_BYTES_MAX;
+
+export type KeyKind = "plain" | "tuple" | "chunk";
+
+/** The keys from `from` up to, but not including, `to`. Both are binary strings. */
+export interface KeyBounds {
+  readonly from: string;
+  readonly to: string;
+}
+
+const KEYSPACE_SUFFIX: Readonly<Record<KeyKind, string>> = { plain: "/", tuple: ",/", chunk: "#/" };
+const TUPLE_MARK = 0x2c;
+const CHUNK_MARK = 0x23;
 
 const BUCKET = /^[A-Za-z0-9._-]{1,64}$/;
 const NOT_A_BYTE = /[^\x00-\xff]/;
@@ -43,12 +70,100 @@ export function checkKey(bucket: string, userKey: string): string | undefined {
   return undefined;
 }
 
-export function bucketOf(key: Key): string {
-  return key.slice(0, key.indexOf("/"));
+/** Accepts a key of any kind, or a keyspace. */
+export function bucketOf(key: string): string {
+  const slash = key.indexOf("/");
+  return key.slice(0, isOrderedMark(key.charCodeAt(slash - 1)) ? slash - 1 : slash);
 }
 
+/** Returns the text after the keyspace. For an ordered key, see `partitionKeyOf` and `sortKeyOf`. */
 export function userKeyOf(key: Key): string {
   return key.slice(key.indexOf("/") + 1);
+}
+
+export function keyspace(bucket: string, kind: KeyKind): string {
+  return bucket + KEYSPACE_SUFFIX[kind];
+}
+
+/** Returns "" for the name of a system row, which has no slash. */
+export function keyspaceOf(key: string): string {
+  return key.slice(0, key.indexOf("/") + 1);
+}
+
+/** Accepts a key, a keyspace, or a prefix that includes the keyspace. */
+export function kindOf(key: string): KeyKind {
+  const mark = key.charCodeAt(key.indexOf("/") - 1);
+  if (mark === TUPLE_MARK) return "tuple";
+  return mark === CHUNK_MARK ? "chunk" : "plain";
+}
+
+export function isOrdered(key: string): boolean {
+  return kindOf(key) !== "plain";
+}
+
+/** Returns true if this character, placed before the first slash, marks an ordered keyspace. */
+export function isOrderedMark(code: number): boolean {
+  return code === TUPLE_MARK || code === CHUNK_MARK;
+}
+
+/** Returns the text with which all ordered keys of this kind and partition key start. */
+export function orderedPrefix(
+  bucket: string,
+  kind: "tuple" | "chunk",
+  partitionKey: string,
+): string {
+  const { length } = partitionKey;
+  return keyspace(bucket, kind) + String.fromCharCode(length >>> 8, length & 0xff) + partitionKey;
+}
+
+/** Returns the index at which the sort key of an ordered key starts. */
+export function sortKeyStart(key: string, slash: number = key.indexOf("/")): number {
+  const length = (key.charCodeAt(slash + 1) << 8) | key.charCodeAt(slash + 2);
+  return slash + 1 + PARTITION_KEY_LENGTH_BYTES + length;
+}
+
+/** Returns the bytes that decide placement. For a plain key, they are the user key. */
+export function partitionKeyOf(key: Key): string {
+  const slash = key.indexOf("/");
+  if (!isOrderedMark(key.charCodeAt(slash - 1))) return key.slice(slash + 1);
+  return key.slice(slash + 1 + PARTITION_KEY_LENGTH_BYTES, sortKeyStart(key, slash));
+}
+
+/** Returns the sort key of an ordered key. For a chunk, it is the chunk ID. */
+export function sortKeyOf(key: Key): string {
+  return key.slice(sortKeyStart(key));
+}
+
+/**
+ * Returns the plain key with the same bucket and partition key. It has the same replicas, access
+ * rules apply to it, and for a chunk it is the key of the collection.
+ */
+export function plainKeyOf(key: Key): Key {
+  return isOrdered(key) ? (`${bucketOf(key)}/${partitionKeyOf(key)}` as Key) : key;
+}
+
+/** Returns the text with which the keys of all chunks of a collection start. */
+export function chunkPrefix(collection: Key): string {
+  return orderedPrefix(bucketOf(collection), "chunk", userKeyOf(collection));
+}
+
+/** `id` is a binary string. Chunks sort by it. */
+export function chunkKeyOf(collection: Key, id: string): Key {
+  assert(id.length >= 1 && id.length <= CHUNK_ID_BYTES_MAX, "a chunk ID has {} bytes", id.length);
+  return (chunkPrefix(collection) + id) as Key;
+}
+
+/** Returns the bounds of all keys that start with a prefix, which includes the keyspace. */
+export function prefixBounds(prefix: string): KeyBounds {
+  let last = prefix.length - 1;
+  while (prefix.charCodeAt(last) === 0xff) last--;
+  const to = prefix.slice(0, last) + String.fromCharCode(prefix.charCodeAt(last) + 1);
+  return { from: prefix, to };
+}
+
+/** Returns the smallest bound that is greater than the key. */
+export function boundAfter(key: string): string {
+  return `${key}\x00`;
 }
 
 function bucketProblem(bucket: string): string {

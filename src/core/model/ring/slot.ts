@@ -8,7 +8,8 @@
  *
  * A partition is therefore a contiguous range of slots, a slot-aware client can route by partition,
  * and keys with the same hash tag stay together. The partition count is a power of two and is fixed
- * when the cluster is created.
+ * when the cluster is created. An ordered key has the slot of a plain key whose bytes are its
+ * partition key.
  *
  * Slots are used only for placement: there are just 16384, and a client can easily target one. Hash
  * tables and Merkle segments use separate hashes.
@@ -16,6 +17,7 @@
 import { assert } from "../../base/assert.ts";
 import { crc16OfString } from "../../base/crc16.ts";
 import type { Key } from "./key.ts";
+import { isOrderedMark, PARTITION_KEY_LENGTH_BYTES, sortKeyStart } from "./key.ts";
 
 export const SLOT_COUNT = 16_384;
 export const PARTITION_COUNT_MIN = 16;
@@ -47,14 +49,24 @@ export class Partitioner {
   }
 }
 
+/** Also accepts a prefix of an ordered key, if it includes the whole partition key. */
 export function slotOf(key: Key): number {
-  const start = key.indexOf("/") + 1;
+  const slash = key.indexOf("/");
+  let start = slash + 1;
+  let end = key.length;
+  if (isOrderedMark(key.charCodeAt(slash - 1))) {
+    start += PARTITION_KEY_LENGTH_BYTES;
+    end = sortKeyStart(key, slash);
+  }
   const open = key.indexOf("{", start);
   if (open >= 0) {
     const close = key.indexOf("}", open + 1);
-    if (close > open + 1) return crc16OfString(key, open + 1, close) & (SLOT_COUNT - 1);
+    if (close > open + 1 && close < end) {
+      start = open + 1;
+      end = close;
+    }
   }
-  return crc16OfString(key, start, key.length) & (SLOT_COUNT - 1);
+  return crc16OfString(key, start, end) & (SLOT_COUNT - 1);
 }
 
 /** Returns an error message if the partition count is invalid, and otherwise undefined. */

@@ -14,11 +14,10 @@ import type { SipHash, SipKey } from "../../base/siphash.ts";
 import { sipHash } from "../../base/siphash.ts";
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import type { Key } from "../../model/ring/key.ts";
-import { BUCKET_LENGTH_MAX, USER_KEY_BYTES_MAX } from "../../model/ring/key.ts";
+import { KEY_BYTES_MAX } from "../../model/ring/key.ts";
 
 /** 64 branches of 64 leaves. */
 const LEAF_BITS = 12;
-const KEY_BYTES_MAX = BUCKET_LENGTH_MAX + 1 + USER_KEY_BYTES_MAX;
 const ENTRY_BYTES = 16;
 
 export class KeyHasher {

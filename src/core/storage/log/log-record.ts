@@ -8,7 +8,7 @@
  */
 import { crc32c } from "../../base/crc32c.ts";
 import type { Key } from "../../model/ring/key.ts";
-import { BUCKET_LENGTH_MAX, USER_KEY_BYTES_MAX } from "../../model/ring/key.ts";
+import { KEY_BYTES_MAX } from "../../model/ring/key.ts";
 
 export const RECORD_HEADER_BYTES = 28;
 export const KIND_ROW = 1;
@@ -17,7 +17,6 @@ export const KIND_DAMAGED = 2;
 /** Marks the removal of a key. The record has no row bytes. */
 export const KIND_REMOVED = 3;
 const FLAG_MORE = 1;
-const KEY_BYTES_MAX = BUCKET_LENGTH_MAX + 1 + USER_KEY_BYTES_MAX;
 const U32 = 0x1_0000_0000;
 
 /** The position of a new record in the log. */

@@ -1,0 +1,204 @@
+/**
+ * Tuple keys. The first part of a tuple is the partition key, and the others form the sort key:
+ *
+ *     ["ada", 17, "a"]     "orders,/" 00 03 "ada" | 02 | 01 c0 31 00 00 00 00 00 00 | 02 "a" 00
+ *
+ * The sort key starts with the type of the first part. A number in the first part is placed like
+ * its decimal text. Each further part is a type byte and a value:
+ *
+ *     01 number    IEEE 754, big-endian, with the sign bit flipped, or all bits if it is negative
+ *     02 string    UTF-8, then 00. The bytes 00 and 01 are written as 01 01 and 01 02.
+ *     03 bytes     like a string
+ *
+ * Byte order is therefore value order, with numbers before strings before bytes, and one tuple is a
+ * prefix of another exactly when its key is. Each tuple has one encoding.
+ */
+import { assert } from "../../base/assert.ts";
+import { binaryToBytes, bytesToBinary, fromBinary, toBinary } from "../../base/utf8.ts";
+import type { Key } from "./key.ts";
+import {
+  bucketOf,
+  checkKey,
+  CHUNK_ID_BYTES_MAX,
+  keyspaceOf,
+  kindOf,
+  orderedPrefix,
+  partitionKeyOf,
+  sortKeyOf,
+  sortKeyStart,
+  userKeyOf,
+} from "./key.ts";
+
+export type TuplePart = string | number | Uint8Array;
+export type Tuple = readonly TuplePart[];
+
+/** The limit on the encoded tuple, which excludes the keyspace. */
+export const TUPLE_BYTES_MAX = 1024;
+
+const NUMBER = "\x01";
+const STRING = "\x02";
+const BYTES = "\x03";
+const END = "\x00";
+const NUMBER_BYTES = 8;
+const LONE_SURROGATE = /\p{Surrogate}/u;
+const NEEDS_ESCAPE = /[\x00\x01]/g;
+const ESCAPED = /\x01(.?)/gs;
+
+const numberBytes = new Uint8Array(NUMBER_BYTES);
+const numberView = new DataView(numberBytes.buffer);
+
+/**
+ * Builds the key of a tuple that was already validated. The key is also the prefix of the keys of
+ * all longer tuples that start with these parts.
+ */
+export function tupleKeyOf(bucket: string, tuple: Tuple): Key {
+  const problem = checkTuple(bucket, tuple);
+  assert(problem === undefined, problem ?? "");
+  return encode(bucket, tuple);
+}
+
+/** Validates a bucket name and a tuple. Returns an error message, or undefined if both are valid. */
+export function checkTuple(bucket: string, tuple: readonly unknown[]): string | undefined {
+  if (tuple.length === 0) return "a tuple key needs at least one part";
+  for (const [index, part] of tuple.entries()) {
+    const problem = checkPart(part);
+    if (problem !== undefined) return `part ${index + 1} of the tuple key ${problem}`;
+  }
+  const first = tuple[0] as TuplePart;
+  if (typeof first !== "number" && first.length === 0) {
+    return "the first part of a tuple key cannot be empty";
+  }
+  const bucketProblem = checkKey(bucket, STRING);
+  if (bucketProblem !== undefined) return bucketProblem;
+  const { length } = userKeyOf(encode(bucket, tuple as Tuple));
+  if (length <= TUPLE_BYTES_MAX) return undefined;
+  return `a tuple key has at most ${TUPLE_BYTES_MAX} encoded bytes, got ${length}`;
+}
+
+/** Returns the parts of a valid tuple key. */
+export function tupleOf(key: Key): TuplePart[] {
+  const tuple = decode(key);
+  assert(tuple !== undefined, "the key is not a tuple key");
+  return tuple;
+}
+
+/** Returns true if a binary string is a valid key of any kind. */
+export function isValidKey(text: string): text is Key {
+  const key = text as Key;
+  if (keyspaceOf(key) === "") return false;
+  if (checkKey(bucketOf(key), partitionKeyOf(key)) !== undefined) return false;
+  const kind = kindOf(key);
+  if (kind === "plain") return true;
+  const sortKeyBytes = key.length - sortKeyStart(key);
+  if (kind === "chunk") return sortKeyBytes >= 1 && sortKeyBytes <= CHUNK_ID_BYTES_MAX;
+  if (userKeyOf(key).length > TUPLE_BYTES_MAX) return false;
+  const tuple = decode(key);
+  return tuple !== undefined && encode(bucketOf(key), tuple) === key;
+}
+
+/**
+ * Returns a key without its bucket, for people to read: `user:7`, `["ada",17,0x00ff]` or
+ * `scores (chunk 0a)`. Bytes that are not UTF-8 are replaced.
+ */
+export function formatUserKey(key: Key): string {
+  const kind = kindOf(key);
+  if (kind === "tuple") return `[${tupleOf(key).map(formatPart).join(",")}]`;
+  const name = fromBinary(partitionKeyOf(key));
+  return kind === "plain" ? name : `${name} (chunk ${hex(binaryToBytes(sortKeyOf(key)))})`;
+}
+
+function formatPart(part: TuplePart): string {
+  return part instanceof Uint8Array ? `0x${hex(part)}` : JSON.stringify(part);
+}
+
+function hex(bytes: Uint8Array): string {
+  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
+}
+
+function checkPart(part: unknown): string | undefined {
+  if (typeof part === "number") {
+    return Number.isFinite(part) ? undefined : `must be a finite number, got ${part}`;
+  }
+  if (typeof part === "string") {
+    return LONE_SURROGATE.test(part) ? "contains a lone surrogate" : undefined;
+  }
+  if (part instanceof Uint8Array) return undefined;
+  return `must be a string, a number or bytes, got ${part === null ? "null" : typeof part}`;
+}
+
+function encode(bucket: string, tuple: Tuple): Key {
+  const first = tuple[0]!;
+  const partitionKey = typeof first === "number" ? String(first) : binaryOf(first);
+  let key = orderedPrefix(bucket, "tuple", partitionKey) + typeOf(first);
+  for (let index = 1; index < tuple.length; index++) {
+    const part = tuple[index]!;
+    key += typeOf(part) + (typeof part === "number" ? encodeNumber(part) : encodeText(part));
+  }
+  return key as Key;
+}
+
+function typeOf(part: TuplePart): string {
+  if (typeof part === "number") return NUMBER;
+  return typeof part === "string" ? STRING : BYTES;
+}
+
+function binaryOf(part: string | Uint8Array): string {
+  return typeof part === "string" ? toBinary(part) : bytesToBinary(part);
+}
+
+function encodeText(part: string | Uint8Array): string {
+  return (
+    binaryOf(part).replace(NEEDS_ESCAPE, (byte) => (byte === END ? "\x01\x01" : "\x01\x02")) + END
+  );
+}
+
+function encodeNumber(value: number): string {
+  // Adding zero turns -0 into 0.
+  numberView.setFloat64(0, value + 0);
+  flipBits(value < 0);
+  return bytesToBinary(numberBytes);
+}
+
+function decodeNumber(key: string, start: number): number {
+  for (let index = 0; index < NUMBER_BYTES; index++) {
+    numberBytes[index] = key.charCodeAt(start + index);
+  }
+  flipBits(numberBytes[0]! < 0x80);
+  return numberView.getFloat64(0);
+}
+
+function flipBits(isNegative: boolean): void {
+  if (!isNegative) numberBytes[0]! ^= 0x80;
+  else for (let index = 0; index < NUMBER_BYTES; index++) numberBytes[index]! ^= 0xff;
+}
+
+/** Accepts some text that `encode` never returns. `isValidKey` detects it by encoding again. */
+function decode(key: Key): TuplePart[] | undefined {
+  let at = sortKeyStart(key);
+  if (at >= key.length) return undefined;
+  const partitionKey = partitionKeyOf(key);
+  const firstType = key[at++]!;
+  const tuple = [firstType === NUMBER ? Number(partitionKey) : textOf(firstType, partitionKey)];
+  while (at < key.length) {
+    const type = key[at++]!;
+    if (type === NUMBER) {
+      tuple.push(decodeNumber(key, at));
+      at += NUMBER_BYTES;
+      continue;
+    }
+    const end = key.indexOf(END, at);
+    if (end < 0) return undefined;
+    const binary = key
+      .slice(at, end)
+      .replace(ESCAPED, (_, next) => (next === "\x01" ? END : "\x01"));
+    tuple.push(textOf(type, binary));
+    at = end + 1;
+  }
+  return tuple.every((part) => typeof part !== "number" || Number.isFinite(part))
+    ? tuple
+    : undefined;
+}
+
+function textOf(type: string, binary: string): TuplePart {
+  return type === STRING ? fromBinary(binary) : binaryToBytes(binary);
+}
