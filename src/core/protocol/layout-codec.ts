@@ -18,6 +18,7 @@
  *     then, for a change that is running (1) or paused (2):
  *     │ strategy │ replicas u8 │ width u8 │ owners │ stages, u8 each │ count u16 │ leaving ids │
  *     │ count u16 │ joining ids │ count u16 │ lost ids │
+ *     then, if 0x80 was added to the state: the bucket catalogue (see `catalogue-codec.ts`)
  *
  * `width` is the number of owners per partition, a stage is the progress of one partition's move,
  * and the voters are the members that agree on the next layout. An age is the layout's epoch minus
@@ -28,6 +29,7 @@ import type { LayoutChange } from "../model/ring/layout-change.ts";
 import type { Layout, LayoutData, LayoutHeader, LayoutNode } from "../model/ring/layout.ts";
 import { LAYOUT_NODES_MAX, layoutFrom } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
+import { readCatalogue, writeCatalogue } from "./catalogue-codec.ts";
 import { readName, readNameOrNone, readText, writeText } from "./field-codec.ts";
 
 export const ADDRESS_BYTES_MAX = 255;
@@ -38,6 +40,8 @@ const EXTENDED = 0x80;
 const STABLE = 0;
 const CHANGING = 1;
 const PAUSED = 2;
+/** The flag for a layout with declared buckets. It shares a byte with the state. */
+const HAS_CATALOGUE = 0x80;
 
 export function writeLayout(writer: ByteWriter, layout: Layout): void {
   const { nodes } = layout;
@@ -50,12 +54,13 @@ export function writeLayout(writer: ByteWriter, layout: Layout): void {
   writeNodes(writer, nodes);
   if (isPlain) for (const index of layout.ownerIndexes) writer.u16(index);
   else writeHistory(writer, layout);
+  if (!layout.catalogue.isEmpty) writeCatalogue(writer, layout.catalogue);
 }
 
 function hasNeverChanged(layout: Layout): boolean {
   const { epoch, epochs, change, removed } = layout;
   if (change !== undefined || removed.length > 0 || !layout.hasDefaultVoters) return false;
-  return epochs.every((each) => each === epoch);
+  return layout.catalogue.isEmpty && epochs.every((each) => each === epoch);
 }
 
 function writeHistory(writer: ByteWriter, layout: Layout): void {
@@ -66,7 +71,8 @@ function writeHistory(writer: ByteWriter, layout: Layout): void {
   writer.varint(epoch - layout.votersSince);
   writer.u8(layout.voters.length);
   for (const set of layout.voters) writeIds(writer, set);
-  writer.u8(change === undefined ? STABLE : change.isPaused ? PAUSED : CHANGING);
+  const state = change === undefined ? STABLE : change.isPaused ? PAUSED : CHANGING;
+  writer.u8(layout.catalogue.isEmpty ? state : state + HAS_CATALOGUE);
   if (change === undefined) return;
   writer.binary(change.strategy);
   writer.u8(change.replicas);
@@ -122,12 +128,15 @@ function readHistory(reader: ByteReader, epoch: number, partitions: number): His
   const votersSince = epoch - reader.varint();
   const voters: (readonly NodeId[])[] = [];
   for (let left = reader.u8(); left > 0 && !reader.failed; left--) voters.push(readIds(reader));
-  const state = reader.u8();
+  const stateByte = reader.u8();
+  const state = stateByte % HAS_CATALOGUE;
   if (state > PAUSED || reader.failed) return undefined;
-  const stable = { ownerIndexes, epochs, removed, voters, votersSince };
-  if (state === STABLE) return stable;
-  const change = readChange(reader, partitions, state === PAUSED);
-  return change === undefined ? undefined : { ...stable, change };
+  const change = state === STABLE ? undefined : readChange(reader, partitions, state === PAUSED);
+  if (state !== STABLE && change === undefined) return undefined;
+  const history = { ownerIndexes, epochs, removed, voters, votersSince, change };
+  if (stateByte < HAS_CATALOGUE) return history;
+  const catalogue = readCatalogue(reader);
+  return catalogue === undefined ? undefined : { ...history, catalogue };
 }
 
 function readChange(

@@ -87,8 +87,7 @@ export function needsPreferredCoordinator(request: ClientRequest): boolean {
   return request.mode === "cas" || needsSingleCoordinator(request);
 }
 
-/** The longest allowed TTL is 100 years. */
-export const TTL_MS_MAX: number = 36_525 * 24 * 60 * 60 * 1000;
+export { TTL_MS_MAX } from "../model/ring/catalogue.ts";
 
 type ClientRequestInit = Pick<ClientRequest, "operation" | "key"> & Partial<ClientRequest>;
 

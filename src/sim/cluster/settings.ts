@@ -12,7 +12,8 @@ import {
   DEFAULT_REGISTER_GC_CONFIG,
 } from "../../core/consensus/cas/register-gc.ts";
 import { LEASE_BLOCK } from "../../core/model/causality/epoch-lease.ts";
-import type { Layout } from "../../core/model/ring/layout.ts";
+import { type BucketSettings, Catalogue } from "../../core/model/ring/catalogue.ts";
+import { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeId } from "../../core/model/ring/node-id.ts";
 import { planLayout } from "../../core/model/ring/placement.ts";
 import { PARTITION_COUNT_MIN } from "../../core/model/ring/slot.ts";
@@ -48,6 +49,8 @@ export interface SimulationSettings {
   readonly partitions: number;
   /** The strategy that assigns partitions to nodes. */
   readonly placement: StrategyName;
+  /** The settings of the buckets that are declared from the start, by name. */
+  readonly buckets: Readonly<Record<string, BucketSettings>>;
   /** The replication settings of every node. */
   readonly config: NodeConfig;
   /** The settings of tombstone GC. */
@@ -137,6 +140,7 @@ export function resolveSettings(options: SimulationOptions): SimulationSettings 
     replicas: options.replicas ?? 3,
     partitions: options.partitions ?? PARTITION_COUNT_MIN,
     placement: options.placement ?? "balanced",
+    buckets: options.buckets ?? {},
     config,
     tombstoneGc: { ...DEFAULT_TOMBSTONE_GC_CONFIG, ...options.tombstoneGc },
     registerGc: { ...DEFAULT_REGISTER_GC_CONFIG, ...options.registerGc },
@@ -173,5 +177,6 @@ export function clusterLayout(
     previous,
   });
   assert(!("problem" in layout), "problem" in layout ? layout.problem : "");
-  return layout;
+  const buckets = Object.entries(settings.buckets).sort(([one], [other]) => (one < other ? -1 : 1));
+  return new Layout({ ...layout.data, catalogue: new Catalogue(buckets) });
 }

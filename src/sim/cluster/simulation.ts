@@ -26,7 +26,9 @@ import {
   revertChange,
   withLost,
   withPause,
+  withBucketSettings,
 } from "../../core/model/ring/change-steps.ts";
+import type { BucketSettingsChange } from "../../core/model/ring/catalogue.ts";
 import type { PartitionHolders } from "../../core/model/ring/layout-change.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
@@ -239,6 +241,16 @@ export class Simulation implements RunView {
     done: (agreement: LayoutAgreement) => void = () => {},
   ): void {
     this.#host(at as NodeId).change(planPause(isPaused), done);
+  }
+
+  /** Makes node `at` propose a change to a bucket's settings. `null` removes a setting. */
+  changeBucket(
+    bucket: string,
+    change: BucketSettingsChange,
+    at: string,
+    done: (agreement: LayoutAgreement) => void = () => {},
+  ): void {
+    this.#host(at as NodeId).change(planBucket(bucket, change), done);
   }
 
   /** The latest layout that any node has adopted. */
@@ -693,6 +705,14 @@ function planLoss(start: LayoutPlan): LayoutPlan {
 }
 
 /** Plans to revert the change in progress, if there is one. */
+function planBucket(bucket: string, change: BucketSettingsChange): LayoutPlan {
+  return (layout) => {
+    const next = withBucketSettings(layout, bucket, change);
+    assert(!("problem" in next), "problem" in next ? next.problem : "");
+    return next === layout ? undefined : next;
+  };
+}
+
 function planRevert(layout: Layout): Layout | undefined {
   return layout.change === undefined ? undefined : revertChange(layout);
 }

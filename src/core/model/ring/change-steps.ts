@@ -10,6 +10,7 @@
  * leader decides when a step is safe, based on the progress that nodes report.
  */
 import { assert } from "../../base/assert.ts";
+import type { BucketSettingsChange } from "./catalogue.ts";
 import type { LayoutChange, MoveStage } from "./layout-change.ts";
 import { TRANSFERRING, MOVED, WAITING } from "./layout-change.ts";
 import type { LayoutData, LayoutNode } from "./layout.ts";
@@ -101,6 +102,27 @@ export function withLost(
     return isSame ? each : epoch;
   });
   return new Layout({ ...declared.data, epochs });
+}
+
+/**
+ * Changes the settings of a bucket, or returns `layout` itself if they stay the same. No partition
+ * gets a new epoch, so requests and transfers in flight continue.
+ */
+export function withBucketSettings(
+  layout: Layout,
+  bucket: string,
+  change: BucketSettingsChange,
+): Layout | { readonly problem: string } {
+  const catalogue = layout.catalogue.with(bucket, change);
+  if ("problem" in catalogue) return catalogue;
+  if (catalogue.toString() === layout.catalogue.toString()) return layout;
+  const replicas = Math.min(layout.replicas, layout.change?.replicas ?? layout.replicas);
+  for (const name of ["r", "w"] as const) {
+    const level = change[name];
+    if (typeof level !== "number" || level <= replicas) continue;
+    return { problem: `${name} ${level} cannot be met by the ${replicas} replicas of a key` };
+  }
+  return new Layout({ ...layout.data, epoch: layout.epoch + 1, catalogue });
 }
 
 /** Replaces the layout voters, with one set or with two during a handover. */

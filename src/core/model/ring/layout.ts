@@ -18,6 +18,7 @@
  */
 import { assert } from "../../base/assert.ts";
 import { hash32, hash32OfString } from "../../base/hash.ts";
+import { Catalogue, REPLICAS_MAX } from "./catalogue.ts";
 import type { Key } from "./key.ts";
 import {
   type PartitionHolders,
@@ -75,10 +76,12 @@ export interface LayoutData extends LayoutHeader {
   readonly votersSince?: number | undefined;
   /** The sorted ids of removed members. A later member with the same name gets another id. */
   readonly removed?: readonly NodeId[] | undefined;
+  /** The settings of the declared buckets. */
+  readonly catalogue?: Catalogue | undefined;
 }
 
 export const LAYOUT_NODES_MAX = 1024;
-export const REPLICAS_MAX = 16;
+export { REPLICAS_MAX };
 /** The limit on old plus new owners of a moving partition (see `checkHolders`). */
 const HOLDERS_MAX = 31;
 /** The largest set whose majority is the whole set (see `checkLost`). */
@@ -99,6 +102,7 @@ export class Layout implements LayoutData {
   readonly voters: LayoutVoters;
   readonly votersSince: number;
   readonly removed: readonly NodeId[];
+  readonly catalogue: Catalogue;
   /** The actual number of owners per partition, which is the row width of `ownerIndexes`. */
   readonly ownersEach: number;
   readonly partitioner: Partitioner;
@@ -125,6 +129,7 @@ export class Layout implements LayoutData {
     this.voters = data.voters ?? [selectVoters(data.nodes.map(({ id }) => id))];
     this.votersSince = data.votersSince ?? data.epoch;
     this.removed = [...(data.removed ?? [])];
+    this.catalogue = data.catalogue ?? Catalogue.EMPTY;
     this.ownersEach = widthOf(data.ownerIndexes, data.partitionCount);
     this.partitioner = new Partitioner(data.partitionCount);
     this.#nodeById = new Map(this.nodes.map((node) => [node.id, node]));
@@ -214,9 +219,9 @@ export class Layout implements LayoutData {
   /** The layout's data, from which the next layout can be derived. */
   get data(): LayoutData {
     const { epoch, clusterId, strategy, replicas, partitionCount, nodes } = this;
-    const { ownerIndexes, epochs, change, voters, votersSince, removed } = this;
+    const { ownerIndexes, epochs, change, voters, votersSince, removed, catalogue } = this;
     const header = { epoch, clusterId, strategy, replicas, partitionCount, nodes };
-    return { ...header, ownerIndexes, epochs, change, voters, votersSince, removed };
+    return { ...header, ownerIndexes, epochs, change, voters, votersSince, removed, catalogue };
   }
 
   /**
@@ -507,6 +512,7 @@ function fingerprintOf(layout: Layout): string {
   }
   if (!layout.hasDefaultVoters) lines.push(layout.voters.join("\n"), `${layout.votersSince}`);
   if (layout.removed.length > 0) lines.push(layout.removed.join());
+  if (!layout.catalogue.isEmpty) lines.push(layout.catalogue.toString());
   const text = lines.join("\n");
   const table = tableBytes(layout.ownerIndexes);
   const halves = [FINGERPRINT_SEED_HIGH, FINGERPRINT_SEED_LOW].map((seed) =>
