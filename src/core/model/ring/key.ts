@@ -76,7 +76,7 @@ export function bucketOf(key: string): string {
   return key.slice(0, isOrderedMark(key.charCodeAt(slash - 1)) ? slash - 1 : slash);
 }
 
-/** Returns the text after the keyspace. For an ordered key, see `partitionKeyOf` and `sortKeyOf`. */
+/** Returns the text after the keyspace. For ordered keys, see `partitionKeyOf` and `sortKeyOf`. */
 export function userKeyOf(key: Key): string {
   return key.slice(key.indexOf("/") + 1);
 }

@@ -57,7 +57,7 @@ export function tupleKeyOf(bucket: string, tuple: Tuple): Key {
   return encode(bucket, tuple);
 }
 
-/** Validates a bucket name and a tuple. Returns an error message, or undefined if both are valid. */
+/** Validates a bucket name and a tuple. Returns an error message, or undefined. */
 export function checkTuple(bucket: string, tuple: readonly unknown[]): string | undefined {
   if (tuple.length === 0) return "a tuple key needs at least one part";
   for (const [index, part] of tuple.entries()) {
