@@ -193,6 +193,29 @@ export class Coordinator implements CoordinatorEnv {
         this.#stalledBytes += admitted.bytes;
       }
     }
+    this.#start(now, operation);
+  }
+
+  /**
+   * Coordinates a request of this node's own, which is neither forwarded nor stalled. `context`
+   * replaces the sealed context of a client. `onOutcome` may be called before this returns, and
+   * must not start another request.
+   */
+  requestInternal(
+    now: Instant,
+    request: ClientRequest,
+    context: CausalContext | undefined,
+    onOutcome: (now: Instant, outcome: Outcome) => void,
+  ): void {
+    const checked = this.#admit(now, { ...request, forwarded: true }, undefined);
+    if ("kind" in checked) return onOutcome(now, checked);
+    const operation = this.#operationFor(now, { ...checked, context, onOutcome });
+    if (operation === undefined) return onOutcome(now, this.#notOwner(checked.epoch));
+    this.#start(now, operation);
+  }
+
+  #start(now: Instant, operation: CoordinatorOperation): void {
+    const { admitted } = operation;
     this.#limit.onAdmitted(++this.#inFlight);
     this.#inFlightBytes += admitted.bytes;
     this.#openBytes += admitted.bytes;
@@ -207,7 +230,8 @@ export class Coordinator implements CoordinatorEnv {
     for (const id of this.#operations.ids()) {
       const operation = this.#operations.get(id);
       if (operation === undefined || operation.hasResponded) continue;
-      const { forwarder, request } = operation.admitted;
+      const { forwarder, request, onOutcome } = operation.admitted;
+      if (onOutcome !== undefined) continue;
       if (forwarder === undefined && requests.has(request.id)) operation.abandon(now);
     }
   }
@@ -359,6 +383,7 @@ export class Coordinator implements CoordinatorEnv {
 
   #fail(now: Instant, admitted: AdmittedRequest, outcome: Failed): void {
     this.onResponded(now, admitted);
+    if (admitted.onOutcome !== undefined) return admitted.onOutcome(now, outcome);
     this.#reject(admitted.request, admitted.forwarder, outcome);
   }
 

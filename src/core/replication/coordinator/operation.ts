@@ -44,6 +44,8 @@ export interface AdmittedRequest {
   readonly context: CausalContext | undefined;
   /** The peer that forwarded the request, or undefined if a client sent it to this node. */
   readonly forwarder: NodeId | undefined;
+  /** Set for a request that the node itself has made. It replaces the reply and its event. */
+  readonly onOutcome?: (now: Instant, outcome: Outcome) => void;
   readonly startedAt: Instant;
   /** Later than `startedAt` for a write that waits in a write stall. */
   readonly runsAt: Instant;
@@ -155,9 +157,10 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
   protected respond(now: Instant, outcome: Outcome): void {
     assert(!this.#hasResponded, "request {} responded twice", this.admitted.id);
     this.#hasResponded = true;
-    const { forwarder, request, startedAt, replicas } = this.admitted;
+    const { forwarder, request, startedAt, replicas, onOutcome } = this.admitted;
     const { effects } = this.env;
     this.env.onResponded(now, this.admitted);
+    if (onOutcome !== undefined) return onOutcome(now, outcome);
     effects.emit({
       kind: "request-finished",
       operation: request.operation,
