@@ -8,7 +8,7 @@
  *     its layout epoch is newer           buffered until this node has that layout
  *     this node does not own the key      rejected
  *     it reads a refilling partition      rejected: the row may be missing or outdated
- *     the record is malformed             dropped
+ *     a record is malformed               dropped; so are rows of different partitions
  *     otherwise                           served; a write is acknowledged once it is durable
  */
 import type { Instant } from "../base/instant.ts";
@@ -25,6 +25,8 @@ import {
   type ReadRepairMessage,
   type WriteMessage,
   type RejectReason,
+  type WrittenRows,
+  rowsOf,
   readResponse,
   rejected,
   digestMatch,
@@ -66,7 +68,10 @@ export class ReplicaHandler {
     if (this.#bufferIfEarly(from, partition, message)) return;
     const problem =
       this.#placementError(partition, epoch) ??
-      replica.receive({ partition, key }, delta, { to: from, id });
+      (message.more.length === 0
+        ? replica.receive({ partition, key }, delta, { to: from, id })
+        : (this.#partitionError(partition, message) ??
+          replica.receiveRows(partition, rowsOf(message), { to: from, id })));
     if (problem === "malformed") return this.#drop(from, problem);
     if (problem !== undefined) this.#reject(from, id, problem);
   }
@@ -118,7 +123,9 @@ export class ReplicaHandler {
     const partition = this.#partitionOf(message.key);
     if (this.#bufferIfEarly(from, partition, message)) return;
     const problem =
-      this.#epochError(partition, message.epoch) ?? handoff.acceptHint(now, from, message);
+      this.#epochError(partition, message.epoch) ??
+      this.#partitionError(partition, message) ??
+      handoff.acceptHint(now, from, message);
     if (problem === "malformed") return this.#drop(from, problem);
     if (problem !== undefined) this.#reject(from, message.id, problem);
   }
@@ -155,6 +162,10 @@ export class ReplicaHandler {
     if (problem !== undefined) return problem;
     const { layout, self } = this.#deps;
     return layout().isHolder(self, partition) ? undefined : "not-owner";
+  }
+
+  #partitionError(partition: number, { more }: WrittenRows): "malformed" | undefined {
+    return more.every(({ key }) => this.#partitionOf(key) === partition) ? undefined : "malformed";
   }
 
   #epochError(partition: number, epoch: number): "stale-epoch" | undefined {
@@ -216,7 +227,7 @@ class EarlyMessages {
     if (this.#buffered.length > 0 && at - this.#buffered[0]!.at > WAIT_MS_MAX) this.#clear();
     if (this.#buffered.length === MESSAGES_MAX || this.#bytes > BYTES_MAX) return;
     this.#buffered.push({ at, from, message: copyOf(message) });
-    this.#bytes += bytesOf(message).length;
+    this.#bytes += payloadBytes(message);
   }
 
   /**
@@ -239,18 +250,18 @@ class EarlyMessages {
   }
 }
 
-const NO_BYTES = new Uint8Array(0);
-
-function bytesOf(message: PartitionMessage): Uint8Array {
-  if (message.kind === "read-repair") return message.record;
-  return message.kind === "write" || message.kind === "hint" ? message.delta : NO_BYTES;
+function payloadBytes(message: PartitionMessage): number {
+  if (message.kind === "read-repair") return message.record.length;
+  if (message.kind !== "write" && message.kind !== "hint") return 0;
+  return rowsOf(message).reduce((bytes, { delta }) => bytes + delta.length, 0);
 }
 
 /** Copies the payload, because it is a view into a receive buffer that is reused. */
 function copyOf(message: PartitionMessage): PartitionMessage {
   if (message.kind === "read-repair") return { ...message, record: message.record.slice() };
   if (message.kind === "write" || message.kind === "hint") {
-    return { ...message, delta: message.delta.slice() };
+    const more = message.more.map(({ key, delta }) => ({ key, delta: delta.slice() }));
+    return { ...message, delta: message.delta.slice(), more };
   }
   return message;
 }

@@ -57,16 +57,33 @@ export interface Located {
   readonly address: string;
 }
 
-export interface WriteMessage {
+export interface RowDelta {
+  readonly key: Key;
+  /** An encoded record with the new dots and the context that they supersede. */
+  readonly delta: Uint8Array;
+}
+
+/**
+ * The rows of one write. They have distinct keys in one partition, and a node stores all of them or
+ * none. Most writes have one row, so the first is inline.
+ */
+export interface WrittenRows extends RowDelta {
+  readonly more: readonly RowDelta[];
+}
+
+export const NO_ROWS: readonly RowDelta[] = [];
+
+export function rowsOf({ key, delta, more }: WrittenRows): readonly RowDelta[] {
+  return [{ key, delta }, ...more];
+}
+
+export interface WriteMessage extends WrittenRows {
   readonly kind: "write";
   readonly id: number;
   readonly epoch: number;
   /** The GC epoch in which the operation started. See `replication/tombstone-gc/`. */
   readonly gcEpoch: number;
   readonly remainingMs: number;
-  readonly key: Key;
-  /** An encoded record with the new dots and the context that they supersede. */
-  readonly delta: Uint8Array;
 }
 
 export interface WriteAck {
@@ -126,16 +143,13 @@ export interface ReadRepairMessage {
 }
 
 /** A write that a fallback stores for an unavailable replica, the `target`. */
-export interface HintMessage {
+export interface HintMessage extends WrittenRows {
   readonly kind: "hint";
   readonly id: number;
   readonly epoch: number;
   readonly gcEpoch: number;
   readonly remainingMs: number;
   readonly target: NodeId;
-  readonly key: Key;
-  /** An encoded record. */
-  readonly delta: Uint8Array;
 }
 
 /** Reads the hint that a fallback stores for this key and target replica. */
@@ -215,8 +229,9 @@ export function write(
   remainingMs: number,
   key: Key,
   delta: Uint8Array,
+  more: readonly RowDelta[] = NO_ROWS,
 ): WriteMessage {
-  return { kind: "write", id, epoch, gcEpoch, remainingMs, key, delta };
+  return { kind: "write", id, epoch, gcEpoch, remainingMs, key, delta, more };
 }
 
 export function writeAck(id: number): WriteAck {
@@ -263,8 +278,9 @@ export function hint(
   target: NodeId,
   key: Key,
   delta: Uint8Array,
+  more: readonly RowDelta[] = NO_ROWS,
 ): HintMessage {
-  return { kind: "hint", id, epoch, gcEpoch, remainingMs, target, key, delta };
+  return { kind: "hint", id, epoch, gcEpoch, remainingMs, target, key, delta, more };
 }
 
 export function hintRead(

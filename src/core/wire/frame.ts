@@ -51,6 +51,8 @@ export const FRAME_KIND = {
   hintInGcEpoch: 27,
   ping: 28,
   pong: 29,
+  writeRows: 30,
+  hintRows: 31,
 
   clientRequest: 32,
   clientResponse: 33,

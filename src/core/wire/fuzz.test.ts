@@ -126,6 +126,8 @@ const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
   writeInGcEpoch: messageReencoder(FRAME_KIND.writeInGcEpoch),
   repairInGcEpoch: messageReencoder(FRAME_KIND.repairInGcEpoch),
   hintInGcEpoch: messageReencoder(FRAME_KIND.hintInGcEpoch),
+  writeRows: messageReencoder(FRAME_KIND.writeRows),
+  hintRows: messageReencoder(FRAME_KIND.hintRows),
   ping: messageReencoder(FRAME_KIND.ping),
   pong: messageReencoder(FRAME_KIND.pong),
   clientRequest: messageReencoder(FRAME_KIND.clientRequest),

@@ -13,7 +13,7 @@
  *     disk-health    │ latencyMs │ degraded u8 │
  *
  * After GC epoch 0, `write`, `read-repair` and `hint` use other frame kinds and start with the GC
- * epoch.
+ * epoch. So do a `write` and a `hint` of several rows, which end with a list of keys and deltas.
  *
  * Example: the `write-ack` for request 7.
  *
@@ -39,7 +39,7 @@ import {
 import type { CasEnvelope } from "../consensus/cas/messages.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { Message } from "../node/messages.ts";
-import { readName, readRest } from "../protocol/field-codec.ts";
+import { readBytes, readName, readRest } from "../protocol/field-codec.ts";
 import { readKey, writeKey } from "../protocol/key-codec.ts";
 import { readLayout, writeLayout } from "../protocol/layout-codec.ts";
 import {
@@ -57,6 +57,9 @@ import {
   type DigestMatch,
   type WriteMessage,
   type WriteAck,
+  type WrittenRows,
+  type RowDelta,
+  NO_ROWS,
   diskHealthMessage,
   ping,
   pong,
@@ -142,6 +145,8 @@ export function decodeMessage(
       return decodeWrite(reader, 0);
     case FRAME_KIND.writeInGcEpoch:
       return decodeWrite(reader, readGcEpoch(reader));
+    case FRAME_KIND.writeRows:
+      return decodeWriteRows(reader);
     case FRAME_KIND.writeAck:
       return decodeWriteAck(reader);
     case FRAME_KIND.read:
@@ -160,6 +165,8 @@ export function decodeMessage(
       return decodeHint(reader, 0);
     case FRAME_KIND.hintInGcEpoch:
       return decodeHint(reader, readGcEpoch(reader));
+    case FRAME_KIND.hintRows:
+      return decodeHintRows(reader);
     case FRAME_KIND.hintReadRequest:
       return decodeHintRead(reader);
     case FRAME_KIND.ping:
@@ -206,11 +213,12 @@ function readGcEpoch(reader: ByteReader): number {
 }
 
 function encodeWrite(writer: ByteWriter, message: WriteMessage): void {
+  if (message.more.length > 0) return encodeRows(writer, message);
   encodeWriteHead(writer, message);
   writer.raw(message.delta);
 }
 
-/** Encodes the frame of a write up to its delta, which the caller must send next. */
+/** Encodes the frame of a single-row write up to its delta, which the caller must send next. */
 export function encodeWriteHead(writer: ByteWriter, message: WriteMessage): void {
   const { write, writeInGcEpoch } = FRAME_KIND;
   const frame = beginFrame(writer, message.gcEpoch === 0 ? write : writeInGcEpoch);
@@ -229,7 +237,7 @@ function decodeWrite(reader: ByteReader, gcEpoch: number): WriteMessage | undefi
   const key = readKey(reader);
   const delta = readRest(reader);
   return reader.finished
-    ? { kind: "write", id, epoch, gcEpoch, remainingMs, key, delta }
+    ? { kind: "write", id, epoch, gcEpoch, remainingMs, key, delta, more: NO_ROWS }
     : undefined;
 }
 
@@ -333,6 +341,7 @@ function decodeRepair(reader: ByteReader, gcEpoch: number): ReadRepairMessage | 
 }
 
 function encodeHint(writer: ByteWriter, message: HintMessage): void {
+  if (message.more.length > 0) return encodeRows(writer, message);
   const { hint, hintInGcEpoch } = FRAME_KIND;
   const frame = beginFrame(writer, message.gcEpoch === 0 ? hint : hintInGcEpoch);
   writeGcEpoch(writer, message.gcEpoch);
@@ -353,7 +362,51 @@ function decodeHint(reader: ByteReader, gcEpoch: number): HintMessage | undefine
   const key = readKey(reader);
   const delta = readRest(reader);
   if (!reader.finished) return undefined;
-  return { kind: "hint", id, epoch, gcEpoch, remainingMs, target, key, delta };
+  return { kind: "hint", id, epoch, gcEpoch, remainingMs, target, key, delta, more: NO_ROWS };
+}
+
+function encodeRows(writer: ByteWriter, message: WriteMessage | HintMessage): void {
+  const isHint = message.kind === "hint";
+  const frame = beginFrame(writer, isHint ? FRAME_KIND.hintRows : FRAME_KIND.writeRows);
+  writer.varint(message.gcEpoch);
+  writer.u64(message.id);
+  writer.varint(message.epoch);
+  writer.varint(Math.ceil(message.remainingMs));
+  if (isHint) writer.binary(message.target);
+  for (const { key, delta } of [message, ...message.more]) {
+    writeKey(writer, key);
+    writer.blob(delta);
+  }
+  endFrame(writer, frame);
+}
+
+function decodeWriteRows(reader: ByteReader): WriteMessage | undefined {
+  const gcEpoch = reader.varint();
+  const id = reader.u64();
+  const epoch = reader.varint();
+  const remainingMs = reader.varint();
+  const rows = readRows(reader);
+  return rows && { kind: "write", id, epoch, gcEpoch, remainingMs, ...rows };
+}
+
+function decodeHintRows(reader: ByteReader): HintMessage | undefined {
+  const gcEpoch = reader.varint();
+  const id = reader.u64();
+  const epoch = reader.varint();
+  const remainingMs = reader.varint();
+  const target = readName(reader) as NodeId;
+  const rows = readRows(reader);
+  return rows && { kind: "hint", id, epoch, gcEpoch, remainingMs, target, ...rows };
+}
+
+/** Reads at least two rows with distinct keys, up to the end of the frame. */
+function readRows(reader: ByteReader): WrittenRows | undefined {
+  const rows: RowDelta[] = [];
+  while (reader.remaining > 0 && !reader.failed) {
+    rows.push({ key: readKey(reader), delta: readBytes(reader) });
+  }
+  const isValid = rows.length >= 2 && new Set(rows.map(({ key }) => key)).size === rows.length;
+  return isValid && reader.finished ? { ...rows[0]!, more: rows.slice(1) } : undefined;
 }
 
 function encodeHintRead(writer: ByteWriter, message: HintReadMessage): void {

@@ -19,6 +19,7 @@ import { formatActor } from "../../core/model/causality/actor.ts";
 import type { Dot } from "../../core/model/causality/record.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { rowsOf } from "../../core/protocol/messages.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
 import { executionsMax } from "../cluster/history.ts";
@@ -61,7 +62,9 @@ class DotUniquenessChecker extends BaseChecker {
       },
       onSend: (_from, _to, message) => {
         if (message.kind !== "write" && message.kind !== "hint") return;
-        for (const dot of deltaOf(message.delta).dots) this.#onDot(message.key, dot);
+        for (const { key, delta } of rowsOf(message)) {
+          for (const dot of deltaOf(delta).dots) this.#onDot(key, dot);
+        }
       },
     });
   }

@@ -12,6 +12,7 @@
 import { EXPIRING, type CausalRecord } from "../../core/model/causality/record.ts";
 import { expiryOf } from "../../core/model/causality/register.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { rowsOf } from "../../core/protocol/messages.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
 import { BaseChecker } from "./base-checker.ts";
@@ -39,7 +40,7 @@ class ExpiryChecker extends BaseChecker {
       // If the coordinator's disk is full, the value appears only in messages and hints.
       onSend: (from, _to, message) => {
         if (message.kind === "write" || message.kind === "hint") {
-          this.#trackExpiries(from, deltaOf(message.delta));
+          for (const { delta } of rowsOf(message)) this.#trackExpiries(from, deltaOf(delta));
         }
       },
       onInvoke: (entry) => {

@@ -20,6 +20,7 @@ import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
 import type { RowWrite } from "../../core/storage/engine.ts";
+import { rowsOf } from "../../core/protocol/messages.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import { type HistoryEntry, executionsMax } from "../cluster/history.ts";
 import { BaseChecker } from "./base-checker.ts";
@@ -83,8 +84,10 @@ class ResurrectionChecker extends BaseChecker {
 
   #onSend(message: Message): void {
     if (message.kind !== "write" && message.kind !== "hint") return;
-    const dot = deltaOf(message.delta).dots[0];
-    if (dot !== undefined) this.#dots.set(valueOf(dot), dot);
+    for (const { delta } of rowsOf(message)) {
+      const dot = deltaOf(delta).dots[0];
+      if (dot !== undefined) this.#dots.set(valueOf(dot), dot);
+    }
   }
 
   #onPersist(node: NodeId, writes: readonly RowWrite[]): void {

@@ -344,7 +344,8 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     // The partitions from here on hold the node's own metadata and its acceptor state.
     if (first.partition >= GC_EPOCH_PARTITION) return;
     if (first.partition >= HINT_PARTITIONS) {
-      return isStored ? this.#recorder.hint(this.id, first) : undefined;
+      if (isStored) for (const write of writes) this.#recorder.hint(this.id, write);
+      return;
     }
     if (isStored) return this.#recorder.persist(this.id, writes, token);
     this.#hadRejectedWrite = true;

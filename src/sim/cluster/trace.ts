@@ -8,6 +8,7 @@
  */
 import { hash32, hash32OfString } from "../../core/base/hash.ts";
 import type { Message } from "../../core/node/messages.ts";
+import type { WrittenRows } from "../../core/protocol/messages.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import type { GcMessage } from "../../core/replication/tombstone-gc/messages.ts";
@@ -50,6 +51,12 @@ export class Trace {
   }
 }
 
+function rowsDigest(start: number, { key, delta, more }: WrittenRows): number {
+  let digest = mix(mix(start, textDigest(key)), bytesDigest(delta));
+  for (const row of more) digest = mix(mix(digest, textDigest(row.key)), bytesDigest(row.delta));
+  return digest;
+}
+
 /** Returns a 32-bit digest of the main fields of a message. */
 export function messageDigest(message: Message): number {
   switch (message.kind) {
@@ -60,7 +67,7 @@ export function messageDigest(message: Message): number {
     case "located":
       return mix(textDigest(message.address), message.generation);
     case "write":
-      return mix(mix(mix(3, message.id), textDigest(message.key)), bytesDigest(message.delta));
+      return rowsDigest(mix(3, message.id), message);
     case "write-ack":
       return mix(4, message.id);
     case "read":
@@ -74,7 +81,7 @@ export function messageDigest(message: Message): number {
     case "read-repair":
       return mix(mix(mix(9, message.epoch), textDigest(message.key)), bytesDigest(message.record));
     case "hint":
-      return mix(mix(mix(14, message.id), textDigest(message.key)), bytesDigest(message.delta));
+      return rowsDigest(mix(14, message.id), message);
     case "hint-read":
       return mix(mix(15, message.id), textDigest(message.key));
     case "ping":

@@ -9,7 +9,7 @@ import {
   CoordinatorOperation,
   type AdmittedRequest,
 } from "../../core/replication/coordinator/operation.ts";
-import { PutOperation } from "../../core/replication/coordinator/put.ts";
+import { WriteOperation } from "../../core/replication/coordinator/write.ts";
 import { QuorumTracker } from "../../core/replication/coordinator/quorum.ts";
 import { SessionGetOperation, WriteBack } from "../../core/replication/coordinator/session-get.ts";
 import type { RunOptions } from "../runner/swarm.ts";
@@ -48,10 +48,10 @@ function duplicateAcksCounted(): Undo {
 /** The coordinator's own copy counts when it is written, before it is durable. */
 function ackBeforeDurable(): Undo {
   return patchMethod(
-    PutOperation.prototype,
+    WriteOperation.prototype,
     "start",
     (original) =>
-      function (this: PutOperation, now) {
+      function (this: WriteOperation, now) {
         original.call(this, now);
         const { admitted, env } = this as unknown as OperationInternals;
         if (!this.isClosed) this.onWriteAck(now, admitted.replicas.indexOf(env.self));

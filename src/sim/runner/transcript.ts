@@ -17,6 +17,7 @@ import type { CausalRecord } from "../../core/model/causality/record.ts";
 import { registerValue } from "../../core/model/causality/register.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import type { Message } from "../../core/node/messages.ts";
+import { rowsOf } from "../../core/protocol/messages.ts";
 import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
 import type { Observer } from "../cluster/observer.ts";
@@ -79,8 +80,10 @@ function describeMessage(message: Message): string {
   switch (message.kind) {
     case "hello":
       return `hello, generation ${message.generation}`;
-    case "write":
-      return `write ${message.id} ${message.key} ${describeBytes(message.delta)}`;
+    case "write": {
+      const rows = rowsOf(message).map(({ key, delta }) => `${key} ${describeBytes(delta)}`);
+      return `write ${message.id} ${rows.join(", ")}`;
+    }
     case "read":
       return `read ${message.id} ${message.key}`;
     case "read-response":

@@ -63,7 +63,7 @@ export interface AntiEntropyDeps {
 const NEVER = Number.POSITIVE_INFINITY;
 /**
  * Writes are applied to the trees after this delay, in batches of `FLUSH_BATCH`. Above
- * `PENDING_UPDATES_MAX` pending updates, a batch is applied immediately.
+ * `PENDING_UPDATES_MAX` pending updates, the delay ends and the excess is applied at once.
  */
 const FLUSH_DELAY_MS = 2_000;
 const FLUSH_BATCH = 256;
@@ -128,11 +128,14 @@ export class AntiEntropy {
     });
   }
 
-  /** Call this just before a row is replaced or removed. */
+  /**
+   * Call this just before a row is replaced or removed. It must not apply updates, because they
+   * read the rows, and this row and the others of its write are not stored yet.
+   */
   onRow(now: Instant, partition: number, key: Key, before: RowRead): void {
     if (this.#pendingUpdates.count === 0) this.#flushAt = now + FLUSH_DELAY_MS;
     this.#pendingUpdates.add(partition, key, before);
-    if (this.#pendingUpdates.count > PENDING_UPDATES_MAX) this.#flushSome(now);
+    if (this.#pendingUpdates.count > PENDING_UPDATES_MAX) this.#flushAt = now;
   }
 
   /** Call this at startup, after `restore`, and after every layout change. */
@@ -276,7 +279,8 @@ export class AntiEntropy {
   /** This is a deferred part of each write, so it does not wait for the scheduler. */
   #flushSome(now: Instant): void {
     this.#now = now;
-    this.#pendingUpdates.flushSome(FLUSH_BATCH, this.#applyUpdate);
+    const excess = this.#pendingUpdates.count - PENDING_UPDATES_MAX;
+    this.#pendingUpdates.flushSome(Math.max(FLUSH_BATCH, excess), this.#applyUpdate);
   }
 
   readonly #applyUpdate: ApplyTreeUpdate = (partition, key, before) => {

@@ -17,7 +17,8 @@ import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Fallbacks } from "../../model/ring/fallbacks.ts";
 import type { NodeConfig } from "../../protocol/config.ts";
 import type { Effects } from "../../protocol/effects.ts";
-import type { ReplicationMessage, RejectReason } from "../../protocol/messages.ts";
+import type { ReplicationMessage, RejectReason, RowDelta } from "../../protocol/messages.ts";
+import type { RowChange } from "../../protocol/row-change.ts";
 import type { DAMAGED } from "../../storage/engine.ts";
 
 /** This node's view of its peers' availability and latency, used to choose replicas. */
@@ -58,7 +59,7 @@ export interface Liveness {
 
 /** This node's store of hints for unavailable replicas. */
 export interface LocalHints {
-  storeLocalHint(now: Instant, key: Key, target: NodeId, record: Uint8Array): void;
+  storeLocalHint(now: Instant, rows: readonly RowDelta[], target: NodeId): void;
 }
 
 /**
@@ -136,6 +137,16 @@ export interface LocalReplica {
     incoming: EncodedRecord,
     waiter: { readonly to: NodeId; readonly id: number },
   ): RejectReason | undefined;
+  storeRows(
+    partition: number,
+    changes: readonly RowChange[],
+    waiter: { readonly to: NodeId; readonly id: number },
+  ): readonly RowDelta[] | RejectReason;
+  receiveRows(
+    partition: number,
+    rows: readonly RowDelta[],
+    waiter: { readonly to: NodeId; readonly id: number },
+  ): RejectReason | "malformed" | undefined;
   repair(rowId: RowId, incoming: EncodedRecord): boolean;
 }
 

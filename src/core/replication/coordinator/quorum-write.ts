@@ -1,6 +1,6 @@
 /**
- * The write phase of an operation. It sends a delta to the other replicas and counts the durable
- * acknowledgments.
+ * The write phase of an operation. It sends the deltas of one or more rows to the other replicas
+ * and counts the durable acknowledgments.
  *
  * Every replica receives the write. W determines only when the client gets its response. The
  * operation stores the local row itself, and that row counts once it is durable, like any other.
@@ -12,8 +12,9 @@
  */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
+import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import { hint, write } from "../../protocol/messages.ts";
+import { hint, NO_ROWS, type RowDelta, write } from "../../protocol/messages.ts";
 import type { CoordinatorEnv, EncodedRecord } from "./env.ts";
 import { type AdmittedRequest, remainingMs, writeTracker } from "./operation.ts";
 import { bitCount, type QuorumTracker } from "./quorum.ts";
@@ -29,12 +30,22 @@ export class QuorumWrite {
   #sent = 0;
   /** A bitmask of the replicas for which this node stores the hint itself. */
   #hintedLocally = 0;
+  #key: Key;
   #delta: Uint8Array = EMPTY_BYTES;
+  #more: readonly RowDelta[] = NO_ROWS;
 
   constructor(env: CoordinatorEnv, admitted: AdmittedRequest) {
     this.#env = env;
     this.#admitted = admitted;
+    this.#key = admitted.rowId.key;
     this.tracker = writeTracker(admitted);
+  }
+
+  /** The size of the deltas. */
+  get bytes(): number {
+    let bytes = this.#delta.length;
+    for (const { delta } of this.#more) bytes += delta.length;
+    return bytes;
   }
 
   /**
@@ -66,11 +77,20 @@ export class QuorumWrite {
     return least;
   }
 
+  /** Sends rows of the request's partition, which each node stores atomically. */
+  startRows(now: Instant, rows: readonly RowDelta[]): void {
+    this.#key = rows[0]!.key;
+    this.#more = rows.slice(1);
+    this.start(now, rows[0]!.delta);
+  }
+
+  /** Sends the delta of the request's key. */
   start(now: Instant, delta: Uint8Array): void {
-    const { id, epoch, gcEpoch, rowId, writeReplicas } = this.#admitted;
+    const { id, epoch, gcEpoch, writeReplicas } = this.#admitted;
     const { self, effects, liveness } = this.#env;
     this.#delta = delta;
-    const message = write(id, epoch, gcEpoch, remainingMs(this.#admitted, now), rowId.key, delta);
+    const left = remainingMs(this.#admitted, now);
+    const message = write(id, epoch, gcEpoch, left, this.#key, delta, this.#more);
     for (let replica = 0; replica < writeReplicas.length; replica++) {
       const target = writeReplicas[replica]!;
       if (target === self) continue;
@@ -95,6 +115,16 @@ export class QuorumWrite {
     const replica = writeReplicas.indexOf(self);
     if (replica < 0) return;
     const rejection = localReplica.apply(rowId, delta, { to: self, id });
+    if (rejection !== undefined) this.tracker.reject(replica);
+  }
+
+  /** Like `storeLocal`, for several rows. */
+  storeLocalRows(rows: readonly RowDelta[]): void {
+    const { localReplica, self } = this.#env;
+    const { rowId, id, writeReplicas } = this.#admitted;
+    const replica = writeReplicas.indexOf(self);
+    if (replica < 0) return;
+    const rejection = localReplica.receiveRows(rowId.partition, rows, { to: self, id });
     if (rejection !== undefined) this.tracker.reject(replica);
   }
 
@@ -177,7 +207,7 @@ export class QuorumWrite {
   }
 
   #replace(now: Instant, replica: number): void {
-    const { id, epoch, gcEpoch, rowId, writeReplicas } = this.#admitted;
+    const { id, epoch, gcEpoch, writeReplicas } = this.#admitted;
     const target = writeReplicas[replica]!;
     this.#fallbackSelector ??= new FallbackSelector(this.#env, this.#admitted);
     const isAllowed = mayUseFallbacks(this.#env, this.#admitted);
@@ -185,18 +215,19 @@ export class QuorumWrite {
     if (node !== undefined) {
       this.tracker.expectFallback(replica);
       const left = remainingMs(this.#admitted, now);
-      this.#env.effects.send(node, hint(id, epoch, gcEpoch, left, target, rowId.key, this.#delta));
+      const message = hint(id, epoch, gcEpoch, left, target, this.#key, this.#delta, this.#more);
+      this.#env.effects.send(node, message);
     } else {
       this.#hintLocally(now, replica);
     }
   }
 
   #hintLocally(now: Instant, replica: number): void {
-    const { rowId, writeReplicas } = this.#admitted;
-    const target = writeReplicas[replica]!;
+    const target = this.#admitted.writeReplicas[replica]!;
     if (target === this.#env.self || (this.#hintedLocally & (1 << replica)) !== 0) return;
     this.#hintedLocally |= 1 << replica;
-    this.#env.hints.storeLocalHint(now, rowId.key, target, this.#delta);
+    const rows = [{ key: this.#key, delta: this.#delta }, ...this.#more];
+    this.#env.hints.storeLocalHint(now, rows, target);
   }
 
   #onReply(now: Instant, replica: number): void {

@@ -21,7 +21,12 @@ import { MOVED } from "../../model/ring/layout-change.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Effects } from "../../protocol/effects.ts";
-import type { HintMessage, RejectReason } from "../../protocol/messages.ts";
+import {
+  type HintMessage,
+  type RejectReason,
+  type RowDelta,
+  rowsOf,
+} from "../../protocol/messages.ts";
 import type { DiskWriteResult } from "../../storage/engine.ts";
 import type { PartitionCursor } from "../../storage/partition-cursor.ts";
 import type { HintCommand, HintReport, TargetHints } from "./admin.ts";
@@ -119,16 +124,16 @@ export class Handoff implements DeadlineTarget {
 
   /** Stores a hint from a coordinator. `onStored` is called once it is durable. */
   acceptHint(now: Instant, from: NodeId, hint: HintMessage): HintRejectReason | undefined {
-    const { id, target, key, delta } = hint;
+    const { id, target, key } = hint;
     if (!this.#isHolder(target, key) || this.#isLeaving) return "not-owner";
-    return this.#store(now, key, target, delta, (at, result) => {
+    return this.#store(now, rowsOf(hint), target, (at, result) => {
       this.#deps.onStored(at, from, id, result);
     });
   }
 
   /** Stores a hint for a locally coordinated write that has no fallback. It is not acknowledged. */
-  storeLocalHint(now: Instant, key: Key, target: NodeId, record: Uint8Array): void {
-    this.#store(now, key, target, record, () => {});
+  storeLocalHint(now: Instant, rows: readonly RowDelta[], target: NodeId): void {
+    this.#store(now, rows, target, () => {});
   }
 
   recordFor(key: Key, target: NodeId): Uint8Array | undefined {
@@ -220,20 +225,21 @@ export class Handoff implements DeadlineTarget {
 
   #store(
     now: Instant,
-    key: Key,
+    rows: readonly RowDelta[],
     target: NodeId,
-    record: Uint8Array,
     stored: (now: Instant, result: DiskWriteResult) => void,
   ): HintRejectReason | undefined {
     if (!this.#deps.config.hintedHandoff || this.#expired.has(target)) return "full";
     if (this.#isPastHintWindow(now, target)) return "full";
-    const partition = this.#partitionOf(key);
-    const rejection = this.#hints.store(partition, key, target, record, stored);
+    const first = rows[0]!.key;
+    const rejection = this.#hints.store(this.#partitionOf(first), rows, target, stored);
     if (rejection !== undefined) return rejection;
-    this.#deps.onHintStored(key);
-    this.#deps.effects.emit({ kind: "hint-stored", key, target });
+    for (const { key } of rows) {
+      this.#deps.onHintStored(key);
+      this.#deps.effects.emit({ kind: "hint-stored", key, target });
+    }
     this.#deliveries.get(target)?.onHintStored();
-    if (this.#deps.isConnected(target) || !this.#isHolder(target, key)) {
+    if (this.#deps.isConnected(target) || !this.#isHolder(target, first)) {
       this.#scheduleDelivery(now, target);
     }
     return undefined;

@@ -91,11 +91,16 @@ test("hint store: rejects more targets than a row can hold", () => {
   const { hints, engine } = smallHints();
   for (const name of names.slice(0, TARGETS_MAX)) {
     assert.equal(
-      hints.store(0, keyOf("b", "k"), nodeId(name), SMALL, () => {}),
+      hints.store(0, [{ key: keyOf("b", "k"), delta: SMALL }], nodeId(name), () => {}),
       undefined,
     );
   }
-  const rejection = hints.store(0, keyOf("b", "k"), nodeId(names.at(-1)!), SMALL, () => {});
+  const rejection = hints.store(
+    0,
+    [{ key: keyOf("b", "k"), delta: SMALL }],
+    nodeId(names.at(-1)!),
+    () => {},
+  );
   assert.equal(rejection, "full");
   const row = engine.get(HINT_PARTITIONS, keyOf("b", "k"));
   assert.equal(row instanceof Uint8Array && decodeHintRow(row)?.targets.length, TARGETS_MAX);
@@ -156,11 +161,11 @@ test("hint store: resetCount has no effect while a write for the target is pendi
   const { hints, engine, world } = smallHints();
   const [a, key] = [TARGETS[0]!, KEYS[0]!];
   world.disk = "full";
-  hints.store(0, key, a, SMALL, () => {});
+  hints.store(0, [{ key, delta: SMALL }], a, () => {});
   hints.resetCount(a);
   complete(hints, world);
   world.disk = "durable";
-  hints.store(0, key, a, SMALL, () => {});
+  hints.store(0, [{ key, delta: SMALL }], a, () => {});
   complete(hints, world);
   assert.deepEqual(hints.countFor(a), counted(engine, a));
 });
@@ -199,7 +204,7 @@ test("hint store: a reset before a full disk rejects a write does not hide later
   const [target] = TARGETS;
   world.disk = "full";
   assert.equal(
-    hints.store(0, KEYS[0]!, target!, SMALL, () => {}),
+    hints.store(0, [{ key: KEYS[0]!, delta: SMALL }], target!, () => {}),
     undefined,
   );
   hints.resetCount(target!);
@@ -207,7 +212,7 @@ test("hint store: a reset before a full disk rejects a write does not hide later
     hints.completed(0, token, result);
   }
   world.disk = "durable";
-  hints.store(0, KEYS[1]!, target!, SMALL, () => {});
+  hints.store(0, [{ key: KEYS[1]!, delta: SMALL }], target!, () => {});
   assert.equal(hints.countFor(target!).keys, 1, "otherwise the hint would never be delivered");
   for (const { token, answer: result } of world.completions.splice(0)) {
     hints.completed(0, token, result);
@@ -256,7 +261,11 @@ function change(random: Random, hints: HintStore, world: World, count: number): 
         () => {},
       );
     } else {
-      hints.store(...place, recordOf(random.between(1, 3), random.integer(30)), () => {});
+      const [partition, key, target] = place;
+      const delta = recordOf(random.between(1, 3), random.integer(30));
+      const other = KEYS[index + PARTITIONS];
+      const more = other !== undefined && index % 3 === 0 ? [{ key: other, delta }] : [];
+      hints.store(partition, [{ key, delta }, ...more], target, () => {});
     }
     if (random.chance(0.3)) complete(hints, world);
   }

@@ -18,11 +18,13 @@ import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { PARTITION_COUNT_MAX } from "../../model/ring/slot.ts";
 import type { Effects } from "../../protocol/effects.ts";
+import type { RowDelta } from "../../protocol/messages.ts";
 import {
   type DiskWriteResult,
   type Engine,
   type RowEntry,
   type RowScanner,
+  type RowWrite,
   DAMAGED,
 } from "../../storage/engine.ts";
 import { PartitionCursor } from "../../storage/partition-cursor.ts";
@@ -42,14 +44,18 @@ export interface HintStoreDeps {
 
 type OnStored = (now: Instant, result: DiskWriteResult) => void;
 
-/** A change that is not durable yet. */
-interface Pending {
-  readonly partition: number;
+interface HintChange {
   readonly key: Key;
   readonly before: HintRow | undefined;
   readonly after: HintRow | undefined;
+}
+
+/** An atomic write that is not durable yet. */
+interface Pending {
+  readonly partition: number;
+  readonly changes: readonly HintChange[];
   /**
-   * Whether the usage includes the change. If not, the startup count will find the resulting row.
+   * Whether the usage includes the changes. If not, the startup count will find the resulting rows.
    */
   readonly isCounted: boolean;
   readonly stored: OnStored;
@@ -127,22 +133,26 @@ export class HintStore {
   }
 
   /**
-   * Merges the record into the key's hint and adds the target. Calls `stored` once the hint is
-   * durable or the disk turns out to be full.
+   * Merges each delta into its key's hint and adds the target, for all rows or none. Calls `stored`
+   * once the hints are durable or the disk turns out to be full.
    */
   store(
     partition: number,
-    key: Key,
+    rows: readonly RowDelta[],
     target: NodeId,
-    record: Uint8Array,
     stored: OnStored,
   ): HintRejectReason | undefined {
-    const before = this.#read(partition, key);
-    const joined = joinedWith(before, record);
-    if (joined === undefined) return "malformed";
-    const hint = { targets: targetsWith(before?.targets ?? [], target), record: joined };
-    if (hint.targets.length > TARGETS_MAX || !this.#usage.fits(key, before, hint)) return "full";
-    this.#replace(partition, key, before, hint, stored);
+    const changes: HintChange[] = [];
+    for (const { key, delta } of rows) {
+      const before = this.#read(partition, key);
+      const record = joinedWith(before, delta);
+      if (record === undefined) return "malformed";
+      const targets = targetsWith(before?.targets ?? [], target);
+      if (targets.length > TARGETS_MAX) return "full";
+      changes.push({ key, before, after: { targets, record } });
+    }
+    if (!this.#usage.fits(changes)) return "full";
+    this.#replace(partition, changes, stored);
     return undefined;
   }
 
@@ -159,7 +169,9 @@ export class HintStore {
   hasHint(partition: number, key: Key): boolean {
     const row = this.#deps.rows.get(HINT_PARTITIONS + partition, key);
     const isUnreadable = row !== undefined && this.#decode(row) === undefined;
-    if (isUnreadable) this.#replace(partition, key, undefined, undefined, () => {});
+    if (isUnreadable) {
+      this.#replace(partition, [{ key, before: undefined, after: undefined }], () => {});
+    }
     return row !== undefined;
   }
 
@@ -195,21 +207,24 @@ export class HintStore {
     if (!isUnchanged(before.record)) return false;
     const targets = before.targets.filter((node) => node !== target);
     const after = targets.length === 0 ? undefined : { targets, record: before.record };
-    this.#replace(partition, key, before, after, stored);
+    this.#replace(partition, [{ key, before, after }], stored);
     return true;
   }
 
   completed(now: Instant, token: number, result: DiskWriteResult): void {
-    const pending = this.#pending.take(-token)!;
-    const { partition, key, before, after, isCounted, stored } = pending;
-    if (result === "full" && isCounted) this.#recount(partition, key, after, before);
+    const { partition, changes, isCounted, stored } = this.#pending.take(-token)!;
+    if (result === "full" && isCounted) {
+      for (const { key, before, after } of changes) this.#recount(partition, key, after, before);
+    }
     stored(now, result);
   }
 
   #isPendingFor(target: NodeId): boolean {
     return this.#pending.ids().some((number) => {
-      const { before, after } = this.#pending.get(number)!;
-      return [before, after].some((hint) => hint?.targets.includes(target) === true);
+      const hints = this.#pending
+        .get(number)!
+        .changes.flatMap(({ before, after }) => [before, after]);
+      return hints.some((hint) => hint?.targets.includes(target) === true);
     });
   }
 
@@ -240,18 +255,17 @@ export class HintStore {
     return Math.max(1, Math.min(SLICE_ROWS_MAX, Math.floor(SCAN_BYTES / meanBytes)));
   }
 
-  #replace(
-    partition: number,
-    key: Key,
-    before: HintRow | undefined,
-    after: HintRow | undefined,
-    stored: OnStored,
-  ): void {
-    const isCounted = this.#recount(partition, key, before, after);
+  #replace(partition: number, changes: readonly HintChange[], stored: OnStored): void {
+    let isCounted = false;
+    const writes: RowWrite[] = [];
+    for (const { key, before, after } of changes) {
+      isCounted = this.#recount(partition, key, before, after);
+      const row = after === undefined ? undefined : encodeHintRow(after);
+      writes.push({ partition: HINT_PARTITIONS + partition, key, row });
+    }
     const number = this.#pending.nextId();
-    this.#pending.set(number, { partition, key, before, after, isCounted, stored });
-    const row = after === undefined ? undefined : encodeHintRow(after);
-    this.#deps.effects.persist([{ partition: HINT_PARTITIONS + partition, key, row }], -number);
+    this.#pending.set(number, { partition, changes, isCounted, stored });
+    this.#deps.effects.persist(writes, -number);
   }
 
   /**
@@ -344,15 +358,18 @@ class HintUsage {
     return this.#counts.get(target) ?? ZERO_COUNT;
   }
 
-  /**
-   * Whether `after` may replace `before` within the limits. A hint that does not grow always fits.
-   */
-  fits(key: Key, before: HintRow | undefined, after: HintRow): boolean {
+  /** Whether the changes stay within the limits. Hints that do not grow always fit. */
+  fits(changes: readonly HintChange[]): boolean {
     const { hintBytesPerTargetMax, hintBytesMax } = this.#limits;
+    const growth = new Map<NodeId, number>();
+    for (const { key, before, after } of changes) {
+      for (const target of after!.targets) {
+        const had = before?.targets.includes(target) === true ? sizeOf(key, before) : 0;
+        growth.set(target, (growth.get(target) ?? 0) + sizeOf(key, after!) - had);
+      }
+    }
     let added = 0;
-    for (const target of after.targets) {
-      const had = before?.targets.includes(target) === true ? sizeOf(key, before) : 0;
-      const more = sizeOf(key, after) - had;
+    for (const [target, more] of growth) {
       if (more > 0 && this.of(target).bytes + more > hintBytesPerTargetMax) return false;
       added += more;
     }

@@ -38,7 +38,8 @@ import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import type { EpochReason } from "../../protocol/events.ts";
-import type { RejectReason } from "../../protocol/messages.ts";
+import type { RejectReason, RowDelta } from "../../protocol/messages.ts";
+import type { RowChange } from "../../protocol/row-change.ts";
 import {
   type DiskWriteResult,
   type RowRead,
@@ -70,7 +71,10 @@ export interface ReplicaDeps {
   readonly rows: RowReader;
   readonly effects: Effects;
   readonly acknowledger: Acknowledger;
-  /** Called just before a row is replaced or removed. */
+  /**
+   * Called just before a row is replaced or removed. For a write of several rows, it is called for
+   * each of them before any is stored.
+   */
   readonly onRow: (rowId: RowId, before: RowRead, row: Uint8Array | undefined) => void;
 }
 
@@ -97,6 +101,16 @@ const NO_TOKEN = 0;
 interface Pending {
   readonly waiter: Waiter | undefined;
   readonly key: Key;
+  readonly dot: LocalDot | undefined;
+  /** The other rows of a write of several rows. */
+  readonly more: readonly Pick<MergedRow, "key" | "dot">[] | undefined;
+}
+
+/** A row that is ready to be stored, and the unpersisted dot that it contains. */
+interface MergedRow {
+  readonly key: Key;
+  readonly before: RowRead;
+  readonly row: Uint8Array;
   readonly dot: LocalDot | undefined;
 }
 
@@ -215,6 +229,36 @@ export class Replica {
   }
 
   /**
+   * Stores the rows of a write that this node coordinates, with one atomic write. Returns their
+   * encoded deltas for the other replicas, or the reason why nothing was stored.
+   */
+  storeRows(
+    partition: number,
+    changes: readonly RowChange[],
+    waiter: Waiter,
+  ): readonly RowDelta[] | RejectReason {
+    return (
+      this.#mergeRows(partition, changes, waiter) ??
+      changes.map(({ key, delta }) => ({ key, delta: encodeRecord(delta) }))
+    );
+  }
+
+  /** Like `receive`, for several rows. It stores all of them with one atomic write, or none. */
+  receiveRows(
+    partition: number,
+    rows: readonly RowDelta[],
+    waiter: Waiter,
+  ): RejectReason | "malformed" | undefined {
+    const changes: RowChange[] = [];
+    for (const { key, delta: bytes } of rows) {
+      const delta = decodeRecord(bytes);
+      if (delta === undefined) return "malformed";
+      changes.push({ key, delta, isMinted: false });
+    }
+    return this.#mergeRows(partition, changes, waiter);
+  }
+
+  /**
    * Merges a record from read repair or another background source, without an acknowledgment. An
    * unchanged row is not written. Returns false if the merge needs a new epoch and none is leased.
    */
@@ -277,9 +321,51 @@ export class Replica {
   completed(now: Instant, token: number, result: DiskWriteResult): void {
     const pending = this.#pending.take(token);
     if (pending === undefined) return;
-    const { waiter, key, dot } = pending;
+    const { waiter, key, dot, more } = pending;
     if (dot !== undefined && result === "durable") this.#unpersisted.onDurable(key, dot);
+    if (more !== undefined && result === "durable") {
+      for (const row of more) if (row.dot) this.#unpersisted.onDurable(row.key, row.dot);
+    }
     if (waiter !== undefined) this.#acknowledger.onStored(now, waiter.to, waiter.id, result);
+  }
+
+  #mergeRows(
+    partition: number,
+    changes: readonly RowChange[],
+    waiter: Waiter,
+  ): RejectReason | undefined {
+    const merged: MergedRow[] = [];
+    for (const { key, delta, isMinted } of changes) {
+      const row = this.load(partition, key);
+      if (row === DAMAGED) return "damaged";
+      // As in `storeLocal`, a new dot clears the reservation.
+      const reserved = isMinted ? 0 : this.#reservedAfter(key, row, delta);
+      if (reserved === undefined) return "epochs-exhausted";
+      const joined = row.record.join(delta);
+      const dot = isMinted
+        ? highestDotOf(delta.context, this.#identity)
+        : this.#unpersisted.seenBy(joined, key);
+      assert(dot !== undefined || !isMinted, "a locally coordinated write has no dot of this node");
+      merged.push({ key, before: this.#lastRow, row: encodeRow(reserved, joined), dot });
+    }
+    this.#persistRows(partition, merged, waiter);
+    return undefined;
+  }
+
+  #persistRows(partition: number, rows: readonly MergedRow[], waiter: Waiter): void {
+    for (const { key, before, row, dot } of rows) {
+      if (dot !== undefined) this.#unpersisted.set(key, dot);
+      this.#onRow({ partition, key }, before, row);
+    }
+    this.#lastRow = undefined;
+    this.#lastKey = undefined;
+    const [first, ...more] = rows.map(({ key, dot }) => ({ key, dot }));
+    const token = this.#pending.nextId();
+    this.#pending.set(token, { waiter, key: first!.key, dot: first!.dot, more });
+    this.#effects.persist(
+      rows.map(({ key, row }) => ({ partition, key, row })),
+      token,
+    );
   }
 
   #prune(rowId: RowId, { reservedEpoch, record }: Row): void {
@@ -317,7 +403,7 @@ export class Replica {
     this.#onRow(rowId, before, row);
     const isAwaited = waiter !== undefined || dot !== undefined;
     const token = isAwaited ? this.#pending.nextId() : NO_TOKEN;
-    if (isAwaited) this.#pending.set(token, { waiter, key, dot });
+    if (isAwaited) this.#pending.set(token, { waiter, key, dot, more: undefined });
     this.#effects.persist([{ partition, key, row }], token);
   }
 

@@ -1,0 +1,10 @@
+/** The change to one row in a write of several rows, before it is encoded. */
+import type { CausalRecord } from "../model/causality/record.ts";
+import type { Key } from "../model/ring/key.ts";
+
+export interface RowChange {
+  readonly key: Key;
+  readonly delta: CausalRecord;
+  /** Whether the delta's context has a dot that this node has just assigned for this key. */
+  readonly isMinted: boolean;
+}
