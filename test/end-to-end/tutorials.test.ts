@@ -231,5 +231,5 @@ function startScriptWithoutBuild(): string {
   const { scripts } = JSON.parse(readFileSync("package.json", "utf8")) as {
     readonly scripts: { readonly start: string };
   };
-  return scripts.start.replace("npm run build --silent && ", "");
+  return scripts.start.replace("tsc -b --noCheck && node dist/scripts/bundle.js && ", "");
 }
