@@ -88,6 +88,14 @@ function describeStep(step: MutationStep, type: DataType | undefined, key: strin
       return [`adds ${step.amount} to ${part === undefined ? key : `${part} in ${key}`}`];
     case "remove":
       return [`removes ${part ?? "the value"} from ${key}`];
+    case "put-score":
+      return [`offers the score ${formatValue(step.value)} for ${part} in ${key}`];
+    case "push":
+      return [`pushes ${formatValue(step.value)} to ${key}`];
+    case "pop":
+      return [`pops from ${key}`];
+    case "remove-range":
+      return [`removes a range from ${key}`];
     case "clear":
       return [`deletes ${key}`];
     case "expire-at":

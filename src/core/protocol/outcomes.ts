@@ -12,6 +12,7 @@
 import type { NodeId } from "../model/ring/node-id.ts";
 import { EMPTY_BYTES } from "../base/bytes.ts";
 import type { Sibling } from "../model/causality/register.ts";
+import type { KeySummary } from "../model/crdt/summary.ts";
 
 /**
  * The replicas that took part in a request. In each bit mask, bit i is the i-th replica of the
@@ -64,6 +65,8 @@ export interface PartsOutcome {
   readonly kind: "parts";
   /** An encoded record. */
   readonly parts: Uint8Array;
+  /** Absent if the record implies it (see `impliedSummary`). */
+  readonly summary?: KeySummary | undefined;
   readonly context: Uint8Array;
   readonly receipt: CoreReceipt;
 }

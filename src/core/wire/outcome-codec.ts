@@ -7,6 +7,7 @@
  *     3 deleted    │ existed │ receipt │ context
  *     4 failed     │ code │ needed │ got │ retryAfterMs │ detail │ context
  *     5 parts      │ receipt │ context │ record
+ *     6 parts      │ receipt │ context │ record │ summary
  *
  *     receipt      coordinator (name) · epoch · needed · answered · masks · siblings
  *     masks        stored + 65536 × hinted
@@ -20,6 +21,7 @@
 import { assert, unreachable } from "../base/assert.ts";
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import type { Sibling } from "../model/causality/register.ts";
+import { readSummary, writeSummary } from "../model/crdt/summary.ts";
 import type {
   DeletedOutcome,
   Failed,
@@ -47,6 +49,7 @@ const STORED = 2;
 const DELETED = 3;
 const FAILED = 4;
 const QUERY_RESULT = 5;
+const SUMMARIZED_RESULT = 6;
 
 /** The exclusive upper bound of a replica bit mask. */
 const MASK_END: number = 1 << REPLICAS_MAX;
@@ -70,9 +73,10 @@ export function writeOutcome(writer: ByteWriter, outcome: Outcome): void {
     case "failed":
       return writeFailed(writer, outcome);
     case "parts":
-      writer.u8(QUERY_RESULT);
+      writer.u8(outcome.summary === undefined ? QUERY_RESULT : SUMMARIZED_RESULT);
       writeReceiptAndContext(writer, outcome);
-      return writer.blob(outcome.parts);
+      writer.blob(outcome.parts);
+      return outcome.summary && writeSummary(writer, outcome.summary);
     default:
       unreachable(outcome);
   }
@@ -96,6 +100,8 @@ export function readOutcome(reader: ByteReader): Outcome | undefined {
       return readFailed(reader);
     case QUERY_RESULT:
       return readQueryResult(reader);
+    case SUMMARIZED_RESULT:
+      return { ...readQueryResult(reader), summary: readSummary(reader) };
     default:
       return undefined;
   }

@@ -9,6 +9,7 @@ import type { CausalRecord } from "../../../core/model/causality/record.ts";
 import { partPath, type DataType } from "../../../core/model/crdt/data-type.ts";
 import { type MutationStep, encodeMutation } from "../../../core/model/crdt/mutation.ts";
 import { encodeQuery, NO_EXPIRY_CHECK, visibleParts } from "../../../core/model/crdt/query.ts";
+import { impliedSummary, type KeySummary } from "../../../core/model/crdt/summary.ts";
 import type { OperationKind } from "../../../core/protocol/requests.ts";
 import {
   type AnyOptions,
@@ -91,6 +92,12 @@ export function requestParts(
   options: AnyOptions,
 ): Promise<CausalRecord> {
   return sendRequest(ref, { operation, value }, options, collectionRecord);
+}
+
+/** Returns the facts about the whole key that a response to a query or a mutation carries. */
+export function summaryOf(done: SuccessOutcome): KeySummary {
+  const summary = done.kind === "parts" ? done.summary : undefined;
+  return summary ?? impliedSummary(collectionRecord(done));
 }
 
 export function collectionRecord(done: SuccessOutcome): CausalRecord {

@@ -39,6 +39,8 @@ export const EXPIRING = 2;
 export const COUNT = 3;
 /** Dot kind: the expiry time of the whole key (see `keyExpiryOf` in `register.ts`). */
 export const KEY_TTL = 4;
+/** Dot kind: shows that a collection has more parts in chunk rows (see `crdt/data-type.ts`). */
+export const MARKER = 5;
 
 /** One live write. The actor and `n` identify it uniquely within its key. */
 export interface Dot extends Actor {

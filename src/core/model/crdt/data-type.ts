@@ -10,10 +10,13 @@
  * The type of a key is not stored but derived from the paths of its parts. Concurrent writes can
  * leave parts of two types in one record. Every replica then shows the type that comes first in
  * this list, and the next write covers the other parts.
+ *
+ * The header of a collection with chunks also has a marker, a dot at "#" + the prefix of its type.
+ * It keeps the header alive and gives it a type, but it is not a part.
  */
 import { isExpired, isDead } from "../causality/register.ts";
 import type { CausalRecord } from "../causality/record.ts";
-import { COUNT, KEY_TTL } from "../causality/record.ts";
+import { COUNT, KEY_TTL, MARKER } from "../causality/record.ts";
 
 /** The order defines both the wire codes and the precedence of types. Append only. */
 export const DATA_TYPES = ["text", "hash", "set", "sorted-set", "list"] as const;
@@ -50,9 +53,27 @@ export function partName(path: string): string {
   return path.slice(1);
 }
 
-/** Returns undefined if the path belongs to no data type. */
+const MARKER_PREFIX = "#";
+
+export function markerPath(dataType: DataType): string {
+  return MARKER_PREFIX + PREFIXES[dataType];
+}
+
+export function isMarker(path: string): boolean {
+  return path.startsWith(MARKER_PREFIX);
+}
+
+/** Returns true if the record is the header of a collection that may have chunks. */
+export function hasMarker({ dots }: CausalRecord): boolean {
+  for (let i = 0; i < dots.length; i++) if (dots[i]!.kind === MARKER) return true;
+  return false;
+}
+
+const TYPES_BY_PREFIX = new Map(DATA_TYPES.map((dataType) => [PREFIXES[dataType], dataType]));
+
+/** Returns the type of a part or a marker, or undefined if the path belongs to no data type. */
 export function dataTypeOfPath(path: string): DataType | undefined {
-  return DATA_TYPES.find((dataType) => PREFIXES[dataType] === path.slice(0, 1));
+  return TYPES_BY_PREFIX.get(path.charAt(isMarker(path) ? 1 : 0));
 }
 
 /** Returns the visible data type of a record, or undefined if it has no live parts. */
@@ -73,10 +94,16 @@ export function checkDataType(
   dataType: DataType | undefined,
   wallMs: number,
 ): string | undefined {
-  if (dataType === undefined) return undefined;
-  const actual = dataTypeOf(record, wallMs);
-  if (actual === undefined || actual === dataType) return undefined;
-  return `the key holds a ${TYPE_NAMES[actual]}, not a ${TYPE_NAMES[dataType]}`;
+  return dataType && typeMismatch(dataTypeOf(record, wallMs), dataType);
+}
+
+/** Like `checkDataType`, for a key whose type is known. */
+export function typeMismatch(
+  actual: DataType | undefined,
+  expected: DataType | undefined,
+): string | undefined {
+  if (actual === undefined || expected === undefined || actual === expected) return undefined;
+  return `the key holds a ${TYPE_NAMES[actual]}, not a ${TYPE_NAMES[expected]}`;
 }
 
 /** Returns the type of a key as users know it, or undefined if it has no live parts. */

@@ -15,11 +15,25 @@
  *     6 require            when u8                          stops unless the key meets `when`
  *     7 require-unchanged  version tag                      stops if the named parts have changed
  *     8 replace            ttl varint │ value               replaces the key with a plain value
+ *     9 push               last u8 │ value                  adds an element at an end of a list
+ *    10 pop                claim varint │ selection         removes and returns the selected parts
+ *    11 remove-range       range                            removes and counts a range of parts
+ *    12 put-score          less u8 │ when u8 │ path │ value puts a score if it is greater or less
  *
  *     ttl                  0 keeps the key's expiry · 1 never expires · 1 + n expires after n ms
+ *
+ * Conditions on the key, selections and ranges see the state before the mutation.
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { type DataType, DATA_TYPES } from "./data-type.ts";
+import {
+  type PartRange,
+  readRange,
+  readSelection,
+  type Selection,
+  writeRange,
+  writeSelection,
+} from "./selection.ts";
 
 /** Conditions on the existence of a part (for `put`) or of the key (for `require`). */
 export const MUTATION_CONDITIONS = ["always", "if-absent", "if-present"] as const;
@@ -47,7 +61,19 @@ export type MutationStep =
   /** `versionTag` is the `versionTagOf` the parts that the steps name. */
   | { readonly kind: "require-unchanged"; readonly versionTag: Uint8Array }
   /** A `ttlMs` of Infinity removes the expiry, and undefined keeps it. */
-  | { readonly kind: "replace"; readonly value: Uint8Array; readonly ttlMs: number | undefined };
+  | { readonly kind: "replace"; readonly value: Uint8Array; readonly ttlMs: number | undefined }
+  | { readonly kind: "push"; readonly end: "first" | "last"; readonly value: Uint8Array }
+  /** With `claimUntilMs`, a list element moves to its `claimed` position instead. */
+  | { readonly kind: "pop"; readonly select: Selection; readonly claimUntilMs?: number }
+  | { readonly kind: "remove-range"; readonly range: PartRange }
+  /** A put that replaces an existing score only with a greater one, or only with a lesser one. */
+  | {
+      readonly kind: "put-score";
+      readonly path: string;
+      readonly value: Uint8Array;
+      readonly when: MutationCondition;
+      readonly only: "greater" | "less";
+    };
 
 export interface CrdtMutation {
   /** The type that the key must have if it exists, or undefined to accept any type. */
@@ -66,7 +92,13 @@ const KINDS = [
   "require",
   "require-unchanged",
   "replace",
+  "push",
+  "pop",
+  "remove-range",
+  "put-score",
 ] as const satisfies readonly MutationStep["kind"][];
+const ENDS = ["first", "last"] as const;
+const COMPARISONS = ["greater", "less"] as const;
 
 /** Returns the paths that the steps name, or undefined if any step applies to the whole key. */
 export function pathsOf(steps: readonly MutationStep[]): readonly string[] | undefined {
@@ -100,6 +132,18 @@ export function encodeMutation({ dataType, steps }: CrdtMutation): Uint8Array {
     else if (step.kind === "replace") {
       const { ttlMs } = step;
       writer.varint(ttlMs === undefined ? 0 : ttlMs === Infinity ? 1 : 1 + ttlMs);
+      writer.blob(step.value);
+    } else if (step.kind === "push") {
+      writer.u8(ENDS.indexOf(step.end));
+      writer.blob(step.value);
+    } else if (step.kind === "pop") {
+      writer.varint(step.claimUntilMs ?? 0);
+      writeSelection(writer, step.select);
+    } else if (step.kind === "remove-range") writeRange(writer, step.range);
+    else if (step.kind === "put-score") {
+      writer.u8(COMPARISONS.indexOf(step.only));
+      writer.u8(MUTATION_CONDITIONS.indexOf(step.when));
+      writer.binary(step.path);
       writer.blob(step.value);
     }
   }
@@ -156,6 +200,25 @@ function readStep(reader: ByteReader): MutationStep | undefined {
       const ttl = reader.varint();
       const ttlMs = ttl === 0 ? undefined : ttl === 1 ? Infinity : ttl - 1;
       return { kind: "replace", ttlMs, value: reader.blob() };
+    }
+    case "push": {
+      const end = ENDS[reader.u8()];
+      return end && { kind: "push", end, value: reader.blob() };
+    }
+    case "pop": {
+      const claimUntilMs = reader.varint();
+      const select = readSelection(reader);
+      return select && { kind: "pop", select, ...(claimUntilMs > 0 && { claimUntilMs }) };
+    }
+    case "remove-range":
+      return { kind: "remove-range", range: readRange(reader) };
+    case "put-score": {
+      const only = COMPARISONS[reader.u8()];
+      const when = MUTATION_CONDITIONS[reader.u8()];
+      return (
+        only &&
+        when && { kind: "put-score", only, when, path: reader.binary(), value: reader.blob() }
+      );
     }
     default:
       return undefined;

@@ -2,15 +2,19 @@
  * CRDT queries, which read some or all parts of a key, and the views that turn a record into
  * visible values and an expiry time.
  *
- *     data type u8 │ count varint │ count × path        a count of 0 selects all parts
+ *     data type u8 │ count varint │ count × path │ optional selection
+ *
+ * A query with neither paths nor a selection reads the whole key (see `CollectionView.whole`).
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { contextOf } from "../causality/context.ts";
 import { encodeRecord } from "../causality/record-codec.ts";
 import { type Dot, KEY_TTL, CausalRecord } from "../causality/record.ts";
 import { keyExpiryOf, expiryOf, isExpired, siblingsOf, isDead } from "../causality/register.ts";
-import { partName, type DataType, dataTypeOf, dataTypeOfPath } from "./data-type.ts";
+import { partName, type DataType, dataTypeOf, dataTypeOfPath, isMarker } from "./data-type.ts";
 import { readDataType, writeDataType } from "./mutation.ts";
+import { scoreOf } from "./score.ts";
+import { type PartRange, readSelection, type Selection, writeSelection } from "./selection.ts";
 
 /**
  * The node has already removed expired parts by its own clock, so the client must not check again.
@@ -20,15 +24,17 @@ export const NO_EXPIRY_CHECK = 0;
 export interface CrdtQuery {
   /** The type that the key must have if it exists, or undefined to accept any type. */
   readonly dataType: DataType | undefined;
-  /** Undefined selects all parts. */
-  readonly paths: readonly string[] | undefined;
+  /** Undefined reads the whole key, unless there is a selection. */
+  readonly paths?: readonly string[] | undefined;
+  readonly select?: Selection;
 }
 
-export function encodeQuery({ dataType, paths = [] }: CrdtQuery): Uint8Array {
+export function encodeQuery({ dataType, paths = [], select }: CrdtQuery): Uint8Array {
   const writer = new ByteWriter();
   writeDataType(writer, dataType);
   writer.varint(paths.length);
   for (const path of paths) writer.binary(path);
+  if (select !== undefined) writeSelection(writer, select);
   return writer.finish();
 }
 
@@ -39,11 +45,13 @@ export function decodeQuery(bytes: Uint8Array): CrdtQuery | undefined {
   const count = reader.varint();
   if (dataType === undefined || reader.failed || count > reader.remaining) return undefined;
   const paths = Array.from({ length: count }, () => reader.binary());
-  if (!reader.finished) return undefined;
-  return {
+  const query = {
     dataType: dataType === "any" ? undefined : dataType,
     paths: count === 0 ? undefined : paths,
   };
+  if (reader.finished) return query;
+  const select = readSelection(reader);
+  return select !== undefined && reader.finished ? { ...query, select } : undefined;
 }
 
 /**
@@ -88,7 +96,8 @@ export function visibleParts(
   if (dataTypeOf(record, wallMs) !== dataType) return visible;
   const byPath = new Map<string, Dot[]>();
   for (const dot of record.dots) {
-    if (dot.kind === KEY_TTL || dataTypeOfPath(dot.path) !== dataType) continue;
+    if (dot.kind === KEY_TTL || isMarker(dot.path)) continue;
+    if (dataTypeOfPath(dot.path) !== dataType) continue;
     const dots = byPath.get(dot.path);
     if (dots === undefined) byPath.set(dot.path, [dot]);
     else dots.push(dot);
@@ -99,6 +108,23 @@ export function visibleParts(
     if (newest !== undefined) visible.set(partName(path), newest.value);
   }
   return visible;
+}
+
+/** Returns the parts of a response in the order of the range, or else by ascending rank. */
+export function orderedParts(
+  record: CausalRecord,
+  dataType: DataType,
+  range?: Pick<PartRange, "by" | "reverse">,
+): [name: string, value: Uint8Array][] {
+  const isByScore = dataType === "sorted-set" && range?.by !== "name";
+  const parts = [...visibleParts(record, dataType, NO_EXPIRY_CHECK)]
+    .map((part) => ({ part, score: isByScore ? scoreOf(part[1]) : 0 }))
+    .sort((left, right) => {
+      if (left.score !== right.score) return left.score < right.score ? -1 : 1;
+      return left.part[0] < right.part[0] ? -1 : 1;
+    })
+    .map(({ part }) => part);
+  return range?.reverse === true ? parts.reverse() : parts;
 }
 
 export function visibleText(record: CausalRecord, wallMs: number): Uint8Array | undefined {

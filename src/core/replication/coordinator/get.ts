@@ -3,7 +3,9 @@ import type { Instant } from "../../base/instant.ts";
 import { encodeRecord } from "../../model/causality/record-codec.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
 import { siblingsOf } from "../../model/causality/register.ts";
-import { decodeQuery, selectParts } from "../../model/crdt/query.ts";
+import { answerQuery } from "../../model/crdt/answer-query.ts";
+import { Collection } from "../../model/crdt/collection.ts";
+import { decodeQuery } from "../../model/crdt/query.ts";
 import { checkDataType } from "../../model/crdt/data-type.ts";
 import { type Outcome, failed } from "../../protocol/outcomes.ts";
 import type { CoordinatorEnv } from "./env.ts";
@@ -37,12 +39,12 @@ export class GetOperation extends ReadOperation<CausalRecord> {
         "compatible versions";
       return failed("INVALID_REQUEST", detail);
     }
-    const wallMs = this.env.wall.ms;
-    const problem = checkDataType(record, query.dataType, wallMs);
-    if (problem !== undefined) return failed("WRONG_TYPE", problem);
+    const answer = answerQuery(Collection.of(record), query, this.env.wall.ms);
+    if ("code" in answer) return failed(answer.code, answer.detail);
     const receipt = this.receipt(this.quorumRead.tracker, stored, 0);
-    const parts = encodeRecord(selectParts(record, query.paths, wallMs));
-    return { kind: "parts", parts, context: this.seal(record.context), receipt };
+    const parts = encodeRecord(answer.record);
+    const { summary } = answer;
+    return { kind: "parts", parts, summary, context: this.seal(record.context), receipt };
   }
 
   #valueOutcome(record: CausalRecord, stored: number): Outcome {

@@ -14,20 +14,27 @@ import type { CausalRecord } from "../../model/causality/record.ts";
 import { isDead } from "../../model/causality/register.ts";
 import { applyMutation } from "../../model/crdt/apply-mutation.ts";
 import { decodeMutation } from "../../model/crdt/mutation.ts";
-import { type Outcome, type CoreReceipt, failed } from "../../protocol/outcomes.ts";
+import {
+  type Outcome,
+  type CoreReceipt,
+  failed,
+  type PartsOutcome,
+} from "../../protocol/outcomes.ts";
 import type { CoordinatorEnv, EncodedRecord, LocalRow } from "./env.ts";
 import { GetOperation } from "./get.ts";
 import type { AdmittedRequest, CoordinatorOperation } from "./operation.ts";
 import { PutOperation } from "./put.ts";
 
+type PreviousParts = Pick<PartsOutcome, "parts" | "summary">;
+
 export class MutateOperation extends PutOperation {
-  #before: Uint8Array;
+  #before: PreviousParts;
 
   constructor(
     env: CoordinatorEnv,
     admitted: AdmittedRequest,
     delta?: EncodedRecord,
-    before: Uint8Array = EMPTY_BYTES,
+    before: PreviousParts = { parts: EMPTY_BYTES },
   ) {
     super(env, admitted, delta);
     this.#before = before;
@@ -60,14 +67,14 @@ export class MutateOperation extends PutOperation {
     if ("kind" in next) return next;
     const changed = applyMutation(row.record, mutation, { ...next, wallMs: this.wallMs });
     if ("code" in changed) return failed(changed.code, changed.detail);
-    const { delta, before } = changed;
-    this.#before = encodeRecord(before);
+    const { delta, before, summary } = changed;
+    this.#before = { parts: encodeRecord(before), summary };
     if (delta.context.length === 0) return this.#unchanged(row.record);
     return this.#checkSize(row.record, delta) ?? delta;
   }
 
   protected override respondStored(now: Instant, context: Uint8Array, receipt: CoreReceipt): void {
-    this.respond(now, { kind: "parts", parts: this.#before, context, receipt });
+    this.respond(now, { kind: "parts", ...this.#before, context, receipt });
   }
 
   /** The outcome of a mutation that changes nothing, and therefore needs no replication. */
@@ -76,7 +83,7 @@ export class MutateOperation extends PutOperation {
     const zeroCounts = { needed: 0, answered: 0, stored: 0, hinted: 0, siblings: 0 };
     return {
       kind: "parts",
-      parts: this.#before,
+      ...this.#before,
       context: this.seal(context),
       receipt: { coordinator: env.self, epoch: admitted.epoch, ...zeroCounts },
     };

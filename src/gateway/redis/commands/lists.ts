@@ -1,7 +1,8 @@
 /**
  * The list commands. Each element is a separately versioned part of the record, named by a sortable
- * position (see `session/list-positions.ts`).
+ * position (see `core/model/crdt/list-positions.ts`).
  */
+import { randomUUID } from "node:crypto";
 import { toFullKey } from "../../../client/request/user-key.ts";
 import { bytesEqual, EMPTY_BYTES } from "../../../core/base/bytes.ts";
 import type { MutationStep } from "../../../core/model/crdt/mutation.ts";
@@ -14,7 +15,7 @@ import {
   withBothKeysLocked,
   POP_OVERRIDES,
 } from "./support/read-modify-write.ts";
-import { claimed, positionBetween } from "../session/list-positions.ts";
+import { claimed, positionBetween } from "../../../core/model/crdt/list-positions.ts";
 import { CollectionOps, type PartMap, popFirst } from "./support/collection-ops.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { NullArray, OK, type RespReply } from "../resp/reply.ts";
@@ -120,7 +121,9 @@ function positionValues(snapshot: KeySnapshot, end: End, values: CommandArgs): L
   let position = listOf(snapshot.allElements, end)[0]?.position;
   return values.map((value) => {
     position =
-      end === "LEFT" ? positionBetween(undefined, position) : positionBetween(position, undefined);
+      end === "LEFT"
+        ? positionBetween(undefined, position, randomUUID())
+        : positionBetween(position, undefined, randomUUID());
     return { position, value };
   });
 }
@@ -147,6 +150,7 @@ function insert(session: RedisSession, [, key, side, pivot, value]: CommandArgs)
     const position = positionBetween(
       list[found + offset - 1]?.position,
       list[found + offset]?.position,
+      randomUUID(),
     );
     return {
       steps: [...guardSteps([list[found]!]), elements.put(position, value!)],

@@ -6,7 +6,7 @@
  */
 import { GrammeError } from "../../../client/request/gramme-error.ts";
 import { ScanFailure } from "../../../client/scan/scan-failure.ts";
-import { NOT_AN_INTEGER_DETAIL } from "../../../core/model/crdt/apply-mutation.ts";
+import { NOT_AN_INTEGER_DETAIL } from "../../../core/model/crdt/apply-steps.ts";
 import { throwLater } from "../../../net/tcp/throw-later.ts";
 import { ErrorReply } from "./reply.ts";
 

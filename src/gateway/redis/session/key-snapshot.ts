@@ -15,7 +15,7 @@ import {
 } from "../../../core/model/crdt/query.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import { type ClientRequest, clientRequest } from "../../../core/protocol/requests.ts";
-import { isClaimed } from "./list-positions.ts";
+import { isClaimed } from "../../../core/model/crdt/list-positions.ts";
 
 export class KeySnapshot {
   readonly record: CausalRecord;

@@ -5,33 +5,44 @@
  *     800000000000 ␣␣␣␣␣␣␣␣        a number, incremented or decremented for each push at an end
  *     800000000000 c3 ␣␣␣␣␣␣␣␣     the midpoint between two positions
  *
- * Every position ends with random bytes (␣), so two concurrent inserts at the same index both
+ * A position ends with a hash of its origin (␣), so two concurrent inserts at the same index both
  * survive. The last byte is odd, which guarantees that another position fits before it.
  *
  * An element that is being moved to another list is claimed: a deadline and an even byte are
  * appended to its position. It is hidden until the deadline. If the node that was moving it dies,
  * it then reappears in its old place.
  */
-import { randomBytes } from "node:crypto";
+import { hash32OfString } from "../../base/hash.ts";
 
 const NUMBER_BYTES = 6;
 const MIDDLE = 2 ** 47;
-const RANDOM_BYTES = 8;
 const CLAIM = "\u0002";
 
-/** Returns a new position between two others. Pass undefined for an end of the list. */
-export function positionBetween(before: string | undefined, after: string | undefined): string {
-  const suffix = randomBytes(RANDOM_BYTES);
-  suffix[RANDOM_BYTES - 1]! |= 1;
-  return positionPrefix(before, after) + suffix.toString("latin1");
+/**
+ * Returns a new position between two others. Pass undefined for an end of the list. `origin` is any
+ * text that no concurrent writer uses.
+ */
+export function positionBetween(
+  before: string | undefined,
+  after: string | undefined,
+  origin: string,
+): string {
+  const high = hash32OfString(origin, 1) >>> 0;
+  const low = (hash32OfString(origin, 2) | 1) >>> 0;
+  return positionPrefix(before, after) + bigEndian(high, 4) + bigEndian(low, 4);
 }
 
 export function claimed(position: string, untilMs: number): string {
   return position + encodeNumber(untilMs) + CLAIM;
 }
 
+/** Returns true if the position has a claim, which may have expired. */
+export function isClaim(position: string): boolean {
+  return position.endsWith(CLAIM);
+}
+
 export function isClaimed(position: string, wallMs: number): boolean {
-  return position.endsWith(CLAIM) && numberOf(position.slice(-NUMBER_BYTES - 1)) > wallMs;
+  return isClaim(position) && numberOf(position.slice(-NUMBER_BYTES - 1)) > wallMs;
 }
 
 function positionPrefix(before: string | undefined, after: string | undefined): string {
@@ -51,11 +62,19 @@ function midpoint(before: string, after: string): string {
 }
 
 function numberOf(position: string): number {
-  return Buffer.from(position.padEnd(NUMBER_BYTES, "\0"), "latin1").readUIntBE(0, NUMBER_BYTES);
+  let number = 0;
+  for (let at = 0; at < NUMBER_BYTES; at++) number = number * 256 + (position.charCodeAt(at) || 0);
+  return number;
 }
 
 function encodeNumber(number: number): string {
-  const bytes = Buffer.alloc(NUMBER_BYTES);
-  bytes.writeUIntBE(Math.min(Math.max(number, 0), 2 * MIDDLE - 1), 0, NUMBER_BYTES);
-  return bytes.toString("latin1");
+  return bigEndian(Math.min(Math.max(number, 0), 2 * MIDDLE - 1), NUMBER_BYTES);
+}
+
+function bigEndian(number: number, bytes: number): string {
+  let text = "";
+  for (let rest = number; text.length < bytes; rest = Math.floor(rest / 256)) {
+    text = String.fromCharCode(rest % 256) + text;
+  }
+  return text;
 }

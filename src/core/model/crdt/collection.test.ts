@@ -1,0 +1,303 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Random } from "../../base/random.ts";
+import { utf8Decode, utf8Encode } from "../../base/utf8.ts";
+import { highestDotOf } from "../causality/context.ts";
+import { decodeRecord, encodeRecord } from "../causality/record-codec.ts";
+import { type CausalRecord, EMPTY_RECORD } from "../causality/record.ts";
+import { answerQuery, PAGE_PARTS_MAX } from "./answer-query.ts";
+import { applySteps, type MutationAuthor } from "./apply-steps.ts";
+import { Collection, HEADER_ROW, ROW_LIMITS, type RowLimits, SINGLE_ROW } from "./collection.ts";
+import { type DataType, hasMarker, partPath } from "./data-type.ts";
+import {
+  type CrdtMutation,
+  decodeMutation,
+  encodeMutation,
+  type MutationStep,
+} from "./mutation.ts";
+import { planMutation } from "./plan-mutation.ts";
+import { decodeQuery, encodeQuery, orderedParts, versionTagOf } from "./query.ts";
+import { encodeScore, scoreOf } from "./score.ts";
+import type { PartRange, Selection } from "./selection.ts";
+import { impliedSummary, type KeySummary, type PartsAnswer } from "./summary.ts";
+
+const TINY: RowLimits = { parts: 2, bytes: 1000 };
+const ALL: Selection = { kind: "range", range: { by: "rank", start: 0, stop: -1 } };
+
+interface Response {
+  readonly parts: readonly (readonly [name: string, value: string])[];
+  readonly summary: KeySummary;
+}
+
+/** The rows of one key on one replica. */
+class Replica {
+  readonly rows = new Map<number, CausalRecord>();
+  readonly index: Collection;
+  wallMs = 1000;
+  mostRowsWritten = 0;
+  readonly #id: number;
+
+  constructor(limits: RowLimits, id = 1) {
+    this.index = new Collection(limits);
+    this.#id = id;
+  }
+
+  mutate(dataType: DataType | undefined, ...steps: readonly MutationStep[]): Response | string {
+    let answer: PartsAnswer | undefined = undefined;
+    let rest: CrdtMutation | undefined = decodeMutation(encodeMutation({ dataType, steps }));
+    while (rest !== undefined) {
+      const plan = planMutation(this.index, rest, this.#author(HEADER_ROW));
+      if ("code" in plan) return plan.code;
+      const deltas = new Map<number, CausalRecord>();
+      for (const change of plan.changes) {
+        const delta = applySteps(this.#row(change.row), change.steps, this.#author(change.row));
+        if ("code" in delta) return delta.code;
+        deltas.set(change.row, delta);
+      }
+      this.mostRowsWritten = Math.max(this.mostRowsWritten, deltas.size);
+      this.receive(deltas);
+      answer ??= plan.answer;
+      rest = plan.rest;
+    }
+    return respond(answer!);
+  }
+
+  query(select: Selection): Response {
+    const query = decodeQuery(encodeQuery({ dataType: undefined, select }))!;
+    const answer = answerQuery(this.index, query, this.wallMs) as PartsAnswer;
+    return respond(answer, select.kind === "range" ? select.range : undefined);
+  }
+
+  receive(rows: ReadonlyMap<number, CausalRecord>): void {
+    for (const [id, record] of rows) {
+      this.rows.set(id, this.#row(id).join(record));
+      this.index.setRow(id, this.#row(id));
+    }
+  }
+
+  #row(id: number): CausalRecord {
+    return this.rows.get(id) ?? EMPTY_RECORD;
+  }
+
+  #author(row: number): MutationAuthor {
+    const actor = { high: this.#id, low: 0, epoch: row + 1 };
+    const last = highestDotOf(this.#row(row).context, actor)?.n ?? 0;
+    return { ...actor, n: last + 1, wallMs: this.wallMs };
+  }
+}
+
+function respond(answer: PartsAnswer, range?: PartRange): Response {
+  const record = decodeRecord(encodeRecord(answer.record))!;
+  const summary = answer.summary ?? impliedSummary(record);
+  const parts = summary.dataType === undefined ? [] : orderedParts(record, summary.dataType, range);
+  return { parts: parts.map(([name, value]) => [name, utf8Decode(value)!]), summary };
+}
+
+function put(dataType: DataType, name: string, value: number | string): MutationStep {
+  const bytes = typeof value === "number" ? encodeScore(value) : utf8Encode(value);
+  return { kind: "put", path: partPath(dataType, name), value: bytes, when: "always" };
+}
+
+function push(end: "first" | "last", value: string): MutationStep {
+  return { kind: "push", end, value: utf8Encode(value) };
+}
+
+function valuesOf(response: Response | string): string {
+  return (response as Response).parts.map(([, value]) => value).join("");
+}
+
+function randomRange(random: Random): PartRange {
+  const window = {
+    reverse: random.chance(0.5),
+    offset: random.pick([0, 0, 1, 3]),
+    limit: random.pick([Infinity, Infinity, 0, 2, 5]),
+  };
+  const by = random.pick(["rank", "score", "name"] as const);
+  if (by === "rank") {
+    return { by, ...window, start: random.between(-20, 20), stop: random.between(-20, 20) };
+  }
+  const name = () => ({ name: String(random.integer(20)), isOpen: random.chance(0.5) });
+  const score = () => ({ score: randomScore(random), isOpen: random.chance(0.5) });
+  return by === "name"
+    ? { by, ...window, min: name(), max: name() }
+    : { by, ...window, min: score(), max: score() };
+}
+
+function randomScore(random: Random): number {
+  return random.pick([-Infinity, -2.5, -1, -0, 0, 1, 2, 3, 1e9, Infinity]);
+}
+
+function randomStep(random: Random, dataType: DataType): MutationStep {
+  const path = partPath(dataType, String(random.integer(20)));
+  const value = encodeScore(random.between(-3, 3));
+  const when = random.pick(["always", "always", "always", "if-absent", "if-present"] as const);
+  const roll = random.integer(100);
+  if (roll < 45) return { kind: "put", path, value, when };
+  if (roll < 65) return { kind: "add", path, amount: random.between(1, 5), isInteger: true };
+  if (roll < 80) return { kind: "remove", path };
+  if (roll < 87) return { kind: "put-score", path, value, when, only: "greater" };
+  if (roll < 92) return { kind: "pop", select: { kind: "range", range: randomRange(random) } };
+  if (roll < 97) return { kind: "remove-range", range: randomRange(random) };
+  return roll < 99 ? { kind: "require", when } : { kind: "clear" };
+}
+
+test("collection: chunks behave like a single row in random concurrent histories", () => {
+  for (let seed = 0; seed < 100; seed++) {
+    const random = new Random(seed);
+    const worlds = [SINGLE_ROW, TINY].map((limits) =>
+      [1, 2, 3].map((id) => new Replica(limits, id)),
+    );
+    for (let turn = 0; turn < 80; turn++) {
+      const [at, from] = [random.integer(3), random.integer(3)];
+      const dataType = random.chance(0.97) ? "sorted-set" : "hash";
+      const steps = Array.from({ length: random.between(1, 3) }, () =>
+        randomStep(random, dataType),
+      );
+      const isSync = random.chance(0.3);
+      const [single, chunked] = worlds.map((replicas): unknown => {
+        const replica = replicas[at]!;
+        replica.wallMs = 1000 + turn;
+        if (isSync) replica.receive(replicas[from]!.rows);
+        const response = replica.mutate(dataType, ...steps);
+        return [typeof response === "string" ? response : response.summary, replica.query(ALL)];
+      });
+      assert.deepEqual(chunked, single, `seed ${seed}, turn ${turn}`);
+    }
+  }
+});
+
+test("collection: ranges, counts and ranks agree with a sorted array", () => {
+  const random = new Random("ranges");
+  const replica = new Replica(TINY);
+  const scores = new Map<string, number>();
+  for (let turn = 0; turn < 2000; turn++) {
+    const name = String(random.integer(20));
+    scores.set(name, randomScore(random));
+    replica.mutate("sorted-set", put("sorted-set", name, scores.get(name)!));
+    const byName = [...scores.keys()].sort();
+    const byScore = byName.toSorted((a, b) => Math.sign(scores.get(a)! - scores.get(b)!) || 0);
+    assert.equal(replica.query({ kind: "rank", name }).summary.rank, byScore.indexOf(name));
+
+    const range = randomRange(random);
+    const ascending = range.by === "name" ? byName : byScore;
+    const within = (range.reverse ? ascending.toReversed() : ascending).filter((each, rank) => {
+      if (range.by === "rank") {
+        const resolve = (at: number): number => (at < 0 ? scores.size + at : at);
+        return rank >= resolve(range.start) && rank <= resolve(range.stop);
+      }
+      const [low, own, high] =
+        range.by === "name"
+          ? [range.min!.name, each, range.max!.name]
+          : [range.min!.score, scores.get(each)!, range.max!.score];
+      const isAbove = range.min!.isOpen ? own > low : own >= low;
+      return isAbove && (range.max!.isOpen ? own < high : own <= high);
+    });
+    const { parts, summary } = replica.query({ kind: "range", range });
+    assert.deepEqual(
+      [parts.map(([each]) => each), summary.count],
+      [within.slice(range.offset).slice(0, range.limit), within.length],
+    );
+  }
+});
+
+test("collection: a list keeps its order, and hides a claimed element until its deadline", () => {
+  for (const limits of [SINGLE_ROW, TINY]) {
+    const list = new Replica(limits);
+    list.mutate("list", push("last", "c"), push("first", "b"), push("last", "d"));
+    list.mutate("list", push("first", "a"), push("last", "e"));
+    const at = (rank: number): Selection => {
+      return { kind: "range", range: { by: "rank", start: rank, stop: rank } };
+    };
+    assert.equal(valuesOf(list.mutate("list", { kind: "pop", select: at(-1) })), "e");
+    for (const expected of "bc") {
+      const response = list.mutate("list", { kind: "pop", select: at(1), claimUntilMs: 2000 });
+      assert.equal(valuesOf(response), expected);
+    }
+    assert.deepEqual([valuesOf(list.query(ALL)), list.query(ALL).summary.size], ["ad", 2]);
+    list.wallMs = 2000;
+    assert.equal(valuesOf(list.query(ALL)), "abcd");
+  }
+});
+
+test("collection: concurrent pushes all survive in one order", () => {
+  const [left, right] = [new Replica(TINY, 1), new Replica(TINY, 2)];
+  for (const value of "abc") left.mutate("list", push("last", value));
+  for (const value of "xyz") right.mutate("list", push("last", value));
+  left.receive(right.rows);
+  right.receive(left.rows);
+  assert.equal(valuesOf(left.query(ALL)), valuesOf(right.query(ALL)));
+  assert.equal(valuesOf(left.query(ALL)).replaceAll(/[xyz]/g, ""), "abc");
+  assert.equal(left.query(ALL).summary.size, 6);
+});
+
+function filled(count: number, limits: RowLimits = TINY): Replica {
+  const replica = new Replica(limits);
+  for (let i = 0; i < count; i++) {
+    replica.mutate("sorted-set", put("sorted-set", `m${i}`, (i * 7919) % count));
+  }
+  return replica;
+}
+
+test("collection: a write changes one chunk and the header, and responses are bounded", () => {
+  const replica = filled(1000, ROW_LIMITS);
+  assert.equal(replica.mostRowsWritten, 2);
+  assert.equal(replica.index.chunkCount, Math.ceil((1000 - 32) / 32));
+  const { parts, summary } = replica.query(ALL);
+  assert.deepEqual([parts.length, summary.count, summary.size], [PAGE_PARTS_MAX, 1000, 1000]);
+  const sample = replica.query({ kind: "sample", count: 100, seed: 1 });
+  assert.equal(sample.parts.length, 100);
+  assert.notDeepEqual(replica.query({ kind: "sample", count: 100, seed: 2 }), sample);
+
+  const seen = new Set<string>();
+  let cursor = 0;
+  do {
+    const page = replica.query({ kind: "page", cursor, count: 50 });
+    for (const [name] of page.parts) seen.add(name);
+    cursor = page.summary.cursor;
+  } while (cursor !== 0);
+  assert.equal(seen.size, 1000);
+});
+
+test("collection: large removals take bounded writes and leave no chunks or marker", () => {
+  const trimmed = filled(1000);
+  const response = trimmed.mutate(
+    "sorted-set",
+    { kind: "remove-range", range: { by: "rank", start: 0, stop: 399 } },
+    { kind: "remove-range", range: { by: "rank", start: 403, stop: -1 } },
+  );
+  assert.equal((response as Response).summary.count, 997);
+  assert.equal(valuesOf(trimmed.query(ALL)), "400401402");
+  trimmed.mutate("sorted-set", { kind: "pop", select: ALL });
+
+  const cleared = filled(1000);
+  assert.equal((cleared.mutate(undefined, { kind: "clear" }) as Response).summary.size, 1000);
+
+  const expired = filled(1000);
+  expired.mutate(undefined, { kind: "expire-after", ms: 5 });
+  assert.equal(expired.query(ALL).summary.expiresAtMs, 1005);
+  expired.wallMs = 1005;
+  assert.equal(expired.query(ALL).summary.dataType, undefined);
+  expired.mutate("set", put("set", "a", ""));
+  assert.deepEqual(expired.query(ALL).parts, [["a", ""]]);
+  assert.equal(expired.query(ALL).summary.expiresAtMs, Infinity);
+
+  for (const { index, mostRowsWritten } of [trimmed, cleared, expired]) {
+    assert.deepEqual([index.chunkCount, hasMarker(index.header)], [0, false]);
+    assert.ok(mostRowsWritten <= 65);
+  }
+  assert.equal(cleared.index.memoryBytes, 0);
+});
+
+test("collection: every change to a chunk changes the version of the whole key", () => {
+  const replica = filled(1000);
+  const version = (): string => {
+    const whole = answerQuery(replica.index, { dataType: undefined }, replica.wallMs);
+    return versionTagOf((whole as PartsAnswer).record).join(",");
+  };
+  const before = version();
+  replica.mutate("sorted-set", { kind: "remove", path: partPath("sorted-set", "missing") });
+  assert.equal(version(), before);
+  replica.mutate("sorted-set", { kind: "remove", path: partPath("sorted-set", "m999") });
+  assert.notEqual(version(), before);
+  assert.equal(scoreOf(replica.index.value(partPath("sorted-set", "m1"))!), 919);
+});

@@ -1,0 +1,370 @@
+/**
+ * An index over the rows of one key, which finds parts by path, rank and score in O(log n).
+ *
+ * A key is its own row, the header, plus any number of chunk rows. Each row is an independent
+ * record with its own actors, and the key is their union. Parts never move between rows. Concurrent
+ * writes can put one path in two rows, whose dots then resolve like siblings in one row.
+ *
+ * The index holds chunks in their encoded form, which is a fraction of the size of their objects,
+ * and decodes one when a request needs it. `answer-query.ts` and `plan-mutation.ts` use the index.
+ */
+import { BTree } from "../../base/b-tree.ts";
+import { counterValueAt } from "../causality/counter.ts";
+import { decodeRecord, encodeRecord, recordBytes } from "../causality/record-codec.ts";
+import { contextOf } from "../causality/context.ts";
+import {
+  CausalRecord,
+  compareDots,
+  compareResets,
+  COUNT,
+  type CounterReset,
+  type Dot,
+  EMPTY_RECORD,
+  KEY_TTL,
+} from "../causality/record.ts";
+import { isExpired, keyExpiryOf, siblingsOf } from "../causality/register.ts";
+import { DATA_TYPES, type DataType, dataTypeOfPath, isMarker, partPath } from "./data-type.ts";
+import { isClaim, isClaimed } from "./list-positions.ts";
+import { PartOrder } from "./part-order.ts";
+import { NO_EXPIRY_CHECK } from "./query.ts";
+import { SCORE_KEY_BYTES, scoreKey, scoreOf } from "./score.ts";
+
+export const HEADER_ROW = 0;
+
+/** The size up to which a row receives new parts. */
+export interface RowLimits {
+  readonly parts: number;
+  readonly bytes: number;
+}
+
+export const ROW_LIMITS: RowLimits = { parts: 32, bytes: 16 * 1024 };
+/** Keeps all parts in the header. */
+export const SINGLE_ROW: RowLimits = { parts: Infinity, bytes: Infinity };
+
+export interface RowUsage {
+  readonly id: number;
+  readonly parts: number;
+  readonly bytes: number;
+}
+
+interface Row {
+  readonly id: number;
+  parts: number;
+  bytes: number;
+  /** Undefined for the header. */
+  encoded: Uint8Array | undefined;
+  /** Defined for the header and for recently used chunks. */
+  record: CausalRecord | undefined;
+}
+
+const DECODED_CHUNKS_MAX = 8;
+/** Estimates of the memory that the objects of a chunk, and an entry of a tree, take. */
+const CHUNK_OVERHEAD_BYTES = 400;
+const ENTRY_OVERHEAD_BYTES = 48;
+const NO_ROWS: readonly number[] = [];
+
+export class Collection {
+  readonly limits: RowLimits;
+  readonly #header: Row = { id: 0, parts: 0, bytes: 0, encoded: undefined, record: EMPTY_RECORD };
+  /** The chunks that have dots, by `rowKey`. */
+  readonly #chunks = new BTree<Row>();
+  /** The chunks that have room for a new part. */
+  readonly #open = new BTree<Row>();
+  readonly #decoded: Row[] = [];
+  /** For each visible part, the id of its row, or the ascending ids of several. */
+  readonly #paths = new BTree<number | readonly number[]>();
+  /** The `scoreKey` of each member of a sorted set. A lone header gets it on first use. */
+  #scores: BTree<undefined> | undefined = undefined;
+  /** The paths of list elements with a claim, whether or not it has expired. */
+  readonly #claims = new Set<string>();
+  #chunkParts = 0;
+  #memoryBytes = 0;
+
+  constructor(limits: RowLimits = ROW_LIMITS) {
+    this.limits = limits;
+  }
+
+  /** Returns the index of a key that is and stays one row. */
+  static of(record: CausalRecord): Collection {
+    const collection = new Collection(SINGLE_ROW);
+    collection.setRow(HEADER_ROW, record);
+    return collection;
+  }
+
+  get header(): CausalRecord {
+    return this.#header.record!;
+  }
+
+  /** The number of chunks that are not tombstones. */
+  get chunkCount(): number {
+    return this.#chunks.size;
+  }
+
+  /** The number of parts in all chunks. A path counts once for each chunk that has it. */
+  get chunkParts(): number {
+    return this.#chunkParts;
+  }
+
+  get memoryBytes(): number {
+    return this.#memoryBytes;
+  }
+
+  /** Replaces the contents of a row. Pass its encoding too, if it is at hand. */
+  setRow(id: number, record: CausalRecord, encoded?: Uint8Array): void {
+    if (id !== HEADER_ROW) this.#scoreTree();
+    const row = this.#row(id) ?? { id, parts: 0, bytes: 0, encoded: undefined, record: undefined };
+    const changed = changedParts(this.#recordOf(row), record);
+    const partsBefore = row.parts;
+    for (const path of changed.keys()) this.#unindex(path, row);
+    if (id === HEADER_ROW) {
+      row.record = record;
+      row.bytes = this.limits === SINGLE_ROW ? 0 : recordBytes(record);
+    } else this.#storeChunk(row, record, encoded);
+    for (const [path, dots] of changed) this.#index(path, row, record, dots);
+    if (id === HEADER_ROW) return;
+    this.#chunkParts += row.parts - partsBefore;
+    if (!record.isTombstone && this.hasRoom(row)) this.#open.set(rowKey(id), row);
+    else this.#open.delete(rowKey(id));
+  }
+
+  /** Returns true if the key's TTL has passed. */
+  isExpired(wallMs: number): boolean {
+    return keyExpiryOf(this.header) <= wallMs;
+  }
+
+  /** Returns the visible data type, or undefined if the key does not exist. */
+  dataType(wallMs: number): DataType | undefined {
+    if (this.isExpired(wallMs)) return undefined;
+    if (this.header.dots.some((dot) => dot.path === "" && !isExpired(dot, wallMs))) return "text";
+    return DATA_TYPES.find((each) => each !== "text" && this.storedOrder(each).size > 0);
+  }
+
+  size(wallMs: number): number {
+    const dataType = this.dataType(wallMs);
+    if (dataType === undefined) return 0;
+    return dataType === "text" ? 1 : this.nameOrder(dataType, wallMs).size;
+  }
+
+  /** Returns the ids of the rows that have a part, ascending. */
+  rowsOf(path: string): readonly number[] {
+    const rows = this.#paths.get(path) ?? NO_ROWS;
+    return typeof rows === "number" ? [rows] : rows;
+  }
+
+  record(id: number): CausalRecord {
+    const row = this.#row(id);
+    return row === undefined ? EMPTY_RECORD : this.#recordOf(row);
+  }
+
+  /** Returns the visible value of a part. */
+  value(path: string): Uint8Array | undefined {
+    return valueAt(this.parts([path]), path);
+  }
+
+  /** Returns one record with the dots of these parts from all rows, plus `extra`. */
+  parts(paths: Iterable<string>, extra: readonly Dot[] = []): CausalRecord {
+    const byRow = new Map<number, Set<string>>();
+    for (const path of paths) {
+      for (const id of this.rowsOf(path)) byRow.set(id, (byRow.get(id) ?? new Set()).add(path));
+    }
+    const dots = [...extra];
+    const resets: CounterReset[] = [];
+    for (const [id, wanted] of byRow) {
+      const record = this.record(id);
+      for (const dot of record.dots) if (wanted.has(dot.path)) dots.push(dot);
+      for (const reset of record.resets) if (wanted.has(reset.path)) resets.push(reset);
+    }
+    const context = contextOf([...dots, ...resets]);
+    return new CausalRecord(context, dots.sort(compareDots), resets.sort(compareResets));
+  }
+
+  /** Returns the parts of a type by name, without the list elements that are claimed. */
+  nameOrder(dataType: DataType, wallMs: number): PartOrder {
+    if (dataType !== "list" || this.#claims.size === 0) return this.storedOrder(dataType);
+    const skipped = [...this.#claims]
+      .filter((path) => isClaimed(path, wallMs))
+      .map((path) => this.#paths.rank(path))
+      .sort((left, right) => left - right);
+    return new PartOrder(this.#paths, this.#ranksOf(dataType), 0, skipped);
+  }
+
+  /** Returns all parts of a type by name. */
+  storedOrder(dataType: DataType): PartOrder {
+    return new PartOrder(this.#paths, this.#ranksOf(dataType));
+  }
+
+  scoreOrder(): PartOrder {
+    const scores = this.#scoreTree();
+    return new PartOrder(scores, [0, scores.size], SCORE_KEY_BYTES);
+  }
+
+  /** Yields the chunks whose id is at least `from`, ascending. */
+  *chunksFrom(from: number): Generator<RowUsage> {
+    if (from > ROW_ID_MAX) return;
+    for (const [, row] of this.#chunks.range(rowKey(from))) yield row;
+  }
+
+  /** Returns the size of a row that exists. */
+  usage(id: number): RowUsage {
+    return this.#row(id)!;
+  }
+
+  /** Yields the chunks that have room, lowest id first. */
+  *openChunks(): Generator<RowUsage, undefined> {
+    for (const [, row] of this.#open.range()) yield row;
+  }
+
+  /** Returns true if any part of up to half the byte limit fits in the chunk. */
+  hasRoom({ parts, bytes }: RowUsage): boolean {
+    return parts < this.limits.parts && bytes <= this.limits.bytes / 2;
+  }
+
+  /** Returns the lowest id above `after` that no chunk has. */
+  freeIdAfter(after: number): number {
+    const first = this.#chunks.rank(rowKey(after + 1));
+    let from = first;
+    let to = this.#chunks.size;
+    while (from < to) {
+      const middle = (from + to) >>> 1;
+      if (this.#chunks.at(middle)![1].id === after + 1 + middle - first) from = middle + 1;
+      else to = middle;
+    }
+    return after + 1 + from - first;
+  }
+
+  #row(id: number): Row | undefined {
+    return id === HEADER_ROW ? this.#header : this.#chunks.get(rowKey(id));
+  }
+
+  #recordOf(row: Row): CausalRecord {
+    if (row.record !== undefined) return row.record;
+    if (row.encoded === undefined) return EMPTY_RECORD;
+    const record = decodeRecord(row.encoded)!;
+    this.#keepDecoded(row, record);
+    return record;
+  }
+
+  #keepDecoded(row: Row, record: CausalRecord): void {
+    if (row.record === undefined && this.#decoded.push(row) > DECODED_CHUNKS_MAX) {
+      this.#decoded.shift()!.record = undefined;
+    }
+    row.record = record;
+  }
+
+  #storeChunk(row: Row, record: CausalRecord, encoded: Uint8Array | undefined): void {
+    if (row.encoded !== undefined) this.#memoryBytes -= row.bytes + CHUNK_OVERHEAD_BYTES;
+    if (record.isTombstone) {
+      this.#chunks.delete(rowKey(row.id));
+      return;
+    }
+    // The copy does not keep a larger buffer alive.
+    row.encoded = new Uint8Array(encoded ?? encodeRecord(record));
+    row.bytes = row.encoded.length;
+    this.#memoryBytes += row.bytes + CHUNK_OVERHEAD_BYTES;
+    this.#keepDecoded(row, record);
+    this.#chunks.set(rowKey(row.id), row);
+  }
+
+  /** Removes a row's copy of a part, and the part's score, before the row changes. */
+  #unindex(path: string, row: Row): void {
+    const rows = this.rowsOf(path);
+    if (rows.length === 0) return;
+    if (this.#isScored(path)) {
+      this.#scores!.delete(this.#scoreKeyOf(path));
+      this.#memoryBytes -= entryBytes(path) + SCORE_KEY_BYTES;
+    }
+    if (rows.includes(row.id)) row.parts--;
+  }
+
+  /** `dots` are those that the changed row now has at the path. */
+  #index(path: string, row: Row, { context, resets }: CausalRecord, dots: readonly Dot[]): void {
+    const own = new CausalRecord(context, dots, resets);
+    const isVisible =
+      dots.some(({ kind }) => kind !== COUNT) || counterValueAt(own, path) !== undefined;
+    const rows = this.rowsOf(path).filter((id) => id !== row.id);
+    if (isVisible) {
+      row.parts++;
+      rows.push(row.id);
+    }
+    if (rows.length === 0) {
+      if (this.#paths.delete(path)) this.#memoryBytes -= entryBytes(path);
+      this.#claims.delete(path);
+      return;
+    }
+    const location = rows.length === 1 ? rows[0]! : rows.sort((left, right) => left - right);
+    if (this.#paths.set(path, location)) this.#memoryBytes += entryBytes(path);
+    if (isClaim(path) && dataTypeOfPath(path) === "list") this.#claims.add(path);
+    if (this.#isScored(path)) this.#addScore(path, location === row.id ? own : undefined);
+  }
+
+  #isScored(path: string): boolean {
+    return this.#scores !== undefined && path.startsWith(SCORED_PREFIX);
+  }
+
+  #addScore(path: string, part?: CausalRecord): void {
+    this.#scores!.set(this.#scoreKeyOf(path, part), undefined);
+    this.#memoryBytes += entryBytes(path) + SCORE_KEY_BYTES;
+  }
+
+  #scoreKeyOf(path: string, part: CausalRecord = this.parts([path])): string {
+    return scoreKey(scoreOf(valueAt(part, path)!), path);
+  }
+
+  #scoreTree(): BTree<undefined> {
+    if (this.#scores !== undefined) return this.#scores;
+    this.#scores = new BTree();
+    const { context, resets } = this.header;
+    for (const [path, dots] of changedParts(EMPTY_RECORD, this.header)) {
+      if (!this.#isScored(path) || !this.#paths.has(path)) continue;
+      this.#addScore(path, new CausalRecord(context, dots, resets));
+    }
+    return this.#scores;
+  }
+
+  #ranksOf(dataType: DataType): [start: number, end: number] {
+    if (dataType === "text") return [0, 0];
+    const prefix = partPath(dataType, "");
+    const next = String.fromCharCode(prefix.charCodeAt(0) + 1);
+    return [this.#paths.rank(prefix), this.#paths.rank(next)];
+  }
+}
+
+const SCORED_PREFIX = partPath("sorted-set", "");
+const ROW_ID_MAX = 2 ** 32 - 1;
+
+function rowKey(id: number): string {
+  return String.fromCharCode(id >>> 16, id & 0xffff);
+}
+
+function entryBytes(path: string): number {
+  return path.length + ENTRY_OVERHEAD_BYTES;
+}
+
+/** Only a text can expire on its own, so the time does not matter. */
+function valueAt(part: CausalRecord, path: string): Uint8Array | undefined {
+  return siblingsOf(part, NO_EXPIRY_CHECK, path)[0]?.value;
+}
+
+/** Returns true for the dots of fields, members and elements. */
+export function isCollectionPart({ kind, path }: Dot): boolean {
+  return kind !== KEY_TTL && path !== "" && !isMarker(path);
+}
+
+/** Returns the paths whose value may differ between two copies of a row, with their new dots. */
+function changedParts(before: CausalRecord, after: CausalRecord): Map<string, Dot[]> {
+  const changed = new Map<string, Dot[]>();
+  const [a, b] = [before.dots, after.dots];
+  for (let i = 0, j = 0; i < a.length || j < b.length;) {
+    const order = i >= a.length ? 1 : j >= b.length ? -1 : compareDots(a[i]!, b[j]!);
+    const dot = order < 0 ? a[i]! : b[j]!;
+    if (order !== 0 && isCollectionPart(dot)) changed.set(dot.path, []);
+    if (order <= 0) i++;
+    if (order >= 0) j++;
+  }
+  // A reset can change a counter whose dots stay the same.
+  if (before.resets !== after.resets) {
+    for (const dot of b) if (dot.kind === COUNT && dot.path !== "") changed.set(dot.path, []);
+  }
+  for (const dot of b) if (isCollectionPart(dot)) changed.get(dot.path)?.push(dot);
+  return changed;
+}

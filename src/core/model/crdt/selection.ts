@@ -1,0 +1,163 @@
+/**
+ * Selections, which pick parts of a collection by their order instead of by name.
+ *
+ *     0 summary
+ *     1 range     by u8 │ reverse u8 │ offset varint │ limit varint │ bounds
+ *     2 rank      name
+ *     3 page      cursor varint │ count varint
+ *     4 sample    count varint │ seed varint
+ *
+ *     limit       0 is unlimited · 1 + n is at most n parts
+ *     bounds      by 0, rank    start f64 │ stop f64
+ *                 by 1, score   2 × ( bound u8 │ score f64 │ has name u8 │ name )
+ *                 by 2, name    2 × ( bound u8 │ name )
+ *     bound       0 is absent, and nothing follows · 1 is inclusive · 2 is exclusive
+ */
+import type { ByteReader, ByteWriter } from "../../base/bytes.ts";
+
+export interface NameBound {
+  readonly name: string;
+  /** Excludes the bound itself. */
+  readonly isOpen?: boolean;
+}
+
+export interface ScoreBound {
+  readonly score: number;
+  /** Places the bound at one member among those with this score, to continue after a page. */
+  readonly name?: string;
+  readonly isOpen?: boolean;
+}
+
+export type RangeBounds =
+  /**
+   * Both ranks are inclusive and count in the direction of the range. A negative rank counts from
+   * the end. Sorted sets are ranked by score, and other collections by name.
+   */
+  | { readonly by: "rank"; readonly start: number; readonly stop: number }
+  | { readonly by: "score"; readonly min?: ScoreBound; readonly max?: ScoreBound }
+  | { readonly by: "name"; readonly min?: NameBound; readonly max?: NameBound };
+
+export type PartRange = RangeBounds & {
+  readonly reverse?: boolean;
+  readonly offset?: number;
+  readonly limit?: number;
+};
+
+export type Selection =
+  /** Selects no parts, so the response holds only the summary. */
+  | { readonly kind: "summary" }
+  | { readonly kind: "range"; readonly range: PartRange }
+  /** Selects one part and reports its rank. */
+  | { readonly kind: "rank"; readonly name: string }
+  /**
+   * Selects whole rows from the one numbered `cursor`, until they hold `count` parts. A part stays
+   * in its row, so the pages from cursor 0 return every part that exists throughout.
+   */
+  | { readonly kind: "page"; readonly cursor: number; readonly count: number }
+  /** Selects up to `count` distinct parts at random. */
+  | { readonly kind: "sample"; readonly count: number; readonly seed: number };
+
+/** The index is the wire code. Append only. */
+const KINDS = ["summary", "range", "rank", "page", "sample"] as const;
+const ORDERS = ["rank", "score", "name"] as const;
+const INCLUSIVE = 1;
+const EXCLUSIVE = 2;
+
+export function writeSelection(writer: ByteWriter, selection: Selection): void {
+  writer.u8(KINDS.indexOf(selection.kind));
+  if (selection.kind === "range") writeRange(writer, selection.range);
+  else if (selection.kind === "rank") writer.binary(selection.name);
+  else if (selection.kind === "page") {
+    writer.varint(selection.cursor);
+    writeCount(writer, selection.count);
+  } else if (selection.kind === "sample") {
+    writeCount(writer, selection.count);
+    writer.varint(selection.seed);
+  }
+}
+
+/** For malformed input this returns undefined or fails the reader, so check both. */
+export function readSelection(reader: ByteReader): Selection | undefined {
+  switch (KINDS[reader.u8()]) {
+    case "summary":
+      return { kind: "summary" };
+    case "range":
+      return { kind: "range", range: readRange(reader) };
+    case "rank":
+      return { kind: "rank", name: reader.binary() };
+    case "page":
+      return { kind: "page", cursor: reader.varint(), count: reader.varint() };
+    case "sample":
+      return { kind: "sample", count: reader.varint(), seed: reader.varint() };
+    default:
+      return undefined;
+  }
+}
+
+export function writeRange(writer: ByteWriter, range: PartRange): void {
+  const { reverse = false, offset = 0, limit = Infinity } = range;
+  writer.u8(ORDERS.indexOf(range.by));
+  writer.u8(reverse ? 1 : 0);
+  writeCount(writer, offset);
+  writeCount(writer, limit === Infinity ? 0 : 1 + limit);
+  if (range.by === "rank") {
+    writer.f64(range.start);
+    writer.f64(range.stop);
+    return;
+  }
+  for (const bound of [range.min, range.max]) {
+    writer.u8(bound === undefined ? 0 : bound.isOpen === true ? EXCLUSIVE : INCLUSIVE);
+    if (bound === undefined) continue;
+    if ("score" in bound) {
+      writer.f64(bound.score);
+      writer.u8(bound.name === undefined ? 0 : 1);
+    }
+    if (bound.name !== undefined) writer.binary(bound.name);
+  }
+}
+
+/** Fails the reader for malformed input. */
+export function readRange(reader: ByteReader): PartRange {
+  const by = ORDERS[reader.u8()];
+  const reverse = readFlag(reader);
+  const offset = reader.varint();
+  const limit = reader.varint();
+  const window = { reverse, offset, limit: limit === 0 ? Infinity : limit - 1 };
+  if (by === "score") return { by, ...window, ...readBounds(reader, readScoreBound) };
+  if (by === "name") {
+    return { by, ...window, ...readBounds(reader, () => ({ name: reader.binary() })) };
+  }
+  const [start, stop] = [reader.f64(), reader.f64()];
+  if (by === undefined || !Number.isInteger(start) || !Number.isInteger(stop)) reader.fail();
+  return { by: "rank", ...window, start, stop };
+}
+
+function readBounds<Bound>(
+  reader: ByteReader,
+  read: (reader: ByteReader) => Bound,
+): { min?: Bound; max?: Bound } {
+  const bounds: { min?: Bound; max?: Bound } = {};
+  for (const side of ["min", "max"] as const) {
+    const code = reader.u8();
+    if (code > EXCLUSIVE) reader.fail();
+    if (code > 0) bounds[side] = { ...read(reader), isOpen: code === EXCLUSIVE };
+  }
+  return bounds;
+}
+
+function readScoreBound(reader: ByteReader): ScoreBound {
+  const score = reader.f64();
+  if (Number.isNaN(score)) reader.fail();
+  return readFlag(reader) ? { score, name: reader.binary() } : { score };
+}
+
+function readFlag(reader: ByteReader): boolean {
+  const flag = reader.u8();
+  if (flag > 1) reader.fail();
+  return flag === 1;
+}
+
+/** No collection is as large as the limit of a varint, so a larger count means the same. */
+function writeCount(writer: ByteWriter, count: number): void {
+  writer.varint(Math.min(count, Number.MAX_SAFE_INTEGER));
+}
