@@ -75,11 +75,16 @@ export function nextTick(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }
 
-export function scanInSlices(engine: Engine, partition: number, limit: number): Key[] {
+export function scanInSlices(
+  engine: Engine,
+  partition: number,
+  limit: number,
+  keyspace?: string,
+): Key[] {
   const keys: Key[] = [];
   let from: ScanPosition | undefined = undefined;
   do {
-    const slice: ScanSlice = engine.scan(partition, from, limit);
+    const slice: ScanSlice = engine.scan(partition, from, limit, keyspace);
     assert.ok(slice.entries.length <= limit);
     keys.push(...slice.entries.map((entry) => entry.key));
     from = slice.next;

@@ -7,6 +7,7 @@ import { test } from "node:test";
 import { Random } from "../core/base/random.ts";
 import { USER_KEY_BYTES_MAX, type Key } from "../core/model/ring/key.ts";
 import type { ScanPosition, ScanSlice } from "../core/storage/engine.ts";
+import { testKeyspaces } from "./engine-keyspaces.ts";
 import { testRemovalIsDurable, testRemoval } from "./engine-removal.ts";
 import {
   assertScanned,
@@ -30,6 +31,7 @@ export function testEngine(name: string, createEngine: EngineFactory): void {
   testCompletions(name, open);
   testScan(name, open);
   testScanWhileWriting(name, open);
+  testKeyspaces(name, open);
   testAgainstModel(name, open);
   testInterleaved(name, open);
   testClosing(name, open);

@@ -93,7 +93,7 @@ test("level engine: a scan skips only the row of a damaged list entry", async ()
     first.engine.write([{ partition: 1, key: keyOf("b", text), row: new Uint8Array(5) }], 1);
   }
   await closed(first);
-  await put(directory, "\x00\x01\x00\x00\x00\x00\x01", () => Buffer.from("nonsense"));
+  await put(directory, "\x00\x01\x00b/\x00\x00\x00\x01", () => Buffer.from("nonsense"));
   const second = await harness(directory);
   assert.deepEqual(
     second.engine.scan(1, undefined, 10).entries.map(({ key }) => key),
@@ -204,7 +204,7 @@ test("level engine: a scan repairs a damaged list entry", async () => {
     first.engine.write([{ partition: 1, key, row: new Uint8Array(5) }], 1);
   }
   await closed(first);
-  await put(directory, "\x00\x01\x00\x00\x00\x00\x01", (stored) => stored.fill(1));
+  await put(directory, "\x00\x01\x00b/\x00\x00\x00\x01", (stored) => stored.fill(1));
   const listed = ({ engine }: EngineUnderTest): readonly string[] =>
     engine.scan(1, undefined, 9).entries.map(({ key }) => key);
   const second = await harness(directory);

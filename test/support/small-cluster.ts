@@ -101,7 +101,9 @@ class Member {
       random: new Random(name),
       rows: {
         get: (partition, key) => this.row(partition, key),
-        scan: (partition, from, limit) => this.#engine.scan(partition, from, limit),
+        scan: (...args) => this.#engine.scan(...args),
+        range: (...args) => this.#engine.range(...args),
+        keyspaces: (partition) => this.#engine.keyspaces(partition),
       },
       effects: this.#effects(),
     });

@@ -11,10 +11,10 @@ import type { NodeId } from "../model/ring/node-id.ts";
 import type { NodeConfig } from "../protocol/config.ts";
 import type { Effects } from "../protocol/effects.ts";
 import type { AntiEntropyConfig } from "../replication/anti-entropy/config.ts";
-import type { HintRows } from "../replication/handoff/hint-store.ts";
 import type { TombstoneGcConfig } from "../replication/tombstone-gc/config.ts";
 import type { CoreEvent } from "./events.ts";
 import type { Message } from "./messages.ts";
+import type { EngineReader } from "../storage/engine.ts";
 
 export interface NodeDeps {
   readonly id: NodeId;
@@ -39,6 +39,6 @@ export interface NodeDeps {
   /** The cluster-wide key that authenticates the causal contexts handed to clients. */
   readonly secret: SipKey;
   readonly random: Random;
-  readonly rows: HintRows;
+  readonly rows: EngineReader;
   readonly effects: Effects<Message, CoreEvent>;
 }

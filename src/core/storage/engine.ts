@@ -42,6 +42,11 @@ export interface RowEntry {
   readonly row: Uint8Array;
 }
 
+export interface RangeRow {
+  readonly key: Key;
+  readonly row: Uint8Array | typeof DAMAGED;
+}
+
 /**
  * `durable`: the write is as safe as the sync policy promises. `full`: the disk had no space and
  * nothing was written.
@@ -97,11 +102,48 @@ export interface RowScanner {
    * Returns about `limit` rows of a partition, in an engine-specific order. A row that exists
    * before the first slice and is not written or removed during the scan is returned exactly once.
    * For a damaged row, only the key is returned. If the key is unreadable too, `hasGap` is set.
+   *
+   * With a `keyspace`, the scan returns only its rows, and its cost does not depend on other rows.
+   * A position is valid only for the keyspace with which it was returned.
    */
-  scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice;
+  scan(
+    partition: number,
+    from: ScanPosition | undefined,
+    limit: number,
+    keyspace?: string,
+  ): ScanSlice;
 }
 
-export interface Engine extends RowReader, RowScanner {
+export interface RangeReader {
+  /**
+   * True if rows with unknown keys were lost, so that any range may be incomplete. A replica must
+   * then treat each range as damaged.
+   */
+  readonly hasLostKeys?: boolean;
+  /**
+   * Returns the first `limit` rows with `from <= key < to`, in key order or its reverse. Like
+   * `get`, it sees writes that are not durable yet. Both bounds must be in the same ordered
+   * keyspace. The cost is O(log n + limit).
+   */
+  range(
+    partition: number,
+    from: string,
+    to: string,
+    isReverse: boolean,
+    limit: number,
+  ): readonly RangeRow[];
+}
+
+/** The read operations of an engine. */
+export interface EngineReader extends RowReader, RowScanner, RangeReader {
+  /**
+   * Returns the totals of each keyspace that has rows in a partition, without reading any. The
+   * result may change with the next write.
+   */
+  keyspaces(partition: number): ReadonlyMap<string, EngineStats>;
+}
+
+export interface Engine extends EngineReader {
   /**
    * Applies the writes atomically. `token` is a number that the caller chooses to identify them,
    * and `EngineEvents.completed` is called once with it.

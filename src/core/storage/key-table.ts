@@ -14,16 +14,22 @@
  * The leading bits of a hash select its ideal slot, so slot order is close to hash order. `walk`
  * iterates in hash order. The hash of a key does not change when other keys are added or removed or
  * when the table is resized, so each key is visited once.
+ *
+ * Ordered keys are found through `KeyspaceIndex` instead of the hash tables, because one partition
+ * may hold millions of them. A walk visits them last.
  */
 import { PagedUint32Array } from "../base/paged-array.ts";
 import type { HashSecret } from "../base/half-siphash.ts";
 import { halfSipHash } from "../base/half-siphash.ts";
-import type { Key } from "../model/ring/key.ts";
+import { isOrdered, type Key } from "../model/ring/key.ts";
+import type { ScanPosition } from "./engine.ts";
 import { KeyArena } from "./key-arena.ts";
+import { KeyspaceIndex } from "./keyspace-index.ts";
+import { KEYS_END } from "./ordered-keys.ts";
 
 export const NO_KEY_ID = -1;
 /** The position at which every walk of a partition starts. */
-export const FIRST_POSITION = 0;
+export const FIRST_POSITION: ScanPosition = 0;
 /** The position returned at the end of a walk. */
 export const NO_POSITION = -1;
 
@@ -124,6 +130,7 @@ class PartitionTable {
 }
 
 export class KeyTable {
+  readonly keyspaces: KeyspaceIndex = new KeyspaceIndex();
   readonly #secret: HashSecret;
   readonly #partitions: (PartitionTable | undefined)[] = [];
   readonly #starts: PagedUint32Array = new PagedUint32Array();
@@ -147,33 +154,36 @@ export class KeyTable {
 
   /** An exclusive upper bound of the partitions that have keys. */
   get partitions(): number {
-    return this.#partitions.length;
+    return Math.max(this.#partitions.length, this.keyspaces.ordered.partitions);
   }
 
   find(partition: number, key: Key): number {
     const table = this.#partitions[partition];
-    if (table === undefined) return NO_KEY_ID;
-    const slot = this.#slotOf(table, key);
-    return slot === NO_SLOT ? NO_KEY_ID : table.slots[2 * slot + 1]! - 1;
+    const slot = table === undefined ? NO_SLOT : this.#slotOf(table, key);
+    if (slot !== NO_SLOT) return table!.slots[2 * slot + 1]! - 1;
+    return this.keyspaces.ordered.get(partition, key) ?? NO_KEY_ID;
   }
 
   /** Adds a key that is not in the table, and returns its ID. */
   add(partition: number, key: Key): number {
-    const table = (this.#partitions[partition] ??= new PartitionTable());
     const keyId = this.#allocateId();
     this.#starts.set(keyId, this.#arena.add(key));
-    table.add(halfSipHash(this.#secret, key), keyId);
+    if (!isOrdered(key)) {
+      const table = (this.#partitions[partition] ??= new PartitionTable());
+      table.add(halfSipHash(this.#secret, key), keyId);
+    }
+    this.keyspaces.add(partition, key, keyId);
     this.#count++;
     return keyId;
   }
 
   /** Returns the ID that the key had, or `NO_KEY_ID`. */
   remove(partition: number, key: Key): number {
+    const keyId = this.find(partition, key);
+    if (keyId === NO_KEY_ID) return NO_KEY_ID;
     const table = this.#partitions[partition];
-    const slot = table === undefined ? NO_SLOT : this.#slotOf(table, key);
-    if (table === undefined || slot === NO_SLOT) return NO_KEY_ID;
-    const keyId = table.slots[2 * slot + 1]! - 1;
-    table.removeAt(slot);
+    if (!isOrdered(key)) table!.removeAt(this.#slotOf(table!, key));
+    this.keyspaces.remove(partition, key, keyId);
     this.#arena.remove(this.#starts.get(keyId));
     this.#starts.set(keyId, this.#firstFree + 1);
     this.#firstFree = keyId;
@@ -189,8 +199,18 @@ export class KeyTable {
    * Appends about `limit` key IDs of a partition to `keyIds`, and returns the position at which to
    * resume. A key that exists throughout the walk is visited exactly once.
    */
-  walk(partition: number, from: number, limit: number, keyIds: number[]): number {
-    return this.#partitions[partition]?.walk(from, limit, keyIds) ?? NO_POSITION;
+  walk(partition: number, from: ScanPosition, limit: number, keyIds: number[]): ScanPosition {
+    if (typeof from === "number") {
+      const next = this.#partitions[partition]?.walk(from, limit, keyIds) ?? NO_POSITION;
+      if (next !== NO_POSITION) return next;
+    }
+    const first = typeof from === "number" ? "" : from;
+    const { ordered } = this.keyspaces;
+    for (const [key, keyId] of ordered.range(partition, first, KEYS_END, false, limit + 1)) {
+      if (keyIds.length >= limit) return key;
+      keyIds.push(keyId);
+    }
+    return NO_POSITION;
   }
 
   #slotOf({ slots, mask, shift }: PartitionTable, key: Key): number {

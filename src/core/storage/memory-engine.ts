@@ -6,7 +6,7 @@
  * each ID's row. The garbage collector sees only one small integer per row; allocating an object
  * per write would cost more than the rest of the write. Overwriting a row does not modify the map.
  *
- *     keyIds      key → ID
+ *     keyIds      plain key → ID                        ordered keys are in `KeyspaceIndex`
  *     scanKeys    position in the partition → key       a scan iterates over positions
  *     locations   ID → (slab number · 2^15 + offset / 8)
  *     slab        [row length u32 | ID u32 | row] …     entries start at multiples of 8
@@ -21,17 +21,20 @@
  * the size of the rows. Above `slabBytesMax`, fuller slabs are copied too.
  */
 import { assert } from "../base/assert.ts";
-import type { Key } from "../model/ring/key.ts";
+import { isOrdered, type Key } from "../model/ring/key.ts";
 import type {
   Engine,
   EngineEvents,
   EngineStats,
+  RangeRow,
   RowEntry,
   RowRead,
   RowWrite,
   ScanPosition,
   ScanSlice,
 } from "./engine.ts";
+import { KeyspaceIndex } from "./keyspace-index.ts";
+import { scanOrdered } from "./ordered-keys.ts";
 
 const SLAB_BYTES = 256 * 1024;
 const SLAB_UNITS = 2 ** 15;
@@ -78,6 +81,7 @@ export class MemoryEngine implements Engine {
   readonly #sparse: Set<Slab> = new Set();
   readonly #events: EngineEvents;
   readonly #slabBytesMax: number;
+  #keyspaces: KeyspaceIndex = new KeyspaceIndex();
   #current: Slab;
   /** The slab that `#compactToLimit` examined last. */
   #cursor = 0;
@@ -112,8 +116,14 @@ export class MemoryEngine implements Engine {
     // Writes complete immediately, so there is nothing to flush.
   }
 
-  scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice {
+  scan(
+    partition: number,
+    from: ScanPosition | undefined,
+    limit: number,
+    keyspace?: string,
+  ): ScanSlice {
     assert(limit > 0, "scan limit must be positive (got {})", limit);
+    if (keyspace !== undefined) return this.#scanKeyspace(partition, from, limit, keyspace);
     const entries: RowEntry[] = [];
     const scanKeys = this.#partitions[partition]?.scanKeys ?? [];
     let position = Number(from ?? 0);
@@ -126,17 +136,33 @@ export class MemoryEngine implements Engine {
     return { entries, next: position < scanKeys.length ? position : undefined };
   }
 
+  range(
+    partition: number,
+    from: string,
+    to: string,
+    isReverse: boolean,
+    limit: number,
+  ): readonly RangeRow[] {
+    return this.#keyspaces.ordered
+      .range(partition, from, to, isReverse, limit)
+      .map(([key, number]) => ({ key, row: this.#rowAt(this.#locations[number]!) }));
+  }
+
+  keyspaces(partition: number): ReadonlyMap<string, EngineStats> {
+    return this.#keyspaces.stats(partition);
+  }
+
   stats(): EngineStats {
     return { keys: this.#locations.length - this.#freeKeyIds.length, bytes: this.#bytes };
   }
 
   /** Counts only live rows, so that a delete frees its bytes at once. */
   get memoryBytes(): number {
-    return this.#liveBytes + this.#heapBytes;
+    return this.#liveBytes + this.heapBytes;
   }
 
   get heapBytes(): number {
-    return this.#heapBytes;
+    return this.#heapBytes + this.#keyspaces.heapBytes;
   }
 
   rowLength(partition: number, key: Key): number {
@@ -152,6 +178,7 @@ export class MemoryEngine implements Engine {
     this.#slabs.length = 0;
     this.#freeSlabs.length = 0;
     this.#sparse.clear();
+    this.#keyspaces = new KeyspaceIndex();
     this.#lastKey = undefined;
     this.#slabBytes = 0;
     this.#liveBytes = 0;
@@ -161,11 +188,30 @@ export class MemoryEngine implements Engine {
     onClosed();
   }
 
+  #scanKeyspace(
+    partition: number,
+    from: ScanPosition | undefined,
+    limit: number,
+    keyspace: string,
+  ): ScanSlice {
+    if (isOrdered(keyspace)) return scanOrdered(this, partition, from, limit, keyspace);
+    const numbers: number[] = [];
+    const next = this.#keyspaces.walk(partition, keyspace, Number(from ?? 0), limit, numbers);
+    const entries = numbers.map((number) => ({
+      key: this.#partitions[partition]!.scanKeys[this.#positions[number]!]!,
+      row: this.#rowAt(this.#locations[number]!),
+    }));
+    return { entries, next };
+  }
+
   #keyIdOf(partition: number, key: Key): number {
     if (key !== this.#lastKey || partition !== this.#lastPartition) {
       this.#lastKey = key;
       this.#lastPartition = partition;
-      this.#lastKeyId = this.#partitions[partition]?.keyIds.get(key) ?? NONE;
+      this.#lastKeyId =
+        this.#partitions[partition]?.keyIds.get(key) ??
+        this.#keyspaces.ordered.get(partition, key) ??
+        NONE;
     }
     return this.#lastKeyId;
   }
@@ -181,7 +227,7 @@ export class MemoryEngine implements Engine {
     // Read the old location only now, because the append may have moved the old row.
     const before = this.#locations[number]!;
     this.#locations[number] = location;
-    this.#bytes += row.length - this.#rowLengthAt(before);
+    this.#addBytes(partition, key, row.length - this.#rowLengthAt(before));
     this.#release(before);
   }
 
@@ -195,9 +241,10 @@ export class MemoryEngine implements Engine {
     const position = freePositions.length === 0 ? scanKeys.push(key) - 1 : freePositions.pop()!;
     scanKeys[position] = key;
     this.#positions[number] = position;
-    keyIds.set(key, number);
+    if (!isOrdered(key)) keyIds.set(key, number);
+    this.#keyspaces.add(partition, key, number);
     this.#lastKeyId = number;
-    this.#bytes += key.length + row.length;
+    this.#addBytes(partition, key, key.length + row.length);
     this.#heapBytes += key.length + KEY_OVERHEAD_BYTES;
   }
 
@@ -208,14 +255,20 @@ export class MemoryEngine implements Engine {
     keyIds.delete(key);
     scanKeys[position] = undefined;
     freePositions.push(position);
-    if (keyIds.size === 0) this.#partitions[partition] = undefined;
+    if (freePositions.length === scanKeys.length) this.#partitions[partition] = undefined;
     this.#locations[number] = NONE;
     this.#freeKeyIds.push(number);
     this.#lastKeyId = NONE;
     this.#heapBytes -= key.length + KEY_OVERHEAD_BYTES;
-    this.#bytes -= key.length + this.#rowLengthAt(location);
+    this.#addBytes(partition, key, -key.length - this.#rowLengthAt(location));
+    this.#keyspaces.remove(partition, key, number);
     this.#release(location);
     this.#compactSparseSlabs();
+  }
+
+  #addBytes(partition: number, key: Key, bytes: number): void {
+    this.#bytes += bytes;
+    this.#keyspaces.resize(partition, key, bytes);
   }
 
   /** Copies a row into a slab and returns its location. */

@@ -35,6 +35,8 @@ import type { EpochLease } from "../../core/model/causality/epoch-lease.ts";
 import { GC_EPOCH_PARTITION } from "../../core/replication/tombstone-gc/gc-epochs.ts";
 import {
   type DiskWriteResult,
+  type EngineStats,
+  type RangeRow,
   type RowEntry,
   type RowRead,
   type RowWrite,
@@ -228,8 +230,34 @@ export class LogStorage implements SimulatedStorage {
     return true;
   }
 
-  scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice {
-    return this.#current!.engine.scan(partition, from, limit);
+  scan(
+    partition: number,
+    from: ScanPosition | undefined,
+    limit: number,
+    keyspace?: string,
+  ): ScanSlice {
+    return this.#current!.engine.scan(partition, from, limit, keyspace);
+  }
+
+  range(
+    partition: number,
+    from: string,
+    to: string,
+    isReverse: boolean,
+    limit: number,
+  ): readonly RangeRow[] {
+    // Each row goes through `get`, which reports the read to the checkers.
+    return this.#current!.engine.range(partition, from, to, isReverse, limit).map(
+      ({ key, row }) => ({ key, row: this.get(partition, key) ?? row }),
+    );
+  }
+
+  get hasLostKeys(): boolean {
+    return this.#current!.engine.hasLostKeys;
+  }
+
+  keyspaces(partition: number): ReadonlyMap<string, EngineStats> {
+    return this.#current!.engine.keyspaces(partition);
   }
 
   onDue(ticket: number): void {

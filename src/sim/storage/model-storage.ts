@@ -3,6 +3,8 @@ import { assert } from "../../core/base/assert.ts";
 import type { Random } from "../../core/base/random.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type {
+  EngineStats,
+  RangeRow,
   RowEntry,
   RowRead,
   RowWrite,
@@ -141,8 +143,27 @@ export class ModelStorage implements SimulatedStorage, StorageFaults {
     this.#end(isClean);
   }
 
-  scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice {
-    return this.#engine.scan(partition, from, limit);
+  scan(
+    partition: number,
+    from: ScanPosition | undefined,
+    limit: number,
+    keyspace?: string,
+  ): ScanSlice {
+    return this.#engine.scan(partition, from, limit, keyspace);
+  }
+
+  range(
+    partition: number,
+    from: string,
+    to: string,
+    isReverse: boolean,
+    limit: number,
+  ): readonly RangeRow[] {
+    return this.#engine.range(partition, from, to, isReverse, limit);
+  }
+
+  keyspaces(partition: number): ReadonlyMap<string, EngineStats> {
+    return this.#engine.keyspaces(partition);
   }
 
   visible(partition: number, key: Key): RowRead {

@@ -19,12 +19,13 @@
 import { assert } from "../../core/base/assert.ts";
 import type { Instant } from "../../core/base/instant.ts";
 import type { Random } from "../../core/base/random.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import { type Key, keyspaceOf } from "../../core/model/ring/key.ts";
 import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
 import {
   type DiskWriteResult,
   type Engine,
   type EngineStats,
+  type RangeRow,
   type RowEntry,
   type RowRead,
   type RowWrite,
@@ -201,10 +202,12 @@ export class SimulatedEngine implements Engine {
     // Each write schedules its own completion.
   }
 
-  scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice {
+  scan(partition: number, from: ScanPosition | undefined, limit: number, keyspace = ""): ScanSlice {
     const rows = this.#partitions.get(partition);
     if (rows === undefined) return { entries: [], next: undefined };
-    const keys = [...rows.keys()].filter((key) => from === undefined || key > from).sort(byKey);
+    const keys = [...rows.keys()]
+      .filter((key) => key.startsWith(keyspace) && (from === undefined || key > from))
+      .sort(byKey);
     const slice = keys.slice(0, limit);
     const isDamaged = (key: Key): boolean => this.#damaged.has(nameOf(partition, key));
     const damaged = slice.filter(isDamaged);
@@ -213,6 +216,28 @@ export class SimulatedEngine implements Engine {
       .map((key) => ({ key, row: rows.get(key)! }));
     const next = slice.length < keys.length ? slice.at(-1) : undefined;
     return damaged.length > 0 ? { entries, next, damaged } : { entries, next };
+  }
+
+  range(
+    partition: number,
+    from: string,
+    to: string,
+    isReverse: boolean,
+    limit: number,
+  ): readonly RangeRow[] {
+    const all = this.#partitions.get(partition)?.keys() ?? [];
+    const keys = [...all].filter((key) => key >= from && key < to).sort(byKey);
+    if (isReverse) keys.reverse();
+    return keys.slice(0, limit).map((key) => ({ key, row: this.get(partition, key)! }));
+  }
+
+  keyspaces(partition: number): ReadonlyMap<string, EngineStats> {
+    const totals = new Map<string, EngineStats>();
+    for (const [key, row] of this.#partitions.get(partition) ?? []) {
+      const { keys = 0, bytes = 0 } = totals.get(keyspaceOf(key)) ?? {};
+      totals.set(keyspaceOf(key), { keys: keys + 1, bytes: bytes + key.length + row.length });
+    }
+    return totals;
   }
 
   /** Yields every readable data row, ordered by partition and key. Hints are excluded. */

@@ -17,7 +17,7 @@ import type { CoreEvent } from "../../core/node/events.ts";
 import type { EpochLease } from "../../core/model/causality/epoch-lease.ts";
 import type {
   DiskWriteResult,
-  Engine,
+  EngineReader,
   RowEntry,
   RowRead,
   RowWrite,
@@ -58,7 +58,7 @@ export interface StorageEvents {
 /** How a node boots. `default` keeps all data that survived the last stop. */
 export type BootMode = RestartKind | "first" | "default";
 
-export interface SimulatedStorage extends Pick<Engine, "get" | "scan"> {
+export interface SimulatedStorage extends EngineReader {
   /** The generation of the current or last boot. */
   readonly generation: number;
   /** True while opening, or if an open is waiting for a close to finish. */

@@ -13,12 +13,13 @@
 import { assert } from "../../base/assert.ts";
 import { BACKLOG_URGENT } from "../../base/background-scheduler.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";
-import type { Key } from "../../model/ring/key.ts";
+import { isOrdered, type Key } from "../../model/ring/key.ts";
 import { type AppendResult, type Disk, UNREADABLE } from "../disk.ts";
 import {
   type Engine,
   type EngineEvents,
   type EngineStats,
+  type RangeRow,
   type RowEntry,
   type RowRead,
   type RowWrite,
@@ -27,6 +28,7 @@ import {
   DAMAGED,
 } from "../engine.ts";
 import { FIRST_POSITION, NO_KEY_ID, NO_POSITION } from "../key-table.ts";
+import { scanOrdered } from "../ordered-keys.ts";
 import type { StoreMark } from "../store-mark.ts";
 import { compactionDebt, compactionJob, movedBytes, pickCompactionTarget } from "./compaction.ts";
 import { type LogJob, JobRunner } from "./disk-task.ts";
@@ -49,8 +51,8 @@ import { type ScrubResult, Scrub } from "./scrub.ts";
 import type { Segment } from "./segment.ts";
 import type { Segments } from "./segments.ts";
 
-/** The approximate memory per key for its hash table slot and its position in the log. */
-const INDEX_ENTRY_BYTES = 48;
+/** The approximate memory per key for its index entries and its position in the log. */
+const INDEX_ENTRY_BYTES = 58;
 
 /**
  * After a job finds the disk full, background jobs pause for this many calls of `work`. The pause
@@ -172,6 +174,10 @@ export class LogEngine implements Engine {
     return this.#isLowOnSpace ? Math.max(debt, BACKLOG_URGENT) : debt;
   }
 
+  get hasLostKeys(): boolean {
+    return this.#segments.loss !== undefined;
+  }
+
   get activity(): LogActivity {
     return {
       ...this.#counts,
@@ -252,13 +258,24 @@ export class LogEngine implements Engine {
     this.#scrub.addListener(done);
   }
 
-  scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice {
+  scan(
+    partition: number,
+    from: ScanPosition | undefined,
+    limit: number,
+    keyspace?: string,
+  ): ScanSlice {
     assert(limit > 0, "scan limit must be positive (got {})", limit);
+    if (keyspace !== undefined && isOrdered(keyspace)) {
+      return scanOrdered(this, partition, from, limit, keyspace);
+    }
     const { keys } = this.#index;
     const entries: RowEntry[] = [];
     const damaged: Key[] = [];
     const numbers: number[] = [];
-    const end = keys.walk(partition, Number(from ?? FIRST_POSITION), limit, numbers);
+    const end =
+      keyspace === undefined
+        ? keys.walk(partition, from ?? FIRST_POSITION, limit, numbers)
+        : keys.keyspaces.walk(partition, keyspace, Number(from ?? 0), limit, numbers);
     for (const number of numbers) {
       const key = keys.keyOf(number);
       const row = this.#rowOf(number, partition, key);
@@ -269,9 +286,29 @@ export class LogEngine implements Engine {
     return damaged.length === 0 ? { entries, next } : { entries, next, damaged };
   }
 
+  range(
+    partition: number,
+    from: string,
+    to: string,
+    isReverse: boolean,
+    limit: number,
+  ): readonly RangeRow[] {
+    return this.#index.keys.keyspaces.ordered
+      .range(partition, from, to, isReverse, limit)
+      .map(([key, number]) => ({ key, row: this.#rowOf(number, partition, key) }));
+  }
+
+  keyspaces(partition: number): ReadonlyMap<string, EngineStats> {
+    return this.#index.keys.keyspaces.stats(partition);
+  }
+
+  get heapBytes(): number {
+    return this.#index.keys.keyspaces.heapBytes;
+  }
+
   get memoryBytes(): number {
     const { count, keyBytes } = this.#index.keys;
-    return keyBytes + count * INDEX_ENTRY_BYTES;
+    return keyBytes + count * INDEX_ENTRY_BYTES + this.heapBytes;
   }
 
   rowLength(partition: number, key: Key): number {
@@ -336,7 +373,7 @@ export class LogEngine implements Engine {
     if (bytes !== UNREADABLE && isRecordOf(bytes, segment, offset, partition, length)) {
       return bytes.subarray(RECORD_HEADER_BYTES + key.length);
     }
-    this.#index.markDamaged(number);
+    this.#index.markDamaged(partition, number);
     const isTruncated = bytes !== UNREADABLE && bytes.length < length;
     if (!this.isFull) this.#writer.rollOver(segment, isTruncated);
     return DAMAGED;

@@ -4,7 +4,7 @@
  *
  *     key ID → segment · offset · record length (0 if the row is damaged)
  *
- * An entry takes about 40 bytes in addition to the key, all outside the garbage-collected heap.
+ * An entry takes about 50 bytes in addition to the key, all outside the garbage-collected heap.
  * Removed keys take no memory: a key that is not found is absent. The exception is a log that has
  * lost records with unknown keys. A missing key may have been among them, so the index then tracks
  * the keys removed after the loss.
@@ -65,19 +65,23 @@ export class LogIndex {
   /** Makes the record at this position the current record of the key. */
   set(partition: number, key: Key, segment: number, offset: number, length: number): void {
     let keyId = this.keys.find(partition, key);
+    let before = 0;
     if (keyId === NO_KEY_ID) keyId = this.#add(partition, key);
-    else this.#release(keyId, key);
+    else before = this.#release(keyId, key);
     this.#segmentNumbers.set(keyId, segment);
     this.#offsets.set(keyId, offset);
     this.#lengths.set(keyId, length);
     this.#segments.get(segment).liveBytes += liveBytesOf(length, key);
-    if (length !== DAMAGED_LENGTH) this.#rowBytes += length - RECORD_HEADER_BYTES;
+    this.#addBytes(partition, key, rowBytesOf(length) - before);
   }
 
   /** Applies the removal record at this position. */
   remove(partition: number, key: Key, segment: number, offset: number): void {
-    const keyId = this.keys.remove(partition, key);
-    if (keyId !== NO_KEY_ID) this.#release(keyId, key);
+    const keyId = this.keys.find(partition, key);
+    if (keyId !== NO_KEY_ID) {
+      this.#addBytes(partition, key, -this.#release(keyId, key));
+      this.keys.remove(partition, key);
+    }
     const segments = this.#segments;
     segments.get(segment).removalBytes += recordLength(key, 0);
     if (segments.loss === undefined || segments.isBeforeLoss(segment, offset)) return;
@@ -97,9 +101,9 @@ export class LogIndex {
   }
 
   /** Marks the row as unreadable and keeps its position. */
-  markDamaged(keyId: number): void {
+  markDamaged(partition: number, keyId: number): void {
     const key = this.keys.keyOf(keyId);
-    this.#release(keyId, key);
+    this.#addBytes(partition, key, -this.#release(keyId, key));
     this.#lengths.set(keyId, DAMAGED_LENGTH);
     this.#segments.get(this.segmentOf(keyId)).liveBytes += liveBytesOf(DAMAGED_LENGTH, key);
   }
@@ -109,11 +113,21 @@ export class LogIndex {
     return this.keys.add(partition, key);
   }
 
-  #release(keyId: number, key: Key): void {
+  /** Returns the bytes of the row and its key. */
+  #release(keyId: number, key: Key): number {
     const length = this.#lengths.get(keyId);
     this.#segments.get(this.#segmentNumbers.get(keyId)).liveBytes -= liveBytesOf(length, key);
-    if (length !== DAMAGED_LENGTH) this.#rowBytes -= length - RECORD_HEADER_BYTES;
+    return rowBytesOf(length);
   }
+
+  #addBytes(partition: number, key: Key, bytes: number): void {
+    this.#rowBytes += bytes;
+    this.keys.keyspaces.resize(partition, key, bytes);
+  }
+}
+
+function rowBytesOf(length: number): number {
+  return length === DAMAGED_LENGTH ? 0 : length - RECORD_HEADER_BYTES;
 }
 
 /**

@@ -176,6 +176,6 @@ function verify(
   const offset = index.offsetOf(number);
   const bytes = disk.read(file, offset, length);
   if (bytes !== UNREADABLE && isRecordOf(bytes, segment, offset, partition, length)) return;
-  index.markDamaged(number);
+  index.markDamaged(partition, number);
   check.damagedRows++;
 }

@@ -9,10 +9,21 @@ import { randomBytes } from "node:crypto";
 import { DAMAGED, type EngineStats, type RowRead } from "../../../core/storage/engine.ts";
 import { STORE_ID_BYTES, type StoreMark } from "../../../core/storage/store-mark.ts";
 import { withChecksum, verifyChecksum } from "./row-checksum.ts";
+import { KeyspaceJournal } from "./keyspace-journal.ts";
 
 export interface EngineTotals extends EngineStats {
   readonly mark: StoreMark;
 }
+
+/** The totals of a store and of its keyspaces, as found when it is opened. */
+export interface OpenedTotals extends EngineTotals {
+  readonly keyspaces: KeyspaceJournal;
+}
+
+/** Calls `visit` for every row of a store, with the size of the key and the row. */
+export type RowCounter = (
+  visit: (partition: number, key: string, bytes: number) => void,
+) => void | Promise<void>;
 
 /** Sorts before all row keys, which start with a two-byte partition number. */
 export const TOTALS_KEY = "\0";
@@ -40,6 +51,24 @@ export function decodeTotals(stored: RowRead): EngineTotals | undefined | typeof
   const stats = { keys: view.getFloat64(0), bytes: view.getFloat64(8) };
   const store = totals.slice(NAME_OFFSET);
   return { ...stats, mark: { store, writes: view.getFloat64(STATS_BYTES) } };
+}
+
+/** Reads the totals, and counts all rows only if they are missing or damaged. */
+export async function openTotals(
+  read: (dbKey: string) => RowRead,
+  countRows: RowCounter,
+): Promise<OpenedTotals> {
+  const decoded = decodeTotals(read(TOTALS_KEY));
+  const stored = decoded === DAMAGED ? undefined : decoded;
+  const keyspaces = new KeyspaceJournal();
+  if (keyspaces.load(read, stored?.keys)) return { ...stored!, keyspaces };
+  const stats = { keys: 0, bytes: 0 };
+  await countRows((partition, key, bytes) => {
+    stats.keys++;
+    stats.bytes += bytes;
+    keyspaces.add(partition, key, 1, bytes);
+  });
+  return { ...stats, mark: stored?.mark ?? newMark(), keyspaces };
 }
 
 /** Returns the mark of a new store, with a random ID. */

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { GroupCommitter, type CommitBatch } from "./group-committer.ts";
 import { newMark } from "./engine-totals.ts";
+import { KeyspaceJournal } from "./keyspace-journal.ts";
 
 interface Sent {
   readonly dbKeys: string[];
@@ -28,7 +29,7 @@ class Fixture {
       completed: (token: number, result: string): void => void this.log.push(`${token} ${result}`),
       failed: (problem: string): void => void this.log.push(problem),
     };
-    const totals = { keys: 0, bytes: 0, mark: newMark() };
+    const totals = { keys: 0, bytes: 0, mark: newMark(), keyspaces: new KeyspaceJournal() };
     this.committer = new GroupCommitter(database, events, totals, () => 2 ** 40);
   }
 

@@ -21,7 +21,8 @@ import {
 } from "../../../core/storage/engine.ts";
 import type { StoreMark } from "../../../core/storage/store-mark.ts";
 import { DiskSpaceGuard } from "./disk-space-guard.ts";
-import { encodeTotals, type EngineTotals, TOTALS_KEY } from "./engine-totals.ts";
+import { encodeTotals, type OpenedTotals, TOTALS_KEY } from "./engine-totals.ts";
+import type { KeyspaceJournal } from "./keyspace-journal.ts";
 
 /**
  * Marks a removed row in a batch. Stored values are never empty, because they include a checksum.
@@ -52,6 +53,7 @@ export class GroupCommitter {
   readonly #database: NativeDatabase;
   readonly #events: EngineEvents;
   readonly #spaceGuard: DiskSpaceGuard;
+  readonly #keyspaces: KeyspaceJournal;
   #keys: number;
   #bytes: number;
   /**
@@ -75,12 +77,13 @@ export class GroupCommitter {
   constructor(
     database: NativeDatabase,
     events: EngineEvents,
-    totals: EngineTotals,
+    totals: OpenedTotals,
     freeBytes: () => number,
   ) {
     this.#database = database;
     this.#events = events;
     this.#spaceGuard = new DiskSpaceGuard(freeBytes);
+    this.#keyspaces = totals.keyspaces;
     this.#keys = totals.keys;
     this.#bytes = totals.bytes;
     this.#mark = totals.mark;
@@ -120,7 +123,8 @@ export class GroupCommitter {
     if (dbKey === this.#lastDbKey) this.#lastStored = undefined;
   }
 
-  adjustTotals(keys: number, bytes: number): void {
+  adjustTotals(partition: number, key: string, keys: number, bytes: number): void {
+    this.#keyspaces.add(partition, key, keys, bytes);
     this.#keys += keys;
     this.#bytes += bytes;
   }
@@ -138,12 +142,12 @@ export class GroupCommitter {
     else this.#commitPending();
   }
 
-  /** Returns the uncommitted database keys that start with `prefix` and sort after `after`. */
-  uncommitted(prefix: string, after: string): Set<string> {
+  /** Returns the uncommitted database keys between `after` and `before`, both exclusive. */
+  uncommitted(after: string, before: string): Set<string> {
     const dbKeys = new Set<string>();
     for (const rows of [this.#inFlight, this.#pending.rows]) {
       for (const dbKey of rows.keys()) {
-        if (dbKey > after && dbKey.startsWith(prefix)) dbKeys.add(dbKey);
+        if (dbKey > after && dbKey < before) dbKeys.add(dbKey);
       }
     }
     return dbKeys;
@@ -155,6 +159,10 @@ export class GroupCommitter {
 
   get mark(): StoreMark {
     return this.#mark;
+  }
+
+  keyspaces(partition: number): ReadonlyMap<string, EngineStats> {
+    return this.#keyspaces.totals.of(partition);
   }
 
   stats(): EngineStats {
@@ -204,6 +212,7 @@ export class GroupCommitter {
   #addTotals(rows: Map<string, Uint8Array>): void {
     const { store, writes } = this.#mark;
     this.#mark = { store, writes: writes + 1 };
+    this.#keyspaces.commit((dbKey, stored) => rows.set(dbKey, stored ?? REMOVED));
     rows.set(TOTALS_KEY, encodeTotals({ ...this.stats(), mark: this.#mark }));
   }
 

@@ -3,22 +3,23 @@
  * only at startup and to repair a damaged list entry.
  */
 import { decodeBinaryString } from "../../../core/base/bytes.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
-import { DAMAGED, type EngineStats } from "../../../core/storage/engine.ts";
+import { isOrdered, type Key, prefixBounds } from "../../../core/model/ring/key.ts";
+import { DAMAGED } from "../../../core/storage/engine.ts";
+import { OrderedKeys } from "../../../core/storage/ordered-keys.ts";
 import { errorMessage } from "../directory-error.ts";
 import {
-  indexUpperBound,
+  listPrefix,
   listUpperBound,
   decodeIndex,
   parseListEntryKey,
   isRowKey,
   parseIndexEntryKey,
 } from "./key-list-keys.ts";
-import { partitionPrefix } from "./partition-prefix.ts";
+import { partitionOf, partitionPrefix } from "./partition-prefix.ts";
 import { type NativeDatabase, type CommitBatch, REMOVED } from "./group-committer.ts";
 import type { EngineDirectory } from "./engine-directory.ts";
 import { rowLength, verifyChecksum } from "./row-checksum.ts";
-import { newMark, type EngineTotals, TOTALS_KEY, decodeTotals } from "./engine-totals.ts";
+import { type OpenedTotals, openTotals, TOTALS_KEY } from "./engine-totals.ts";
 import type { EngineChange, EngineDatabase } from "./storage-engine.ts";
 
 /** Sorts after every database key. */
@@ -55,30 +56,50 @@ export class KeyListDatabase implements NativeDatabase {
     if (this.#isSynced) await this.#directory.sync();
   }
 
-  /** Returns the length of each partition's key list, by seeking to the end of each list. */
-  async listLengths(): Promise<number[]> {
-    const listLengths: number[] = [];
-    for (let before = await this.#lastBefore(KEY_UPPER_BOUND); before !== undefined;) {
-      const partition = before.charCodeAt(0) * 0x100 + before.charCodeAt(1);
-      const last = await this.#lastBefore(listUpperBound(partition));
-      const index = last === undefined ? undefined : parseListEntryKey(last);
-      if (index !== undefined) listLengths[partition] = index + 1;
-      before = await this.#lastBefore(partitionPrefix(partition));
+  /** Yields the length of every key list, by seeking to the end of each. */
+  async *listLengths(): AsyncGenerator<[partition: number, keyspace: string, length: number]> {
+    for (let last = await this.#lastBefore(KEY_UPPER_BOUND); last !== undefined;) {
+      const partition = partitionOf(last);
+      const entry = parseListEntryKey(last);
+      if (entry !== undefined) yield [partition, entry.keyspace, entry.index + 1];
+      last = await this.#lastBefore(
+        entry === undefined ? listUpperBound(partition) : listPrefix(partition, entry.keyspace),
+      );
     }
-    return listLengths;
+  }
+
+  /** Reads the keys of the ordered keyspaces, and no others. */
+  async orderedKeys({ keyspaces }: OpenedTotals): Promise<OrderedKeys<true>> {
+    const ordered = new OrderedKeys<true>();
+    for (const { partition, name } of keyspaces.totals) {
+      if (!isOrdered(name)) continue;
+      const prefix = partitionPrefix(partition);
+      const { from, to } = prefixBounds(prefix + name);
+      for await (const dbKey of this.#keys(from, to)) {
+        ordered.add(partition, dbKey.slice(prefix.length) as Key, true);
+      }
+    }
+    return ordered;
   }
 
   /**
-   * Finds the key that has this index by scanning the index entries of the partition. Resolves to
-   * undefined if the index is unused, and rejects if that cannot be determined.
+   * Finds a key that has this index and passes `isMatch`, by scanning the index entries of a
+   * keyspace. Resolves to undefined if there is none, and rejects if that cannot be determined.
    */
-  async keyAt(partition: number, index: number): Promise<Key | undefined> {
+  async keyAt(
+    partition: number,
+    keyspace: string,
+    index: number,
+    isMatch: (key: Key) => boolean,
+  ): Promise<Key | undefined> {
     let problem: Error | undefined = undefined;
-    for await (const dbKey of this.#keys(listUpperBound(partition), indexUpperBound(partition))) {
+    const { from, to } = prefixBounds(listUpperBound(partition) + keyspace);
+    for await (const dbKey of this.#keys(from, to)) {
       try {
         const bytes = verifyChecksum(this.read(dbKey));
         if (bytes === DAMAGED) throw new Error("an index entry is damaged too");
-        if (bytes !== undefined && decodeIndex(bytes) === index) return parseIndexEntryKey(dbKey);
+        const key = parseIndexEntryKey(dbKey);
+        if (bytes !== undefined && decodeIndex(bytes) === index && isMatch(key)) return key;
       } catch (error) {
         // The unreadable entry may belong to another key, so the search continues.
         problem ??= new Error(errorMessage(error));
@@ -88,10 +109,18 @@ export class KeyListDatabase implements NativeDatabase {
     return undefined;
   }
 
-  async totals(): Promise<EngineTotals> {
-    const totals = decodeTotals(this.read(TOTALS_KEY));
-    if (totals !== undefined && totals !== DAMAGED) return totals;
-    return { ...(await this.#recount()), mark: newMark() };
+  totals(): Promise<OpenedTotals> {
+    return openTotals(
+      (dbKey) => this.read(dbKey),
+      async (visit) => {
+        for await (const dbKey of this.#keys(TOTALS_KEY, KEY_UPPER_BOUND)) {
+          const stored = isRowKey(dbKey) ? this.read(dbKey) : undefined;
+          if (stored === undefined) continue;
+          const key = dbKey.slice(2);
+          visit(partitionOf(dbKey), key, key.length + rowLength(stored));
+        }
+      },
+    );
   }
 
   get isClosed(): boolean {
@@ -131,18 +160,6 @@ export class KeyListDatabase implements NativeDatabase {
     const dbKeys = keys.map((key) => decodeBinaryString(key, 0, key.length));
     if (dbKeys.every((dbKey) => dbKey > gt && dbKey < lt)) return dbKeys;
     throw new RangeError("keys returned a key outside the range");
-  }
-
-  /** Counts all rows. Used only if the totals are missing or damaged. */
-  async #recount(): Promise<EngineStats> {
-    const stats = { keys: 0, bytes: 0 };
-    for await (const dbKey of this.#keys(TOTALS_KEY, KEY_UPPER_BOUND)) {
-      const stored = isRowKey(dbKey) ? this.read(dbKey) : undefined;
-      if (stored === undefined) continue;
-      stats.keys++;
-      stats.bytes += dbKey.length - 2 + rowLength(stored);
-    }
-    return stats;
   }
 }
 

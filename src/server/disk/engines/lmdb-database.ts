@@ -3,10 +3,12 @@
  * package and one promise.
  */
 import type { RootDatabase } from "lmdb";
-import { DAMAGED, type EngineStats } from "../../../core/storage/engine.ts";
 import { type NativeDatabase, type CommitBatch, REMOVED } from "./group-committer.ts";
-import { newMark, type EngineTotals, TOTALS_KEY, decodeTotals } from "./engine-totals.ts";
-import { entryOf, DB_KEY_BYTES_MAX } from "./lmdb-keys.ts";
+import { type OpenedTotals, openTotals } from "./engine-totals.ts";
+import { entryOf, DB_KEY_BYTES_MAX, isVacant, keyAt } from "./lmdb-keys.ts";
+import { JOURNAL_PREFIX } from "./keyspace-journal.ts";
+import { partitionOf } from "./partition-prefix.ts";
+import { rowLength } from "./row-checksum.ts";
 
 export class LmdbDatabase implements NativeDatabase {
   readonly #database: RootDatabase<Uint8Array, Uint8Array>;
@@ -38,38 +40,34 @@ export class LmdbDatabase implements NativeDatabase {
     }
   }
 
-  /** Returns up to `limit` entries between `after` and `end`, both exclusive. */
-  range(after: string, end: string, limit: number): Map<string, Uint8Array> {
-    const start = Buffer.from(after, "latin1");
-    const rows = new Map<string, Uint8Array>();
-    const options = { start, exclusiveStart: true, end: Buffer.from(end, "latin1"), limit };
+  /** Yields the entries from `from` up to, but not including, `to`, or their reverse. */
+  *entries(from: string, to: string, isReverse = false): Generator<[string, Uint8Array], void> {
+    const [low, high] = [Buffer.from(from, "latin1"), Buffer.from(to, "latin1")];
+    const options = isReverse
+      ? { start: high, exclusiveStart: true, end: low, inclusiveEnd: true, reverse: true }
+      : { start: low, end: high };
     for (const { key, value } of this.#database.getRange(options)) {
-      rows.set(Buffer.from(key).toString("latin1"), value);
+      yield [Buffer.from(key).toString("latin1"), value];
     }
-    return rows;
   }
 
-  totals(): EngineTotals {
-    const totals = decodeTotals(this.read(TOTALS_KEY));
-    if (totals !== undefined && totals !== DAMAGED) return totals;
-    return { ...this.#recount(), mark: newMark() };
+  totals(): Promise<OpenedTotals> {
+    return openTotals(
+      (dbKey) => this.read(dbKey),
+      (visit) => {
+        for (const [dbKey, stored] of this.entries("\0\0", "\xff\xff\xff")) {
+          if (dbKey.startsWith(JOURNAL_PREFIX) || isVacant(dbKey, stored)) continue;
+          const entry = entryOf(dbKey, stored);
+          const key = entry?.key ?? keyAt(dbKey);
+          visit(partitionOf(dbKey), key, key.length + (entry?.row.length ?? rowLength(stored)));
+        }
+      },
+    );
   }
 
   close(): Promise<void> {
     this.#closing ??= this.#database.close();
     return this.#closing;
-  }
-
-  /** Counts all rows. Used only if the totals are missing or damaged. */
-  #recount(): EngineStats {
-    const stats = { keys: 0, bytes: 0 };
-    for (const { key, value } of this.#database.getRange({ start: Buffer.from([0, 0]) })) {
-      const entry = entryOf(Buffer.from(key).toString("latin1"), value);
-      if (entry === undefined) continue;
-      stats.keys++;
-      stats.bytes += entry.key.length + entry.row.length;
-    }
-    return stats;
   }
 
   #bytesOf(dbKey: string): Uint8Array {

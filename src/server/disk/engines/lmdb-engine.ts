@@ -11,16 +11,18 @@
  */
 import { assert } from "../../../core/base/assert.ts";
 import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
+import { boundAfter, isOrdered, type Key, prefixBounds } from "../../../core/model/ring/key.ts";
 import {
   DAMAGED,
   type EngineStats,
+  type RangeRow,
   type RowEntry,
   type RowRead,
   type RowWrite,
   type ScanPosition,
   type ScanSlice,
 } from "../../../core/storage/engine.ts";
+import { KEYS_END, scanOrdered } from "../../../core/storage/ordered-keys.ts";
 import type { StoreMark } from "../../../core/storage/store-mark.ts";
 import { GroupCommitter, REMOVED } from "./group-committer.ts";
 import { EngineDirectory } from "./engine-directory.ts";
@@ -40,6 +42,8 @@ import {
   storedRow,
   shortDbKey,
   slotDbKey,
+  sortedPrefix,
+  verifiedKey,
   withKey,
   type KeyDigest,
 } from "./lmdb-keys.ts";
@@ -66,8 +70,6 @@ const SETTINGS = {
 } as const;
 
 const SLOTS = 256;
-/** Sorts after every key of a partition, because no bucket name starts with this byte. */
-const KEY_UPPER_BOUND = "\xff";
 
 /** The database key at which a key is or would be stored, and the bytes stored there. */
 interface Lookup {
@@ -133,13 +135,26 @@ export class LmdbEngine implements NativeEngine {
   }
 
   /** Returns rows in database key order, which is key order except among long keys. */
-  scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice {
+  scan(
+    partition: number,
+    from: ScanPosition | undefined,
+    limit: number,
+    keyspace?: string,
+  ): ScanSlice {
     assert(limit > 0, `scan limit must be positive (got ${limit})`);
+    if (keyspace !== undefined && isOrdered(keyspace)) {
+      return scanOrdered(this, partition, from, limit, keyspace);
+    }
     const prefix = partitionPrefix(partition);
-    const after = from === undefined ? prefix : String(from);
-    // One extra entry shows whether this slice is the last.
-    const range = this.#range(after, prefix + KEY_UPPER_BOUND, limit + 1);
-    const dbKeys = new Set([...range.keys(), ...this.#committer.uncommitted(prefix, after)]);
+    const after = from === undefined ? prefix + (keyspace ?? "") : String(from);
+    const before = prefix + (keyspace === undefined ? KEYS_END : prefixBounds(keyspace).to);
+    const range = new Map<string, Uint8Array>();
+    for (const [dbKey, stored] of this.#entries(after, before, false)) {
+      if (dbKey !== after) range.set(dbKey, stored);
+      // One extra entry shows whether this slice is the last.
+      if (range.size > limit) break;
+    }
+    const dbKeys = new Set([...range.keys(), ...this.#committer.uncommitted(after, before)]);
     const inOrder = [...dbKeys].sort((left, right) => (left < right ? -1 : 1));
     const entries: RowEntry[] = [];
     const damaged: Key[] = [];
@@ -147,11 +162,53 @@ export class LmdbEngine implements NativeEngine {
       const stored = this.#committer.uncommittedAt(dbKey) ?? range.get(dbKey)!;
       if (stored === REMOVED || isVacant(dbKey, stored)) continue;
       const entry = entryOf(dbKey, stored);
-      if (entry === undefined) damaged.push(keyAt(dbKey));
+      if (entry === undefined) damaged.push(...this.#damagedKey(dbKey, stored));
       else entries.push(entry);
     }
     const next = inOrder.length > limit ? inOrder[limit - 1] : undefined;
     return damaged.length === 0 ? { entries, next } : { entries, next, damaged };
+  }
+
+  /**
+   * Merges the cursor with the uncommitted writes. The chunks of a collection whose key has about
+   * 1,900 bytes or more are not in order in the database, so each range reads all of them.
+   */
+  range(
+    partition: number,
+    from: string,
+    to: string,
+    isReverse: boolean,
+    limit: number,
+  ): readonly RangeRow[] {
+    const prefix = partitionPrefix(partition);
+    const low = sortedPrefix(prefix + from);
+    const isCut = sortedPrefix(prefix + boundAfter(to)) !== prefix + boundAfter(to);
+    const high = isCut ? prefixBounds(sortedPrefix(prefix + to)).to : prefix + to;
+    const rows = new Map<Key, RangeRow>();
+    const add = (dbKey: string, stored: Uint8Array): void => {
+      if (stored === REMOVED || isVacant(dbKey, stored)) return;
+      const entry = entryOf(dbKey, stored);
+      for (const key of entry === undefined ? this.#damagedKey(dbKey, stored) : [entry.key]) {
+        // A damaged long key may have been written again in a later slot.
+        const row = entry?.row ?? this.get(partition, key) ?? DAMAGED;
+        if (key >= from && key < to) rows.set(key, { key, row });
+      }
+    };
+    let last = "";
+    for (const [dbKey, stored] of from < to ? this.#entries(low, high, isReverse) : []) {
+      if (rows.size >= limit && sortedPrefix(dbKey) !== last) break;
+      last = sortedPrefix(dbKey);
+      if (this.#committer.uncommittedAt(dbKey) === undefined) add(dbKey, stored);
+    }
+    for (const dbKey of this.#committer.uncommitted(low.slice(0, -1), high)) {
+      if (dbKey >= low) add(dbKey, this.#committer.uncommittedAt(dbKey)!);
+    }
+    const inOrder = [...rows.values()].sort((left, right) => (left.key < right.key ? -1 : 1));
+    return (isReverse ? inOrder.reverse() : inOrder).slice(0, limit);
+  }
+
+  keyspaces(partition: number): ReadonlyMap<string, EngineStats> {
+    return this.#committer.keyspaces(partition);
   }
 
   get mark(): StoreMark {
@@ -168,11 +225,16 @@ export class LmdbEngine implements NativeEngine {
 
   #put({ partition, key, row }: RowWrite): void {
     const lookup = this.#find(partition, key);
-    if (row === undefined) return this.#remove(key, lookup);
+    if (row === undefined) return this.#remove(partition, key, lookup);
     const { dbKey, stored } = lookup;
     const before = storedRowBytes(dbKey, key, stored);
     const isNew = stored === undefined;
-    this.#committer.adjustTotals(isNew ? 1 : 0, row.length + (isNew ? key.length : 0) - before);
+    this.#committer.adjustTotals(
+      partition,
+      key,
+      isNew ? 1 : 0,
+      row.length + (isNew ? key.length : 0) - before,
+    );
     this.#committer.put(dbKey, withChecksum(isLongDbKey(dbKey) ? withKey(key, row) : row));
   }
 
@@ -180,9 +242,14 @@ export class LmdbEngine implements NativeEngine {
    * Also clears the key's damaged slots. A digest collision with another key is practically
    * impossible.
    */
-  #remove(key: Key, { dbKey, stored, damaged }: Lookup): void {
+  #remove(partition: number, key: Key, { dbKey, stored, damaged }: Lookup): void {
     if (stored === undefined) return;
-    this.#committer.adjustTotals(-1, -key.length - storedRowBytes(dbKey, key, stored));
+    this.#committer.adjustTotals(
+      partition,
+      key,
+      -1,
+      -key.length - storedRowBytes(dbKey, key, stored),
+    );
     this.#vacate(dbKey);
     for (const other of damaged.toReversed()) this.#vacate(other);
   }
@@ -231,13 +298,23 @@ export class LmdbEngine implements NativeEngine {
   }
 
   /** A failed iteration stops the node, because it must not pass for an empty partition. */
-  #range(after: string, end: string, limit: number): Map<string, Uint8Array> {
+  *#entries(from: string, to: string, isReverse: boolean): Generator<[string, Uint8Array], void> {
     try {
-      return this.#db.range(after, end, limit);
+      yield* this.#db.entries(from, to, isReverse);
     } catch (error) {
       this.#committer.fail(`the rows could not be scanned: ${String(error)}`);
-      return new Map();
     }
+  }
+
+  /**
+   * Returns the key of a damaged entry. The prefix of a long plain key stands in for the key. The
+   * prefix of an ordered key is not a key, so its loss stops the node.
+   */
+  #damagedKey(dbKey: string, stored: Uint8Array): readonly Key[] {
+    const key = isOrdered(keyAt(dbKey)) ? verifiedKey(dbKey, stored, this.#digest) : keyAt(dbKey);
+    if (key !== undefined) return [key];
+    this.#committer.fail("the rows could not be scanned: a long key is damaged");
+    return [];
   }
 }
 

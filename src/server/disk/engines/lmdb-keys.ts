@@ -1,5 +1,6 @@
 /**
- * The key layout in LMDB. LMDB keys are limited to 1978 bytes, while Gramme keys can have 4161.
+ * The key layout in LMDB. LMDB keys are limited to 1978 bytes, while Gramme keys can have over 4
+ * KiB.
  *
  *     short key   [partition u16 | key]                              up to 1977 bytes
  *     long key    [partition u16 | key prefix | SHA-256 | slot u8]   always 1978 bytes
@@ -84,6 +85,23 @@ export function keyAt(dbKey: string): Key {
   return dbKey.slice(PARTITION_BYTES, end) as Key;
 }
 
+/**
+ * Returns the part of a database key or bound that sorts like the key. Long keys with the same such
+ * prefix are adjacent, but in the order of their digests.
+ */
+export function sortedPrefix(dbKey: string): string {
+  return dbKey.slice(0, PARTITION_BYTES + KEY_PREFIX_BYTES);
+}
+
+/** Returns the whole key of an entry, even if its row is damaged, or undefined if it is lost. */
+export function verifiedKey(dbKey: string, stored: Uint8Array, digest: KeyDigest): Key | undefined {
+  if (!isLongDbKey(dbKey)) return keyAt(dbKey);
+  const value = stored.subarray(CHECKSUM_BYTES);
+  if (value.length < LENGTH_BYTES || value.length < rowStart(value)) return undefined;
+  const key = storedKey(value);
+  return dbKey.slice(-DIGEST_BYTES - 1, -1) === digest(key) ? key : undefined;
+}
+
 /** Returns the size of the length field and key that precede the row of a long key. */
 export function bytesBeforeRow(key: Key): number {
   return LENGTH_BYTES + key.length;
@@ -105,7 +123,6 @@ export function storedRow(stored: Uint8Array): Uint8Array {
   return stored.subarray(rowStart(stored));
 }
 
-/** Needs no bounds check, because the checksum has been verified. */
 function rowStart(stored: Uint8Array): number {
   return LENGTH_BYTES + stored[0]! * 0x100 + stored[1]!;
 }

@@ -4,3 +4,7 @@
 export function partitionPrefix(partition: number): string {
   return String.fromCharCode(partition >>> 8, partition & 0xff);
 }
+
+export function partitionOf(dbKey: string): number {
+  return dbKey.charCodeAt(0) * 0x100 + dbKey.charCodeAt(1);
+}

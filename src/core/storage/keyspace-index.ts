@@ -1,0 +1,114 @@
+/**
+ * Groups the key IDs of the memory and log engines by partition and keyspace, so that reading one
+ * bucket does not visit the others.
+ *
+ *     plain keyspace     position → key ID      a typed array; free positions form a list
+ *     ordered keyspace   key → key ID           `OrderedKeys`
+ *
+ * A key keeps its position until it is removed, so a walk visits each stable key exactly once. A
+ * plain key costs about 10 bytes outside the garbage-collected heap, and reads do not use the
+ * index.
+ */
+import { PagedUint32Array } from "../base/paged-array.ts";
+import type { Key } from "../model/ring/key.ts";
+import { isOrdered } from "../model/ring/key.ts";
+import type { EngineStats } from "./engine.ts";
+import { type KeyspaceTotal, KeyspaceTotals } from "./keyspace-totals.ts";
+import { OrderedKeys } from "./ordered-keys.ts";
+
+/** The approximate heap size of the objects of one keyspace in one partition. */
+const KEYSPACE_BYTES = 320;
+const FIRST_CAPACITY = 4;
+const NO_POSITION = -1;
+
+class Keyspace implements KeyspaceTotal {
+  readonly partition: number;
+  readonly name: string;
+  keys = 0;
+  bytes = 0;
+  /** A key ID, or for a free position, -2 minus the next free position. */
+  keyIds: Int32Array = new Int32Array(FIRST_CAPACITY);
+  /** An exclusive upper bound of the positions in use. */
+  end = 0;
+  firstFree = NO_POSITION;
+
+  constructor(partition: number, name: string) {
+    this.partition = partition;
+    this.name = name;
+  }
+
+  /** Returns the position of the new entry. */
+  insert(keyId: number): number {
+    let position = this.firstFree;
+    if (position === NO_POSITION) position = this.end++;
+    else this.firstFree = -2 - this.keyIds[position]!;
+    if (position === this.keyIds.length) {
+      const grown = new Int32Array(position + (position >> 1));
+      grown.set(this.keyIds);
+      this.keyIds = grown;
+    }
+    this.keyIds[position] = keyId;
+    return position;
+  }
+
+  free(position: number): void {
+    this.keyIds[position] = -2 - this.firstFree;
+    this.firstFree = position;
+  }
+}
+
+export class KeyspaceIndex {
+  readonly ordered: OrderedKeys<number> = new OrderedKeys();
+  readonly #keyspaces = new KeyspaceTotals((partition, name) => new Keyspace(partition, name));
+  /** The positions of plain keys, by key ID. */
+  readonly #positions: PagedUint32Array = new PagedUint32Array();
+
+  get heapBytes(): number {
+    return this.ordered.heapBytes + this.#keyspaces.size * KEYSPACE_BYTES;
+  }
+
+  stats(partition: number): ReadonlyMap<string, EngineStats> {
+    return this.#keyspaces.of(partition);
+  }
+
+  /** Adds a new key, whose row has no bytes yet. */
+  add(partition: number, key: Key, keyId: number): void {
+    const keyspace = this.#keyspaces.add(partition, key, 1, 0);
+    if (isOrdered(key)) this.ordered.add(partition, key, keyId);
+    else this.#positions.set(keyId, keyspace.insert(keyId));
+  }
+
+  /** Records a change in the size of an existing key's row. */
+  resize(partition: number, key: Key, bytes: number): void {
+    if (bytes !== 0) this.#keyspaces.add(partition, key, 0, bytes);
+  }
+
+  /** Removes an existing key, whose bytes were already subtracted. */
+  remove(partition: number, key: Key, keyId: number): void {
+    const keyspace = this.#keyspaces.add(partition, key, -1, 0);
+    if (isOrdered(key)) this.ordered.remove(partition, key);
+    else keyspace.free(this.#positions.get(keyId));
+  }
+
+  /**
+   * Appends up to `limit` key IDs of a plain keyspace to `keyIds`. Returns the position at which to
+   * resume, or undefined at the end.
+   */
+  walk(
+    partition: number,
+    name: string,
+    from: number,
+    limit: number,
+    keyIds: number[],
+  ): number | undefined {
+    const keyspace = this.#keyspaces.get(partition, name);
+    if (keyspace === undefined) return undefined;
+    for (let position = from; position < keyspace.end; position++) {
+      const keyId = keyspace.keyIds[position]!;
+      if (keyId < 0) continue;
+      if (keyIds.length >= limit) return position;
+      keyIds.push(keyId);
+    }
+    return undefined;
+  }
+}

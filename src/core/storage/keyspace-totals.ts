@@ -1,0 +1,71 @@
+/** Counts the keys and bytes of each keyspace in each partition. */
+import { keyspaceOf } from "../model/ring/key.ts";
+import type { EngineStats } from "./engine.ts";
+
+export interface KeyspaceTotal {
+  readonly partition: number;
+  readonly name: string;
+  keys: number;
+  bytes: number;
+}
+
+interface PartitionTotals<Total> {
+  readonly byName: Map<string, Total>;
+  /** The most recently used entry, which spares most writes a substring and a lookup. */
+  last: Total | undefined;
+}
+
+const NO_KEYSPACES: ReadonlyMap<string, EngineStats> = new Map();
+
+/** `Total` lets an engine attach its own data to each keyspace. */
+export class KeyspaceTotals<Total extends KeyspaceTotal> {
+  readonly #partitions: (PartitionTotals<Total> | undefined)[] = [];
+  readonly #create: (partition: number, name: string) => Total;
+  /** The number of entries in all partitions. */
+  size = 0;
+
+  constructor(create: (partition: number, name: string) => Total) {
+    this.#create = create;
+  }
+
+  of(partition: number): ReadonlyMap<string, EngineStats> {
+    return this.#partitions[partition]?.byName ?? NO_KEYSPACES;
+  }
+
+  get(partition: number, keyspace: string): Total | undefined {
+    return this.#partitions[partition]?.byName.get(keyspace);
+  }
+
+  /** Adjusts and returns the totals of a key's keyspace. They are dropped with its last key. */
+  add(partition: number, key: string, keys: number, bytes: number): Total {
+    const totals = (this.#partitions[partition] ??= { byName: new Map(), last: undefined });
+    const { last } = totals;
+    const total = last !== undefined && isIn(last.name, key) ? last : this.#find(partition, key);
+    totals.last = total;
+    total.keys += keys;
+    total.bytes += bytes;
+    if (total.keys === 0) {
+      totals.byName.delete(total.name);
+      totals.last = undefined;
+      this.size--;
+    }
+    return total;
+  }
+
+  *[Symbol.iterator](): Generator<Total, void> {
+    for (const totals of this.#partitions) if (totals !== undefined) yield* totals.byName.values();
+  }
+
+  #find(partition: number, key: string): Total {
+    const known = this.get(partition, keyspaceOf(key));
+    if (known !== undefined) return known;
+    const total = this.#create(partition, keyspaceOf(key));
+    this.#partitions[partition]!.byName.set(total.name, total);
+    this.size++;
+    return total;
+  }
+}
+
+function isIn(keyspace: string, key: string): boolean {
+  return keyspace === "" ? !key.includes("/") : key.startsWith(keyspace);
+}
