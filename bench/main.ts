@@ -23,6 +23,7 @@ import { columns, recordResults } from "./record.ts";
 import { benchRedis, formatRedis } from "./redis.ts";
 import { benchRefill, formatRefill, type RefillResult } from "./refill.ts";
 import { benchStorage, formatStorage } from "./storage.ts";
+import { benchRanges, formatRanges } from "./ranges.ts";
 import { benchUpdates, formatUpdates } from "./updates.ts";
 import { benchGateways, formatGateways } from "./gateways.ts";
 import { benchConsole, type ConsoleResult, formatConsole } from "./console.ts";
@@ -37,6 +38,7 @@ const { values, positionals } = parseArgs({
     load: { type: "string", default: "70" },
     outage: { type: "string", default: "60" },
     scale: { type: "string", default: "1" },
+    "range-keys": { type: "string", default: "2000000" },
     races: { type: "string", default: "1000" },
     "refill-keys": { type: "string", default: "5000,1000000" },
     "expired-keys": { type: "string", default: "200000" },
@@ -92,6 +94,9 @@ switch (name) {
   case "attacks":
     await attacks(positionals.slice(1));
     break;
+  case "ranges":
+    await ranges();
+    break;
   case "updates":
     await updates();
     break;
@@ -101,7 +106,8 @@ switch (name) {
   default:
     console.error(
       `unknown benchmark ${name}; use cluster, drain, durable, failures, changes, storage, ` +
-        "attacks, updates, refill, console, expiry, redis, gateways, package, micro or simulation",
+        "attacks, ranges, " +
+        "updates, refill, console, expiry, redis, gateways, package, micro or simulation",
     );
     process.exitCode = 2;
 }
@@ -143,6 +149,12 @@ async function changes(): Promise<void> {
   const result = await benchChanges({ loadShare: positive("load", values.load) / 100 });
   console.log(formatChanges(result));
   record("changes", [result]);
+}
+
+async function ranges(): Promise<void> {
+  const results = await benchRanges(positive("range-keys", values["range-keys"], 1e8));
+  console.log(formatRanges(results));
+  record("ranges", results);
 }
 
 async function updates(): Promise<void> {

@@ -77,6 +77,11 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
       load: async () => (await import("./kv/scan.ts")).defineScan,
     },
     {
+      name: "range",
+      summary: "List tuple keys in order",
+      load: async () => (await import("./kv/range.ts")).defineRange,
+    },
+    {
       name: "watch",
       summary: "Print the changes in a bucket as they happen",
       load: async () => (await import("./kv/watch.ts")).defineWatch,

@@ -26,6 +26,7 @@ export type {
   TypedEntry,
 } from "./api/bucket.ts";
 export type { Scan, ScanOptions } from "./api/scan.ts";
+export type { TupleRange, RangeEntry, RangeOptions } from "./api/range.ts";
 export type { Watch, WatchEvent, WatchOptions } from "./api/watch.ts";
 export type { Siblings, PutResult, Versioned } from "./api/single-key.ts";
 export type { BatchItem, BatchResult } from "./api/batch.ts";
@@ -53,7 +54,7 @@ export { GrammeError } from "./request/gramme-error.ts";
 export type { ErrorCode } from "./request/gramme-error.ts";
 export type { ThrottleReason } from "../core/retry/call-outcome.ts";
 export type { Receipt } from "./request/receipt.ts";
-export type { UserKey } from "./request/user-key.ts";
+export type { PlainKey, TupleKey, UserKey } from "./request/user-key.ts";
 export type { ChangeView, LayoutView, NodeView } from "./api/layout-view.ts";
 export type { NodeStatus, PeerStatus, AntiEntropyStatus } from "../core/node/status.ts";
 export type { BucketMode } from "../core/protocol/requests.ts";

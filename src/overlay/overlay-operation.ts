@@ -8,6 +8,7 @@
  *
  * Options that require a cluster are rejected by name. No guarantee is weakened silently.
  */
+import { isOrdered } from "../core/model/ring/key.ts";
 import type { Instant } from "../core/base/instant.ts";
 import type { SipKey } from "../core/base/siphash.ts";
 import { overlayIdOfKey } from "../core/kademlia/overlay-id.ts";
@@ -152,11 +153,13 @@ export class OverlayOperation {
 function unsupportedReason({
   operation,
   mode,
+  key,
   session,
   ttlMs,
   pr,
   pw,
 }: ClientRequest): string | undefined {
+  if (isOrdered(key)) return "tuple keys require a cluster: a Kademlia overlay has only plain keys";
   if (operation === "query" || operation === "mutate") {
     return "counters, sets and maps require a cluster: a Kademlia overlay has only plain values";
   }

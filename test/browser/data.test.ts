@@ -178,3 +178,19 @@ browserTest(
   },
   { colorScheme: "dark" },
 );
+
+browserTest("data: a tuple prefix lists a range in order", async (page) => {
+  for (const part of [2, 10]) await put(`orders/["ada",${part}]?tuple=true`, "tea");
+  await page.goto(`${base}/#/data?bucket=orders`);
+  await page.getByRole("textbox", { name: "Prefix" }).fill('["ada"]');
+  await click(page, "List");
+  await page.getByLabel("Descending order").check();
+  const panel = await openKey(page, '["ada",10]');
+  const names = await card(page, "Keys").getByRole("link").allTextContents();
+  assert.deepEqual(names, ['["ada",10]', '["ada",2]']);
+  await click(panel, "Edit");
+  await save(page, "ink");
+  await page.getByRole("button", { name: "Edit", exact: true }).waitFor();
+  assert.deepEqual(await valuesOf('orders/["ada",10]?tuple=true'), ["ink"]);
+  await assertAccessible(page);
+});

@@ -226,3 +226,16 @@ test("watches", async () => {
   }
   assert.deepEqual([...prices], [["price:tea", 3]]);
 });
+
+test("tuple keys and ranges", async () => {
+  await using db = await open({ memory: true });
+  const orders = db.bucket("orders", json<{ item: string }>());
+  await orders.put(["ada", 17], { item: "tea" });
+  await orders.put(["ada", 18], { item: "ink" });
+
+  const newest = orders.range({ prefix: ["ada"], reverse: true, limit: 20 });
+  const entries = await newest.toArray(); // [{ key: ["ada", 18], value: { item: "ink" } }, …]
+  const nextCursor = newest.isDone ? undefined : newest.cursor;
+  assert.deepEqual(entries[0], { key: ["ada", 18], value: { item: "ink" } });
+  assert.equal(nextCursor, undefined);
+});

@@ -75,6 +75,13 @@ test("gateways: HTTP requires a token and enforces its grants", async () => {
     assert.equal(await status("writer", ada), 403);
     assert.equal(await status("shop", "/v1/kv/carts?prefix=user:"), 200);
     assert.equal(await status("shop", "/v1/kv/carts?prefix=use&values=false"), 403);
+    for (const [first, stored, read] of [
+      ["user:ada", 204, 200],
+      ["user", 403, 403],
+    ] as const) {
+      assert.equal(await status("shop", `/v1/kv/carts/["${first}",":"]?tuple=true`, put), stored);
+      assert.equal(await status("shop", `/v1/range/carts?prefix=["${first}"]`), read);
+    }
     for (const key of ["carts/admin", "secrets/a"]) await status("root", `/v1/kv/${key}`, put);
     const buckets = async (caller: Caller): Promise<string[]> => {
       const response = await fetch(`${base}/v1/buckets`, authHeaders(caller));

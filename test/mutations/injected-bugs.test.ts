@@ -4,7 +4,12 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ALL_CHECKERS, COUNTER_CHECKERS, REGISTER_CHECKERS } from "#src/sim/checks/all.ts";
+import {
+  ALL_CHECKERS,
+  COUNTER_CHECKERS,
+  ORDERED_CHECKERS,
+  REGISTER_CHECKERS,
+} from "#src/sim/checks/all.ts";
 import { differencesBetween } from "#src/sim/runner/determinism.ts";
 import { INJECTED_BUGS, type InjectedBug } from "#src/sim/mutations/index.ts";
 import { runSeed } from "#src/sim/runner/run.ts";
@@ -28,7 +33,12 @@ for (const [name, bug] of INJECTED_BUGS) {
 test("every checker has an injected bug to find", () => {
   const sim = new Simulation({ seed: 1 });
   const others = ["S19", "L1", "L2"];
-  const factories = new Set([...ALL_CHECKERS, ...COUNTER_CHECKERS, ...REGISTER_CHECKERS]);
+  const factories = new Set([
+    ...ALL_CHECKERS,
+    ...COUNTER_CHECKERS,
+    ...ORDERED_CHECKERS,
+    ...REGISTER_CHECKERS,
+  ]);
   const checkers = [...[...factories].map((factory) => factory(sim).id), ...others];
   const injected = new Set([...INJECTED_BUGS.values()].map(({ checker }) => checker));
   assert.deepEqual([...injected].toSorted(), checkers.toSorted());

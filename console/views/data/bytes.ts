@@ -1,12 +1,15 @@
 /** Converts keys and values, which are arbitrary bytes, to and from text. */
-import type { TextOrBytes } from "#src/gateway/http/key-documents.ts";
+import type { KeyFields, TextOrBytes } from "#src/gateway/http/key-documents.ts";
 
 export type Bytes = Uint8Array<ArrayBuffer>;
 
 const ENCODER = new TextEncoder();
-/** Invisible characters, spaces at either end, and a backslash that looks like an escape. */
-const AMBIGUOUS = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]|^ | $|\\(?=x[\da-f]{2})/gu;
-const AMBIGUOUS_BYTE = /[^ -~]|^ | $|\\(?=x[\da-f]{2})/g;
+/**
+ * Invisible characters, spaces at either end, a backslash that looks like an escape, and the
+ * bracket with which the name of a tuple key starts.
+ */
+const AMBIGUOUS = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]|^[ []| $|\\(?=x[\da-f]{2})/gu;
+const AMBIGUOUS_BYTE = /[^ -~]|^[ []| $|\\(?=x[\da-f]{2})/g;
 
 export function bytesOf(encoded: TextOrBytes): Bytes {
   if (typeof encoded === "string") return ENCODER.encode(encoded);
@@ -19,6 +22,27 @@ export function escapeKey(key: TextOrBytes): string {
     return key.replace(AMBIGUOUS, (char) => Array.from(bytesOf(char), escapeByte).join(""));
   }
   return atob(key.base64).replace(AMBIGUOUS_BYTE, (char) => escapeByte(char.charCodeAt(0)));
+}
+
+/** Returns the name of a listed key. A tuple key is written as a JSON array. */
+export function nameOf(key: KeyFields): string {
+  return "tuple" in key ? JSON.stringify(key.tuple) : escapeKey(key.key);
+}
+
+export function isTupleName(name: string): boolean {
+  return name.startsWith("[");
+}
+
+/** Returns the text that grants are compared with, which for a tuple key is its first part. */
+export function grantSubjectOf(name: string): string {
+  if (!isTupleName(name)) return new TextDecoder().decode(unescapeKey(name));
+  try {
+    const [first] = JSON.parse(name) as (TextOrBytes | number)[];
+    return typeof first === "object" ? new TextDecoder().decode(bytesOf(first)) : String(first);
+  } catch {
+    // The request for this name reports the syntax error.
+    return "";
+  }
 }
 
 export function unescapeKey(text: string): Bytes {

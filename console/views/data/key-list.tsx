@@ -10,7 +10,8 @@ import { Field } from "../../components/field.tsx";
 import { EmptyState, ErrorState, Loading } from "../../components/states.tsx";
 import { compareValues } from "../../components/table.tsx";
 import { hrefOf } from "../../route.ts";
-import { type BucketRef, listKeys } from "./requests.ts";
+import { grantSubjectOf, isTupleName } from "./bytes.ts";
+import { type BucketRef, type KeySearch, listKeys } from "./requests.ts";
 import { useLoad } from "./use-load.ts";
 
 interface KeyListProps {
@@ -20,9 +21,7 @@ interface KeyListProps {
   readonly revision: number;
 }
 
-interface KeyPageProps extends KeyListProps {
-  readonly prefix: string;
-}
+type KeyPageProps = KeyListProps & KeySearch;
 
 export function dataHref({ bucket, isCas }: Omit<BucketRef, "consistency">, key = ""): string {
   return hrefOf("data", { bucket, ...(isCas && { mode: "cas" }), ...(key !== "" && { key }) });
@@ -30,9 +29,13 @@ export function dataHref({ bucket, isCas }: Omit<BucketRef, "consistency">, key 
 
 export function KeyList(props: KeyListProps) {
   const [prefix, setPrefix] = useState("");
+  const [isReversed, setReversed] = useState(false);
   const [searches, setSearches] = useState(0);
   const { bucket } = props.bucket;
-  const canList = useGrants().can("read", `${bucket}/${prefix}`);
+  const canList = useGrants().can(
+    "read",
+    `${bucket}/${isTupleName(prefix) ? grantSubjectOf(prefix) : prefix}`,
+  );
   const granted = `read ${bucket}/`;
   const prefixes = usePoll<GrantsView>(canList ? undefined : "v1/grants")
     .data?.grants.filter((grant) => grant.startsWith(granted))
@@ -46,12 +49,28 @@ export function KeyList(props: KeyListProps) {
     <Card title="Keys">
       <form class="data-search" onSubmit={search}>
         <Field label="Prefix">
-          <input name="prefix" defaultValue={prefix} spellcheck={false} />
+          <input
+            name="prefix"
+            defaultValue={prefix}
+            placeholder='user: or ["ada"]'
+            spellcheck={false}
+          />
         </Field>
         <Button type="submit">List</Button>
       </form>
+      {isTupleName(prefix) && (
+        <label class="row data-check">
+          <input type="checkbox" checked={isReversed} onChange={() => setReversed(!isReversed)} />
+          Descending order
+        </label>
+      )}
       {canList ? (
-        <KeyPage key={`${searches} ${prefix}`} {...props} prefix={prefix} />
+        <KeyPage
+          key={`${searches} ${isReversed} ${prefix}`}
+          {...props}
+          prefix={prefix}
+          isReversed={isReversed}
+        />
       ) : (
         <div class="row">
           <p class="muted">Your token may not read all of these keys.</p>
@@ -66,13 +85,17 @@ export function KeyList(props: KeyListProps) {
   );
 }
 
-function KeyPage({ bucket, selected, revision, prefix }: KeyPageProps) {
+function KeyPage({ bucket, selected, revision, ...search }: KeyPageProps) {
   const [cursors, setCursors] = useState<readonly string[]>([]);
   const cursor = cursors.at(-1);
   const { data, error } = useLoad(
-    () => listKeys(bucket, prefix, cursor),
+    () => listKeys(bucket, search, cursor),
     [bucket, cursor, revision],
   );
+  const isRange = isTupleName(search.prefix);
+  const keys = isRange
+    ? data?.keys
+    : data?.keys.toSorted((one, other) => compareValues(one.name, other.name));
   const next = data?.next ?? undefined;
   return (
     <>
@@ -80,16 +103,14 @@ function KeyPage({ bucket, selected, revision, prefix }: KeyPageProps) {
       {!data && !error && <Loading />}
       {data?.keys.length === 0 && <EmptyState title="No keys" />}
       <ul class="data-keys">
-        {data?.keys
-          .toSorted((one, other) => compareValues(one.name, other.name))
-          .map(({ name, type }) => (
-            <li key={name}>
-              <a href={dataHref(bucket, name)} aria-current={name === selected}>
-                <span class="mono">{name}</span>
-                {type !== "value" && <Badge>{type}</Badge>}
-              </a>
-            </li>
-          ))}
+        {keys?.map(({ name, type }) => (
+          <li key={name}>
+            <a href={dataHref(bucket, name)} aria-current={name === selected}>
+              <span class="mono">{name}</span>
+              {type !== "value" && <Badge>{type}</Badge>}
+            </a>
+          </li>
+        ))}
       </ul>
       {(cursor ?? next) !== undefined && (
         <div class="row">
@@ -99,7 +120,9 @@ function KeyPage({ bucket, selected, revision, prefix }: KeyPageProps) {
           <Button isSmall disabled={!next} onClick={() => setCursors([...cursors, next!])}>
             Next
           </Button>
-          <small class="muted">Page {cursors.length + 1}. Pages are not in key order.</small>
+          <small class="muted">
+            Page {cursors.length + 1}.{!isRange && " Pages are not in key order."}
+          </small>
         </div>
       )}
     </>

@@ -8,7 +8,7 @@ import { Card } from "../../components/card.tsx";
 import { ConfirmDialog } from "../../components/confirm-dialog.tsx";
 import { formatDateTime, formatDuration, plural } from "../../components/format.ts";
 import { EmptyState, ErrorState, Loading, Notice } from "../../components/states.tsx";
-import { type Bytes, bytesOf, unescapeKey } from "./bytes.ts";
+import { type Bytes, bytesOf, grantSubjectOf } from "./bytes.ts";
 import { ReplicaCopies } from "./replica-copies.tsx";
 import {
   deleteKey,
@@ -64,7 +64,7 @@ export function KeyPanel({ target, onChange }: KeyPanelProps) {
 function KeyCard({ target, loaded: { data: read, error }, onChange }: KeyCardProps) {
   const [step, setStep] = useState<"edit" | "delete" | SiblingDocument>();
   const action = useAction();
-  const path = `${target.bucket}/${new TextDecoder().decode(unescapeKey(target.name))}`;
+  const path = `${target.bucket}/${grantSubjectOf(target.name)}`;
   const canWrite = useGrants().can("write", path) && read !== undefined;
   const { type = null, siblings = [] } = read ?? {};
   const [newest] = siblings;

@@ -3,10 +3,10 @@ import type {
   CopyDocument,
   KeyContents,
   InspectedKey,
-  TextOrBytes,
+  KeyFields,
 } from "#src/gateway/http/key-documents.ts";
 import { ApiError, getJson, request } from "../../api/client.ts";
-import { base64Url, type Bytes, bytesOf, escapeKey, unescapeKey } from "./bytes.ts";
+import { base64Url, type Bytes, bytesOf, isTupleName, nameOf, unescapeKey } from "./bytes.ts";
 
 export interface BucketRef {
   readonly bucket: string;
@@ -16,8 +16,14 @@ export interface BucketRef {
 }
 
 export interface KeyTarget extends BucketRef {
-  /** The key as `escapeKey` returns it. */
+  /** The key as `nameOf` returns it. */
   readonly name: string;
+}
+
+export interface KeySearch {
+  readonly prefix: string;
+  /** Applies to a range. */
+  readonly isReversed: boolean;
 }
 
 export interface KeyListing {
@@ -31,7 +37,6 @@ export interface KeyRead extends InspectedKey {
 }
 
 interface ScanLine {
-  readonly key?: TextOrBytes;
   readonly type?: KeyContents["type"];
   readonly next?: string | null;
   readonly error?: Pick<ApiError, "code" | "message" | "hint">;
@@ -39,18 +44,26 @@ interface ScanLine {
 
 const PAGE_KEYS = 50;
 
-/** Reads no values, so browsing does not trigger read repair. */
-export async function listKeys(ref: BucketRef, prefix: string, cursor = ""): Promise<KeyListing> {
+/** A prefix that is a tuple selects a range. Others select a scan, which repairs nothing. */
+export async function listKeys(
+  ref: BucketRef,
+  search: KeySearch,
+  cursor = "",
+): Promise<KeyListing> {
+  const { prefix, isReversed } = search;
   const query = { values: "false", limit: `${PAGE_KEYS}`, prefix, cursor };
-  const body = await (await request(urlOf("kv", ref, query))).text();
+  const url = isTupleName(prefix)
+    ? urlOf("range", ref, { ...query, reverse: `${isReversed}` })
+    : urlOf("kv", ref, query);
+  const body = await (await request(url)).text();
   const lines = body
     .trim()
     .split("\n")
-    .map((line) => JSON.parse(line) as ScanLine);
+    .map((line) => JSON.parse(line) as ScanLine & KeyFields);
   const { next, error } = lines.pop()!;
   if (error !== undefined) throw new ApiError(error.code, error.message, error.hint, 200);
   if (next === undefined) throw new Error("the list of keys was truncated; refresh it");
-  return { keys: lines.map(({ key, type = "value" }) => ({ name: escapeKey(key!), type })), next };
+  return { keys: lines.map((line) => ({ name: nameOf(line), type: line.type ?? "value" })), next };
 }
 
 export async function readKey(target: KeyTarget): Promise<KeyRead> {
@@ -94,9 +107,12 @@ function preconditionOf({ isCas }: KeyTarget, { context }: KeyRead): Record<stri
 
 /** The path is in base64url, because a browser would remove the names `.` and `..` from it. */
 function urlOf(route: string, ref: BucketRef | KeyTarget, query = {}): string {
-  const names = [bytesOf(ref.bucket), ...("name" in ref ? [unescapeKey(ref.name)] : [])];
+  const isTuple = "name" in ref && isTupleName(ref.name);
+  const names = [bytesOf(ref.bucket)];
+  if ("name" in ref) names.push(isTuple ? bytesOf(ref.name) : unescapeKey(ref.name));
+  const tuple = isTuple ? "true" : "";
   const { isCas, consistency } = ref;
-  const all = { path: "base64url", mode: isCas ? "cas" : "", consistency, ...query };
+  const all = { path: "base64url", mode: isCas ? "cas" : "", consistency, tuple, ...query };
   const params = new URLSearchParams(Object.entries(all).filter(([, value]) => value !== ""));
   return `v1/${route}/${names.map(base64Url).join("/")}?${params}`;
 }

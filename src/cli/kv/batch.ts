@@ -9,6 +9,8 @@
  */
 import type { Command } from "commander";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
+import { tupleFromJson } from "../../client/request/tuple-json.ts";
+import type { UserKey } from "../../client/request/user-key.ts";
 import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
 import { sendRequest, withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT, type ExitCode } from "../shared/exit-codes.ts";
@@ -21,7 +23,7 @@ import { requestFlags, buildRequest, type RequestFlags } from "./request-flags.t
 interface Pair {
   /** The key as it was written in the input, for error messages. */
   readonly name: string;
-  readonly key: Uint8Array;
+  readonly key: UserKey;
   readonly value: Uint8Array;
   /** Set for a key that `gramme scan` listed as a `cas` key. */
   readonly mode?: "cas";
@@ -145,11 +147,13 @@ function parsePair(line: string, index: number): Pair {
     if (bytes.toString("base64") !== text) throw invalid("expected valid base64");
     return bytes;
   };
-  const { key, keyEncoding, value, encoding, mode, ...rest } = tryParseJson(line) as Record<
+  const { key, keyEncoding, tuple, value, encoding, mode, ...rest } = tryParseJson(line) as Record<
     string,
     unknown
   >;
-  if (typeof key !== "string" || typeof value !== "string") {
+  const isPlain = typeof key === "string" && tuple === undefined;
+  const isTuple = tuple !== undefined && key === undefined && keyEncoding === undefined;
+  if (!(isPlain || isTuple) || typeof value !== "string") {
     throw invalid('expected {"key": string, "value": string}');
   }
   const [unknown] = Object.keys(rest);
@@ -157,8 +161,10 @@ function parsePair(line: string, index: number): Pair {
   if (mode !== undefined && mode !== "cas") throw invalid('mode must be "cas" or absent');
   return {
     ...(mode === undefined ? {} : { mode }),
-    name: key,
-    key: decode(key, "keyEncoding", keyEncoding),
+    name: isPlain ? key : JSON.stringify(tuple),
+    key: isPlain
+      ? decode(key, "keyEncoding", keyEncoding)
+      : tupleFromJson(tuple, `the tuple in line ${index + 1}`),
     value: decode(value, "encoding", encoding),
   };
 }

@@ -14,7 +14,7 @@ import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { rejectFlags } from "../shared/ignored-input.ts";
 import { printJson, printStderr } from "../shared/output.ts";
 import { encodeValues } from "./outcome-document.ts";
-import type { RequestFlags } from "./request-flags.ts";
+import { parseKey, type RequestFlags } from "./request-flags.ts";
 
 interface ReplicaFlags extends RequestFlags {
   readonly replica: string;
@@ -38,7 +38,7 @@ export async function getFromReplica(
     const problem = "--replica cannot read a cas bucket, where only a majority determines a value";
     throw new CommandError(EXIT.usage, problem, "remove --replica");
   }
-  const fullKey = toFullKey(flags.bucket, key);
+  const fullKey = toFullKey(flags.bucket, parseKey(key, flags));
   const record = await withCluster(flags, (client) => fetchCopy(client, fullKey, flags));
   const siblings = siblingsOf(record, Date.now()).map(({ value }) => value);
   const shown = mode === "lww" || raw ? siblings.slice(0, 1) : siblings;

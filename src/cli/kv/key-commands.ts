@@ -22,6 +22,8 @@ import { readInput } from "../shared/input.ts";
 import { print, printJson, printStderr } from "../shared/output.ts";
 import {
   contextFlag,
+  keyArgument,
+  parseKey,
   requestFlags,
   buildRequest,
   ttlFlag,
@@ -43,7 +45,7 @@ export interface OperationResult<Receipt extends object> {
 }
 
 export function definePut(command: Command): void {
-  command.argument("<key>").argument("<value>", "the value, or - to read it from stdin");
+  keyArgument(command).argument("<value>", "the value, or - to read it from stdin");
   ttlFlag(versionFlag(contextFlag(requestFlags(command, ["write"]))));
   command.addOption(
     new Option("--if-absent", "with --mode cas: write only if the key has no value").conflicts([
@@ -56,6 +58,7 @@ export function definePut(command: Command): void {
     ["gramme put photo - < photo.jpg", "store binary data"],
     ["gramme put -m siblings cart book", "keep concurrent writes as siblings"],
     ["gramme put cart book,pen --context TOKEN", "resolve the siblings read by get --json"],
+    [`gramme put --tuple '["ada",17]' tea`, "store a key for gramme range"],
     ["gramme put user:1 alice -w all", "wait for all replicas"],
     ["gramme put session:7 alice --ttl 30m", "expire after 30 minutes"],
     ["gramme put -b locks -m cas job:7 alice --if-absent", "acquire a lock"],
@@ -71,7 +74,7 @@ export function definePut(command: Command): void {
 }
 
 export function defineGet(command: Command): void {
-  requestFlags(command.argument("<key>"), ["read"]);
+  requestFlags(keyArgument(command), ["read"]);
   command.addOption(
     new Option("--raw", "print only the newest value, without a trailing newline").conflicts(
       "json",
@@ -103,7 +106,7 @@ export function defineGet(command: Command): void {
 
 export function defineDelete(command: Command): void {
   // A delete works the same way in every mode except cas.
-  requestFlags(command.argument("<key>"), ["read", "write"], ["overwrite", "cas"]);
+  requestFlags(keyArgument(command), ["read", "write"], ["overwrite", "cas"]);
   versionFlag(contextFlag(command));
   addExamples(command, [
     ["gramme delete user:1", ""],
@@ -123,7 +126,7 @@ async function runOperation(
   flags: RequestFlags,
   target: { readonly key: string; readonly value?: Uint8Array },
 ): Promise<OperationResult<ReceiptDocument>> {
-  const request = buildRequest(operation, flags, target);
+  const request = buildRequest(operation, flags, { ...target, key: parseKey(target.key, flags) });
   return withCluster(flags, async (client) => {
     const startedAt = performance.now();
     const done = await sendRequest(client, request);

@@ -17,10 +17,11 @@ import { sendRequest, withCluster } from "../shared/cluster.ts";
 import { adminFlags, addExamples, type AdminFlags } from "../shared/flags.ts";
 import { colorize, print, printJson, formatTable } from "../shared/output.ts";
 import { receiptDocument } from "./outcome-document.ts";
-import { bucketFlag } from "./request-flags.ts";
+import { bucketFlag, keyArgument, parseKey } from "./request-flags.ts";
 
 interface LocateFlags extends AdminFlags {
   readonly bucket: string;
+  readonly tuple?: true;
 }
 
 const RESPONSE_TIMEOUT_MS = 2_000;
@@ -35,13 +36,13 @@ const STATE_DESCRIPTIONS: { readonly [State in KeyReplicaState["state"]]: string
 };
 
 export function defineLocate(command: Command): void {
-  bucketFlag(adminFlags(command.argument("<key>"), RESPONSE_TIMEOUT_MS));
+  bucketFlag(adminFlags(keyArgument(command), RESPONSE_TIMEOUT_MS));
   addExamples(command, [
     ["gramme locate user:1", ""],
     ["gramme locate -b carts user:7 --json", ""],
   ]);
   command.action(async (userKey: string, flags: LocateFlags) => {
-    const key = toFullKey(flags.bucket, userKey);
+    const key = toFullKey(flags.bucket, parseKey(userKey, flags));
     await withCluster(flags, async (client) => {
       const replicas = await fetchKeyReplicas(client, key, flags.timeout);
       const request = clientRequest({ operation: "query", key, value: new Uint8Array(2) });
@@ -49,10 +50,11 @@ export function defineLocate(command: Command): void {
       const layout = client.layout();
       const { slot, partition } = locateKey(layout, key);
       const read = receiptDocument(receipt, request, layout);
-      const location = { key, slot, partition, epoch: layout.epochOf(partition) };
+      const name = flags.tuple ? `${flags.bucket}/${userKey}` : key;
+      const location = { key: name, slot, partition, epoch: layout.epochOf(partition) };
       if (flags.json) return printJson({ ...location, replicas, read });
       print(
-        `${key}: slot ${location.slot}, partition ${partition}, ` +
+        `${name}: slot ${location.slot}, partition ${partition}, ` +
           `placement unchanged since layout epoch ${location.epoch}`,
       );
       printReplicas(replicas);

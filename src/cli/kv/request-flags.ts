@@ -4,7 +4,8 @@
  */
 import { InvalidArgumentError, Option, type Command } from "commander";
 import { Context } from "../../client/request/context.ts";
-import { toFullKey } from "../../client/request/user-key.ts";
+import { parseTuple } from "../../client/request/tuple-json.ts";
+import { toFullKey, type UserKey } from "../../client/request/user-key.ts";
 import { requestContext } from "../../client/request/version.ts";
 import type {
   BucketMode,
@@ -18,6 +19,7 @@ import { rejectFlags } from "../shared/ignored-input.ts";
 
 export interface RequestFlags extends ClusterFlags {
   readonly bucket: string;
+  readonly tuple?: true;
   readonly mode: BucketMode;
   readonly consistency?: "one" | "quorum" | "all";
   readonly r?: Level;
@@ -38,6 +40,17 @@ export function bucketFlag(command: Command): Command {
   return command.addOption(
     new Option("-b, --bucket <name>", "bucket name").env("GRAMME_BUCKET").default(BUCKET_DEFAULT),
   );
+}
+
+/** Adds the key argument and `--tuple`. */
+export function keyArgument(command: Command): Command {
+  return command
+    .argument("<key>")
+    .option("--tuple", `the key is a tuple, written as a JSON array: '["ada",17]'`);
+}
+
+export function parseKey(text: string, { tuple }: Pick<RequestFlags, "tuple">): UserKey {
+  return tuple ? parseTuple(text) : text;
 }
 
 export function modeFlag(command: Command, modes: readonly BucketMode[]): Command {
@@ -122,7 +135,7 @@ export function ttlFlag(command: Command): Command {
 export function buildRequest(
   operation: OperationKind,
   flags: RequestFlags,
-  target: { readonly key: string | Uint8Array; readonly value?: Uint8Array },
+  target: { readonly key: UserKey; readonly value?: Uint8Array },
 ): ClientRequest {
   const { consistency = "default", r = consistency, w = consistency } = flags;
   return clientRequest({

@@ -13,7 +13,13 @@ import type { ConsistencyLevel } from "../../client/request/call-options.ts";
 import { bytes } from "../../client/request/codec.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { OpenStoreScope } from "../../client/api/buckets.ts";
-import { toFullKey, type UserKey } from "../../client/request/user-key.ts";
+import { tupleToJson } from "../../client/request/tuple-json.ts";
+import {
+  isTupleKey,
+  type PlainKey,
+  toFullKey,
+  type UserKey,
+} from "../../client/request/user-key.ts";
 import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
 import type { BucketMode } from "../../core/protocol/requests.ts";
 import { withCluster } from "../shared/cluster.ts";
@@ -83,9 +89,8 @@ async function printKeys(client: RemoteClient, flags: ScanFlags): Promise<number
   const { prefix, limit, r, json } = flags;
   let count = 0;
   for await (const key of bucketOf(client, flags).keys({ prefix, limit, r })) {
-    const { text, encoding } = encodeText(key);
     if (json) {
-      await write(`${JSON.stringify({ key: text, keyEncoding: encoding, ...modeField(flags) })}\n`);
+      await write(`${JSON.stringify({ ...keyFields(key), ...modeField(flags) })}\n`);
     } else await write(lineOf(key));
     count++;
   }
@@ -98,9 +103,8 @@ async function printEntries(client: RemoteClient, flags: ScanFlags): Promise<num
   let count = 0;
   for await (const entry of bucketOf(client, flags).scan({ prefix, limit, r, timeoutMs })) {
     if (json) {
-      const key = encodeText(entry.key);
       const value = encodeText(entry.value);
-      const document = { key: key.text, keyEncoding: key.encoding, value: value.text };
+      const document = { ...keyFields(entry.key), value: value.text };
       await write(
         `${JSON.stringify({ ...document, encoding: value.encoding, ...modeField(flags) })}\n`,
       );
@@ -127,16 +131,24 @@ export function bucketOf(
   return new Bucket(scope, bucket, bytes, { mode });
 }
 
-export function encodeText(input: UserKey): EncodedText {
+/** Returns the fields that identify a key in JSON output. */
+export function keyFields(key: UserKey): object {
+  if (isTupleKey(key)) return { tuple: tupleToJson(key) };
+  const { text, encoding } = encodeText(key);
+  return { key: text, keyEncoding: encoding };
+}
+
+export function encodeText(input: PlainKey): EncodedText {
   const text = typeof input === "string" ? input : utf8Decode(input);
   if (text !== undefined) return { text, encoding: "utf8" };
   return { text: Buffer.from(input).toString("base64"), encoding: "base64" };
 }
 
-/** Joins the raw key and value with a tab. */
+/** Joins the raw key and value with a tab. A tuple key is printed as a JSON array. */
 export function lineOf(key: UserKey, value?: Uint8Array): Uint8Array {
   const tail = value === undefined ? [LINE_END] : [TAB, value, LINE_END];
-  return Buffer.concat([typeof key === "string" ? utf8Encode(key) : key, ...tail]);
+  const name = isTupleKey(key) ? JSON.stringify(tupleToJson(key)) : key;
+  return Buffer.concat([typeof name === "string" ? utf8Encode(name) : name, ...tail]);
 }
 
 export async function write(line: string | Uint8Array): Promise<void> {

@@ -11,7 +11,7 @@ import { addExamples, type ClusterFlags, clusterFlags, integerIn } from "../shar
 import { printStderr } from "../shared/output.ts";
 import { waitForStopSignal } from "../shared/stop-signal.ts";
 import { bucketFlag, modeFlag } from "./request-flags.ts";
-import { bucketOf, encodeText, lineOf, write } from "./scan.ts";
+import { bucketOf, encodeText, keyFields, lineOf, write } from "./scan.ts";
 
 interface WatchFlags extends ClusterFlags {
   readonly bucket: string;
@@ -48,12 +48,10 @@ export function defineWatch(command: Command): void {
 
 function toDocument(event: WatchEvent<Uint8Array>): object {
   if (event.type === "gap") return event;
-  const key = encodeText(event.key);
   const value = event.value && encodeText(event.value);
   return {
     type: event.type,
-    key: key.text,
-    keyEncoding: key.encoding,
+    ...keyFields(event.key),
     value: value?.text ?? null,
     encoding: value?.encoding ?? null,
   };

@@ -9,6 +9,7 @@ import { runSeed, type Finding, type RunHooks, type RunResult } from "../../sim/
 import { withRegisters } from "../../sim/runner/cas-run.ts";
 import { drawElasticRun } from "../../sim/runner/elastic-run.ts";
 import { drawFullRun } from "../../sim/runner/full-run.ts";
+import { withOrderedKeys } from "../../sim/runner/ordered-run.ts";
 import { drawRun, type RunOptions } from "../../sim/runner/swarm.ts";
 
 export interface SimPlan {
@@ -18,6 +19,8 @@ export interface SimPlan {
   readonly elastic: boolean;
   /** Uses only `cas` buckets (`cas-run.ts`). */
   readonly cas: boolean;
+  /** Uses tuple keys and ranges (`ordered-run.ts`). */
+  readonly ordered?: boolean;
   readonly nodes: number | undefined;
   readonly durationMs: number | undefined;
   readonly injected: string | undefined;
@@ -27,10 +30,11 @@ export interface SimPlan {
 
 export function optionsOf(
   seed: number,
-  { full, elastic, cas, nodes, durationMs, injected }: SimPlan,
+  { full, elastic, cas, ordered, nodes, durationMs, injected }: SimPlan,
 ): RunOptions {
   const draw = elastic ? drawElasticRun : full ? drawFullRun : drawRun;
-  const drawn = cas ? withRegisters(draw(seed)) : draw(seed);
+  const base = ordered === true ? withOrderedKeys(draw(seed)) : draw(seed);
+  const drawn = cas ? withRegisters(base) : base;
   const faults = injected === undefined ? undefined : INJECTED_BUGS.get(injected)?.provoke;
   let options = faults === undefined ? drawn : faults(drawn);
   if (nodes !== undefined) options = withNodes(options, nodes);

@@ -5,6 +5,7 @@
  *     --seeds 1..1000      many runs: their totals and the seeds that failed
  *     --full               five nodes, at least 30 virtual seconds and 40 faults in each run
  *     --elastic            like --full, while members join, leave and are replaced
+ *     --ordered            use tuple keys and ranges; combines with any of the above
  *     --cas                use only `cas` buckets; combines with any of the above
  *     --shrink             minimize the first failing run
  *     --inject-bug <name>  inject a known bug that the checkers must find
@@ -36,6 +37,7 @@ interface SimFlags {
   readonly full?: true;
   readonly elastic?: true;
   readonly cas?: true;
+  readonly ordered?: true;
   readonly nodes?: number;
   readonly duration?: number;
   readonly injectBug?: string;
@@ -73,6 +75,7 @@ export function defineSim(command: Command): void {
     )
     .option("--full", "use five nodes, clock skew, disk loss, and at least 30 s and 40 faults")
     .option("--elastic", "like --full, while members join, leave and are replaced")
+    .addOption(new Option("--ordered", "use tuple keys and check ranges").conflicts("cas"))
     .option("--cas", "use only cas buckets and check linearizability")
     .option("--nodes <count>", "cluster size (default: chosen by the seed)", integerIn(2, 100))
     .addOption(
@@ -116,6 +119,7 @@ async function simulate(flags: SimFlags): Promise<void> {
     full: flags.full === true,
     elastic: flags.elastic === true,
     cas: flags.cas === true,
+    ordered: flags.ordered === true,
     nodes: flags.nodes,
     durationMs: flags.duration,
     injected: flags.injectBug,
@@ -191,10 +195,12 @@ function shrinkFailure(failed: RunResult, plan: SimPlan): RunResult | undefined 
   }
 }
 
-function replayCommand({ full, elastic, cas, nodes, durationMs, injected }: SimPlan): string {
+function replayCommand(plan: SimPlan): string {
+  const { full, elastic, cas, nodes, durationMs, injected } = plan;
   const args = ["gramme sim"];
   if (full) args.push("--full");
   if (elastic) args.push("--elastic");
+  if (plan.ordered === true) args.push("--ordered");
   if (cas) args.push("--cas");
   if (nodes !== undefined) args.push(`--nodes ${nodes}`);
   if (durationMs !== undefined) args.push(`--duration ${durationMs / 1_000}s`);

@@ -43,7 +43,6 @@ import {
   type ScanDeps,
   type ScanOptions,
   type ScanPages,
-  toUserKey,
 } from "./scan.ts";
 import type { Siblings, SingleKeyOps, PutResult, Versioned } from "./single-key.ts";
 import { TimeBudget } from "../request/time-budget.ts";
@@ -53,7 +52,8 @@ import { hasKey, readTtl, touchKey } from "./key-ttl.ts";
 import { type KeyRef, keyRequest } from "./key-request.ts";
 import { readUpdateBase, runUpdate } from "./update.ts";
 import type { UserKey } from "../request/user-key.ts";
-import { toFullKey } from "../request/user-key.ts";
+import { TupleRange, type RangeOptions } from "./range.ts";
+import { isTupleKey, toFullKey, toUserKey } from "../request/user-key.ts";
 import { fencingTokenOf, versionOf } from "../request/version.ts";
 import type { ChangeFeedSource } from "./change-feed.ts";
 import { Watch, type WatchOptions } from "./watch.ts";
@@ -82,7 +82,7 @@ export type BucketOptions<V> =
 
 /** A key and its value, as returned by {@link Bucket.scan}. */
 export interface ScanEntry<V> {
-  /** A string, or a `Uint8Array` if the key is not valid UTF-8. */
+  /** A tuple, a string, or a `Uint8Array` if the key is not valid UTF-8. */
   readonly key: UserKey;
   /** The value that `get` returns for the key. */
   readonly value: V;
@@ -90,7 +90,7 @@ export interface ScanEntry<V> {
 
 /** A key and its type, as returned by {@link Bucket.entries}. */
 export interface TypedEntry<V> {
-  /** A string, or a `Uint8Array` if the key is not valid UTF-8. */
+  /** A tuple, a string, or a `Uint8Array` if the key is not valid UTF-8. */
   readonly key: UserKey;
   /** What the key holds. Only Redis clients create lists. */
   readonly type: KeyType;
@@ -385,6 +385,35 @@ export class Bucket<V> implements SingleKeyOps<V> {
   }
 
   /**
+   * Iterates over tuple keys that have the same first part, in order. The cost depends on the keys
+   * returned, not on the size of the bucket. A `cas` bucket has no ranges.
+   *
+   * Each key is returned at most once, with a value that a `get` with the same `r` could return.
+   * The range is not a snapshot: keys that are written or deleted meanwhile may or may not appear.
+   *
+   * @example
+   * ```ts
+   * await orders.put(["ada", 17], order);
+   * const newest = await orders.range({ prefix: ["ada"], reverse: true, limit: 20 }).toArray();
+   * ```
+   */
+  range(options: RangeOptions): TupleRange<V> {
+    return new TupleRange<V>(
+      {
+        bucket: this.name,
+        ref: (prefix) => this.#ref(prefix),
+        resolve: (siblings, key) => {
+          const used = this.#merge === undefined ? siblings.slice(0, 1) : siblings;
+          const values = used.map((value) => decodeWith(this.#codec, value, key));
+          return this.#fold(values, key) as V;
+        },
+        get: (key, getOptions) => this.#valueOf(key, getOptions),
+      },
+      options,
+    );
+  }
+
+  /**
    * Iterates over the keys and values of the bucket, in no particular order.
    *
    * A key that exists during the whole scan is returned exactly once, with the value that `get`
@@ -499,6 +528,11 @@ export class Bucket<V> implements SingleKeyOps<V> {
       const problem = "counter, set, map and sortedSet return a handle and take only a key";
       const hint = "Use put(key, value) to store a value, or call a method of the handle";
       throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
+    }
+    if (shape !== "text" && isTupleKey(key)) {
+      const hint =
+        "Use a plain key, or store each member under a tuple key and read them as a range";
+      throw new GrammeError("INVALID_ARGUMENT", "a collection cannot have a tuple key", { hint });
     }
     return new CollectionHandle({ ...this.#ref(key), shape });
   }

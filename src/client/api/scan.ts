@@ -2,7 +2,7 @@
  * The iterator behind `Bucket.scan` and `Bucket.keys`. It fetches pages of keys from `KeyPages` on
  * demand and tracks a resumable cursor.
  */
-import { binaryToBytes, bytesToBinary, fromBinary, toBinary } from "../../core/base/utf8.ts";
+import { bytesToBinary, toBinary } from "../../core/base/utf8.ts";
 import type { Level } from "../../core/protocol/requests.ts";
 import type { KeyType } from "../../core/model/crdt/data-type.ts";
 import type { Key } from "../../core/model/ring/key.ts";
@@ -17,12 +17,12 @@ import {
   invalidOption,
 } from "../request/call-options.ts";
 import { GrammeError } from "../request/gramme-error.ts";
-import type { UserKey } from "../request/user-key.ts";
+import type { PlainKey } from "../request/user-key.ts";
 
 /** Options for {@link Bucket.scan} and {@link Bucket.keys}. */
 export interface ScanOptions {
-  /** Returns only keys that start with this prefix. */
-  readonly prefix?: UserKey | undefined;
+  /** Returns only keys that start with this prefix, and tuple keys whose first part does. */
+  readonly prefix?: PlainKey | undefined;
   /** The maximum number of items to return. */
   readonly limit?: number | undefined;
   /** Resumes from the {@link Scan.cursor} of an earlier scan of this bucket. */
@@ -164,13 +164,6 @@ export class Scan<Item> implements AsyncIterable<Item> {
     const remainingTypes = types && { types: types.filter((_, at) => isRemaining(keys[at]!)) };
     return { keys: keys.filter(isRemaining), ...remainingTypes, next };
   }
-}
-
-/** Returns the key as a string if it is valid UTF-8, and otherwise as bytes. `get` accepts both. */
-export function toUserKey(key: Key): UserKey {
-  const binary = userKeyOf(key);
-  const text = fromBinary(binary);
-  return toBinary(text) === binary ? text : binaryToBytes(binary);
 }
 
 function scanError({ failure }: ScanFailure): GrammeError {

@@ -10,15 +10,14 @@ import { aborted } from "../request/call.ts";
 import type { GetOptions } from "../request/call-options.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import type { ChangeFeedSource } from "./change-feed.ts";
-import { toUserKey } from "./scan.ts";
-import { toFullKey, type UserKey } from "../request/user-key.ts";
+import { type PlainKey, toFullKey, toUserKey, type UserKey } from "../request/user-key.ts";
 
 /**
  * Options for {@link Bucket.watch}. Read options apply to each read, and `signal` ends the watch.
  */
 export interface WatchOptions extends GetOptions {
-  /** Watches only keys that start with this prefix. */
-  readonly prefix?: UserKey | undefined;
+  /** Watches only keys that start with this prefix, and tuple keys whose first part does. */
+  readonly prefix?: PlainKey | undefined;
 }
 
 /** An event of a {@link Watch}: either a changed key or a gap in the notifications. */

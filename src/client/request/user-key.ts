@@ -1,19 +1,31 @@
 /** Validates the keys that callers pass, and converts them to the core's "bucket/key" form. */
-import { bytesToBinary, toBinary } from "../../core/base/utf8.ts";
+import { binaryToBytes, bytesToBinary, fromBinary, toBinary } from "../../core/base/utf8.ts";
 import type { Key } from "../../core/model/ring/key.ts";
-import { checkKey } from "../../core/model/ring/key.ts";
+import { checkKey, kindOf, userKeyOf } from "../../core/model/ring/key.ts";
+import { checkTuple, tupleKeyOf, tupleOf } from "../../core/model/ring/tuple.ts";
 import { GrammeError } from "./gramme-error.ts";
 
 /**
  * A key of 1 to 4,096 bytes. A string stands for its UTF-8 bytes, so `"né"` and
  * `Uint8Array.of(0x6e, 0xc3, 0xa9)` are the same key.
  */
-export type UserKey = string | Uint8Array;
+export type PlainKey = string | Uint8Array;
+
+/**
+ * A key with several parts, such as `["ada", 17]`, of at most 1,024 encoded bytes. The first part
+ * selects the replicas. Keys with the same first part are sorted by the others: numbers by value,
+ * then strings by their UTF-8 bytes, then byte arrays. `["ada"]` and `"ada"` are different keys.
+ */
+export type TupleKey = readonly (string | number | Uint8Array)[];
+
+/** A plain key or a tuple key. */
+export type UserKey = PlainKey | TupleKey;
 
 const LONE_SURROGATE = /\p{Surrogate}/u;
 
 /** Throws `INVALID_ARGUMENT` if the bucket name or the key is invalid. */
 export function toFullKey(bucket: string, userKey: UserKey): Key {
+  if (isTupleKey(userKey)) return toTupleKey(bucket, userKey);
   const binary = binaryOf(userKey);
   const problem = checkKey(bucket, binary);
   // Both parts were just validated. `keyOf` would validate them again on every call.
@@ -21,7 +33,25 @@ export function toFullKey(bucket: string, userKey: UserKey): Key {
   throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Use a valid key and bucket name" });
 }
 
-function binaryOf(userKey: UserKey): string {
+export function isTupleKey(userKey: UserKey): userKey is TupleKey {
+  return Array.isArray(userKey);
+}
+
+/** Returns a plain key as a string if it is valid UTF-8, and otherwise as bytes. */
+export function toUserKey(key: Key): UserKey {
+  if (kindOf(key) === "tuple") return tupleOf(key);
+  const binary = userKeyOf(key);
+  const text = fromBinary(binary);
+  return toBinary(text) === binary ? text : binaryToBytes(binary);
+}
+
+function toTupleKey(bucket: string, tuple: TupleKey): Key {
+  const problem = checkTuple(bucket, tuple);
+  if (problem === undefined) return tupleKeyOf(bucket, tuple);
+  throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Use a valid key and bucket name" });
+}
+
+function binaryOf(userKey: PlainKey): string {
   if (typeof userKey === "string") {
     const binary = toBinary(userKey);
     if (binary === userKey || !LONE_SURROGATE.test(userKey)) return binary;
@@ -29,6 +59,6 @@ function binaryOf(userKey: UserKey): string {
     throw new GrammeError("INVALID_ARGUMENT", "the key contains a lone surrogate", { hint });
   }
   if (userKey instanceof Uint8Array) return bytesToBinary(userKey);
-  const hint = "Use a string or a Uint8Array";
+  const hint = "Use a string, a Uint8Array or an array of parts";
   throw new GrammeError("INVALID_ARGUMENT", `a key cannot have type ${typeof userKey}`, { hint });
 }

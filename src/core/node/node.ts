@@ -232,6 +232,9 @@ export class Node {
       case "read":
         this.background.onClientOperation(now);
         return this.#handler.onRead(from, message);
+      case "range-read":
+        this.background.onClientOperation(now);
+        return this.#handler.onRangeRead(from, message);
       case "digest-match":
         return this.#coordinator.onDigestMatch(now, from, message.id);
       case "read-response":

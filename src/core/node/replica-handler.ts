@@ -21,6 +21,7 @@ import type { DropReason } from "../protocol/events.ts";
 import {
   type HintMessage,
   type HintReadMessage,
+  type RangeReadMessage,
   type ReadMessage,
   type ReadRepairMessage,
   type WriteMessage,
@@ -77,14 +78,10 @@ export class ReplicaHandler {
   }
 
   onRead(from: NodeId, message: ReadMessage): void {
-    const { id, epoch, remainingMs, key, digestHigh, digestLow } = message;
-    const { hasExpired, replica, effects } = this.#deps;
-    if (hasExpired(remainingMs)) return this.#drop(from, "expired");
+    const { id, key, digestHigh, digestLow } = message;
+    const { replica, effects } = this.#deps;
     const partition = this.#partitionOf(key);
-    if (this.#bufferIfEarly(from, partition, message)) return;
-    const error = this.#placementError(partition, epoch);
-    if (error !== undefined) return this.#reject(from, id, error);
-    if (this.#deps.isRefilling(partition)) return this.#reject(from, id, "refilling");
+    if (!this.#admitRead(from, partition, message)) return;
     const digest = replica.digest(partition, key);
     if (digest === DAMAGED) return this.#reject(from, id, "damaged");
     if (digest.high === digestHigh && digest.low === digestLow) {
@@ -93,6 +90,18 @@ export class ReplicaHandler {
     const bytes = replica.recordBytes(partition, key);
     if (bytes === DAMAGED) return this.#reject(from, id, "damaged");
     effects.send(from, readResponse(id, bytes ?? new Uint8Array(0)));
+  }
+
+  onRangeRead(from: NodeId, message: RangeReadMessage): void {
+    const { id, key, query, wallMs, digestHigh, digestLow } = message;
+    const { replica, effects } = this.#deps;
+    const partition = this.#partitionOf(key);
+    if (!this.#admitRead(from, partition, message)) return;
+    const local = replica.page({ partition, key }, query, wallMs);
+    if (local === DAMAGED) return this.#reject(from, id, "damaged");
+    const { page, digest } = local;
+    const isSame = digest.high === digestHigh && digest.low === digestLow;
+    effects.send(from, isSame ? digestMatch(id) : readResponse(id, page.encode()));
   }
 
   onReadRepair(from: NodeId, message: ReadRepairMessage): void {
@@ -150,6 +159,20 @@ export class ReplicaHandler {
     return this.#early.take(this.#deps.now());
   }
 
+  /** Returns false if the read was dropped, buffered or rejected. */
+  #admitRead(from: NodeId, partition: number, message: ReadMessage | RangeReadMessage): boolean {
+    if (this.#deps.hasExpired(message.remainingMs)) {
+      this.#drop(from, "expired");
+      return false;
+    }
+    if (this.#bufferIfEarly(from, partition, message)) return false;
+    const problem =
+      this.#placementError(partition, message.epoch) ??
+      (this.#deps.isRefilling(partition) ? "refilling" : undefined);
+    if (problem !== undefined) this.#reject(from, message.id, problem);
+    return problem === undefined;
+  }
+
   #partitionOf(key: Key): number {
     return this.#deps.layout().partitioner.of(key);
   }
@@ -197,6 +220,7 @@ export class ReplicaHandler {
 type PartitionMessage =
   | WriteMessage
   | ReadMessage
+  | RangeReadMessage
   | ReadRepairMessage
   | HintMessage
   | HintReadMessage;

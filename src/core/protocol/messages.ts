@@ -7,6 +7,7 @@
  *        │◀─────────────────────── write-ack ─│
  *        │── read (digest) ──────────────────▶│  compares the digest with its own
  *        │◀──── digest-match │ read-response ─│  returns the record only if it differs
+ *        │── range-read (digest) ────────────▶│  like read, for a page of rows
  *        │── read-repair (record) ───────────▶│  merges it; there is no response
  *        │                                 fallback
  *        │── hint (delta, target) ───────────▶│  stores it for the target; returns write-ack
@@ -34,6 +35,7 @@
 import type { Key } from "../model/ring/key.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { Outcome } from "./outcomes.ts";
+import type { RangeQuery } from "./range.ts";
 import type { ClientRequest } from "./requests.ts";
 
 export interface Hello {
@@ -102,6 +104,14 @@ export interface ReadMessage {
   readonly digestLow: number;
 }
 
+/** Reads a page of the keys that start with `key`. The digest is that of the coordinator's page. */
+export interface RangeReadMessage extends Omit<ReadMessage, "kind"> {
+  readonly kind: "range-read";
+  /** Rows that have expired at this time do not count toward the limit. */
+  readonly wallMs: number;
+  readonly query: RangeQuery;
+}
+
 export interface DigestMatch {
   readonly kind: "digest-match";
   readonly id: number;
@@ -110,7 +120,7 @@ export interface DigestMatch {
 export interface ReadResponse {
   readonly kind: "read-response";
   readonly id: number;
-  /** An encoded record. It is empty if the replica does not have the key. */
+  /** An encoded record. It is empty if the key is absent. A `range-read` gets a page instead. */
   readonly record: Uint8Array;
 }
 
@@ -200,6 +210,7 @@ export type ReplicationMessage =
   | WriteMessage
   | WriteAck
   | ReadMessage
+  | RangeReadMessage
   | DigestMatch
   | ReadResponse
   | RejectedMessage

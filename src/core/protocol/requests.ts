@@ -9,13 +9,13 @@ import { EMPTY_BYTES } from "../base/bytes.ts";
 
 /**
  * `query` reads parts of a collection and `mutate` updates them. The request's `value` encodes the
- * query or mutation; see `model/crdt/`.
+ * query or mutation; see `model/crdt/`. `range` reads tuple keys in order; see `range.ts`.
  */
-export type OperationKind = "get" | "put" | "delete" | "query" | "mutate";
+export type OperationKind = "get" | "put" | "delete" | "query" | "mutate" | "range";
 
 /** Whether the operation has no side effects, so that it can be retried on any node. */
 export function isReadOnly(operation: OperationKind): boolean {
-  return operation === "get" || operation === "query";
+  return operation === "get" || operation === "query" || operation === "range";
 }
 
 /**

@@ -56,6 +56,7 @@ export const FRAME_KIND = {
 
   clientRequest: 32,
   clientResponse: 33,
+  rangeRead: 34,
 
   membershipEnvelope: 40,
   antiEntropyEnvelope: 41,

@@ -122,6 +122,7 @@ const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
   rejected: messageReencoder(FRAME_KIND.rejected),
   repair: messageReencoder(FRAME_KIND.repair),
   hint: messageReencoder(FRAME_KIND.hint),
+  rangeRead: messageReencoder(FRAME_KIND.rangeRead),
   hintReadRequest: messageReencoder(FRAME_KIND.hintReadRequest),
   writeInGcEpoch: messageReencoder(FRAME_KIND.writeInGcEpoch),
   repairInGcEpoch: messageReencoder(FRAME_KIND.repairInGcEpoch),

@@ -17,6 +17,7 @@ import { casEnvelope } from "../consensus/cas/messages.ts";
 import { PING } from "../kademlia/messages.ts";
 import { overlayIdOfNode } from "../kademlia/overlay-id.ts";
 import { withPause } from "../model/ring/change-steps.ts";
+import { tupleKeyOf } from "../model/ring/tuple.ts";
 import { keyOf } from "../model/ring/key.ts";
 import { Layout } from "../model/ring/layout.ts";
 import { nodeId } from "../model/ring/node-id.ts";
@@ -91,6 +92,15 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   ["hint-in-era", messages.hint(ID, 300, 7, 987, nodeId("n1"), KEY, BYTES)],
   ["write-rows", messages.write(ID, 300, 0, 987, KEY, BYTES, MORE_ROWS)],
   ["hint-rows", messages.hint(ID, 300, 7, 987, nodeId("n1"), KEY, BYTES, MORE_ROWS)],
+  [
+    "range-read",
+    {
+      ...messages.read(7, 1, 0, tupleKeyOf("b", ["a"]), { high: 2, low: 3 }),
+      kind: "range-read",
+      wallMs: 5,
+      query: { from: "\x01", to: "\xff", reverse: true, limit: 20 },
+    },
+  ],
   ["hinted-ask", messages.hintRead(7, 1, 0, nodeId("n1"), KEY)],
   ["ping", messages.ping(7)],
   ["pong", messages.pong(ID)],
@@ -704,6 +714,6 @@ test("golden bytes: every frame kind has a fixture", () => {
 
 test("golden bytes: a new frame kind needs a new protocol version", () => {
   // An older node closes the connection when it receives a frame of an unknown kind.
-  const kindsByVersion = new Map([[1, 53]]);
+  const kindsByVersion = new Map([[1, 54]]);
   assert.equal(Object.keys(FRAME_KIND).length, kindsByVersion.get(PROTOCOL_MAX));
 });

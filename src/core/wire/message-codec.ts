@@ -4,6 +4,7 @@
  *
  *     write          │ id u64 │ epoch │ remainingMs │ key │ delta … │
  *     read           │ id u64 │ epoch │ remainingMs │ key │ digestHigh u32 │ digestLow u32 │
+ *     range-read     │ the fields of read │ wallMs │ query … │
  *     read-response  │ id u64 │ record … │
  *     write-ack      │ id u64 │                     also digest-match, ping and pong
  *     rejected       │ id u64 │ reason u8 │ epoch │
@@ -37,6 +38,7 @@ import {
   LAYOUT_REQUEST,
 } from "../cluster/rebalance/messages.ts";
 import type { CasEnvelope } from "../consensus/cas/messages.ts";
+import { kindOf } from "../model/ring/key.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { Message } from "../node/messages.ts";
 import { readBytes, readName, readRest } from "../protocol/field-codec.ts";
@@ -51,6 +53,7 @@ import {
   type HintReadMessage,
   type PingMessage,
   type PongMessage,
+  type RangeReadMessage,
   type ReadMessage,
   type RejectedMessage,
   type ReadRepairMessage,
@@ -65,6 +68,7 @@ import {
   pong,
   REJECT_REASONS,
 } from "../protocol/messages.ts";
+import { decodeRangeQuery, encodeRangeQuery } from "../protocol/range.ts";
 import type { AntiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
 import type { GcEnvelope } from "../replication/tombstone-gc/messages.ts";
 import { readAntiEntropy, writeAntiEntropy } from "./anti-entropy-codec.ts";
@@ -83,6 +87,7 @@ export function encodeMessage(writer: ByteWriter, message: Message): void {
     case "write-ack":
       return encodeId(writer, FRAME_KIND.writeAck, message.id);
     case "read":
+    case "range-read":
       return encodeRead(writer, message);
     case "digest-match":
       return encodeId(writer, FRAME_KIND.digestMatch, message.id);
@@ -151,6 +156,8 @@ export function decodeMessage(
       return decodeWriteAck(reader);
     case FRAME_KIND.read:
       return decodeRead(reader);
+    case FRAME_KIND.rangeRead:
+      return decodeRangeRead(reader);
     case FRAME_KIND.digestMatch:
       return decodeDigestMatch(reader);
     case FRAME_KIND.readResponse:
@@ -272,25 +279,42 @@ function decodePong(reader: ByteReader): PongMessage | undefined {
   return reader.finished ? pong(id) : undefined;
 }
 
-function encodeRead(writer: ByteWriter, message: ReadMessage): void {
-  const frame = beginFrame(writer, FRAME_KIND.read);
+function encodeRead(writer: ByteWriter, message: ReadMessage | RangeReadMessage): void {
+  const isRange = message.kind === "range-read";
+  const frame = beginFrame(writer, isRange ? FRAME_KIND.rangeRead : FRAME_KIND.read);
   writer.u64(message.id);
   writer.varint(message.epoch);
   writer.varint(Math.ceil(message.remainingMs));
   writeKey(writer, message.key);
   writer.u32(message.digestHigh);
   writer.u32(message.digestLow);
+  if (isRange) {
+    writer.varint(message.wallMs);
+    writer.raw(encodeRangeQuery(message.query));
+  }
   endFrame(writer, frame);
 }
 
 function decodeRead(reader: ByteReader): ReadMessage | undefined {
+  const message = readReadFields(reader);
+  return reader.finished ? message : undefined;
+}
+
+function decodeRangeRead(reader: ByteReader): RangeReadMessage | undefined {
+  const fields = readReadFields(reader);
+  const wallMs = reader.varint();
+  const query = decodeRangeQuery(readRest(reader));
+  if (!reader.finished || query === undefined || kindOf(fields.key) !== "tuple") return undefined;
+  return { ...fields, kind: "range-read", wallMs, query };
+}
+
+function readReadFields(reader: ByteReader): ReadMessage {
   const id = reader.u64();
   const epoch = reader.varint();
   const remainingMs = reader.varint();
   const key = readKey(reader);
   const digestHigh = reader.u32();
   const digestLow = reader.u32();
-  if (!reader.finished) return undefined;
   return { kind: "read", id, epoch, remainingMs, key, digestHigh, digestLow };
 }
 

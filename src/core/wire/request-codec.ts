@@ -29,6 +29,7 @@ const OPERATIONS = [
   "delete",
   "query",
   "mutate",
+  "range",
 ] as const satisfies readonly OperationKind[];
 const MODES = [
   "overwrite",

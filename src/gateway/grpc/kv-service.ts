@@ -8,6 +8,7 @@ import { GrammeError } from "../../client/request/gramme-error.ts";
 import type { Scan } from "../../client/api/scan.ts";
 import type { UserKey } from "../../client/request/user-key.ts";
 import { fencingTokenOf } from "../../client/request/version.ts";
+import { TUPLE_BYTES_MAX } from "../../core/model/ring/tuple.ts";
 import type { GatewayBackend } from "../backend/gateway-backend.ts";
 import {
   bucketFor,
@@ -24,15 +25,15 @@ import type {
   GetRequest,
   KV,
   PutRequest,
+  RangeRequest,
   ScanRequest,
-  ScanResponseSchema,
   WatchRequest,
   WatchResponseSchema,
 } from "./generated/gramme/v1/kv_pb.ts";
+import { keyFields, type ProtoKey, keyFrom, tupleFrom } from "./keys.ts";
 import type { DeleteReply, GetReply, PutReply } from "./fast-path-encoder.ts";
 
-interface ScanEntry {
-  readonly key: Uint8Array;
+interface ScanEntry extends ProtoKey {
   readonly value?: Uint8Array;
 }
 
@@ -48,11 +49,14 @@ export class KvService {
   }
 
   readonly get = async (
-    { bucket, key, options }: GetRequest,
+    { bucket, key, tuple, options }: GetRequest,
     scope: GrpcCallContext,
   ): Promise<GetReply> => {
     const from = bucketFor(this.#backend, { bucket, options }, scope);
-    const { values, context, receipt } = await from.getSiblings(key, toCallOptions(options, scope));
+    const { values, context, receipt } = await from.getSiblings(
+      keyFrom(key, tuple),
+      toCallOptions(options, scope),
+    );
     const token = from.mode === "cas" ? fencingTokenOf(context.bytes) : undefined;
     return {
       values: [...values],
@@ -63,7 +67,7 @@ export class KvService {
   };
 
   readonly put = async (
-    { bucket, key, value, context: seen, ifAbsent, ttlMs, options }: PutRequest,
+    { bucket, key, tuple, value, context: seen, ifAbsent, ttlMs, options }: PutRequest,
     scope: GrpcCallContext,
   ): Promise<PutReply> => {
     const into = bucketFor(this.#backend, { bucket, options }, scope);
@@ -73,17 +77,21 @@ export class KvService {
       ttlOption(ttlMs),
       ifAbsent ? { ifAbsent } : {},
     );
-    const { context, receipt, fencingToken = 0 } = await into.put(key, value, callOptions);
+    const {
+      context,
+      receipt,
+      fencingToken = 0,
+    } = await into.put(keyFrom(key, tuple), value, callOptions);
     return { context: context.bytes, receipt, fencingToken: BigInt(fencingToken) };
   };
 
   readonly delete = async (
-    { bucket, key, context, options }: DeleteRequest,
+    { bucket, key, tuple, context, options }: DeleteRequest,
     scope: GrpcCallContext,
   ): Promise<DeleteReply> => {
     const from = bucketFor(this.#backend, { bucket, options }, scope);
     const callOptions = { ...toCallOptions(options, scope), ...contextOption(context) };
-    return { existed: await from.delete(key, callOptions) };
+    return { existed: await from.delete(keyFrom(key, tuple), callOptions) };
   };
 
   readonly batch: ServiceImpl<typeof KV>["batch"] = async (
@@ -98,28 +106,23 @@ export class KvService {
     return { results: (await into.batch(items.map(toBatchItem), callOptions)).map(toBatchResult) };
   };
 
-  /**
-   * Always ends with a final message, even one without entries. Its token is empty if the scan is
-   * complete.
-   */
-  async *scan(
-    request: ScanRequest,
-    scope: GrpcCallContext,
-  ): AsyncGenerator<MessageInitShape<typeof ScanResponseSchema>> {
+  async *scan(request: ScanRequest, scope: GrpcCallContext): AsyncGenerator<EntryPage> {
     const from = bucketFor(this.#backend, request, scope);
-    const scan = scanOf(from, request, allowManyListeners(scope));
-    let entries: ScanEntry[] = [];
-    let bytes = 0;
-    for await (const item of scan) {
-      const entry = toEntry(item);
-      entries.push(entry);
-      bytes += entry.key.length + (entry.value?.length ?? 0);
-      if (entries.length < PAGE_ENTRIES && bytes < PAGE_BYTES) continue;
-      yield { entries, nextPageToken: scan.isDone ? "" : scan.cursor };
-      entries = [];
-      bytes = 0;
-    }
-    yield { entries, nextPageToken: scan.isDone ? "" : scan.cursor };
+    yield* pagesOf(scanOf(from, request, allowManyListeners(scope)));
+  }
+
+  async *range(request: RangeRequest, scope: GrpcCallContext): AsyncGenerator<EntryPage> {
+    const { prefix, start, end, reverse, limit, pageToken, options } = request;
+    const range = bucketFor(this.#backend, request, scope).range({
+      prefix: tupleFrom(prefix),
+      start: tupleFrom(start),
+      end: tupleFrom(end),
+      reverse,
+      limit: limit === 0 ? undefined : limit,
+      cursor: pageToken === "" ? undefined : pageToken,
+      ...toCallOptions(options, scope),
+    });
+    yield* pagesOf(range);
   }
 
   async *watch(
@@ -139,6 +142,32 @@ export class KvService {
 }
 
 type ScanItem = UserKey | { readonly key: UserKey; readonly value: Uint8Array };
+
+interface EntryPage {
+  readonly entries: ScanEntry[];
+  readonly nextPageToken: string;
+}
+
+/**
+ * Always ends with a final message, even one without entries. Its token is empty if the listing is
+ * complete.
+ */
+async function* pagesOf(
+  listing: AsyncIterable<ScanItem> & Pick<Scan<ScanItem>, "isDone" | "cursor">,
+): AsyncGenerator<EntryPage> {
+  let entries: ScanEntry[] = [];
+  let bytes = 0;
+  for await (const item of listing) {
+    const entry = toEntry(item);
+    entries.push(entry);
+    bytes += (entry.key?.length ?? TUPLE_BYTES_MAX) + (entry.value?.length ?? 0);
+    if (listing.isDone || (entries.length < PAGE_ENTRIES && bytes < PAGE_BYTES)) continue;
+    yield { entries, nextPageToken: listing.cursor };
+    entries = [];
+    bytes = 0;
+  }
+  yield { entries, nextPageToken: listing.isDone ? "" : listing.cursor };
+}
 
 function scanOf(
   from: Bucket<Uint8Array>,
@@ -176,16 +205,15 @@ function scanRange({
 }
 
 function toEntry(listed: ScanItem): ScanEntry {
-  if (typeof listed === "string") return { key: Buffer.from(listed) };
-  if (listed instanceof Uint8Array) return { key: listed };
-  const { key, value } = listed;
-  return { key: typeof key === "string" ? Buffer.from(key) : key, value };
+  if (typeof listed === "string" || !("value" in listed)) return keyFields(listed);
+  return { ...keyFields(listed.key), value: listed.value };
 }
 
 function toBatchItem(
-  { key, context, operation }: ProtoBatchItem,
+  { key: plain, tuple, context, operation }: ProtoBatchItem,
   index: number,
 ): BatchItem<Uint8Array> {
+  const key = keyFrom(plain, tuple);
   const seen = contextOption(context);
   if (operation.case === "put") return { type: "put", key, value: operation.value, ...seen };
   if (operation.case === "delete") return { type: "delete", key, ...seen };

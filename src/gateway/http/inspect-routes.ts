@@ -15,6 +15,7 @@ import type { BucketsDocument, InspectedKey } from "./key-documents.ts";
 import { compareCopies } from "./replica-copies.ts";
 import {
   bucketParam,
+  keyParam,
   KEY_PARAMETERS,
   MODE,
   parseCallOptions,
@@ -55,7 +56,7 @@ export const INSPECT_ROUTES: readonly Route[] = [
     parameters: [...KEY_PARAMETERS, MODE],
     responses: okResponse("The copies, starting with the preferred coordinator's"),
     handle: async (request, { access, rows }) => {
-      const key = keyParam(request);
+      const key = fullKeyParam(request);
       if (access !== undefined) assertReadable(access, key);
       const isCas = request.query["mode"] === "cas";
       return jsonResponse({ replicas: await compareCopies(rows, key, isCas) });
@@ -81,7 +82,7 @@ async function listBuckets(ctx: RouteContext): Promise<BucketsDocument> {
 async function inspectKey(request: RouteRequest, ctx: RouteContext): Promise<InspectedKey> {
   const { mode, options } = parseCallOptions(request);
   const checked = checkOptions("get", options);
-  const ref = { scope: ctx.scope, mode, key: keyParam(request) };
+  const ref = { scope: ctx.scope, mode, key: fullKeyParam(request) };
   if (ref.scope.backend.isOverlay) {
     throw new WrongNodeKindError("a Kademlia overlay node cannot inspect keys");
   }
@@ -98,8 +99,8 @@ async function inspectKey(request: RouteRequest, ctx: RouteContext): Promise<Ins
   return { ...contents, context: new Context(read.context).toString() };
 }
 
-function keyParam(request: RouteRequest): Key {
-  return toFullKey(bucketParam(request), request.pathParams["key"]!);
+function fullKeyParam(request: RouteRequest): Key {
+  return toFullKey(bucketParam(request), keyParam(request));
 }
 
 function okResponse(description: string): Route["responses"] {

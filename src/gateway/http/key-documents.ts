@@ -3,6 +3,11 @@
 /** A key or value in a JSON document: a string if it is valid UTF-8, otherwise base64. */
 export type TextOrBytes = string | { readonly base64: string };
 
+/** A listed key: a plain key, or the parts of a tuple key. */
+export type KeyFields =
+  | { readonly key: TextOrBytes }
+  | { readonly tuple: readonly (TextOrBytes | number)[] };
+
 /** The response of `GET /v1/buckets`. */
 export interface BucketsDocument {
   /** A name appears twice if it has both `cas` keys and other keys. */

@@ -7,6 +7,7 @@ import {
   IF_NONE_MATCH,
   KEY_PARAMETERS,
   bucketParam,
+  keyParam,
   parseCallOptions,
   READ_QUORUM,
   READ_PARAMETERS,
@@ -77,7 +78,7 @@ async function get(request: RouteRequest, ctx: RouteContext): Promise<HttpRespon
   const { mode, options } = parseCallOptions(request);
   const found = await ctx
     .bucket(bucketParam(request), mode)
-    .getSiblings(request.pathParams["key"]!, options);
+    .getSiblings(keyParam(request), options);
   const headers = responseHeaders(mode, found);
   const { values } = found;
   const [newest] = values;
@@ -93,18 +94,14 @@ async function put(request: RouteRequest, ctx: RouteContext): Promise<HttpRespon
   const bucket = ctx.bucket(bucketParam(request), mode);
   const preconditions = parsePreconditions(request);
   const value = await request.body();
-  const stored = await bucket.put(
-    request.pathParams["key"]!,
-    value,
-    Object.assign(options, preconditions),
-  );
+  const stored = await bucket.put(keyParam(request), value, Object.assign(options, preconditions));
   return { status: 204, headers: responseHeaders(mode, stored) };
 }
 
 async function remove(request: RouteRequest, ctx: RouteContext): Promise<HttpResponse> {
   const { mode, options } = parseCallOptions(request);
   const bucket = ctx.bucket(bucketParam(request), mode);
-  const existed = await bucket.delete(request.pathParams["key"]!, {
+  const existed = await bucket.delete(keyParam(request), {
     ...options,
     ...parsePreconditions(request),
   });

@@ -3,7 +3,7 @@ import { layoutView } from "../../client/api/layout-view.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
 import { locateKey } from "../../core/node/locate-key.ts";
 import { METRICS_CONTENT_TYPE } from "../../server/telemetry/registry.ts";
-import { bucketParam, KEY_PARAMETERS } from "./request-options.ts";
+import { bucketParam, keyParam, KEY_PARAMETERS } from "./request-options.ts";
 import { jsonResponse, JSON_TYPE } from "./response.ts";
 import type { BodySpec, Route } from "./route.ts";
 
@@ -51,7 +51,7 @@ export const NODE_ROUTES: readonly Route[] = [
     parameters: KEY_PARAMETERS,
     responses: { 200: document("The slot, partition, replicas and fallbacks of the key") },
     handle: (request, { node }) => {
-      const key = toFullKey(bucketParam(request), request.pathParams["key"]!);
+      const key = toFullKey(bucketParam(request), keyParam(request));
       return jsonResponse(locateKey(node.layout(), key));
     },
   },

@@ -9,7 +9,9 @@ import { fencingTokenOf } from "../../client/request/version.ts";
 import type { CallOptions, PutOptions } from "../../client/request/call-options.ts";
 import { Context } from "../../client/request/context.ts";
 import type { Receipt } from "../../client/request/receipt.ts";
-import { bytesToBinary } from "../../core/base/utf8.ts";
+import { parseTuple } from "../../client/request/tuple-json.ts";
+import type { UserKey } from "../../client/request/user-key.ts";
+import { bytesToBinary, utf8Decode } from "../../core/base/utf8.ts";
 import { isTraceparent } from "../../core/base/trace-context.ts";
 import type { WireMode } from "../backend/gateway-backend.ts";
 import { HttpError } from "./http-error.ts";
@@ -22,7 +24,7 @@ const RECEIPT_HEADER = "gramme-receipt";
 const MODES: readonly WireMode[] = ["overwrite", "siblings", "lww", "cas"];
 const LEVELS = ["one", "quorum", "all"];
 
-function query(
+export function query(
   name: string,
   valueType: RouteParameter["valueType"],
   description: string,
@@ -118,6 +120,7 @@ export const KEY_PARAMETERS: readonly RouteParameter[] = [
     valueType: "text",
     description: "The key: 1 to 4096 bytes, percent-encoded (write / as %2F)",
   },
+  query("tuple", "flag", 'Set it if the key is a tuple, written as a JSON array: ["ada",17]'),
   PATH_ENCODING,
 ];
 
@@ -126,12 +129,17 @@ export function bucketParam({ pathParams }: RouteRequest): string {
   return bytesToBinary(pathParams["bucket"]!);
 }
 
+export function keyParam(request: RouteRequest): UserKey {
+  const key = request.pathParams["key"]!;
+  return request.query["tuple"] === true ? parseTuple(utf8Decode(key) ?? "") : key;
+}
+
 /** Returns the bucket mode and the call options of a request. */
 export function parseCallOptions(request: RouteRequest): { mode: WireMode; options: CallOptions } {
   const { mode = "overwrite" } = request.query;
   const options: Record<string, unknown> = {};
   for (const name in request.query) {
-    if (name === "mode" || name === "siblings" || name === "path") continue;
+    if (name === "mode" || name === "siblings" || name === "path" || name === "tuple") continue;
     options[name] = request.query[name];
   }
   const [consistency, traceparent] = [

@@ -1,6 +1,8 @@
 /** The response that a route handler returns, and helpers for JSON bodies. */
 import { isUtf8 } from "node:buffer";
-import type { TextOrBytes } from "./key-documents.ts";
+import { tupleToJson } from "../../client/request/tuple-json.ts";
+import { isTupleKey, type UserKey } from "../../client/request/user-key.ts";
+import type { KeyFields, TextOrBytes } from "./key-documents.ts";
 
 export interface HttpResponse {
   readonly status: number;
@@ -21,6 +23,10 @@ export function jsonResponse(document: unknown, status = 200): HttpResponse {
 /** Encodes bytes for a JSON document. */
 export function base64Of(value: Uint8Array): string {
   return Buffer.from(value.buffer, value.byteOffset, value.length).toString("base64");
+}
+
+export function keyFields(key: UserKey): KeyFields {
+  return isTupleKey(key) ? { tuple: tupleToJson(key) } : { key: textOrBytes(key) };
 }
 
 export function textOrBytes(value: string | Uint8Array): TextOrBytes {

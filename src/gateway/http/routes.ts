@@ -6,6 +6,7 @@ import { INSPECT_ROUTES } from "./inspect-routes.ts";
 import { KV_ROUTES } from "./kv-routes.ts";
 import { NODE_ROUTES } from "./node-routes.ts";
 import { openApi } from "./openapi.ts";
+import { RANGE_ROUTE } from "./range-route.ts";
 import type { Route } from "./route.ts";
 import { SCAN_ROUTE } from "./scan-route.ts";
 import { ADMIN_ROUTES } from "./admin-routes.ts";
@@ -14,6 +15,7 @@ import { WATCH_ROUTE } from "./watch-route.ts";
 export const ROUTES: readonly Route[] = [
   ...KV_ROUTES,
   SCAN_ROUTE,
+  RANGE_ROUTE,
   ...INSPECT_ROUTES,
   WATCH_ROUTE,
   BATCH_ROUTE,

@@ -4,14 +4,9 @@
  *     {"key":"ada","value":"1815"}
  *     {"key":{"base64":"AP8="},"value":{"base64":"AAEC"}}
  *     {"key":"tags","type":"set"}
+ *     {"tuple":["ada",17],"value":"tea"}
  *     {"next":null}
- *
- * The status cannot change once the response has started, so a later error is reported in the final
- * line. A response without a final line was truncated.
  */
-import type { Scan } from "../../client/api/scan.ts";
-import { GrammeError } from "../../client/request/gramme-error.ts";
-import { errorDocument } from "./http-error.ts";
 import {
   BUCKET,
   bucketParam,
@@ -20,10 +15,10 @@ import {
   PREFIX,
   READ_PARAMETERS,
 } from "./request-options.ts";
-import { type HttpResponse, textOrBytes } from "./response.ts";
+import { LISTING, listingResponse } from "./listing.ts";
+import { type HttpResponse, keyFields, textOrBytes } from "./response.ts";
 import type { RouteRequest, RouteParameter, Route, RouteContext } from "./route.ts";
 
-const LINES = "application/x-ndjson";
 const PARAMETERS: readonly RouteParameter[] = [
   PREFIX,
   { name: "limit", in: "query", valueType: "number", description: "Maximum number of entries" },
@@ -49,7 +44,7 @@ export const SCAN_ROUTE: Route = {
   description: "Lists the keys and values of a bucket, in unspecified order",
   parameters: [BUCKET, PATH_ENCODING, ...PARAMETERS, ...READ_PARAMETERS],
   responses: {
-    200: { type: LINES, description: "One JSON object per line; the last line has `next`" },
+    200: LISTING,
   },
   handle: scan,
 };
@@ -57,41 +52,9 @@ export const SCAN_ROUTE: Route = {
 async function scan(request: RouteRequest, ctx: RouteContext): Promise<HttpResponse> {
   const { mode, options } = parseCallOptions(request);
   const found = ctx.bucket(bucketParam(request), mode).entries({ values: true, ...options });
-  const chunks = lines(found, ({ key, type, value }) => ({
-    key: textOrBytes(key),
+  return listingResponse(found, ({ key, type, value }) => ({
+    ...keyFields(key),
     type: type === "value" ? undefined : type,
     value: value && textOrBytes(value),
   }));
-  // Fetch the first line before responding, so that an early failure gets an error status.
-  const first = await chunks.next();
-  return { status: 200, type: LINES, chunks: withFirst(first.value ?? "", chunks) };
-}
-
-async function* lines<Item>(
-  found: Scan<Item>,
-  documentOf: (item: Item) => object,
-): AsyncGenerator<string, void> {
-  let hasStarted = false;
-  try {
-    for await (const item of found) {
-      yield lineOf(documentOf(item));
-      hasStarted = true;
-    }
-    yield lineOf({ next: found.isDone ? null : found.cursor });
-  } catch (error) {
-    if (!hasStarted || !GrammeError.is(error)) throw error;
-    yield lineOf({ error: errorDocument(error), next: found.isDone ? null : found.cursor });
-  }
-}
-
-async function* withFirst(
-  first: string,
-  rest: AsyncGenerator<string, void>,
-): AsyncGenerator<string, void> {
-  yield first;
-  yield* rest;
-}
-
-function lineOf(document: object): string {
-  return `${JSON.stringify(document)}\n`;
 }

@@ -8,7 +8,7 @@
  */
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import type { Watch } from "../../client/api/watch.ts";
-import { textOrBytes } from "./response.ts";
+import { keyFields, textOrBytes } from "./response.ts";
 import {
   BUCKET,
   bucketParam,
@@ -52,7 +52,7 @@ async function* events(watch: Watch<Uint8Array>): AsyncGenerator<string, void> {
       if (event.type === "gap") yield eventOf("gap", {});
       else {
         const value = event.value === undefined ? null : textOrBytes(event.value);
-        yield eventOf("change", { key: textOrBytes(event.key), value });
+        yield eventOf("change", { ...keyFields(event.key), value });
       }
     }
   } catch (error) {

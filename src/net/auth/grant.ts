@@ -7,6 +7,8 @@
  *     monitor                  read status and metrics
  *     admin                    monitor, and manage the layout, hints and repair
  *
+ * A prefix applies to the first part of a tuple key.
+ *
  * Write does not imply read. A mutation, such as incrementing a counter, requires both because its
  * response reveals the stored value. There are no deny rules: anything not granted is forbidden.
  */
@@ -25,6 +27,7 @@ export interface Grant {
 const REQUIRED_PERMISSIONS: Readonly<Record<OperationKind, readonly Permission[]>> = {
   get: ["read"],
   query: ["read"],
+  range: ["read"],
   put: ["write"],
   delete: ["write"],
   mutate: ["read", "write"],

@@ -2,6 +2,8 @@
  * The authorization checks of every port. Each check uses the current state of the token, so
  * revocation, expiry and changed grants apply to open connections.
  */
+import { plainKeyOf } from "../../core/model/ring/key.ts";
+import { prefixSubject } from "../../core/model/ring/tuple.ts";
 import { type Failed, failed } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { allows, formatGrant, type Permission, requiredPermissions } from "./grant.ts";
@@ -32,7 +34,7 @@ export class TokenAccess {
     const token = this.#file.revalidate(this.#presented);
     if (token === undefined) return this.#invalid();
     for (const permission of requiredPermissions(operation)) {
-      if (allows(token.grants, permission, key)) continue;
+      if (allows(token.grants, permission, plainKeyOf(key))) continue;
       return failed(
         "FORBIDDEN",
         `token ${token.name} does not have ${permission} permission for this key; use a token ` +
@@ -46,7 +48,7 @@ export class TokenAccess {
   checkPermission(permission: Permission, prefix = ""): Failed | undefined {
     const token = this.#file.revalidate(this.#presented);
     if (token === undefined) return this.#invalid();
-    if (allows(token.grants, permission, prefix)) return undefined;
+    if (allows(token.grants, permission, prefixSubject(prefix))) return undefined;
     const grant = formatGrant({ permission, prefix });
     const problem =
       prefix === ""

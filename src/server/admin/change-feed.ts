@@ -14,6 +14,7 @@
  */
 import { randomInt } from "node:crypto";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
+import { prefixSubject } from "../../core/model/ring/tuple.ts";
 import { isFailureCode } from "../../core/protocol/outcomes.ts";
 import { isReadOnly } from "../../core/protocol/requests.ts";
 import {
@@ -127,7 +128,7 @@ export class ChangeFeed {
     const items: ChangeFeedItem[] = [];
     for (let bytes = 0; poll.from < end && bytes < RESPONSE_BYTES_MAX; poll.from++) {
       const item = this.#items[poll.from - this.#firstSequence]!;
-      if (!item.topic.startsWith(prefix)) continue;
+      if (!prefixSubject(item.topic).startsWith(prefix)) continue;
       items.push(item);
       bytes += bytesOf(item);
     }

@@ -23,6 +23,7 @@ import { lostWrites } from "./lost-writes.ts";
 import { monotonicIdentity } from "./monotonic-identity.ts";
 import { placement } from "./placement.ts";
 import { fencing } from "./fencing.ts";
+import { ranges } from "./ranges.ts";
 import { registers } from "./registers.ts";
 import { regularReads } from "./regular-reads.ts";
 import { resurrection } from "./resurrection.ts";
@@ -78,3 +79,6 @@ export const ALL_CHECKERS: readonly CheckerFactory[] = [
   retryBudgets,
   conditionalWrites,
 ];
+
+/** The checkers for a run on tuple keys. */
+export const ORDERED_CHECKERS: readonly CheckerFactory[] = [...ALL_CHECKERS, ranges];

@@ -11,23 +11,15 @@
  * later are considered. Operations that overlap a loss are not checked.
  */
 import type { CausalContext } from "../../core/model/causality/context.ts";
-import { descends, EMPTY_CONTEXT, joinContexts } from "../../core/model/causality/context.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import { descends } from "../../core/model/causality/context.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
 import { BaseChecker } from "./base-checker.ts";
-import { hintedCount, minReplicasWritten, readQuorumOf } from "./quorum-sizes.ts";
+import { hintedCount } from "./quorum-sizes.ts";
 import { DataLossTracker } from "./data-loss-tracker.ts";
+import { AcknowledgedWrites } from "./acknowledged-writes.ts";
 import { RefillTracker } from "./refill-tracker.ts";
 import { CollectedTombstones } from "./collected-tombstones.ts";
-
-/** The contexts acknowledged for a key since the last loss, indexed by their number of holders. */
-interface Acknowledged {
-  readonly lost: number;
-  /** All losses so far, including the refilled ones. */
-  durableLosses: number;
-  readonly contexts: CausalContext[];
-}
 
 export function regularReads(run: RunView): Checker {
   return new RegularReadsChecker(run);
@@ -37,8 +29,11 @@ class RegularReadsChecker extends BaseChecker {
   readonly id = "S9";
   readonly rule = "when R + W > N, a read covers every write acknowledged before it started";
   readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
-  readonly #refills: RefillTracker = this.track(new RefillTracker(this.run));
-  readonly #acknowledged: Map<Key, Acknowledged> = new Map();
+  readonly #acknowledged: AcknowledgedWrites = new AcknowledgedWrites(
+    this.run,
+    this.#losses,
+    this.track(new RefillTracker(this.run)),
+  );
   /** The context that each pending read must cover. */
   readonly #expected: Map<HistoryEntry, CausalContext> = new Map();
   readonly #collected: CollectedTombstones = this.track(new CollectedTombstones());
@@ -47,14 +42,15 @@ class RegularReadsChecker extends BaseChecker {
     super(run);
     this.observe({
       onInvoke: (entry) => {
-        if (entry.operation === "get") this.#expected.set(entry, this.#expectedOf(entry));
+        if (entry.operation !== "get") return;
+        this.#expected.set(entry, this.#acknowledged.contextFor(entry));
       },
       onReply: (entry) => {
         const expected = this.#expected.get(entry);
         this.#expected.delete(entry);
         if (entry.status !== "ok" || entry.context === undefined) return;
         if (this.#losses.durableLossSince(entry)) return;
-        if (entry.operation !== "get") this.#recordContext(entry);
+        if (entry.operation !== "get") this.#acknowledged.add(entry);
         else if (hintedCount(entry) === 0) this.#check(entry, expected!);
       },
     });
@@ -68,43 +64,5 @@ class RegularReadsChecker extends BaseChecker {
       `${read.key}: get ${read.sequence} at ${read.node} with r ${read.r} misses a ` +
         `write that was acknowledged before ${read.invokedAt} ms`,
     );
-  }
-
-  #expectedOf(read: HistoryEntry): CausalContext {
-    const acknowledged = this.#acknowledgedOf(read.key);
-    const overlapMin = this.run.replicas(read.key).length + 1 - readQuorumOf(this.run, read);
-    let expected = EMPTY_CONTEXT;
-    for (
-      let replicaCount = overlapMin;
-      replicaCount < acknowledged.contexts.length;
-      replicaCount++
-    ) {
-      expected = joinContexts(expected, acknowledged.contexts[replicaCount]!);
-    }
-    return expected;
-  }
-
-  /** Returns the writes that no loss can have erased. */
-  #acknowledgedOf(key: Key): Acknowledged {
-    const lost = this.#refills.unrecoverableLosses(key);
-    const durableLosses = this.#losses.durableLosses(key);
-    let acknowledged = this.#acknowledged.get(key);
-    if (acknowledged?.lost !== lost) {
-      acknowledged = { lost, durableLosses, contexts: [] };
-      this.#acknowledged.set(key, acknowledged);
-    }
-    // A write with a single copy may have been on the lost disk.
-    if (acknowledged.durableLosses !== durableLosses) {
-      acknowledged.contexts.fill(EMPTY_CONTEXT, 0, 2);
-    }
-    acknowledged.durableLosses = durableLosses;
-    return acknowledged;
-  }
-
-  #recordContext(write: HistoryEntry): void {
-    const { contexts } = this.#acknowledgedOf(write.key);
-    const replicaCount = minReplicasWritten(this.run, write);
-    while (contexts.length <= replicaCount) contexts.push(EMPTY_CONTEXT);
-    contexts[replicaCount] = joinContexts(contexts[replicaCount]!, write.context!);
   }
 }

@@ -14,6 +14,7 @@ import { retryBudget } from "../../core/retry/retries.ts";
 import { Throttle } from "../../core/retry/throttle.ts";
 import type { MutationStep } from "../../core/model/crdt/mutation.ts";
 import { encodeMutation } from "../../core/model/crdt/mutation.ts";
+import { encodeRangeQuery, type RangeQuery } from "../../core/protocol/range.ts";
 import type { ClientRequest, OperationKind } from "../../core/protocol/requests.ts";
 import type { ClientState, ClientOperation, UpdateRequest } from "./client-operation.ts";
 import type { Clients, OperationOptions } from "./clients.ts";
@@ -52,6 +53,11 @@ export class Client implements ClientState {
   /** Starts a delete of the key. */
   delete(key: string, options?: OperationOptions): ClientOperation {
     return this.#start("delete", key, undefined, options);
+  }
+
+  /** Starts a read of one page of a range. `prefix` is a JSON array such as `["ada"]`. */
+  range(prefix: string, query: RangeQuery, options?: OperationOptions): ClientOperation {
+    return this.#start("range", prefix, encodeRangeQuery(query), options);
   }
 
   /** Adds to a counter. */

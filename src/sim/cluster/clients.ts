@@ -20,6 +20,8 @@ import type { SipKey } from "../../core/base/siphash.ts";
 import { toBinary, utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
 import { type Key, keyOf } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
+import { type Tuple, tupleKeyOf } from "../../core/model/ring/tuple.ts";
+import { decodeRangeQuery } from "../../core/protocol/range.ts";
 import { encodeCasOptions, decodeVersion } from "../../core/protocol/cas-options.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
@@ -88,8 +90,9 @@ interface PendingRequest {
   isDone: boolean;
 }
 
-/** Returns the key with this name in the bucket for this mode. */
+/** Returns the key with this name in the bucket for this mode. A JSON array names a tuple key. */
 export function keyIn(mode: BucketMode, text: string): Key {
+  if (text.startsWith("[")) return tupleKeyOf(mode, JSON.parse(text) as Tuple);
   return keyOf(mode, toBinary(text));
 }
 
@@ -142,6 +145,7 @@ export class Clients {
     );
     const started = new ClientOperation(client, entry, request, retries);
     started.update = update;
+    if (operation === "range") entry.range = decodeRangeQuery(bytes);
     entry.expectedValues = update?.expectedValues;
     this.#deps.recorder.invoke(entry);
     this.#attempt(started, host, request);

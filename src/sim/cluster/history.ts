@@ -20,6 +20,7 @@ import {
   decodeVersion,
 } from "../../core/protocol/cas-options.ts";
 import type { FailureCode, CoreReceipt } from "../../core/protocol/outcomes.ts";
+import type { RangeQuery } from "../../core/protocol/range.ts";
 import type { BucketMode, Level, OperationKind } from "../../core/protocol/requests.ts";
 
 /** `open` is pending, `ok` succeeded, `fail` had no effect, and `info` has an unknown outcome. */
@@ -67,6 +68,8 @@ export interface HistoryEntry {
   readonly inputContext: CausalContext | undefined;
   /** The values that a conditional write expects the key to have. It replaces exactly these. */
   readonly expectedValues?: readonly string[] | undefined;
+  /** The bounds and limit of a range, whose prefix is `key`. */
+  readonly range?: RangeQuery | undefined;
   /** The conditions of an operation on a `cas` bucket, which has no contexts. */
   readonly casOptions?: CasOptions | undefined;
   /** The current version according to the response from a `cas` bucket. */
@@ -143,6 +146,7 @@ export class RecordedEntry implements HistoryEntry {
   returned: readonly string[] | undefined = undefined;
   receipt: CoreReceipt | undefined = undefined;
   expectedValues: readonly string[] | undefined = undefined;
+  range: RangeQuery | undefined = undefined;
   /** The context of the response, still sealed. */
   sealed: Uint8Array = EMPTY_BYTES;
   readonly #secret: SipKey;

@@ -12,6 +12,7 @@ import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import type { Message } from "../../core/node/messages.ts";
+import type { RangeResult } from "../../core/protocol/range.ts";
 import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import type { RowRead, RowWrite } from "../../core/storage/engine.ts";
 import type { RestartKind } from "../storage/model-identity.ts";
@@ -24,6 +25,10 @@ export interface Observer {
   onInvoke?(entry: HistoryEntry, at: Instant): void;
   /** An operation has ended, possibly after retries, and its entry is filled in. */
   onReply?(entry: HistoryEntry, outcome: CallOutcome, at: Instant): void;
+  /** A client has requested a page of a range. Ranges are not in the history. */
+  onRangeInvoke?(entry: HistoryEntry): void;
+  /** A request for a page has ended. The result is undefined if it failed. */
+  onRange?(entry: HistoryEntry, result: RangeResult | undefined): void;
   /** A node has emitted an event. */
   onEvent?(node: NodeId, event: CoreEvent, at: Instant): void;
   /**

@@ -11,6 +11,7 @@ import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import type { Message } from "../../core/node/messages.ts";
+import { decodeRangeResult } from "../../core/protocol/range.ts";
 import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import type { RowRead, RowWrite } from "../../core/storage/engine.ts";
 import type { LogStorageEventName } from "../storage/log-storage.ts";
@@ -56,6 +57,8 @@ export class Recorder {
   readonly #hooks: Hooks = {
     onInvoke: [],
     onReply: [],
+    onRangeInvoke: [],
+    onRange: [],
     onEvent: [],
     onPersist: [],
     onDurable: [],
@@ -78,6 +81,8 @@ export class Recorder {
     const hooks = this.#hooks;
     if (observer.onInvoke) hooks.onInvoke.push(observer.onInvoke.bind(observer));
     if (observer.onReply) hooks.onReply.push(observer.onReply.bind(observer));
+    if (observer.onRangeInvoke) hooks.onRangeInvoke.push(observer.onRangeInvoke.bind(observer));
+    if (observer.onRange) hooks.onRange.push(observer.onRange.bind(observer));
     if (observer.onEvent) hooks.onEvent.push(observer.onEvent.bind(observer));
     if (observer.onPersist) hooks.onPersist.push(observer.onPersist.bind(observer));
     if (observer.onDurable) hooks.onDurable.push(observer.onDurable.bind(observer));
@@ -93,6 +98,10 @@ export class Recorder {
   }
 
   invoke(entry: HistoryEntry): void {
+    if (entry.operation === "range") {
+      for (const hook of this.#hooks.onRangeInvoke) hook(entry);
+      return;
+    }
     if (entry.mode === "cas") return void this.registerHistory.push(entry);
     if (entry.operation === "mutate") return void this.mutationHistory.push(entry);
     this.history.push(entry);
@@ -100,6 +109,11 @@ export class Recorder {
   }
 
   reply(entry: HistoryEntry, outcome: CallOutcome): void {
+    if (entry.operation === "range") {
+      const result = outcome.kind === "parts" ? decodeRangeResult(outcome.parts) : undefined;
+      for (const hook of this.#hooks.onRange) hook(entry, result);
+      return;
+    }
     if (entry.mode === "cas" || entry.operation === "mutate") return;
     for (const hook of this.#hooks.onReply) hook(entry, outcome, this.#clock.now);
   }

@@ -72,6 +72,8 @@ export function messageDigest(message: Message): number {
       return mix(4, message.id);
     case "read":
       return mix(mix(mix(5, message.id), textDigest(message.key)), message.digestLow);
+    case "range-read":
+      return mix(mix(mix(34, message.id), textDigest(message.key)), message.digestLow);
     case "digest-match":
       return mix(6, message.id);
     case "read-response":

@@ -20,8 +20,14 @@ import { Random } from "../../core/base/random.ts";
 import { DAMAGED } from "../../core/storage/engine.ts";
 import type { Checker, CheckerFactory } from "../cluster/checker.ts";
 import type { Client } from "../cluster/client.ts";
-import { ALL_CHECKERS, COUNTER_CHECKERS, REGISTER_CHECKERS } from "../checks/all.ts";
+import {
+  ALL_CHECKERS,
+  COUNTER_CHECKERS,
+  ORDERED_CHECKERS,
+  REGISTER_CHECKERS,
+} from "../checks/all.ts";
 import { startCounting } from "./counter-run.ts";
+import { startRanges } from "./ordered-run.ts";
 import { HealthySubset } from "./healthy-subset.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { FaultKind } from "../cluster/faults.ts";
@@ -144,6 +150,7 @@ class Run {
     const workload = new RandomWorkload(this.#sim, random.fork("workload"), this.#options.workload);
     const nemesis = new Nemesis(this.#sim, random.fork("nemesis"), this.#options.nemesis);
     if (this.#options.hasCounters === true) startCounting(this.#sim, random.fork("counts"));
+    if (this.#isOrderedRun) startRanges(this.#sim, random.fork("ranges"), this.#options.workload);
     workload.start();
     nemesis.start();
     const { safetyMs, hitsMin = 0 } = this.#options;
@@ -162,6 +169,7 @@ class Run {
 
   get #defaultCheckers(): readonly CheckerFactory[] {
     if (this.#options.hasCounters === true) return COUNTER_CHECKERS;
+    if (this.#isOrderedRun) return ORDERED_CHECKERS;
     return this.#isCasRun ? REGISTER_CHECKERS : ALL_CHECKERS;
   }
 
@@ -199,6 +207,10 @@ class Run {
     const lateMs = this.#options.simulation.network?.lateRate === 0 ? 0 : network.lateMsMax;
     const timeoutMs = Math.max(config.requestTimeoutMs, ...this.#options.workload.timeoutMs);
     return lateMs + (connections.timeoutMs ?? 0) + 2 * timeoutMs + 1_000;
+  }
+
+  get #isOrderedRun(): boolean {
+    return this.#options.workload.firstParts !== undefined;
   }
 
   get #isCasRun(): boolean {

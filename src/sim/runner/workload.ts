@@ -22,6 +22,8 @@ import { Update } from "../cluster/update.ts";
 export interface WorkloadOptions {
   readonly clients: number;
   readonly keys: number;
+  /** If set, the keys are tuples with this many different first parts. */
+  readonly firstParts?: number;
   /** Key `i` uses `modes[i % modes.length]`. */
   readonly modes: readonly BucketMode[];
   readonly thinkMsMean: number;
@@ -139,9 +141,9 @@ export class RandomWorkload {
   }
 
   /** Returns all keys of the workload with their bucket modes, including unused ones. */
-  static targets({ keys, modes }: WorkloadOptions): readonly WorkloadKey[] {
+  static targets({ keys, modes, firstParts }: WorkloadOptions): readonly WorkloadKey[] {
     return Array.from({ length: keys }, (_, index) => {
-      const key = `k${index}`;
+      const key = firstParts === undefined ? `k${index}` : `["p${index % firstParts}",${index}]`;
       const mode = modes[index % modes.length]!;
       return { key, mode, id: keyIn(mode, key) };
     });

@@ -24,6 +24,7 @@ import {
   kindOf,
   orderedPrefix,
   partitionKeyOf,
+  plainKeyOf,
   sortKeyOf,
   sortKeyStart,
   userKeyOf,
@@ -94,6 +95,14 @@ export function isValidKey(text: string): text is Key {
   if (userKeyOf(key).length > TUPLE_BYTES_MAX) return false;
   const tuple = decode(key);
   return tuple !== undefined && encode(bucketOf(key), tuple) === key;
+}
+
+/**
+ * Returns the text with which the prefix of a grant or a watch is compared. For a tuple key, it is
+ * the bucket and the first part. Text that is not an ordered key is returned unchanged.
+ */
+export function prefixSubject(text: string): string {
+  return kindOf(text) !== "plain" && isValidKey(text) ? plainKeyOf(text) : text;
 }
 
 /**

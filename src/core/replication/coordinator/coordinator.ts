@@ -54,6 +54,8 @@ import { InFlightLimit } from "./in-flight-limit.ts";
 import type { AdmittedRequest, CoordinatorOperation } from "./operation.ts";
 import { resolveReplicaSet } from "./replica-set.ts";
 import { PutOperation } from "./put.ts";
+import { checkKeyKind } from "./key-rules.ts";
+import { RangeOperation } from "./range.ts";
 import { RefillRead } from "./refill-read.ts";
 import { SessionGetOperation } from "./session-get.ts";
 import { StalledWrite } from "./stalled-write.ts";
@@ -408,9 +410,11 @@ export class Coordinator implements CoordinatorEnv {
     switch (request.operation) {
       case "get":
       case "query":
+      case "range":
         if (admitted.readNeeded === 1 && this.mayBeBehind(now)) {
           return new DeferredRead(this, admitted);
         }
+        if (request.operation === "range") return new RangeOperation(this, admitted);
         return request.session
           ? new SessionGetOperation(this, admitted)
           : new GetOperation(this, admitted);
@@ -531,6 +535,7 @@ export class Coordinator implements CoordinatorEnv {
       return failed("INVALID_REQUEST", detail, { needed: requestTimeoutMsMax, got: timeoutMs });
     }
     return (
+      checkKeyKind(request) ??
       checkTtl(request) ??
       (request.mode === "cas" ? checkCasRequest(request) : checkLevels(request))
     );

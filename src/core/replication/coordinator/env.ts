@@ -19,6 +19,8 @@ import type { NodeConfig } from "../../protocol/config.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import type { ReplicationMessage, RejectReason, RowDelta } from "../../protocol/messages.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
+import type { LocalPage } from "../../protocol/range-page.ts";
+import type { RangeQuery } from "../../protocol/range.ts";
 import type { DAMAGED } from "../../storage/engine.ts";
 
 /** This node's view of its peers' availability and latency, used to choose replicas. */
@@ -120,6 +122,7 @@ export interface EncodedRecord {
 export interface LocalReplica {
   load(partition: number, key: Key): LocalRow | typeof DAMAGED;
   recordBytes(partition: number, key: Key): Uint8Array | undefined | typeof DAMAGED;
+  page(prefix: RowId, query: RangeQuery, wallMs: number): LocalPage | typeof DAMAGED;
   nextDot(
     key: Key,
     row: LocalRow,

@@ -77,7 +77,7 @@ class Site {
     this.replica = new Replica({
       identity: this.identity,
       epochs: lease,
-      rows: { get: () => this.row },
+      rows: { get: () => this.row, range: () => [] },
       acknowledger: { onStored: () => {} },
       onRow: () => {},
       effects: {

@@ -58,7 +58,7 @@ class Fixture {
     this.replica = new Replica({
       identity: SELF,
       epochs: lease,
-      rows: { get: () => this.row },
+      rows: { get: () => this.row, range: () => [] },
       effects,
       onRow: () => {},
       acknowledger: { onStored: (_now, to, id, result) => void this.acks.push([to, id, result]) },

@@ -42,10 +42,14 @@ import type { RejectReason, RowDelta } from "../../protocol/messages.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
 import {
   type DiskWriteResult,
+  type RangeReader,
   type RowRead,
   type RowReader,
   DAMAGED,
 } from "../../storage/engine.ts";
+import type { LocalPage } from "../../protocol/range-page.ts";
+import type { RangeQuery } from "../../protocol/range.ts";
+import { readPage } from "./read-page.ts";
 import type { EpochLease } from "../../model/causality/epoch-lease.ts";
 import type { Collectable } from "../../model/causality/collectable.ts";
 import {
@@ -68,7 +72,7 @@ export interface Acknowledger {
 export interface ReplicaDeps {
   readonly identity: ActorId;
   readonly epochs: EpochLease;
-  readonly rows: RowReader;
+  readonly rows: RowReader & RangeReader;
   readonly effects: Effects;
   readonly acknowledger: Acknowledger;
   /**
@@ -117,7 +121,7 @@ interface MergedRow {
 export class Replica {
   readonly #identity: ActorId;
   readonly #epochs: EpochLease;
-  readonly #rows: RowReader;
+  readonly #rows: RowReader & RangeReader;
   readonly #effects: Effects;
   readonly #acknowledger: Acknowledger;
   readonly #onRow: ReplicaDeps["onRow"];
@@ -155,6 +159,15 @@ export class Replica {
   recordBytes(partition: number, key: Key): Uint8Array | undefined | typeof DAMAGED {
     const bytes = this.#rows.get(partition, key);
     return bytes === undefined || bytes === DAMAGED ? bytes : recordBytesOf(bytes);
+  }
+
+  /**
+   * Returns the first rows of a range, whose keys start with `prefix.key`. If the engine has lost
+   * rows with unknown keys, any page could have a gap.
+   */
+  page(prefix: RowId, query: RangeQuery, wallMs: number): LocalPage | typeof DAMAGED {
+    if (this.#rows.hasLostKeys === true) return DAMAGED;
+    return readPage(this.#rows, prefix, query, wallMs);
   }
 
   digest(partition: number, key: Key): RecordDigest | typeof DAMAGED {

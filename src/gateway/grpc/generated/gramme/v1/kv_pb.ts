@@ -14,7 +14,45 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file gramme/v1/kv.proto.
  */
 export const file_gramme_v1_kv: GenFile = /*@__PURE__*/
-  fileDesc("ChJncmFtbWUvdjEva3YucHJvdG8SCWdyYW1tZS52MSJVCgpHZXRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSKgoHb3B0aW9ucxgDIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucyJqCgtHZXRSZXNwb25zZRIOCgZ2YWx1ZXMYASADKAwSDwoHY29udGV4dBgCIAEoDBIjCgdyZWNlaXB0GAMgASgLMhIuZ3JhbW1lLnYxLlJlY2VpcHQSFQoNZmVuY2luZ190b2tlbhgEIAEoBCKYAQoKUHV0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg0KBXZhbHVlGAMgASgMEg8KB2NvbnRleHQYBCABKAwSEQoJaWZfYWJzZW50GAUgASgIEg4KBnR0bF9tcxgGIAEoBBIqCgdvcHRpb25zGAcgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zIloKC1B1dFJlc3BvbnNlEg8KB2NvbnRleHQYASABKAwSIwoHcmVjZWlwdBgCIAEoCzISLmdyYW1tZS52MS5SZWNlaXB0EhUKDWZlbmNpbmdfdG9rZW4YAyABKAQiaQoNRGVsZXRlUmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg8KB2NvbnRleHQYAyABKAwSKgoHb3B0aW9ucxgEIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucyIhCg5EZWxldGVSZXNwb25zZRIPCgdleGlzdGVkGAEgASgIIn8KDEJhdGNoUmVxdWVzdBIOCgZidWNrZXQYASABKAkSIwoFaXRlbXMYAiADKAsyFC5ncmFtbWUudjEuQmF0Y2hJdGVtEg4KBnR0bF9tcxgDIAEoBBIqCgdvcHRpb25zGAQgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zIm8KCUJhdGNoSXRlbRILCgNrZXkYASABKAwSDwoHY29udGV4dBgCIAEoDBINCgNwdXQYAyABKAxIABIoCgZkZWxldGUYBCABKAsyFi5ncmFtbWUudjEuQmF0Y2hEZWxldGVIAEILCglvcGVyYXRpb24iDQoLQmF0Y2hEZWxldGUiOAoNQmF0Y2hSZXNwb25zZRInCgdyZXN1bHRzGAEgAygLMhYuZ3JhbW1lLnYxLkJhdGNoUmVzdWx0IpIBCgtCYXRjaFJlc3VsdBIlCgNwdXQYASABKAsyFi5ncmFtbWUudjEuUHV0UmVzcG9uc2VIABIrCgZkZWxldGUYAiABKAsyGS5ncmFtbWUudjEuRGVsZXRlUmVzcG9uc2VIABIlCgdmYWlsdXJlGAMgASgLMhIuZ3JhbW1lLnYxLkZhaWx1cmVIAEIICgZyZXN1bHQijwEKC1NjYW5SZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIOCgZwcmVmaXgYAiABKAwSDQoFbGltaXQYAyABKA0SEgoKcGFnZV90b2tlbhgEIAEoCRIRCglrZXlzX29ubHkYBSABKAgSKgoHb3B0aW9ucxgGIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucyJKCgxTY2FuUmVzcG9uc2USIQoHZW50cmllcxgBIAMoCzIQLmdyYW1tZS52MS5FbnRyeRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiIwoFRW50cnkSCwoDa2V5GAEgASgMEg0KBXZhbHVlGAIgASgMIloKDFdhdGNoUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcHJlZml4GAIgASgMEioKB29wdGlvbnMYAyABKAsyGS5ncmFtbWUudjEuUmVxdWVzdE9wdGlvbnMiSgoNV2F0Y2hSZXNwb25zZRIOCgZpc19nYXAYASABKAgSCwoDa2V5GAIgASgMEhIKBXZhbHVlGAMgASgMSACIAQFCCAoGX3ZhbHVlMukCCgJLVhI5CgNHZXQSFS5ncmFtbWUudjEuR2V0UmVxdWVzdBoWLmdyYW1tZS52MS5HZXRSZXNwb25zZSIDkAIBEjQKA1B1dBIVLmdyYW1tZS52MS5QdXRSZXF1ZXN0GhYuZ3JhbW1lLnYxLlB1dFJlc3BvbnNlEj0KBkRlbGV0ZRIYLmdyYW1tZS52MS5EZWxldGVSZXF1ZXN0GhkuZ3JhbW1lLnYxLkRlbGV0ZVJlc3BvbnNlEjoKBUJhdGNoEhcuZ3JhbW1lLnYxLkJhdGNoUmVxdWVzdBoYLmdyYW1tZS52MS5CYXRjaFJlc3BvbnNlEjkKBFNjYW4SFi5ncmFtbWUudjEuU2NhblJlcXVlc3QaFy5ncmFtbWUudjEuU2NhblJlc3BvbnNlMAESPAoFV2F0Y2gSFy5ncmFtbWUudjEuV2F0Y2hSZXF1ZXN0GhguZ3JhbW1lLnYxLldhdGNoUmVzcG9uc2UwAWIGcHJvdG8z", [file_gramme_v1_call]);
+  fileDesc("ChJncmFtbWUvdjEva3YucHJvdG8SCWdyYW1tZS52MSJFCgdLZXlQYXJ0Eg4KBHRleHQYASABKAlIABIQCgZudW1iZXIYAiABKAFIABIQCgZiaW5hcnkYAyABKAxIAEIGCgRraW5kIngKCkdldFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIqCgdvcHRpb25zGAMgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zEiEKBXR1cGxlGAQgAygLMhIuZ3JhbW1lLnYxLktleVBhcnQiagoLR2V0UmVzcG9uc2USDgoGdmFsdWVzGAEgAygMEg8KB2NvbnRleHQYAiABKAwSIwoHcmVjZWlwdBgDIAEoCzISLmdyYW1tZS52MS5SZWNlaXB0EhUKDWZlbmNpbmdfdG9rZW4YBCABKAQiuwEKClB1dFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBINCgV2YWx1ZRgDIAEoDBIPCgdjb250ZXh0GAQgASgMEhEKCWlmX2Fic2VudBgFIAEoCBIOCgZ0dGxfbXMYBiABKAQSKgoHb3B0aW9ucxgHIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucxIhCgV0dXBsZRgIIAMoCzISLmdyYW1tZS52MS5LZXlQYXJ0IloKC1B1dFJlc3BvbnNlEg8KB2NvbnRleHQYASABKAwSIwoHcmVjZWlwdBgCIAEoCzISLmdyYW1tZS52MS5SZWNlaXB0EhUKDWZlbmNpbmdfdG9rZW4YAyABKAQijAEKDURlbGV0ZVJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIPCgdjb250ZXh0GAMgASgMEioKB29wdGlvbnMYBCABKAsyGS5ncmFtbWUudjEuUmVxdWVzdE9wdGlvbnMSIQoFdHVwbGUYBSADKAsyEi5ncmFtbWUudjEuS2V5UGFydCIhCg5EZWxldGVSZXNwb25zZRIPCgdleGlzdGVkGAEgASgIIn8KDEJhdGNoUmVxdWVzdBIOCgZidWNrZXQYASABKAkSIwoFaXRlbXMYAiADKAsyFC5ncmFtbWUudjEuQmF0Y2hJdGVtEg4KBnR0bF9tcxgDIAEoBBIqCgdvcHRpb25zGAQgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zIpIBCglCYXRjaEl0ZW0SCwoDa2V5GAEgASgMEg8KB2NvbnRleHQYAiABKAwSDQoDcHV0GAMgASgMSAASKAoGZGVsZXRlGAQgASgLMhYuZ3JhbW1lLnYxLkJhdGNoRGVsZXRlSAASIQoFdHVwbGUYBSADKAsyEi5ncmFtbWUudjEuS2V5UGFydEILCglvcGVyYXRpb24iDQoLQmF0Y2hEZWxldGUiOAoNQmF0Y2hSZXNwb25zZRInCgdyZXN1bHRzGAEgAygLMhYuZ3JhbW1lLnYxLkJhdGNoUmVzdWx0IpIBCgtCYXRjaFJlc3VsdBIlCgNwdXQYASABKAsyFi5ncmFtbWUudjEuUHV0UmVzcG9uc2VIABIrCgZkZWxldGUYAiABKAsyGS5ncmFtbWUudjEuRGVsZXRlUmVzcG9uc2VIABIlCgdmYWlsdXJlGAMgASgLMhIuZ3JhbW1lLnYxLkZhaWx1cmVIAEIICgZyZXN1bHQijwEKC1NjYW5SZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIOCgZwcmVmaXgYAiABKAwSDQoFbGltaXQYAyABKA0SEgoKcGFnZV90b2tlbhgEIAEoCRIRCglrZXlzX29ubHkYBSABKAgSKgoHb3B0aW9ucxgGIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucyJKCgxTY2FuUmVzcG9uc2USIQoHZW50cmllcxgBIAMoCzIQLmdyYW1tZS52MS5FbnRyeRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiRgoFRW50cnkSCwoDa2V5GAEgASgMEg0KBXZhbHVlGAIgASgMEiEKBXR1cGxlGAMgAygLMhIuZ3JhbW1lLnYxLktleVBhcnQi5gEKDFJhbmdlUmVxdWVzdBIOCgZidWNrZXQYASABKAkSIgoGcHJlZml4GAIgAygLMhIuZ3JhbW1lLnYxLktleVBhcnQSIQoFc3RhcnQYAyADKAsyEi5ncmFtbWUudjEuS2V5UGFydBIfCgNlbmQYBCADKAsyEi5ncmFtbWUudjEuS2V5UGFydBIPCgdyZXZlcnNlGAUgASgIEg0KBWxpbWl0GAYgASgNEhIKCnBhZ2VfdG9rZW4YByABKAkSKgoHb3B0aW9ucxgIIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucyJLCg1SYW5nZVJlc3BvbnNlEiEKB2VudHJpZXMYASADKAsyEC5ncmFtbWUudjEuRW50cnkSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIloKDFdhdGNoUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcHJlZml4GAIgASgMEioKB29wdGlvbnMYAyABKAsyGS5ncmFtbWUudjEuUmVxdWVzdE9wdGlvbnMibQoNV2F0Y2hSZXNwb25zZRIOCgZpc19nYXAYASABKAgSCwoDa2V5GAIgASgMEhIKBXZhbHVlGAMgASgMSACIAQESIQoFdHVwbGUYBCADKAsyEi5ncmFtbWUudjEuS2V5UGFydEIICgZfdmFsdWUypwMKAktWEjkKA0dldBIVLmdyYW1tZS52MS5HZXRSZXF1ZXN0GhYuZ3JhbW1lLnYxLkdldFJlc3BvbnNlIgOQAgESNAoDUHV0EhUuZ3JhbW1lLnYxLlB1dFJlcXVlc3QaFi5ncmFtbWUudjEuUHV0UmVzcG9uc2USPQoGRGVsZXRlEhguZ3JhbW1lLnYxLkRlbGV0ZVJlcXVlc3QaGS5ncmFtbWUudjEuRGVsZXRlUmVzcG9uc2USOgoFQmF0Y2gSFy5ncmFtbWUudjEuQmF0Y2hSZXF1ZXN0GhguZ3JhbW1lLnYxLkJhdGNoUmVzcG9uc2USOQoEU2NhbhIWLmdyYW1tZS52MS5TY2FuUmVxdWVzdBoXLmdyYW1tZS52MS5TY2FuUmVzcG9uc2UwARI8CgVSYW5nZRIXLmdyYW1tZS52MS5SYW5nZVJlcXVlc3QaGC5ncmFtbWUudjEuUmFuZ2VSZXNwb25zZTABEjwKBVdhdGNoEhcuZ3JhbW1lLnYxLldhdGNoUmVxdWVzdBoYLmdyYW1tZS52MS5XYXRjaFJlc3BvbnNlMAFiBnByb3RvMw", [file_gramme_v1_call]);
+
+/**
+ * A part of a tuple key. The first part selects the replicas. Keys with the same first part are
+ * sorted by the others: numbers by value, then text, then bytes.
+ *
+ * @generated from message gramme.v1.KeyPart
+ */
+export type KeyPart = Message<"gramme.v1.KeyPart"> & {
+  /**
+   * @generated from oneof gramme.v1.KeyPart.kind
+   */
+  kind: {
+    /**
+     * @generated from field: string text = 1;
+     */
+    value: string;
+    case: "text";
+  } | {
+    /**
+     * @generated from field: double number = 2;
+     */
+    value: number;
+    case: "number";
+  } | {
+    /**
+     * @generated from field: bytes binary = 3;
+     */
+    value: Uint8Array;
+    case: "binary";
+  } | { case: undefined; value?: undefined };
+};
+
+/**
+ * Describes the message gramme.v1.KeyPart.
+ * Use `create(KeyPartSchema)` to create a new message.
+ */
+export const KeyPartSchema: GenMessage<KeyPart> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_kv, 0);
 
 /**
  * @generated from message gramme.v1.GetRequest
@@ -34,6 +72,13 @@ export type GetRequest = Message<"gramme.v1.GetRequest"> & {
    * @generated from field: gramme.v1.RequestOptions options = 3;
    */
   options?: RequestOptions | undefined;
+
+  /**
+   * Set this instead of key for a tuple key.
+   *
+   * @generated from field: repeated gramme.v1.KeyPart tuple = 4;
+   */
+  tuple: KeyPart[];
 };
 
 /**
@@ -41,7 +86,7 @@ export type GetRequest = Message<"gramme.v1.GetRequest"> & {
  * Use `create(GetRequestSchema)` to create a new message.
  */
 export const GetRequestSchema: GenMessage<GetRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 0);
+  messageDesc(file_gramme_v1_kv, 1);
 
 /**
  * @generated from message gramme.v1.GetResponse
@@ -80,7 +125,7 @@ export type GetResponse = Message<"gramme.v1.GetResponse"> & {
  * Use `create(GetResponseSchema)` to create a new message.
  */
 export const GetResponseSchema: GenMessage<GetResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 1);
+  messageDesc(file_gramme_v1_kv, 2);
 
 /**
  * @generated from message gramme.v1.PutRequest
@@ -127,6 +172,13 @@ export type PutRequest = Message<"gramme.v1.PutRequest"> & {
    * @generated from field: gramme.v1.RequestOptions options = 7;
    */
   options?: RequestOptions | undefined;
+
+  /**
+   * Set this instead of key for a tuple key.
+   *
+   * @generated from field: repeated gramme.v1.KeyPart tuple = 8;
+   */
+  tuple: KeyPart[];
 };
 
 /**
@@ -134,7 +186,7 @@ export type PutRequest = Message<"gramme.v1.PutRequest"> & {
  * Use `create(PutRequestSchema)` to create a new message.
  */
 export const PutRequestSchema: GenMessage<PutRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 2);
+  messageDesc(file_gramme_v1_kv, 3);
 
 /**
  * @generated from message gramme.v1.PutResponse
@@ -165,7 +217,7 @@ export type PutResponse = Message<"gramme.v1.PutResponse"> & {
  * Use `create(PutResponseSchema)` to create a new message.
  */
 export const PutResponseSchema: GenMessage<PutResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 3);
+  messageDesc(file_gramme_v1_kv, 4);
 
 /**
  * @generated from message gramme.v1.DeleteRequest
@@ -192,6 +244,13 @@ export type DeleteRequest = Message<"gramme.v1.DeleteRequest"> & {
    * @generated from field: gramme.v1.RequestOptions options = 4;
    */
   options?: RequestOptions | undefined;
+
+  /**
+   * Set this instead of key for a tuple key.
+   *
+   * @generated from field: repeated gramme.v1.KeyPart tuple = 5;
+   */
+  tuple: KeyPart[];
 };
 
 /**
@@ -199,7 +258,7 @@ export type DeleteRequest = Message<"gramme.v1.DeleteRequest"> & {
  * Use `create(DeleteRequestSchema)` to create a new message.
  */
 export const DeleteRequestSchema: GenMessage<DeleteRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 4);
+  messageDesc(file_gramme_v1_kv, 5);
 
 /**
  * @generated from message gramme.v1.DeleteResponse
@@ -218,7 +277,7 @@ export type DeleteResponse = Message<"gramme.v1.DeleteResponse"> & {
  * Use `create(DeleteResponseSchema)` to create a new message.
  */
 export const DeleteResponseSchema: GenMessage<DeleteResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 5);
+  messageDesc(file_gramme_v1_kv, 6);
 
 /**
  * @generated from message gramme.v1.BatchRequest
@@ -254,7 +313,7 @@ export type BatchRequest = Message<"gramme.v1.BatchRequest"> & {
  * Use `create(BatchRequestSchema)` to create a new message.
  */
 export const BatchRequestSchema: GenMessage<BatchRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 6);
+  messageDesc(file_gramme_v1_kv, 7);
 
 /**
  * @generated from message gramme.v1.BatchItem
@@ -286,6 +345,13 @@ export type BatchItem = Message<"gramme.v1.BatchItem"> & {
     value: BatchDelete;
     case: "delete";
   } | { case: undefined; value?: undefined };
+
+  /**
+   * Set this instead of key for a tuple key.
+   *
+   * @generated from field: repeated gramme.v1.KeyPart tuple = 5;
+   */
+  tuple: KeyPart[];
 };
 
 /**
@@ -293,7 +359,7 @@ export type BatchItem = Message<"gramme.v1.BatchItem"> & {
  * Use `create(BatchItemSchema)` to create a new message.
  */
 export const BatchItemSchema: GenMessage<BatchItem> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 7);
+  messageDesc(file_gramme_v1_kv, 8);
 
 /**
  * @generated from message gramme.v1.BatchDelete
@@ -306,7 +372,7 @@ export type BatchDelete = Message<"gramme.v1.BatchDelete"> & {
  * Use `create(BatchDeleteSchema)` to create a new message.
  */
 export const BatchDeleteSchema: GenMessage<BatchDelete> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 8);
+  messageDesc(file_gramme_v1_kv, 9);
 
 /**
  * @generated from message gramme.v1.BatchResponse
@@ -325,7 +391,7 @@ export type BatchResponse = Message<"gramme.v1.BatchResponse"> & {
  * Use `create(BatchResponseSchema)` to create a new message.
  */
 export const BatchResponseSchema: GenMessage<BatchResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 9);
+  messageDesc(file_gramme_v1_kv, 10);
 
 /**
  * @generated from message gramme.v1.BatchResult
@@ -360,7 +426,7 @@ export type BatchResult = Message<"gramme.v1.BatchResult"> & {
  * Use `create(BatchResultSchema)` to create a new message.
  */
 export const BatchResultSchema: GenMessage<BatchResult> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 10);
+  messageDesc(file_gramme_v1_kv, 11);
 
 /**
  * @generated from message gramme.v1.ScanRequest
@@ -414,7 +480,7 @@ export type ScanRequest = Message<"gramme.v1.ScanRequest"> & {
  * Use `create(ScanRequestSchema)` to create a new message.
  */
 export const ScanRequestSchema: GenMessage<ScanRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 11);
+  messageDesc(file_gramme_v1_kv, 12);
 
 /**
  * @generated from message gramme.v1.ScanResponse
@@ -439,7 +505,7 @@ export type ScanResponse = Message<"gramme.v1.ScanResponse"> & {
  * Use `create(ScanResponseSchema)` to create a new message.
  */
 export const ScanResponseSchema: GenMessage<ScanResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 12);
+  messageDesc(file_gramme_v1_kv, 13);
 
 /**
  * @generated from message gramme.v1.Entry
@@ -456,6 +522,13 @@ export type Entry = Message<"gramme.v1.Entry"> & {
    * @generated from field: bytes value = 2;
    */
   value: Uint8Array;
+
+  /**
+   * Set instead of key for a tuple key.
+   *
+   * @generated from field: repeated gramme.v1.KeyPart tuple = 3;
+   */
+  tuple: KeyPart[];
 };
 
 /**
@@ -463,7 +536,97 @@ export type Entry = Message<"gramme.v1.Entry"> & {
  * Use `create(EntrySchema)` to create a new message.
  */
 export const EntrySchema: GenMessage<Entry> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 13);
+  messageDesc(file_gramme_v1_kv, 14);
+
+/**
+ * @generated from message gramme.v1.RangeRequest
+ */
+export type RangeRequest = Message<"gramme.v1.RangeRequest"> & {
+  /**
+   * @generated from field: string bucket = 1;
+   */
+  bucket: string;
+
+  /**
+   * Selects the keys that start with these parts. The default is the first part of start or end.
+   *
+   * @generated from field: repeated gramme.v1.KeyPart prefix = 2;
+   */
+  prefix: KeyPart[];
+
+  /**
+   * The lowest key to include, in either direction. It must start with the prefix.
+   *
+   * @generated from field: repeated gramme.v1.KeyPart start = 3;
+   */
+  start: KeyPart[];
+
+  /**
+   * The lowest key to exclude, in either direction. It must start with the prefix.
+   *
+   * @generated from field: repeated gramme.v1.KeyPart end = 4;
+   */
+  end: KeyPart[];
+
+  /**
+   * Returns the highest key first.
+   *
+   * @generated from field: bool reverse = 5;
+   */
+  reverse: boolean;
+
+  /**
+   * Maximum number of entries, or 0 for no limit.
+   *
+   * @generated from field: uint32 limit = 6;
+   */
+  limit: number;
+
+  /**
+   * Empty to start, or a next_page_token from an earlier range with the same prefix.
+   *
+   * @generated from field: string page_token = 7;
+   */
+  pageToken: string;
+
+  /**
+   * Applies to each page. A range does not support session.
+   *
+   * @generated from field: gramme.v1.RequestOptions options = 8;
+   */
+  options?: RequestOptions | undefined;
+};
+
+/**
+ * Describes the message gramme.v1.RangeRequest.
+ * Use `create(RangeRequestSchema)` to create a new message.
+ */
+export const RangeRequestSchema: GenMessage<RangeRequest> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_kv, 15);
+
+/**
+ * @generated from message gramme.v1.RangeResponse
+ */
+export type RangeResponse = Message<"gramme.v1.RangeResponse"> & {
+  /**
+   * @generated from field: repeated gramme.v1.Entry entries = 1;
+   */
+  entries: Entry[];
+
+  /**
+   * As in ScanResponse.
+   *
+   * @generated from field: string next_page_token = 2;
+   */
+  nextPageToken: string;
+};
+
+/**
+ * Describes the message gramme.v1.RangeResponse.
+ * Use `create(RangeResponseSchema)` to create a new message.
+ */
+export const RangeResponseSchema: GenMessage<RangeResponse> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_kv, 16);
 
 /**
  * @generated from message gramme.v1.WatchRequest
@@ -494,7 +657,7 @@ export type WatchRequest = Message<"gramme.v1.WatchRequest"> & {
  * Use `create(WatchRequestSchema)` to create a new message.
  */
 export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 14);
+  messageDesc(file_gramme_v1_kv, 17);
 
 /**
  * @generated from message gramme.v1.WatchResponse
@@ -518,6 +681,13 @@ export type WatchResponse = Message<"gramme.v1.WatchResponse"> & {
    * @generated from field: optional bytes value = 3;
    */
   value?: Uint8Array | undefined;
+
+  /**
+   * Set instead of key for a tuple key.
+   *
+   * @generated from field: repeated gramme.v1.KeyPart tuple = 4;
+   */
+  tuple: KeyPart[];
 };
 
 /**
@@ -525,7 +695,7 @@ export type WatchResponse = Message<"gramme.v1.WatchResponse"> & {
  * Use `create(WatchResponseSchema)` to create a new message.
  */
 export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 15);
+  messageDesc(file_gramme_v1_kv, 18);
 
 /**
  * A bucket name has 1 to 64 characters from A-Z a-z 0-9 . _ - and an empty name means "default".
@@ -582,6 +752,16 @@ export const KV: GenService<{
     methodKind: "server_streaming";
     input: typeof ScanRequestSchema;
     output: typeof ScanResponseSchema;
+  },
+  /**
+   * Streams tuple keys that have the same first part, in order.
+   *
+   * @generated from rpc gramme.v1.KV.Range
+   */
+  range: {
+    methodKind: "server_streaming";
+    input: typeof RangeRequestSchema;
+    output: typeof RangeResponseSchema;
   },
   /**
    * Streams changed keys with their current values. The first message is empty. After it, a missed

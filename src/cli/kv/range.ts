@@ -1,0 +1,72 @@
+/** `gramme range`: prints tuple keys in order, in the line format of `gramme scan`. */
+import type { Command } from "commander";
+import type { ConsistencyLevel } from "../../client/request/call-options.ts";
+import { parseTuple } from "../../client/request/tuple-json.ts";
+import type { TupleKey } from "../../client/request/user-key.ts";
+import { withCluster } from "../shared/cluster.ts";
+import {
+  addExamples,
+  type ClusterFlags,
+  clusterFlags,
+  integerIn,
+  parseLevel,
+} from "../shared/flags.ts";
+import { printStderr } from "../shared/output.ts";
+import { bucketFlag } from "./request-flags.ts";
+import { bucketOf, encodeText, keyFields, lineOf, write } from "./scan.ts";
+
+interface RangeFlags extends ClusterFlags {
+  readonly bucket: string;
+  readonly start?: string;
+  readonly end?: string;
+  readonly reverse?: true;
+  readonly limit?: number;
+  readonly cursor?: string;
+  readonly r?: ConsistencyLevel;
+}
+
+export function defineRange(command: Command): void {
+  bucketFlag(clusterFlags(command))
+    .argument("<prefix>", `the first parts of the keys, as a JSON array: '["ada"]'`)
+    .option("--start <tuple>", "the lowest key to include")
+    .option("--end <tuple>", "the lowest key to exclude")
+    .option("--reverse", "list the highest key first")
+    .option("-l, --limit <count>", "stop after this many keys", integerIn(1, 2 ** 48))
+    .option("--cursor <cursor>", "continue where an earlier --limit stopped")
+    .option(
+      "-r, --r <level>",
+      "replicas that must respond: one, quorum, all or a number",
+      parseLevel,
+    );
+  addExamples(command, [
+    [`gramme range -b orders '["ada"]'`, "list the keys whose first part is ada"],
+    [`gramme range '["ada"]' --reverse -l 20`, "list the 20 highest keys"],
+    [`gramme range '["ada"]' --start '["ada",10]'`, "skip the keys below 10"],
+  ]);
+  command.action(async (prefix: string, flags: RangeFlags) => {
+    const { bucket, reverse, limit, cursor, r, timeout: timeoutMs } = flags;
+    const bounds = {
+      prefix: parseTuple(prefix, "the prefix"),
+      start: parseBound(flags.start, "--start"),
+      end: parseBound(flags.end, "--end"),
+    };
+    await withCluster(flags, async (client) => {
+      const from = bucketOf(client, { bucket, mode: "overwrite" });
+      const range = from.range({ ...bounds, reverse, limit, cursor, r, timeoutMs });
+      for await (const { key, value } of range) {
+        await write(flags.json ? jsonLineOf(key, value) : lineOf(key, value));
+      }
+      if (range.isDone) return;
+      printStderr(`more keys may follow; continue with --cursor ${range.cursor}`);
+    });
+  });
+}
+
+function parseBound(text: string | undefined, flag: string): TupleKey | undefined {
+  return text === undefined ? undefined : parseTuple(text, flag);
+}
+
+function jsonLineOf(key: TupleKey, value: Uint8Array): string {
+  const { text, encoding } = encodeText(value);
+  return `${JSON.stringify({ ...keyFields(key), value: text, encoding })}\n`;
+}

@@ -1,0 +1,214 @@
+/** The iterator behind `Bucket.range`. It requests pages on demand and tracks a cursor. */
+import { assert } from "../../core/base/assert.ts";
+import { type Key, keyspaceOf, userKeyOf } from "../../core/model/ring/key.ts";
+import { isValidKey, tupleOf } from "../../core/model/ring/tuple.ts";
+import {
+  decodeRangeResult,
+  encodeRangeQuery,
+  RANGE_END,
+  RANGE_ROWS_MAX,
+  rangeAfter,
+  type RangeQuery,
+  type RangeResult,
+} from "../../core/protocol/range.ts";
+import {
+  checkNames,
+  checkOptions,
+  type GetOptions,
+  invalidOption,
+} from "../request/call-options.ts";
+import { GrammeError } from "../request/gramme-error.ts";
+import { isTupleKey, toFullKey, type TupleKey } from "../request/user-key.ts";
+import { type KeyRef, sendRequest } from "./key-request.ts";
+import { GONE } from "./scan.ts";
+
+/** Options for {@link Bucket.range}. Read options apply to each page. */
+export interface RangeOptions extends Omit<GetOptions, "session"> {
+  /**
+   * Selects the keys that start with these whole parts, including this key itself. The default is
+   * the first part of `start` or `end`.
+   */
+  readonly prefix?: TupleKey | undefined;
+  /** The lowest key to include, in either direction. It must start with the prefix. */
+  readonly start?: TupleKey | undefined;
+  /** The lowest key to exclude, in either direction. It must start with the prefix. */
+  readonly end?: TupleKey | undefined;
+  /** Returns the highest key first. */
+  readonly reverse?: boolean | undefined;
+  /** The maximum number of entries to return. */
+  readonly limit?: number | undefined;
+  /** Resumes after the {@link TupleRange.cursor} of an earlier range with the same prefix. */
+  readonly cursor?: string | undefined;
+}
+
+/** A key and its value, as returned by {@link Bucket.range}. */
+export interface RangeEntry<V> {
+  /** All parts of the key, including the prefix. */
+  readonly key: TupleKey;
+  /** The value that `get` returns for the key. */
+  readonly value: V;
+}
+
+interface RangeDeps<V> {
+  readonly bucket: string;
+  readonly ref: (prefix: TupleKey) => KeyRef;
+  /** Decodes and resolves the siblings of a key. */
+  readonly resolve: (siblings: readonly Uint8Array[], key: Key) => V;
+  readonly get: (key: Key, options: GetOptions) => Promise<V | typeof GONE>;
+}
+
+const OPTIONS: ReadonlySet<string> = new Set<keyof RangeOptions>([
+  "prefix",
+  "start",
+  "end",
+  "reverse",
+  "limit",
+  "cursor",
+  "r",
+  "pr",
+  "consistency",
+  "timeoutMs",
+  "retries",
+  "signal",
+  "traceparent",
+]);
+const START_CURSOR = "start";
+const END_CURSOR = "end";
+const PAGE_KEYS = 256;
+
+/**
+ * A lazy, resumable iterator over tuple keys in order. Get one from {@link Bucket.range}.
+ *
+ * @example
+ * ```ts
+ * const page = orders.range({ prefix: ["ada"], reverse: true, limit: 20, cursor });
+ * const entries = await page.toArray();
+ * const nextCursor = page.isDone ? undefined : page.cursor;
+ * ```
+ */
+export class TupleRange<V> implements AsyncIterable<RangeEntry<V>> {
+  readonly #deps: RangeDeps<V>;
+  readonly #prefix: TupleKey;
+  readonly #prefixKey: Key;
+  readonly #query: RangeQuery;
+  readonly #getOptions: GetOptions;
+  #remaining: number;
+  /** The suffix of the last key that was returned or skipped. */
+  #after: string | undefined;
+  #isDone: boolean;
+
+  /** Used by {@link Bucket.range}. Call that method instead. */
+  constructor(deps: RangeDeps<V>, options: RangeOptions) {
+    checkRangeOptions(options);
+    const { prefix, start, end, reverse = false, limit = Infinity, cursor, ...others } = options;
+    this.#deps = deps;
+    this.#getOptions = checkOptions("get", others);
+    this.#prefix = [...(prefix ?? (start ?? end)!.slice(0, 1))];
+    this.#prefixKey = toFullKey(deps.bucket, this.#prefix);
+    const from = start === undefined ? "" : this.#suffixOf("start", start);
+    const to = end === undefined ? RANGE_END : this.#suffixOf("end", end);
+    if (from > to) {
+      const hint = "Swap them. To list keys in descending order, set reverse";
+      throw new GrammeError("INVALID_ARGUMENT", "start must not be above end", { hint });
+    }
+    this.#query = { from, to, reverse, limit: PAGE_KEYS };
+    this.#remaining = limit;
+    this.#isDone = cursor === END_CURSOR;
+    const isAtStart = cursor === undefined || cursor === START_CURSOR;
+    this.#after = isAtStart || this.#isDone ? undefined : this.#parseCursor(cursor);
+  }
+
+  /**
+   * Whether the range has reached its end. If it is false after `limit` entries, the rest can still
+   * turn out to be empty, because deleted keys may follow.
+   */
+  get isDone(): boolean {
+    return this.#isDone;
+  }
+
+  /**
+   * The position after the last returned entry. A cursor does not expire and works with any client.
+   * It contains the last key, and is not encrypted.
+   */
+  get cursor(): string {
+    if (this.#isDone) return END_CURSOR;
+    if (this.#after === undefined) return START_CURSOR;
+    return Buffer.from(userKeyOf(this.#prefixKey) + this.#after, "latin1").toString("base64url");
+  }
+
+  /** Yields the remaining entries. Iterating again continues from the current position. */
+  async *[Symbol.asyncIterator](): AsyncGenerator<RangeEntry<V>, void> {
+    const { resolve, get } = this.#deps;
+    // After a short page, request more than is missing, because a stale replica may have a long
+    // run of keys that were deleted.
+    for (let atLeast = 1; !this.#isDone && this.#remaining > 0; atLeast *= 4) {
+      const wanted = Math.max(Math.min(this.#remaining, PAGE_KEYS), atLeast);
+      const { entries, next } = await this.#fetchPage(Math.min(wanted, RANGE_ROWS_MAX));
+      for (const entry of entries) {
+        if (this.#remaining === 0) return;
+        const { suffix, values } = entry;
+        const key = (this.#prefixKey + suffix) as Key;
+        const value = values.length > 0 ? resolve(values, key) : await get(key, this.#getOptions);
+        this.#after = suffix;
+        this.#isDone = next === undefined && entry === entries.at(-1);
+        if (value === GONE) continue;
+        this.#remaining--;
+        yield { key: tupleOf(key), value };
+      }
+      this.#isDone = next === undefined;
+      if (this.#remaining > 0) this.#after = next;
+    }
+  }
+
+  /** Collects the remaining entries, up to the `limit`, in an array. */
+  async toArray(): Promise<RangeEntry<V>[]> {
+    const entries: RangeEntry<V>[] = [];
+    for await (const entry of this) entries.push(entry);
+    return entries;
+  }
+
+  #fetchPage(limit: number): Promise<RangeResult> {
+    const rest = this.#after === undefined ? this.#query : rangeAfter(this.#query, this.#after);
+    const request = { operation: "range", value: encodeRangeQuery({ ...rest, limit }) } as const;
+    return sendRequest(this.#deps.ref(this.#prefix), request, this.#getOptions, (done) => {
+      const result = done.kind === "parts" ? decodeRangeResult(done.parts) : undefined;
+      assert(result !== undefined, "the response to a range cannot be decoded");
+      return result;
+    });
+  }
+
+  #suffixOf(name: string, bound: TupleKey): string {
+    const key = toFullKey(this.#deps.bucket, bound);
+    if (key.startsWith(this.#prefixKey)) return key.slice(this.#prefixKey.length);
+    const hint = "Pass a whole key. All keys of a range have the same first part";
+    throw new GrammeError("INVALID_ARGUMENT", `${name} must start with the prefix`, { hint });
+  }
+
+  #parseCursor(cursor: string): string {
+    const bytes = Buffer.from(cursor, "base64url");
+    const key = keyspaceOf(this.#prefixKey) + bytes.toString("latin1");
+    const isIntact = bytes.toString("base64url") === cursor && isValidKey(key);
+    if (isIntact && key.startsWith(this.#prefixKey)) return key.slice(this.#prefixKey.length);
+    const hint = "Pass the unmodified cursor of a range with the same prefix, or omit it";
+    throw new GrammeError("INVALID_ARGUMENT", "cursor is not a cursor of this range", { hint });
+  }
+}
+
+/** Validates options at run time, for JavaScript callers. */
+function checkRangeOptions(options: RangeOptions): void {
+  checkNames("a range", options, OPTIONS);
+  const { prefix, start, end, reverse = false, limit = 1, cursor = "" } = options;
+  for (const [name, tuple] of Object.entries({ prefix, start, end })) {
+    if (tuple === undefined || isTupleKey(tuple)) continue;
+    throw invalidOption(name, 'an array such as ["ada"]', tuple);
+  }
+  if ((prefix ?? start ?? end) === undefined) {
+    const hint = "Pass the first part of the keys. To list a whole bucket, use a scan";
+    throw new GrammeError("INVALID_ARGUMENT", "a range needs a prefix", { hint });
+  }
+  if (typeof reverse !== "boolean") throw invalidOption("reverse", "true or false", reverse);
+  if (typeof cursor !== "string") throw invalidOption("cursor", "a string", cursor);
+  if (!Number.isSafeInteger(limit) || limit < 1) {
+    throw invalidOption("limit", "an integer above 0", limit);
+  }
+}

@@ -1,0 +1,99 @@
+/**
+ * The query and the result of a `range` request, which reads one page of tuple keys in order.
+ *
+ * The request's key is the tuple with which all keys of the range start. Every position is a suffix
+ * of that key, so a request cannot leave the partition key for which it was authorized.
+ *
+ *     query    │ reverse u8 │ limit │ from │ to │
+ *     result   │ hasNext u8 │ next │ count │ count × ( suffix · valueCount · values ) │
+ */
+import { ByteReader, ByteWriter } from "../base/bytes.ts";
+import { boundAfter } from "../model/ring/key.ts";
+import { TUPLE_BYTES_MAX } from "../model/ring/tuple.ts";
+
+/** The most rows in a page, including tombstones and expired rows. */
+export const RANGE_ROWS_MAX = 1_024;
+/** A page is larger than this only if it has a single row. */
+export const RANGE_BYTES_MAX: number = 1024 * 1024;
+/** A bound above all suffixes, because each part of a tuple starts with a low type byte. */
+export const RANGE_END = "\xff";
+
+export interface RangeQuery {
+  /** The lowest suffix to include. */
+  readonly from: string;
+  /** The lowest suffix to exclude. */
+  readonly to: string;
+  readonly reverse: boolean;
+  readonly limit: number;
+}
+
+export interface RangeResultEntry {
+  readonly suffix: string;
+  /**
+   * The siblings, newest first. Empty if a replica's row is damaged, so that the page has no quorum
+   * for this key. The client then reads it with a get.
+   */
+  readonly values: readonly Uint8Array[];
+}
+
+export interface RangeResult {
+  readonly entries: readonly RangeResultEntry[];
+  /**
+   * The suffix after which the range continues, or undefined at its end. A page can have fewer
+   * entries than the limit, or none, although the range continues.
+   */
+  readonly next: string | undefined;
+}
+
+/** Returns the part of a range that follows a position in its direction. */
+export function rangeAfter(query: RangeQuery, suffix: string): RangeQuery {
+  if (query.reverse) return suffix < query.to ? { ...query, to: suffix } : query;
+  return suffix < query.from ? query : { ...query, from: boundAfter(suffix) };
+}
+
+export function encodeRangeQuery({ from, to, reverse, limit }: RangeQuery): Uint8Array {
+  const writer = new ByteWriter();
+  writer.u8(reverse ? 1 : 0);
+  writer.varint(limit);
+  writer.binary(from);
+  writer.binary(to);
+  return writer.finish();
+}
+
+export function decodeRangeQuery(bytes: Uint8Array): RangeQuery | undefined {
+  if (bytes.length > 3 * TUPLE_BYTES_MAX) return undefined;
+  const reader = new ByteReader(bytes);
+  const direction = reader.u8();
+  const limit = reader.varint();
+  const from = reader.binary();
+  const to = reader.binary();
+  if (!reader.finished || direction > 1 || limit < 1 || limit > RANGE_ROWS_MAX) return undefined;
+  return { from, to, reverse: direction === 1, limit };
+}
+
+export function encodeRangeResult({ entries, next }: RangeResult): Uint8Array {
+  const writer = new ByteWriter();
+  writer.u8(next === undefined ? 0 : 1);
+  if (next !== undefined) writer.binary(next);
+  writer.varint(entries.length);
+  for (const { suffix, values } of entries) {
+    writer.binary(suffix);
+    writer.varint(values.length);
+    for (const value of values) writer.blob(value);
+  }
+  return writer.finish();
+}
+
+/** The values are views of `bytes`. */
+export function decodeRangeResult(bytes: Uint8Array): RangeResult | undefined {
+  const reader = new ByteReader(bytes);
+  const next = reader.u8() === 0 ? undefined : reader.binary();
+  const entries: RangeResultEntry[] = [];
+  for (let count = reader.varint(); count > 0 && !reader.failed; count--) {
+    const suffix = reader.binary();
+    const values: Uint8Array[] = [];
+    for (let left = reader.varint(); left > 0 && !reader.failed; left--) values.push(reader.blob());
+    entries.push({ suffix, values });
+  }
+  return reader.finished ? { entries, next } : undefined;
+}

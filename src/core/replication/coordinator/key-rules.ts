@@ -1,0 +1,25 @@
+/** The operations that each kind of key allows. */
+import { decodeMutation } from "../../model/crdt/mutation.ts";
+import { kindOf } from "../../model/ring/key.ts";
+import { type Failed, failed } from "../../protocol/outcomes.ts";
+import { decodeRangeQuery } from "../../protocol/range.ts";
+import type { ClientRequest } from "../../protocol/requests.ts";
+
+export function checkKeyKind(request: ClientRequest): Failed | undefined {
+  const problem = problemOf(request);
+  return problem === undefined ? undefined : failed("INVALID_REQUEST", problem);
+}
+
+function problemOf({ operation, key, value, mode, session }: ClientRequest): string | undefined {
+  const kind = kindOf(key);
+  if (kind === "chunk") return "the key is a chunk of a collection; use the collection's key";
+  if (operation === "range") {
+    if (kind !== "tuple") return "a range needs a tuple as its prefix";
+    if (mode === "cas") return "a cas bucket has no ranges; use a bucket in another mode";
+    if (session) return "a range does not support session; use quorum reads and writes";
+    return decodeRangeQuery(value) === undefined ? "the range cannot be decoded" : undefined;
+  }
+  if (kind === "plain" || operation !== "mutate") return undefined;
+  if ((decodeMutation(value)?.dataType ?? "text") === "text") return undefined;
+  return "a tuple key holds a value or a counter; use a plain key for a set, map or list";
+}

@@ -1,0 +1,129 @@
+/**
+ * Coordinates one page of a range. It is a quorum read like a get, with a page of rows in place of
+ * one record (`protocol/range-page.ts`). Fallbacks are not queried, because hints are not ordered.
+ */
+import { EMPTY_BYTES } from "../../base/bytes.ts";
+import type { Instant } from "../../base/instant.ts";
+import { ABSENT_DIGEST, encodeRecord } from "../../model/causality/record-codec.ts";
+import { siblingsOf } from "../../model/causality/register.ts";
+import type { Key } from "../../model/ring/key.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
+import { type ReplicationMessage, readRepair } from "../../protocol/messages.ts";
+import { type LocalPage, RangePage } from "../../protocol/range-page.ts";
+import {
+  decodeRangeQuery,
+  encodeRangeResult,
+  RANGE_BYTES_MAX,
+  type RangeQuery,
+  type RangeResult,
+  type RangeResultEntry,
+} from "../../protocol/range.ts";
+import { DAMAGED } from "../../storage/engine.ts";
+import type { CoordinatorEnv } from "./env.ts";
+import { type AdmittedRequest, remainingMs } from "./operation.ts";
+import { QuorumRead } from "./quorum-read.ts";
+import { ReadOperation } from "./read-operation.ts";
+
+export class RangeOperation extends ReadOperation<RangePage> {
+  readonly #limit: number;
+
+  constructor(env: CoordinatorEnv, admitted: AdmittedRequest) {
+    // The query was validated on admission.
+    const query = decodeRangeQuery(admitted.request.value)!;
+    super(env, admitted, new PageRead(env, admitted, query));
+    this.#limit = query.limit;
+  }
+
+  protected succeed(now: Instant, page: RangePage, stored: number): void {
+    const parts = encodeRangeResult(this.resultOf(page));
+    const receipt = this.receipt(this.quorumRead.tracker, stored, 0);
+    this.respond(now, { kind: "parts", parts, context: EMPTY_BYTES, receipt });
+    this.quorumRead.startReadRepair(now, 0);
+  }
+
+  /** A merged page can exceed the limits, because each replica may have contributed other rows. */
+  resultOf({ rows, isFull }: RangePage): RangeResult {
+    const entries: RangeResultEntry[] = [];
+    let bytes = 0;
+    for (const { suffix, record, isDamaged } of rows) {
+      const all = isDamaged ? [] : siblingsOf(record, this.env.wall.ms);
+      if (all.length === 0 && !isDamaged) continue;
+      const siblings = this.admitted.request.mode === "lww" ? all.slice(0, 1) : all;
+      const values = siblings.map(({ value }) => value);
+      bytes += values.reduce((sum, value) => sum + value.length, suffix.length);
+      if (entries.length === this.#limit || (bytes > RANGE_BYTES_MAX && entries.length > 0)) {
+        return { entries, next: entries.at(-1)!.suffix };
+      }
+      entries.push({ suffix, values });
+    }
+    return { entries, next: isFull ? rows.at(-1)!.suffix : undefined };
+  }
+}
+
+class PageRead extends QuorumRead<RangePage> {
+  protected override fallbackReadsLeft = 0;
+  readonly #query: RangeQuery;
+  /** All replicas count live rows at this time, so that equal rows give equal pages. */
+  readonly #wallMs: number;
+  #digest = ABSENT_DIGEST;
+
+  constructor(env: CoordinatorEnv, admitted: AdmittedRequest, query: RangeQuery) {
+    super(env, admitted, new RangePage(query.reverse, [], false));
+    this.#query = query;
+    this.#wallMs = Math.floor(env.wall.ms);
+  }
+
+  protected readLocal(): RangePage | typeof DAMAGED {
+    const local = this.#localPage();
+    if (local === DAMAGED) return DAMAGED;
+    this.#digest = local.digest;
+    return local.page;
+  }
+
+  protected rereadLocal(): RangePage | typeof DAMAGED {
+    const local = this.#localPage();
+    return local === DAMAGED ? DAMAGED : local.page;
+  }
+
+  protected request(now: Instant): ReplicationMessage {
+    const { id, epoch, rowId } = this.admitted;
+    return {
+      kind: "range-read",
+      id,
+      epoch,
+      remainingMs: remainingMs(this.admitted, now),
+      key: rowId.key,
+      digestHigh: this.#digest.high,
+      digestLow: this.#digest.low,
+      wallMs: this.#wallMs,
+      query: this.#query,
+    };
+  }
+
+  protected decode(bytes: Uint8Array): RangePage | undefined {
+    return RangePage.decode(bytes.slice(), this.#query.reverse);
+  }
+
+  /** Damaged rows are left to the get that the client sends for them, which needs a majority. */
+  protected repair(
+    target: NodeId,
+    merged: RangePage,
+    theirs: RangePage | undefined,
+    late: boolean,
+  ): void {
+    const { rowId, epoch, gcEpoch } = this.admitted;
+    const { effects, localReplica, self } = this.env;
+    const { partition } = rowId;
+    for (const { suffix, record } of theirs?.missingFrom(merged) ?? []) {
+      const key = (rowId.key + suffix) as Key;
+      const bytes = encodeRecord(record);
+      if (target === self) localReplica.repair({ partition, key }, { record, bytes });
+      else effects.send(target, readRepair(epoch, gcEpoch, key, bytes));
+      effects.emit({ kind: "read-repaired", key, target, late });
+    }
+  }
+
+  #localPage(): LocalPage | typeof DAMAGED {
+    return this.env.localReplica.page(this.admitted.rowId, this.#query, this.#wallMs);
+  }
+}

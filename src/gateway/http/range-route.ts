@@ -1,0 +1,47 @@
+/** `GET /v1/range/{bucket}`: streams tuple keys in order, in the format of a scan. */
+import { parseTuple } from "../../client/request/tuple-json.ts";
+import { LISTING, listingResponse } from "./listing.ts";
+import {
+  BUCKET,
+  bucketParam,
+  parseCallOptions,
+  PATH_ENCODING,
+  query,
+  READ_PARAMETERS,
+} from "./request-options.ts";
+import { keyFields, textOrBytes } from "./response.ts";
+import type { Route } from "./route.ts";
+
+export const RANGE_ROUTE: Route = {
+  method: "GET",
+  path: "/v1/range/{bucket}",
+  auth: "token",
+  name: "readRange",
+  description: "Lists tuple keys that have the same first part, and their values, in order",
+  parameters: [
+    BUCKET,
+    PATH_ENCODING,
+    query("prefix", "text", 'The first parts of the keys, as a JSON array: ["ada"]'),
+    query("start", "text", "The lowest key to include, as a JSON array"),
+    query("end", "text", "The lowest key to exclude, as a JSON array"),
+    query("reverse", "flag", "Lists the highest key first"),
+    query("limit", "number", "Maximum number of entries"),
+    query("cursor", "text", "Resumes from the `next` value of an earlier range"),
+    query("values", "flag", "Set to false to omit the values"),
+    ...READ_PARAMETERS.filter(({ name }) => name !== "session"),
+  ],
+  responses: { 200: LISTING },
+  handle: async (request, ctx) => {
+    const { mode, options } = parseCallOptions(request);
+    const { values = true, ...rangeOptions }: Record<string, unknown> = { ...options };
+    for (const name of ["prefix", "start", "end"]) {
+      const text = request.query[name];
+      if (text !== undefined) rangeOptions[name] = parseTuple(String(text), name);
+    }
+    const range = ctx.bucket(bucketParam(request), mode).range(rangeOptions);
+    return listingResponse(range, ({ key, value }) => ({
+      ...keyFields(key),
+      value: values === true ? textOrBytes(value) : undefined,
+    }));
+  },
+};

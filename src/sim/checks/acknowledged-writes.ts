@@ -1,0 +1,84 @@
+/**
+ * Tracks the acknowledged writes of each key that no loss of data can have erased, and finds those
+ * whose replicas a read must overlap (R + W > N).
+ */
+import type { CausalContext } from "../../core/model/causality/context.ts";
+import { EMPTY_CONTEXT, joinContexts } from "../../core/model/causality/context.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import type { RunView } from "../cluster/checker.ts";
+import type { HistoryEntry } from "../cluster/history.ts";
+import type { DataLossTracker } from "./data-loss-tracker.ts";
+import { minReplicasWritten, readQuorumOf } from "./quorum-sizes.ts";
+import type { RefillTracker } from "./refill-tracker.ts";
+
+/** Writes with the same number of holders, and the join of their contexts. */
+interface WriteGroup {
+  readonly writes: HistoryEntry[];
+  context: CausalContext;
+}
+
+/** The writes of a key since the last loss, indexed by their number of holders. */
+interface Acknowledged {
+  readonly lost: number;
+  /** All losses so far, including the refilled ones. */
+  durableLosses: number;
+  readonly groups: WriteGroup[];
+}
+
+export class AcknowledgedWrites {
+  readonly #run: RunView;
+  readonly #losses: DataLossTracker;
+  readonly #refills: RefillTracker;
+  readonly #byKey: Map<Key, Acknowledged> = new Map();
+
+  constructor(run: RunView, losses: DataLossTracker, refills: RefillTracker) {
+    this.#run = run;
+    this.#losses = losses;
+    this.#refills = refills;
+  }
+
+  add(write: HistoryEntry): void {
+    const { groups } = this.#acknowledgedOf(write.key);
+    const replicaCount = minReplicasWritten(this.#run, write);
+    while (groups.length <= replicaCount) groups.push(emptyGroup());
+    const group = groups[replicaCount]!;
+    group.writes.push(write);
+    group.context = joinContexts(group.context, write.context!);
+  }
+
+  /** Returns the context that a get must cover if it starts now. */
+  contextFor(read: HistoryEntry): CausalContext {
+    const groups = this.#overlapping(read, read.key);
+    return groups.reduce((joined, { context }) => joinContexts(joined, context), EMPTY_CONTEXT);
+  }
+
+  /** Returns the writes of a key that a read must reflect if it starts now. */
+  writesFor(read: HistoryEntry, key: Key): readonly HistoryEntry[] {
+    return this.#overlapping(read, key).flatMap(({ writes }) => writes);
+  }
+
+  #overlapping(read: HistoryEntry, key: Key): readonly WriteGroup[] {
+    const overlapMin = this.#run.replicas(key).length + 1 - readQuorumOf(this.#run, read);
+    return this.#acknowledgedOf(key).groups.slice(Math.max(0, overlapMin));
+  }
+
+  #acknowledgedOf(key: Key): Acknowledged {
+    const lost = this.#refills.unrecoverableLosses(key);
+    const durableLosses = this.#losses.durableLosses(key);
+    let acknowledged = this.#byKey.get(key);
+    if (acknowledged?.lost !== lost) {
+      acknowledged = { lost, durableLosses, groups: [] };
+      this.#byKey.set(key, acknowledged);
+    }
+    // A write with a single copy may have been on the lost disk.
+    if (acknowledged.durableLosses !== durableLosses) {
+      acknowledged.groups.splice(0, 2, emptyGroup(), emptyGroup());
+    }
+    acknowledged.durableLosses = durableLosses;
+    return acknowledged;
+  }
+}
+
+function emptyGroup(): WriteGroup {
+  return { writes: [], context: EMPTY_CONTEXT };
+}

@@ -1,0 +1,69 @@
+/** Injected bugs in ranges. */
+import { RangePage } from "../../core/protocol/range-page.ts";
+import { RangeOperation } from "../../core/replication/coordinator/range.ts";
+import { Replica } from "../../core/replication/replica/replica.ts";
+import { DAMAGED } from "../../core/storage/engine.ts";
+import { withOrderedKeys } from "../runner/ordered-run.ts";
+import type { RunOptions } from "../runner/swarm.ts";
+import { type InjectedBug, ISOLATION } from "./injected-bug.ts";
+import { patchMethod, type Undo } from "./patch.ts";
+
+export const RANGE_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, InjectedBug>([
+  [
+    "range-short-read",
+    {
+      description: "a range returns keys beyond the end of one replica's page",
+      checker: "S49",
+      apply: () => patchMethod(RangePage.prototype, "covers", () => () => true),
+      provoke: withStaleReplicas,
+    },
+  ],
+  [
+    "range-omits-tombstones",
+    {
+      description: "a replica leaves tombstones out of its page",
+      checker: "S49",
+      apply: omitTombstones,
+      provoke: withStaleReplicas,
+    },
+  ],
+  [
+    "range-repeats-key",
+    {
+      description: "a page continues before its last key, so the next page repeats that key",
+      checker: "S49",
+      apply: continueTooEarly,
+      provoke: withOrderedKeys,
+    },
+  ],
+]);
+
+function withStaleReplicas(base: RunOptions): RunOptions {
+  const { workload, nemesis, ...others } = withOrderedKeys(base);
+  return {
+    ...others,
+    workload: { ...workload, modes: ["overwrite"], r: ["quorum"], w: ["quorum"], expiryRate: 0 },
+    nemesis: { ...nemesis, partitions: ISOLATION },
+  };
+}
+
+function omitTombstones(): Undo {
+  return patchMethod(Replica.prototype, "page", (original) => {
+    return function (this: Replica, prefix, query, wallMs) {
+      const local = original.call(this, prefix, query, wallMs);
+      if (local === DAMAGED) return local;
+      const { page, digest } = local;
+      const rows = page.rows.filter(({ record, isDamaged }) => isDamaged || !record.isTombstone);
+      return { page: new RangePage(page.reverse, rows, page.isFull && rows.length > 0), digest };
+    };
+  });
+}
+
+function continueTooEarly(): Undo {
+  return patchMethod(RangeOperation.prototype, "resultOf", (original) => {
+    return function (this: RangeOperation, page) {
+      const { entries, next } = original.call(this, page);
+      return { entries, next: next === undefined ? next : (entries.at(-2)?.suffix ?? next) };
+    };
+  });
+}

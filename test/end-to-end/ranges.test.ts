@@ -1,0 +1,162 @@
+/** Tests tuple keys and ranges through every interface of one real cluster. */
+import { createClient } from "@connectrpc/connect";
+import { createGrpcTransport } from "@connectrpc/connect-node";
+import assert from "node:assert/strict";
+import { after, test } from "node:test";
+import { json, type RangeOptions, resolver, text, type TupleKey } from "gramme";
+import { connect } from "gramme/client";
+import { KV } from "#src/gateway/grpc/generated/gramme/v1/kv_pb.ts";
+import { Dev, gramme } from "../support/cli.ts";
+import { at, freeBasePort } from "../support/ports.ts";
+
+const httpPort = await freeBasePort(6);
+const grpcPort = httpPort + 3;
+const dev = await Dev.start([
+  "--memory",
+  "--http-port",
+  `${httpPort}`,
+  "--grpc-port",
+  `${grpcPort}`,
+]);
+const db = await connect([dev.addresses[0]!], { requestTimeoutMs: 10_000 });
+after(async () => {
+  await db.close();
+  await dev.stop();
+});
+
+test("ranges: keys are returned in value order, within their bounds", async () => {
+  const bucket = db.bucket("sorted", text);
+  const parts = [-1.5, 0, 2, 10, "", "a", "a\0", "é", Uint8Array.of(0), Uint8Array.of(255)];
+  const keys: TupleKey[] = [["ada"], ...parts.map((part) => ["ada", part])];
+  keys.splice(4, 0, ["ada", 2, "x"]);
+  for (const key of [...keys.toReversed(), "ada", ["adam", 1], [7, 1]]) await bucket.put(key, "v");
+  const keysOf = async (options: RangeOptions): Promise<TupleKey[]> =>
+    (await bucket.range(options).toArray()).map(({ key }) => key);
+  assert.deepEqual(await keysOf({ prefix: ["ada"] }), keys);
+  assert.deepEqual(await keysOf({ prefix: ["ada"], reverse: true }), keys.toReversed());
+  assert.deepEqual(await keysOf({ prefix: ["ada", 2] }), keys.slice(3, 5));
+  assert.deepEqual(await keysOf({ start: ["ada", 0], end: ["ada", 10] }), keys.slice(2, 5));
+  assert.deepEqual(await keysOf({ prefix: [7] }), [[7, 1]]);
+  assert.deepEqual(await keysOf({ prefix: ["7"] }), []);
+  assert.deepEqual(bucket.ownersOf(["ada", 2]), bucket.ownersOf("ada"));
+});
+
+test("ranges: a cursor pages through more keys than one request returns", async () => {
+  const bucket = db.bucket("paged", json<number>());
+  const numbers = Array.from({ length: 600 }, (_, index) => index);
+  await bucket.batch(numbers.map((value) => ({ type: "put", key: ["ada", value], value })));
+  await bucket.delete(["ada", 300]);
+  const seen: number[] = [];
+  for (let cursor: string | undefined, isDone = false; !isDone;) {
+    const page = bucket.range({ prefix: ["ada"], reverse: true, limit: 270, cursor });
+    for await (const { value } of page) seen.push(value);
+    ({ cursor, isDone } = page);
+  }
+  assert.deepEqual(seen, numbers.filter((value) => value !== 300).toReversed());
+});
+
+test("ranges: tuple keys work with resolvers, updates, counters and watches", async () => {
+  const merge = resolver<number>("sum", (siblings) => siblings.reduce((sum, one) => sum + one));
+  const bucket = db.bucket("merged", json<number>(), { merge });
+  using watch = await bucket.watch({ prefix: "ad" });
+  await bucket.put(["bob", 1], 1);
+  for (const value of [1, 2]) await bucket.put(["ada", 1], value);
+  for await (const event of watch) {
+    if (event.type === "gap") continue;
+    assert.deepEqual(event.key, ["ada", 1]);
+    break;
+  }
+  await bucket.update(["ada", 2], () => 5);
+  await bucket.counter(["ada", 3]).add(7);
+  const entries = await bucket.range({ prefix: ["ada"] }).toArray();
+  assert.deepEqual(
+    entries.map(({ value }) => value),
+    [3, 5, 7],
+  );
+});
+
+test("ranges: invalid input is rejected with its reason", async () => {
+  const bucket = db.bucket("sorted", text);
+  const other = bucket.range({ prefix: ["ada"], limit: 1 });
+  await other.toArray();
+  const cases: readonly (readonly [object, RegExp])[] = [
+    [{}, /needs a prefix/],
+    [{ prefix: "ada" }, /prefix must be an array/],
+    [{ prefix: ["ada", Number.NaN] }, /finite number/],
+    [{ start: ["ada", 1], end: ["bob", 1] }, /end must start with the prefix/],
+    [{ start: ["ada", 2], end: ["ada", 1] }, /start must not be above end/],
+    [{ prefix: ["bob"], cursor: other.cursor }, /not a cursor of this range/],
+    [{ prefix: ["ada"], session: true }, /unknown option session/],
+  ];
+  for (const [options, message] of cases) assert.throws(() => bucket.range(options), message);
+  assert.throws(() => bucket.set(["ada", 1]), /cannot have a tuple key/);
+  const cas = db.bucket("locks", text, { mode: "cas" });
+  await cas.put(["ada", 1], "v", { ifAbsent: true });
+  assert.equal(await cas.get(["ada", 1]), "v");
+  await assert.rejects(cas.range({ prefix: ["ada"] }).toArray(), /cas bucket has no ranges/);
+});
+
+test("ranges: HTTP", async () => {
+  const base = `http://${at(httpPort)}/v1`;
+  const tuples = [
+    ["ada", 1],
+    ["ada", 2],
+    ["ada", { base64: "/w==" }],
+  ];
+  const urlOf = (tuple: unknown): string =>
+    `${base}/kv/web/${encodeURIComponent(JSON.stringify(tuple))}?tuple=true`;
+  for (const tuple of tuples) await fetch(urlOf(tuple), { method: "PUT", body: "v" });
+  assert.equal((await fetch(urlOf(tuples[0]), { method: "DELETE" })).status, 204);
+  assert.equal(await (await fetch(urlOf(tuples[1]))).text(), "v");
+  assert.equal((await fetch(urlOf("ada"))).status, 400);
+  const lines = async (query: string): Promise<Record<string, unknown>[]> => {
+    const body = await (await fetch(`${base}/range/web?prefix=["ada"]&${query}`)).text();
+    return body
+      .trim()
+      .split("\n")
+      .map((line) => JSON.parse(line) as Record<string, unknown>);
+  };
+  const [first, last] = await lines("reverse=true&limit=1");
+  assert.deepEqual(first, { tuple: tuples[2], value: "v" });
+  const rest = await lines(`reverse=true&values=false&cursor=${last!["next"] as string}`);
+  assert.deepEqual(rest, [{ tuple: tuples[1] }, { next: null }]);
+});
+
+test("ranges: gRPC", async () => {
+  const kv = createClient(KV, createGrpcTransport({ baseUrl: `http://${at(grpcPort)}` }));
+  const ada = { kind: { case: "text", value: "ada" } } as const;
+  const keyOf = (value: number) => {
+    return { bucket: "rpc", tuple: [ada, { kind: { case: "number", value } } as const] };
+  };
+  for (const value of [1, 2, 3]) await kv.put({ ...keyOf(value), value: Uint8Array.of(value) });
+  assert.equal((await kv.delete(keyOf(2))).existed, true);
+  assert.equal((await kv.get(keyOf(3))).values[0]![0], 3);
+  await assert.rejects(kv.get({ ...keyOf(3), key: Uint8Array.of(1) }), /both set/);
+  const seen: unknown[] = [];
+  let pageToken = "";
+  do {
+    for await (const page of kv.range({ bucket: "rpc", prefix: [ada], limit: 1, pageToken })) {
+      seen.push(...page.entries.map(({ tuple }) => tuple[1]!.kind.value));
+      pageToken = page.nextPageToken;
+    }
+  } while (pageToken !== "");
+  assert.deepEqual(seen, [1, 3]);
+});
+
+test("ranges: the CLI", async () => {
+  const run = (...args: readonly string[]) => dev.run([...args, "--bucket", "cli"]);
+  const input = [1, 2, 3, 4].map((part) => JSON.stringify({ tuple: ["ada", part], value: "v" }));
+  await dev.run(["batch", "--bucket", "cli", "-"], { input: input.join("\n") });
+  await run("put", "--tuple", '["ada",5]', "tea");
+  await run("delete", "--tuple", '["ada",4]');
+  assert.equal((await run("get", "--tuple", '["ada",5]')).stdout, "tea\n");
+  assert.match((await run("locate", "--tuple", '["ada",5]')).stdout, /^cli\/\["ada",5\]: slot/);
+  const first = await run("range", '["ada"]', "--reverse", "--limit", "2", "--r", "all");
+  assert.equal(first.stdout, '["ada",5]\ttea\n["ada",3]\tv\n');
+  const cursor = /--cursor (\S+)/.exec(first.stderr)![1]!;
+  const bounds = ["--start", '["ada",2]', "--end", '["ada",9]', "--timeout", "5000", "--json"];
+  const rest = await run("range", '["ada"]', "--reverse", "--cursor", cursor, ...bounds);
+  assert.deepEqual(JSON.parse(rest.stdout), { tuple: ["ada", 2], value: "v", encoding: "utf8" });
+  assert.equal((await gramme(["range", "ada"])).code, 2);
+  assert.equal((await gramme(["sim", "--ordered", "--seed", "1"])).code, 0);
+});
