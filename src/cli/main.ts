@@ -86,6 +86,11 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
       summary: "Print the changes in a bucket as they happen",
       load: async () => (await import("./kv/watch.ts")).defineWatch,
     },
+    {
+      name: "bucket",
+      summary: "List buckets, and show or change their settings",
+      load: async () => (await import("./kv/bucket.ts")).defineBucket,
+    },
   ],
   Monitoring: [
     {

@@ -58,3 +58,11 @@ export type { PlainKey, TupleKey, UserKey } from "./request/user-key.ts";
 export type { ChangeView, LayoutView, NodeView } from "./api/layout-view.ts";
 export type { NodeStatus, PeerStatus, AntiEntropyStatus } from "../core/node/status.ts";
 export type { BucketMode } from "../core/protocol/requests.ts";
+export type { ConfigureOptions } from "./api/catalogue-client.ts";
+export type {
+  BucketSettings,
+  BucketSettingsChange,
+  DeclaredLevel,
+  DeclaredMode,
+  LimitPolicy,
+} from "../core/model/ring/catalogue.ts";

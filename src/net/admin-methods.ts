@@ -15,6 +15,12 @@ import {
   WAIT_REASONS,
 } from "../core/cluster/rebalance/admin.ts";
 import { CAS_RECOVERY_WAIT_REASONS, type CasRecoveryReport } from "../core/consensus/cas/admin.ts";
+import {
+  type BucketSettingsChange,
+  DECLARED_LEVELS,
+  DECLARED_MODES,
+  LIMIT_POLICIES,
+} from "../core/model/ring/catalogue.ts";
 import { VIRTUAL_NODES_MAX } from "../core/model/ring/desired-layout.ts";
 import { LAYOUT_NODES_MAX, REPLICAS_MAX } from "../core/model/ring/layout.ts";
 import { checkNodeId, type NodeId } from "../core/model/ring/node-id.ts";
@@ -62,12 +68,24 @@ interface AdminApi {
   "layout.revert": (params: NoParams) => LayoutCommandResult;
   "layout.pause": (params: NoParams) => LayoutCommandResult;
   "layout.resume": (params: NoParams) => LayoutCommandResult;
+  /** Waits a bounded time for the node to adopt this epoch, and returns the node's epoch. */
+  "layout.await": (params: { readonly epoch: number }) => { readonly epoch: number };
+  "bucket.change": (params: {
+    readonly bucket: string;
+    readonly change: BucketSettingsChange;
+  }) => LayoutCommandResult;
   "upgrade.finalize": (params: NoParams) => UpgradeFinalized | LayoutRejection;
 }
 
 export type AdminMethod = keyof AdminApi;
 export type AdminParams<Method extends AdminMethod> = Parameters<AdminApi[Method]>[0];
 export type AdminResult<Method extends AdminMethod> = ReturnType<AdminApi[Method]>;
+
+export type AdminHandlers = {
+  readonly [Method in AdminMethod]: (
+    params: AdminParams<Method>,
+  ) => AdminResult<Method> | Promise<AdminResult<Method>>;
+};
 
 /** The longest list in a result. A node truncates longer lists. */
 export const RESULT_ITEMS_MAX = 4_096;
@@ -115,6 +133,19 @@ const LAYOUT_CHANGE = v.strictObject({
     isForced: v.boolean(),
   }),
   lost: v.optional(list(NODE_ID, LAYOUT_NODES_MAX)),
+});
+
+const LEVEL = v.nullish(v.union([v.picklist(DECLARED_LEVELS), COUNT]));
+
+/** The catalogue checks the ranges and the combinations. */
+export const BUCKET_SETTINGS_CHANGE: Schema<BucketSettingsChange> = v.strictObject({
+  mode: v.nullish(v.picklist(DECLARED_MODES)),
+  r: LEVEL,
+  w: LEVEL,
+  ttlMs: v.nullish(COUNT),
+  maxBytes: v.nullish(COUNT),
+  maxKeys: v.nullish(COUNT),
+  policy: v.nullish(v.picklist(LIMIT_POLICIES)),
 });
 
 const HINT_REPORT = v.object({
@@ -248,6 +279,16 @@ const METHODS: {
   "layout.revert": { permission: "admin", params: NO_PARAMS, result: LAYOUT_RESULT },
   "layout.pause": { permission: "admin", params: NO_PARAMS, result: LAYOUT_RESULT },
   "layout.resume": { permission: "admin", params: NO_PARAMS, result: LAYOUT_RESULT },
+  "layout.await": {
+    permission: "admin",
+    params: v.strictObject({ epoch: COUNT }),
+    result: v.object({ epoch: COUNT }),
+  },
+  "bucket.change": {
+    permission: "admin",
+    params: v.strictObject({ bucket: v.string(), change: BUCKET_SETTINGS_CHANGE }),
+    result: LAYOUT_RESULT,
+  },
   "upgrade.finalize": { permission: "admin", params: NO_PARAMS, result: FINALIZE_RESULT },
 };
 

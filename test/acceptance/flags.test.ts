@@ -103,6 +103,7 @@ test("flags: --timeout limits the wait for an unresponsive node in every command
     "batch k v",
     "status",
     "watch",
+    ...["list", "show b", "set b --ttl 1s", "unset b"].map((each) => `bucket ${each}`),
     "ring",
     "safe-to-stop n0",
     "finalize-upgrade --yes",

@@ -194,3 +194,18 @@ browserTest("data: a tuple prefix lists a range in order", async (page) => {
   assert.deepEqual(await valuesOf('orders/["ada",10]?tuple=true'), ["ink"]);
   await assertAccessible(page);
 });
+
+browserTest("data: bucket settings are shown and changed", async (page) => {
+  await page.goto(`${base}/#/data?bucket=declared`);
+  await click(page, "Change settings");
+  await page.getByLabel("Conflict mode").selectOption("lww");
+  await page.getByLabel("Default TTL").fill("90");
+  await page.getByLabel("Key limit").fill("100");
+  await page.getByLabel("At the limit").selectOption("lru");
+  await assertAccessible(page);
+  await click(page, "Save settings");
+  await click(page, "Evict keys");
+  await card(page, "Settings").getByText("Conflict mode: lww · Default TTL (s): 90").waitFor();
+  const saved: unknown = await (await fetch(`${base}/v1/buckets/declared/settings`)).json();
+  assert.deepEqual(saved, { mode: "lww", ttlMs: 90_000, maxKeys: 100, policy: "lru" });
+});

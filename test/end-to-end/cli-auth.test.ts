@@ -169,8 +169,9 @@ test("auth: client commands take a token from --token-file or GRAMME_TOKEN", asy
   const backup = ["backup", join(dir, "backup")];
   const safeToStop = ["safe-to-stop", "db-0"];
   const reweight = ["layout", "apply", "--weight", "db-0=2"];
+  const declare = ["bucket", "set", "carts", "--ttl", "1s"];
   const finalize = ["finalize-upgrade", "--yes"];
-  for (const command of [["put", "a", "1"], reweight, backup, safeToStop, finalize]) {
+  for (const command of [["put", "a", "1"], reweight, backup, safeToStop, finalize, declare]) {
     for (const env of [{}, { GRAMME_TOKEN: shop }]) {
       const { code, stderr } = await gramme([...command, ...node], { env });
       assert.equal(code, 2, stderr);

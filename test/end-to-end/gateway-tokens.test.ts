@@ -26,6 +26,7 @@ import { at, freePorts } from "../support/ports.ts";
 import { Redis } from "ioredis";
 import { redisNode, RawRedisClient } from "../support/raw-redis-client.ts";
 import { toFullKey } from "#src/client/request/user-key.ts";
+import { Catalogue } from "#src/gateway/grpc/generated/gramme/v1/catalogue_pb.ts";
 
 const GRANTS = {
   reader: ["read carts/*"],
@@ -98,6 +99,10 @@ test("gateways: HTTP requires a token and enforces its grants", async () => {
       assert.equal(await status(caller, "/v1/replicas/carts/user:ada"), expected, caller);
     }
     assert.equal(await status("shop", "/v1/watch/carts?prefix=use"), 403);
+    assert.equal(await status("shop", "/v1/buckets/carts/settings"), 200);
+    for (const method of ["PATCH", "DELETE"]) {
+      assert.equal(await status("shop", "/v1/buckets/carts/settings", { method }), 403);
+    }
     assert.equal(await status("shop", "/v1/repair", { method: "POST" }), 403);
     const forOperators = [
       "/v1/status",
@@ -177,6 +182,11 @@ test("gateways: gRPC requires a token and enforces its grants", async () => {
         "the response reveals the stored value",
       );
       assert.equal(await codeOf(count, "shop"), undefined);
+      const catalogue = createClient(Catalogue, transport);
+      const declare = (options: CallOptions): Promise<unknown> =>
+        catalogue.setBucketSettings({ bucket: "carts", settings: { ttlMs: 600_000n } }, options);
+      assert.equal(await codeOf(declare, "writer"), Code.PermissionDenied);
+      assert.equal(await codeOf(declare, "root"), undefined);
       const admin = createClient(Admin, transport);
       const getStats = (options: CallOptions): Promise<unknown> => admin.getStats({}, options);
       assert.equal(await codeOf(getStats, "shop"), Code.PermissionDenied);

@@ -7,9 +7,10 @@ import { Card } from "../../components/card.tsx";
 import { Field } from "../../components/field.tsx";
 import { EmptyState, ErrorState } from "../../components/states.tsx";
 import { useRoute } from "../../route.ts";
+import { SettingsCard } from "./bucket-settings.tsx";
 import { dataHref, KeyList } from "./key-list.tsx";
 import { KeyPanel } from "./key-panel.tsx";
-import type { BucketRef } from "./requests.ts";
+import { type BucketRef, loadSettings } from "./requests.ts";
 import { useLoad } from "./use-load.ts";
 
 export function DataView() {
@@ -17,38 +18,18 @@ export function DataView() {
   const [consistency, setConsistency] = useState("");
   const [revision, setRevision] = useState(0);
   const [bucket, name] = [params.get("bucket") ?? "", params.get("key") ?? ""];
-  const selected = { bucket, isCas: params.get("mode") === "cas", consistency };
-  const { data, error } = useLoad(() => getJson<BucketsDocument>("v1/buckets"), []);
-  const buckets = [...(data?.buckets ?? [])];
-  const isSelected = (each: (typeof buckets)[number]) =>
-    each.name === bucket && each.isCas === selected.isCas;
-  if (bucket !== "" && !buckets.some(isSelected)) buckets.push({ ...selected, name: bucket });
+  const [settingsRevision, setSettingsRevision] = useState(0);
+  const { data: settings } = useLoad(
+    async () => (bucket === "" ? undefined : loadSettings(bucket)),
+    [bucket, settingsRevision],
+  );
+  const isCas = (settings?.mode ?? params.get("mode")) === "cas";
+  const selected = { bucket, isCas, consistency };
   const bucketId = `${selected.isCas} ${bucket}`;
   return (
     <>
       <Card title="Buckets">
-        <ErrorState error={error} />
-        <nav class="row" aria-label="Bucket list">
-          {buckets.map((each) => (
-            <a
-              key={`${each.isCas} ${each.name}`}
-              class="data-bucket"
-              href={dataHref({ bucket: each.name, isCas: each.isCas })}
-              aria-current={isSelected(each)}
-            >
-              {each.name}
-              {each.isCas && <small> cas</small>}
-            </a>
-          ))}
-          {buckets.length === 0 && !error && (
-            <p class="muted">{data ? "No buckets were found." : "Loading…"}</p>
-          )}
-        </nav>
-        {data?.isComplete === false && (
-          <p class="muted">
-            This list comes from a sample of the keys. You can open any other bucket by name.
-          </p>
-        )}
+        <BucketList selected={selected} revision={settingsRevision} />
         <div class="data-tools">
           <OpenForm key={bucketId} {...selected} />
           <Field label="Consistency">
@@ -60,6 +41,14 @@ export function DataView() {
           </Field>
         </div>
       </Card>
+      {settings && (
+        <SettingsCard
+          key={bucket}
+          bucket={bucket}
+          settings={settings}
+          onChange={() => setSettingsRevision((count) => count + 1)}
+        />
+      )}
       {bucket === "" ? (
         <EmptyState title="Choose a bucket">
           To create a key, enter a bucket and a key above.
@@ -77,6 +66,46 @@ export function DataView() {
             />
           )}
         </div>
+      )}
+    </>
+  );
+}
+
+interface BucketListProps {
+  readonly selected: BucketRef;
+  readonly revision: number;
+}
+
+function BucketList({ selected, revision }: BucketListProps) {
+  const { bucket } = selected;
+  const { data, error } = useLoad(() => getJson<BucketsDocument>("v1/buckets"), [revision]);
+  const buckets = [...(data?.buckets ?? [])];
+  const isSelected = (each: (typeof buckets)[number]) =>
+    each.name === bucket && each.isCas === selected.isCas;
+  if (bucket !== "" && !buckets.some(isSelected)) buckets.push({ ...selected, name: bucket });
+  return (
+    <>
+      <ErrorState error={error} />
+      <nav class="row" aria-label="Bucket list">
+        {buckets.map((each) => (
+          <a
+            key={`${each.isCas} ${each.name}`}
+            class="data-bucket"
+            href={dataHref({ bucket: each.name, isCas: each.isCas })}
+            aria-current={isSelected(each)}
+          >
+            {each.name}
+            {each.isCas && <small> cas</small>}
+          </a>
+        ))}
+        {buckets.length === 0 && !error && (
+          <p class="muted">{data ? "No buckets were found." : "Loading…"}</p>
+        )}
+      </nav>
+      {data?.isComplete === false && (
+        <p class="muted">
+          This list comes from a sample of the keys. You can open any other bucket by name.
+        </p>
       )}
     </>
   );

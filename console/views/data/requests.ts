@@ -7,6 +7,7 @@ import type {
 } from "#src/gateway/http/key-documents.ts";
 import { ApiError, getJson, request } from "../../api/client.ts";
 import { base64Url, type Bytes, bytesOf, isTupleName, nameOf, unescapeKey } from "./bytes.ts";
+import type { BucketSettings } from "#src/core/model/ring/catalogue.ts";
 
 export interface BucketRef {
   readonly bucket: string;
@@ -115,4 +116,18 @@ function urlOf(route: string, ref: BucketRef | KeyTarget, query = {}): string {
   const all = { path: "base64url", mode: isCas ? "cas" : "", consistency, tuple, ...query };
   const params = new URLSearchParams(Object.entries(all).filter(([, value]) => value !== ""));
   return `v1/${route}/${names.map(base64Url).join("/")}?${params}`;
+}
+
+export function loadSettings(bucket: string): Promise<BucketSettings> {
+  return getJson(settingsUrl(bucket));
+}
+
+/** `null` removes a setting. */
+export async function changeSettings(bucket: string, change: object): Promise<void> {
+  const headers = { "content-type": "application/json" };
+  await request(settingsUrl(bucket), { method: "PATCH", headers, body: JSON.stringify(change) });
+}
+
+function settingsUrl(bucket: string): string {
+  return `v1/buckets/${base64Url(bytesOf(bucket))}/settings?path=base64url`;
 }

@@ -14,6 +14,7 @@ import { formatCount, print, printJson, printStderr, formatDuration } from "../s
 import { isIncomplete, missingRegisters } from "./archive/manifest.ts";
 import { restoreBackup, type RestoreReport } from "./archive/restore-backup.ts";
 import type { ReportedKey, RestoreSkipReason } from "./archive/restore-tally.ts";
+import { restoreSettings, type SettingsResult } from "./restore-settings.ts";
 import { withBackupErrors, ByteProgress, formatUnderRead } from "./reporting.ts";
 
 interface RestoreFlags extends AdminFlags {
@@ -36,7 +37,8 @@ const EXTRA_HELP = `
 The backup is verified first, and nothing is restored if it is corrupt. The cluster may have
 different node, replica and partition counts, and may already contain data. A key that was changed
 or deleted since the backup is skipped, unless you pass --overwrite. A restore never deletes a key,
-and an interrupted restore can be run again.
+and an interrupted restore can be run again. Bucket settings are restored last, by the same rules,
+unless you pass --prefix.
 
 Exit codes: 0 the cluster has every unexpired key, 1 no key matches --bucket and --prefix, 3 some
 key failed or the backup is partial, 5 the backup is missing or has a newer format, 6 the backup is
@@ -57,16 +59,17 @@ export function defineRestore(command: Command): void {
   ]);
   command.action(async (dir: string, flags: RestoreFlags) => {
     const startedAt = performance.now();
-    const { report, clusterId } = await withBackupErrors(() => restore(dir, flags));
+    const { report, settings, clusterId } = await withBackupErrors(() => restore(dir, flags));
     const elapsedMs = Math.round(performance.now() - startedAt);
-    process.exitCode = exitCodeFor(report, flags);
+    process.exitCode = exitCodeFor(report, settings, flags);
     if (flags.json) {
-      printJson({ directory: dir, clusterId, ...toDocument(report, flags), elapsedMs });
+      printJson({ directory: dir, clusterId, ...toDocument(report, flags), settings, elapsedMs });
     } else {
       const target = `cluster ${clusterId} at ${nodesOf(flags).join(",")}`;
       const action = flags.dryRun ? `dry run against ${target}` : `restore into ${target}`;
       print(`${action}: ${formatCount(report.keys.total, "key")} in ${formatDuration(elapsedMs)}`);
       printCounts(report, flags);
+      printSettingsResults(settings, flags);
     }
     warnAboutBackup(report);
     warnAboutKeys(report, flags);
@@ -84,7 +87,11 @@ export function defineRestore(command: Command): void {
 async function restore(
   dir: string,
   flags: RestoreFlags,
-): Promise<{ readonly report: RestoreReport; readonly clusterId: string }> {
+): Promise<{
+  readonly report: RestoreReport;
+  readonly settings: readonly SettingsResult[];
+  readonly clusterId: string;
+}> {
   const selects = keySelector(flags);
   return withCluster(flags, async (client) => {
     const { timeout: timeoutMs, overwrite, dryRun } = flags;
@@ -101,7 +108,11 @@ async function restore(
           sent.add(bytes, totalBytes);
         },
       });
-      return { report, clusterId: client.layout().clusterId };
+      const declared = (report.backup.manifest.buckets ?? []).filter(([name]) => {
+        return flags.prefix === undefined && name === (flags.bucket ?? name);
+      });
+      const settings = await restoreSettings(client, declared, flags);
+      return { report, settings, clusterId: client.layout().clusterId };
     } finally {
       verified.end();
       sent.end();
@@ -122,11 +133,17 @@ function matchesNothing({ keys }: RestoreReport, { bucket, prefix }: RestoreFlag
   return keys.total === 0 && (bucket !== undefined || prefix !== undefined);
 }
 
-function exitCodeFor(report: RestoreReport, flags: RestoreFlags): ExitCode {
+function exitCodeFor(
+  report: RestoreReport,
+  settings: readonly SettingsResult[],
+  flags: RestoreFlags,
+): ExitCode {
   const { counts, skippedKeys } = report.keys;
   if (counts.failed > 0 || isIncomplete(report.backup.manifest)) return EXIT.unavailable;
-  if (matchesNothing(report, flags)) return EXIT.notFound;
-  return skippedKeys.length > 0 ? EXIT.conflict : EXIT.ok;
+  if (settings.some(({ result }) => result === "failed")) return EXIT.unavailable;
+  if (matchesNothing(report, flags) && settings.length === 0) return EXIT.notFound;
+  const hasChangedSettings = settings.some(({ result }) => result === "changed");
+  return skippedKeys.length > 0 || hasChangedSettings ? EXIT.conflict : EXIT.ok;
 }
 
 function toDocument(report: RestoreReport, flags: RestoreFlags): object {
@@ -164,6 +181,18 @@ function printCounts({ keys: { counts }, tombstones }: RestoreReport, flags: Res
   print(`  ${counts.failed} failed`);
   if (tombstones === 0) return;
   print(`not counted: ${formatCount(tombstones, "key")} deleted before the backup`);
+}
+
+function printSettingsResults(settings: readonly SettingsResult[], flags: RestoreFlags): void {
+  const messages = {
+    restored: flags.dryRun ? "would be restored" : "restored",
+    present: "already present",
+    changed: "skipped: changed since the backup; add --overwrite to replace them",
+  };
+  for (const { bucket, result, problem } of settings) {
+    const message = result === "failed" ? `failed: ${problem}` : messages[result];
+    print(`settings of bucket ${bucket} ${message}`);
+  }
 }
 
 function warnAboutBackup({ backup: { missing, manifest } }: RestoreReport): void {

@@ -19,6 +19,7 @@ import { addExamples } from "../shared/flags.ts";
 import { readInput } from "../shared/input.ts";
 import { print, printJson, printError } from "../shared/output.ts";
 import { requestFlags, buildRequest, type RequestFlags } from "./request-flags.ts";
+import { toFullKey } from "../../client/request/user-key.ts";
 
 interface Pair {
   /** The key as it was written in the input, for error messages. */
@@ -48,12 +49,18 @@ export function defineBatch(command: Command): void {
   command.action(async (args: readonly string[], flags: RequestFlags) => {
     const pairs =
       args.length === 1 && args[0] === "-" ? await readPairsFromStdin() : pairsFromArgs(args);
-    const hasMode = command.getOptionValueSource("mode") !== "default";
-    const requests = pairs.map(({ name, key, value, mode = flags.mode }) => ({
-      key: name,
-      request: buildRequest("put", hasMode ? flags : { ...flags, mode }, { key, value }),
-    }));
+    // An invalid key is reported even if the cluster is unreachable.
+    for (const { key } of pairs) toFullKey(flags.bucket, key);
     await withCluster(flags, async (client) => {
+      const requests = pairs.map(({ name, key, value, mode }) => ({
+        key: name,
+        request: buildRequest(
+          client,
+          "put",
+          { ...flags, mode: flags.mode ?? mode },
+          { key, value },
+        ),
+      }));
       const startedAt = performance.now();
       const failures = await putAll(client, requests);
       report(flags, { count: pairs.length, failures, elapsedMs: performance.now() - startedAt });

@@ -35,10 +35,16 @@ export function defineCas(command: Command): void {
     const value = text === "-" ? await readInput() : utf8Encode(text);
     const options = { ...flags, mode: "cas" } as const;
     const stored = await withCluster(flags, async (client) => {
-      const read = await sendRequest(client, buildRequest("get", { ...options, ttl: 0 }, { key }));
+      const read = await sendRequest(
+        client,
+        buildRequest(client, "get", { ...options, ttl: 0 }, { key }),
+      );
       assertExpectedValue(read, flags.expect);
       const ifVersion = formatContext(read);
-      return sendRequest(client, buildRequest("put", { ...options, ifVersion }, { key, value }));
+      return sendRequest(
+        client,
+        buildRequest(client, "put", { ...options, ifVersion }, { key, value }),
+      );
     });
     const fencingToken = fencingTokenOf(stored.context);
     if (flags.json) printJson({ key, stored: true, version: formatContext(stored), fencingToken });

@@ -14,7 +14,7 @@ import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { rejectFlags } from "../shared/ignored-input.ts";
 import { printJson, printStderr } from "../shared/output.ts";
 import { encodeValues } from "./outcome-document.ts";
-import { parseKey, type RequestFlags } from "./request-flags.ts";
+import { modeOf, parseKey, type RequestFlags } from "./request-flags.ts";
 
 interface ReplicaFlags extends RequestFlags {
   readonly replica: string;
@@ -28,18 +28,18 @@ export async function getFromReplica(
   key: string,
   flags: ReplicaFlags,
 ): Promise<void> {
-  const { replica, mode, raw } = flags;
+  const { replica, raw } = flags;
   rejectFlags(
     command,
     ["--consistency", "--r", "--pr", "--session"],
     "has no effect with --replica",
   );
-  if (mode === "cas") {
-    const problem = "--replica cannot read a cas bucket, where only a majority determines a value";
-    throw new CommandError(EXIT.usage, problem, "remove --replica");
-  }
+  rejectCas(flags.mode);
   const fullKey = toFullKey(flags.bucket, parseKey(key, flags));
-  const record = await withCluster(flags, (client) => fetchCopy(client, fullKey, flags));
+  const { mode, record } = await withCluster(flags, async (client) => {
+    rejectCas(modeOf(client, flags));
+    return { mode: modeOf(client, flags), record: await fetchCopy(client, fullKey, flags) };
+  });
   const siblings = siblingsOf(record, Date.now()).map(({ value }) => value);
   const shown = mode === "lww" || raw ? siblings.slice(0, 1) : siblings;
   const found = shown.length > 0;
@@ -91,4 +91,10 @@ async function fetchCopy(
   if (record !== undefined) return record;
   const problem = `the copy on ${replica} is damaged`;
   throw new CommandError(EXIT.damaged, problem, "repair it with gramme get --consistency all");
+}
+
+function rejectCas(mode: RequestFlags["mode"]): void {
+  if (mode !== "cas") return;
+  const problem = "--replica cannot read a cas bucket, where only a majority determines a value";
+  throw new CommandError(EXIT.usage, problem, "remove --replica");
 }

@@ -6,9 +6,10 @@
  */
 import { Option, type Command } from "commander";
 import type { SuccessOutcome } from "../../client/request/call.ts";
+import { toFullKey } from "../../client/request/user-key.ts";
 import { fencingTokenOf } from "../../client/request/version.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
-import type { OperationKind } from "../../core/protocol/requests.ts";
+import type { BucketMode, OperationKind } from "../../core/protocol/requests.ts";
 import {
   formatContext,
   receiptDocument,
@@ -48,7 +49,7 @@ export function definePut(command: Command): void {
   keyArgument(command).argument("<value>", "the value, or - to read it from stdin");
   ttlFlag(versionFlag(contextFlag(requestFlags(command, ["write"]))));
   command.addOption(
-    new Option("--if-absent", "with --mode cas: write only if the key has no value").conflicts([
+    new Option("--if-absent", "in a cas bucket: write only if the key has no value").conflicts([
       "ifVersion",
       "context",
     ]),
@@ -66,8 +67,11 @@ export function definePut(command: Command): void {
   ]);
   command.action(async (key: string, text: string, flags: RequestFlags) => {
     const value = text === "-" ? await readInput() : utf8Encode(text);
-    const { done, receipt, context, elapsedMs } = await runOperation("put", flags, { key, value });
-    const result = { key, stored: true, context, ...versionIn(flags, done) };
+    const { done, receipt, context, elapsedMs, mode } = await runOperation("put", flags, {
+      key,
+      value,
+    });
+    const result = { key, stored: true, context, ...versionIn(mode, done) };
     if (flags.json) printJson({ ...result, receipt, elapsedMs });
     else print(`stored, ${formatAcks(receipt)}`);
   });
@@ -97,7 +101,7 @@ export function defineGet(command: Command): void {
     const isFound = result.done.kind === "found";
     if (!isFound) process.exitCode = EXIT.notFound;
     if (flags.json) {
-      return printJson({ ...getDocument(key, result), ...versionIn(flags, result.done) });
+      return printJson({ ...getDocument(key, result), ...versionIn(result.mode, result.done) });
     }
     if (!isFound) return printStderr("not found");
     printValues(result.done, flags.raw === true, "gramme put");
@@ -125,19 +129,22 @@ async function runOperation(
   operation: OperationKind,
   flags: RequestFlags,
   target: { readonly key: string; readonly value?: Uint8Array },
-): Promise<OperationResult<ReceiptDocument>> {
-  const request = buildRequest(operation, flags, { ...target, key: parseKey(target.key, flags) });
+): Promise<OperationResult<ReceiptDocument> & { readonly mode: BucketMode }> {
+  const key = parseKey(target.key, flags);
+  // An invalid key is reported even if the cluster is unreachable.
+  toFullKey(flags.bucket, key);
   return withCluster(flags, async (client) => {
+    const request = buildRequest(client, operation, flags, { ...target, key });
     const startedAt = performance.now();
     const done = await sendRequest(client, request);
     const elapsedMs = Math.round((performance.now() - startedAt) * 1_000) / 1_000;
     const receipt = receiptDocument(done.receipt, request, client.layout());
-    return { done, receipt, context: formatContext(done), elapsedMs };
+    return { done, receipt, context: formatContext(done), elapsedMs, mode: request.mode };
   });
 }
 
 /** A `cas` bucket uses versions in place of contexts. */
-function versionIn({ mode }: RequestFlags, done: SuccessOutcome): object {
+function versionIn(mode: BucketMode, done: SuccessOutcome): object {
   if (mode !== "cas") return {};
   return { version: formatContext(done), fencingToken: fencingTokenOf(done.context) ?? null };
 }

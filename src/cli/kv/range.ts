@@ -51,7 +51,7 @@ export function defineRange(command: Command): void {
       end: parseBound(flags.end, "--end"),
     };
     await withCluster(flags, async (client) => {
-      const from = bucketOf(client, { bucket, mode: "overwrite" });
+      const from = bucketOf(client, { bucket });
       const range = from.range({ ...bounds, reverse, limit, cursor, r, timeoutMs });
       for await (const { key, value } of range) {
         await write(flags.json ? jsonLineOf(key, value) : lineOf(key, value));

@@ -3,6 +3,8 @@
  * meaning of each option.
  */
 import { InvalidArgumentError, Option, type Command } from "commander";
+import type { RequestBackend } from "../../client/request/backend.ts";
+import { defaultMode } from "../../client/request/declared-settings.ts";
 import { Context } from "../../client/request/context.ts";
 import { parseTuple } from "../../client/request/tuple-json.ts";
 import { toFullKey, type UserKey } from "../../client/request/user-key.ts";
@@ -20,7 +22,7 @@ import { rejectFlags } from "../shared/ignored-input.ts";
 export interface RequestFlags extends ClusterFlags {
   readonly bucket: string;
   readonly tuple?: true;
-  readonly mode: BucketMode;
+  readonly mode?: BucketMode | undefined;
   readonly consistency?: "one" | "quorum" | "all";
   readonly r?: Level;
   readonly w?: Level;
@@ -55,9 +57,10 @@ export function parseKey(text: string, { tuple }: Pick<RequestFlags, "tuple">): 
 
 export function modeFlag(command: Command, modes: readonly BucketMode[]): Command {
   return command.addOption(
-    new Option("-m, --mode <mode>", "conflict resolution mode of the bucket")
-      .choices(modes)
-      .default("overwrite"),
+    new Option(
+      "-m, --mode <mode>",
+      "conflict resolution mode (default: the bucket's, or overwrite)",
+    ).choices(modes),
   );
 }
 
@@ -67,7 +70,10 @@ export function requestFlags(
   accesses: readonly (keyof typeof QUORUM_FLAGS)[],
   modes: readonly BucketMode[] = ["overwrite", "siblings", "lww", "merge", "cas"],
 ): Command {
-  const level = new Option("-c, --consistency <level>", "consistency level (default: the node's)");
+  const level = new Option(
+    "-c, --consistency <level>",
+    "consistency level (default: the bucket's)",
+  );
   modeFlag(bucketFlag(clusterFlags(command)), modes);
   command.addOption(level.choices(["one", "quorum", "all"]));
   for (const access of accesses) {
@@ -119,7 +125,7 @@ export function contextFlag(command: Command): Command {
 
 /** Adds `--if-version`, for writes with `--mode cas`. */
 export function versionFlag(command: Command): Command {
-  const description = "with --mode cas: write only if this is the current version";
+  const description = "in a cas bucket: write only if this is the current version";
   return command.addOption(new Option("--if-version <version>", description).conflicts("context"));
 }
 
@@ -132,16 +138,26 @@ export function ttlFlag(command: Command): Command {
   return command.addOption(ttlOption("time to live, such as 500ms, 90s, 15m, 12h or 7d"));
 }
 
+/** Returns the mode in `--mode`, or else the bucket's default. */
+export function modeOf(
+  client: Pick<RequestBackend, "layout">,
+  { bucket, mode }: Pick<RequestFlags, "bucket" | "mode">,
+): BucketMode {
+  return mode ?? defaultMode(client, bucket);
+}
+
 export function buildRequest(
+  client: Pick<RequestBackend, "layout">,
   operation: OperationKind,
   flags: RequestFlags,
   target: { readonly key: UserKey; readonly value?: Uint8Array },
 ): ClientRequest {
   const { consistency = "default", r = consistency, w = consistency } = flags;
+  const mode = modeOf(client, flags);
   return clientRequest({
     operation,
     key: toFullKey(flags.bucket, target.key),
-    mode: flags.mode,
+    mode,
     r,
     w,
     pr: flags.pr ?? "default",
@@ -150,7 +166,7 @@ export function buildRequest(
     timeoutMs: flags.timeout ?? 0,
     ttlMs: flags.ttl ?? 0,
     ...(target.value === undefined ? {} : { value: target.value }),
-    context: requestContext(flags.mode, operation, {
+    context: requestContext(mode, operation, {
       context: flags.context === undefined ? undefined : new Context(flags.context),
       ...(flags.ifVersion === undefined ? {} : { ifVersion: flags.ifVersion }),
       ifAbsent: flags.ifAbsent,

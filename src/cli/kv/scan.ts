@@ -35,7 +35,7 @@ import { bucketFlag, modeFlag } from "./request-flags.ts";
 
 interface ScanFlags extends ClusterFlags {
   readonly bucket: string;
-  readonly mode: Exclude<BucketMode, "merge">;
+  readonly mode?: Exclude<BucketMode, "merge"> | undefined;
   readonly prefix?: string;
   readonly keys?: true;
   readonly limit?: number;
@@ -65,13 +65,12 @@ export function defineScan(command: Command): void {
     ["gramme scan --json | gramme batch -b copy -", "copy to another bucket"],
   ]);
   command.action(async (flags: ScanFlags) => {
-    // Registers are listed separately from other keys, and the cluster does not record a bucket's
-    // mode. Without --mode, the command therefore lists both kinds.
-    const hasMode = command.getOptionValueSource("mode") !== "default";
     const print = flags.keys ? printKeys : printEntries;
     await withCluster(flags, async (client) => {
-      const count = await print(client, flags);
-      if (hasMode || count === flags.limit) return;
+      const mode = flags.mode ?? client.layout().catalogue.get(flags.bucket)?.mode;
+      const count = await print(client, { ...flags, mode });
+      // Registers are listed separately, and a bucket without a known mode may have both kinds.
+      if (mode !== undefined || count === flags.limit) return;
       const { r: _, limit, ...shared } = flags;
       const remaining = limit === undefined ? {} : { limit: limit - count };
       try {

@@ -15,7 +15,7 @@ import { bucketOf, encodeText, keyFields, lineOf, write } from "./scan.ts";
 
 interface WatchFlags extends ClusterFlags {
   readonly bucket: string;
-  readonly mode: "overwrite" | "lww" | "cas";
+  readonly mode?: "overwrite" | "lww" | "cas";
   readonly prefix?: string;
   readonly count?: number;
 }

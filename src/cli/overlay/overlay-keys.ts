@@ -101,7 +101,8 @@ async function runOperation(
   assertValueFits(target.value?.length ?? 0);
   const options = omitUndefined<RequestFlags>({ bucket, mode, timeout, r, w, context });
   const startedAt = performance.now();
-  const done = await sendOverlayRequest(flags, buildRequest(operation, options, target));
+  // An overlay has no layout, and so no bucket settings.
+  const done = await sendOverlayRequest(flags, buildRequest({}, operation, options, target));
   const elapsedMs = Math.round((performance.now() - startedAt) * 1_000) / 1_000;
   const { coordinator, needed, answered, stored } = done.receipt;
   const receipt = { coordinator, needed, answered: bitCount(answered), stored: bitCount(stored) };

@@ -8,6 +8,9 @@ import type { DataType, KeyType } from "../../core/model/crdt/data-type.ts";
 import { isEmptySealedContext } from "../../core/model/causality/sealed-context.ts";
 import type { BucketMode, ClientRequest } from "../../core/protocol/requests.ts";
 import type { Key } from "../../core/model/ring/key.ts";
+import type { BucketSettings, BucketSettingsChange } from "../../core/model/ring/catalogue.ts";
+import type { CatalogueClient, ConfigureOptions } from "./catalogue-client.ts";
+import { declaredSettings, defaultMode } from "../request/declared-settings.ts";
 import type { BatchItem, BatchResult } from "./batch.ts";
 import { runBatch } from "./batch.ts";
 import type { SuccessOutcome, CallScope } from "../request/call.ts";
@@ -71,6 +74,7 @@ import { Watch, type WatchOptions } from "./watch.ts";
  * A put with a context replaces the values that its read returned. Other values remain as siblings,
  * so no write is lost silently. Only `lww` discards older values, by design.
  *
+ * Without a mode, the bucket uses the mode that is declared on the server, or else `overwrite`.
  * Passing `merge` implies the mode `merge`, which requires a resolver.
  */
 export type BucketOptions<V> =
@@ -113,14 +117,16 @@ export interface StoreScope extends CallScope {
   /** Undefined in an overlay or a simulation, which cannot list its keys. */
   readonly pages: ScanPages | undefined;
   readonly changeFeed: ChangeFeedSource | undefined;
+  /** Absent in an overlay or a simulation, which cannot change bucket settings. */
+  readonly catalogue?: Pick<CatalogueClient, "change"> | undefined;
   ownersOf(key: Key): readonly string[];
 }
 
 /**
  * A named set of keys whose values have type `V`. Get one from {@link Buckets.bucket}.
  *
- * A bucket is a client-side view that consists of a name, a codec and a mode. You do not create it
- * on the server. Every program that uses the bucket must open it with the same codec and mode.
+ * You need not create a bucket on the server. Every program that uses it must open it with the same
+ * codec, and with the same mode unless {@link Bucket.configure} has declared one.
  *
  * Methods fail with a {@link GrammeError}.
  *
@@ -134,18 +140,57 @@ export interface StoreScope extends CallScope {
 export class Bucket<V> implements SingleKeyOps<V> {
   /** The name of the bucket. */
   readonly name: string;
-  /** How the bucket handles concurrent writes. See {@link BucketOptions}. */
-  readonly mode: BucketMode;
+  readonly #statedMode: BucketMode | undefined;
   readonly #scope: StoreScope;
   readonly #codec: Codec<V>;
   readonly #merge: Resolver<V> | undefined;
 
   constructor(scope: StoreScope, name: string, codec: Codec<V>, options: BucketOptions<V>) {
     this.name = name;
-    this.mode = options.mode ?? (options.merge === undefined ? "overwrite" : "merge");
+    this.#statedMode = options.mode ?? (options.merge === undefined ? undefined : "merge");
     this.#scope = scope;
     this.#codec = codec;
     this.#merge = options.merge;
+  }
+
+  /** How the bucket handles concurrent writes. See {@link BucketOptions}. */
+  get mode(): BucketMode {
+    return this.#statedMode ?? defaultMode(this.#scope.backend, this.name);
+  }
+
+  /** Returns the bucket's settings, without a request. They are empty if none are declared. */
+  settings(): BucketSettings {
+    toFullKey(this.name, "any");
+    return { ...declaredSettings(this.#scope.backend, this.name) };
+  }
+
+  /**
+   * Changes the bucket's settings for all clients, and returns the new settings. Omitted settings
+   * are kept, and `null` removes one. It needs the `admin` grant and a majority of the layout
+   * voters, unless nothing changes. A change of the mode to or from `cas` fails with
+   * `MODE_MISMATCH` if the bucket has keys that the new mode cannot read.
+   *
+   * @example
+   * ```ts
+   * await sessions.configure({ ttlMs: 30 * 60_000, maxKeys: 100_000, policy: "lru" });
+   * ```
+   */
+  async configure(
+    change: BucketSettingsChange,
+    options: ConfigureOptions = {},
+  ): Promise<BucketSettings> {
+    const scope = this.#scope;
+    if (scope.isClosed) throw closed();
+    if (scope.catalogue === undefined) {
+      const problem = "a Kademlia overlay store or a simulated store cannot change bucket settings";
+      const hint = "Use a store from open() or connect()";
+      throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
+    }
+    const hasKeys = async (mode: "cas" | "overwrite"): Promise<boolean> => {
+      const keys = new Bucket(scope, this.name, this.#codec, { mode }).keys({ limit: 1 });
+      return (await keys.toArray()).length > 0;
+    };
+    return scope.catalogue.change(this.name, change, hasKeys, options);
   }
 
   /**

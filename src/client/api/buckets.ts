@@ -7,6 +7,8 @@ import { retryBudget } from "../../core/retry/retries.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import { KeyPages } from "../scan/key-pages.ts";
 import type { RowBackend } from "../scan/row-backend.ts";
+import { type AdminBackend, CatalogueClient } from "./catalogue-client.ts";
+import { declaredSettings } from "../request/declared-settings.ts";
 import type { BucketOptions, StoreScope } from "./bucket.ts";
 import { Bucket } from "./bucket.ts";
 import { closed } from "../request/call.ts";
@@ -40,17 +42,13 @@ const MODES: ReadonlySet<string> = new Set(["overwrite", "siblings", "lww", "mer
  */
 export class Buckets extends Bucket<unknown> implements AsyncDisposable {
   readonly #scope: OpenStoreScope;
-  /**
-   * The mode and resolver of each opened bucket, so that one program cannot open it in two ways.
-   */
-  readonly #rules: Map<string, string> = new Map([[BUCKET_DEFAULT, "overwrite"]]);
   #closing: Promise<void> | undefined = undefined;
 
-  /** Scans and watches are unavailable without `rows`. */
+  /** Scans, watches and changes of settings are unavailable without `rows`. */
   constructor(
     backend: RequestBackend,
     ownersOf: (key: Key) => readonly string[],
-    rows?: RowBackend,
+    rows?: RowBackend & AdminBackend,
   ) {
     const scope = new OpenStoreScope(backend, ownersOf, rows);
     super(scope, BUCKET_DEFAULT, JSON_OR_TEXT, {});
@@ -82,9 +80,9 @@ export class Buckets extends Bucket<unknown> implements AsyncDisposable {
     }
     checkBucketOptions(options as BucketOptions<unknown>);
     const bucket = new Bucket(this.#scope, name, codec, options);
-    this.#registerRule(
+    this.#scope.registerRule(
       name,
-      options.merge === undefined ? bucket.mode : `merge by ${options.merge.name}`,
+      options.merge === undefined ? options.mode : `merge by ${options.merge.name}`,
     );
     return bucket;
   }
@@ -109,18 +107,6 @@ export class Buckets extends Bucket<unknown> implements AsyncDisposable {
   protected assertOpen(): void {
     if (this.#scope.isClosed) throw closed();
   }
-
-  #registerRule(name: string, rule: string): void {
-    const known = this.#rules.get(name);
-    if (known !== undefined && known !== rule) {
-      const problem = `bucket ${name} is already open as ${known} and cannot be opened as ${rule}`;
-      throw invalid(problem, "Use the same mode and resolver wherever you open this bucket");
-    }
-    if (known === undefined && this.#rules.size >= RULES_MAX) {
-      this.#rules.delete(this.#rules.keys().next().value!);
-    }
-    this.#rules.set(name, rule);
-  }
 }
 
 export class OpenStoreScope implements StoreScope {
@@ -130,18 +116,45 @@ export class OpenStoreScope implements StoreScope {
   readonly updates: KeyQueue;
   readonly pages: KeyPages | undefined;
   readonly changeFeed: ChangeFeedClient | undefined;
+  readonly catalogue: CatalogueClient | undefined;
   isClosed = false;
+  /**
+   * The mode or resolver of each opened bucket, so that one program cannot open it in two ways. It
+   * is undefined for a bucket that was only opened without a mode.
+   */
+  readonly #rules: Map<string, string | undefined> = new Map([[BUCKET_DEFAULT, undefined]]);
 
   constructor(
     backend: RequestBackend,
     ownersOf: (key: Key) => readonly string[],
-    rows?: RowBackend,
+    rows?: RowBackend & AdminBackend,
   ) {
     this.backend = backend;
     this.ownersOf = ownersOf;
     this.updates = new KeyQueue(backend.clock);
     this.pages = rows === undefined ? undefined : new KeyPages(rows);
     this.changeFeed = rows === undefined ? undefined : new ChangeFeedClient(rows);
+    this.catalogue = rows === undefined ? undefined : new CatalogueClient(rows);
+  }
+
+  usesDefaultMode(bucket: string): boolean {
+    return this.#rules.has(bucket) && this.#rules.get(bucket) === undefined;
+  }
+
+  /** Throws if the bucket is already open in another way. */
+  registerRule(name: string, stated: string | undefined): void {
+    const rules = this.#rules;
+    const before = rules.get(name);
+    const declared = declaredSettings(this.backend, name)?.mode;
+    const [known, rule] = [before ?? declared ?? "overwrite", stated ?? declared ?? "overwrite"];
+    // The nodes check requests against a declared mode, but they know nothing of resolvers.
+    const isCheckedByNodes = declared !== undefined && (MODES.has(known) || MODES.has(rule));
+    if (rules.has(name) && known !== rule && !isCheckedByNodes) {
+      const problem = `bucket ${name} is already open as ${known} and cannot be opened as ${rule}`;
+      throw invalid(problem, "Use the same mode and resolver wherever you open this bucket");
+    }
+    if (!rules.has(name) && rules.size >= RULES_MAX) rules.delete(rules.keys().next().value!);
+    rules.set(name, stated ?? before);
   }
 }
 

@@ -4,13 +4,15 @@
  */
 import type { NodeStatus } from "../../core/node/status.ts";
 import type { RowBackend } from "../scan/row-backend.ts";
+import type { BucketSettings } from "../../core/model/ring/catalogue.ts";
+import type { AdminBackend } from "./catalogue-client.ts";
 import { Buckets } from "./buckets.ts";
 import type { Backend } from "../request/backend.ts";
 import type { LayoutView } from "./layout-view.ts";
 import { layoutView } from "./layout-view.ts";
 
 /** Access to the rows of all nodes. `close` may be called more than once. */
-export interface StoreRows extends RowBackend {
+export interface StoreRows extends RowBackend, AdminBackend {
   close(): Promise<void>;
 }
 
@@ -48,6 +50,12 @@ export class Store extends Buckets {
    */
   override async close(): Promise<void> {
     await Promise.all([super.close(), this.#access.rows?.close()]);
+  }
+
+  /** Returns the settings of all declared buckets by name, without a request. */
+  declaredBuckets(): Map<string, BucketSettings> {
+    const { entries } = this.#access.backend.layout().catalogue;
+    return new Map(entries.map(([name, settings]) => [name, { ...settings }]));
   }
 
   /** Returns the store's current view of the members and partition owners, without a request. */

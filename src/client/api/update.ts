@@ -22,6 +22,9 @@ import { TimeBudget } from "../request/time-budget.ts";
 import { requestParts } from "./collections/collection-handle.ts";
 import type { KeyRef } from "./key-request.ts";
 import type { KeyQueue } from "./key-queue.ts";
+import { declaredSettings } from "../request/declared-settings.ts";
+import { TTL_MS_MAX } from "../../core/model/ring/catalogue.ts";
+import { bucketOf } from "../../core/model/ring/key.ts";
 
 /** Return this from the callback of {@link Bucket.update} to delete the key. */
 export const DELETE: unique symbol = Symbol.for("gramme.delete");
@@ -101,12 +104,15 @@ function updateBaseOf(ref: KeyRef, seen: CausalRecord): UpdateBase {
 
 async function updateWithRetries<V>(
   job: UpdateJob<V>,
-  { ttlMs, merge, ...options }: UpdateOptions<V>,
+  { ttlMs: requestedTtlMs, merge, ...options }: UpdateOptions<V>,
   budget: TimeBudget,
 ): Promise<V | undefined> {
   const { ref, codec } = job;
   const clock = clockOf(ref.scope);
   const retries = new UpdateRetries(options.retries ?? UPDATE_RETRIES_DEFAULT);
+  // A write without an expiry would get the bucket's default TTL.
+  const hasDefaultTtl = declaredSettings(ref.scope.backend, bucketOf(ref.key))?.ttlMs !== undefined;
+  const ttlMs = requestedTtlMs === Infinity && hasDefaultTtl ? TTL_MS_MAX : requestedTtlMs;
   let base: UpdateBase | undefined = undefined;
   for (;;) {
     base ??= await job.read(ref, budget.withRemaining(options));

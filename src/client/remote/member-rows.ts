@@ -14,7 +14,12 @@ import { ConnectError } from "./connect-error.ts";
 import { withTimeout } from "./with-timeout.ts";
 import { RemoteClient } from "./remote-client.ts";
 import type { StoreRows } from "../api/store.ts";
-import type { AdminMethod, AdminParams, AdminResult } from "../../net/admin-methods.ts";
+import type {
+  AdminHandlers,
+  AdminMethod,
+  AdminParams,
+  AdminResult,
+} from "../../net/admin-methods.ts";
 import type { SocketEnv } from "../../net/tcp/batching-socket.ts";
 
 /** The part of `RunningNode` that this module uses. */
@@ -22,6 +27,7 @@ export interface LocalNodeRows {
   readonly host: { readonly id: NodeId; readonly state: string };
   /** Provides the node's credentials for connections to other members. */
   readonly socketEnv?: SocketEnv;
+  readonly admin: AdminHandlers;
   /** Resolves the names of members. */
   readonly lookup?: LookupFunction;
   /** Returns the layout with dialable addresses. */
@@ -63,14 +69,21 @@ export class MemberRows implements StoreRows {
     return this.#call(timeoutMs, (client) => client.status(node, timeoutMs));
   }
 
-  /** Calls an admin method on another member. */
-  admin<Method extends AdminMethod>(
-    node: NodeId,
+  /** Calls an admin method on a member, or on the local node if `node` is undefined. */
+  async admin<Method extends AdminMethod>(
+    node: NodeId | undefined,
     method: Method,
     params: AdminParams<Method>,
     timeoutMs: number,
   ): Promise<AdminResult<Method> | CallFailure> {
-    return this.#call(timeoutMs, (client) => client.admin(node, method, params, timeoutMs));
+    if (node !== undefined && node !== this.#local.host.id) {
+      return this.#call(timeoutMs, (client) => client.admin(node, method, params, timeoutMs));
+    }
+    const result = await withTimeout<AdminResult<Method>>(timeoutMs, (settle) => {
+      void Promise.resolve(this.#local.admin[method](params)).then(settle);
+      return () => {};
+    });
+    return result ?? unavailable(`the local node did not respond within ${timeoutMs} ms`);
   }
 
   async close(): Promise<void> {

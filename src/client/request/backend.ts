@@ -18,6 +18,8 @@ export interface RequestBackend {
   readonly isOverlay?: true;
   /** Set by a backend that runs in virtual time. */
   readonly clock?: ClientClock;
+  /** Returns the latest known layout. An overlay has none. */
+  layout?(): Layout | undefined;
   /**
    * Starts a request and returns an ID that the backend assigns; `request.id` is ignored. `settle`
    * is called exactly once, and never synchronously, unless the request is canceled. An error

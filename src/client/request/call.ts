@@ -13,6 +13,8 @@
 import type { RatioBudget } from "../../core/base/ratio-budget.ts";
 import type { CallFailure, CallOutcome } from "../../core/retry/call-outcome.ts";
 import { Retries } from "../../core/retry/retries.ts";
+import { DECLARED_MODES } from "../../core/model/ring/catalogue.ts";
+import { bucketOf } from "../../core/model/ring/key.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import type { AnyOptions } from "./call-options.ts";
 import { RETRIES_DEFAULT } from "./call-options.ts";
@@ -30,6 +32,8 @@ export interface CallScope {
   /** The retry budget shared by all calls of the store. */
   readonly retryBudget: RatioBudget;
   readonly isClosed: boolean;
+  /** Whether the program opened this bucket without stating a mode. */
+  usesDefaultMode?(bucket: string): boolean;
 }
 
 export function clockOf({ backend }: CallScope): ClientClock {
@@ -43,9 +47,12 @@ export interface ResultHandler<T> {
   readonly reject: (reason: unknown) => void;
 }
 
+/** A resent request may reach another node, which may disagree again. */
+const MODE_CHANGES_MAX = 8;
+
 export class Call<T> {
   readonly #scope: CallScope;
-  readonly #request: ClientRequest;
+  #request: ClientRequest;
   readonly #caller: ResultHandler<T>;
   readonly #signal: AbortSignal | undefined;
   readonly #onAbort: (() => void) | undefined;
@@ -53,6 +60,7 @@ export class Call<T> {
   readonly #retriesMax: number;
   #retries: Retries | undefined = undefined;
   #id = 0;
+  #modeChanges = 0;
   #cancelRetry: (() => void) | undefined = undefined;
   #isDone = false;
 
@@ -100,7 +108,26 @@ export class Call<T> {
     }
   };
 
+  /**
+   * Resends a request in the node's mode. While a change of the mode spreads, either side may be
+   * the first to have it. A `cas` request has another form, so it is never converted.
+   */
+  #followDeclaredMode({ context }: CallFailure): boolean {
+    const scope = this.#scope;
+    const before = this.#request;
+    const mode = DECLARED_MODES[context[0] ?? -1];
+    if (mode === undefined || mode === "cas" || before.mode === "cas") return false;
+    if (scope.usesDefaultMode?.(bucketOf(before.key)) !== true || scope.isClosed) return false;
+    if (++this.#modeChanges > MODE_CHANGES_MAX) return false;
+    if (this.#retries?.failure.code === "OUTCOME_UNKNOWN") return false;
+    this.#request = { ...before, mode };
+    this.#retries = undefined;
+    this.#submit(this.#request);
+    return true;
+  }
+
   #onFailed(failure: CallFailure): void {
+    if (failure.code === "MODE_MISMATCH" && this.#followDeclaredMode(failure)) return;
     const retries = (this.#retries ??= new Retries(
       this.#request,
       this.#retriesMax,

@@ -50,6 +50,10 @@ export class ScriptedBackend implements Backend {
     return LAYOUT;
   }
 
+  async admin(): Promise<CallFailure> {
+    return unavailable("this backend has no nodes");
+  }
+
   async copy(): Promise<CallFailure> {
     return unavailable("this backend has no rows");
   }

@@ -89,6 +89,7 @@ export const FAILURE_CODES = [
   "NOT_A_NUMBER",
   "FORBIDDEN",
   "OUT_OF_MEMORY",
+  "MODE_MISMATCH",
 ] as const;
 
 export type FailureCode = (typeof FAILURE_CODES)[number];

@@ -19,6 +19,7 @@ import { overlayIdOfNode } from "../kademlia/overlay-id.ts";
 import { withPause } from "../model/ring/change-steps.ts";
 import { tupleKeyOf } from "../model/ring/tuple.ts";
 import { keyOf } from "../model/ring/key.ts";
+import { Catalogue } from "../model/ring/catalogue.ts";
 import { Layout } from "../model/ring/layout.ts";
 import { nodeId } from "../model/ring/node-id.ts";
 import type { Message } from "../node/messages.ts";
@@ -355,6 +356,7 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   ["layout-ask", LAYOUT_REQUEST],
   ["layout-told", layoutResponse(smallLayout())],
   ["layout-told-changing", layoutResponse(changingLayout())],
+  ["layout-told-catalogue", layoutResponse(declaredLayout())],
   ["layout-told-paused", layoutResponse(withPause(changingLayout(), true))],
 ];
 
@@ -515,6 +517,14 @@ function smallLayout(): Layout {
     ],
     ownerIndexes: Uint16Array.from({ length: 32 }, (_, entry) => (entry + (entry >> 1)) % 2),
   });
+}
+
+function declaredLayout(): Layout {
+  const catalogue = new Catalogue([
+    ["cache", { r: "one", w: 2, ttlMs: 300, maxBytes: 2 ** 40, maxKeys: 7, policy: "lru" }],
+    ["locks", { mode: "cas" }],
+  ]);
+  return new Layout({ ...smallLayout().data, catalogue });
 }
 
 /** `smallLayout` during a change that replaces the second node with a third. */

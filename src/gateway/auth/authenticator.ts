@@ -10,7 +10,12 @@ import type { GrantsView } from "../../core/node/cluster-view.ts";
 import { formatGrant } from "../../net/auth/grant.ts";
 import type { StoreScope } from "../../client/api/bucket.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
-import { AuthorizedBackend, AuthorizedScanPages, assertReadable } from "./authorized-backend.ts";
+import {
+  AuthorizedBackend,
+  AuthorizedScanPages,
+  assertAdmin,
+  assertReadable,
+} from "./authorized-backend.ts";
 import { TokenAccess } from "../../net/auth/token-access.ts";
 import type { TokenFile } from "../../net/auth/token-file.ts";
 import type { Token } from "../../net/auth/token.ts";
@@ -94,6 +99,12 @@ function guardFor(access: TokenAccess): ScopeGuard {
     ...scope,
     backend: new AuthorizedBackend(scope.backend, access),
     pages: scope.pages && new AuthorizedScanPages(scope.pages, access),
+    catalogue: scope.catalogue && {
+      change: (...args) => {
+        assertAdmin(access);
+        return scope.catalogue!.change(...args);
+      },
+    },
     // A watch reads each key before reporting it, so a revoked token ends the watch at that read.
     changeFeed: scope.changeFeed && {
       listen: (prefix, listener) => {

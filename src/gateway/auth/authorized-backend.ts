@@ -8,6 +8,7 @@ import type { RequestBackend, OutcomeCallback } from "../../client/request/backe
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import type { KeyPage, KeyPageQuery } from "../../client/scan/key-pages.ts";
 import type { Key } from "../../core/model/ring/key.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
 import type { Failed } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import type { TokenAccess } from "../../net/auth/token-access.ts";
@@ -29,6 +30,10 @@ export class AuthorizedBackend implements RequestBackend {
     if (rejection === undefined) return this.#backend.submit(request, settle);
     queueMicrotask(() => settle(rejection));
     return REJECTED_ID;
+  }
+
+  layout(): Layout | undefined {
+    return this.#backend.layout?.();
   }
 
   cancel(id: number): void {
@@ -70,6 +75,10 @@ export class AuthorizedScanPages implements ScanPages {
  */
 export function assertReadable(access: TokenAccess, prefix: string): void {
   throwRejection(access.checkPermission("read", prefix) ?? access.checkRate());
+}
+
+export function assertAdmin(access: TokenAccess): void {
+  throwRejection(access.checkPermission("admin"));
 }
 
 /** Counts one request toward the rate limit, and throws if the token exceeds it. */

@@ -28,7 +28,6 @@ import {
   type AdminResult,
   checkAdminParams,
 } from "../../net/admin-methods.ts";
-import { createAdminHandlers } from "../../server/admin/admin-handlers.ts";
 import { validateMember } from "../../server/config/member-settings.ts";
 import { SettingsError } from "../../server/config/settings-error.ts";
 import type { ClusterMonitor } from "./cluster-monitor.ts";
@@ -41,11 +40,11 @@ interface CommittedEpoch {
 
 /** Validates the parameters and runs an admin method on the gateway's node. */
 export async function callAdmin<Method extends AdminMethod>(
-  { host }: ServedNode,
+  { admin }: ServedNode,
   method: Method,
   params: object,
 ): Promise<AdminResult<Method>> {
-  return createAdminHandlers(host)[method](validParams(method, params));
+  return admin[method](validParams(method, params));
 }
 
 /** Validates the parameters and runs an admin method on every member. */

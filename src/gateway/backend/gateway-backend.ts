@@ -9,6 +9,7 @@ import type { ScopeGuard } from "../auth/authenticator.ts";
 import { Bucket, type StoreScope } from "../../client/api/bucket.ts";
 import { bytes, type Codec } from "../../client/request/codec.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
+import { CatalogueClient } from "../../client/api/catalogue-client.ts";
 import { KeyQueue } from "../../client/api/key-queue.ts";
 import { MemberRows, type LocalNodeRows } from "../../client/remote/member-rows.ts";
 import { UNCOPIED_BYTES_MIN } from "../../core/base/bytes.ts";
@@ -87,6 +88,7 @@ export class GatewayBackend {
       backend: host,
       ownersOf,
       pages: this.#pages,
+      catalogue: new CatalogueClient(this.#rows),
       changeFeed,
     });
     this.readiness.serve(host, node.readiness);
@@ -134,9 +136,10 @@ export class GatewayBackend {
 
   /**
    * Returns a bucket handle for one request. Each request chooses its own mode: unlike two parts of
-   * one program, two clients cannot be expected to coordinate.
+   * one program, two clients cannot be expected to coordinate. Without a mode, the handle uses
+   * the declared one.
    */
-  bucket(name: string, mode: WireMode, guard: ScopeGuard): Bucket<Uint8Array> {
+  bucket(name: string, mode: WireMode | undefined, guard: ScopeGuard): Bucket<Uint8Array> {
     return new Bucket(this.scope(guard), name, POOLED_BYTES_CODEC, { mode });
   }
 
@@ -170,7 +173,7 @@ export class GatewayBackend {
 }
 
 function createScope(
-  parts: Pick<StoreScope, "backend" | "ownersOf" | "pages" | "changeFeed">,
+  parts: Pick<StoreScope, "backend" | "ownersOf" | "pages" | "changeFeed" | "catalogue">,
 ): StoreScope {
   return { ...parts, retryBudget: retryBudget(), updates: new KeyQueue(), isClosed: false };
 }

@@ -22,6 +22,7 @@ const STATUS_OF: { readonly [Name in ErrorCode]: Code } = {
   TOO_MANY_SIBLINGS: Code.FailedPrecondition,
   WRONG_TYPE: Code.FailedPrecondition,
   OUT_OF_MEMORY: Code.ResourceExhausted,
+  MODE_MISMATCH: Code.FailedPrecondition,
   NOT_A_NUMBER: Code.FailedPrecondition,
   FORBIDDEN: Code.PermissionDenied,
   // In gRPC, ABORTED means that the client should restart its read-modify-write sequence.

@@ -41,8 +41,8 @@ const LEVELS: Readonly<Record<Level, CallOptions["consistency"]>> = {
   [Level.ALL]: "all",
 };
 
-const MODES: Readonly<Record<Mode, WireMode>> = {
-  [Mode.UNSPECIFIED]: "overwrite",
+const MODES: Readonly<Record<Mode, WireMode | undefined>> = {
+  [Mode.UNSPECIFIED]: undefined,
   [Mode.OVERWRITE]: "overwrite",
   [Mode.SIBLINGS]: "siblings",
   [Mode.LWW]: "lww",
@@ -58,9 +58,9 @@ export function bucketFor(
   return backend.bucket(bucket || BUCKET_DEFAULT, toMode(options), guardOf(scope));
 }
 
-function toMode(options: RequestOptions | undefined): WireMode {
-  const mode = MODES[options?.mode ?? Mode.UNSPECIFIED];
-  if (mode !== undefined) return mode;
+export function toMode(options: Pick<RequestOptions, "mode"> | undefined): WireMode | undefined {
+  const mode = options?.mode ?? Mode.UNSPECIFIED;
+  if (mode in MODES) return MODES[mode];
   throw new GrammeError(
     "INVALID_ARGUMENT",
     `unknown mode ${options?.mode}; use MODE_OVERWRITE, MODE_SIBLINGS, MODE_LWW or MODE_CAS`,
@@ -117,7 +117,7 @@ function clampTimeout(max: number, timeoutMs: number): number {
   return Math.max(1, Math.min(max, timeoutMs));
 }
 
-function toConsistencyLevel({ kind }: ReplicaCount): ConsistencyLevel | undefined {
+export function toConsistencyLevel({ kind }: ReplicaCount): ConsistencyLevel | undefined {
   return kind.case === "level" ? toNamedLevel(kind.value) : kind.value;
 }
 

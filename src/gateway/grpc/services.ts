@@ -20,12 +20,23 @@ import {
 import { ServerReflection } from "./generated/grpc/reflection/v1/reflection_pb.ts";
 import * as v1alpha from "./generated/grpc/reflection/v1alpha/reflection_pb.ts";
 import type { KvService } from "./kv-service.ts";
+import { catalogue } from "./catalogue-service.ts";
+import { Catalogue } from "./generated/gramme/v1/catalogue_pb.ts";
 import { Reflection } from "./reflection-service.ts";
 import { replica } from "./replica-service.ts";
 import { bucketFor, contextOption, toCallOptions } from "./request-options.ts";
 
 const COLLECTIONS = [Counters, Sets, Maps, SortedSets];
-const SERVICES = [KV, ...COLLECTIONS, Replica, Admin, Kademlia, Health, ServerReflection];
+const SERVICES = [
+  KV,
+  ...COLLECTIONS,
+  Catalogue,
+  Replica,
+  Admin,
+  Kademlia,
+  Health,
+  ServerReflection,
+];
 
 export function registerServices(
   router: ConnectRouter,
@@ -42,6 +53,7 @@ export function registerServices(
     .service(Sets, sets(backend))
     .service(Maps, maps(backend))
     .service(SortedSets, sortedSets(backend))
+    .service(Catalogue, catalogue(backend))
     .service(Replica, replica(backend))
     .service(Admin, admin(backend))
     .service(Kademlia, kademlia(backend))

@@ -38,6 +38,7 @@ export const STATUS_OF: { readonly [Code in HttpErrorCode]: number } = {
   TOO_MANY_SIBLINGS: 409,
   WRONG_TYPE: 409,
   NOT_A_NUMBER: 409,
+  MODE_MISMATCH: 409,
   OUT_OF_MEMORY: 507,
   CONFLICT: 412,
   VALUE_TOO_LARGE: 413,

@@ -32,7 +32,7 @@ export const INSPECT_ROUTES: readonly Route[] = [
     path: "/v1/buckets",
     auth: "token",
     name: "listBuckets",
-    description: "Lists the buckets that have keys that the token may read",
+    description: "Lists the buckets that the token may read and that have keys or settings",
     parameters: [],
     responses: okResponse("The buckets, and whether the list is complete"),
     handle: async (_request, ctx) => jsonResponse(await listBuckets(ctx)),
@@ -55,10 +55,12 @@ export const INSPECT_ROUTES: readonly Route[] = [
     description: "Reads each replica's copy of a key, without a quorum and without read repair",
     parameters: [...KEY_PARAMETERS, MODE],
     responses: okResponse("The copies, starting with the preferred coordinator's"),
-    handle: async (request, { access, rows }) => {
+    handle: async (request, ctx) => {
+      const { access, rows } = ctx;
       const key = fullKeyParam(request);
       if (access !== undefined) assertReadable(access, key);
-      const isCas = request.query["mode"] === "cas";
+      const { mode } = parseCallOptions(request);
+      const isCas = ctx.bucket(bucketParam(request), mode).mode === "cas";
       return jsonResponse({ replicas: await compareCopies(rows, key, isCas) });
     },
   },
@@ -76,11 +78,16 @@ async function listBuckets(ctx: RouteContext): Promise<BucketsDocument> {
     ...plain.names.map((name) => ({ name, isCas: false })),
     ...cas.names.map((name) => ({ name, isCas: true })),
   ];
+  for (const [name, { mode }] of ctx.node.layout().catalogue.entries) {
+    const isListed = buckets.some((each) => each.name === name);
+    if (!isListed && isVisible(`${name}/` as Key)) buckets.push({ name, isCas: mode === "cas" });
+  }
   return { buckets, isComplete: plain.isComplete && cas.isComplete };
 }
 
 async function inspectKey(request: RouteRequest, ctx: RouteContext): Promise<InspectedKey> {
-  const { mode, options } = parseCallOptions(request);
+  const { mode: stated, options } = parseCallOptions(request);
+  const { mode } = ctx.bucket(bucketParam(request), stated);
   const checked = checkOptions("get", options);
   const ref = { scope: ctx.scope, mode, key: fullKeyParam(request) };
   if (ref.scope.backend.isOverlay) {

@@ -13,6 +13,7 @@ import { parseTuple } from "../../client/request/tuple-json.ts";
 import type { UserKey } from "../../client/request/user-key.ts";
 import { bytesToBinary, utf8Decode } from "../../core/base/utf8.ts";
 import { isTraceparent } from "../../core/base/trace-context.ts";
+import type { BucketMode } from "../../core/protocol/requests.ts";
 import type { WireMode } from "../backend/gateway-backend.ts";
 import { HttpError } from "./http-error.ts";
 import type { RouteRequest, RouteParameter } from "./route.ts";
@@ -33,7 +34,7 @@ export function query(
 }
 
 export const MODE: RouteParameter = {
-  ...query("mode", "text", "The bucket mode (default: overwrite)"),
+  ...query("mode", "text", "The bucket mode (default: the declared mode, or overwrite)"),
   allowedValues: MODES,
 };
 export const COMMON_PARAMETERS: readonly RouteParameter[] = [
@@ -135,8 +136,11 @@ export function keyParam(request: RouteRequest): UserKey {
 }
 
 /** Returns the bucket mode and the call options of a request. */
-export function parseCallOptions(request: RouteRequest): { mode: WireMode; options: CallOptions } {
-  const { mode = "overwrite" } = request.query;
+export function parseCallOptions(request: RouteRequest): {
+  mode: WireMode | undefined;
+  options: CallOptions;
+} {
+  const { mode } = request.query;
   const options: Record<string, unknown> = {};
   for (const name in request.query) {
     if (name === "mode" || name === "siblings" || name === "path" || name === "tuple") continue;
@@ -148,7 +152,7 @@ export function parseCallOptions(request: RouteRequest): { mode: WireMode; optio
   ];
   if (consistency !== undefined) options["consistency"] ??= consistency;
   if (isTraceparent(traceparent)) options["traceparent"] = traceparent;
-  return { mode: mode as WireMode, options };
+  return { mode: mode as WireMode | undefined, options };
 }
 
 /** Returns the context and the conditions of a write from its headers. */
@@ -174,7 +178,7 @@ export function parsePreconditions(
 
 /** Returns the receipt header, and the context or ETag to send with the next write. */
 export function responseHeaders(
-  mode: WireMode,
+  mode: BucketMode,
   { context, receipt }: { readonly context: Context; readonly receipt: Receipt },
 ): Record<string, string> {
   const { coordinator, epoch, needed, answered, stored, hinted, siblings } = receipt;

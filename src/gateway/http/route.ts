@@ -18,7 +18,7 @@ import type { GatewayBackend, ServedNode, WireMode } from "../backend/gateway-ba
 import type { Readiness } from "../backend/readiness.ts";
 import type { HttpResponse } from "./response.ts";
 
-export type HttpMethod = "GET" | "PUT" | "DELETE" | "POST";
+export type HttpMethod = "GET" | "PUT" | "PATCH" | "DELETE" | "POST";
 
 /**
  * How a parameter's text is parsed.
@@ -138,7 +138,7 @@ export class RouteContext {
     return this.#caller.authenticator.grantsOf(this.#caller.header);
   }
 
-  bucket(name: string, mode: WireMode): Bucket<Uint8Array> {
+  bucket(name: string, mode: WireMode | undefined): Bucket<Uint8Array> {
     return this.#backend.bucket(name, mode, this.#guard);
   }
 

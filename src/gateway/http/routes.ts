@@ -1,6 +1,7 @@
 /** The table of all HTTP routes, used by the router, the OpenAPI document and the tests. */
 import { jsonResponse, JSON_TYPE } from "./response.ts";
 import { BATCH_ROUTE } from "./batch-route.ts";
+import { BUCKET_SETTINGS_ROUTES } from "./bucket-settings-routes.ts";
 import { CONSOLE_ROUTES } from "./console-routes.ts";
 import { INSPECT_ROUTES } from "./inspect-routes.ts";
 import { KV_ROUTES } from "./kv-routes.ts";
@@ -17,6 +18,7 @@ export const ROUTES: readonly Route[] = [
   SCAN_ROUTE,
   RANGE_ROUTE,
   ...INSPECT_ROUTES,
+  ...BUCKET_SETTINGS_ROUTES,
   WATCH_ROUTE,
   BATCH_ROUTE,
   ...NODE_ROUTES,

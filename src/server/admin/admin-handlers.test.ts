@@ -5,14 +5,14 @@ import { targetLayoutOf } from "../../core/model/ring/desired-layout.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
 import type { TargetHints } from "../../core/replication/handoff/admin.ts";
 import { FORMAT_MAX } from "../../core/wire/format-version.ts";
-import { PROBLEM_LENGTH_MAX, RESULT_ITEMS_MAX } from "../../net/admin-methods.ts";
-import { initialLayout, resolveSettings } from "../config/node-settings.ts";
-import type { Host } from "../runtime/host.ts";
 import {
   type AdminHandlers,
-  createAdminHandlers,
-  createSuspendedAdminHandlers,
-} from "./admin-handlers.ts";
+  PROBLEM_LENGTH_MAX,
+  RESULT_ITEMS_MAX,
+} from "../../net/admin-methods.ts";
+import { initialLayout, resolveSettings } from "../config/node-settings.ts";
+import type { Host } from "../runtime/host.ts";
+import { createAdminHandlers, createSuspendedAdminHandlers } from "./admin-handlers.ts";
 
 function handlersOf(host: Partial<Host>): AdminHandlers {
   return createAdminHandlers(host as Host);

@@ -12,7 +12,7 @@ import {
   type CasRecoveryReport,
   EMPTY_CAS_RECOVERY_REPORT,
 } from "../../core/consensus/cas/admin.ts";
-import { revertChange, withPause } from "../../core/model/ring/change-steps.ts";
+import { revertChange, withBucketSettings, withPause } from "../../core/model/ring/change-steps.ts";
 import { stepTowards } from "../../core/model/ring/desired-layout.ts";
 import { survivorsOf } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
@@ -21,7 +21,7 @@ import { emptyRepairReport, type RepairReport } from "../../core/replication/ant
 import type { HintReport } from "../../core/replication/handoff/admin.ts";
 import { FORMAT_MAX } from "../../core/wire/format-version.ts";
 import {
-  type AdminMethod,
+  type AdminHandlers,
   type AdminParams,
   type AdminResult,
   EVENTS_MAX,
@@ -30,18 +30,16 @@ import {
 } from "../../net/admin-methods.ts";
 import type { Host } from "../runtime/host.ts";
 
-export type AdminHandlers = {
-  readonly [Method in AdminMethod]: (
-    params: AdminParams<Method>,
-  ) => AdminResult<Method> | Promise<AdminResult<Method>>;
-};
-
 /**
- * Limits the retries of a pause, resume or revert. Every step of a running layout change creates a
- * new epoch, so such a proposal is often outdated before it is agreed.
+ * Limits the retries of a pause, resume, revert or change of bucket settings. Every step of a
+ * running layout change creates a new epoch, so a proposal is often outdated before it is agreed.
  */
 const CONTROL_RETRIES_MAX = 50;
 const CONTROL_RETRY_MS = 50;
+/** An agreed layout is adopted after one disk write, unless the node is cut off. */
+const ADOPTION_WAIT_MS = 800;
+const ADOPTION_POLL_MS = 2;
+const VOTERS_WAIT_MS = 1_500;
 
 export function createAdminHandlers(host: Host): AdminHandlers {
   /** Counts a command that has run. The layout commands need no count, as they change the epoch. */
@@ -72,6 +70,8 @@ export function createAdminHandlers(host: Host): AdminHandlers {
     "layout.revert": () => controlChange(host, "revert"),
     "layout.pause": () => controlChange(host, "pause"),
     "layout.resume": () => controlChange(host, "resume"),
+    "layout.await": async ({ epoch }) => ({ epoch: await awaitEpoch(host, epoch) }),
+    "bucket.change": (request) => changeBucket(host, request),
     "upgrade.finalize": () => counted(finalizeUpgrade(host)),
   };
 }
@@ -103,6 +103,8 @@ export function createSuspendedAdminHandlers(generation: number, problem: string
     "layout.revert": layout,
     "layout.pause": layout,
     "layout.resume": layout,
+    "layout.await": () => ({ epoch: 0 }),
+    "bucket.change": layout,
     "upgrade.finalize": layout,
   };
 }
@@ -200,6 +202,39 @@ async function controlChange(
     // Wait for the newer layout to reach this node.
     await sleep(CONTROL_RETRY_MS, undefined, { ref: false });
   }
+}
+
+/** Each attempt applies the change to the latest settings, so concurrent changes are not lost. */
+async function changeBucket(
+  host: Host,
+  { bucket, change }: AdminParams<"bucket.change">,
+): Promise<LayoutCommandResult> {
+  if (host.isLayoutBehind) await awaitEpoch(host, host.layout().epoch + 1);
+  const waitsForVotersUntil = performance.now() + VOTERS_WAIT_MS;
+  for (let retries = 0; ; retries++) {
+    const layout = host.layout();
+    const next = withBucketSettings(layout, bucket, change);
+    if ("problem" in next) return rejection(next.problem);
+    if (next === layout) return { kind: "agreed", epoch: layout.epoch };
+    const result = await propose(host, next);
+    // The voters of a node or cluster that has just started need a moment before they can vote.
+    if (result.kind === "unavailable" && performance.now() < waitsForVotersUntil) {
+      await sleep(CONTROL_RETRY_MS);
+      continue;
+    }
+    if (!("epoch" in result)) return result;
+    const isAdopted = (await awaitEpoch(host, result.epoch)) >= result.epoch;
+    if (result.kind === "agreed" || !isAdopted || retries >= CONTROL_RETRIES_MAX) return result;
+  }
+}
+
+/** Returns the node's epoch once it has reached `epoch`, or after a bounded wait. */
+async function awaitEpoch(host: Host, epoch: number): Promise<number> {
+  const endsAt = performance.now() + ADOPTION_WAIT_MS;
+  while (host.layout().epoch < epoch && host.state === "running" && performance.now() < endsAt) {
+    await sleep(ADOPTION_POLL_MS);
+  }
+  return host.layout().epoch;
 }
 
 async function propose(host: Host, next: Layout): Promise<LayoutCommandResult> {

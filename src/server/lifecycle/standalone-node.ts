@@ -13,8 +13,10 @@ import type { Message } from "../../core/node/messages.ts";
 import { checkSafeToStop, type StopVerdict } from "../../core/node/safe-to-stop.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
 import type { BulkRequest } from "../../core/wire/bulk-codec.ts";
+import type { AdminHandlers } from "../../net/admin-methods.ts";
 import { Tick } from "../../net/tcp/tick.ts";
 import { loadTelemetry } from "../../net/telemetry.ts";
+import { createAdminHandlers } from "../admin/admin-handlers.ts";
 import { BULK_SENDER_ID, BulkDataService, type BulkRequester } from "../admin/bulk-data-service.ts";
 import { type NodeSettings, resolveSettings } from "../config/node-settings.ts";
 import type { ReplicationOptions } from "../config/replication-settings.ts";
@@ -29,6 +31,7 @@ export interface StandaloneNode {
   layout(): Layout;
   /** Serves scans and other bulk requests. */
   handleBulkRequest(request: BulkRequest, requester: BulkRequester): void;
+  readonly admin: AdminHandlers;
   status(): NodeStatus;
   safeToStop(): Promise<StopVerdict>;
 }
@@ -70,6 +73,7 @@ export async function startStandaloneNode({
     host,
     layout: () => host.layout(),
     handleBulkRequest: (request, requester) => transport.bulkData.handle(request, requester),
+    admin: createAdminHandlers(host),
     status,
     safeToStop: async () => checkSafeToStop(host.layout(), ID, [status()]),
   };

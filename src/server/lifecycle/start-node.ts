@@ -15,6 +15,7 @@ import { FRAME_OVERHEAD_BYTES } from "../../core/wire/frame.ts";
 import { type Address, formatAddress } from "../../net/tcp/address.ts";
 import type { SocketEnv } from "../../net/tcp/frame-socket.ts";
 import { Tick } from "../../net/tcp/tick.ts";
+import type { AdminHandlers } from "../../net/admin-methods.ts";
 import { WriterPool } from "../../net/tcp/writer-pool.ts";
 import { loadTelemetry } from "../../net/telemetry.ts";
 import type { BulkRequester } from "../admin/bulk-data-service.ts";
@@ -54,6 +55,7 @@ export interface RunningNode {
   readonly address: string;
   /** Serves scans, backups and restores. */
   handleBulkRequest(request: BulkRequest, requester: BulkRequester): void;
+  readonly admin: AdminHandlers;
   readonly changeFeed: ChangeFeed;
   readonly settings: ResolvedSettings;
   /** State shared by the node's sockets and those of its gateways. */
@@ -313,6 +315,7 @@ async function serve(
     host,
     address,
     handleBulkRequest: (request, requester) => transport.handleBulkRequest(request, requester),
+    admin: transport.admin,
     changeFeed: transport.changeFeed,
     settings,
     socketEnv,

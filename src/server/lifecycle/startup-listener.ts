@@ -19,7 +19,7 @@ import { FRAME_KIND } from "../../core/wire/frame.ts";
 import { type HandshakeMessage, PROTOCOL_MAX, PROTOCOL_MIN } from "../../core/wire/handshake.ts";
 import type { ConnectionRejection } from "../../core/wire/rejection.ts";
 import type { FrameSocket } from "../../net/tcp/frame-socket.ts";
-import { type AdminHandlers, createSuspendedAdminHandlers } from "../admin/admin-handlers.ts";
+import { createSuspendedAdminHandlers } from "../admin/admin-handlers.ts";
 import type { BulkRequester } from "../admin/bulk-data-service.ts";
 import type { ServerLimits } from "../config/server-limits.ts";
 import type { NodeEvent } from "../runtime/events.ts";
@@ -33,6 +33,7 @@ import type { ListenerDelegate } from "../transport/listener.ts";
 import { nodeHandshake } from "../transport/tcp-transport.ts";
 import type { StartupContext } from "./startup-context.ts";
 import type { BufferBudget } from "../runtime/buffer-budget.ts";
+import type { AdminHandlers } from "../../net/admin-methods.ts";
 
 /** The rejection code that peers receive during either check. */
 const UNSETTLED = "UNSETTLED";

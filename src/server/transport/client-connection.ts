@@ -39,6 +39,7 @@ import { decodeMessage, encodeMessage } from "../../core/wire/message-codec.ts";
 import { CLOSING, type ConnectionRejection, encodeRejection } from "../../core/wire/rejection.ts";
 import { decodeRouting } from "../../core/wire/routing-codec.ts";
 import {
+  type AdminHandlers,
   type AdminMethod,
   adminPermission,
   isAdminMethod,
@@ -46,7 +47,6 @@ import {
 } from "../../net/admin-methods.ts";
 import type { FrameHandler, FrameSocket } from "../../net/tcp/frame-socket.ts";
 import type { DialTarget } from "../../net/tcp/security.ts";
-import type { AdminHandlers } from "../admin/admin-handlers.ts";
 import type { BulkRequester } from "../admin/bulk-data-service.ts";
 import type { ServerLimits } from "../config/server-limits.ts";
 import type { Requester } from "../runtime/host.ts";

@@ -15,6 +15,7 @@
 import type { FairSlots } from "../../net/auth/fair-slots.ts";
 import type { LookupFunction } from "node:net";
 import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
+import type { Catalogue } from "../../core/model/ring/catalogue.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
@@ -37,7 +38,7 @@ import {
 import type { SocketEnv, FrameSocket } from "../../net/tcp/frame-socket.ts";
 import { DISCARD_HANDLER } from "../../net/tcp/handshake.ts";
 import type { DialTarget } from "../../net/tcp/security.ts";
-import { type AdminHandlers, createAdminHandlers } from "../admin/admin-handlers.ts";
+import { createAdminHandlers } from "../admin/admin-handlers.ts";
 import { BULK_SENDER_ID, type BulkRequester, BulkDataService } from "../admin/bulk-data-service.ts";
 import type { ChangeFeed } from "../admin/change-feed.ts";
 import type { ServerLimits } from "../config/server-limits.ts";
@@ -57,6 +58,7 @@ import { endpointOf, Peer, type PeerDelegate } from "./peer.ts";
 import { findNode, pollMembers, type PollOptions, queryNode } from "./poll-members.ts";
 import { SeedDiscovery, type SeedDiscoveryDelegate } from "./seed-discovery.ts";
 import type { BufferBudget } from "../runtime/buffer-budget.ts";
+import type { AdminHandlers } from "../../net/admin-methods.ts";
 
 export interface TcpTransportDeps {
   readonly host: Host;
@@ -114,6 +116,8 @@ export class TcpTransport
   readonly #discovery: SeedDiscovery = new SeedDiscovery(this);
   /** Caches the layout sent to clients. It is cleared when the layout or an address changes. */
   #layoutWithAddresses: Layout | undefined = undefined;
+  /** The bucket settings that connected clients have received. */
+  #catalogue: Catalogue;
   #livenessTimer: NodeJS.Timeout | undefined = undefined;
   #checkedAt = 0;
   /** Set while a layout poll is running. */
@@ -135,6 +139,7 @@ export class TcpTransport
     this.#host = deps.host;
     this.#bulkData = new BulkDataService(deps.host);
     this.admin = createAdminHandlers(deps.host);
+    this.#catalogue = deps.host.layout().catalogue;
   }
 
   /** Starts accepting connections and dials the members. Startup has found nodes at `endpoints`. */
@@ -190,6 +195,11 @@ export class TcpTransport
       for (const client of this.#clients) client.sendLayout();
       return this.emit({ kind: "removed", clusterId, epoch });
     }
+    // Bucket settings change no partition's epoch, so receipts do not reveal them to a client.
+    if (!layout.catalogue.equals(this.#catalogue)) {
+      for (const client of this.#clients) client.sendLayout();
+    }
+    this.#catalogue = layout.catalogue;
     for (const { id, address } of layout.nodes) {
       if (id !== this.id) this.#peer(id).addAsMember(address);
     }

@@ -12,6 +12,12 @@ import { crc32c } from "../../../core/base/crc32c.ts";
 import { fromBinary, toBinary, utf8Decode, utf8Encode } from "../../../core/base/utf8.ts";
 import { bucketOf, type Key, userKeyOf } from "../../../core/model/ring/key.ts";
 import { checkPartitionCount } from "../../../core/model/ring/slot.ts";
+import {
+  type CatalogueEntry,
+  changedSettings,
+  checkCatalogue,
+} from "../../../core/model/ring/catalogue.ts";
+import { BUCKET_SETTINGS_CHANGE } from "../../../net/admin-methods.ts";
 
 /** Used for a backup without registers, so that programs that know only version 1 can read it. */
 export const VERSION_RECORDS_ONLY = 1;
@@ -90,6 +96,8 @@ export interface Manifest {
   readonly startedAt: string;
   readonly finishedAt: string;
   readonly cluster: BackedUpCluster;
+  /** The settings of the declared buckets. It is absent if there are none. */
+  readonly buckets?: readonly CatalogueEntry[];
   readonly owners: "all" | "one";
   readonly complete: boolean;
   readonly files: readonly DataFile[];
@@ -126,8 +134,12 @@ const ROW = v.object({
   encoding: v.picklist(["utf8", "base64"]),
   isSaved: v.boolean(),
 });
+const SETTINGS = v.pipe(
+  BUCKET_SETTINGS_CHANGE,
+  v.transform((fields) => changedSettings({}, fields)),
+);
 /** The checksum detects only accidental changes, so a manifest is validated as untrusted input. */
-const MANIFEST: v.GenericSchema<Manifest> = v.object({
+const MANIFEST: v.GenericSchema<unknown, Manifest> = v.object({
   version: COUNT,
   id: HEX,
   program: PRINTABLE,
@@ -141,6 +153,7 @@ const MANIFEST: v.GenericSchema<Manifest> = v.object({
     partitions: COUNT,
     nodes: v.array(NODE),
   }),
+  buckets: v.exactOptional(v.array(v.tuple([PRINTABLE, SETTINGS]))),
   owners: v.picklist(["all", "one"]),
   complete: v.boolean(),
   files: v.array(v.object({ name: PRINTABLE, bytes: COUNT, blocks: COUNT })),
@@ -214,8 +227,8 @@ export function printableKey(key: Key): Pick<DamagedRow, "bucket" | "key" | "enc
 }
 
 /** Checks that the well-formed fields of a manifest agree with each other. */
-function checkConsistency({ cluster, files, partitions }: Manifest): string | undefined {
-  const problem = checkPartitionCount(cluster.partitions);
+function checkConsistency({ cluster, buckets, files, partitions }: Manifest): string | undefined {
+  const problem = checkPartitionCount(cluster.partitions) ?? checkCatalogue(buckets ?? []);
   if (problem !== undefined) return problem;
   if (partitions.length !== cluster.partitions) {
     return `the manifest lists ${partitions.length} of ${cluster.partitions} partitions`;

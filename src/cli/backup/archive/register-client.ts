@@ -5,6 +5,7 @@
  */
 import type { Backend } from "../../../client/request/backend.ts";
 import { Call, type SuccessOutcome, type CallScope } from "../../../client/request/call.ts";
+import { defaultMode } from "../../../client/request/declared-settings.ts";
 import { GrammeError } from "../../../client/request/gramme-error.ts";
 import { requestContext } from "../../../client/request/version.ts";
 import type { RowBackend } from "../../../client/scan/row-backend.ts";
@@ -13,7 +14,7 @@ import { RatioBudget } from "../../../core/base/ratio-budget.ts";
 import { decodeRecord } from "../../../core/model/causality/record-codec.ts";
 import type { CausalRecord } from "../../../core/model/causality/record.ts";
 import { encodeQuery } from "../../../core/model/crdt/query.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
+import { bucketOf, type Key } from "../../../core/model/ring/key.ts";
 import { ABSENT, decodeVersion } from "../../../core/protocol/cas-options.ts";
 import { clientRequest, type ClientRequest } from "../../../core/protocol/requests.ts";
 
@@ -62,7 +63,12 @@ export class BackupRegisterClient {
   /** Returns the live part of an ordinary key's record, once a majority of replicas stores it. */
   async getRecord(key: Key): Promise<CausalRecord> {
     const request = { operation: "query", key, value: ALL_PARTS, session: true } as const;
-    const done = await this.#send({ ...request, mode: "siblings" });
+    // In a bucket that is declared as cas, the node rejects this request.
+    const declared = defaultMode(this.#scope.backend, bucketOf(key));
+    const done = await this.#send({
+      ...request,
+      mode: declared === "cas" ? "overwrite" : declared,
+    });
     const record = done.kind === "parts" ? decodeRecord(done.parts) : undefined;
     assert(record !== undefined, "the response to a query has no valid record");
     return record;

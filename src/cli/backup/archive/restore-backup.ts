@@ -219,7 +219,8 @@ class KeyRestore {
     } catch (error) {
       if (!(error instanceof GrammeError) || error.code === "FORBIDDEN") throw error;
       // With a valid key and no options, a request is invalid only if the key has the other mode.
-      if (error.code === "INVALID_REQUEST") this.#tally.add(key, "other-mode");
+      const isOtherMode = error.code === "INVALID_REQUEST" || error.code === "MODE_MISMATCH";
+      if (isOtherMode) this.#tally.add(key, "other-mode");
       else this.#tally.fail(key, error.code);
     }
     return undefined;

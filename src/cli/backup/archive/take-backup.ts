@@ -220,6 +220,7 @@ class BackupRun {
       startedAt: this.#startedAt.toISOString(),
       finishedAt: new Date().toISOString(),
       cluster: { id: clusterId, epoch, strategy, replicas, partitions: partitionCount, nodes },
+      ...(!layout.catalogue.isEmpty && { buckets: layout.catalogue.entries }),
       owners: this.#options.owners,
       complete: this.#partitions.every(({ read, registers }) => {
         return read.length > 0 && registers?.complete !== false;

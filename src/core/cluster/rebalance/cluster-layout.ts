@@ -467,6 +467,7 @@ export class ClusterLayout {
     this.#receiver.onLayout(now, layout);
     this.#deps.onAdopted(now, layout);
     this.#refill.plan(now);
+    if (!layout.catalogue.equals(before.catalogue)) this.#leader.onCatalogueChanged(now);
     this.#progressReporter.scheduleNow(now);
   }
 

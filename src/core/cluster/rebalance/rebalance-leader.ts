@@ -46,6 +46,8 @@ export class RebalanceLeader {
   /** Partitions that become ready before this time advance together in the next step. */
   #throttledUntil: Instant = Number.NEGATIVE_INFINITY;
   #resendAt: Instant = 0;
+  /** The bucket settings have changed, and some voter has not reported that it has them. */
+  #isCatalogueUnconfirmed = false;
   #waits: readonly RebalanceWait[] = [];
 
   constructor(deps: RebalanceLeaderDeps) {
@@ -74,6 +76,12 @@ export class RebalanceLeader {
     this.#at = Math.min(this.#at, Math.max(now, this.#throttledUntil));
   }
 
+  onCatalogueChanged(now: Instant): void {
+    this.#isCatalogueUnconfirmed = true;
+    this.#resendAt = now + this.#deps.config.repeatMs;
+    this.#at = Math.min(this.#at, this.#resendAt);
+  }
+
   advance(now: Instant): void {
     const { layout, config } = this.#deps;
     if (now < this.#at || this.#isProposing) return;
@@ -82,7 +90,7 @@ export class RebalanceLeader {
     const isLeading = this.#isLeading;
     const next = isLeading ? this.#next(now) : undefined;
     this.#lacksVotes &&= next !== undefined;
-    if (!isLeading) return;
+    if (!isLeading) return this.#spreadCatalogue(now);
     if (next === undefined) {
       // Members that are down send no reports to trigger a step, so keep a timer running.
       const lagging = this.#lagging;
@@ -109,6 +117,22 @@ export class RebalanceLeader {
     const { nodes, epoch } = layout();
     const members = nodes.map(({ id }) => id).filter((id) => id !== self);
     return members.filter((id) => (this.#progress.get(id)?.epoch ?? 0) < epoch);
+  }
+
+  /**
+   * Resends new bucket settings to voters that lack them, one of which may be the leader. They
+   * change no partition's epoch, so no request would reveal them to it.
+   */
+  #spreadCatalogue(now: Instant): void {
+    if (!this.#isCatalogueUnconfirmed) return;
+    const { layout, self } = this.#deps;
+    const voters = layout().voters.flat();
+    // Only voters receive progress reports.
+    const lagging = voters.includes(self) ? this.#lagging.filter((id) => voters.includes(id)) : [];
+    this.#isCatalogueUnconfirmed = lagging.length > 0;
+    if (lagging.length === 0) return;
+    if (now >= this.#resendAt) this.#resendLayout(now, lagging);
+    this.#at = this.#resendAt;
   }
 
   #resendLayout(now: Instant, lagging: readonly NodeId[]): void {

@@ -62,6 +62,8 @@ export type RowStep =
 export interface MutationAuthor extends Actor {
   readonly n: number;
   readonly wallMs: number;
+  /** The default TTL of the key's bucket. Only the author of a plan needs it. */
+  readonly defaultTtlMs?: number | undefined;
 }
 
 /** The detail of NOT_A_NUMBER for an integer increment. The Redis gateway matches on it. */

@@ -12,6 +12,7 @@ import { CollectionView, type RankSpan } from "./answer-query.ts";
 import type { MutationAuthor, MutationError, RowStep } from "./apply-steps.ts";
 import type { Collection } from "./collection.ts";
 import { DATA_TYPES, type DataType, dataTypeOfPath, partName, partPath } from "./data-type.ts";
+import { withDefaultTtl } from "./default-ttl.ts";
 import { claimed, positionBetween } from "./list-positions.ts";
 import { type CrdtMutation, type MutationStep, pathsOf } from "./mutation.ts";
 import { versionTagOf } from "./query.ts";
@@ -209,7 +210,10 @@ class Planner {
         if (this.#improvesScore(step)) resolved.push({ kind: "put", path, value, when });
       } else resolved.push(step);
     }
-    return resolved;
+    const { defaultTtlMs } = this.#author;
+    return defaultTtlMs === undefined
+      ? resolved
+      : withDefaultTtl<ResolvedStep>(resolved, exists, defaultTtlMs);
   }
 
   #push({ end, value }: Extract<MutationStep, { kind: "push" }>): NamedStep {

@@ -89,6 +89,22 @@ export class Catalogue {
     return problem === undefined ? new Catalogue(entries) : { problem };
   }
 
+  /** Returns an error message if a bucket's default quorum needs more replicas than these. */
+  checkQuorums(replicas: number): string | undefined {
+    for (const [bucket, settings] of this.entries) {
+      for (const name of ["r", "w"] as const) {
+        const level = settings[name];
+        if (typeof level !== "number" || level <= replicas) continue;
+        return `${name} ${level} of bucket ${bucket} cannot be met by ${replicas} replicas`;
+      }
+    }
+    return undefined;
+  }
+
+  equals(other: Catalogue): boolean {
+    return this === other || this.toString() === other.toString();
+  }
+
   /** Equal catalogues have equal texts. The text has no line breaks. */
   toString(): string {
     return JSON.stringify(this.entries);

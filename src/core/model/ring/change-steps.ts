@@ -115,13 +115,9 @@ export function withBucketSettings(
 ): Layout | { readonly problem: string } {
   const catalogue = layout.catalogue.with(bucket, change);
   if ("problem" in catalogue) return catalogue;
-  if (catalogue.toString() === layout.catalogue.toString()) return layout;
-  const replicas = Math.min(layout.replicas, layout.change?.replicas ?? layout.replicas);
-  for (const name of ["r", "w"] as const) {
-    const level = change[name];
-    if (typeof level !== "number" || level <= replicas) continue;
-    return { problem: `${name} ${level} cannot be met by the ${replicas} replicas of a key` };
-  }
+  if (catalogue.equals(layout.catalogue)) return layout;
+  const problem = catalogue.checkQuorums(Math.min(layout.ownersEach, layout.nextOwners(0).length));
+  if (problem !== undefined) return { problem };
   return new Layout({ ...layout.data, epoch: layout.epoch + 1, catalogue });
 }
 

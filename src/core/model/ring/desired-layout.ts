@@ -53,6 +53,9 @@ export function planChange(
   }
   const unsafe = target.isForced || nodes.length === 0 ? undefined : checkSafety(target);
   if (unsafe !== undefined) return { problem: unsafe };
+  const unmet =
+    nodes.length === 0 ? undefined : from.catalogue.checkQuorums(Math.min(replicas, nodes.length));
+  if (unmet !== undefined) return { problem: `${unmet}: change the bucket's settings first` };
   if (virtualNodes !== undefined && strategy === "balanced") {
     return { problem: "virtual nodes have no effect with strategy balanced: omit them" };
   }

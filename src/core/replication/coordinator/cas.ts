@@ -114,11 +114,13 @@ export class CasOperation extends CoordinatorOperation {
   #change(current: Uint8Array | undefined, counter: number): Uint8Array | undefined | "keep" {
     if (this.#isAbandoned) return "keep";
     const { expected, operation: operationId, keepsTtl } = this.#options;
-    const { operation, ttlMs, wallMs } = this.admitted.request;
+    const { operation, key, ttlMs: requestedMs, wallMs } = this.admitted.request;
     const before = decodeCasValue(current).version;
     if (expected !== undefined && expected.operationId !== before.operationId) return "keep";
     if (operation === "delete") return current === undefined ? "keep" : undefined;
-    const keptMs = keepsTtl ? before.expiresAtMs : 0;
+    const isKept = keepsTtl === true && current !== undefined;
+    const keptMs = isKept ? before.expiresAtMs : 0;
+    const ttlMs = requestedMs || (isKept ? 0 : (this.env.layout().catalogue.of(key)?.ttlMs ?? 0));
     const expiresAtMs = ttlMs > 0 ? Math.ceil(wallMs + ttlMs) : keptMs;
     return encodeCasValue({ version: { operationId, counter, expiresAtMs }, value: this.#value });
   }

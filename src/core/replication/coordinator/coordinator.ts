@@ -36,6 +36,7 @@ import {
   TTL_MS_MAX,
 } from "../../protocol/requests.ts";
 import { excessValueBytes } from "../../protocol/value-size.ts";
+import { checkDeclaredMode, withBucketDefaults } from "./bucket-defaults.ts";
 import { CasOperation, checkCasRequest, hasPlainValue, modeMismatch } from "./cas.ts";
 import { MutationRead, MutateOperation } from "./mutate.ts";
 import { DeleteOperation } from "./delete.ts";
@@ -454,10 +455,14 @@ export class Coordinator implements CoordinatorEnv {
 
   #admit(
     now: Instant,
-    request: ClientRequest,
+    received: ClientRequest,
     forwarder: NodeId | undefined,
   ): AdmittedRequest | Failed {
-    const { key } = request;
+    const { key } = received;
+    const settings = received.forwarded ? undefined : this.layout().catalogue.of(key);
+    const mismatch = settings && checkDeclaredMode(received, settings);
+    if (mismatch !== undefined) return mismatch;
+    const request = settings === undefined ? received : withBucketDefaults(received, settings);
     this.wall.observe(request.wallMs);
     const partition = this.layout().partitioner.of(key);
     const bytes = key.length + request.value.length + request.context.length;

@@ -65,7 +65,9 @@ export class MutateOperation extends PutOperation {
     }
     const next = this.nextDot(row);
     if ("kind" in next) return next;
-    const changed = applyMutation(row.record, mutation, { ...next, wallMs: this.wallMs });
+    const defaultTtlMs = this.env.layout().catalogue.of(this.admitted.request.key)?.ttlMs;
+    const author = { ...next, wallMs: this.wallMs, defaultTtlMs };
+    const changed = applyMutation(row.record, mutation, author);
     if ("code" in changed) return failed(changed.code, changed.detail);
     const { delta, before, summary } = changed;
     this.#before = { parts: encodeRecord(before), summary };

@@ -19,9 +19,11 @@ import { OK, type RespReply } from "../resp/reply.ts";
 import { StoreCall } from "../session/command-spec.ts";
 import { sendRequest } from "../session/keyspace.ts";
 import type { RecentWrite } from "../session/receipts.ts";
-import { parseSessionOption } from "../session/session-options.ts";
+import { modeIn, parseSessionOption } from "../session/session-options.ts";
 import type { RedisSession } from "../session/session.ts";
 import { type RedisCommand, keylessCommand, readCommand, writeCommand } from "./command.ts";
+import { defaultMode } from "../../../client/request/declared-settings.ts";
+import { bucketOf } from "../../../core/model/ring/key.ts";
 
 const EXCLUSIVE = { isExclusive: true } as const;
 const SEEN = { concurrencyNote: "Values that the context does not cover remain as siblings." };
@@ -90,7 +92,8 @@ async function wait(session: RedisSession, args: CommandArgs): Promise<RespReply
     const pending = receipts.writes.filter(({ stored }) => bitCount(stored) < requested);
     const remainingMs = Math.ceil(endsAt - performance.now());
     // A CAS write is always on a majority, and polling would not copy it to more replicas.
-    const isDone = session.isClosing || session.isInputEnded || session.options.mode === "cas";
+    const isDone =
+      session.isClosing || session.isInputEnded || modeIn(session, session.bucket) === "cas";
     if (pending.length === 0 || remainingMs <= 0 || isDone) break;
     if (pauseMs > 0) await sleep(Math.min(pauseMs, remainingMs));
     const timeoutMs = Math.min(remainingMs, POLL_MS_MAX);
@@ -104,7 +107,8 @@ async function wait(session: RedisSession, args: CommandArgs): Promise<RespReply
 function sessionOptions(session: RedisSession, args: CommandArgs): RespReply {
   let chosen = session.options;
   if (args.length === 1) {
-    return new Map(Object.entries(chosen).map(([name, value]) => [name, String(value)]));
+    const current = { ...chosen, mode: modeIn(session, session.bucket) };
+    return new Map(Object.entries(current).map(([name, value]) => [name, String(value)]));
   }
   if (args.length % 2 === 0) throw new RedisError(SYNTAX_ERROR);
   for (let at = 1; at < args.length; at += 2) {
@@ -177,9 +181,10 @@ async function pollReplicas(
   const { key } = written;
   // Unlike a get, a query succeeds for a key of any type.
   const value = encodeQuery({ dataType: undefined, paths: [""] });
+  const mode = defaultMode(scope.backend, bucketOf(key));
   for (let r = owners; r > bitCount(written.stored); r--) {
     try {
-      const request = clientRequest({ operation: "query", key, value, r, pr: r, timeoutMs });
+      const request = clientRequest({ operation: "query", key, value, mode, r, pr: r, timeoutMs });
       const { answered, stored, epoch } = (await sendRequest(scope, request, { retries: 0 }))
         .receipt;
       // Agreement among replicas proves nothing unless one of them is known to store the write.

@@ -18,6 +18,7 @@ import { queryRequest, KeySnapshot } from "../session/key-snapshot.ts";
 import type { RedisSession } from "../session/session.ts";
 import { parseOption } from "../resp/arguments.ts";
 import { TYPES } from "./keys.ts";
+import { modeIn } from "../session/session-options.ts";
 
 /** The page size for commands that visit every key. */
 const PAGE = 1_000;
@@ -177,7 +178,7 @@ async function listing(
   cursor = 0,
 ): Promise<Listing> {
   const { slots } = session.server;
-  const isCas = session.options.mode === "cas";
+  const isCas = modeIn(session, bucket) === "cas";
   session.assertAllowed("read", `${bucket}/${prefix}`);
   return {
     bucket,

@@ -119,7 +119,10 @@ export class Keyspace {
 
   #call<T>(original: ClientRequest, caller: ResultHandler<T>): void {
     const { scope, options } = this.#session;
-    const request = options === DEFAULT_SESSION_OPTIONS ? original : { ...original, ...options };
+    const declared = scope.backend.layout?.()?.catalogue.of(original.key)?.mode;
+    const mode = options.mode === "default" ? (declared ?? "overwrite") : options.mode;
+    const isUnchanged = options === DEFAULT_SESSION_OPTIONS && mode === original.mode;
+    const request = isUnchanged ? original : { ...original, ...options, mode };
     if (request.mode !== "cas") return new Call(scope, request, RETRY_OPTIONS, caller).start();
     executeOnRegister(request, (each) => sendRequest(scope, each))
       .then((done) => caller.resolve(caller.read(done, request)))

@@ -2,18 +2,23 @@
  * The request options that `GRAMME.OPTIONS` sets for a connection. They match the per-call options
  * of the client library.
  */
-import type { ClientRequest, Level } from "../../../core/protocol/requests.ts";
+import type { CallScope } from "../../../client/request/call.ts";
+import { defaultMode } from "../../../client/request/declared-settings.ts";
+import type { BucketMode, ClientRequest, Level } from "../../../core/protocol/requests.ts";
 import { isTraceparent } from "../../../core/base/trace-context.ts";
 import { RedisError } from "../resp/redis-error.ts";
 import { parseChoice, parseCount, parseOption } from "../resp/arguments.ts";
 
-export type SessionOptions = Pick<
+export interface SessionOptions extends Pick<
   ClientRequest,
-  "mode" | "r" | "w" | "pr" | "pw" | "session" | "timeoutMs" | "traceparent"
->;
+  "r" | "w" | "pr" | "pw" | "session" | "timeoutMs" | "traceparent"
+> {
+  /** `default` selects the bucket's declared mode, or else `overwrite`. */
+  readonly mode: (typeof MODES)[number];
+}
 
 export const DEFAULT_SESSION_OPTIONS: SessionOptions = {
-  mode: "overwrite",
+  mode: "default",
   r: "default",
   w: "default",
   pr: "default",
@@ -24,8 +29,16 @@ export const DEFAULT_SESSION_OPTIONS: SessionOptions = {
 };
 
 const OPTION_NAMES = Object.keys(DEFAULT_SESSION_OPTIONS).join(", ");
-const MODES = ["overwrite", "siblings", "lww", "cas"] as const;
+const MODES = ["default", "overwrite", "siblings", "lww", "cas"] as const;
 const LEVELS = ["default", "one", "quorum", "all"] as const;
+
+/** Returns the mode of a connection's requests to a bucket. */
+export function modeIn(
+  { scope, options }: { readonly scope: CallScope; readonly options: SessionOptions },
+  bucket: string,
+): BucketMode {
+  return options.mode === "default" ? defaultMode(scope.backend, bucket) : options.mode;
+}
 
 /** Parses one option name and its value. Throws if either is invalid. */
 export function parseSessionOption(option: Uint8Array, arg: Uint8Array): Partial<SessionOptions> {

@@ -242,7 +242,7 @@ export const FailureSchema: GenMessage<Failure> = /*@__PURE__*/
  */
 export const Level = {
   /**
-   * The node's configured default, which is a majority unless changed.
+   * The bucket's default, or else the node's, which is a majority unless changed.
    *
    * @generated from enum value: LEVEL_UNSPECIFIED = 0;
    */
@@ -282,7 +282,7 @@ export const LevelSchema: GenEnum<Level> = /*@__PURE__*/
  */
 export const Mode = {
   /**
-   * The same as MODE_OVERWRITE.
+   * The bucket's declared mode, or else MODE_OVERWRITE.
    *
    * @generated from enum value: MODE_UNSPECIFIED = 0;
    */

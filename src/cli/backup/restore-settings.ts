@@ -1,0 +1,53 @@
+/**
+ * Restores the bucket settings of a backup. It runs after the keys are restored, so that a default
+ * TTL or a size limit does not alter them on their way in.
+ */
+import type { RemoteClient } from "../../client/remote/remote-client.ts";
+import { GrammeError } from "../../client/request/gramme-error.ts";
+import {
+  type CatalogueEntry,
+  changedSettings,
+  replacementBy,
+} from "../../core/model/ring/catalogue.ts";
+import { bucketOf } from "../kv/scan.ts";
+
+export interface SettingsResult {
+  readonly bucket: string;
+  /** `changed` means that the cluster has other settings for the bucket, which were kept. */
+  readonly result: "restored" | "present" | "changed" | "failed";
+  readonly problem?: string;
+}
+
+interface SettingsOptions {
+  readonly overwrite?: boolean | undefined;
+  readonly dryRun?: boolean | undefined;
+}
+
+export async function restoreSettings(
+  client: RemoteClient,
+  entries: readonly CatalogueEntry[],
+  options: SettingsOptions,
+): Promise<readonly SettingsResult[]> {
+  const results: SettingsResult[] = [];
+  for (const entry of entries) results.push(await restoreBucket(client, entry, options));
+  return results;
+}
+
+async function restoreBucket(
+  client: RemoteClient,
+  [bucket, saved]: CatalogueEntry,
+  { overwrite = false, dryRun = false }: SettingsOptions,
+): Promise<SettingsResult> {
+  const current = client.layout().catalogue.get(bucket);
+  if (JSON.stringify(current) === JSON.stringify(changedSettings(saved, {}))) {
+    return { bucket, result: "present" };
+  }
+  if (current !== undefined && !overwrite) return { bucket, result: "changed" };
+  try {
+    if (!dryRun) await bucketOf(client, { bucket }).configure(replacementBy(saved));
+    return { bucket, result: "restored" };
+  } catch (error) {
+    if (!GrammeError.is(error)) throw error;
+    return { bucket, result: "failed", problem: error.message };
+  }
+}

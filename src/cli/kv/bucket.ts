@@ -1,0 +1,182 @@
+/** `gramme bucket`: lists buckets, and shows and changes their settings. */
+import { type Command, InvalidArgumentError, Option } from "commander";
+import type { RemoteClient } from "../../client/remote/remote-client.ts";
+import { KeyPages } from "../../client/scan/key-pages.ts";
+import {
+  type BucketSettings,
+  type BucketSettingsChange,
+  DECLARED_MODES,
+  LIMIT_POLICIES,
+  replacementBy,
+  SETTING_NAMES,
+} from "../../core/model/ring/catalogue.ts";
+import { DURATION, formatQuantity, parseQuantity, SIZE } from "../../server/config/quantity.ts";
+import { withCluster } from "../shared/cluster.ts";
+import { CommandError, EXIT } from "../shared/exit-codes.ts";
+import {
+  addExamples,
+  type ClusterFlags,
+  clusterFlags,
+  integerIn,
+  parseLevel,
+} from "../shared/flags.ts";
+import { formatTable, print, printJson, printStderr } from "../shared/output.ts";
+import { addDefaultSubcommand, addSubcommand } from "../shared/subcommands.ts";
+import { ttlOption } from "./request-flags.ts";
+import { bucketOf } from "./scan.ts";
+
+type SettingName = (typeof SETTING_NAMES)[number];
+
+interface ChangeFlags extends ClusterFlags {
+  readonly force?: true;
+}
+
+interface SetFlags extends ChangeFlags, Omit<BucketSettings, "ttlMs"> {
+  readonly ttl?: number;
+}
+
+/** The name of each setting on the command line. */
+const FLAG_NAMES: Readonly<Record<SettingName, string>> = {
+  mode: "mode",
+  r: "r",
+  w: "w",
+  ttlMs: "ttl",
+  maxBytes: "max-bytes",
+  maxKeys: "max-keys",
+  policy: "policy",
+};
+const FORCE_HELP = "change the mode to or from cas even if that hides existing keys";
+
+export function defineBucket(command: Command): void {
+  defineList(addDefaultSubcommand(command, "list", "List the buckets and their settings"));
+  defineShow(addSubcommand(command, "show", "Show the settings of a bucket"));
+  defineSet(addSubcommand(command, "set", "Change the settings of a bucket"));
+  defineUnset(addSubcommand(command, "unset", "Remove settings of a bucket, and keep its keys"));
+  addExamples(command, [
+    ["gramme bucket", "list the buckets"],
+    ["gramme bucket set locks --mode cas", "clients no longer need to state the mode"],
+  ]);
+}
+
+function defineList(command: Command): void {
+  addExamples(clusterFlags(command), [["gramme bucket list --json", ""]]);
+  command.action(async (flags: ClusterFlags) => {
+    const { buckets, isComplete } = await withCluster(flags, listBuckets);
+    if (flags.json) return printJson({ buckets, isComplete });
+    if (!isComplete) printStderr("warning: buckets without settings may be missing from the list");
+    if (buckets.length === 0) return printStderr("no bucket has keys or settings");
+    const head = ["BUCKET", ...SETTING_NAMES.map((name) => FLAG_NAMES[name].toUpperCase())];
+    const rows = buckets.map(({ name, settings }) => {
+      return [name, ...SETTING_NAMES.map((setting) => formatSetting(settings, setting))];
+    });
+    print(formatTable({ head, rows }));
+  });
+}
+
+function defineShow(command: Command): void {
+  addExamples(clusterFlags(command.argument("<bucket>")), [["gramme bucket show sessions", ""]]);
+  command.action(async (bucket: string, flags: ClusterFlags) => {
+    const settings = await withCluster(flags, async (client) => {
+      return bucketOf(client, { bucket }).settings();
+    });
+    printSettings(bucket, settings, flags);
+  });
+}
+
+function defineSet(command: Command): void {
+  clusterFlags(command.argument("<bucket>"))
+    .addOption(new Option("-m, --mode <mode>", "conflict resolution mode").choices(DECLARED_MODES))
+    .option("-r, --r <level>", "default read quorum: one, quorum, all or a number", parseLevel)
+    .option("-w, --w <level>", "default write quorum: one, quorum, all or a number", parseLevel)
+    .addOption(ttlOption("time to live of keys that are written without one"))
+    .option("--max-bytes <size>", "limit on the size of the live data, such as 512MiB", parseSize)
+    .option("--max-keys <count>", "limit on the number of keys", integerIn(1, 2 ** 48))
+    .addOption(
+      new Option(
+        "--policy <policy>",
+        "at the limit, reject writes (the default) or evict keys",
+      ).choices(LIMIT_POLICIES),
+    )
+    .option("--force", FORCE_HELP);
+  addExamples(command, [
+    ["gramme bucket set carts --mode siblings -w all", "other settings stay as they are"],
+    ["gramme bucket set cache --max-bytes 1GiB --policy lru", "evict the least recently used keys"],
+    ["gramme bucket set sessions --ttl 30m", ""],
+  ]);
+  command.action(async (bucket: string, flags: SetFlags) => {
+    const { mode, r, w, ttl: ttlMs, maxBytes, maxKeys, policy } = flags;
+    const change = { mode, r, w, ttlMs, maxBytes, maxKeys, policy };
+    if (Object.values(change).every((value) => value === undefined)) {
+      const hint = "pass a setting, such as --mode or --ttl; see gramme bucket set --help";
+      throw new CommandError(EXIT.usage, "there is nothing to set", hint);
+    }
+    await changeSettings(bucket, change, flags);
+  });
+}
+
+function defineUnset(command: Command): void {
+  const names = Object.values(FLAG_NAMES).join(", ");
+  clusterFlags(command.argument("<bucket>"))
+    .argument("[setting...]", `${names} (default: all)`)
+    .option("--force", FORCE_HELP);
+  addExamples(command, [
+    ["gramme bucket unset cache max-bytes", "remove the size limit"],
+    ["gramme bucket unset cache", "remove all settings"],
+  ]);
+  command.action(async (bucket: string, given: readonly string[], flags: ChangeFlags) => {
+    const removals = given.map((text) => {
+      const name = SETTING_NAMES.find((each) => FLAG_NAMES[each] === text);
+      if (name !== undefined) return [name, null] as const;
+      throw new CommandError(EXIT.usage, `unknown setting ${text}`, `choose from ${names}`);
+    });
+    const change = given.length === 0 ? replacementBy({}) : Object.fromEntries(removals);
+    await changeSettings(bucket, change, flags);
+  });
+}
+
+async function changeSettings(
+  bucket: string,
+  change: BucketSettingsChange,
+  flags: ChangeFlags,
+): Promise<void> {
+  const settings = await withCluster(flags, (client) => {
+    return bucketOf(client, { bucket }).configure(change, { force: flags.force });
+  });
+  printSettings(bucket, settings, flags);
+}
+
+async function listBuckets(client: RemoteClient): Promise<{
+  readonly buckets: readonly { readonly name: string; readonly settings: BucketSettings }[];
+  readonly isComplete: boolean;
+}> {
+  const pages = new KeyPages(client);
+  const listings = [await pages.buckets(false, () => true), await pages.buckets(true, () => true)];
+  const { catalogue } = client.layout();
+  const declared = catalogue.entries.map(([name]) => name);
+  const names = new Set([...declared, ...listings.flatMap((listing) => listing.names)]);
+  return {
+    buckets: [...names].sort().map((name) => ({ name, settings: catalogue.get(name) ?? {} })),
+    isComplete: listings.every(({ isComplete }) => isComplete),
+  };
+}
+
+function printSettings(name: string, settings: BucketSettings, { json }: ClusterFlags): void {
+  if (json) return printJson({ name, settings });
+  const declared = SETTING_NAMES.filter((setting) => settings[setting] !== undefined);
+  if (declared.length === 0) return print(`${name} has no settings and uses the defaults`);
+  const rows = declared.map((setting) => [FLAG_NAMES[setting], formatSetting(settings, setting)]);
+  print(formatTable({ head: ["SETTING", "VALUE"], rows }));
+}
+
+function formatSetting(settings: BucketSettings, name: SettingName): string {
+  const value = settings[name];
+  if (typeof value !== "number") return value ?? "-";
+  if (name === "ttlMs") return formatQuantity(value, DURATION);
+  return name === "maxBytes" ? formatQuantity(value, SIZE) : String(value);
+}
+
+function parseSize(text: string): number {
+  const bytes = parseQuantity(/^\d+$/.test(text) ? `${text}B` : text, SIZE);
+  if (bytes !== undefined && bytes > 0) return bytes;
+  throw new InvalidArgumentError("Expected a size with the unit B, KiB, MiB, GiB or TiB.");
+}

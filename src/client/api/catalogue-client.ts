@@ -1,0 +1,136 @@
+/**
+ * Changes the settings of buckets, for the client API, the gateways and the CLI.
+ *
+ *     check that no key becomes unreachable ─▶ bucket.change ─▶ layout.await on every member
+ *
+ * The last step makes a change visible through every reachable node before the call returns.
+ */
+import type { LayoutCommandResult } from "../../core/cluster/rebalance/admin.ts";
+import {
+  type BucketSettings,
+  type BucketSettingsChange,
+  type DeclaredMode,
+} from "../../core/model/ring/catalogue.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { CallFailure } from "../../core/retry/call-outcome.ts";
+import {
+  type AdminMethod,
+  type AdminParams,
+  type AdminResult,
+  checkAdminParams,
+} from "../../net/admin-methods.ts";
+import { GrammeError } from "../request/gramme-error.ts";
+
+/** Calls admin methods on the members of a cluster. */
+export interface AdminBackend {
+  layout(): Layout;
+  /** Uses any node if `node` is undefined. Rejects with FORBIDDEN if the token lacks the grant. */
+  admin<Method extends AdminMethod>(
+    node: NodeId | undefined,
+    method: Method,
+    params: AdminParams<Method>,
+    timeoutMs: number,
+  ): Promise<AdminResult<Method> | CallFailure>;
+}
+
+/** Options for {@link Bucket.configure}. */
+export interface ConfigureOptions {
+  /**
+   * Changes the mode to or from `cas` without checking for keys of the other kind. Such keys stay
+   * stored, but cannot be read or listed until the mode is changed back.
+   */
+  readonly force?: boolean | undefined;
+}
+
+/** Returns whether the bucket has a key that was written in `cas` mode, or in another mode. */
+export type KeyProbe = (mode: "cas" | "overwrite") => Promise<boolean>;
+
+/** Longer than the node's own attempts to get the change agreed. */
+const CHANGE_TIMEOUT_MS = 10_000;
+const ADOPTION_TIMEOUT_MS = 1_000;
+
+export class CatalogueClient {
+  readonly #backend: AdminBackend;
+
+  constructor(backend: AdminBackend) {
+    this.#backend = backend;
+  }
+
+  /** Returns the bucket's new settings. Repeating a change is safe. */
+  async change(
+    bucket: string,
+    input: BucketSettingsChange,
+    hasKeys: KeyProbe,
+    { force = false }: ConfigureOptions,
+  ): Promise<BucketSettings> {
+    const backend = this.#backend;
+    const checked = checkAdminParams("bucket.change", { bucket, change: input });
+    if ("problem" in checked) throw invalid(checked.problem.replace(/^change\./, ""));
+    const { catalogue } = backend.layout();
+    const planned = catalogue.with(bucket, checked.params.change);
+    if ("problem" in planned) throw invalid(planned.problem);
+    if (!force) {
+      await assertNothingHidden(catalogue.get(bucket)?.mode, planned.get(bucket)?.mode, hasKeys);
+    }
+    const result = await backend.admin(
+      undefined,
+      "bucket.change",
+      checked.params,
+      CHANGE_TIMEOUT_MS,
+    );
+    if (result.kind !== "agreed") throw toError(result);
+    const adoption = { epoch: result.epoch };
+    await Promise.all(
+      backend.layout().nodes.map(({ id }) => {
+        return backend.admin(id, "layout.await", adoption, ADOPTION_TIMEOUT_MS);
+      }),
+    );
+    const layout = backend.layout();
+    return { ...(layout.epoch >= result.epoch ? layout.catalogue : planned).get(bucket) };
+  }
+}
+
+/** A `cas` key and an ordinary key are stored apart, and each mode reaches only its own kind. */
+async function assertNothingHidden(
+  before: DeclaredMode | undefined,
+  after: DeclaredMode | undefined,
+  hasKeys: KeyProbe,
+): Promise<void> {
+  if (before === after) return;
+  // An undeclared bucket may hold both kinds.
+  const hadCasKeys = before === "cas" || before === undefined;
+  const hidden = after === "cas" ? "overwrite" : hadCasKeys ? "cas" : undefined;
+  if (hidden === undefined || !(await hasKeys(hidden))) return;
+  const kind = hidden === "cas" ? "cas keys" : "keys that were not written in cas mode";
+  const problem = `the bucket has ${kind}, which mode ${after ?? "overwrite"} cannot read`;
+  throw new GrammeError("MODE_MISMATCH", problem, {
+    hint: "Delete those keys first, use another bucket, or force the change",
+  });
+}
+
+function toError(
+  result: Exclude<LayoutCommandResult, { kind: "agreed" }> | CallFailure,
+): GrammeError {
+  const retry = { retryable: true, hint: "Repeat the change, which is safe" };
+  switch (result.kind) {
+    case "rejected":
+      return invalid(result.problem);
+    case "outdated":
+      return new GrammeError("CONFLICT", "other layout changes were agreed first", retry);
+    case "unavailable": {
+      const { needed, got } = result;
+      const problem = `bucket settings need ${needed} layout voters, but only ${got} are reachable`;
+      const hint = "Restart or reconnect the unavailable members, then retry";
+      return new GrammeError("QUORUM_NOT_MET", problem, { needed, got, retryable: true, hint });
+    }
+    case "unknown":
+      return new GrammeError("OUTCOME_UNKNOWN", "the change was proposed but not confirmed", retry);
+    case "failed":
+      return new GrammeError("OUTCOME_UNKNOWN", result.detail, retry);
+  }
+}
+
+function invalid(problem: string): GrammeError {
+  return new GrammeError("INVALID_ARGUMENT", problem, { hint: "Correct the bucket's settings" });
+}

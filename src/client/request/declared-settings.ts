@@ -1,0 +1,23 @@
+/**
+ * Reads a bucket's settings from the layout that a backend already has. Nodes send their clients a
+ * new layout whenever the settings change, so no request is needed.
+ */
+import type { BucketSettings } from "../../core/model/ring/catalogue.ts";
+import type { BucketMode } from "../../core/protocol/requests.ts";
+import type { RequestBackend } from "./backend.ts";
+
+/** Returns undefined if the bucket is not declared, or if the backend has no layout. */
+export function declaredSettings(
+  backend: Pick<RequestBackend, "layout">,
+  bucket: string,
+): BucketSettings | undefined {
+  return backend.layout?.()?.catalogue.get(bucket);
+}
+
+/** Returns the mode of a request whose caller states none. */
+export function defaultMode(
+  backend: Pick<RequestBackend, "layout">,
+  bucket: string,
+): Exclude<BucketMode, "merge"> {
+  return declaredSettings(backend, bucket)?.mode ?? "overwrite";
+}

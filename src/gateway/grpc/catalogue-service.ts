@@ -1,0 +1,81 @@
+/** The `gramme.v1.Catalogue` service, which reads and replaces the settings of buckets. */
+import type { MessageInitShape } from "@bufbuild/protobuf";
+import type { ServiceImpl } from "@connectrpc/connect";
+import { GrammeError } from "../../client/request/gramme-error.ts";
+import {
+  type BucketSettings,
+  type BucketSettingsChange,
+  type DeclaredLevel,
+  replacementBy,
+} from "../../core/model/ring/catalogue.ts";
+import type { GatewayBackend } from "../backend/gateway-backend.ts";
+import { Level, Mode, type ReplicaCountSchema } from "./generated/gramme/v1/call_pb.ts";
+import {
+  type BucketSettings as SettingsMessage,
+  type BucketSettingsSchema,
+  type Catalogue,
+  LimitPolicy,
+} from "./generated/gramme/v1/catalogue_pb.ts";
+import { bucketFor, toConsistencyLevel, toMode } from "./request-options.ts";
+
+const MODES = { overwrite: Mode.OVERWRITE, siblings: Mode.SIBLINGS, lww: Mode.LWW, cas: Mode.CAS };
+const LEVELS = { one: Level.ONE, quorum: Level.QUORUM, all: Level.ALL };
+const POLICIES = { reject: LimitPolicy.REJECT, lru: LimitPolicy.LRU };
+
+export function catalogue(backend: GatewayBackend): ServiceImpl<typeof Catalogue> {
+  return {
+    listDeclaredBuckets: () => {
+      const { entries } = backend.node.layout().catalogue;
+      return {
+        buckets: Object.fromEntries(entries.map(([name, each]) => [name, toMessage(each)])),
+      };
+    },
+    getBucketSettings: (request, call) => {
+      return { settings: toMessage(bucketFor(backend, request, call).settings()) };
+    },
+    setBucketSettings: async (request, call) => {
+      const { settings, force } = request;
+      const change = settings === undefined ? replacementBy({}) : toReplacement(settings);
+      return {
+        settings: toMessage(await bucketFor(backend, request, call).configure(change, { force })),
+      };
+    },
+  };
+}
+
+function toMessage(settings: BucketSettings): MessageInitShape<typeof BucketSettingsSchema> {
+  const { mode, r, w, ttlMs = 0, maxBytes = 0, maxKeys = 0, policy } = settings;
+  return {
+    mode: mode === undefined ? Mode.UNSPECIFIED : MODES[mode],
+    ...(r !== undefined && { r: toReplicaCount(r) }),
+    ...(w !== undefined && { w: toReplicaCount(w) }),
+    ttlMs: BigInt(ttlMs),
+    maxBytes: BigInt(maxBytes),
+    maxKeys: BigInt(maxKeys),
+    policy: policy === undefined ? LimitPolicy.UNSPECIFIED : POLICIES[policy],
+  };
+}
+
+function toReplicaCount(level: DeclaredLevel): MessageInitShape<typeof ReplicaCountSchema> {
+  if (typeof level === "number") return { kind: { case: "count", value: level } };
+  return { kind: { case: "level", value: LEVELS[level] } };
+}
+
+function toReplacement(message: SettingsMessage): BucketSettingsChange {
+  const { r, w, ttlMs, maxBytes, maxKeys } = message;
+  return {
+    mode: toMode(message) ?? null,
+    r: (r && toConsistencyLevel(r)) ?? null,
+    w: (w && toConsistencyLevel(w)) ?? null,
+    ttlMs: Number(ttlMs) || null,
+    maxBytes: Number(maxBytes) || null,
+    maxKeys: Number(maxKeys) || null,
+    policy: toPolicy(message.policy) ?? null,
+  };
+}
+
+function toPolicy(policy: LimitPolicy): BucketSettings["policy"] {
+  if (policy === LimitPolicy.UNSPECIFIED) return undefined;
+  if (policy in LimitPolicy) return policy === LimitPolicy.LRU ? "lru" : "reject";
+  throw new GrammeError("INVALID_ARGUMENT", `${policy} is not a value of the LimitPolicy enum`);
+}

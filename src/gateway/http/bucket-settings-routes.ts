@@ -1,0 +1,69 @@
+/** The routes that read and change the settings of a bucket. */
+import { replacementBy } from "../../core/model/ring/catalogue.ts";
+import { BUCKET_SETTINGS_CHANGE } from "../../net/admin-methods.ts";
+import { bodySchemaOf, readJsonBody } from "./json-body.ts";
+import { BUCKET, bucketParam, PATH_ENCODING } from "./request-options.ts";
+import { jsonResponse, JSON_TYPE } from "./response.ts";
+import type { Route, RouteParameter } from "./route.ts";
+
+const PATH = "/v1/buckets/{bucket}/settings";
+const FORCE: RouteParameter = {
+  name: "force",
+  in: "query",
+  valueType: "flag",
+  description: "Changes the mode to or from cas even if that makes existing keys unreachable",
+};
+const RESPONSES: Route["responses"] = {
+  200: {
+    type: JSON_TYPE,
+    description: "The settings, which are empty if the bucket is not declared",
+    schema: { type: "object" },
+  },
+};
+
+export const BUCKET_SETTINGS_ROUTES: readonly Route[] = [
+  {
+    method: "GET",
+    path: PATH,
+    auth: "token",
+    name: "getBucketSettings",
+    description: "Returns the settings of a bucket",
+    parameters: [BUCKET, PATH_ENCODING],
+    responses: RESPONSES,
+    handle: (request, ctx) => jsonResponse(ctx.bucket(bucketParam(request), undefined).settings()),
+  },
+  {
+    method: "PATCH",
+    path: PATH,
+    auth: "admin",
+    name: "changeBucketSettings",
+    description: "Changes the settings of a bucket on all nodes",
+    parameters: [BUCKET, PATH_ENCODING, FORCE],
+    requestBody: {
+      type: JSON_TYPE,
+      description: "The settings to change; null removes a setting",
+      schema: bodySchemaOf(BUCKET_SETTINGS_CHANGE),
+    },
+    responses: RESPONSES,
+    handle: async (request, ctx) => {
+      const change = await readJsonBody(request, BUCKET_SETTINGS_CHANGE);
+      const force = request.query["force"] === true;
+      const bucket = ctx.bucket(bucketParam(request), undefined);
+      return jsonResponse(await bucket.configure(change, { force }));
+    },
+  },
+  {
+    method: "DELETE",
+    path: PATH,
+    auth: "admin",
+    name: "removeBucketSettings",
+    description: "Removes all settings of a bucket, and keeps its keys",
+    parameters: [BUCKET, PATH_ENCODING, FORCE],
+    responses: RESPONSES,
+    handle: async (request, ctx) => {
+      const force = request.query["force"] === true;
+      const bucket = ctx.bucket(bucketParam(request), undefined);
+      return jsonResponse(await bucket.configure(replacementBy({}), { force }));
+    },
+  },
+];
