@@ -13,6 +13,7 @@ import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import { benchChanges, formatChanges } from "./changes.ts";
 import { benchCluster, formatCells } from "./cluster.ts";
+import { benchCollections, COLLECTION_TYPES, formatCollections } from "./collections.ts";
 import { benchMicro } from "./micro.ts";
 import { benchDrain, formatDrain } from "./drain.ts";
 import { benchDurable, formatDurable } from "./durable.ts";
@@ -43,6 +44,7 @@ const { values, positionals } = parseArgs({
     "refill-keys": { type: "string", default: "5000,1000000" },
     "expired-keys": { type: "string", default: "200000" },
     "console-nodes": { type: "string", default: "3,100" },
+    members: { type: "string", default: "100,10000,1000000" },
     churn: { type: "string", default: "600" },
     backlog: { type: "string", default: "200" },
     "no-record": { type: "boolean", default: false },
@@ -63,6 +65,9 @@ switch (name) {
     break;
   case "simulation":
     simulation();
+    break;
+  case "collections":
+    await collections(positionals.slice(1));
     break;
   case "drain":
     await drain();
@@ -106,7 +111,7 @@ switch (name) {
   default:
     console.error(
       `unknown benchmark ${name}; use cluster, drain, durable, failures, changes, storage, ` +
-        "attacks, ranges, " +
+        "attacks, collections, ranges, " +
         "updates, refill, console, expiry, redis, gateways, package, micro or simulation",
     );
     process.exitCode = 2;
@@ -117,6 +122,16 @@ async function cluster(): Promise<void> {
   const cells = await benchCluster(plan);
   console.log(formatCells(cells));
   record("cluster", cells);
+}
+
+async function collections(types: readonly string[]): Promise<void> {
+  const sizes = values.members.split(",").map((size) => Math.ceil(positive("members", size, 1e8)));
+  for (const type of COLLECTION_TYPES) {
+    if (types.length > 0 && !types.includes(type)) continue;
+    const cells = await benchCollections(type, sizes);
+    console.log(`${type}\n${formatCollections(cells)}\n`);
+    record(`collections ${type}`, cells);
+  }
 }
 
 async function drain(): Promise<void> {

@@ -5,6 +5,7 @@
  * Each node has an IPC channel to this process, so it exits when this process ends for any reason.
  */
 import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
@@ -23,7 +24,7 @@ const READY_WITHIN_MS = 20_000;
 const SHUTDOWN_TIMEOUT_MS = 10_000;
 
 /** Starts the nodes in memory, or each in its own subdirectory of `dir`. */
-export async function startNodes(dir?: string, more: readonly string[] = []): Promise<Nodes> {
+export async function startNodes(dir?: string, more: readonly string[] = [], execArgs: readonly string[] = []): Promise<Nodes> {
   const ports = await freePorts(NODE_COUNT);
   const members = ports.map((port, index) => ({ id: `n${index}`, address: `127.0.0.1:${port}` }));
   const peers = members.map(({ id, address }) => `${id}=${address}`).join(",");
@@ -32,7 +33,8 @@ export async function startNodes(dir?: string, more: readonly string[] = []): Pr
       ...(dir === undefined ? ["--memory"] : ["--data-dir", join(dir, id)]),
       ...more,
     ];
-    return new NodeProcess(id, ["--id", id, "--listen", address, "--peers", peers, ...extraArgs]);
+    const args = ["--id", id, "--listen", address, "--peers", peers, ...extraArgs];
+    return new NodeProcess(id, args, READY_WITHIN_MS, execArgs);
   });
   const stop = async (): Promise<void> => {
     await Promise.all(processes.map((node) => node.stop()));
@@ -56,9 +58,12 @@ export class NodeProcess {
   readonly id: string;
   readonly #args: readonly string[];
   readonly #readyWithinMs: number;
+  /** The arguments for Node.js itself. */
+  readonly #execArgs: readonly string[];
   #child: ChildProcess | undefined = undefined;
 
-  constructor(id: string, args: readonly string[], readyWithinMs: number = READY_WITHIN_MS) {
+  constructor(id: string, args: readonly string[], readyWithinMs: number = READY_WITHIN_MS, execArgs: readonly string[] = []) {
+    this.#execArgs = execArgs;
     this.#readyWithinMs = readyWithinMs;
     this.id = id;
     this.#args = args;
@@ -72,7 +77,7 @@ export class NodeProcess {
 
   /** Resolves when the node prints its ready line. */
   start(): Promise<void> {
-    const child = spawn(process.execPath, [CLI, "start", ...this.#args], {
+    const child = spawn(process.execPath, [...this.#execArgs, CLI, "start", ...this.#args], {
       stdio: ["ignore", "pipe", "inherit", "ipc"],
     });
     this.#child = child;
@@ -89,6 +94,12 @@ export class NodeProcess {
         reject(new Error(`${this.id} exited with code ${code}`));
       });
     });
+  }
+
+  /** Sends a message to a module that was loaded into the node, and returns its response. */
+  async ask<Response>(message: object): Promise<Response> {
+    this.#child!.send(message);
+    return (await once(this.#child!, "message"))[0] as Response;
   }
 
   /** Kills the node without a graceful shutdown. */

@@ -1,0 +1,225 @@
+/**
+ * Measures how the cost of Redis commands grows with the size of a collection, on three durable
+ * nodes with the default settings. CPU time and bytes are summed over the nodes.
+ *
+ *     fill            adds the members, 500 per command
+ *     each command    runs on random members, first for its cost and then for the longest turn
+ *     first access    one read after all nodes have restarted
+ *     stale replica   a node misses a tenth of the members, and is read with R=3 and repaired
+ */
+import { execFile } from "node:child_process";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import { Redis } from "ioredis";
+import { CLI, type Nodes, redisPortsOf, startNodes } from "./nodes.ts";
+import { columns } from "./record.ts";
+import type { Usage, UsageQuery } from "./usage-probe.ts";
+
+export interface CollectionCell extends Usage {
+  readonly step: string;
+  readonly members: number;
+}
+
+type Command = readonly [name: string, ...args: (string | number)[]];
+
+interface Workload {
+  /** The command that adds members, and its arguments for one member. */
+  readonly add: string;
+  readonly member: (index: number) => readonly (string | number)[];
+  /** The measured commands, without the key. The last one only reads. */
+  readonly commands: readonly ((index: number) => Command)[];
+}
+
+const nameOf = (index: number): string => `member:${Math.imul(index, 0x9e3779b1) >>> 0}`;
+
+const WORKLOADS: Readonly<Record<string, Workload>> = {
+  hash: {
+    add: "HSET",
+    member: (index) => [nameOf(index), index],
+    commands: [(index) => ["HSET", nameOf(index), index], (index) => ["HGET", nameOf(index)]],
+  },
+  set: {
+    add: "SADD",
+    member: (index) => [nameOf(index)],
+    commands: [(index) => ["SADD", nameOf(index)], (index) => ["SISMEMBER", nameOf(index)]],
+  },
+  zset: {
+    add: "ZADD",
+    member: (index) => [index, nameOf(index)],
+    commands: [
+      (index) => ["ZADD", index + 1, nameOf(index)],
+      (index) => ["ZINCRBY", 1, nameOf(index)],
+      () => ["ZRANGE", 0, 9],
+      (index) => ["ZRANK", nameOf(index)],
+    ],
+  },
+  list: {
+    add: "RPUSH",
+    member: (index) => [nameOf(index)],
+    commands: [(index) => ["LPUSH", nameOf(index)], () => ["RPOP"], (index) => ["LINDEX", index]],
+  },
+};
+
+export const COLLECTION_TYPES: readonly string[] = Object.keys(WORKLOADS);
+
+const FILL_BATCH = 500;
+/** The commands take turns in short runs, so that pushes and pops keep a list near its size. */
+const RUN_LENGTH = 50;
+const RUNS = 10;
+const PROBE = new URL("./usage-probe.js", import.meta.url).href;
+
+export async function benchCollections(
+  type: string,
+  sizes: readonly number[],
+): Promise<readonly CollectionCell[]> {
+  const dir = await mkdtemp(join(tmpdir(), "gramme-collections-"));
+  const cells: CollectionCell[] = [];
+  try {
+    for (const members of sizes) {
+      // Without hints, a stale replica can catch up only through reads and anti-entropy.
+      const args = ["--redis", "127.0.0.1:0", "--set", "hints.bytesMax=0"];
+      const nodes = await startNodes(join(dir, `${members}`), args, ["--import", PROBE]);
+      const run = new CollectionRun(nodes, WORKLOADS[type]!, members);
+      try {
+        cells.push(...(await run.measure()));
+      } finally {
+        run.disconnect();
+        await nodes.stop();
+      }
+    }
+    return cells;
+  } finally {
+    await rm(dir, { recursive: true, force: true });
+  }
+}
+
+/** The ratios compare each size with the first one. */
+export function formatCollections(cells: readonly CollectionCell[]): string {
+  const rows = [...new Set(cells.map(({ step }) => step))].flatMap((step) => {
+    const sizes = cells.filter((cell) => cell.step === step);
+    return sizes.map(({ members, cpuMs, writtenBytes, longestTurnMs }) => [
+      step,
+      `${members}`,
+      cpuMs.toFixed(2),
+      (cpuMs / sizes[0]!.cpuMs).toFixed(1),
+      writtenBytes.toFixed(0),
+      (writtenBytes / sizes[0]!.writtenBytes).toFixed(1),
+      longestTurnMs.toFixed(0),
+    ]);
+  });
+  const head = ["step", "members", "CPU ms", "ratio", "bytes", "ratio", "longest turn ms"];
+  return columns([head, ...rows]);
+}
+
+class CollectionRun {
+  readonly #nodes: Nodes;
+  readonly #workload: Workload;
+  readonly #members: number;
+  #client: Redis | undefined = undefined;
+
+  constructor(nodes: Nodes, workload: Workload, members: number) {
+    this.#nodes = nodes;
+    this.#workload = workload;
+    this.#members = members;
+  }
+
+  async measure(): Promise<readonly CollectionCell[]> {
+    const members = this.#members;
+    await this.#connect();
+    const fill = await this.#usageOf(true, () => this.#fill(0, members));
+    const steps: (readonly [string, Usage])[] = [
+      ["fill, per 1,000 members", scaled(fill, 1_000 / members)],
+      ...(await this.#commands()),
+      ["first access", await this.#firstAccess()],
+      ["stale replica", await this.#staleReplica()],
+    ];
+    return steps.map(([step, usage]) => ({ step, members, ...usage }));
+  }
+
+  disconnect(): void {
+    this.#client?.disconnect();
+  }
+
+  async #commands(): Promise<readonly (readonly [string, Usage])[]> {
+    const { commands } = this.#workload;
+    const runs = commands.map((): Usage[] => []);
+    // The first half warms up the nodes and measures turns.
+    for (let run = 0; run < 2 * RUNS; run++) {
+      for (const [at, command] of commands.entries()) {
+        const usage = await this.#usageOf(run < RUNS, async () => {
+          for (let count = 0; count < RUN_LENGTH; count++) {
+            await this.#send(command(Math.floor(Math.random() * this.#members)));
+          }
+        });
+        runs[at]!.push(run < RUNS ? scaled(usage, 0) : usage);
+      }
+    }
+    return commands.map((command, at) => {
+      return [command(0)[0], scaled(totalOf(runs[at]!), 1 / (RUNS * RUN_LENGTH))];
+    });
+  }
+
+  async #firstAccess(): Promise<Usage> {
+    this.disconnect();
+    await this.#nodes.stop();
+    await Promise.all(this.#nodes.processes.map((node) => node.start()));
+    await this.#connect();
+    return this.#usageOf(true, () => this.#read());
+  }
+
+  async #staleReplica(): Promise<Usage> {
+    const stale = this.#nodes.processes[2]!;
+    await stale.stop();
+    await this.#fill(this.#members, Math.ceil(1.1 * this.#members));
+    await stale.start();
+    await this.#client!.call("GRAMME.OPTIONS", "r", "all");
+    return this.#usageOf(true, async () => {
+      await this.#read();
+      const args = [CLI, "repair", "--node", this.#nodes.addresses[0]!];
+      await promisify(execFile)(process.execPath, args);
+    });
+  }
+
+  async #connect(): Promise<void> {
+    this.#client = new Redis((await redisPortsOf(this.#nodes))[0]!);
+  }
+
+  async #fill(from: number, to: number): Promise<void> {
+    const { add, member } = this.#workload;
+    for (let start = from; start < to; start += FILL_BATCH) {
+      const length = Math.min(FILL_BATCH, to - start);
+      await this.#send([add, ...Array.from({ length }, (_, at) => member(start + at)).flat()]);
+    }
+  }
+
+  #read(): Promise<void> {
+    return this.#send(this.#workload.commands.at(-1)!(0));
+  }
+
+  async #send([name, ...args]: Command): Promise<void> {
+    await this.#client!.call(name, "collection", ...args);
+  }
+
+  async #usageOf(watchesTurns: boolean, run: () => Promise<void>): Promise<Usage> {
+    const ask = async (query: UsageQuery): Promise<Usage> =>
+      totalOf(await Promise.all(this.#nodes.processes.map((node) => node.ask<Usage>(query))));
+    const before = await ask({ watchesTurns });
+    await run();
+    const after = await ask({ watchesTurns: false });
+    return totalOf([after, { ...scaled(before, -1), longestTurnMs: 0 }]);
+  }
+}
+
+function totalOf(usages: readonly Usage[]): Usage {
+  return usages.reduce((one, other) => ({
+    cpuMs: one.cpuMs + other.cpuMs,
+    writtenBytes: one.writtenBytes + other.writtenBytes,
+    longestTurnMs: Math.max(one.longestTurnMs, other.longestTurnMs),
+  }));
+}
+
+function scaled({ cpuMs, writtenBytes, longestTurnMs }: Usage, factor: number): Usage {
+  return { cpuMs: cpuMs * factor, writtenBytes: writtenBytes * factor, longestTurnMs };
+}
