@@ -24,7 +24,11 @@ const READY_WITHIN_MS = 20_000;
 const SHUTDOWN_TIMEOUT_MS = 10_000;
 
 /** Starts the nodes in memory, or each in its own subdirectory of `dir`. */
-export async function startNodes(dir?: string, more: readonly string[] = [], execArgs: readonly string[] = []): Promise<Nodes> {
+export async function startNodes(
+  dir?: string,
+  more: readonly string[] = [],
+  execArgs: readonly string[] = [],
+): Promise<Nodes> {
   const ports = await freePorts(NODE_COUNT);
   const members = ports.map((port, index) => ({ id: `n${index}`, address: `127.0.0.1:${port}` }));
   const peers = members.map(({ id, address }) => `${id}=${address}`).join(",");
@@ -62,7 +66,12 @@ export class NodeProcess {
   readonly #execArgs: readonly string[];
   #child: ChildProcess | undefined = undefined;
 
-  constructor(id: string, args: readonly string[], readyWithinMs: number = READY_WITHIN_MS, execArgs: readonly string[] = []) {
+  constructor(
+    id: string,
+    args: readonly string[],
+    readyWithinMs: number = READY_WITHIN_MS,
+    execArgs: readonly string[] = [],
+  ) {
     this.#execArgs = execArgs;
     this.#readyWithinMs = readyWithinMs;
     this.id = id;

@@ -10,14 +10,18 @@ import { Random } from "#src/core/base/random.ts";
 import { until } from "../support/local-cluster.ts";
 import { freePorts } from "../support/ports.ts";
 import { redisProgram } from "../support/programs.ts";
-import { drawCommand } from "../support/redis-commands.ts";
+import { drawCommand, drawLargeCommand } from "../support/redis-commands.ts";
 import { redisNode, RawRedisClient } from "../support/raw-redis-client.ts";
 
 const COMMANDS = 25 * Number(process.env["GRAMME_TEST_SEEDS"] ?? 200);
+const LARGE_COMMANDS = COMMANDS / 10;
+/** The commands whose replies have no defined order. */
+const UNORDERED = /^(HGETALL|HKEYS|HVALS|SMEMBERS|SINTER|SUNION|SDIFF) /;
 const { path, skip } = redisProgram("redis-server");
 
 /** Reduces an error to its first word, and normalizes the negative zero that Redis can return. */
-function normal(reply: string): string {
+function normal(command: string, reply: string): string {
+  if (UNORDERED.test(command)) return reply.split("\r\n").sort().join(" ");
   return reply
     .replace(/^(-\w+).*/, "$1")
     .replaceAll("$2\r\n-0\r", "$1\r\n0\r")
@@ -26,7 +30,7 @@ function normal(reply: string): string {
 
 for (const protocol of [2, 3]) {
   test(
-    `redis: replies to ${COMMANDS} random commands in RESP${protocol} as Redis does`,
+    `redis: replies to ${COMMANDS + LARGE_COMMANDS} random commands in RESP${protocol} as Redis does`,
     { skip },
     async (t) => {
       const [port = 0] = await freePorts(1);
@@ -42,10 +46,11 @@ for (const protocol of [2, 3]) {
       using theirs = new RawRedisClient(port);
       for (const client of [ours, theirs]) await client.send(`HELLO ${protocol}`);
       const random = new Random(protocol);
-      for (let count = 0; count < COMMANDS; count++) {
-        const command = drawCommand(random);
+      for (let count = 0; count < COMMANDS + LARGE_COMMANDS; count++) {
+        if (count === COMMANDS) await Promise.all([ours.send("FLUSHALL"), theirs.send("FLUSHALL")]);
+        const command = count < COMMANDS ? drawCommand(random) : drawLargeCommand(random);
         const [got, expected] = await Promise.all([ours.send(command), theirs.send(command)]);
-        assert.deepEqual([command, normal(got)], [command, normal(expected)]);
+        assert.deepEqual([command, normal(command, got)], [command, normal(command, expected)]);
       }
     },
   );

@@ -6,9 +6,9 @@
  * tombstone GC and context pruning do not.
  */
 import { bytesEqual } from "../../base/bytes.ts";
-import type { CausalRecord } from "../causality/record.ts";
+import { CausalRecord, KEY_TTL } from "../causality/record.ts";
 import { type MutationStep, pathsOf } from "./mutation.ts";
-import { NO_EXPIRY_CHECK, selectParts, versionTagOf } from "./query.ts";
+import { versionTagOf } from "./query.ts";
 
 export class ConditionalWrite {
   /** The condition, followed by the caller's steps. */
@@ -17,7 +17,13 @@ export class ConditionalWrite {
 
   /** `seen` is the result of the read from which `steps` were computed. */
   constructor(seen: CausalRecord, steps: readonly MutationStep[]) {
-    this.#versionTag = versionTagOf(selectParts(seen, pathsOf(steps), NO_EXPIRY_CHECK));
+    const paths = pathsOf(steps);
+    const named = paths && new Set(paths);
+    // The key TTL counts even if none of the parts that were read exists.
+    const dots = seen.dots.filter(
+      ({ kind, path }) => kind === KEY_TTL || named?.has(path) !== false,
+    );
+    this.#versionTag = versionTagOf(new CausalRecord(seen.context, dots));
     this.steps = [{ kind: "require-unchanged", versionTag: this.#versionTag }, ...steps];
   }
 

@@ -6,10 +6,18 @@ import { RedisError, NOT_AN_INTEGER, SYNTAX_ERROR } from "../resp/redis-error.ts
 import type { CommandArgs } from "../resp/command-reader.ts";
 import type { RespReply } from "../resp/reply.ts";
 import type { CommandResult } from "../session/command-spec.ts";
+import type { Part } from "../session/key-snapshot.ts";
 import type { RedisSession } from "../session/session.ts";
 import { type RedisCommand, readCommand, writeCommand } from "./command.ts";
 import { CollectionOps } from "./support/collection-ops.ts";
-import { growValue, rewrite, STORE_OVERRIDES, WHOLE_VALUE_NOTE } from "./support/replacement.ts";
+import { inPages } from "./support/part-pages.ts";
+import {
+  growValue,
+  readText,
+  rewrite,
+  STORE_OVERRIDES,
+  WHOLE_VALUE_NOTE,
+} from "./support/replacement.ts";
 
 const texts = new CollectionOps("text");
 const REWRITTEN = { concurrencyNote: WHOLE_VALUE_NOTE };
@@ -122,7 +130,7 @@ async function combine(
     others.length === 0 ? ["AND", "OR", "XOR", "NOT"] : ["AND", "OR", "XOR"],
   );
   const valueOf = async (key: Uint8Array): Promise<Uint8Array> =>
-    (await texts.readAll(session, key)).get("") ?? EMPTY_BYTES;
+    (await readText(session, key)) ?? EMPTY_BYTES;
   let result = await valueOf(first!);
   if (name === "NOT") result = result.map((byte) => ~byte);
   else {
@@ -134,7 +142,7 @@ async function combine(
       );
     }
   }
-  await texts.replace(session, into!, new Map(result.length === 0 ? [] : [["", result]]));
+  await texts.replace(session, into!, inPages<Part>(result.length === 0 ? [] : [["", result]]));
   return result.length;
 }
 

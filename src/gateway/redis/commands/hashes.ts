@@ -6,7 +6,8 @@ import { bytesToBinary } from "../../../core/base/utf8.ts";
 import type { CommandResult, StoreCall } from "../session/command-spec.ts";
 import { type RedisCommand, readCommand, writeCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { pickRandom, nameReply, CollectionOps } from "./support/collection-ops.ts";
+import { firstName, nameElements, nameReply, CollectionOps } from "./support/collection-ops.ts";
+import { pagedReply, pairElements } from "./support/paged-reply.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { OK, type RespReply } from "../resp/reply.ts";
 import type { RedisSession } from "../session/session.ts";
@@ -48,9 +49,8 @@ export const HASH_COMMANDS: readonly RedisCommand[] = [
     );
   }),
   readCommand("hgetall", 2, "Returns all fields and values.", (session, args) => {
-    return hash.query(session, args, (parts) => {
-      return new Map([...parts].map(([name, value]) => [nameReply(name), value]));
-    });
+    const pages = hash.pages(session, args[1]!).all();
+    return pagedReply(session, "map", pages, ([name, value]) => [nameReply(name), value]);
   }),
   writeCommand(
     "hdel",
@@ -62,7 +62,7 @@ export const HASH_COMMANDS: readonly RedisCommand[] = [
     SEEN,
   ),
   readCommand("hlen", 2, "Returns the number of fields.", (session, args) => {
-    return hash.query(session, args, (parts) => parts.size);
+    return hash.size(session, args);
   }),
   readCommand("hexists", 3, "Checks whether a field exists.", (session, args) => {
     return queryField(session, args, (value) => (value === undefined ? 0 : 1));
@@ -71,10 +71,12 @@ export const HASH_COMMANDS: readonly RedisCommand[] = [
     return queryField(session, args, (value) => value?.length ?? 0);
   }),
   readCommand("hkeys", 2, "Returns all field names.", (session, args) => {
-    return hash.query(session, args, (parts) => [...parts.keys()].map(nameReply));
+    return pagedReply(session, "array", hash.pages(session, args[1]!).all(), nameElements);
   }),
   readCommand("hvals", 2, "Returns all field values.", (session, args) => {
-    return hash.query(session, args, (parts) => [...parts.values()]);
+    return pagedReply(session, "array", hash.pages(session, args[1]!).all(), ([, value]) => [
+      value,
+    ]);
   }),
   writeCommand(
     "hincrby",
@@ -98,7 +100,7 @@ export const HASH_COMMANDS: readonly RedisCommand[] = [
   readCommand(
     "hscan",
     -3,
-    "Returns all matching fields and values in a single page.",
+    "Iterates over fields and values. Supports MATCH and COUNT.",
     (session, args) => {
       return hash.scan(session, args, (name, value) => [nameReply(name), value]);
     },
@@ -147,27 +149,12 @@ function add(
 }
 
 function randomFields(session: RedisSession, args: CommandArgs): CommandResult {
-  if (args.length === 2) {
-    return hash.query(session, args, (parts) => {
-      const [name] = pickRandom(parts, 1);
-      return name === undefined ? null : nameReply(name);
-    });
-  }
+  const pages = hash.pages(session, args[1]!);
+  if (args.length === 2) return firstName(pages.random(1));
   const count = parseInteger(args[2]);
   const hasValues = args.length === 4 && parseOption(args[3]) === "WITHVALUES";
   if (args.length > 3 && !hasValues) throw new RedisError(SYNTAX_ERROR);
-  return hash.query(session, args, (parts) => {
-    const fields = pickRandom(parts, count).map((name) => [name, parts.get(name)!] as const);
-    if (!hasValues) return fields.map(([name]) => nameReply(name));
-    return pairsReply(fields, session);
+  return pagedReply(session, "array", pages.random(count), ([name, value]) => {
+    return hasValues ? pairElements(session, [nameReply(name), value]) : [nameReply(name)];
   });
-}
-
-/** RESP3 nests each field and value in an array of its own. RESP2 uses one flat array. */
-function pairsReply(
-  fields: readonly (readonly [string, Uint8Array])[],
-  session: RedisSession,
-): RespReply {
-  const pairs = fields.map(([name, value]) => [nameReply(name), value]);
-  return session.protocol === 3 ? pairs : pairs.flat();
 }

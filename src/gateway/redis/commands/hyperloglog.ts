@@ -6,12 +6,9 @@ import { ALL_KEYS, type CommandResult } from "../session/command-spec.ts";
 import { type RedisCommand, readCommand, writeCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { HyperLogLog } from "./support/hyper-log-log.ts";
-import { CollectionOps } from "./support/collection-ops.ts";
-import { rewrite, STORE_OVERRIDES, WHOLE_VALUE_NOTE } from "./support/replacement.ts";
+import { readText, rewrite, STORE_OVERRIDES, WHOLE_VALUE_NOTE } from "./support/replacement.ts";
 import { OK, type RespReply } from "../resp/reply.ts";
 import type { RedisSession } from "../session/session.ts";
-
-const texts = new CollectionOps("text");
 
 export const HYPERLOGLOG_COMMANDS: readonly RedisCommand[] = [
   writeCommand("pfadd", -2, "Adds elements to a HyperLogLog.", add, {
@@ -46,7 +43,7 @@ async function merge(session: RedisSession, args: CommandArgs): Promise<RespRepl
 async function unionOf(session: RedisSession, keys: CommandArgs): Promise<HyperLogLog> {
   let union = new HyperLogLog([]);
   for (const key of keys) {
-    union = new HyperLogLog([union.bytes, (await texts.readAll(session, key)).get("")]);
+    union = new HyperLogLog([union.bytes, await readText(session, key)]);
   }
   return union;
 }

@@ -10,7 +10,7 @@ import type { CommandArgs } from "../resp/command-reader.ts";
 import { parseExpiry, type ExpiryOption, expiryStep } from "./support/expiry.ts";
 import { RedisError } from "../resp/redis-error.ts";
 import { type RespReply, StatusReply } from "../resp/reply.ts";
-import { mutationRequest, queryRequest, KeySnapshot } from "../session/key-snapshot.ts";
+import { mutationRequest, summaryRequest, KeySnapshot } from "../session/key-snapshot.ts";
 import type { RedisSession } from "../session/session.ts";
 import { parseOption, textOf } from "../resp/arguments.ts";
 import { readModifyWrite } from "./support/read-modify-write.ts";
@@ -101,7 +101,7 @@ async function remove(session: RedisSession, args: CommandArgs): Promise<RespRep
 async function exists(session: RedisSession, args: CommandArgs): Promise<RespReply> {
   const found = await mapConcurrent(args.slice(1), async (arg) => {
     const key = toFullKey(session.bucket, arg);
-    return new KeySnapshot(await session.keyspace.send(queryRequest(key))).dataType !== undefined;
+    return new KeySnapshot(await session.keyspace.send(summaryRequest(key))).dataType !== undefined;
   });
   return found.filter(Boolean).length;
 }
@@ -111,7 +111,7 @@ function queryKey(
   args: CommandArgs,
   read: (snapshot: KeySnapshot) => RespReply,
 ): StoreCall {
-  return new StoreCall(queryRequest(toFullKey(bucket, args[1]!)), (done) =>
+  return new StoreCall(summaryRequest(toFullKey(bucket, args[1]!)), (done) =>
     read(new KeySnapshot(done)),
   );
 }

@@ -1,37 +1,39 @@
 /**
- * The list commands. Each element is a separately versioned part of the record, named by a sortable
+ * The list commands. Each element is a separately versioned part of the key, named by a sortable
  * position (see `core/model/crdt/list-positions.ts`).
  */
 import { randomUUID } from "node:crypto";
 import { toFullKey } from "../../../client/request/user-key.ts";
 import { bytesEqual, EMPTY_BYTES } from "../../../core/base/bytes.ts";
+import { claimed, positionBetween } from "../../../core/model/crdt/list-positions.ts";
 import type { MutationStep } from "../../../core/model/crdt/mutation.ts";
+import type { PartRange, Selection } from "../../../core/model/crdt/selection.ts";
+import type { Key } from "../../../core/model/ring/key.ts";
 import { type CommandResult, COUNTED_KEYS, TWO_KEYS } from "../session/command-spec.ts";
 import { type RedisCommand, readCommand, type CommandRunner, writeCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import {
+  CONFLICT,
   COORDINATOR_NOTE,
   readModifyWrite,
+  retryConflicts,
   withBothKeysLocked,
   POP_OVERRIDES,
+  type WritePlan,
 } from "./support/read-modify-write.ts";
-import { claimed, positionBetween } from "../../../core/model/crdt/list-positions.ts";
-import { CollectionOps, type PartMap, popFirst } from "./support/collection-ops.ts";
+import { CollectionOps, popFirst } from "./support/collection-ops.ts";
+import { pagedReply } from "./support/paged-reply.ts";
+import { firstOf, type Pages, PartPages } from "./support/part-pages.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
-import { NullArray, OK, type RespReply } from "../resp/reply.ts";
-import { mutationRequest, queryRequest, KeySnapshot } from "../session/key-snapshot.ts";
+import { type EncodedList, NullArray, OK, type RespReply } from "../resp/reply.ts";
+import { mutationRequest, KeySnapshot, type Part } from "../session/key-snapshot.ts";
+import type { Keyspace } from "../session/keyspace.ts";
 import type { RedisSession } from "../session/session.ts";
-import { parseChoice, parseCount, parseInteger, resolveRange } from "../resp/arguments.ts";
+import { parseChoice, parseCount, parseInteger } from "../resp/arguments.ts";
 
-interface Element {
-  readonly position: string;
-  readonly value: Uint8Array;
-}
-
-type List = readonly Element[];
-
-const ENDS = ["LEFT", "RIGHT"] as const;
-type End = (typeof ENDS)[number];
+const SIDES = ["LEFT", "RIGHT"] as const;
+const ENDS = { LEFT: "first", RIGHT: "last" } as const;
+type End = "first" | "last";
 
 const elements = new CollectionOps("list");
 const PUSHED = {
@@ -49,13 +51,25 @@ const CLAIMED = {
 const DECIDED = { concurrencyNote: COORDINATOR_NOTE };
 
 export const LIST_COMMANDS: readonly RedisCommand[] = [
-  writeCommand("lpush", -3, "Prepends elements.", push("LEFT", 0), PUSHED),
-  writeCommand("rpush", -3, "Appends elements.", push("RIGHT", 0), PUSHED),
-  writeCommand("lpushx", -3, "Prepends elements if the list exists.", push("LEFT", 1), PUSHED),
-  writeCommand("rpushx", -3, "Appends elements if the list exists.", push("RIGHT", 1), PUSHED),
+  writeCommand("lpush", -3, "Prepends elements.", push("first", "always"), PUSHED),
+  writeCommand("rpush", -3, "Appends elements.", push("last", "always"), PUSHED),
+  writeCommand(
+    "lpushx",
+    -3,
+    "Prepends elements if the list exists.",
+    push("first", "if-present"),
+    PUSHED,
+  ),
+  writeCommand(
+    "rpushx",
+    -3,
+    "Appends elements if the list exists.",
+    push("last", "if-present"),
+    PUSHED,
+  ),
   writeCommand("linsert", 5, "Inserts an element before or after another.", insert, PUSHED),
-  writeCommand("lpop", -2, "Removes and returns the first elements.", pop("LEFT"), POP_OVERRIDES),
-  writeCommand("rpop", -2, "Removes and returns the last elements.", pop("RIGHT"), POP_OVERRIDES),
+  writeCommand("lpop", -2, "Removes and returns the first elements.", pop("first"), POP_OVERRIDES),
+  writeCommand("rpop", -2, "Removes and returns the last elements.", pop("last"), POP_OVERRIDES),
   writeCommand("lmpop", -4, "Pops elements from the first non-empty list.", popMany, {
     ...POP_OVERRIDES,
     keys: COUNTED_KEYS,
@@ -72,17 +86,20 @@ export const LIST_COMMANDS: readonly RedisCommand[] = [
   writeCommand("lrem", 4, "Removes elements that equal a value.", remove, DECIDED),
   writeCommand("ltrim", 4, "Trims the list to a range.", trim, DECIDED),
   readCommand("llen", 2, "Returns the number of elements.", (session, args) => {
-    return elements.query(session, args, (parts) => parts.size);
+    return elements.size(session, args);
   }),
   readCommand("lindex", 3, "Returns the element at an index.", (session, args) => {
     const index = parseInteger(args[2]);
-    return elements.query(session, args, (parts) => listOf(parts).at(index)?.value ?? null);
+    return elements.select(
+      session,
+      args,
+      elementAt(index),
+      (found) => onlyElement(found)?.[1] ?? null,
+    );
   }),
   readCommand("lrange", 4, "Returns a range of elements.", (session, args) => {
-    const [start, end] = [parseInteger(args[2]), parseInteger(args[3])];
-    return elements.query(session, args, (parts) => {
-      return valuesOf(listOf(parts).slice(...resolveRange(parts.size, start, end)));
-    });
+    const range = indexes(parseInteger(args[2]), parseInteger(args[3]));
+    return valuesReply(session, elements.pages(session, args[1]!).range(range));
   }),
   readCommand(
     "lpos",
@@ -92,96 +109,97 @@ export const LIST_COMMANDS: readonly RedisCommand[] = [
   ),
 ];
 
-/** Returns the elements in order, starting at the given end. */
-function listOf(parts: PartMap, from: End = "LEFT"): List {
-  const positions = [...parts.keys()].sort();
-  if (from === "RIGHT") positions.reverse();
-  return positions.map((position) => ({ position, value: parts.get(position)! }));
+function indexes(start: number, stop: number): PartRange {
+  return { by: "rank", start, stop };
 }
 
-function valuesOf(list: List): readonly Uint8Array[] {
-  return list.map(({ value }) => value);
+function elementAt(index: number): Selection {
+  return { kind: "range", range: indexes(index, index) };
 }
 
-function putSteps(list: List): readonly MutationStep[] {
-  return list.map(({ position, value }) => elements.put(position, value));
+function onlyElement(snapshot: KeySnapshot): Part | undefined {
+  const [element] = snapshot.parts("list");
+  return element;
 }
 
-function removeSteps(list: List): readonly MutationStep[] {
-  return list.map(({ position }) => elements.remove(position));
+function valuesReply(session: RedisSession, pages: Pages): Promise<EncodedList> {
+  return pagedReply(session, "array", pages, ([, value]) => [value]);
 }
 
-/** Returns no-op steps that make a read-modify-write retry if these elements have changed. */
-function guardSteps(list: List): readonly MutationStep[] {
-  return list.map(({ position }) => elements.put(position, EMPTY_BYTES, "if-absent"));
-}
-
-/** Assigns positions to the values, as if they were pushed one at a time to the given end. */
-function positionValues(snapshot: KeySnapshot, end: End, values: CommandArgs): List {
-  let position = listOf(snapshot.allElements, end)[0]?.position;
-  return values.map((value) => {
-    position =
-      end === "LEFT"
-        ? positionBetween(undefined, position, randomUUID())
-        : positionBetween(position, undefined, randomUUID());
-    return { position, value };
-  });
-}
-
-function push(end: End, lengthMin: number): CommandRunner {
-  return ({ keyspace, bucket }, [, key, ...values]) =>
-    readModifyWrite(keyspace, toFullKey(bucket, key!), "list", (snapshot) => {
-      const parts = snapshot.parts("list");
-      if (parts.size < lengthMin) return { steps: [], reply: 0 };
-      const needed = lengthMin === 0 ? [] : guardSteps(listOf(parts, end).slice(0, 1));
-      return {
-        steps: [...needed, ...putSteps(positionValues(snapshot, end, values))],
-        reply: parts.size + values.length,
-      };
+function push(end: End, when: "always" | "if-present"): CommandRunner {
+  return (session, [, key, ...values]) => {
+    const pushes = values.map((value): MutationStep => ({ kind: "push", end, value }));
+    const steps: MutationStep[] =
+      when === "always" ? pushes : [{ kind: "require", when }, ...pushes];
+    return elements.mutate(session, key!, steps, (_, { dataType, size }) => {
+      return when === "always" || dataType !== undefined ? size + values.length : 0;
     });
+  };
 }
 
-function insert(session: RedisSession, [, key, side, pivot, value]: CommandArgs): CommandResult {
-  const offset = parseChoice(side, ["BEFORE", "AFTER"]) === "AFTER" ? 1 : 0;
-  return elements.readModifyWrite(session, key!, (parts) => {
-    const list = listOf(parts);
-    const found = list.findIndex((element) => bytesEqual(element.value, pivot!));
-    if (found < 0) return { steps: [], reply: list.length === 0 ? 0 : -1 };
-    const position = positionBetween(
-      list[found + offset - 1]?.position,
-      list[found + offset]?.position,
-      randomUUID(),
-    );
-    return {
-      steps: [...guardSteps([list[found]!]), elements.put(position, value!)],
-      reply: list.length + 1,
-    };
-  });
+/** Locks the list while a command searches it and then changes it. */
+function withList(
+  { keyspace, bucket }: RedisSession,
+  arg: Uint8Array,
+  run: (pages: PartPages, locked: Keyspace, key: Key) => Promise<RespReply>,
+): Promise<RespReply> {
+  const key = toFullKey(bucket, arg);
+  return keyspace.withLocks(key, (locked) => run(new PartPages(locked, key, "list"), locked, key));
+}
+
+function insert(session: RedisSession, [, arg, side, pivot, value]: CommandArgs): CommandResult {
+  const isAfter = parseChoice(side, ["BEFORE", "AFTER"]) === "AFTER";
+  return withList(session, arg!, (pages, locked, key) =>
+    retryConflicts<RespReply>(async () => {
+      const name = await positionOf(pages, pivot!);
+      if (name === undefined) {
+        return (await pages.select({ kind: "summary" })).summary.size === 0 ? 0 : -1;
+      }
+      const bound = { name, isOpen: true };
+      const beyond = isAfter ? { min: bound } : { max: bound, reverse: true };
+      const neighbor = (await firstOf(pages.range({ by: "name", ...beyond, limit: 1 })))?.[0];
+      const [before, after] = isAfter ? [name, neighbor] : [neighbor, name];
+      const compute = (snapshot: KeySnapshot): WritePlan<number | typeof CONFLICT> => {
+        if (!holds(snapshot, name, pivot!)) return { steps: [], reply: CONFLICT };
+        // The first step has no effect, but makes the write depend on the pivot.
+        const steps = [
+          elements.put(name, EMPTY_BYTES, "if-absent"),
+          elements.put(positionBetween(before, after, randomUUID()), value!),
+        ];
+        return { steps, reply: snapshot.summary.size + 1 };
+      };
+      return readModifyWrite(locked, key, "list", compute, [name]);
+    }),
+  );
+}
+
+async function positionOf(pages: PartPages, value: Uint8Array): Promise<string | undefined> {
+  for await (const page of pages.range({ by: "name" })) {
+    const found = page.find((element) => bytesEqual(element[1], value));
+    if (found !== undefined) return found[0];
+  }
+  return undefined;
+}
+
+function holds(snapshot: KeySnapshot, position: string, value: Uint8Array): boolean {
+  const stored = snapshot.parts("list").get(position);
+  return stored !== undefined && bytesEqual(stored, value);
 }
 
 function pop(end: End): CommandRunner {
   return async (session, args) => {
     if (args.length > 3) throw new RedisError(SYNTAX_ERROR);
     const count = args[2] && parseCount(args[2]);
-    const values = await popped(session, args[1]!, end, count ?? 1);
-    return count === undefined ? (values?.[0] ?? null) : (values ?? new NullArray());
+    const pages = elements.pages(session, args[1]!).pop(end, count ?? 1);
+    if (count === undefined) return (await firstOf(pages))?.[1] ?? null;
+    const popped = await valuesReply(session, pages);
+    return popped.pages.length === 0 ? new NullArray() : popped;
   };
 }
 
 function popMany(session: RedisSession, args: CommandArgs): CommandResult {
-  return popFirst(args, ENDS, (key, end, count) => popped(session, key, end, count));
-}
-
-/** Pops up to `count` elements. Resolves to undefined if the list does not exist. */
-function popped(
-  session: RedisSession,
-  key: Uint8Array,
-  end: End,
-  count: number,
-): Promise<CommandArgs | undefined> {
-  return elements.readModifyWrite(session, key, (parts) => {
-    const taken = listOf(parts, end).slice(0, count);
-    return { steps: removeSteps(taken), reply: parts.size === 0 ? undefined : valuesOf(taken) };
+  return popFirst(args, SIDES, (key, side, count) => {
+    return valuesReply(session, elements.pages(session, key).pop(ENDS[side], count));
   });
 }
 
@@ -191,68 +209,96 @@ function popped(
  * the element, and it is not lost if the node dies between the writes.
  */
 function move(session: RedisSession, args: CommandArgs): CommandResult {
-  const [out = "RIGHT", into = "LEFT"] = args.slice(3).map((arg) => parseChoice(arg, ENDS));
+  const [out = "RIGHT", into = "LEFT"] = args.slice(3).map((arg) => parseChoice(arg, SIDES));
   return withBothKeysLocked(session, args, async (locked, from, to) => {
-    const taken = await readModifyWrite(locked, from, "list", (snapshot) => {
-      const [before] = listOf(snapshot.parts("list"), out);
-      if (before === undefined) return { steps: [], reply: undefined };
-      const claim = { ...before, position: claimed(before.position, Date.now() + CLAIM_MS) };
-      const after = from === to ? positionValues(snapshot, into, [before.value]) : [claim];
-      return { steps: [...removeSteps([before]), ...putSteps(after)], reply: { before, after } };
-    });
+    const select = elementAt(out === "LEFT" ? 0 : -1);
+    if (from === to) return rotate(locked, from, select, ENDS[into]);
+    const write = async (key: Key, ...steps: MutationStep[]): Promise<KeySnapshot> =>
+      new KeySnapshot(await locked.send(mutationRequest(key, "list", steps)));
+    const claimUntilMs = Date.now() + CLAIM_MS;
+    const taken = onlyElement(await write(from, { kind: "pop", select, claimUntilMs }));
     if (taken === undefined) return null;
-    const { before, after } = taken;
-    if (from === to) return before.value;
+    const [position, value] = taken;
+    const claim = claimed(position, claimUntilMs);
+    const release = elements.remove(claim);
     try {
-      const copy = positionValues(
-        new KeySnapshot(await locked.send(queryRequest(to, "list"))),
-        into,
-        [before.value],
-      );
-      await locked.send(mutationRequest(to, "list", putSteps(copy)));
+      await write(to, { kind: "push", end: ENDS[into], value });
     } catch (error) {
-      const back = [...removeSteps(after), ...putSteps([before])];
-      await readModifyWrite(locked, from, "list", ({ allElements }) => {
-        return { steps: allElements.has(after[0]!.position) ? back : [], reply: null };
-      });
+      const putBack = (snapshot: KeySnapshot): WritePlan => {
+        const steps = holds(snapshot, claim, value) ? [release, elements.put(position, value)] : [];
+        return { steps, reply: null };
+      };
+      await readModifyWrite(locked, from, "list", putBack, [claim]);
       throw error;
     }
-    await locked.send(mutationRequest(from, "list", removeSteps(after)));
-    return before.value;
+    await write(from, release);
+    return value;
+  });
+}
+
+/** Moves the selected element to an end of the same list, in one write. */
+function rotate(locked: Keyspace, key: Key, select: Selection, end: End): Promise<RespReply> {
+  return retryConflicts<RespReply>(async () => {
+    const element = onlyElement(await new PartPages(locked, key, "list").select(select));
+    if (element === undefined) return null;
+    const [position, value] = element;
+    const compute = (snapshot: KeySnapshot): WritePlan<Uint8Array | typeof CONFLICT> => {
+      if (!holds(snapshot, position, value)) return { steps: [], reply: CONFLICT };
+      return { steps: [elements.remove(position), { kind: "push", end, value }], reply: value };
+    };
+    return readModifyWrite(locked, key, "list", compute, [position]);
   });
 }
 
 function set(session: RedisSession, args: CommandArgs): CommandResult {
   const index = parseInteger(args[2]);
-  return elements.readModifyWrite(session, args[1]!, (parts) => {
-    const position = listOf(parts).at(index)?.position;
-    if (position !== undefined) return { steps: [elements.put(position, args[3]!)], reply: OK };
-    throw new RedisError(parts.size === 0 ? "ERR no such key" : "ERR index out of range");
-  });
+  return withList(session, args[1]!, (pages, locked, key) =>
+    retryConflicts<RespReply>(async () => {
+      const found = await pages.select(elementAt(index));
+      const position = onlyElement(found)?.[0];
+      if (position === undefined) {
+        const isEmpty = found.summary.size === 0;
+        throw new RedisError(isEmpty ? "ERR no such key" : "ERR index out of range");
+      }
+      const step = elements.put(position, args[3]!, "if-present");
+      const before = new KeySnapshot(await locked.send(mutationRequest(key, "list", [step])));
+      return before.parts("list").has(position) ? OK : CONFLICT;
+    }),
+  );
 }
 
-function remove(session: RedisSession, args: CommandArgs): CommandResult {
-  const count = parseInteger(args[2]);
-  return elements.readModifyWrite(session, args[1]!, (parts) => {
-    const list = listOf(parts, count < 0 ? "RIGHT" : "LEFT");
-    const equal = list.filter(({ value }) => bytesEqual(value, args[3]!));
-    const steps = removeSteps(equal.slice(0, Math.abs(count) || undefined));
+function remove(session: RedisSession, [, arg, countArg, value]: CommandArgs): CommandResult {
+  const count = parseInteger(countArg);
+  const wanted = Math.abs(count) || Infinity;
+  const matching = (parts: Iterable<Part>): string[] =>
+    [...parts].filter((element) => bytesEqual(element[1], value!)).map(([position]) => position);
+  const compute = (snapshot: KeySnapshot): WritePlan<number> => {
+    const steps = matching(snapshot.parts("list")).map((position) => elements.remove(position));
     return { steps, reply: steps.length };
+  };
+  return withList(session, arg!, async (pages, locked, key) => {
+    let removed = 0;
+    for await (const page of pages.range({ by: "name", reverse: count < 0 })) {
+      // If another client takes a match first, the next one takes its place.
+      for (const found = matching(page); found.length > 0 && removed < wanted;) {
+        const positions = found.splice(0, wanted - removed);
+        removed += await readModifyWrite(locked, key, "list", compute, positions);
+      }
+      if (removed === wanted) break;
+    }
+    return removed;
   });
 }
 
 function trim(session: RedisSession, args: CommandArgs): CommandResult {
-  const [start, end] = [parseInteger(args[2]), parseInteger(args[3])];
-  return elements.readModifyWrite(session, args[1]!, (parts) => {
-    const [from, to] = resolveRange(parts.size, start, end);
-    return {
-      steps: removeSteps(listOf(parts).filter((_, at) => at < from || at >= to)),
-      reply: OK,
-    };
-  });
+  const [start, stop] = [parseInteger(args[2]), parseInteger(args[3])];
+  const steps: MutationStep[] = [];
+  if (start !== 0) steps.push({ kind: "remove-range", range: indexes(0, start - 1) });
+  if (stop !== -1) steps.push({ kind: "remove-range", range: indexes(stop + 1, -1) });
+  return elements.mutate(session, args[1]!, steps, () => OK);
 }
 
-function find(session: RedisSession, args: CommandArgs): CommandResult {
+async function find(session: RedisSession, args: CommandArgs): Promise<RespReply> {
   const provided: Partial<Record<"RANK" | "COUNT" | "MAXLEN", number>> = {};
   for (let at = 3; at < args.length; at += 2) {
     const option = parseChoice(args[at], ["RANK", "COUNT", "MAXLEN"]);
@@ -260,12 +306,19 @@ function find(session: RedisSession, args: CommandArgs): CommandResult {
   }
   const { RANK: rank = 1, COUNT: count, MAXLEN: maxLength = 0 } = provided;
   if (rank === 0) throw new RedisError("ERR RANK can't be zero");
-  return elements.query(session, args, (parts): RespReply => {
-    const found = listOf(parts, rank < 0 ? "RIGHT" : "LEFT")
-      .slice(0, maxLength || undefined)
-      .flatMap(({ value }, at) => (bytesEqual(value, args[2]!) ? [at] : []))
-      .map((at) => (rank < 0 ? parts.size - 1 - at : at))
-      .slice(Math.abs(rank) - 1);
-    return count === undefined ? (found[0] ?? null) : found.slice(0, count || undefined);
-  });
+  async function* matches(): Pages<number> {
+    const range = { by: "name", reverse: rank < 0, limit: maxLength || Infinity } as const;
+    let [skipped, wanted, compared] = [Math.abs(rank) - 1, (count ?? 1) || Infinity, 0];
+    for await (const page of elements.pages(session, args[1]!).rangeWithSummary(range)) {
+      const found: number[] = [];
+      for (const [, value] of page.parts) {
+        const index = rank < 0 ? page.summary.size - ++compared : compared++;
+        if (bytesEqual(value, args[2]!) && skipped-- <= 0 && wanted-- > 0) found.push(index);
+      }
+      yield found;
+      if (wanted <= 0) return;
+    }
+  }
+  if (count === undefined) return (await firstOf(matches())) ?? null;
+  return pagedReply(session, "array", matches(), (index) => [index]);
 }

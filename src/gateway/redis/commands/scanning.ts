@@ -14,7 +14,7 @@ import { BUCKETS, BUCKETS_PREFIX } from "../session/keyspace.ts";
 import { parseCursor, nameReply, parseScanOptions } from "./support/collection-ops.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { OK, type RespReply } from "../resp/reply.ts";
-import { queryRequest, KeySnapshot } from "../session/key-snapshot.ts";
+import { summaryRequest, KeySnapshot } from "../session/key-snapshot.ts";
 import type { RedisSession } from "../session/session.ts";
 import { parseOption } from "../resp/arguments.ts";
 import { TYPES } from "./keys.ts";
@@ -82,7 +82,7 @@ async function scan(session: RedisSession, args: CommandArgs): Promise<RespReply
 
 async function ofType(session: RedisSession, all: readonly Key[], type: string): Promise<Key[]> {
   const matchesType = await mapConcurrent(all, async (key) => {
-    const { dataType } = new KeySnapshot(await session.keyspace.send(queryRequest(key)));
+    const { dataType } = new KeySnapshot(await session.keyspace.send(summaryRequest(key)));
     return dataType !== undefined && TYPES[dataType] === type;
   });
   return all.filter((_, index) => matchesType[index]);

@@ -10,11 +10,11 @@ import {
 import { type RedisCommand, readCommand, writeCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import {
-  pickRandom,
+  firstName,
+  nameElements,
   nameReply,
   uniqueNames,
   CollectionOps,
-  type PartMap,
 } from "./support/collection-ops.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import type { RespReply } from "../resp/reply.ts";
@@ -26,6 +26,9 @@ import {
   MOVE_OVERRIDES,
   POP_OVERRIDES,
 } from "./support/read-modify-write.ts";
+import { pagedReply } from "./support/paged-reply.ts";
+import { mapPages } from "./support/part-pages.ts";
+import { combine, countMembers, type SetOperation } from "./support/set-algebra.ts";
 import { STORE_OVERRIDES } from "./support/replacement.ts";
 import { mutationRequest } from "../session/key-snapshot.ts";
 
@@ -54,7 +57,7 @@ export const SET_COMMANDS: readonly RedisCommand[] = [
     ADDED,
   ),
   readCommand("smembers", 2, "Returns all members.", (session, args) => {
-    return members.query(session, args, (parts) => replyOf(parts.keys()));
+    return pagedReply(session, "set", members.pages(session, args[1]!).all(), nameElements);
   }),
   readCommand("sismember", 3, "Checks whether a value is a member.", (session, args) => {
     return members.query(session, args, (parts) => parts.size, uniqueNames(args, 2));
@@ -74,28 +77,28 @@ export const SET_COMMANDS: readonly RedisCommand[] = [
     },
   ),
   readCommand("scard", 2, "Returns the number of members.", (session, args) => {
-    return members.query(session, args, (parts) => parts.size);
+    return members.size(session, args);
   }),
   writeCommand("spop", -2, "Removes and returns random members.", pop, POP_OVERRIDES),
   readCommand("srandmember", -2, "Returns random members.", (session, args) => {
     const count = parseRandomCount(args);
-    return members.query(session, args, (parts) => {
-      const names = pickRandom(parts, count ?? 1).map(nameReply);
-      return count === undefined ? (names[0] ?? null) : names;
-    });
+    const pages = members.pages(session, args[1]!).random(count ?? 1);
+    return count === undefined
+      ? firstName(pages)
+      : pagedReply(session, "array", pages, nameElements);
   }),
-  readCommand("sscan", -3, "Returns all matching members in a single page.", (session, args) => {
+  readCommand("sscan", -3, "Iterates over members. Supports MATCH and COUNT.", (session, args) => {
     return members.scan(session, args, (name) => [nameReply(name)]);
   }),
-  readCommand("sinter", -2, "Returns the intersection of sets.", combine(common), {
+  readCommand("sinter", -2, "Returns the intersection of sets.", show("inter"), {
     keys: ALL_KEYS,
   }),
-  readCommand("sunion", -2, "Returns the union of sets.", combine(all), { keys: ALL_KEYS }),
+  readCommand("sunion", -2, "Returns the union of sets.", show("union"), { keys: ALL_KEYS }),
   readCommand(
     "sdiff",
     -2,
     "Returns the members of the first set that are in none of the others.",
-    combine(rest),
+    show("diff"),
     {
       keys: ALL_KEYS,
     },
@@ -104,21 +107,21 @@ export const SET_COMMANDS: readonly RedisCommand[] = [
     "sinterstore",
     -3,
     "Stores the result of SINTER in the first key.",
-    store(common),
+    store("inter"),
     STORE_OVERRIDES,
   ),
   writeCommand(
     "sunionstore",
     -3,
     "Stores the result of SUNION in the first key.",
-    store(all),
+    store("union"),
     STORE_OVERRIDES,
   ),
   writeCommand(
     "sdiffstore",
     -3,
     "Stores the result of SDIFF in the first key.",
-    store(rest),
+    store("diff"),
     STORE_OVERRIDES,
   ),
   readCommand(
@@ -133,10 +136,6 @@ export const SET_COMMANDS: readonly RedisCommand[] = [
   writeCommand("smove", 4, "Moves a member to another set.", move, MOVE_OVERRIDES),
 ];
 
-function replyOf(names: Iterable<string>): RespReply {
-  return new Set([...names].map(nameReply));
-}
-
 function parseRandomCount(args: CommandArgs): number | undefined {
   if (args.length > 3) throw new RedisError(SYNTAX_ERROR);
   return args[2] && parseInteger(args[2]);
@@ -147,66 +146,49 @@ function pop(session: RedisSession, args: CommandArgs): CommandResult {
   if (count !== undefined && count < 0) {
     throw new RedisError("ERR value is out of range, must be positive");
   }
-  return members.readModifyWrite(session, args[1]!, (parts) => {
-    const names = pickRandom(parts, count ?? 1);
-    const replies = names.map(nameReply);
-    const reply = count === undefined ? (replies[0] ?? null) : new Set(replies);
-    return { steps: names.map((name) => members.remove(name)), reply };
-  });
+  const pages = members.pages(session, args[1]!).pop("random", count ?? 1);
+  return count === undefined ? firstName(pages) : pagedReply(session, "set", pages, nameElements);
 }
 
-type Combine = (names: Set<string>, other: PartMap) => void;
-
-/** Reads and combines the sets one at a time, because each may be large. */
-async function combined(
-  session: RedisSession,
-  keys: CommandArgs,
-  combiner: Combine,
-): Promise<string[]> {
-  const names = new Set((await members.readAll(session, keys[0]!)).keys());
-  for (const key of keys.slice(1)) combiner(names, await members.readAll(session, key));
-  return [...names];
-}
-
-function combine(combiner: Combine): RedisCommand["run"] {
-  return async (session, args) => replyOf(await combined(session, args.slice(1), combiner));
-}
-
-function store(combiner: Combine): RedisCommand["run"] {
-  return async (session, args) => {
-    const names = await combined(session, args.slice(2), combiner);
-    return members.replace(session, args[1]!, new Map(names.map((name) => [name, EMPTY_BYTES])));
+function show(operation: SetOperation): RedisCommand["run"] {
+  return (session, [, ...keys]) => {
+    return pagedReply(session, "set", combine(session, { operation, keys }), nameElements);
   };
 }
 
-async function countCommon(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+function store(operation: SetOperation): RedisCommand["run"] {
+  return (session, [, destination, ...keys]) => {
+    const result = combine(session, { operation, keys });
+    return members.replace(
+      session,
+      destination!,
+      mapPages(result, ([name]) => [name, EMPTY_BYTES] as const),
+    );
+  };
+}
+
+function countCommon(session: RedisSession, args: CommandArgs): Promise<RespReply> {
   const keys = countedKeys(args, 1);
   const limit = parseLimit(args.slice(2 + keys.length));
-  return Math.min(limit, (await combined(session, keys, common)).length);
+  return countMembers(combine(session, { operation: "inter", keys }), limit);
 }
 
 function move(session: RedisSession, args: CommandArgs): Promise<RespReply> {
   const name = bytesToBinary(args[3]!);
   return withBothKeysLocked(session, args, (locked, from, to) => {
-    return readModifyWrite(locked, from, "set", async (snapshot) => {
-      const isMember = snapshot.parts("set").has(name);
-      if (!isMember || from === to) return { steps: [], reply: isMember ? 1 : 0 };
-      // The copy stays even if this client loses the race, because the winner may have moved the
-      // member to the same set.
-      await locked.send(mutationRequest(to, "set", [members.put(name, EMPTY_BYTES)]));
-      return { steps: [members.remove(name)], reply: 1 };
-    });
+    return readModifyWrite(
+      locked,
+      from,
+      "set",
+      async (snapshot) => {
+        const isMember = snapshot.parts("set").has(name);
+        if (!isMember || from === to) return { steps: [], reply: isMember ? 1 : 0 };
+        // The copy stays even if this client loses the race, because the winner may have moved the
+        // member to the same set.
+        await locked.send(mutationRequest(to, "set", [members.put(name, EMPTY_BYTES)]));
+        return { steps: [members.remove(name)], reply: 1 };
+      },
+      [name],
+    );
   });
-}
-
-function common(names: Set<string>, other: PartMap): void {
-  for (const name of names) if (!other.has(name)) names.delete(name);
-}
-
-function all(names: Set<string>, other: PartMap): void {
-  for (const name of other.keys()) names.add(name);
-}
-
-function rest(names: Set<string>, other: PartMap): void {
-  for (const name of other.keys()) names.delete(name);
 }

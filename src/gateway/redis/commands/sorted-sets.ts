@@ -1,8 +1,12 @@
 /**
  * The commands that operate on one sorted set. Each member is versioned separately, with its score
- * as the value. Members are sorted when they are read.
+ * as the value.
  */
-import type { MutationCondition } from "../../../core/model/crdt/mutation.ts";
+import { toFullKey } from "../../../client/request/user-key.ts";
+import { partPath } from "../../../core/model/crdt/data-type.ts";
+import type { MutationStep } from "../../../core/model/crdt/mutation.ts";
+import { encodeScore, scoreOf } from "../../../core/model/crdt/score.ts";
+import type { PartRange } from "../../../core/model/crdt/selection.ts";
 import { bytesToBinary } from "../../../core/base/utf8.ts";
 import {
   type CommandResult,
@@ -13,36 +17,24 @@ import {
 import { type RedisCommand, readCommand, writeCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import {
-  pickRandom,
+  firstName,
   nameReply,
   uniqueNames,
   CollectionOps,
-  type PartMap,
   popFirst,
 } from "./support/collection-ops.ts";
-import {
-  between,
-  listReply,
-  type RangeBy,
-  pairOf,
-  type ScoredName,
-  ranked,
-  scoreBytes,
-  scoredParts,
-} from "./support/ranked-members.ts";
+import { pagedReply, pairElements } from "./support/paged-reply.ts";
+import { firstOf, mapPages, type Pages } from "./support/part-pages.ts";
+import { parseBounds, type RangeBy } from "./support/range-bounds.ts";
+import type { Scored } from "./support/set-algebra.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { DoubleReply, type RespReply } from "../resp/reply.ts";
 import { floatText } from "../resp/reply-writer.ts";
+import type { KeySnapshot } from "../session/key-snapshot.ts";
 import type { RedisSession } from "../session/session.ts";
-import {
-  parseCount,
-  parseDouble,
-  parseInteger,
-  parseOption,
-  parseScore,
-} from "../resp/arguments.ts";
+import { parseCount, parseDouble, parseInteger, parseOption } from "../resp/arguments.ts";
 import { ADDED } from "./numbers.ts";
-import { POP_OVERRIDES } from "./support/read-modify-write.ts";
+import { POP_OVERRIDES, readModifyWrite, type WritePlan } from "./support/read-modify-write.ts";
 import { STORE_OVERRIDES } from "./support/replacement.ts";
 
 const members = new CollectionOps("sorted-set");
@@ -88,7 +80,7 @@ export const SORTED_SET_COMMANDS: readonly RedisCommand[] = [
     return members.query(session, args, read, names);
   }),
   readCommand("zcard", 2, "Returns the number of members.", (session, args) => {
-    return members.query(session, args, (parts) => parts.size);
+    return members.size(session, args);
   }),
   readCommand("zcount", 4, "Counts the members in a score range.", countBetween("score")),
   readCommand("zlexcount", 4, "Counts the members in a lexicographic range.", countBetween("name")),
@@ -98,13 +90,18 @@ export const SORTED_SET_COMMANDS: readonly RedisCommand[] = [
     "zrange",
     -4,
     "Returns a range of members. Supports BYSCORE, BYLEX, REV and LIMIT.",
-    range(),
+    listRange(),
   ),
-  readCommand("zrevrange", -4, "Same as ZRANGE with REV.", range("rank", true)),
-  readCommand("zrangebyscore", -4, "Same as ZRANGE with BYSCORE.", range("score")),
-  readCommand("zrevrangebyscore", -4, "Same as ZRANGE with BYSCORE and REV.", range("score", true)),
-  readCommand("zrangebylex", -4, "Same as ZRANGE with BYLEX.", range("name")),
-  readCommand("zrevrangebylex", -4, "Same as ZRANGE with BYLEX and REV.", range("name", true)),
+  readCommand("zrevrange", -4, "Same as ZRANGE with REV.", listRange("rank", true)),
+  readCommand("zrangebyscore", -4, "Same as ZRANGE with BYSCORE.", listRange("score")),
+  readCommand(
+    "zrevrangebyscore",
+    -4,
+    "Same as ZRANGE with BYSCORE and REV.",
+    listRange("score", true),
+  ),
+  readCommand("zrangebylex", -4, "Same as ZRANGE with BYLEX.", listRange("name")),
+  readCommand("zrevrangebylex", -4, "Same as ZRANGE with BYLEX and REV.", listRange("name", true)),
   writeCommand("zremrangebyrank", 4, "Removes the members in a rank range.", removeBetween("rank")),
   writeCommand(
     "zremrangebyscore",
@@ -122,14 +119,14 @@ export const SORTED_SET_COMMANDS: readonly RedisCommand[] = [
     "zpopmin",
     -2,
     "Removes and returns the members with the lowest scores.",
-    pop(false),
+    pop("first"),
     POP_OVERRIDES,
   ),
   writeCommand(
     "zpopmax",
     -2,
     "Removes and returns the members with the highest scores.",
-    pop(true),
+    pop("last"),
     POP_OVERRIDES,
   ),
   writeCommand("zmpop", -4, "Pops members from the first non-empty sorted set.", popMany, {
@@ -144,17 +141,35 @@ export const SORTED_SET_COMMANDS: readonly RedisCommand[] = [
   readCommand(
     "zscan",
     -3,
-    "Returns all matching members and scores in a single page.",
+    "Iterates over members and scores. Supports MATCH and COUNT.",
     (session, args) => {
       return members.scan(session, args, (name, value) => {
-        return [nameReply(name), floatText(parseScore(value) ?? 0)];
+        return [nameReply(name), floatText(scoreOf(value))];
       });
     },
   ),
 ];
 
+export function membersReply(
+  session: RedisSession,
+  pages: Pages<Scored>,
+  hasScores: boolean,
+): Promise<RespReply> {
+  return pagedReply(session, "array", pages, (member) => {
+    return hasScores ? pairElements(session, pairOf(member)) : [nameReply(member[0])];
+  });
+}
+
+function pairOf([name, score]: Scored): readonly RespReply[] {
+  return [nameReply(name), new DoubleReply(score)];
+}
+
+function scored(pages: Pages): Pages<Scored> {
+  return mapPages(pages, ([name, value]) => [name, scoreOf(value)]);
+}
+
 function scoreReply(value: Uint8Array | undefined): RespReply {
-  return value === undefined ? null : new DoubleReply(parseScore(value) ?? 0);
+  return value === undefined ? null : new DoubleReply(scoreOf(value));
 }
 
 function increase(
@@ -165,11 +180,11 @@ function increase(
 ): CommandResult {
   // A counter cannot hold an infinite increment, so the resulting score is written instead.
   if (!Number.isFinite(amount)) {
-    return addConditionally(session, arg, new Map([[name, amount]]), new Set(["INCR"]));
+    return increaseIf(session, arg, [name, amount], new Set());
   }
   return members.mutate(session, arg, [members.add(name, amount, false)], (before) => {
     const value = before.get(name);
-    return new DoubleReply((value === undefined ? 0 : (parseScore(value) ?? 0)) + amount);
+    return new DoubleReply((value === undefined ? 0 : scoreOf(value)) + amount);
   });
 }
 
@@ -179,10 +194,10 @@ function add(session: RedisSession, args: CommandArgs): CommandResult {
   const options = new Set<string>();
   let at = 2;
   while (ADD_OPTIONS.includes(parseOption(args[at]))) options.add(parseOption(args[at++]));
-  const scores = new Map<string, number>();
+  const scores: Scored[] = [];
   if ((args.length - at) % 2 !== 0 || at === args.length) throw new RedisError(SYNTAX_ERROR);
   for (; at < args.length; at += 2) {
-    scores.set(bytesToBinary(args[at + 1]!), parseDouble(args[at]!));
+    scores.push([bytesToBinary(args[at + 1]!), parseDouble(args[at]!)]);
   }
   const limits = ["NX", "GT", "LT"].filter((option) => options.has(option));
   if (options.has("NX") && options.has("XX")) {
@@ -191,67 +206,59 @@ function add(session: RedisSession, args: CommandArgs): CommandResult {
   if (limits.length > 1) {
     throw new RedisError("ERR GT, LT, and/or NX options at the same time are not compatible");
   }
-  if (options.has("INCR")) {
-    if (scores.size > 1) {
-      throw new RedisError("ERR INCR option supports a single increment-element pair");
-    }
-    const [[name, amount] = ["", 0]] = scores;
-    if (limits.length === 0 && !options.has("XX")) {
-      return increase(session, args[1]!, name, amount);
-    }
+  if (!options.has("INCR")) return setScores(session, args[1]!, scores, options);
+  if (scores.length > 1) {
+    throw new RedisError("ERR INCR option supports a single increment-element pair");
   }
-  if (limits.length === 0 && !options.has("CH") && !options.has("INCR")) {
-    return addUnconditionally(
-      session,
-      args[1]!,
-      scores,
-      options.has("XX") ? "if-present" : "always",
-    );
-  }
-  return addConditionally(session, args[1]!, scores, options);
+  return limits.length === 0 && !options.has("XX")
+    ? increase(session, args[1]!, ...scores[0]!)
+    : increaseIf(session, args[1]!, scores[0]!, options);
 }
 
-/**
- * Handles `ZADD` in a single write, without reading the old scores. Replies with the number of new
- * members.
- */
-function addUnconditionally(
+/** The coordinator evaluates the conditions. The reply repeats that on the previous scores. */
+function setScores(
   session: RedisSession,
   arg: Uint8Array,
-  scores: ReadonlyMap<string, number>,
-  when: MutationCondition,
+  scores: readonly Scored[],
+  options: ReadonlySet<string>,
 ): StoreCall {
-  const steps = [...scores].map(([name, score]) => members.put(name, scoreBytes(score), when));
-  return members.mutate(session, arg, steps, (before) => {
-    return when === "if-present" ? 0 : scores.size - before.size;
+  const when = options.has("NX") ? "if-absent" : options.has("XX") ? "if-present" : "always";
+  const only = options.has("GT") ? "greater" : options.has("LT") ? "less" : undefined;
+  const steps = scores.map(([name, score]): MutationStep => {
+    const value = encodeScore(score);
+    if (only === undefined) return members.put(name, value, when);
+    return { kind: "put-score", path: partPath("sorted-set", name), value, when, only };
+  });
+  return members.mutate(session, arg, steps, (parts) => {
+    const current = new Map([...parts].map(([name, value]) => [name, scoreOf(value)]));
+    let count = 0;
+    for (const [name, score] of scores) {
+      const before = current.get(name);
+      if (!allowsUpdate(score, before, options)) continue;
+      if (before === undefined || (options.has("CH") && score !== before)) count++;
+      current.set(name, score);
+    }
+    return count;
   });
 }
 
-/** Handles the forms of `ZADD` that depend on the old scores, as a read-modify-write. */
-function addConditionally(
-  session: RedisSession,
+/** Handles an increment that depends on the old score, as a read-modify-write. */
+function increaseIf(
+  { keyspace, bucket }: RedisSession,
   arg: Uint8Array,
-  provided: ReadonlyMap<string, number>,
+  [name, amount]: Scored,
   options: ReadonlySet<string>,
 ): Promise<RespReply> {
-  return members.readModifyWrite(session, arg, (parts) => {
-    const steps = [];
-    let newCount = 0;
-    let result: RespReply = null;
-    for (const [name, score] of provided) {
-      const value = parts.get(name);
-      const before = value === undefined ? undefined : (parseScore(value) ?? 0);
-      const after = options.has("INCR") ? (before ?? 0) + score : score;
-      if (Number.isNaN(after)) throw new RedisError("ERR resulting score is not a number (NaN)");
-      if (!allowsUpdate(after, before, options)) continue;
-      result = new DoubleReply(after);
-      if (after === before) continue;
-      if (before === undefined) newCount++;
-      steps.push(members.put(name, scoreBytes(after)));
-    }
-    const count = options.has("CH") ? steps.length : newCount;
-    return { steps, reply: options.has("INCR") ? result : count };
-  });
+  const compute = (snapshot: KeySnapshot): WritePlan => {
+    const value = snapshot.parts("sorted-set").get(name);
+    const before = value && scoreOf(value);
+    const after = (before ?? 0) + amount;
+    if (!allowsUpdate(after, before, options)) return { steps: [], reply: null };
+    if (Number.isNaN(after)) throw new RedisError("ERR resulting score is not a number (NaN)");
+    const steps = after === before ? [] : [members.put(name, encodeScore(after))];
+    return { steps, reply: new DoubleReply(after) };
+  };
+  return readModifyWrite(keyspace, toFullKey(bucket, arg), "sorted-set", compute, [name]);
 }
 
 function allowsUpdate(
@@ -266,18 +273,15 @@ function allowsUpdate(
 
 function countBetween(order: RangeBy): RedisCommand["run"] {
   return (session, args) => {
-    const take = between(order, args[2]!, args[3]!);
-    return members.query(session, args, (parts) => take(ranked(parts)).length);
+    const range = { ...parseBounds(order, args[2]!, args[3]!), limit: 0 };
+    return members.select(session, args, { kind: "range", range }, ({ summary }) => summary.count);
   };
 }
 
 function removeBetween(order: RangeBy): RedisCommand["run"] {
   return (session, args) => {
-    const take = between(order, args[2]!, args[3]!);
-    return members.readModifyWrite(session, args[1]!, (parts) => {
-      const steps = take(ranked(parts)).map(({ name }) => members.remove(name));
-      return { steps, reply: steps.length };
-    });
+    const step = { kind: "remove-range", range: parseBounds(order, args[2]!, args[3]!) } as const;
+    return members.mutate(session, args[1]!, [step], (_, summary) => summary.count);
   };
 }
 
@@ -286,12 +290,11 @@ function rank(isReverse: boolean): RedisCommand["run"] {
     const hasScore = args.length === 4 && parseOption(args[3]) === "WITHSCORE";
     if (args.length > 3 && !hasScore) throw new RedisError(SYNTAX_ERROR);
     const name = bytesToBinary(args[2]!);
-    return members.query(session, args, (parts) => {
-      const all = ranked(parts);
-      const index = all.findIndex((member) => member.name === name);
+    return members.select(session, args, { kind: "rank", name }, (snapshot) => {
+      const { size, rank: index } = snapshot.summary;
       if (index < 0) return null;
-      const position = isReverse ? all.length - 1 - index : index;
-      return hasScore ? [position, new DoubleReply(all[index]!.score)] : position;
+      const position = isReverse ? size - 1 - index : index;
+      return hasScore ? [position, scoreReply(snapshot.parts("sorted-set").get(name))] : position;
     });
   };
 }
@@ -307,33 +310,26 @@ interface RangeOptions {
 /**
  * Builds a range command. If `order` is omitted, the `BYSCORE`, `BYLEX` and `REV` options set it.
  */
-function range(order?: RangeBy, isReverse = false): RedisCommand["run"] {
+function listRange(order?: RangeBy, isReverse = false): RedisCommand["run"] {
   return (session, args) => {
     const options = parseRangeOptions(args, order, isReverse);
-    const take = rangeOf(args, options);
-    const read = (parts: PartMap): RespReply => listReply(take(parts), options.hasScores, session);
-    return members.query(session, args, read);
+    const pages = members.pages(session, args[1]!).range(rangeOf(args, options));
+    return membersReply(session, scored(pages), options.hasScores);
   };
 }
 
-async function storeRange(session: RedisSession, [, ...args]: CommandArgs): Promise<RespReply> {
+function storeRange(session: RedisSession, [, ...args]: CommandArgs): Promise<RespReply> {
   const options = parseRangeOptions(args, undefined, false);
   if (options.hasScores) throw new RedisError(SYNTAX_ERROR);
-  const found = rangeOf(args, options)(await members.readAll(session, args[1]!));
-  return members.replace(session, args[0]!, scoredParts(found));
+  const pages = members.pages(session, args[1]!).range(rangeOf(args, options));
+  return members.replace(session, args[0]!, pages);
 }
 
-function rangeOf(
-  args: CommandArgs,
-  options: RangeOptions,
-): (parts: PartMap) => readonly ScoredName[] {
-  const { order, isReverse, offset, count } = options;
+function rangeOf(args: CommandArgs, { order, isReverse, offset, count }: RangeOptions): PartRange {
   const isSwapped = isReverse && order !== "rank";
-  const take = between(order, args[isSwapped ? 3 : 2]!, args[isSwapped ? 2 : 3]!);
-  return (parts) => {
-    const all = isReverse ? ranked(parts).reverse() : ranked(parts);
-    return offset < 0 ? [] : take(all).slice(offset, count < 0 ? undefined : offset + count);
-  };
+  const bounds = parseBounds(order, args[isSwapped ? 3 : 2]!, args[isSwapped ? 2 : 3]!);
+  const limit = offset < 0 ? 0 : count < 0 ? Infinity : count;
+  return { ...bounds, reverse: isReverse, offset: Math.max(0, offset), limit };
 }
 
 function parseRangeOptions(
@@ -367,30 +363,21 @@ function parseRangeOptions(
   return { order: by, isReverse: isReverse || provided.has("REV"), hasScores, offset, count };
 }
 
-function pop(isHighest: boolean): RedisCommand["run"] {
+function pop(from: "first" | "last"): RedisCommand["run"] {
   return async (session, args) => {
     if (args.length > 3) throw new RedisError(SYNTAX_ERROR);
     const count = args[2] && parseCount(args[2]);
-    const taken = await popped(session, args[1]!, isHighest, count ?? 1);
-    return count === undefined ? taken.flatMap(pairOf) : listReply(taken, true, session);
+    const pages = scored(members.pages(session, args[1]!).pop(from, count ?? 1));
+    if (count !== undefined) return membersReply(session, pages, true);
+    const member = await firstOf(pages);
+    return member === undefined ? [] : pairOf(member);
   };
 }
 
 function popMany(session: RedisSession, args: CommandArgs): Promise<RespReply> {
-  return popFirst(args, ["MIN", "MAX"], async (key, end, count) => {
-    return (await popped(session, key, end === "MAX", count)).map(pairOf);
-  });
-}
-
-function popped(
-  session: RedisSession,
-  arg: Uint8Array,
-  isHighest: boolean,
-  count: number,
-): Promise<readonly ScoredName[]> {
-  return members.readModifyWrite(session, arg, (parts) => {
-    const reply = (isHighest ? ranked(parts).reverse() : ranked(parts)).slice(0, count);
-    return { steps: reply.map(({ name }) => members.remove(name)), reply };
+  return popFirst(args, ["MIN", "MAX"], (key, end, count) => {
+    const pages = members.pages(session, key).pop(end === "MIN" ? "first" : "last", count);
+    return pagedReply(session, "array", scored(pages), (member) => [pairOf(member)]);
   });
 }
 
@@ -398,12 +385,6 @@ function randomMembers(session: RedisSession, args: CommandArgs): CommandResult 
   const hasScores = args.length === 4 && parseOption(args[3]) === "WITHSCORES";
   if (args.length > 3 && !hasScores) throw new RedisError(SYNTAX_ERROR);
   const count = args[2] && parseInteger(args[2]);
-  return members.query(session, args, (parts) => {
-    const found = pickRandom(parts, count ?? 1).map((name) => ({
-      name,
-      score: parseScore(parts.get(name)!) ?? 0,
-    }));
-    if (count !== undefined) return listReply(found, hasScores, session);
-    return found[0] === undefined ? null : nameReply(found[0].name);
-  });
+  const pages = members.pages(session, args[1]!).random(count ?? 1);
+  return count === undefined ? firstName(pages) : membersReply(session, scored(pages), hasScores);
 }

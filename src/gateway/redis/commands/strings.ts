@@ -18,7 +18,7 @@ import type { Keyspace } from "../session/keyspace.ts";
 import { parseFutureExpiry, isExpiryOption, expiryStep, ttlUntil } from "./support/expiry.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { OK, type RespReply } from "../resp/reply.ts";
-import { mutationRequest, queryRequest, KeySnapshot } from "../session/key-snapshot.ts";
+import { mutationRequest, summaryRequest, KeySnapshot } from "../session/key-snapshot.ts";
 import type { RedisSession } from "../session/session.ts";
 import { parseInteger, parseOption } from "../resp/arguments.ts";
 import { COORDINATOR_NOTE, readModifyWrite } from "./support/read-modify-write.ts";
@@ -254,7 +254,7 @@ async function setManyNew(session: RedisSession, args: CommandArgs): Promise<Res
   return session.keyspace.withLocks(keys, async (locked) => {
     const dataTypes = await mapConcurrent(
       keys,
-      async (key) => new KeySnapshot(await locked.send(queryRequest(key))).dataType,
+      async (key) => new KeySnapshot(await locked.send(summaryRequest(key))).dataType,
     );
     if (dataTypes.some((dataType) => dataType !== undefined)) return 0;
     await store(locked, pairs);

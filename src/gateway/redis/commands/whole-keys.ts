@@ -1,11 +1,9 @@
 /** Commands that rename, copy or inspect a whole key of any type. */
-import { isDeepStrictEqual } from "node:util";
 import { toFullKey } from "../../../client/request/user-key.ts";
 import { recordBytes } from "../../../core/model/causality/record-codec.ts";
 import type { DataType } from "../../../core/model/crdt/data-type.ts";
-import type { MutationCondition, MutationStep } from "../../../core/model/crdt/mutation.ts";
+import type { MutationCondition } from "../../../core/model/crdt/mutation.ts";
 import { ConditionalWrite } from "../../../core/model/crdt/conditional-write.ts";
-import { NO_EXPIRY_CHECK, visibleParts } from "../../../core/model/crdt/query.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError } from "../resp/redis-error.ts";
@@ -22,12 +20,13 @@ import {
   withBothKeysLocked,
   MOVE_OVERRIDES,
 } from "./support/read-modify-write.ts";
-import { replacingSteps } from "./support/replacement.ts";
+import { ReplacementParts } from "./support/replacement-parts.ts";
 
 const RENAME_CONTENDED =
   "OVERLOADED the rename conflicted with concurrent writes; the source key was copied " +
   "but not deleted, so check both keys before you retry";
-const RENAMES_MAX = 100;
+/** A rename copies the source again if it has changed, but starts no copy after this time. */
+const RENAME_TIMEOUT_MS = 10_000;
 /** The name of the general-purpose Redis encoding for each type. */
 const ENCODINGS: Readonly<Record<DataType, string>> = {
   text: "raw",
@@ -59,8 +58,8 @@ export const WHOLE_KEY_COMMANDS: readonly RedisCommand[] = [
   keyInfoCommand(
     "memory|usage",
     -3,
-    "Returns the size of the key's record on one replica, in bytes.",
-    ({ record }) => recordBytes(record),
+    "Returns the size of the key on one replica in bytes. It is estimated for large collections.",
+    estimateBytes,
   ),
   keyInfoCommand(
     "object|encoding",
@@ -70,6 +69,12 @@ export const WHOLE_KEY_COMMANDS: readonly RedisCommand[] = [
   ),
   keyInfoCommand("object|refcount", 3, "Returns 1, because values are never shared.", () => 1),
 ];
+
+/** A query returns one page of a large collection, which serves as a sample. */
+function estimateBytes(snapshot: KeySnapshot): number {
+  const sampled = Math.max(1, snapshot.parts(snapshot.dataType!).size);
+  return Math.round(recordBytes(snapshot.record) * Math.max(1, snapshot.summary.size / sampled));
+}
 
 function keyInfoCommand(
   name: string,
@@ -94,32 +99,48 @@ function rename(when: MutationCondition): CommandRunner {
   const [done, undone] = when === "always" ? [OK, OK] : [1, 0];
   return (session, args) =>
     withBothKeysLocked(session, args, async (locked, from, to) => {
-      let own: KeySnapshot | undefined = undefined;
-      for (let round = 0; round < RENAMES_MAX; round++) {
-        const snapshot: KeySnapshot | undefined = await readModifyWrite(
+      const endsAt = performance.now() + RENAME_TIMEOUT_MS;
+      let own: ReplacementParts | undefined = undefined;
+      do {
+        const copied: Copied | undefined = await readModifyWrite(
           locked,
           to,
           undefined,
           async (existing) => {
             const source = new KeySnapshot(await locked.send(queryRequest(from)));
             if (source.dataType === undefined) throw new RedisError("ERR no such key");
-            if (own !== undefined && !isCopy(existing, own)) throw new RedisError(RENAME_CONTENDED);
+            if (own !== undefined && !(await isCopy(locked, to, existing, own))) {
+              throw new RedisError(RENAME_CONTENDED);
+            }
             const isFree =
               when === "always" || existing.dataType === undefined || own !== undefined;
             if (from === to || !isFree) return { steps: [], reply: undefined };
-            return { steps: copyingSteps(source), reply: source };
+            const contents = await ReplacementParts.read(locked, from, source);
+            return { steps: contents.firstSteps, reply: { source, contents } };
           },
         );
-        if (snapshot === undefined) return undone;
-        if (await clearIfUnchanged(locked, from, snapshot)) return done;
-        own = snapshot;
-      }
+        if (copied === undefined) return undone;
+        own = copied.contents;
+        await own.writeRest(locked, to);
+        if (await clearIfUnchanged(locked, from, copied.source)) return done;
+      } while (performance.now() < endsAt);
       throw new RedisError(RENAME_CONTENDED);
     });
 }
 
-function isCopy(existing: KeySnapshot, of: KeySnapshot): boolean {
-  return isDeepStrictEqual(existing.parts(of.dataType!), of.parts(of.dataType!));
+interface Copied {
+  readonly source: KeySnapshot;
+  readonly contents: ReplacementParts;
+}
+
+async function isCopy(
+  keyspace: Keyspace,
+  key: Key,
+  existing: KeySnapshot,
+  of: ReplacementParts,
+): Promise<boolean> {
+  if (existing.dataType === undefined) return false;
+  return of.hasSameParts(await ReplacementParts.read(keyspace, key, existing));
 }
 
 /** Deletes the key if it still matches the snapshot. Returns false if it has changed. */
@@ -131,14 +152,6 @@ async function clearIfUnchanged(
   const write = new ConditionalWrite(record, [{ kind: "clear" }]);
   const before = await keyspace.send(mutationRequest(key, undefined, write.steps));
   return write.wasApplied(new KeySnapshot(before).record);
-}
-
-/**
- * The copy includes claimed list elements (those hidden while LMOVE moves them), because the node
- * that was moving them may have died.
- */
-function copyingSteps({ record, dataType, expiresAtMs }: KeySnapshot): readonly MutationStep[] {
-  return replacingSteps(dataType!, visibleParts(record, dataType!, NO_EXPIRY_CHECK), expiresAtMs);
 }
 
 async function copy({ bucket, keyspace }: RedisSession, args: CommandArgs): Promise<RespReply> {
@@ -153,10 +166,13 @@ async function copy({ bucket, keyspace }: RedisSession, args: CommandArgs): Prom
   if (from === to) throw new RedisError("ERR source and destination objects are the same");
   const snapshot = new KeySnapshot(await keyspace.send(queryRequest(from)));
   if (snapshot.dataType === undefined) return 0;
+  const contents = await ReplacementParts.read(keyspace, from, snapshot);
   const request = mutationRequest(to, undefined, [
     { kind: "require", when },
-    ...copyingSteps(snapshot),
+    ...contents.firstSteps,
   ]);
   const before = new KeySnapshot(await keyspace.send(request));
-  return when === "always" || before.dataType === undefined ? 1 : 0;
+  if (when !== "always" && before.dataType !== undefined) return 0;
+  await contents.writeRest(keyspace, to);
+  return 1;
 }

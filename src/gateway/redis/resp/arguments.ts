@@ -1,7 +1,7 @@
 /** Parses command arguments as text, options and numbers. */
 import { decodeBinaryString } from "../../../core/base/bytes.ts";
 import { bytesToBinary, fromBinary } from "../../../core/base/utf8.ts";
-import { parseNumber } from "../../../core/model/causality/counter.ts";
+import { parseScore } from "../../../core/model/crdt/score.ts";
 import { NOT_A_FLOAT, NOT_AN_INTEGER, RedisError, SYNTAX_ERROR } from "./redis-error.ts";
 
 const OPTION_LENGTH_MAX = 64;
@@ -40,13 +40,6 @@ export function parseDouble(arg: Uint8Array, problem: string = NOT_A_FLOAT): num
   return value;
 }
 
-/** Parses a score from an argument or a stored value. Returns undefined if it is not a number. */
-export function parseScore(arg: Uint8Array): number | undefined {
-  const match = /^([+-]?)inf(?:inity)?$/i.exec(parseOption(arg));
-  if (match === null) return parseNumber(arg);
-  return match[1] === "-" ? -Infinity : Infinity;
-}
-
 /** Parses an optional trailing `LIMIT n`. Returns Infinity if it is absent or `n` is 0. */
 export function parseLimit(last: readonly Uint8Array[]): number {
   if (last.length === 0) return Infinity;
@@ -71,17 +64,4 @@ export function parseChoice<const Choice extends string>(
   const choice = choices.find((each) => each === option);
   if (choice === undefined) throw new RedisError(SYNTAX_ERROR);
   return choice;
-}
-
-/**
- * Converts an inclusive Redis range, in which negative indexes count from the end, to `slice`
- * bounds.
- */
-export function resolveRange(
-  length: number,
-  start: number,
-  end: number,
-): readonly [from: number, to: number] {
-  const resolve = (at: number): number => (at < 0 ? length + at : at);
-  return [Math.max(0, resolve(start)), Math.max(0, resolve(end) + 1)];
 }

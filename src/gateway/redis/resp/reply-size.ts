@@ -3,7 +3,7 @@
  * use would otherwise be unbounded.
  */
 import { RedisError } from "./redis-error.ts";
-import type { RespReply } from "./reply.ts";
+import { EncodedList, type RespReply } from "./reply.ts";
 
 const REPLY_BYTES_MAX = 256 * 1024 * 1024;
 const ELEMENT_BYTES = 16;
@@ -32,6 +32,7 @@ export class ReplySize {
 /** Returns about the encoded size of a reply. */
 export function bytesOf(reply: RespReply): number {
   if (reply instanceof Uint8Array || typeof reply === "string") return ELEMENT_BYTES + reply.length;
+  if (reply instanceof EncodedList) return ELEMENT_BYTES + reply.bytes;
   if (typeof reply !== "object" || reply === null || !(Symbol.iterator in reply)) {
     return ELEMENT_BYTES;
   }

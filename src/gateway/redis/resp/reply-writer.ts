@@ -13,6 +13,7 @@ import { toBinary } from "../../../core/base/utf8.ts";
 import {
   ErrorReply,
   DoubleReply,
+  EncodedList,
   NullArray,
   PushReply,
   type RespReply,
@@ -40,6 +41,7 @@ export function writeReply(writer: ByteWriter, reply: RespReply, protocol: RespV
   if (reply instanceof VerbatimReply) return writeVerbatim(writer, reply.text, protocol);
   if (reply instanceof NullArray) return writeAscii(writer, protocol === 3 ? "_\r\n" : "*-1\r\n");
   if (reply instanceof PushReply) return writePushes(writer, reply, protocol);
+  if (reply instanceof EncodedList) return writeEncoded(writer, reply, protocol);
   const list = reply as readonly RespReply[];
   return writeList(writer, "*", list, list.length, protocol);
 }
@@ -47,6 +49,15 @@ export function writeReply(writer: ByteWriter, reply: RespReply, protocol: RespV
 function writePushes(writer: ByteWriter, { lists }: PushReply, protocol: RespVersion): void {
   const mark = protocol === 3 ? ">" : "*";
   for (const list of lists) writeList(writer, mark, list, list.length, protocol);
+}
+
+function writeEncoded(writer: ByteWriter, list: EncodedList, protocol: RespVersion): void {
+  const { kind, length } = list;
+  const isArray = protocol === 2 || kind === "array";
+  const head = isArray ? `*${length}` : kind === "set" ? `~${length}` : `%${length / 2}`;
+  writeAscii(writer, `${head}\r\n`);
+  writer.reserve(list.bytes);
+  for (const page of list.pages) writer.raw(page);
 }
 
 function writeMapOrSet(

@@ -22,6 +22,7 @@ export type RespReply =
   | DoubleReply
   | VerbatimReply
   | NullArray
+  | EncodedList
   | PushReply;
 
 /** A simple string, such as `OK`. */
@@ -61,6 +62,22 @@ export class VerbatimReply {
 
 /** A missing array, which RESP2 encodes differently from a missing string. */
 export class NullArray {}
+
+/** An array, set or map whose elements are already encoded in the connection's protocol. */
+export class EncodedList {
+  readonly kind: "array" | "set" | "map";
+  /** The number of elements. A map has two for each entry. */
+  readonly length: number;
+  readonly pages: readonly Uint8Array[];
+  readonly bytes: number;
+
+  constructor(kind: EncodedList["kind"], length: number, pages: EncodedList["pages"]) {
+    this.kind = kind;
+    this.length = length;
+    this.pages = pages;
+    this.bytes = pages.reduce((sum, page) => sum + page.length, 0);
+  }
+}
 
 /** Out-of-band messages: published messages and subscription confirmations. */
 export class PushReply {

@@ -16,7 +16,8 @@ import { encodeRecord } from "../../../core/model/causality/record-codec.ts";
 import { EMPTY_RECORD, KEY_TTL, type CausalRecord } from "../../../core/model/causality/record.ts";
 import { type MutationResult, applyMutation } from "../../../core/model/crdt/apply-mutation.ts";
 import { type CrdtMutation, decodeMutation } from "../../../core/model/crdt/mutation.ts";
-import { effectiveExpiryOf, visibleText } from "../../../core/model/crdt/query.ts";
+import { checkDataType } from "../../../core/model/crdt/data-type.ts";
+import { decodeQuery, effectiveExpiryOf, visibleText } from "../../../core/model/crdt/query.ts";
 import {
   type CasOptions,
   decodeCasOptions,
@@ -53,7 +54,11 @@ export async function executeOnRegister(
   for (let round = 1; ; round++) {
     const read = await execute("get", EMPTY_BYTES, EMPTY_BYTES);
     const record = recordFor(read);
-    if (operation === "query") return toQueryResult(record, read);
+    if (operation === "query") {
+      const detail = checkDataType(record, decodeQuery(value)!.dataType, NO_TIME);
+      if (detail !== undefined) throw new GrammeError("WRONG_TYPE", detail);
+      return toQueryResult(record, read);
+    }
     const change = decodeMutation(value);
     // Redis's text. The gateway encoded the mutation, so only a non-finite amount can be invalid.
     if (change === undefined) throw new RedisError("ERR increment would produce NaN or Infinity");

@@ -2,63 +2,67 @@
  * The state of a key as returned by a query, or by a mutation before it was applied. Commands build
  * their replies from it. This file also builds the query and mutation requests.
  */
-import { collectionRecord } from "../../../client/api/collections/collection-handle.ts";
+import { collectionRecord, summaryOf } from "../../../client/api/collections/collection-handle.ts";
 import type { SuccessOutcome } from "../../../client/request/call.ts";
-import { CausalRecord } from "../../../core/model/causality/record.ts";
-import { partPath, type DataType, dataTypeOf } from "../../../core/model/crdt/data-type.ts";
+import type { CausalRecord } from "../../../core/model/causality/record.ts";
+import { partPath, type DataType } from "../../../core/model/crdt/data-type.ts";
 import { encodeMutation, type MutationStep } from "../../../core/model/crdt/mutation.ts";
 import {
   NO_EXPIRY_CHECK,
   encodeQuery,
-  effectiveExpiryOf,
+  orderedParts,
   visibleParts,
 } from "../../../core/model/crdt/query.ts";
+import type { PartRange, Selection } from "../../../core/model/crdt/selection.ts";
+import type { KeySummary } from "../../../core/model/crdt/summary.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import { type ClientRequest, clientRequest } from "../../../core/protocol/requests.ts";
-import { isClaimed } from "../../../core/model/crdt/list-positions.ts";
+
+/** A field, member or list element. Its name is a binary string. */
+export type Part = readonly [name: string, value: Uint8Array];
 
 export class KeySnapshot {
+  /** The parts that the request named or selected. */
   readonly record: CausalRecord;
+  readonly #done: SuccessOutcome;
+  #summary: KeySummary | undefined = undefined;
 
-  constructor(result: SuccessOutcome | CausalRecord) {
-    const record = result instanceof CausalRecord ? result : collectionRecord(result);
-    this.record = record;
+  constructor(done: SuccessOutcome) {
+    this.record = collectionRecord(done);
+    this.#done = done;
+  }
+
+  get summary(): KeySummary {
+    return (this.#summary ??= summaryOf(this.#done));
   }
 
   /** The key's data type, or undefined if the key does not exist. */
   get dataType(): DataType | undefined {
-    return dataTypeOf(this.record, NO_EXPIRY_CHECK);
+    return this.summary.dataType;
   }
 
   get text(): Uint8Array | undefined {
     return this.parts("text").get("");
   }
 
-  /**
-   * Maps part names, as binary strings, to their values. It omits list elements that a command such
-   * as LMOVE has claimed in order to move them to another list (see list-positions.ts).
-   */
   parts(dataType: DataType): ReadonlyMap<string, Uint8Array> {
-    const parts = visibleParts(this.record, dataType, NO_EXPIRY_CHECK);
-    if (dataType !== "list") return parts;
-    const wallMs = Date.now();
-    return new Map([...parts].filter(([position]) => !isClaimed(position, wallMs)));
+    return visibleParts(this.record, dataType, NO_EXPIRY_CHECK);
   }
 
-  /** All list elements, including those being moved, which reappear if the move fails. */
-  get allElements(): ReadonlyMap<string, Uint8Array> {
-    return visibleParts(this.record, "list", NO_EXPIRY_CHECK);
+  /** Returns the parts in the order of the range that selected them. */
+  ordered(dataType: DataType, range: PartRange): readonly Part[] {
+    return orderedParts(this.record, dataType, range);
   }
 
   /** The expiry as a Unix time in milliseconds, or Infinity if the key does not expire. */
   get expiresAtMs(): number {
-    return effectiveExpiryOf(this.record, NO_EXPIRY_CHECK);
+    return this.summary.expiresAtMs;
   }
 }
 
 /**
- * Builds a query for the named parts, or for all parts. It fails if the key has a type other than
- * `dataType`.
+ * Builds a query for the named parts, or for the whole key. Of a large collection, the latter
+ * returns one page and a version. It fails if the key has a type other than `dataType`.
  */
 export function queryRequest(
   key: Key,
@@ -67,6 +71,19 @@ export function queryRequest(
 ): ClientRequest {
   const paths = dataType && names?.map((name) => partPath(dataType, name));
   return clientRequest({ operation: "query", key, value: encodeQuery({ dataType, paths }) });
+}
+
+export function selectionRequest(
+  key: Key,
+  dataType: DataType | undefined,
+  select: Selection,
+): ClientRequest {
+  return clientRequest({ operation: "query", key, value: encodeQuery({ dataType, select }) });
+}
+
+/** Builds a query for the type, size and expiry of any key. */
+export function summaryRequest(key: Key): ClientRequest {
+  return selectionRequest(key, undefined, { kind: "summary" });
 }
 
 export function mutationRequest(

@@ -171,7 +171,9 @@ export class RedisSession {
   }
 
   /** Runs a command that builds its reply over time, and counts the parts as buffered bytes. */
-  async buildReply(build: (size: ReplySize) => Promise<RespReply>): Promise<RespReply> {
+  async buildReply<Reply extends RespReply>(
+    build: (size: ReplySize) => Promise<Reply>,
+  ): Promise<Reply> {
     let held = 0;
     let isDone = false;
     const size = new ReplySize((bytes) => {

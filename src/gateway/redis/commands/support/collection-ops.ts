@@ -1,5 +1,5 @@
 /**
- * Operations shared by the commands for all data types. A key's record consists of named parts:
+ * Operations shared by the commands for all data types. A key consists of named parts:
  * hash fields, set members or list elements. A command either queries some parts, or mutates them
  * in one write and computes its reply from their previous values.
  */
@@ -7,17 +7,23 @@ import { toFullKey } from "../../../../client/request/user-key.ts";
 import { binaryToBytes, bytesToBinary } from "../../../../core/base/utf8.ts";
 import type { MutationCondition, MutationStep } from "../../../../core/model/crdt/mutation.ts";
 import { partPath, type DataType } from "../../../../core/model/crdt/data-type.ts";
+import type { Selection } from "../../../../core/model/crdt/selection.ts";
+import type { KeySummary } from "../../../../core/model/crdt/summary.ts";
 import { StoreCall, countedKeys } from "../../session/command-spec.ts";
 import type { CommandArgs } from "../../resp/command-reader.ts";
 import { Glob } from "../../session/glob.ts";
 import { RedisError, SYNTAX_ERROR } from "../../resp/redis-error.ts";
-import { NullArray, type RespReply } from "../../resp/reply.ts";
-import { mutationRequest, queryRequest, KeySnapshot } from "../../session/key-snapshot.ts";
+import { type EncodedList, NullArray, type RespReply } from "../../resp/reply.ts";
+import {
+  mutationRequest,
+  queryRequest,
+  selectionRequest,
+  KeySnapshot,
+} from "../../session/key-snapshot.ts";
 import type { RedisSession } from "../../session/session.ts";
 import { parseChoice, parseInteger, parseOption } from "../../resp/arguments.ts";
-import { readModifyWrite, type WritePlan } from "./read-modify-write.ts";
-import { replacingSteps } from "./replacement.ts";
-import { ReplySize } from "../../resp/reply-size.ts";
+import { ReplacementParts } from "./replacement-parts.ts";
+import { firstOf, type Pages, PartPages } from "./part-pages.ts";
 
 /** Maps part names, as binary strings, to their values. */
 export type PartMap = ReadonlyMap<string, Uint8Array>;
@@ -31,52 +37,62 @@ export class CollectionOps {
     this.#dataType = dataType;
   }
 
-  /** Reads the named parts of the key in `args[1]`, or all parts if `names` is omitted. */
+  /** Reads the named parts of the key in `args[1]`. A text has one part, whose name is empty. */
   query(
     session: RedisSession,
     args: CommandArgs,
     read: Read,
-    names?: readonly string[],
+    names: readonly string[] = [""],
   ): StoreCall {
     const request = queryRequest(toFullKey(session.bucket, args[1]!), this.#dataType, names);
     return new StoreCall(request, (done) => read(new KeySnapshot(done).parts(this.#dataType)));
   }
 
-  async readAll(session: RedisSession, arg: Uint8Array): Promise<PartMap> {
-    const request = queryRequest(toFullKey(session.bucket, arg), this.#dataType);
-    return new KeySnapshot(await session.keyspace.send(request)).parts(this.#dataType);
+  /** Reads at most one page of the key in `args[1]`. */
+  select(
+    session: RedisSession,
+    args: CommandArgs,
+    selection: Selection,
+    read: (snapshot: KeySnapshot) => RespReply,
+  ): StoreCall {
+    const key = toFullKey(session.bucket, args[1]!);
+    const request = selectionRequest(key, this.#dataType, selection);
+    return new StoreCall(request, (done) => read(new KeySnapshot(done)));
   }
 
-  /** Applies the steps in one write. `read` builds the reply from the parts' previous values. */
+  size(session: RedisSession, args: CommandArgs): StoreCall {
+    return this.select(session, args, { kind: "summary" }, ({ summary }) => summary.size);
+  }
+
+  pages(session: RedisSession, arg: Uint8Array): PartPages {
+    return new PartPages(session.keyspace, toFullKey(session.bucket, arg), this.#dataType);
+  }
+
+  /** Applies the steps in one write. `read` builds the reply from the previous state. */
   mutate(
     session: RedisSession,
     arg: Uint8Array,
     steps: readonly MutationStep[],
-    read: Read,
+    read: (parts: PartMap, summary: KeySummary) => RespReply,
   ): StoreCall {
     const request = mutationRequest(toFullKey(session.bucket, arg), this.#dataType, steps);
     return new StoreCall(request, (done) => {
-      return read(new KeySnapshot(done).parts(this.#dataType));
+      const before = new KeySnapshot(done);
+      return read(before.parts(this.#dataType), before.summary);
     });
   }
 
-  /** Reads all parts, computes a plan and applies it. See `read-modify-write.ts`. */
-  readModifyWrite<Result = RespReply>(
-    session: RedisSession,
+  /** Replaces the key's contents, of any type, with the parts. Resolves to their number. */
+  async replace(
+    { keyspace, bucket }: RedisSession,
     arg: Uint8Array,
-    compute: (parts: PartMap) => WritePlan<Result>,
-  ): Promise<Result> {
-    const key = toFullKey(session.bucket, arg);
-    return readModifyWrite(session.keyspace, key, this.#dataType, (snapshot) =>
-      compute(snapshot.parts(this.#dataType)),
-    );
-  }
-
-  /** Replaces the key's contents, of any type, with `parts`. Resolves to the number of parts. */
-  async replace(session: RedisSession, arg: Uint8Array, parts: PartMap): Promise<RespReply> {
-    const steps = replacingSteps(this.#dataType, parts);
-    await session.keyspace.send(mutationRequest(toFullKey(session.bucket, arg), undefined, steps));
-    return parts.size;
+    parts: Pages,
+  ): Promise<number> {
+    const key = toFullKey(bucket, arg);
+    const contents = await ReplacementParts.of(this.#dataType, parts);
+    await keyspace.send(mutationRequest(key, undefined, contents.firstSteps));
+    await contents.writeRest(keyspace, key);
+    return contents.size;
   }
 
   put(name: string, value: Uint8Array, when: MutationCondition = "always"): MutationStep {
@@ -97,20 +113,18 @@ export class CollectionOps {
     return this.mutate(session, args[1]!, steps, (before) => before.size);
   }
 
-  /**
-   * Returns all matching parts in a single page, because the whole record is read in any case.
-   * `format` builds the reply elements for one part.
-   */
+  /** Returns the page at the cursor in `args[2]`. `format` builds the elements for one part. */
   scan(
     session: RedisSession,
     args: CommandArgs,
     format: (name: string, value: Uint8Array) => readonly RespReply[],
   ): StoreCall {
-    parseCursor(args[2]!);
-    const { glob } = parseScanOptions(args, 3);
-    return this.query(session, args, (parts) => {
-      const matching = [...parts].filter(([name]) => glob?.matches(name) !== false);
-      return ["0", matching.flatMap(([name, value]) => format(name, value))];
+    const cursor = parseCursor(args[2]!);
+    const { glob, count } = parseScanOptions(args, 3);
+    return this.select(session, args, { kind: "page", cursor, count }, (page) => {
+      const parts = [...page.parts(this.#dataType)];
+      const matching = parts.filter(([name]) => glob?.matches(name) !== false);
+      return [`${page.summary.cursor}`, matching.flatMap(([name, value]) => format(name, value))];
     });
   }
 }
@@ -122,7 +136,7 @@ export class CollectionOps {
 export async function popFirst<const End extends string>(
   args: CommandArgs,
   ends: readonly End[],
-  pop: (key: Uint8Array, end: End, count: number) => Promise<readonly RespReply[] | undefined>,
+  pop: (key: Uint8Array, end: End, count: number) => Promise<EncodedList>,
 ): Promise<RespReply> {
   const keys = countedKeys(args, 1);
   const [side, option, number, ...more] = args.slice(2 + keys.length);
@@ -131,7 +145,7 @@ export async function popFirst<const End extends string>(
     option === undefined ? 1 : parseOption(option) === "COUNT" ? parseInteger(number) : 0;
   if (count < 1 || more.length > 0) throw new RedisError(SYNTAX_ERROR);
   for (const key of keys) {
-    const popped = (await pop(key, end, count)) ?? [];
+    const popped = await pop(key, end, count);
     if (popped.length > 0) return [key, popped];
   }
   return new NullArray();
@@ -144,6 +158,19 @@ export function uniqueNames(args: CommandArgs, from: number): readonly string[] 
 
 export function nameReply(name: string): Uint8Array {
   return binaryToBytes(name);
+}
+
+export function nameElements([name]: readonly [
+  name: string,
+  value: unknown,
+]): readonly RespReply[] {
+  return [nameReply(name)];
+}
+
+/** Replies with the name of the first part, or with null if there is none. */
+export async function firstName(pages: Pages): Promise<RespReply> {
+  const part = await firstOf(pages);
+  return part === undefined ? null : nameReply(part[0]);
 }
 
 export function parseCursor(arg: Uint8Array): number {
@@ -177,29 +204,3 @@ export function parseScanOptions(args: CommandArgs, from: number): ScanOptions {
   if (count < 1) throw new RedisError(SYNTAX_ERROR);
   return { glob, count, type };
 }
-
-/**
- * Picks random part names. A positive count returns up to that many distinct names. A negative
- * count returns exactly `-count` names, which may repeat.
- */
-export function pickRandom(parts: PartMap, count: number): readonly string[] {
-  const items = [...parts.keys()];
-  if (items.length === 0) return [];
-  const randomIndex = (from: number): number =>
-    from + Math.floor(Math.random() * (items.length - from));
-  if (count < 0) {
-    // Redis's text. A negative count allows repeats, so only this limit bounds the reply's length.
-    if (count < -RANDOM_COUNT_MAX) throw new RedisError("ERR value is out of range");
-    const size = new ReplySize();
-    return Array.from({ length: -count }, () => size.add(items[randomIndex(0)]!));
-  }
-  const left = [...items];
-  const end = Math.min(count, items.length);
-  for (let at = 0; at < end; at++) {
-    const other = randomIndex(at);
-    [left[at], left[other]] = [left[other]!, left[at]!];
-  }
-  return left.slice(0, end);
-}
-
-const RANDOM_COUNT_MAX = 1_000_000;

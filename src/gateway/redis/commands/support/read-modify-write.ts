@@ -7,14 +7,11 @@
  *                ▲               │
  *                └───────────────┘ conflict: the coordinator returns the current parts
  *
- * Two clients that pop through different nodes therefore get different elements, and two concurrent
- * appends both take effect. Clients that change different parts of a key do not conflict.
+ * Two concurrent appends through different nodes therefore both take effect. Clients that change
+ * different parts of a key do not conflict.
  */
-import { collectionRecord } from "../../../../client/api/collections/collection-handle.ts";
 import { toFullKey } from "../../../../client/request/user-key.ts";
-import { joinContexts } from "../../../../core/model/causality/context.ts";
-import { KEY_TTL, CausalRecord } from "../../../../core/model/causality/record.ts";
-import { pathsOf, type MutationStep } from "../../../../core/model/crdt/mutation.ts";
+import type { MutationStep } from "../../../../core/model/crdt/mutation.ts";
 import { ConditionalWrite } from "../../../../core/model/crdt/conditional-write.ts";
 import type { DataType } from "../../../../core/model/crdt/data-type.ts";
 import type { Key } from "../../../../core/model/ring/key.ts";
@@ -32,12 +29,6 @@ export interface WritePlan<Result = RespReply> {
   readonly reply: Result;
 }
 
-/** The current state of some parts, as returned by the coordinator after a conflict. */
-interface Correction {
-  readonly paths: ReadonlySet<string>;
-  readonly parts: CausalRecord;
-}
-
 export const COORDINATOR_NOTE =
   "Decided by the key's coordinator. A network partition can produce two coordinators.";
 export const POP_OVERRIDES: CommandOverrides = {
@@ -51,39 +42,45 @@ export const MOVE_OVERRIDES: CommandOverrides = {
     "Takes two writes. The data may be seen or left in both keys, but is never missing " +
     "from both.",
 };
+export const CONFLICT: unique symbol = Symbol("conflict");
 const RETRY_TIMEOUT_MS = 10_000;
 
-/** Locks the key and retries `compute` until its steps apply without a conflict, for up to 10 s. */
+/**
+ * Locks the key and retries `compute` until its steps apply without a conflict. It reads the named
+ * parts, or else the whole key. After a conflict, `compute` sees the parts that its steps named.
+ */
 export function readModifyWrite<Result = RespReply>(
   keyspace: Keyspace,
   key: Key,
   dataType: DataType | undefined,
   compute: (snapshot: KeySnapshot) => WritePlan<Result> | Promise<WritePlan<Result>>,
+  names?: readonly string[],
 ): Promise<Result> {
   return keyspace.withLocks(key, async (locked) => {
-    const endsAt = performance.now() + RETRY_TIMEOUT_MS;
-    const read = async (): Promise<CausalRecord> =>
-      collectionRecord(await locked.send(queryRequest(key, dataType)));
-    // The coordinator may have newer data than the replicas that respond to a read.
-    const corrections: Correction[] = [];
-    let record = await read();
-    do {
-      const { steps, reply } = await compute(new KeySnapshot(record));
+    let snapshot = new KeySnapshot(await locked.send(queryRequest(key, dataType, names)));
+    return retryConflicts(async () => {
+      const { steps, reply } = await compute(snapshot);
       if (steps.length === 0) return reply;
-      const paths = pathsOf(steps);
-      const write = new ConditionalWrite(record, steps);
-      const parts = collectionRecord(
-        await locked.send(mutationRequest(key, dataType, write.steps)),
-      );
-      if (write.wasApplied(parts)) return reply;
-      if (paths !== undefined) corrections.push({ paths: new Set(paths), parts });
-      record = paths === undefined ? parts : corrections.reduce(applyCorrection, await read());
-    } while (performance.now() < endsAt);
-    throw new RedisError(
-      "OVERLOADED the command kept conflicting with concurrent writes to the key; " +
-        "nothing was changed, so retry it",
-    );
+      const write = new ConditionalWrite(snapshot.record, steps);
+      snapshot = new KeySnapshot(await locked.send(mutationRequest(key, dataType, write.steps)));
+      return write.wasApplied(snapshot.record) ? reply : CONFLICT;
+    });
   });
+}
+
+/** Repeats an attempt that changed nothing because of a concurrent write, for up to 10 s. */
+export async function retryConflicts<Result>(
+  attempt: () => Promise<Result | typeof CONFLICT>,
+): Promise<Result> {
+  const endsAt = performance.now() + RETRY_TIMEOUT_MS;
+  do {
+    const result = await attempt();
+    if (result !== CONFLICT) return result;
+  } while (performance.now() < endsAt);
+  throw new RedisError(
+    "OVERLOADED the command kept conflicting with concurrent writes to the key; " +
+      "nothing was changed, so retry it",
+  );
 }
 
 /** Locks the source key (`args[1]`) and the destination key (`args[2]`) while `run` executes. */
@@ -94,15 +91,4 @@ export function withBothKeysLocked(
 ): Promise<RespReply> {
   const [from, to] = [toFullKey(bucket, args[1]!), toFullKey(bucket, args[2]!)];
   return keyspace.withLocks([from, to], (locked) => run(locked, from, to));
-}
-
-function applyCorrection(
-  { context, dots, resets }: CausalRecord,
-  { paths, parts }: Correction,
-): CausalRecord {
-  return new CausalRecord(
-    joinContexts(context, parts.context),
-    [...dots.filter(({ kind, path }) => kind !== KEY_TTL && !paths.has(path)), ...parts.dots],
-    [...resets.filter(({ path }) => !paths.has(path)), ...parts.resets],
-  );
 }

@@ -1,16 +1,16 @@
 /**
- * Helpers for commands that replace the entire contents of a key, either with new parts or with a
- * string computed from the old one.
+ * Helpers for commands that replace the entire contents of a key with a string, which may be
+ * computed from the old one.
  */
 import { toFullKey } from "../../../../client/request/user-key.ts";
 import type { MutationStep } from "../../../../core/model/crdt/mutation.ts";
-import { partPath, type DataType } from "../../../../core/model/crdt/data-type.ts";
 import { ALL_KEYS } from "../../session/command-spec.ts";
 import type { CommandOverrides } from "../command.ts";
 import { readModifyWrite } from "./read-modify-write.ts";
 import { expiryStep } from "./expiry.ts";
 import { RedisError } from "../../resp/redis-error.ts";
 import type { RespReply } from "../../resp/reply.ts";
+import { KeySnapshot, queryRequest } from "../../session/key-snapshot.ts";
 import type { RedisSession } from "../../session/session.ts";
 
 export const WHOLE_VALUE_NOTE =
@@ -20,20 +20,22 @@ export const STORE_OVERRIDES: CommandOverrides = {
   concurrencyNote: "Keys are read separately, so the result is not a snapshot.",
 };
 
-export function replacingSteps(
-  dataType: DataType,
-  parts: Iterable<readonly [name: string, value: Uint8Array]>,
+export function textSteps(
+  value: Uint8Array,
   expiresAtMs: number = Infinity,
 ): readonly MutationStep[] {
-  const steps: MutationStep[] = [{ kind: "clear" }];
-  for (const [name, value] of parts) {
-    steps.push({ kind: "put", path: partPath(dataType, name), value, when: "always" });
-  }
+  const steps: MutationStep[] = [
+    { kind: "clear" },
+    { kind: "put", path: "", value, when: "always" },
+  ];
   return expiresAtMs === Infinity ? steps : [...steps, expiryStep(expiresAtMs)];
 }
 
-export function textSteps(value: Uint8Array, expiresAtMs?: number): readonly MutationStep[] {
-  return replacingSteps("text", [["", value]], expiresAtMs);
+export async function readText(
+  { bucket, keyspace }: RedisSession,
+  arg: Uint8Array,
+): Promise<Uint8Array | undefined> {
+  return new KeySnapshot(await keyspace.send(queryRequest(toFullKey(bucket, arg), "text"))).text;
 }
 
 /**

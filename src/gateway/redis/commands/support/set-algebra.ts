@@ -1,0 +1,111 @@
+/**
+ * Union, intersection and difference of sets and sorted sets. A member of a set has the score 1.
+ *
+ * An intersection reads its smallest key and a difference its first key, and both look up those
+ * members in the other keys. Only a union reads all keys.
+ */
+import { mapConcurrent } from "../../../../client/request/map-concurrent.ts";
+import { toFullKey } from "../../../../client/request/user-key.ts";
+import { BTree } from "../../../../core/base/b-tree.ts";
+import type { DataType } from "../../../../core/model/crdt/data-type.ts";
+import { scoreOf } from "../../../../core/model/crdt/score.ts";
+import type { Key } from "../../../../core/model/ring/key.ts";
+import type { CommandArgs } from "../../resp/command-reader.ts";
+import { RedisError, WRONG_TYPE } from "../../resp/redis-error.ts";
+import { KeySnapshot, queryRequest, summaryRequest } from "../../session/key-snapshot.ts";
+import type { Keyspace } from "../../session/keyspace.ts";
+import type { RedisSession } from "../../session/session.ts";
+import { inPages, mapPages, type Pages, PartPages } from "./part-pages.ts";
+
+export type SetOperation = "union" | "inter" | "diff";
+export type Scored = readonly [name: string, score: number];
+
+export interface Combination {
+  readonly operation: SetOperation;
+  readonly keys: CommandArgs;
+  /** Sorted sets are accepted only if this is present. */
+  readonly scoring?: {
+    readonly weights: readonly number[];
+    readonly aggregate: (one: number, other: number) => number;
+  };
+}
+
+interface Operand {
+  readonly key: Key;
+  readonly dataType: DataType;
+  readonly size: number;
+  readonly weight: number;
+}
+
+/** Yields each member of the result once, in no particular order. */
+export async function* combine(session: RedisSession, combination: Combination): Pages<Scored> {
+  const { keyspace } = session;
+  const { operation, scoring } = combination;
+  const aggregate = scoring?.aggregate ?? Math.max;
+  const operands = [...(await operandsOf(session, combination))];
+  // Redis aggregates in this order too, which matters for rounding and for infinite scores.
+  if (operation !== "diff") operands.sort((one, other) => one.size - other.size);
+  if (operation === "union") return yield* union(keyspace, operands, aggregate);
+  for await (let page of membersOf(keyspace, operands[0]!)) {
+    for (const operand of operands.slice(1)) {
+      if (page.length === 0) break;
+      const names = page.map(([name]) => name);
+      const done = await keyspace.send(queryRequest(operand.key, operand.dataType, names));
+      const found = new KeySnapshot(done).parts(operand.dataType);
+      page = page.flatMap(([name, score]): Scored[] => {
+        const value = found.get(name);
+        if (operation === "diff") return value === undefined ? [[name, score]] : [];
+        return value === undefined ? [] : [[name, aggregate(score, weighted(operand, value))]];
+      });
+    }
+    yield page;
+  }
+}
+
+/** Counts the members of the result, and stops reading once there are `limit`. */
+export async function countMembers(pages: Pages<Scored>, limit: number): Promise<number> {
+  let count = 0;
+  for await (const page of pages) if ((count += page.length) >= limit) return limit;
+  return count;
+}
+
+function operandsOf(
+  { keyspace, bucket }: RedisSession,
+  { keys, scoring }: Combination,
+): Promise<readonly Operand[]> {
+  return mapConcurrent([...keys.entries()], async ([index, arg]) => {
+    const key = toFullKey(bucket, arg);
+    const { summary } = new KeySnapshot(await keyspace.send(summaryRequest(key)));
+    const { dataType = "set", size } = summary;
+    const isAccepted = dataType === "set" || (dataType === "sorted-set" && scoring !== undefined);
+    if (!isAccepted) throw new RedisError(WRONG_TYPE.text);
+    return { key, dataType, size, weight: scoring?.weights[index] ?? 1 };
+  });
+}
+
+async function* union(
+  keyspace: Keyspace,
+  operands: readonly Operand[],
+  aggregate: (one: number, other: number) => number,
+): Pages<Scored> {
+  // Unlike a Map, a tree never pauses to grow.
+  const scores = new BTree<number>();
+  for (const operand of operands) {
+    for await (const page of membersOf(keyspace, operand)) {
+      for (const [name, score] of page) {
+        const before = scores.get(name);
+        scores.set(name, before === undefined ? score : aggregate(before, score));
+      }
+    }
+  }
+  yield* inPages(scores.range());
+}
+
+function membersOf(keyspace: Keyspace, operand: Operand): Pages<Scored> {
+  const pages = new PartPages(keyspace, operand.key, operand.dataType).all();
+  return mapPages(pages, ([name, value]) => [name, weighted(operand, value)]);
+}
+
+function weighted({ dataType, weight }: Operand, value: Uint8Array): number {
+  return (dataType === "set" ? 1 : scoreOf(value)) * weight || 0;
+}
