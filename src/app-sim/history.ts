@@ -123,10 +123,15 @@ function describeOutcome(request: ClientRequest, outcome: CallOutcome | undefine
     const current = formatSiblings(valuesToUpdate(record, request.mode));
     return `, but is rejected, because the coordinator has${current.slice(1)}`;
   }
-  const { dataType = "text" } = decodeQuery(request.value)!;
+  const { dataType = "text", select } = decodeQuery(request.value)!;
+  if (select?.kind === "summary") return `: size ${outcome.summary?.size ?? 0}`;
   if (dataType === "text") return formatSiblings(valuesToUpdate(record, request.mode));
   const parts = [...visibleParts(record, dataType, NO_EXPIRY_CHECK)].map(([name, value]) =>
-    dataType === "hash" ? `"${nameOf(name)}": ${formatValue(value)}` : `"${nameOf(name)}"`,
+    dataType === "list"
+      ? formatValue(value)
+      : dataType === "hash"
+        ? `"${nameOf(name)}": ${formatValue(value)}`
+        : `"${nameOf(name)}"`,
   );
   return `: ${shorten(`{${parts.sort().join(", ")}}`)}`;
 }

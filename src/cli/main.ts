@@ -82,6 +82,11 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
       load: async () => (await import("./kv/range.ts")).defineRange,
     },
     {
+      name: "collection",
+      summary: "Read and change sets, maps, sorted sets and lists",
+      load: async () => (await import("./kv/collection.ts")).defineCollection,
+    },
+    {
       name: "watch",
       summary: "Print the changes in a bucket as they happen",
       load: async () => (await import("./kv/watch.ts")).defineWatch,

@@ -16,7 +16,20 @@ export type { Store } from "./api/store.ts";
 export type { Counter } from "./api/collections/counter.ts";
 export type { FieldMap } from "./api/collections/field-map.ts";
 export type { MemberSet } from "./api/collections/member-set.ts";
-export type { OrderOptions, SortedSet } from "./api/collections/sorted-set.ts";
+export type { SortedSet } from "./api/collections/sorted-set.ts";
+export type { ValueList } from "./api/collections/value-list.ts";
+export type {
+  CollectionReader,
+  CollectionType,
+  Member,
+  MemberPage,
+} from "./api/collections/collection-reader.ts";
+export type {
+  CollectionPage,
+  OrderOptions,
+  PageOptions,
+  ScoreRange,
+} from "./api/collections/page-options.ts";
 export type {
   Bucket,
   BucketOptions,

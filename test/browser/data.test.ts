@@ -133,6 +133,13 @@ browserTest("data: keys are paged and filtered, and collections are read-only", 
   await key.getByRole("row", { name: "ada 7" }).waitFor();
   assert.deepEqual(await key.getByRole("button").allTextContents(), ["Refresh", "Delete"]);
   await assertAccessible(page);
+  const members = Array.from({ length: 101 }, (_, n) => `m${100 + n}`);
+  await db.bucket("many").set("tons").add(members, { timeoutMs: 10_000 });
+  await click(page, "List");
+  const large = await openKey(page, "tons");
+  await large.getByText("Showing 100 of 101").waitFor();
+  await click(page, "Next members");
+  await large.getByRole("row", { name: "m200" }).waitFor();
 });
 
 browserTest(

@@ -52,6 +52,17 @@ test("shopping-cart", async () => {
   ]);
 });
 
+test("leaderboard", async () => {
+  assert.deepEqual(await run("leaderboard"), [
+    "players: 2001",
+    'top: [["player-1999",1999],["player-1998",1998]]',
+    "ada is number 10",
+    "around ada: player-1991, ada, player-1990",
+    "with at least 1,500 points: 501",
+    "page 2 starts with player-1980",
+  ]);
+});
+
 test("lease", async () => {
   assert.deepEqual(await run("lease"), [
     "alice holds the lease, and bob must wait: true",

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { CopyDocument, InspectedKey } from "#src/gateway/http/key-documents.ts";
 import { connect } from "#src/index.ts";
-import { Dev } from "../support/cli.ts";
+import { Dev, gramme } from "../support/cli.ts";
 import { eventually } from "../support/eventually.ts";
 import { at, freeBasePort } from "../support/ports.ts";
 
@@ -56,6 +56,50 @@ test("http: inspecting data", async (t) => {
     assert.deepEqual([top.members[10]?.name?.value, top.members[10]?.value?.value], ["m10", "10"]);
     assert.ok((await json<InspectedKey>("inspect/default/tags")).ttlMs! > 500_000);
     assert.equal((await json<InspectedKey>("inspect/default/missing")).type, null);
+  });
+
+  await t.test("collections are paged and changed over HTTP", async () => {
+    const { next } = await json<InspectedKey>("inspect/default/top");
+    const rest = await json<InspectedKey>(`inspect/default/top?cursor=${next}`);
+    assert.deepEqual(
+      [rest.members.map(({ name }) => name?.value), rest.next],
+      [["m100"], undefined],
+    );
+    assert.deepEqual(await json("collections/default/top?min=99&max=inf&reverse=true&offset=1"), {
+      type: "sorted-set",
+      size: 101,
+      members: [{ name: "m99", score: 99 }],
+      next: null,
+    });
+    assert.equal((await json<{ rank: number }>("collections/default/top?member=m7")).rank, 7);
+    const change = async (body: object): Promise<string> => {
+      const headers = { "content-type": "application/json" };
+      const init = { method: "POST", headers, body: JSON.stringify(body) };
+      return (await send("collections/default/jobs", init)).text();
+    };
+    assert.match(
+      await change({ op: "list.push", values: ["a", { base64: "/w==" }] }),
+      /"result":2/,
+    );
+    assert.match(await change({ op: "list.pop" }), /"result":\{"base64":"\/w=="/);
+    assert.match(await change({ op: "set.add", members: ["a"] }), /WRONG_TYPE/);
+    assert.match(await change({ op: "list.trim" }), /body.start is required/);
+    assert.equal((await send("collections/default/text")).status, 409);
+  });
+
+  await t.test("collections are shown and changed with the CLI", async () => {
+    const run = async (line: string): Promise<string> => {
+      const flags = ["--node", dev.addresses[0]!, "--bucket", "default", "--timeout", "20s"];
+      const { stdout, stderr } = await gramme(["collection", ...line.split(" "), ...flags]);
+      return stderr + stdout;
+    };
+    assert.match(await run("change top sorted-set.add m50 -0.5 --w all --json"), /"result": ?49.5/);
+    assert.equal(
+      await run("show top --min 49 --max 52 --reverse --offset 1 --limit 2 --r all"),
+      "sorted-set of size 101\nm51\t51\nm50\t49.5\n",
+    );
+    assert.match(await run("show top --member m50 --json"), /"score":49.5\}\],"rank":50/);
+    assert.match(await run("change top map.set name"), /map.set takes the arguments: field value/);
   });
 
   await t.test("a watch continues after a collection changes", async () => {

@@ -12,6 +12,8 @@ import { bytesToBinary, utf8Encode } from "#src/core/base/utf8.ts";
 import { decodeRecord, encodeRecord } from "#src/core/model/causality/record-codec.ts";
 import { EMPTY_RECORD } from "#src/core/model/causality/record.ts";
 import { openContext, sealContext } from "#src/core/model/causality/sealed-context.ts";
+import { answerQuery } from "#src/core/model/crdt/answer-query.ts";
+import { Collection } from "#src/core/model/crdt/collection.ts";
 import { type MutationResult, applyMutation } from "#src/core/model/crdt/apply-mutation.ts";
 import {
   type CrdtMutation,
@@ -41,6 +43,10 @@ const MUTATION: CrdtMutation = {
     { kind: "expire-after", ms: 5_000 },
     { kind: "require", when: "if-present" },
     { kind: "remove", path: "fa" },
+    { kind: "put-score", path: "fb", value: utf8Encode("3"), when: "always", only: "less" },
+    { kind: "push", end: "last", value: utf8Encode("v") },
+    { kind: "pop", select: { kind: "sample", count: 1, seed: 1 }, claimUntilMs: 1 },
+    { kind: "remove-range", range: { by: "name", min: { name: "a", isOpen: true } } },
     { kind: "require-unchanged", versionTag: Uint8Array.of(1) },
     { kind: "replace", value: utf8Encode("v"), ttlMs: 5_000 },
   ],
@@ -104,8 +110,21 @@ fuzz(
   (input) => decodeCasOptions(input) !== undefined,
 );
 
-fuzz("queries", [encodeQuery({ dataType: "set", paths: ["ma", "mb"] })], (input) => {
-  return decodeQuery(input) !== undefined;
+const QUERIES = [
+  encodeQuery({ dataType: "set", paths: ["ma", "mb"] }),
+  encodeQuery({ dataType: "hash", select: { kind: "page", cursor: 0, count: 10 } }),
+  encodeQuery({
+    dataType: "hash",
+    select: { kind: "range", range: { by: "rank", start: 0, stop: -1 } },
+  }),
+  encodeQuery({
+    dataType: undefined,
+    select: { kind: "range", range: { by: "score", max: { score: 1, name: "a" } } },
+  }),
+];
+fuzz("queries", QUERIES, (input) => {
+  const query = decodeQuery(input);
+  return query !== undefined && !("code" in answerQuery(Collection.of(RECORD), query, 0));
 });
 
 fuzz("mutations", [encodeMutation(MUTATION)], (input) => {

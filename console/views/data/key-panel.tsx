@@ -9,6 +9,7 @@ import { ConfirmDialog } from "../../components/confirm-dialog.tsx";
 import { formatDateTime, formatDuration, plural } from "../../components/format.ts";
 import { EmptyState, ErrorState, Loading, Notice } from "../../components/states.tsx";
 import { type Bytes, bytesOf, grantSubjectOf } from "./bytes.ts";
+import { MemberPages } from "./member-pages.tsx";
 import { ReplicaCopies } from "./replica-copies.tsx";
 import {
   deleteKey,
@@ -20,7 +21,7 @@ import {
 } from "./requests.ts";
 import { type Loaded, settle, useLoad } from "./use-load.ts";
 import { ValueEditor } from "./value-editor.tsx";
-import { commonLines, Members, Value } from "./values.tsx";
+import { commonLines, Value } from "./values.tsx";
 
 interface KeyPanelProps {
   readonly target: KeyTarget;
@@ -99,7 +100,7 @@ function KeyCard({ target, loaded: { data: read, error }, onChange }: KeyCardPro
       )}
       {!read && !error && <Loading />}
       {read?.type === null && step !== "edit" && <EmptyState title="This key does not exist" />}
-      {read && read.memberCount > 0 && <Members label="Members" contents={read} />}
+      {read && read.memberCount > 0 && <MemberPages target={target} first={read} />}
       {siblings.length === 1 && step !== "edit" && <Value shown={newest!} />}
       {siblings.length > 1 && (
         <Siblings siblings={siblings} onKeep={canWrite && step !== "edit" ? setStep : undefined} />

@@ -71,6 +71,10 @@ export async function readKey(target: KeyTarget): Promise<KeyRead> {
   return { ...(await getJson<InspectedKey>(urlOf("inspect", target))), readAt: performance.now() };
 }
 
+export function readMembers(target: KeyTarget, cursor: string): Promise<InspectedKey> {
+  return getJson<InspectedKey>(urlOf("inspect", target, { cursor }));
+}
+
 export async function readCopies(target: KeyTarget): Promise<readonly CopyDocument[]> {
   const url = urlOf("replicas", { ...target, consistency: "" });
   return (await getJson<{ replicas: CopyDocument[] }>(url)).replicas;
@@ -103,7 +107,9 @@ function remainingTtlMs({ ttlMs, readAt }: KeyRead): number {
 }
 
 function preconditionOf({ isCas }: KeyTarget, { context }: KeyRead): Record<string, string> {
-  return isCas ? { "if-match": `"${context}"` } : { "gramme-context": context };
+  if (isCas) return { "if-match": `"${context}"` };
+  // A collection with chunks has no context, and is deleted as a whole.
+  return context === "" ? {} : { "gramme-context": context };
 }
 
 /** The path is in base64url, because a browser would remove the names `.` and `..` from it. */

@@ -41,7 +41,10 @@ export function Value({ shown, common }: ValueProps) {
   );
 }
 
-export function Members({ label, contents: { type, members, memberCount } }: MembersProps) {
+export function Members({
+  label,
+  contents: { type, members, memberCount, hasChunks },
+}: MembersProps) {
   const column = (header: string, part: keyof PartDocument) => ({
     header,
     cell: (member: PartDocument) => {
@@ -68,6 +71,7 @@ export function Members({ label, contents: { type, members, memberCount } }: Mem
       />
       <small class="muted">
         Showing {members.length} of {formatCount(memberCount)}
+        {hasChunks && " in the key's own row. The members in its chunks are not compared."}
       </small>
     </>
   );

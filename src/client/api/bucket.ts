@@ -30,6 +30,8 @@ import { Counter } from "./collections/counter.ts";
 import { FieldMap } from "./collections/field-map.ts";
 import { MemberSet } from "./collections/member-set.ts";
 import { CollectionHandle } from "./collections/collection-handle.ts";
+import { CollectionReader } from "./collections/collection-reader.ts";
+import { ValueList } from "./collections/value-list.ts";
 import { SortedSet } from "./collections/sorted-set.ts";
 import { Context } from "../request/context.ts";
 import { GrammeError } from "../request/gramme-error.ts";
@@ -429,6 +431,16 @@ export class Bucket<V> implements SingleKeyOps<V> {
     return new SortedSet(this.#collection("sorted-set", key, extra));
   }
 
+  /** Returns a handle to the list at this key. Its values use the bucket's codec. */
+  list(key: UserKey, ...extra: []): ValueList<V> {
+    return new ValueList(this.#collection("list", key, extra), this.#codec);
+  }
+
+  /** Returns a handle that reads the set, map, sorted set or list at this key, as bytes. */
+  collection(key: UserKey, ...extra: []): CollectionReader {
+    return new CollectionReader(this.#collection(undefined, key, extra));
+  }
+
   /**
    * Iterates over tuple keys that have the same first part, in order. The cost depends on the keys
    * returned, not on the size of the bucket. A `cas` bucket has no ranges.
@@ -568,9 +580,13 @@ export class Bucket<V> implements SingleKeyOps<V> {
     return { scope: this.#scope, mode: this.mode, key: toFullKey(this.name, key) };
   }
 
-  #collection(shape: DataType, key: UserKey, extra: readonly unknown[]): CollectionHandle {
+  #collection(
+    shape: DataType | undefined,
+    key: UserKey,
+    extra: readonly unknown[],
+  ): CollectionHandle {
     if (extra.length > 0) {
-      const problem = "counter, set, map and sortedSet return a handle and take only a key";
+      const problem = "counter, set, map, sortedSet and list return a handle and take only a key";
       const hint = "Use put(key, value) to store a value, or call a method of the handle";
       throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
     }

@@ -1,14 +1,14 @@
 /** Implements `has`, `ttl` and `touch`, for plain values, collections and `cas` buckets. */
 import { encodeMutation } from "../../core/model/crdt/mutation.ts";
-import { effectiveExpiryOf, encodeQuery, NO_EXPIRY_CHECK } from "../../core/model/crdt/query.ts";
+import { encodeQuery } from "../../core/model/crdt/query.ts";
 import { decodeVersion } from "../../core/protocol/cas-options.ts";
 import type { GetOptions, ReadWriteOptions } from "../request/call-options.ts";
 import { clockOf } from "../request/call.ts";
 import { bytes } from "../request/codec.ts";
 import { hasPlainValuesOnly, readContextBase, readPlainValue } from "./context-update.ts";
-import { expiryStep, requestParts } from "./collections/collection-handle.ts";
+import { expiryStep, summaryOf } from "./collections/collection-handle.ts";
 import type { KeyQueue } from "./key-queue.ts";
-import type { KeyRef } from "./key-request.ts";
+import { type KeyRef, sendRequest } from "./key-request.ts";
 import { runUpdate } from "./update.ts";
 
 export async function hasKey(ref: KeyRef, options: GetOptions): Promise<boolean> {
@@ -40,7 +40,13 @@ export async function touchKey(
     return value !== undefined;
   }
   const mutation = encodeMutation({ dataType: undefined, steps: [step] });
-  return !(await requestParts(ref, "mutate", mutation, options)).isTombstone;
+  const before = await sendRequest(
+    ref,
+    { operation: "mutate", value: mutation },
+    options,
+    summaryOf,
+  );
+  return before.dataType !== undefined;
 }
 
 async function readExpiry(ref: KeyRef, options: GetOptions): Promise<number | undefined> {
@@ -50,7 +56,7 @@ async function readExpiry(ref: KeyRef, options: GetOptions): Promise<number | un
     const { expiresAtMs } = decodeVersion(read.context)!;
     return expiresAtMs === 0 ? Infinity : expiresAtMs;
   }
-  const query = encodeQuery({ dataType: undefined, paths: undefined });
-  const record = await requestParts(ref, "query", query, options);
-  return record.isTombstone ? undefined : effectiveExpiryOf(record, NO_EXPIRY_CHECK);
+  const value = encodeQuery({ dataType: undefined, select: { kind: "summary" } });
+  const summary = await sendRequest(ref, { operation: "query", value }, options, summaryOf);
+  return summary.dataType === undefined ? undefined : summary.expiresAtMs;
 }

@@ -107,7 +107,7 @@ export interface UpdateOptions<V = unknown> extends ReadWriteOptions {
   readonly merge?: ((siblings: readonly V[]) => V | undefined) | undefined;
 }
 
-/** Options for mutations of counters, maps, sets and sorted sets. */
+/** Options for mutations of counters, maps, sets, sorted sets and lists. */
 export interface ChangeOptions extends WriteOptions {}
 
 /** The union of all options, used for validation. */

@@ -196,6 +196,23 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
     }),
   ],
   [
+    "answer-summary",
+    messages.forwardResponse(7, {
+      kind: "parts",
+      parts: Uint8Array.of(9),
+      context: EMPTY_BYTES,
+      receipt: RECEIPT,
+      summary: {
+        dataType: "sorted-set",
+        size: 1000,
+        expiresAtMs: Infinity,
+        count: 5,
+        rank: 2,
+        cursor: 0,
+      },
+    }),
+  ],
+  [
     "answer-failed",
     messages.forwardResponse(
       7,

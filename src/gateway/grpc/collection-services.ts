@@ -1,4 +1,4 @@
-/** The Counters, Sets, Maps and SortedSets services. Each call maps to one client library call. */
+/** The services for counters and collections. Each call maps to one client library call. */
 import type { ServiceImpl } from "@connectrpc/connect";
 import type { Bucket } from "../../client/api/bucket.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
@@ -7,7 +7,9 @@ import type { GatewayBackend } from "../backend/gateway-backend.ts";
 import { bucketFor, type GrpcCallContext, toCallOptions } from "./request-options.ts";
 import type { RequestOptions } from "./generated/gramme/v1/call_pb.ts";
 import type {
+  Collections,
   Counters,
+  Lists,
   Maps,
   Location,
   Sets,
@@ -159,6 +161,58 @@ export function sortedSets(backend: GatewayBackend): ServiceImpl<typeof SortedSe
       const order = { reverse, ...(limit === 0 ? {} : { limit }) };
       const entries = await at(request, scope).entries(order, toCallOptions(options, scope));
       return { members: entries.map(([member, score]) => ({ member, score })) };
+    },
+  };
+}
+
+export function lists(backend: GatewayBackend): ServiceImpl<typeof Lists> {
+  const at = (
+    request: LocatedRequest,
+    scope: GrpcCallContext,
+  ): ReturnType<Bucket<Uint8Array>["list"]> => {
+    const { bucket, key } = resolveLocation(backend, request, scope);
+    return bucket.list(key);
+  };
+  return {
+    push: async (request, scope) => {
+      const { values, front } = request;
+      const options = toCallOptions(request.options, scope);
+      if (!front) return { size: await at(request, scope).pushAll(values, options) };
+      if (values.length === 1) {
+        return { size: await at(request, scope).unshift(values[0]!, options) };
+      }
+      const problem = `a push to the front takes exactly one value, got ${values.length}`;
+      throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Send one push for each value" });
+    },
+    pop: async (request, scope) => {
+      const options = toCallOptions(request.options, scope);
+      const list = at(request, scope);
+      const value = await (request.front ? list.shift(options) : list.pop(options));
+      return value === undefined ? {} : { value };
+    },
+    trim: async (request, scope) => {
+      const { start, end, options } = request;
+      await at(request, scope).trim(start, end, toCallOptions(options, scope));
+      return {};
+    },
+  };
+}
+
+export function collections(backend: GatewayBackend): ServiceImpl<typeof Collections> {
+  return {
+    read: async (request, scope) => {
+      const { bucket, key } = resolveLocation(backend, request, scope);
+      const { limit, offset, reverse, min, max, pageToken, options } = request;
+      const selector = { limit, offset, reverse, min, max, cursor: pageToken || undefined };
+      const page = await bucket.collection(key).page(selector, toCallOptions(options, scope));
+      const { type = "", size, items: members, cursor: nextPageToken = "" } = page;
+      return { type, size, members, nextPageToken };
+    },
+    find: async (request, scope) => {
+      const { bucket, key } = resolveLocation(backend, request, scope);
+      const options = toCallOptions(request.options, scope);
+      const { items, rank, size } = await bucket.collection(key).find(request.name, options);
+      return rank === undefined ? { size } : { member: items[0]!, rank, size };
     },
   };
 }

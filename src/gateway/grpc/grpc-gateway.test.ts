@@ -19,7 +19,14 @@ import {
 } from "../../server/lifecycle/standalone-node.ts";
 import { FailureSchema, Level, Mode } from "./generated/gramme/v1/call_pb.ts";
 import { Admin } from "./generated/gramme/v1/admin_pb.ts";
-import { Counters, Maps, Sets, SortedSets } from "./generated/gramme/v1/collections_pb.ts";
+import {
+  Collections,
+  Counters,
+  Lists,
+  Maps,
+  Sets,
+  SortedSets,
+} from "./generated/gramme/v1/collections_pb.ts";
 import { Kademlia } from "./generated/gramme/v1/kademlia_pb.ts";
 import { KV } from "./generated/gramme/v1/kv_pb.ts";
 import { Replica, RowState } from "./generated/gramme/v1/replica_pb.ts";
@@ -285,6 +292,22 @@ test("grpc: counters, sets, maps and sorted sets can be updated and read", async
   assert.deepEqual(
     members.map(({ member, score }) => [member, score]),
     [["bob", 5]],
+  );
+  const reader = createClient(Collections, grpc);
+  const bob = await reader.find({ ...board, name: text("bob") });
+  assert.deepEqual([bob.member?.score, bob.rank, bob.size], [5, 1, 2]);
+
+  const lists = createClient(Lists, grpc);
+  const jobs = { location: { key: text("jobs") } };
+  await lists.push({ ...jobs, values: ["b", "c", "d", "e"].map(text) });
+  assert.equal((await lists.push({ ...jobs, values: [text("a")], front: true })).size, 5);
+  assert.deepEqual((await lists.pop({ ...jobs, front: true })).value, text("a"));
+  await lists.trim({ ...jobs, start: 0, end: -1 });
+  const { nextPageToken: pageToken } = await reader.read({ ...jobs, limit: 2 });
+  const last = await reader.read({ ...jobs, pageToken });
+  assert.deepEqual(
+    [last.type, last.size, last.members.map(({ value }) => value), last.nextPageToken],
+    ["list", 3, [text("d")], ""],
   );
 });
 

@@ -6,9 +6,16 @@ import { BUCKET_DEFAULT } from "../../client/api/buckets.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
 import type { GatewayBackend } from "../backend/gateway-backend.ts";
 import { admin } from "./admin-service.ts";
-import { counters, maps, sets, sortedSets } from "./collection-services.ts";
+import { collections, counters, lists, maps, sets, sortedSets } from "./collection-services.ts";
 import { Admin } from "./generated/gramme/v1/admin_pb.ts";
-import { Counters, Maps, Sets, SortedSets } from "./generated/gramme/v1/collections_pb.ts";
+import {
+  Collections,
+  Counters,
+  Lists,
+  Maps,
+  Sets,
+  SortedSets,
+} from "./generated/gramme/v1/collections_pb.ts";
 import { Kademlia } from "./generated/gramme/v1/kademlia_pb.ts";
 import { KV } from "./generated/gramme/v1/kv_pb.ts";
 import { Replica } from "./generated/gramme/v1/replica_pb.ts";
@@ -26,7 +33,7 @@ import { Reflection } from "./reflection-service.ts";
 import { replica } from "./replica-service.ts";
 import { bucketFor, contextOption, toCallOptions } from "./request-options.ts";
 
-const COLLECTIONS = [Counters, Sets, Maps, SortedSets];
+const COLLECTIONS = [Counters, Sets, Maps, SortedSets, Lists, Collections];
 const SERVICES = [
   KV,
   ...COLLECTIONS,
@@ -53,6 +60,8 @@ export function registerServices(
     .service(Sets, sets(backend))
     .service(Maps, maps(backend))
     .service(SortedSets, sortedSets(backend))
+    .service(Lists, lists(backend))
+    .service(Collections, collections(backend))
     .service(Catalogue, catalogue(backend))
     .service(Replica, replica(backend))
     .service(Admin, admin(backend))

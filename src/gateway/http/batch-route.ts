@@ -14,7 +14,7 @@ import * as v from "valibot";
 import type { BatchItem, BatchResult } from "../../client/api/batch.ts";
 import { Context } from "../../client/request/context.ts";
 import { errorDocument, HttpError } from "./http-error.ts";
-import { bodySchemaOf, readJsonBody } from "./json-body.ts";
+import { bodySchemaOf, BYTES, readJsonBody } from "./json-body.ts";
 import {
   COMMON_PARAMETERS,
   parseCallOptions,
@@ -31,20 +31,6 @@ interface Batch {
   readonly items: BatchItem<Uint8Array>[];
 }
 
-const BYTES = v.pipe(
-  v.union(
-    [
-      v.pipe(v.string(), v.description("UTF-8 text")),
-      v.strictObject({ base64: v.pipe(v.string(), v.base64()) }),
-    ],
-    'a string or { "base64": "…" }',
-  ),
-  v.transform((input) =>
-    typeof input === "string"
-      ? new TextEncoder().encode(input)
-      : new Uint8Array(Buffer.from(input.base64, "base64")),
-  ),
-);
 const CONTEXT = v.exactOptional(
   v.pipe(
     v.string(),

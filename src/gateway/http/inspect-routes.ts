@@ -1,5 +1,9 @@
 /** The routes for browsing data: the buckets, a key of any type, and each replica's copy of it. */
-import { collectionRecord } from "../../client/api/collections/collection-handle.ts";
+import {
+  CollectionHandle,
+  collectionRecord,
+  summaryOf,
+} from "../../client/api/collections/collection-handle.ts";
 import { readPlainValue } from "../../client/api/context-update.ts";
 import { sendRequest } from "../../client/api/key-request.ts";
 import { checkOptions } from "../../client/request/call-options.ts";
@@ -10,7 +14,13 @@ import type { Key } from "../../core/model/ring/key.ts";
 import { decodeVersion } from "../../core/protocol/cas-options.ts";
 import { assertReadable, assertWithinRate } from "../auth/authorized-backend.ts";
 import { WrongNodeKindError } from "../backend/gateway-backend.ts";
-import { casContents, NO_CONTENTS, recordContents } from "./key-contents.ts";
+import {
+  casContents,
+  MEMBERS_MAX,
+  NO_CONTENTS,
+  pageContents,
+  recordContents,
+} from "./key-contents.ts";
 import type { BucketsDocument, InspectedKey } from "./key-documents.ts";
 import { compareCopies } from "./replica-copies.ts";
 import {
@@ -22,9 +32,16 @@ import {
   READ_PARAMETERS,
 } from "./request-options.ts";
 import { jsonResponse, JSON_TYPE } from "./response.ts";
-import type { Route, RouteContext, RouteRequest } from "./route.ts";
+import type { Route, RouteContext, RouteParameter, RouteRequest } from "./route.ts";
 
 const ALL_PARTS = encodeQuery({ dataType: undefined, paths: undefined });
+
+const CURSOR: RouteParameter = {
+  name: "cursor",
+  in: "query",
+  valueType: "text",
+  description: "For a collection: the value of next in the previous response",
+};
 
 export const INSPECT_ROUTES: readonly Route[] = [
   {
@@ -43,7 +60,7 @@ export const INSPECT_ROUTES: readonly Route[] = [
     auth: "token",
     name: "inspectKey",
     description: "Reads a key of any type",
-    parameters: [...KEY_PARAMETERS, ...READ_PARAMETERS],
+    parameters: [...KEY_PARAMETERS, CURSOR, ...READ_PARAMETERS],
     responses: okResponse("The type, siblings or members, TTL and context of the key"),
     handle: async (request, ctx) => jsonResponse(await inspectKey(request, ctx)),
   },
@@ -86,7 +103,11 @@ async function listBuckets(ctx: RouteContext): Promise<BucketsDocument> {
 }
 
 async function inspectKey(request: RouteRequest, ctx: RouteContext): Promise<InspectedKey> {
-  const { mode: stated, options } = parseCallOptions(request);
+  const { cursor, ...others } = request.query;
+  const { mode: stated, options } = parseCallOptions({
+    query: others,
+    header: (name) => request.header(name),
+  });
   const { mode } = ctx.bucket(bucketParam(request), stated);
   const checked = checkOptions("get", options);
   const ref = { scope: ctx.scope, mode, key: fullKeyParam(request) };
@@ -102,8 +123,18 @@ async function inspectKey(request: RouteRequest, ctx: RouteContext): Promise<Ins
   }
   const query = { operation: "query", value: ALL_PARTS } as const;
   const read = await sendRequest(ref, query, checked, (done) => done);
-  const contents = recordContents(collectionRecord(read), NO_EXPIRY_CHECK, Infinity);
-  return { ...contents, context: new Context(read.context).toString() };
+  const context = new Context(read.context).toString();
+  const { dataType: shape = "text" } = summaryOf(read);
+  if (shape === "text") {
+    return { ...recordContents(collectionRecord(read), NO_EXPIRY_CHECK, Infinity), context };
+  }
+  const selector = { limit: MEMBERS_MAX, cursor: cursor as string | undefined };
+  const page = await new CollectionHandle({ ...ref, shape }).page(selector, checked);
+  return {
+    ...pageContents(page),
+    context,
+    ...(page.cursor !== undefined && { next: page.cursor }),
+  };
 }
 
 function fullKeyParam(request: RouteRequest): Key {

@@ -20,6 +20,22 @@ const EXPECTED: Readonly<Record<string, string>> = {
   safe_integer: "an integer",
 };
 
+/** A key or value: UTF-8 text, or base64. */
+export const BYTES: v.GenericSchema<unknown, Uint8Array> = v.pipe(
+  v.union(
+    [
+      v.pipe(v.string(), v.description("UTF-8 text")),
+      v.strictObject({ base64: v.pipe(v.string(), v.base64()) }),
+    ],
+    'a string or { "base64": "…" }',
+  ),
+  v.transform((input) =>
+    typeof input === "string"
+      ? new TextEncoder().encode(input)
+      : new Uint8Array(Buffer.from(input.base64, "base64")),
+  ),
+);
+
 export async function readJsonBody<Body>(
   request: RouteRequest,
   schema: v.GenericSchema<unknown, Body>,

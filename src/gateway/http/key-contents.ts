@@ -1,18 +1,24 @@
 /** Describes a stored record or `cas` value of any type as JSON, with bounded sizes. */
+import type { Part, PartsPage } from "../../client/api/collections/collection-handle.ts";
 import { bytesEqual } from "../../core/base/bytes.ts";
 import { binaryToBytes } from "../../core/base/utf8.ts";
 import type { CasValue } from "../../core/consensus/cas/cas-value.ts";
 import { formatActor } from "../../core/model/causality/actor.ts";
-import { parseNumber } from "../../core/model/causality/counter.ts";
 import { type CausalRecord, KEY_TTL } from "../../core/model/causality/record.ts";
 import { registerTime, registerValue, siblingsOf } from "../../core/model/causality/register.ts";
-import { type DataType, dataTypeOf, keyTypeOf } from "../../core/model/crdt/data-type.ts";
-import { effectiveExpiryOf, visibleParts } from "../../core/model/crdt/query.ts";
+import {
+  type DataType,
+  dataTypeOf,
+  hasMarker,
+  keyTypeOf,
+  TYPE_NAMES,
+} from "../../core/model/crdt/data-type.ts";
+import { effectiveExpiryOf, orderedParts } from "../../core/model/crdt/query.ts";
 import type { KeyContents, PartDocument, SiblingDocument, ValueDocument } from "./key-documents.ts";
 import { textOrBytes } from "./response.ts";
 
 export const PREVIEW_BYTES = 1_024;
-const MEMBERS_MAX = 100;
+export const MEMBERS_MAX = 100;
 
 export const NO_CONTENTS: KeyContents = {
   type: null,
@@ -32,7 +38,7 @@ export function recordContents(
   if (dataType === undefined) return NO_CONTENTS;
   const type = keyTypeOf(record, wallMs)!;
   const contents = { ...NO_CONTENTS, type, ttlMs: ttlUntil(effectiveExpiryOf(record, wallMs)) };
-  if (dataType !== "text") return { ...contents, ...membersOf(record, dataType, wallMs) };
+  if (dataType !== "text") return { ...contents, ...membersOf(record, dataType) };
   const siblings = siblingsOf(record, wallMs).map(({ value, writtenMs }): SiblingDocument => {
     if (type === "counter") return valueDocument(value, bytesMax);
     const dot = record.dots.find((each) => {
@@ -60,17 +66,30 @@ export function casContents({ version, value }: CasValue, bytesMax: number): Key
 function membersOf(
   record: CausalRecord,
   dataType: DataType,
-  wallMs: number,
-): Pick<KeyContents, "members" | "memberCount"> {
-  const parts = Array.from(visibleParts(record, dataType, wallMs), ([name, value]) => {
-    return { name, value, score: dataType === "sorted-set" ? (parseNumber(value) ?? 0) : 0 };
-  });
-  parts.sort((left, right) => left.score - right.score || (left.name < right.name ? -1 : 1));
-  const members = parts.slice(0, MEMBERS_MAX).map(({ name, value }): PartDocument => ({
+): Pick<KeyContents, "members" | "memberCount" | "hasChunks"> {
+  const parts = orderedParts(record, dataType);
+  const members = partDocuments(dataType, parts.slice(0, MEMBERS_MAX));
+  return { members, memberCount: parts.length, ...(hasMarker(record) && { hasChunks: true }) };
+}
+
+/** Describes a collection by one page of its members. */
+export function pageContents({ parts, summary }: PartsPage): KeyContents {
+  const { dataType, size, expiresAtMs } = summary;
+  if (dataType === undefined) return NO_CONTENTS;
+  return {
+    ...NO_CONTENTS,
+    type: TYPE_NAMES[dataType],
+    members: partDocuments(dataType, parts),
+    memberCount: size,
+    ttlMs: ttlUntil(expiresAtMs),
+  };
+}
+
+function partDocuments(dataType: DataType, parts: readonly Part[]): readonly PartDocument[] {
+  return parts.map(([name, value]) => ({
     ...(dataType !== "list" && { name: valueDocument(binaryToBytes(name), PREVIEW_BYTES) }),
     ...(dataType !== "set" && { value: valueDocument(value, PREVIEW_BYTES) }),
   }));
-  return { members, memberCount: parts.length };
 }
 
 function valueDocument(value: Uint8Array, bytesMax: number): ValueDocument {

@@ -45,6 +45,8 @@ export interface KeyContents {
   /** The first members of a collection, in the collection's order. */
   readonly members: readonly PartDocument[];
   readonly memberCount: number;
+  /** Set if this copy is only the key's own row, and the other members are in chunks. */
+  readonly hasChunks?: true;
   /** The time until the key expires, or null if it does not. */
   readonly ttlMs: number | null;
 }
@@ -53,6 +55,8 @@ export interface KeyContents {
 export interface InspectedKey extends KeyContents {
   /** The `Gramme-Context` for a write, or the entity tag without quotes in a `cas` bucket. */
   readonly context: string;
+  /** The `cursor` for the next members of a collection, if there are more. */
+  readonly next?: string;
 }
 
 /** An element of `replicas` in the response of `GET /v1/replicas/{bucket}/{key}`. */

@@ -136,7 +136,7 @@ export function keyParam(request: RouteRequest): UserKey {
 }
 
 /** Returns the bucket mode and the call options of a request. */
-export function parseCallOptions(request: RouteRequest): {
+export function parseCallOptions(request: Pick<RouteRequest, "query" | "header">): {
   mode: WireMode | undefined;
   options: CallOptions;
 } {

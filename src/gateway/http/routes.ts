@@ -2,6 +2,7 @@
 import { jsonResponse, JSON_TYPE } from "./response.ts";
 import { BATCH_ROUTE } from "./batch-route.ts";
 import { BUCKET_SETTINGS_ROUTES } from "./bucket-settings-routes.ts";
+import { COLLECTION_ROUTES } from "./collection-routes.ts";
 import { CONSOLE_ROUTES } from "./console-routes.ts";
 import { INSPECT_ROUTES } from "./inspect-routes.ts";
 import { KV_ROUTES } from "./kv-routes.ts";
@@ -17,6 +18,7 @@ export const ROUTES: readonly Route[] = [
   ...KV_ROUTES,
   SCAN_ROUTE,
   RANGE_ROUTE,
+  ...COLLECTION_ROUTES,
   ...INSPECT_ROUTES,
   ...BUCKET_SETTINGS_ROUTES,
   WATCH_ROUTE,

@@ -1,5 +1,5 @@
 /**
- * The two requests on which counters, maps and sets are built: a query of some parts of a key, and
+ * The two requests on which counters and collections are built: a query of some parts of a key, and
  * a mutation of them. A part is one field or member.
  */
 import { AssertionFailure } from "../../../core/base/assert.ts";
@@ -8,7 +8,13 @@ import { decodeRecord } from "../../../core/model/causality/record-codec.ts";
 import type { CausalRecord } from "../../../core/model/causality/record.ts";
 import { partPath, type DataType } from "../../../core/model/crdt/data-type.ts";
 import { type MutationStep, encodeMutation } from "../../../core/model/crdt/mutation.ts";
-import { encodeQuery, NO_EXPIRY_CHECK, visibleParts } from "../../../core/model/crdt/query.ts";
+import {
+  encodeQuery,
+  NO_EXPIRY_CHECK,
+  orderedParts,
+  visibleParts,
+} from "../../../core/model/crdt/query.ts";
+import type { PartRange, Selection } from "../../../core/model/crdt/selection.ts";
 import { impliedSummary, type KeySummary } from "../../../core/model/crdt/summary.ts";
 import type { OperationKind } from "../../../core/protocol/requests.ts";
 import {
@@ -21,9 +27,28 @@ import {
 } from "../../request/call-options.ts";
 import type { SuccessOutcome } from "../../request/call.ts";
 import { type KeyRef, sendRequest } from "../key-request.ts";
+import {
+  type CollectionPage,
+  encodeCursor,
+  ORDER_OPTIONS,
+  pageRangeOf,
+  rangeOf,
+  SCORE_OPTIONS,
+  type Selector,
+} from "./page-options.ts";
+import { rangeAfter, restOfRange } from "./range-pages.ts";
 
 export interface CollectionRef extends KeyRef {
-  readonly shape: DataType;
+  /** Undefined for a handle that only reads, and accepts any type. */
+  readonly shape: DataType | undefined;
+}
+
+/** A name as a binary string, and its value. */
+export type Part = readonly [name: string, value: Uint8Array];
+
+export interface PartsPage {
+  readonly parts: readonly Part[];
+  readonly summary: KeySummary;
 }
 
 export class CollectionHandle {
@@ -33,7 +58,7 @@ export class CollectionHandle {
     this.#ref = ref;
   }
 
-  /** Returns the names and values of the requested parts that exist, or of all parts. */
+  /** Returns the names and values of the requested parts that exist, or the value of a text. */
   async query(
     options: GetOptions | undefined,
     names?: readonly string[],
@@ -54,6 +79,75 @@ export class CollectionHandle {
     return this.#visible(await this.#send("mutate", encodeMutation({ dataType, steps }), checked));
   }
 
+  /** Like `mutate`, but returns the previous parts in order, and the previous summary. */
+  async change(
+    steps: readonly MutationStep[],
+    options: ChangeOptions | undefined,
+  ): Promise<PartsPage> {
+    const value = encodeMutation({ dataType: this.#ref.shape, steps });
+    const checked = checkOptions("mutate", options);
+    return sendRequest(this.#ref, { operation: "mutate", value }, checked, partsPageOf);
+  }
+
+  async select(select: Selection, options: GetOptions | undefined): Promise<PartsPage> {
+    const range = select.kind === "range" ? select.range : undefined;
+    const dataType = this.#ref.shape ?? (range?.by === "score" ? "sorted-set" : undefined);
+    const query = { operation: "query", value: encodeQuery({ dataType, select }) } as const;
+    const checked = checkOptions("get", options);
+    return sendRequest(this.#ref, query, checked, (done) => partsPageOf(done, range));
+  }
+
+  async size(options: GetOptions | undefined): Promise<number> {
+    return (await this.select({ kind: "summary" }, options)).summary.size;
+  }
+
+  async page(
+    selector: Selector,
+    options: GetOptions | undefined,
+  ): Promise<PartsPage & { readonly cursor: string | undefined }> {
+    const range = pageRangeOf(selector, this.#ref.shape);
+    const { parts, summary } = await this.select({ kind: "range", range }, options);
+    const last = parts.at(-1);
+    const hasMore = last !== undefined && parts.length < summary.count - (range.offset ?? 0);
+    const cursor = hasMore ? encodeCursor(rangeAfter(summary.dataType!, range, last)) : undefined;
+    return { parts, summary, cursor };
+  }
+
+  async pageOf<Item>(
+    selector: Selector,
+    options: GetOptions | undefined,
+    toItem: (part: Part) => Item,
+  ): Promise<CollectionPage<Item>> {
+    const { parts, summary, cursor } = await this.page(selector, options);
+    return { items: parts.map(toItem), size: summary.size, cursor };
+  }
+
+  /** Yields the selected parts, with one request for each page. */
+  async *scan<Item>(
+    selector: Selector,
+    options: GetOptions | undefined,
+    toItem: (part: Part) => Item,
+  ): AsyncGenerator<Item, undefined> {
+    const { shape } = this.#ref;
+    const names = shape === "sorted-set" ? [...ORDER_OPTIONS, ...SCORE_OPTIONS] : ORDER_OPTIONS;
+    let range: PartRange | undefined = rangeOf(selector, names);
+    while (range !== undefined) {
+      const page: PartsPage = await this.select({ kind: "range", range }, options);
+      for (const part of page.parts) yield toItem(part);
+      range = restOfRange(range, page.parts, page.summary);
+    }
+  }
+
+  async collect<Item>(
+    selector: Selector,
+    options: GetOptions | undefined,
+    toItem: (part: Part) => Item,
+  ): Promise<Item[]> {
+    const items: Item[] = [];
+    for await (const item of this.scan(selector, options, toItem)) items.push(item);
+    return items;
+  }
+
   /** Sets the collection's TTL, or removes it if undefined. It has no effect on a missing key. */
   async expire(ttlMs: number | undefined, options: ChangeOptions | undefined): Promise<void> {
     await this.mutate([expiryStep(ttlMs ?? Infinity)], options);
@@ -61,12 +155,12 @@ export class CollectionHandle {
 
   path(name: string): string {
     if (typeof name !== "string") throw invalidOption("a member or field name", "a string", name);
-    return partPath(this.#ref.shape, toBinary(name));
+    return partPath(this.#ref.shape!, toBinary(name));
   }
 
   #visible(record: CausalRecord): ReadonlyMap<string, Uint8Array> {
     const visible = new Map<string, Uint8Array>();
-    for (const [name, value] of visibleParts(record, this.#ref.shape, NO_EXPIRY_CHECK)) {
+    for (const [name, value] of visibleParts(record, this.#ref.shape!, NO_EXPIRY_CHECK)) {
       visible.set(fromBinary(name), value);
     }
     return visible;
@@ -92,6 +186,14 @@ export function requestParts(
   options: AnyOptions,
 ): Promise<CausalRecord> {
   return sendRequest(ref, { operation, value }, options, collectionRecord);
+}
+
+/** Returns the parts of a response in the order of the range, or else in ascending order. */
+export function partsPageOf(done: SuccessOutcome, range?: PartRange): PartsPage {
+  const summary = summaryOf(done);
+  const { dataType } = summary;
+  const parts = dataType === undefined ? [] : orderedParts(collectionRecord(done), dataType, range);
+  return { parts, summary };
 }
 
 /** Returns the facts about the whole key that a response to a query or a mutation carries. */

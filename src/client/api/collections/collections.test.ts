@@ -3,12 +3,13 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
 import { createEntry } from "../../../core/model/causality/context.ts";
-import { encodeRecord } from "../../../core/model/causality/record-codec.ts";
+import { decodeRecord, encodeRecord } from "../../../core/model/causality/record-codec.ts";
 import { KEY_TTL, CausalRecord, REGISTER } from "../../../core/model/causality/record.ts";
 import { ttlPayload } from "../../../core/model/causality/register.ts";
 import { decodeMutation } from "../../../core/model/crdt/mutation.ts";
 import type { StoredOutcome } from "../../../core/protocol/outcomes.ts";
 import { open } from "../../../index.ts";
+import { impliedSummary } from "../../../core/model/crdt/summary.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
 import { ScriptedBackend, STORED } from "../../request/scripted-backend.test.ts";
 import { Store } from "../store.ts";
@@ -66,6 +67,76 @@ test("set, map, sorted set: parts are added and removed independently", async ()
   assert.equal(await points.score("nobody"), undefined);
 });
 
+test("list: behaves like an array at both ends, and trims like slice", async () => {
+  await using db = await open({ memory: true });
+  const list = db.list("list");
+  assert.deepEqual(
+    [await list.pop(), await list.at(0), await list.size()],
+    [undefined, undefined, 0],
+  );
+  assert.deepEqual([await list.push("b"), await list.unshift("a")], [1, 2]);
+  assert.equal(await list.pushAll(["c", ["d"]]), 4);
+  assert.deepEqual(
+    [await list.at(1), await list.at(-1), await list.at(-5)],
+    ["b", ["d"], undefined],
+  );
+  assert.deepEqual([await list.shift(), await list.pop()], ["a", ["d"]]);
+  assert.deepEqual(await list.values({ reverse: true }), ["c", "b"]);
+
+  const numbers = Array.from({ length: 100 }, (_, n) => n);
+  for (const [start, end] of [[-3], [0, 3], [40, -40], [-500, 500], [60, 50], [0, 0]]) {
+    await db.delete("list");
+    await list.pushAll(numbers);
+    await list.trim(start!, end);
+    assert.deepEqual(await list.values(), numbers.slice(start, end));
+  }
+});
+
+test("collections: ranks, ranges and pages of a set that spans many responses", async () => {
+  await using db = await open({ memory: true });
+  const board = db.sortedSet("board");
+  const all = Array.from({ length: 700 }, (_, n): [string, number] => [`m${1000 + n}`, n >> 2]);
+  for (const [member, score] of all) await board.set(member, score);
+  assert.deepEqual(await board.entries(), all);
+  assert.deepEqual(
+    await board.entries({ reverse: true, offset: 5, limit: 600 }),
+    all.toReversed().slice(5, 605),
+  );
+  assert.deepEqual(await board.entries({ min: 10, max: 99 }), all.slice(40, 400));
+  assert.deepEqual([await board.size(), await board.count({ max: 1 })], [700, 8]);
+  assert.deepEqual(
+    [
+      await board.rank("m1005"),
+      await board.rank("m1005", { reverse: true }),
+      await board.rank("x"),
+    ],
+    [5, 694, undefined],
+  );
+
+  const first = await board.page({ reverse: true, min: 173, limit: 5 });
+  await board.delete(first.items.at(-1)![0]);
+  const { cursor } = first;
+  assert.deepEqual(await board.page({ reverse: true, min: 173, cursor }), {
+    items: all.slice(692, 695).reverse(),
+    size: 699,
+    cursor: undefined,
+  });
+  for (const selector of [{ cursor }, { reverse: true, cursor }, { cursor: "x" }, { limit: -1 }]) {
+    await assert.rejects(board.page(selector), { code: "INVALID_ARGUMENT" });
+  }
+  assert.equal(await board.deleteRange({ reverse: true, offset: 2 }), 697);
+  assert.deepEqual(await board.entries(), all.slice(-2));
+
+  const members = all.map(([member]) => member);
+  await db.set("set").add(members);
+  assert.deepEqual([...(await db.set("set").members())], members);
+  const found = await db.collection("set").find("m1300");
+  assert.deepEqual([found.type, found.size, found.rank], ["set", 700, 300]);
+  await db.put("text", "a");
+  await assert.rejects(db.collection("text").page(), { code: "WRONG_TYPE" });
+  await assert.rejects(db.collection("set").page({ min: 1 }), { code: "WRONG_TYPE" });
+});
+
 test("collections: expiry follows the node's clock, not the client's", async () => {
   const actor = { high: 1, low: 1, epoch: 1 };
   const value = { ...actor, n: 1, kind: REGISTER, path: "ma", payload: new Uint8Array(8) };
@@ -75,6 +146,7 @@ test("collections: expiry follows the node's clock, not the client's", async () 
   const backend = new ScriptedBackend(() => ({
     kind: "parts",
     parts,
+    summary: { ...impliedSummary(decodeRecord(parts)!), count: 1 },
     context: EMPTY_BYTES,
     receipt,
   }));

@@ -1,9 +1,11 @@
 /** The client API of replicated maps, which correspond to Redis hashes. */
+import { fromBinary } from "../../../core/base/utf8.ts";
 import { parseNumber } from "../../../core/model/causality/counter.ts";
 import type { ChangeOptions, GetOptions } from "../../request/call-options.ts";
 import type { Codec } from "../../request/codec.ts";
 import { decodeWith, encodeWith } from "../../request/codec.ts";
-import type { CollectionHandle } from "./collection-handle.ts";
+import type { CollectionHandle, Part } from "./collection-handle.ts";
+import type { CollectionPage, OrderOptions, PageOptions } from "./page-options.ts";
 
 /**
  * A map from string fields to values. Each field is written independently, so concurrent writes to
@@ -55,14 +57,37 @@ export class FieldMap<V> {
 
   /** Returns all fields and their values. */
   async entries(options?: GetOptions): Promise<Map<string, V>> {
-    const visible = await this.#collection.query(options);
-    return new Map(
-      [...visible].map(([field, value]) => [field, decodeWith(this.#codec, value, field)]),
-    );
+    return new Map(await this.#collection.collect({}, options, (part) => this.#entry(part)));
+  }
+
+  /** Returns the number of fields, which is 0 if the key does not exist. */
+  size(options?: GetOptions): Promise<number> {
+    return this.#collection.size(options);
+  }
+
+  /** Iterates over the selected fields in order, and reads them a page at a time. */
+  scan(
+    order: OrderOptions = {},
+    options?: GetOptions,
+  ): AsyncGenerator<[field: string, value: V], undefined> {
+    return this.#collection.scan(order, options, (part) => this.#entry(part));
+  }
+
+  /** Returns one page of fields, and a cursor for the next one. */
+  page(
+    selector: PageOptions = {},
+    options?: GetOptions,
+  ): Promise<CollectionPage<[field: string, value: V]>> {
+    return this.#collection.pageOf(selector, options, (part) => this.#entry(part));
   }
 
   /** Expires the whole map after `ttlMs` milliseconds. Without `ttlMs`, it removes the expiry. */
   expire(ttlMs?: number, options?: ChangeOptions): Promise<void> {
     return this.#collection.expire(ttlMs, options);
+  }
+
+  #entry([name, value]: Part): [field: string, value: V] {
+    const field = fromBinary(name);
+    return [field, decodeWith(this.#codec, value, field)];
   }
 }

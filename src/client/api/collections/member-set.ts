@@ -1,7 +1,9 @@
 /** The client API of replicated sets. */
 import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
+import { fromBinary } from "../../../core/base/utf8.ts";
 import type { ChangeOptions, GetOptions } from "../../request/call-options.ts";
-import type { CollectionHandle } from "./collection-handle.ts";
+import type { CollectionHandle, Part } from "./collection-handle.ts";
+import type { CollectionPage, OrderOptions, PageOptions } from "./page-options.ts";
 
 /**
  * A set of strings. If a member is added and deleted concurrently, the add wins. Get one from
@@ -46,13 +48,32 @@ export class MemberSet {
 
   /** Returns all members. The result is empty if the key does not exist. */
   async members(options?: GetOptions): Promise<Set<string>> {
-    return new Set((await this.#collection.query(options)).keys());
+    return new Set(await this.#collection.collect({}, options, memberOf));
+  }
+
+  /** Returns the number of members, which is 0 if the key does not exist. */
+  size(options?: GetOptions): Promise<number> {
+    return this.#collection.size(options);
+  }
+
+  /** Iterates over the selected members in order, and reads them a page at a time. */
+  scan(order: OrderOptions = {}, options?: GetOptions): AsyncGenerator<string, undefined> {
+    return this.#collection.scan(order, options, memberOf);
+  }
+
+  /** Returns one page of members, and a cursor for the next one. */
+  page(selector: PageOptions = {}, options?: GetOptions): Promise<CollectionPage<string>> {
+    return this.#collection.pageOf(selector, options, memberOf);
   }
 
   /** Expires the whole set after `ttlMs` milliseconds. Without `ttlMs`, it removes the expiry. */
   expire(ttlMs?: number, options?: ChangeOptions): Promise<void> {
     return this.#collection.expire(ttlMs, options);
   }
+}
+
+function memberOf([name]: Part): string {
+  return fromBinary(name);
 }
 
 function uniqueMembers(members: string | readonly string[]): readonly string[] {

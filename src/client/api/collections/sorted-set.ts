@@ -1,29 +1,22 @@
-/** The client API of replicated sorted sets. Members are stored unordered and sorted here. */
-import { encodeNumber, parseNumber } from "../../../core/model/causality/counter.ts";
-import {
-  type ChangeOptions,
-  checkNames,
-  type GetOptions,
-  invalidOption,
-} from "../../request/call-options.ts";
+/** The client API of replicated sorted sets. */
+import { fromBinary } from "../../../core/base/utf8.ts";
+import { encodeNumber } from "../../../core/model/causality/counter.ts";
+import { partName } from "../../../core/model/crdt/data-type.ts";
+import { scoreOf } from "../../../core/model/crdt/score.ts";
+import type { ChangeOptions, GetOptions } from "../../request/call-options.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
-import type { CollectionHandle } from "./collection-handle.ts";
+import type { CollectionHandle, Part } from "./collection-handle.ts";
+import {
+  type CollectionPage,
+  ORDER_OPTIONS,
+  type OrderOptions,
+  type PageOptions,
+  rangeOf,
+  SCORE_OPTIONS,
+  type ScoreRange,
+} from "./page-options.ts";
 
-/** Selects the order and number of results of {@link SortedSet.entries}. */
-export interface OrderOptions {
-  /** Returns the highest scores first. The default is false. */
-  readonly reverse?: boolean;
-  /** The number of entries to skip. The default is 0. */
-  readonly offset?: number;
-  /** The maximum number of entries to return. The default is all. */
-  readonly limit?: number;
-}
-
-const ORDER_OPTIONS: ReadonlySet<string> = new Set<keyof OrderOptions>([
-  "reverse",
-  "offset",
-  "limit",
-]);
+type Entry = [member: string, score: number];
 
 /**
  * A set of strings ordered by score, such as a leaderboard. Of concurrently set scores the newest
@@ -57,13 +50,13 @@ export class SortedSet {
     const path = this.#collection.path(member);
     const step = { kind: "add", path, amount, isInteger: false } as const;
     const [before] = (await this.#collection.mutate([step], options)).values();
-    return (before === undefined ? 0 : decodeScore(before)) + amount;
+    return (before === undefined ? 0 : scoreOf(before)) + amount;
   }
 
   /** Returns a member's score, or undefined if it is not a member. */
   async score(member: string, options?: GetOptions): Promise<number | undefined> {
     const [value] = (await this.#collection.query(options, [member])).values();
-    return value === undefined ? undefined : decodeScore(value);
+    return value === undefined ? undefined : scoreOf(value);
   }
 
   /** Deletes a member and returns whether it existed. */
@@ -72,26 +65,59 @@ export class SortedSet {
     return (await this.#collection.mutate([step], options)).size > 0;
   }
 
+  /** Deletes the members that `entries` would return for a selection, and returns their number. */
+  async deleteRange(order: OrderOptions & ScoreRange, options?: ChangeOptions): Promise<number> {
+    const range = rangeOf(order, [...ORDER_OPTIONS, ...SCORE_OPTIONS]);
+    return (await this.#collection.change([{ kind: "remove-range", range }], options)).summary
+      .count;
+  }
+
   /**
-   * Returns members and scores, lowest score first, with ties ordered by member. It reads the whole
-   * set, even with a `limit`.
+   * Returns the number of members before this one, or undefined if it is not a member. With
+   * `reverse`, the highest score has rank 0.
    */
-  async entries(
-    order: OrderOptions = {},
+  async rank(
+    member: string,
+    order: Pick<OrderOptions, "reverse"> = {},
     options?: GetOptions,
-  ): Promise<[member: string, score: number][]> {
-    checkOrder(order);
-    const { reverse = false, offset = 0, limit = Infinity } = order;
-    const visible = await this.#collection.query(options);
-    const entries = [...visible].map(([member, value]): [string, number] => [
-      member,
-      decodeScore(value),
-    ]);
-    entries.sort(([memberA, scoreA], [memberB, scoreB]) => {
-      return scoreA - scoreB || (memberA < memberB ? -1 : 1);
-    });
-    if (reverse) entries.reverse();
-    return entries.slice(offset, offset + limit);
+  ): Promise<number | undefined> {
+    const { reverse } = rangeOf(order, ["reverse"]);
+    const name = partName(this.#collection.path(member));
+    const { rank, size } = (await this.#collection.select({ kind: "rank", name }, options)).summary;
+    if (rank < 0) return undefined;
+    return reverse === true ? size - 1 - rank : rank;
+  }
+
+  /** Returns the number of members whose score is in a range. */
+  async count(scores: ScoreRange, options?: GetOptions): Promise<number> {
+    const range = { ...rangeOf(scores, SCORE_OPTIONS), limit: 0 };
+    return (await this.#collection.select({ kind: "range", range }, options)).summary.count;
+  }
+
+  /** Returns the selected members and scores, lowest score first, with ties ordered by member. */
+  entries(order: OrderOptions & ScoreRange = {}, options?: GetOptions): Promise<Entry[]> {
+    return this.#collection.collect(order, options, entryOf);
+  }
+
+  /** Returns the number of members, which is 0 if the key does not exist. */
+  size(options?: GetOptions): Promise<number> {
+    return this.#collection.size(options);
+  }
+
+  /** Iterates over the selected members in order, and reads them a page at a time. */
+  scan(
+    order: OrderOptions & ScoreRange = {},
+    options?: GetOptions,
+  ): AsyncGenerator<Entry, undefined> {
+    return this.#collection.scan(order, options, entryOf);
+  }
+
+  /** Returns one page of members, and a cursor for the next one. */
+  page(
+    selector: PageOptions & ScoreRange = {},
+    options?: GetOptions,
+  ): Promise<CollectionPage<Entry>> {
+    return this.#collection.pageOf(selector, options, entryOf);
   }
 
   /** Expires the whole set after `ttlMs` milliseconds. Without `ttlMs`, it removes the expiry. */
@@ -100,17 +126,6 @@ export class SortedSet {
   }
 }
 
-function checkOrder(order: OrderOptions): void {
-  checkNames("the order of entries", order, ORDER_OPTIONS);
-  const { reverse = false, offset = 0, limit = 0 } = order;
-  if (typeof reverse !== "boolean") throw invalidOption("reverse", "true or false", reverse);
-  for (const [name, count] of Object.entries({ offset, limit })) {
-    if (!Number.isInteger(count) || count < 0) {
-      throw invalidOption(name, "an integer from 0", count);
-    }
-  }
-}
-
-function decodeScore(value: Uint8Array): number {
-  return parseNumber(value) ?? 0;
+function entryOf([name, value]: Part): Entry {
+  return [fromBinary(name), scoreOf(value)];
 }

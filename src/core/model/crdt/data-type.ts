@@ -25,7 +25,7 @@ export type DataType = (typeof DATA_TYPES)[number];
 /** The types as the API names them. A counter is a text with increments. */
 export type KeyType = "value" | "counter" | "map" | "set" | "sorted-set" | "list";
 
-const TYPE_NAMES: Readonly<Record<DataType, KeyType>> = {
+export const TYPE_NAMES: Readonly<Record<DataType, KeyType>> = {
   text: "value",
   hash: "map",
   set: "set",

@@ -1,0 +1,72 @@
+/** The client API for reading a collection whose type is not known, as tools and gateways do. */
+import { binaryToBytes, bytesToBinary, toBinary } from "../../../core/base/utf8.ts";
+import { type DataType, TYPE_NAMES } from "../../../core/model/crdt/data-type.ts";
+import { scoreOf } from "../../../core/model/crdt/score.ts";
+import { type GetOptions, invalidOption } from "../../request/call-options.ts";
+import { GrammeError } from "../../request/gramme-error.ts";
+import type { CollectionHandle, Part } from "./collection-handle.ts";
+import type { CollectionPage, PageOptions, ScoreRange } from "./page-options.ts";
+
+export type CollectionType = "map" | "set" | "sorted-set" | "list";
+
+/** A member of a collection. A field is present only for the types that have it. */
+export interface Member {
+  /** The field of a map, or the member of a set or sorted set. */
+  readonly name?: Uint8Array;
+  /** The encoded value of a map's field or a list's element. */
+  readonly value?: Uint8Array;
+  /** The score in a sorted set. */
+  readonly score?: number;
+}
+
+export interface MemberPage extends CollectionPage<Member> {
+  /** Undefined if the key does not exist. */
+  readonly type: CollectionType | undefined;
+  /** The rank of the member that `find` found, counted from 0. */
+  readonly rank?: number;
+}
+
+/** Reads a set, map, sorted set or list as bytes. Get one from {@link Bucket.collection}. */
+export class CollectionReader {
+  readonly #collection: CollectionHandle;
+
+  constructor(collection: CollectionHandle) {
+    this.#collection = collection;
+  }
+
+  /** Returns one page of members in the collection's order. Only a sorted set has scores. */
+  async page(selector: PageOptions & ScoreRange = {}, options?: GetOptions): Promise<MemberPage> {
+    const { parts, summary, cursor } = await this.#collection.page(selector, options);
+    return { ...memberPage(summary.dataType, parts), size: summary.size, cursor };
+  }
+
+  /** Returns a page with only the named member and its rank, or an empty page if it is missing. */
+  async find(name: string | Uint8Array, options?: GetOptions): Promise<MemberPage> {
+    if (typeof name !== "string" && !(name instanceof Uint8Array)) {
+      throw invalidOption("a member or field name", "a string or a Uint8Array", name);
+    }
+    const binary = typeof name === "string" ? toBinary(name) : bytesToBinary(name);
+    const { parts, summary } = await this.#collection.select(
+      { kind: "rank", name: binary },
+      options,
+    );
+    const { dataType, size, rank } = summary;
+    return { ...memberPage(dataType, parts), size, cursor: undefined, ...(rank >= 0 && { rank }) };
+  }
+}
+
+function memberPage(
+  dataType: DataType | undefined,
+  parts: readonly Part[],
+): Pick<MemberPage, "type" | "items"> {
+  if (dataType === "text") {
+    throw new GrammeError("WRONG_TYPE", "the key holds a value or a counter, not a collection");
+  }
+  const items = parts.map(([binary, value]): Member => {
+    if (dataType === "list") return { value };
+    const name = binaryToBytes(binary);
+    if (dataType === "sorted-set") return { name, score: scoreOf(value) };
+    return dataType === "set" ? { name } : { name, value };
+  });
+  return { type: dataType && (TYPE_NAMES[dataType] as CollectionType), items };
+}

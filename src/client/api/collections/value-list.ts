@@ -1,0 +1,134 @@
+/** The client API of replicated lists. */
+import type { MutationStep } from "../../../core/model/crdt/mutation.ts";
+import type { PartRange } from "../../../core/model/crdt/selection.ts";
+import { type ChangeOptions, type GetOptions, invalidOption } from "../../request/call-options.ts";
+import { type Codec, decodeWith, encodeWith } from "../../request/codec.ts";
+import type { CollectionHandle, Part } from "./collection-handle.ts";
+import type { CollectionPage, OrderOptions, PageOptions } from "./page-options.ts";
+
+/** Names the value in the errors of a codec. */
+const ELEMENT = "list element";
+
+/**
+ * A list of values, such as a queue or a feed. Concurrent pushes all take effect, in the same order
+ * on every replica. Get one from {@link Bucket.list}.
+ *
+ * @example
+ * ```ts
+ * await db.list("jobs").push("resize"); // 1
+ * await db.list("jobs").shift(); // "resize"
+ * ```
+ */
+export class ValueList<V> {
+  readonly #collection: CollectionHandle;
+  readonly #codec: Codec<V>;
+
+  constructor(collection: CollectionHandle, codec: Codec<V>) {
+    this.#collection = collection;
+    this.#codec = codec;
+  }
+
+  /** Appends a value and returns the new size. */
+  push(value: V, options?: ChangeOptions): Promise<number> {
+    return this.#push("last", [value], options);
+  }
+
+  /** Appends several values in one write and returns the new size. */
+  async pushAll(values: readonly V[], options?: ChangeOptions): Promise<number> {
+    if (!Array.isArray(values)) throw invalidOption("values", "an array", values);
+    return this.#push("last", values, options);
+  }
+
+  /** Prepends a value and returns the new size. */
+  unshift(value: V, options?: ChangeOptions): Promise<number> {
+    return this.#push("first", [value], options);
+  }
+
+  /**
+   * Removes and returns the last value, or undefined if the list is empty. During a network
+   * partition or a failover, two callers may get the same value.
+   */
+  pop(options?: ChangeOptions): Promise<V | undefined> {
+    return this.#take(-1, options);
+  }
+
+  /** Like {@link ValueList.pop}, for the first value. */
+  shift(options?: ChangeOptions): Promise<V | undefined> {
+    return this.#take(0, options);
+  }
+
+  /** Returns the value at an index. A negative index counts from the end. */
+  async at(index: number, options?: GetOptions): Promise<V | undefined> {
+    checkIndex("index", index);
+    const select = { kind: "range", range: ranks(index, index) } as const;
+    const [part] = (await this.#collection.select(select, options)).parts;
+    return part && this.#decode(part);
+  }
+
+  /**
+   * Keeps only the values that `Array.prototype.slice(start, end)` would return. `trim(-100)` keeps
+   * the last 100.
+   */
+  async trim(start: number, end?: number, options?: ChangeOptions): Promise<void> {
+    checkIndex("start", start);
+    if (end !== undefined) checkIndex("end", end);
+    const steps: MutationStep[] = [];
+    if (start !== 0) steps.push({ kind: "remove-range", range: ranks(0, start - 1) });
+    if (end !== undefined) steps.push({ kind: "remove-range", range: ranks(end, -1) });
+    await this.#collection.change(steps, options);
+  }
+
+  /** Returns the number of values, which is 0 if the key does not exist. */
+  size(options?: GetOptions): Promise<number> {
+    return this.#collection.size(options);
+  }
+
+  /** Returns the selected values in order, or all of them. */
+  values(order: OrderOptions = {}, options?: GetOptions): Promise<V[]> {
+    return this.#collection.collect(order, options, (part) => this.#decode(part));
+  }
+
+  /** Iterates over the selected values, and reads them a page at a time. */
+  scan(order: OrderOptions = {}, options?: GetOptions): AsyncGenerator<V, undefined> {
+    return this.#collection.scan(order, options, (part) => this.#decode(part));
+  }
+
+  /** Returns one page of values, and a cursor for the next one. */
+  page(selector: PageOptions = {}, options?: GetOptions): Promise<CollectionPage<V>> {
+    return this.#collection.pageOf(selector, options, (part) => this.#decode(part));
+  }
+
+  /** Expires the whole list after `ttlMs` milliseconds. Without `ttlMs`, it removes the expiry. */
+  expire(ttlMs?: number, options?: ChangeOptions): Promise<void> {
+    return this.#collection.expire(ttlMs, options);
+  }
+
+  async #push(
+    end: "first" | "last",
+    values: readonly V[],
+    options: ChangeOptions | undefined,
+  ): Promise<number> {
+    const steps = values.map((value): MutationStep => {
+      return { kind: "push", end, value: encodeWith(this.#codec, value, ELEMENT) };
+    });
+    return (await this.#collection.change(steps, options)).summary.size + steps.length;
+  }
+
+  async #take(index: number, options: ChangeOptions | undefined): Promise<V | undefined> {
+    const select = { kind: "range", range: ranks(index, index) } as const;
+    const [part] = (await this.#collection.change([{ kind: "pop", select }], options)).parts;
+    return part && this.#decode(part);
+  }
+
+  #decode([, value]: Part): V {
+    return decodeWith(this.#codec, value, ELEMENT);
+  }
+}
+
+function ranks(start: number, stop: number): PartRange {
+  return { by: "rank", start, stop };
+}
+
+function checkIndex(name: string, index: number): void {
+  if (!Number.isSafeInteger(index)) throw invalidOption(name, "an integer", index);
+}
