@@ -55,7 +55,9 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "base",
   ],
   "src/core/cluster": ["membership rebalance identity"],
-  "src/core/replication": ["coordinator replica handoff anti-entropy tombstone-gc admission"],
+  "src/core/replication": [
+    "coordinator replica handoff anti-entropy tombstone-gc size-limit admission",
+  ],
   "src/core/consensus": ["cas", "paxos"],
   "src/core/model": ["ring crdt", "causality"],
 };

@@ -106,6 +106,11 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
     ["nodes[].storage.quarantined"],
   ],
   [
+    "server/telemetry/node-metrics",
+    "metrics: every metric is exported and changes with its input",
+    ["nodes[].buckets"],
+  ],
+  [
     "test/scenarios/gc-backlog",
     "gc backlog: the status shows the backlog, the reason for waiting and the rate",
     [

@@ -59,6 +59,19 @@ test("cli: sim --elastic transfers partitions between members", async () => {
   assert.match(stdout, /partition-received/);
 });
 
+test("cli: sim --cache evicts keys", async () => {
+  const { code, stdout, stderr } = await gramme([
+    "sim",
+    "--cache",
+    "--seed",
+    "1",
+    "--trace",
+    ...QUICK,
+  ]);
+  assert.equal(code, 0, stderr);
+  assert.match(stdout, /key-evicted/);
+});
+
 test("cli: sim detects, names and shrinks an injected bug", async () => {
   const args = ["sim", "--inject-bug", "newest-only", "--seeds", "1..2", "--shrink", ...QUICK];
   const { code, stdout, stderr } = await gramme(args, { withinMs: 120_000 });

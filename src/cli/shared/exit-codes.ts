@@ -66,6 +66,7 @@ export function exitCodeOf(code: ErrorCode): ExitCode {
     case "CONFLICT":
       return EXIT.conflict;
     case "OUT_OF_MEMORY":
+    case "BUCKET_FULL":
     case "QUORUM_NOT_MET":
     case "OVERLOADED":
     case "NOT_OWNER":

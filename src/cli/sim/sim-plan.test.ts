@@ -7,6 +7,7 @@ const AS_DRAWN: SimPlan = {
   full: false,
   elastic: false,
   cas: false,
+  cache: false,
   nodes: undefined,
   durationMs: undefined,
   injected: undefined,

@@ -6,6 +6,7 @@
 import { differencesBetween } from "../../sim/runner/determinism.ts";
 import { INJECTED_BUGS } from "../../sim/mutations/index.ts";
 import { runSeed, type Finding, type RunHooks, type RunResult } from "../../sim/runner/run.ts";
+import { withCache } from "../../sim/runner/cache-run.ts";
 import { withRegisters } from "../../sim/runner/cas-run.ts";
 import { drawElasticRun } from "../../sim/runner/elastic-run.ts";
 import { drawFullRun } from "../../sim/runner/full-run.ts";
@@ -21,6 +22,8 @@ export interface SimPlan {
   readonly cas: boolean;
   /** Uses tuple keys and ranges (`ordered-run.ts`). */
   readonly ordered?: boolean;
+  /** Gives every bucket a size limit with eviction (`cache-run.ts`). */
+  readonly cache: boolean;
   readonly nodes: number | undefined;
   readonly durationMs: number | undefined;
   readonly injected: string | undefined;
@@ -30,13 +33,14 @@ export interface SimPlan {
 
 export function optionsOf(
   seed: number,
-  { full, elastic, cas, ordered, nodes, durationMs, injected }: SimPlan,
+  { full, elastic, cas, cache, ordered, nodes, durationMs, injected }: SimPlan,
 ): RunOptions {
   const draw = elastic ? drawElasticRun : full ? drawFullRun : drawRun;
   const base = ordered === true ? withOrderedKeys(draw(seed)) : draw(seed);
   const drawn = cas ? withRegisters(base) : base;
   const faults = injected === undefined ? undefined : INJECTED_BUGS.get(injected)?.provoke;
-  let options = faults === undefined ? drawn : faults(drawn);
+  let options = cache ? withCache(drawn) : drawn;
+  if (faults !== undefined) options = faults(options);
   if (nodes !== undefined) options = withNodes(options, nodes);
   if (durationMs === undefined) return options;
   return { ...options, safetyMs: durationMs };

@@ -7,6 +7,7 @@
  *     --elastic            like --full, while members join, leave and are replaced
  *     --ordered            use tuple keys and ranges; combines with any of the above
  *     --cas                use only `cas` buckets; combines with any of the above
+ *     --cache              give every bucket a size limit with eviction
  *     --shrink             minimize the first failing run
  *     --inject-bug <name>  inject a known bug that the checkers must find
  *
@@ -38,6 +39,7 @@ interface SimFlags {
   readonly elastic?: true;
   readonly cas?: true;
   readonly ordered?: true;
+  readonly cache?: true;
   readonly nodes?: number;
   readonly duration?: number;
   readonly injectBug?: string;
@@ -77,6 +79,12 @@ export function defineSim(command: Command): void {
     .option("--elastic", "like --full, while members join, leave and are replaced")
     .addOption(new Option("--ordered", "use tuple keys and check ranges").conflicts("cas"))
     .option("--cas", "use only cas buckets and check linearizability")
+    .addOption(
+      new Option("--cache", "limit the size of buckets and check eviction").conflicts([
+        "cas",
+        "ordered",
+      ]),
+    )
     .option("--nodes <count>", "cluster size (default: chosen by the seed)", integerIn(2, 100))
     .addOption(
       durationOption(
@@ -120,6 +128,7 @@ async function simulate(flags: SimFlags): Promise<void> {
     elastic: flags.elastic === true,
     cas: flags.cas === true,
     ordered: flags.ordered === true,
+    cache: flags.cache === true,
     nodes: flags.nodes,
     durationMs: flags.duration,
     injected: flags.injectBug,
@@ -196,12 +205,13 @@ function shrinkFailure(failed: RunResult, plan: SimPlan): RunResult | undefined 
 }
 
 function replayCommand(plan: SimPlan): string {
-  const { full, elastic, cas, nodes, durationMs, injected } = plan;
+  const { full, elastic, cas, cache, nodes, durationMs, injected } = plan;
   const args = ["gramme sim"];
   if (full) args.push("--full");
   if (elastic) args.push("--elastic");
   if (plan.ordered === true) args.push("--ordered");
   if (cas) args.push("--cas");
+  if (cache) args.push("--cache");
   if (nodes !== undefined) args.push(`--nodes ${nodes}`);
   if (durationMs !== undefined) args.push(`--duration ${durationMs / 1_000}s`);
   if (injected !== undefined) args.push(`--inject-bug ${injected}`);

@@ -143,6 +143,7 @@ const HINTS: { readonly [Code in ErrorCode]: string } = {
   WRONG_TYPE: "Use the operations for the key's type, or delete the key first",
   OUT_OF_MEMORY: "Delete keys, raise --max-memory, or add nodes",
   MODE_MISMATCH: "Omit the mode to use the declared one (see gramme bucket show)",
+  BUCKET_FULL: "Delete keys, or raise the limit with gramme bucket set",
   NOT_A_NUMBER: "Add only to a key or field that is missing or holds a number",
   FORBIDDEN: "Use a token that permits this operation (see gramme tokens)",
   ABORTED: "A write that was already sent may still be stored, so read the key to check",

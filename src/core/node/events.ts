@@ -3,6 +3,7 @@ import type { MembershipEvent } from "../cluster/membership/events.ts";
 import type { LayoutEvent } from "../cluster/rebalance/events.ts";
 import type { ReplicationEvent } from "../protocol/events.ts";
 import type { AntiEntropyEvent } from "../replication/anti-entropy/events.ts";
+import type { KeyEvicted } from "../replication/size-limit/events.ts";
 import type { GcEvent } from "../replication/tombstone-gc/events.ts";
 
 /** An event from a node's deterministic core. Use its `kind` field to narrow the type. */
@@ -10,5 +11,6 @@ export type CoreEvent =
   | MembershipEvent
   | AntiEntropyEvent
   | GcEvent
+  | KeyEvicted
   | LayoutEvent
   | ReplicationEvent;

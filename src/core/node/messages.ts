@@ -8,6 +8,7 @@ import type {
 import type { CasEnvelope } from "../consensus/cas/messages.ts";
 import type { ReplicationMessage } from "../protocol/messages.ts";
 import type { AntiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
+import type { SizeLimitEnvelope } from "../replication/size-limit/messages.ts";
 import type { GcEnvelope } from "../replication/tombstone-gc/messages.ts";
 
 export type Message =
@@ -15,6 +16,7 @@ export type Message =
   | MembershipEnvelope
   | AntiEntropyEnvelope
   | GcEnvelope
+  | SizeLimitEnvelope
   | RebalanceEnvelope
   | CasEnvelope
   | LayoutRequest

@@ -44,12 +44,14 @@ import { Coordinator } from "../replication/coordinator/coordinator.ts";
 import type { HintCommand, HintReport } from "../replication/handoff/admin.ts";
 import { Handoff } from "../replication/handoff/handoff.ts";
 import { Replica } from "../replication/replica/replica.ts";
+import type { BucketUsageReport, SizeLimits } from "../replication/size-limit/size-limits.ts";
 import type { TombstoneGc, TombstoneGcReport } from "../replication/tombstone-gc/tombstone-gc.ts";
 import { GC_TOKENS_MIN } from "../replication/tombstone-gc/participant.ts";
 import type { DiskWriteResult } from "../storage/engine.ts";
 import {
   createTombstoneGc,
   createAntiEntropy,
+  createSizeLimits,
   type BackgroundDeps,
   type RowAccess,
   transferStore,
@@ -73,6 +75,7 @@ export class Node {
   readonly #peers: Reachability;
   readonly #antiEntropy: AntiEntropy;
   readonly #tombstoneGc: TombstoneGc;
+  readonly #sizeLimits: SizeLimits;
   readonly #replica: Replica;
   readonly #handoff: Handoff;
   /** The CASPaxos registers that back `cas` buckets. */
@@ -132,10 +135,12 @@ export class Node {
       onRow: ({ partition, key }, before, row) => {
         this.#antiEntropy.onRow(this.#now, partition, key, before);
         this.#tombstoneGc.onRow(this.#now, partition, key, before, row);
+        this.#sizeLimits.of(key)?.onRow(this.#now, partition, key, row);
       },
     });
     this.#tombstoneGc = createTombstoneGc(deps, this.#backgroundDeps());
     this.#antiEntropy = createAntiEntropy(deps, this.#backgroundDeps());
+    this.#sizeLimits = createSizeLimits(deps, this.#backgroundDeps(), () => this.#coordinator);
     this.registers = this.#createRegisters(deps);
     this.#handoff = this.#createHandoff(deps);
     this.#handler = new ReplicaHandler({
@@ -178,6 +183,7 @@ export class Node {
     this.#membership.start(now);
     this.#antiEntropy.onLayout(now);
     this.#tombstoneGc.onLayout(now);
+    this.#sizeLimits.onLayout(now);
     this.registers.start(now);
     this.#layouts.start(now);
   }
@@ -211,6 +217,7 @@ export class Node {
   request(now: Instant, request: ClientRequest): void {
     this.#now = now;
     this.background.onClientOperation(now);
+    this.#sizeLimits.onRequest(now, request);
     this.#coordinator.request(now, request, undefined);
   }
 
@@ -273,6 +280,8 @@ export class Node {
         return this.#antiEntropy.receive(now, from, message.payload);
       case "tombstone-gc":
         return this.#tombstoneGc.receive(now, from, message.payload);
+      case "size-limit":
+        return this.#sizeLimits.receive(now, from, message.payload);
       case "disk-health":
         return this.#load.disk.onPeerReport(now, from, message);
       case "cas":
@@ -299,7 +308,10 @@ export class Node {
     else if (token > GC_TOKENS_MIN) this.#tombstoneGc.completed(now, token, answer);
     else {
       this.#load.disk.onDurable(now, token);
-      if (answer === "full") this.#layouts.onWriteRejected(now);
+      if (answer === "full") {
+        this.#layouts.onWriteRejected(now);
+        this.#sizeLimits.onWriteRejected(now);
+      }
       this.#replica.completed(now, token, answer);
     }
   }
@@ -319,6 +331,7 @@ export class Node {
     this.#membership.advance(now);
     this.#antiEntropy.advance(now);
     this.#tombstoneGc.advance(now);
+    this.#sizeLimits.advance(now);
     this.#layouts.advance(now);
   }
 
@@ -336,6 +349,16 @@ export class Node {
   /** Returns the progress of tombstone GC. */
   tombstones(): TombstoneGcReport {
     return this.#tombstoneGc.report(this.#now);
+  }
+
+  /** Returns the size of each bucket that has a limit. */
+  bucketUsage(): readonly BucketUsageReport[] {
+    return this.#sizeLimits.report();
+  }
+
+  /** The memory of the indexes that the core keeps in addition to those of the engine. */
+  get indexBytes(): number {
+    return this.#sizeLimits.memoryBytes;
   }
 
   /** Runs an admin command that reports on or triggers anti-entropy. */
@@ -406,6 +429,7 @@ export class Node {
     const background = Math.min(
       this.#antiEntropy.nextDeadline ?? NEVER,
       this.#tombstoneGc.nextDeadline ?? NEVER,
+      this.#sizeLimits.nextDeadline,
       this.#layouts.nextDeadline,
     );
     const at = Math.min(this.#dueAt, background);
@@ -534,6 +558,7 @@ export class Node {
       liveness: this.#peers,
       localReplica: this.#replica,
       hints: this.#handoff,
+      sizeLimits: this.#sizeLimits,
       registers: this.registers,
       deadlines: this.#deadlines,
       layout: () => this.layout,
@@ -575,6 +600,7 @@ export class Node {
     this.#handoff.onLayout(now);
     this.#antiEntropy.onLayout(now);
     this.#tombstoneGc.onLayout(now);
+    this.#sizeLimits.onLayout(now);
     for (const { from, message } of this.#handler.onLayout()) this.receive(now, from, message);
   }
 

@@ -9,6 +9,7 @@ import type { RefillReport } from "../cluster/rebalance/refill.ts";
 import type { LoadReport } from "../replication/admission/load-monitor.ts";
 import type { RepairReport } from "../replication/anti-entropy/admin.ts";
 import type { HintReport } from "../replication/handoff/admin.ts";
+import type { BucketUsageReport } from "../replication/size-limit/size-limits.ts";
 import type { TombstoneGcReport } from "../replication/tombstone-gc/tombstone-gc.ts";
 import type { EngineKind, SyncKind } from "../storage/engine.ts";
 import type { LogActivity } from "../storage/log/log-engine.ts";
@@ -168,6 +169,8 @@ export interface NodeStatus {
   readonly load: LoadReport;
   /** Uncollected tombstones of the keys for which this node is the preferred coordinator. */
   readonly tombstones: TombstoneGcReport;
+  /** The cluster-wide size of each bucket that has a size limit. */
+  readonly buckets: readonly BucketUsageReport[];
   /** True while the node recovers lost acceptor state and cannot vote on keys of `cas` buckets. */
   readonly casRecovering: boolean;
   /** The most recent partition transfers that this node received, or null if there were none. */

@@ -1,7 +1,7 @@
 /**
- * Builds the background subsystems (anti-entropy and tombstone GC) and the narrow storage
- * interfaces through which they and partition transfers access rows. The subsystems do not depend
- * on each other.
+ * Builds the background subsystems (anti-entropy, tombstone GC and size limits) and the narrow
+ * storage interfaces through which they and partition transfers access rows. The subsystems do not
+ * depend on each other.
  */
 import type { Instant } from "../base/instant.ts";
 import type { RowStore } from "../cluster/rebalance/row-store.ts";
@@ -10,17 +10,21 @@ import type { Key } from "../model/ring/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import { type BackgroundScheduler } from "../base/background-scheduler.ts";
+import { clientRequest } from "../protocol/requests.ts";
 import { antiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
 import type { AntiEntropyStore } from "../replication/anti-entropy/store.ts";
 import { AntiEntropy } from "../replication/anti-entropy/anti-entropy.ts";
+import type { Coordinator } from "../replication/coordinator/coordinator.ts";
 import type { Replica } from "../replication/replica/replica.ts";
 import type { Collectable } from "../model/causality/collectable.ts";
 import {
   collectableFromMs,
   collectableKind,
+  isDeadRow,
   recordBytesOf,
   rowDigest,
 } from "../replication/replica/row.ts";
+import { SizeLimits } from "../replication/size-limit/size-limits.ts";
 import type { TombstoneGcStore } from "../replication/tombstone-gc/store.ts";
 import { TombstoneGc } from "../replication/tombstone-gc/tombstone-gc.ts";
 import { DAMAGED } from "../storage/engine.ts";
@@ -73,6 +77,38 @@ export function createTombstoneGc(deps: NodeDeps, background: BackgroundDeps): T
     job: scheduler.job("tombstone-gc"),
     wallMs: keepers.wallMs,
     onGcEpoch,
+  });
+}
+
+export function createSizeLimits(
+  deps: NodeDeps,
+  { keepers, layout, isUp, scheduler }: BackgroundDeps,
+  coordinator: () => Coordinator,
+): SizeLimits {
+  return new SizeLimits({
+    self: deps.id,
+    secret: { high: deps.secret.k0Hi ^ deps.actor.high, low: deps.secret.k1Lo ^ deps.actor.low },
+    rows: deps.rows,
+    job: scheduler.job("scans"),
+    effects: deps.effects,
+    layout,
+    isUp,
+    // At time 0 no value has expired.
+    isTombstone: (row) => isDeadRow(row, 0),
+    contextOf: (partition, key) => {
+      const row = keepers.replica().load(partition, key);
+      return row === DAMAGED || row.record.isTombstone ? undefined : row.record.context;
+    },
+    delete: (now, key, context, done) => {
+      const mode = layout().catalogue.of(key)?.mode ?? "overwrite";
+      // Eviction must keep up with writes at any level, so it needs only the local replica.
+      const w = context === undefined ? "default" : "one";
+      const wallMs = coordinator().wall.lastReadingMs;
+      const request = clientRequest({ operation: "delete", key, mode, w, wallMs });
+      coordinator().requestInternal(now, request, context, (at, outcome) => {
+        done(at, outcome.kind === "deleted");
+      });
+    },
   });
 }
 

@@ -90,6 +90,7 @@ export const FAILURE_CODES = [
   "FORBIDDEN",
   "OUT_OF_MEMORY",
   "MODE_MISMATCH",
+  "BUCKET_FULL",
 ] as const;
 
 export type FailureCode = (typeof FAILURE_CODES)[number];

@@ -65,6 +65,7 @@ export const FRAME_KIND = {
   rebalanceEnvelope: 44,
   casEnvelope: 45,
   overlayMessage: 46,
+  sizeLimitEnvelope: 47,
 
   layoutRequest: 48,
   layoutResponse: 49,

@@ -143,6 +143,7 @@ const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
     if (message !== undefined) encodeKademlia(writer, message);
     return message !== undefined;
   },
+  sizeLimitEnvelope: messageReencoder(FRAME_KIND.sizeLimitEnvelope),
   diskHealth: messageReencoder(FRAME_KIND.diskHealth),
   layoutRequest: messageReencoder(FRAME_KIND.layoutRequest),
   layoutResponse: messageReencoder(FRAME_KIND.layoutResponse),

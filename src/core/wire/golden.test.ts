@@ -29,6 +29,7 @@ import { type CoreReceipt, failed } from "../protocol/outcomes.ts";
 import { clientRequest } from "../protocol/requests.ts";
 import { antiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
 import { gcEnvelope } from "../replication/tombstone-gc/messages.ts";
+import { sizeLimitEnvelope } from "../replication/size-limit/messages.ts";
 import {
   decodeAdmin,
   decodeStatusResponse,
@@ -258,6 +259,18 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
     gcEnvelope({ kind: "gc-epoch-response", id: 7, gcEpoch: 300, remainingMs: 9 }),
   ],
   ["condition", messages.diskHealthMessage(300, true)],
+  [
+    "usage-report",
+    sizeLimitEnvelope({
+      kind: "usage-report",
+      bucket: "c",
+      isEvicting: true,
+      hasKeys: true,
+      oldestAgeMs: 300,
+      sizes: [{ partition: 9, keys: 2, bytes: 300 }],
+    }),
+  ],
+  ["keys-used", sizeLimitEnvelope({ kind: "keys-used", keys: [] })],
   [
     "layout-talk-fence",
     rebalanceEnvelope({ kind: "fence-request", id: 7, partition: 9, epoch: 300 }),

@@ -70,6 +70,7 @@ import {
 } from "../protocol/messages.ts";
 import { decodeRangeQuery, encodeRangeQuery } from "../protocol/range.ts";
 import type { AntiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
+import { type SizeLimitEnvelope, sizeLimitEnvelope } from "../replication/size-limit/messages.ts";
 import type { GcEnvelope } from "../replication/tombstone-gc/messages.ts";
 import { readAntiEntropy, writeAntiEntropy } from "./anti-entropy-codec.ts";
 import { readCas, writeCas } from "./cas-codec.ts";
@@ -78,6 +79,7 @@ import { readMembership, writeMembership } from "./membership-codec.ts";
 import { readOutcome, writeOutcome } from "./outcome-codec.ts";
 import { readRebalance, writeRebalance } from "./rebalance-codec.ts";
 import { readRequest, writeRequest } from "./request-codec.ts";
+import { readSizeLimit, writeSizeLimit } from "./size-limit-codec.ts";
 import { readTombstoneGc, writeTombstoneGc } from "./tombstone-gc-codec.ts";
 
 export function encodeMessage(writer: ByteWriter, message: Message): void {
@@ -115,6 +117,8 @@ export function encodeMessage(writer: ByteWriter, message: Message): void {
       return encodeAntiEntropyEnvelope(writer, message);
     case "tombstone-gc":
       return encodeGcEnvelope(writer, message);
+    case "size-limit":
+      return encodeSizeLimitEnvelope(writer, message);
     case "disk-health":
       return encodeDiskHealth(writer, message);
     case "rebalance":
@@ -190,6 +194,8 @@ export function decodeMessage(
       return decodeAntiEntropyEnvelope(reader);
     case FRAME_KIND.gcEnvelope:
       return decodeGcEnvelope(reader);
+    case FRAME_KIND.sizeLimitEnvelope:
+      return decodeSizeLimitEnvelope(reader);
     case FRAME_KIND.diskHealth:
       return decodeDiskHealth(reader);
     case FRAME_KIND.rebalanceEnvelope:
@@ -534,6 +540,17 @@ function encodeGcEnvelope(writer: ByteWriter, { payload }: GcEnvelope): void {
 function decodeGcEnvelope(reader: ByteReader): GcEnvelope | undefined {
   const payload = readTombstoneGc(reader);
   return payload !== undefined && reader.finished ? { kind: "tombstone-gc", payload } : undefined;
+}
+
+function encodeSizeLimitEnvelope(writer: ByteWriter, { payload }: SizeLimitEnvelope): void {
+  const frame = beginFrame(writer, FRAME_KIND.sizeLimitEnvelope);
+  writeSizeLimit(writer, payload);
+  endFrame(writer, frame);
+}
+
+function decodeSizeLimitEnvelope(reader: ByteReader): SizeLimitEnvelope | undefined {
+  const payload = readSizeLimit(reader);
+  return payload === undefined ? undefined : sizeLimitEnvelope(payload);
 }
 
 function encodeDiskHealth(writer: ByteWriter, { latencyMs, isDegraded }: DiskHealthMessage): void {

@@ -23,6 +23,7 @@ const STATUS_OF: { readonly [Name in ErrorCode]: Code } = {
   WRONG_TYPE: Code.FailedPrecondition,
   OUT_OF_MEMORY: Code.ResourceExhausted,
   MODE_MISMATCH: Code.FailedPrecondition,
+  BUCKET_FULL: Code.ResourceExhausted,
   NOT_A_NUMBER: Code.FailedPrecondition,
   FORBIDDEN: Code.PermissionDenied,
   // In gRPC, ABORTED means that the client should restart its read-modify-write sequence.

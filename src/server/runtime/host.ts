@@ -45,6 +45,7 @@ import {
 } from "../../core/replication/anti-entropy/admin.ts";
 import type { MerkleTree } from "../../core/replication/anti-entropy/merkle-tree.ts";
 import type { HintCommand, HintReport } from "../../core/replication/handoff/admin.ts";
+import type { BucketUsageReport } from "../../core/replication/size-limit/size-limits.ts";
 import type { TombstoneGcReport } from "../../core/replication/tombstone-gc/tombstone-gc.ts";
 import type {
   DiskWriteResult,
@@ -201,7 +202,12 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#identityStore = deps.identityStore;
     this.#formatVersion = deps.identityStore?.formatVersion ?? FORMAT_INITIAL;
     this.#engine = deps.engine(this, () => this.background.job("storage"));
-    this.memory = new MemoryBudget(deps.maxMemory, deps.config.valueBytesMax, this.#engine);
+    this.memory = new MemoryBudget(
+      deps.maxMemory,
+      deps.config.valueBytesMax,
+      this.#engine,
+      () => this.#node.indexBytes,
+    );
     this.#requestTimeoutMs = deps.config.requestTimeoutMs;
     this.#gate = new RequestGate({
       isSaturated: () => this.#node.isSaturated,
@@ -314,6 +320,11 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   /** Returns the progress of tombstone GC. */
   tombstones(): TombstoneGcReport {
     return this.#node.tombstones();
+  }
+
+  /** Returns the size of each bucket that has a limit. */
+  bucketUsage(): readonly BucketUsageReport[] {
+    return this.#node.bucketUsage();
   }
 
   /** The node's scheduler for background work. Its clock is `performance.now()`. */

@@ -13,9 +13,9 @@
 import { getHeapStatistics } from "node:v8";
 import { ACCEPTOR_PARTITION_BASE } from "../../core/consensus/cas/acceptor-store.ts";
 import { decodeAcceptorState, isEmpty } from "../../core/consensus/paxos/acceptor-state.ts";
-import { decodeMutation, type MutationStep } from "../../core/model/crdt/mutation.ts";
 import { PARTITION_COUNT_MAX } from "../../core/model/ring/slot.ts";
 import type { MemoryStatus } from "../../core/node/status.ts";
+import { addsData } from "../../core/protocol/adds-data.ts";
 import { type Failed, failed } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { isDeadRow } from "../../core/replication/replica/row.ts";
@@ -30,22 +30,6 @@ const BUFFERED_VALUES_MIN = 4;
 /** The partitions from here to the `cas` registers hold the node's own state, such as layouts. */
 const SYSTEM_PARTITIONS_FROM = 2 * PARTITION_COUNT_MAX;
 
-const ADDS_DATA: Readonly<Record<MutationStep["kind"], boolean>> = {
-  put: true,
-  add: true,
-  replace: true,
-  push: true,
-  "put-score": true,
-  pop: false,
-  "remove-range": false,
-  remove: false,
-  clear: false,
-  "expire-at": false,
-  "expire-after": false,
-  require: false,
-  "require-unchanged": false,
-};
-
 /** Returns the most memory that stored rows and indexes may take. */
 export function rowBytesMaxOf(limitBytes: number): number {
   return Math.floor(limitBytes * ROWS_SHARE);
@@ -56,8 +40,16 @@ export class MemoryBudget {
   readonly #limitBytes: number;
   readonly #heapLimitBytes: number = getHeapStatistics().heap_size_limit;
   readonly #engine: Engine;
+  readonly #indexBytes: () => number;
 
-  constructor(limitBytes: number, valueBytesMax: number, engine: Engine) {
+  /** `indexBytes` returns the memory of the indexes that are outside the engine. */
+  constructor(
+    limitBytes: number,
+    valueBytesMax: number,
+    engine: Engine,
+    indexBytes: () => number = () => 0,
+  ) {
+    this.#indexBytes = indexBytes;
     this.#limitBytes = limitBytes;
     this.#engine = engine;
     const bufferBytes = Math.max(limitBytes * BUFFERS_SHARE, BUFFERED_VALUES_MIN * valueBytesMax);
@@ -84,7 +76,7 @@ export class MemoryBudget {
   status(): MemoryStatus {
     return {
       limitBytes: this.#limitBytes,
-      rowBytes: this.#engine.memoryBytes ?? 0,
+      rowBytes: this.#rowBytes,
       rowBytesMax: Math.floor(this.#limitBytes * CLIENT_WRITES_SHARE),
       bufferBytes: this.buffers.usedBytes,
       bufferBytesMax: this.buffers.limitBytes,
@@ -92,10 +84,14 @@ export class MemoryBudget {
     };
   }
 
+  get #rowBytes(): number {
+    return (this.#engine.memoryBytes ?? 0) + this.#indexBytes();
+  }
+
   /** V8 ends the process when its heap is full, so the same share of the heap is a limit too. */
   #exceeds(share: number): boolean {
-    const { memoryBytes = 0, heapBytes = 0 } = this.#engine;
-    return memoryBytes >= this.#limitBytes * share || heapBytes >= this.#heapLimitBytes * share;
+    const { heapBytes = 0 } = this.#engine;
+    return this.#rowBytes >= this.#limitBytes * share || heapBytes >= this.#heapLimitBytes * share;
   }
 
   #isExempt({ partition, key, row, canUseReserve }: RowWrite): boolean {
@@ -108,13 +104,6 @@ export class MemoryBudget {
     // At time 0 no value has expired, so this is true only for a tombstone.
     return partition < PARTITION_COUNT_MAX && isDeadRow(row, 0);
   }
-}
-
-function addsData({ operation, value }: ClientRequest): boolean {
-  if (operation !== "mutate") return operation === "put";
-  // The coordinator reports a malformed mutation.
-  const steps = decodeMutation(value)?.steps ?? [];
-  return steps.some(({ kind }) => ADDS_DATA[kind]);
 }
 
 /** Promises and tombstones do not count, because reads and deletes of a register write them. */

@@ -79,6 +79,7 @@ export function buildNodeStatus(
     repair: { pairs, verified, oldestVerifiedMs: oldestMs ?? null },
     load: host.load(),
     tombstones: host.tombstones(),
+    buckets: host.bucketUsage(),
     casRecovering: host.registers.isRecovering,
     lastTransfer,
     certificateExpiresAt,

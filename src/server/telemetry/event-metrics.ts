@@ -36,6 +36,7 @@ export class EventMetrics {
       ...members(registry),
       ...antiEntropy(registry),
       ...tombstoneGc(registry),
+      ...evictions(registry),
       ...layouts(registry),
       ...connections(registry),
     };
@@ -253,6 +254,14 @@ function antiEntropy(registry: MetricRegistry): Handlers {
     "tree-built": () => built.add(1),
     "tree-mismatch": ({ leaves }) => differed.add(leaves),
   };
+}
+
+function evictions(registry: MetricRegistry): Handlers {
+  const evicted = registry.counter(
+    "gramme_evicted_keys_total",
+    "Keys that this node evicted to keep a bucket within its size limit",
+  );
+  return { "key-evicted": () => evicted.add(1) };
 }
 
 function tombstoneGc(registry: MetricRegistry): Handlers {

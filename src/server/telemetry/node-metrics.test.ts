@@ -79,6 +79,7 @@ const EVENTS: readonly NodeEvent[] = [
   { kind: "tree-mismatch", partition: 1, leaves: 2 },
   { kind: "vector-pruned", key: KEY, context: [{ high: 1, low: 2, epoch: 3, n: 1, ahead: [] }] },
   { kind: "tombstone-collected", key: KEY, context: new Map() as never },
+  { kind: "key-evicted", key: KEY, context: undefined },
   {
     kind: "gc-round-finished",
     result: "collected",
@@ -141,6 +142,7 @@ function report(n: number): MetricsSnapshot {
       lagMs: n,
       waitingFor: Array.from({ length: n }, () => N2),
     },
+    buckets: [{ bucket: "cache", keys: n, bytes: n, evictedKeys: n }],
     casRecovering: isUp,
     blockedHints: n,
     isWaitingToStop: false,

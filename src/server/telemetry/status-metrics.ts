@@ -35,6 +35,7 @@ export class StatusMetrics {
       ...maintenance(registry),
       ...engine(registry),
       ...memory(registry),
+      sizeLimits(registry),
       single(
         registry.gauge("gramme_client_connections", "Open native client connections"),
         ({ clients }) => clients,
@@ -422,6 +423,26 @@ function messages(registry: MetricRegistry): readonly Collector[] {
     ({ traffic }) => copy(traffic?.sent, sent, sentBytes),
     ({ traffic }) => copy(traffic?.received, received, receivedBytes),
   ];
+}
+
+function sizeLimits(registry: MetricRegistry): Collector {
+  const gauges = [
+    ["gramme_bucket_keys", "Live keys in the cluster, for each bucket with a size limit", "keys"],
+    [
+      "gramme_bucket_bytes",
+      "Live bytes in the cluster, for each bucket with a size limit",
+      "bytes",
+    ],
+  ] as const;
+  const sizes = gauges.map(
+    ([name, help, field]) => [registry.gauge(name, help, "bucket"), field] as const,
+  );
+  return ({ status }) => {
+    for (const [gauge, field] of sizes) {
+      gauge.clear();
+      for (const usage of status.buckets) gauge.set(usage[field], usage.bucket);
+    }
+  };
 }
 
 function tombstoneGc(registry: MetricRegistry): readonly Collector[] {

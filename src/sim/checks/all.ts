@@ -13,6 +13,7 @@ import { conditionalWrites } from "./conditional-writes.ts";
 import { convergence } from "./convergence.ts";
 import { counters } from "./counters.ts";
 import { dotUniqueness } from "./dot-uniqueness.ts";
+import { eviction } from "./eviction.ts";
 import { expiry } from "./expiry.ts";
 import { retryBudgets } from "./retry-budgets.ts";
 import { recordGrowth } from "./record-growth.ts";
@@ -82,3 +83,6 @@ export const ALL_CHECKERS: readonly CheckerFactory[] = [
 
 /** The checkers for a run on tuple keys. */
 export const ORDERED_CHECKERS: readonly CheckerFactory[] = [...ALL_CHECKERS, ranges];
+
+/** The checkers for a run in which buckets evict keys. */
+export const CACHE_CHECKERS: readonly CheckerFactory[] = [...ALL_CHECKERS, eviction];

@@ -11,14 +11,15 @@
  * `write-evidence.ts` determines the values that each write observed. The context in the response
  * to a write identifies the values that it definitely replaced.
  *
- * Rule (a) skips puts with a TTL, because any node on which they have expired may replace them.
+ * Rule (a) skips puts with a TTL, because any node on which they have expired may replace them. It
+ * also skips puts that a node has evicted.
  *
  * Applies in every bucket mode and at every level. When a node loses durable rows, the checker
  * records the surviving state of the key across replicas and hints. A put or a replacement that is
  * missing from that state is excused.
  */
 import { formatActor } from "../../core/model/causality/actor.ts";
-import { contains } from "../../core/model/causality/context.ts";
+import { type CausalContext, contains, joinContexts } from "../../core/model/causality/context.ts";
 import type { Dot, CausalRecord } from "../../core/model/causality/record.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
@@ -47,10 +48,16 @@ class LostWritesChecker extends BaseChecker {
     "an acknowledged put survives unless a write may replace it, and a replaced put does not";
   readonly #evidence: WriteEvidence = this.track(new WriteEvidence(this.run));
   readonly #survivors: Map<Key, Survivors[]> = new Map();
+  readonly #evicted: Map<Key, CausalContext> = new Map();
 
   constructor(run: RunView) {
     super(run);
     this.observe({
+      onEvent: (_node, event) => {
+        if (event.kind !== "key-evicted" || event.context === undefined) return;
+        const { key, context } = event;
+        this.#evicted.set(key, joinContexts(this.#evicted.get(key) ?? context, context));
+      },
       onRestart: (_node, kind) => {
         if (!losesDurableData(kind)) return;
         for (const key of run.keys) this.#onLoss(key);
@@ -89,7 +96,11 @@ class LostWritesChecker extends BaseChecker {
         .findLast(({ dot }) => contains(put.context!, dot, dot.n));
       if (minted === undefined) {
         this.violations.push(`${prefix} but never stored`);
-      } else if (!replaceable.has(value, minted.dot) && !this.#isExcusedByLoss(key, minted)) {
+      } else if (
+        !replaceable.has(value, minted.dot) &&
+        !this.#isEvicted(key, minted.dot) &&
+        !this.#isExcusedByLoss(key, minted)
+      ) {
         this.violations.push(
           `${prefix} as ${describeDot(minted.dot)} and is missing, but no write that ` +
             "observed it replaced it",
@@ -125,6 +136,11 @@ class LostWritesChecker extends BaseChecker {
     return !survivors.some(
       (loss) => loss.invokedCount > write.sequence && !isSuperseded(loss.record, dot),
     );
+  }
+
+  #isEvicted(key: Key, dot: Dot): boolean {
+    const evicted = this.#evicted.get(key);
+    return evicted !== undefined && contains(evicted, dot, dot.n);
   }
 
   #isExcusedByLoss(key: Key, { dot, order }: MintedDot): boolean {

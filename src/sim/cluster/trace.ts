@@ -100,6 +100,8 @@ export function messageDigest(message: Message): number {
       return mix(mix(17, textDigest(message.payload.kind)), message.payload.id);
     case "tombstone-gc":
       return mix(18, gcDigest(message.payload));
+    case "size-limit":
+      return mix(52, textDigest(message.payload.kind));
     case "disk-health":
       return mix(mix(19, message.latencyMs), message.isDegraded ? 1 : 0);
     case "rebalance":

@@ -8,6 +8,7 @@
 import { CAS_BUGS, ACCEPTOR_BUGS } from "./cas-bugs.ts";
 import { REBALANCE_BUGS } from "./rebalance-bugs.ts";
 import { CLUSTER_BUGS } from "./cluster-bugs.ts";
+import { EVICTION_BUGS } from "./eviction-bugs.ts";
 import { HANDOFF_BUGS } from "./handoff-bugs.ts";
 import { IDENTITY_BUGS } from "./identity-bugs.ts";
 import { MERGE_BUGS } from "./merge-bugs.ts";
@@ -34,6 +35,7 @@ export const INJECTED_BUGS: ReadonlyMap<string, InjectedBug> = new Map([
   ...RANGE_BUGS,
   ...DISK_BUGS,
   ...HANDOFF_BUGS,
+  ...EVICTION_BUGS,
   ...CLUSTER_BUGS,
   ...STORAGE_BUGS,
   ...LIVENESS_BUGS,

@@ -14,6 +14,7 @@ const TOPICS: Partial<Record<Message["kind"], Topic>> = {
   membership: "gossip",
   "disk-health": "gossip",
   "tombstone-gc": "gc",
+  "size-limit": "gossip",
   rebalance: "transfer",
   cas: "transfer",
   "layout-request": "transfer",

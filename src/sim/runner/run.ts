@@ -22,10 +22,12 @@ import type { Checker, CheckerFactory } from "../cluster/checker.ts";
 import type { Client } from "../cluster/client.ts";
 import {
   ALL_CHECKERS,
+  CACHE_CHECKERS,
   COUNTER_CHECKERS,
   ORDERED_CHECKERS,
   REGISTER_CHECKERS,
 } from "../checks/all.ts";
+import { isCacheRun } from "./cache-run.ts";
 import { startCounting } from "./counter-run.ts";
 import { startRanges } from "./ordered-run.ts";
 import { HealthySubset } from "./healthy-subset.ts";
@@ -170,6 +172,7 @@ class Run {
   get #defaultCheckers(): readonly CheckerFactory[] {
     if (this.#options.hasCounters === true) return COUNTER_CHECKERS;
     if (this.#isOrderedRun) return ORDERED_CHECKERS;
+    if (isCacheRun(this.#options)) return CACHE_CHECKERS;
     return this.#isCasRun ? REGISTER_CHECKERS : ALL_CHECKERS;
   }
 

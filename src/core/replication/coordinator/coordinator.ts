@@ -47,6 +47,7 @@ import type {
   LocalHints,
   LocalRegisters,
   LocalReplica,
+  LocalSizeLimits,
 } from "./env.ts";
 import { DeferredRead } from "./deferred-read.ts";
 import { ForwardOperation } from "./forward.ts";
@@ -91,6 +92,7 @@ export class Coordinator implements CoordinatorEnv {
   readonly localReplica: LocalReplica;
   readonly hints: LocalHints;
   readonly registers: LocalRegisters;
+  readonly sizeLimits: LocalSizeLimits;
   readonly fallbacks: Fallbacks = new Fallbacks();
   readonly deadlines: DeadlineWheel;
   readonly hedges: RatioBudget;
@@ -123,6 +125,7 @@ export class Coordinator implements CoordinatorEnv {
     this.localReplica = deps.localReplica;
     this.hints = deps.hints;
     this.registers = deps.registers;
+    this.sizeLimits = deps.sizeLimits;
     this.deadlines = deps.deadlines;
     this.hedges = new RatioBudget(deps.config.hedgeRatio, HEDGES_MAX);
     this.layout = deps.layout;
@@ -183,14 +186,18 @@ export class Coordinator implements CoordinatorEnv {
     }
     // A forwarded write is stalled by the node that runs it.
     if (!isReadOnly(request.operation) && !(operation instanceof ForwardOperation)) {
+      const limit = this.sizeLimits.of(request.key);
+      const excess = limit?.check(request, admitted.rowId.partition);
+      if (excess !== undefined) return this.#reject(request, forwarder, excess);
       const delayMs = this.#scheduler.writeDelayMs(now);
+      const mustWait = delayMs > 0 || limit?.isStalled === true;
       // Waiting writes must leave capacity for reads.
       const isFull = this.#exceedsHalfOfLimit(this.#stalled, this.#stalledBytes);
-      if (delayMs > 0 && (isFull || !StalledWrite.canWait(admitted, delayMs))) {
+      if (mustWait && (isFull || !StalledWrite.canWait(admitted, delayMs))) {
         return this.#reject(request, forwarder, StalledWrite.rejection(this.self, delayMs));
       }
       this.#scheduler.onClientWrite(now, admitted.bytes);
-      if (delayMs > 0) {
+      if (mustWait) {
         operation = new StalledWrite(this, { ...admitted, runsAt: now + delayMs });
         this.#stalled++;
         this.#stalledBytes += admitted.bytes;

@@ -21,6 +21,8 @@ import type { ReplicationMessage, RejectReason, RowDelta } from "../../protocol/
 import type { RowChange } from "../../protocol/row-change.ts";
 import type { LocalPage } from "../../protocol/range-page.ts";
 import type { RangeQuery } from "../../protocol/range.ts";
+import type { Failed } from "../../protocol/outcomes.ts";
+import type { ClientRequest } from "../../protocol/requests.ts";
 import type { DAMAGED } from "../../storage/engine.ts";
 
 /** This node's view of its peers' availability and latency, used to choose replicas. */
@@ -100,6 +102,22 @@ export interface LocalRegisters {
   ): void;
 }
 
+/** The size limit of a bucket, as implemented by `LimitedBucket`. */
+export interface BucketLimit {
+  /** Returns the failure of a write that the limit does not allow. */
+  check(request: ClientRequest, partition: number): Failed | undefined;
+  /** Whether writes must wait for eviction. */
+  readonly isStalled: boolean;
+  /** Calls `resume` when the write may run. Returns a function that cancels the wait. */
+  wait(now: Instant, resume: (now: Instant) => void): () => void;
+}
+
+export interface LocalSizeLimits {
+  of(key: Key): BucketLimit | undefined;
+  /** Records that a client has read the key. */
+  onUse(now: Instant, key: Key): void;
+}
+
 export interface LocalRow {
   readonly reservedEpoch: number;
   readonly record: CausalRecord;
@@ -171,6 +189,7 @@ export interface CoordinatorEnv {
   readonly localReplica: LocalReplica;
   readonly hints: LocalHints;
   readonly registers: LocalRegisters;
+  readonly sizeLimits: LocalSizeLimits;
   readonly fallbacks: Fallbacks;
   readonly deadlines: DeadlineWheel;
   /** The budget for hedged reads. */

@@ -35,7 +35,13 @@ export class RangeOperation extends ReadOperation<RangePage> {
   }
 
   protected succeed(now: Instant, page: RangePage, stored: number): void {
-    const parts = encodeRangeResult(this.resultOf(page));
+    const result = this.resultOf(page);
+    const { sizeLimits } = this.env;
+    const { key } = this.admitted.rowId;
+    if (sizeLimits.of(key) !== undefined) {
+      for (const { suffix } of result.entries) sizeLimits.onUse(now, (key + suffix) as Key);
+    }
+    const parts = encodeRangeResult(result);
     const receipt = this.receipt(this.quorumRead.tracker, stored, 0);
     this.respond(now, { kind: "parts", parts, context: EMPTY_BYTES, receipt });
     this.quorumRead.startReadRepair(now, 0);

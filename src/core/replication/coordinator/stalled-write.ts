@@ -1,6 +1,7 @@
 /**
- * Delays a write while background work cannot keep up (see `BackgroundScheduler`). Nothing has been
- * sent or stored yet, so a write that ends here has had no effect.
+ * Delays a write while background work cannot keep up (see `BackgroundScheduler`), and then while
+ * the eviction in its bucket is behind. Nothing has been sent or stored yet, so a write that ends
+ * here has had no effect.
  */
 import type { Instant } from "../../base/instant.ts";
 import { type Failed, failed } from "../../protocol/outcomes.ts";
@@ -10,6 +11,8 @@ import { type AdmittedRequest, CoordinatorOperation } from "./operation.ts";
 const WAIT_TIMEOUT_RATIO = 3 / 4;
 
 export class StalledWrite extends CoordinatorOperation {
+  #cancelWait: (() => void) | undefined = undefined;
+
   /** Whether a write can wait this long and still meet its deadline. */
   static canWait({ startedAt, deadlineAt }: AdmittedRequest, delayMs: number): boolean {
     return delayMs <= (deadlineAt - startedAt) * WAIT_TIMEOUT_RATIO;
@@ -17,18 +20,29 @@ export class StalledWrite extends CoordinatorOperation {
 
   static rejection(self: string, delayMs: number): Failed {
     const detail =
-      `node ${self} is slowing down writes until its background work catches up, and this ` +
-      "write cannot wait that long: write less, or see the backlog in gramme status";
+      `node ${self} is slowing down writes until its background work or eviction catches up, ` +
+      "and this write cannot wait that long: write less, or see the backlog in gramme status";
     return failed("OVERLOADED", detail, { retryAfterMs: Math.max(1, Math.ceil(delayMs)) });
   }
 
-  start(): void {
+  start(now: Instant): void {
+    if (now >= this.admitted.runsAt) return this.onDeadline(now);
     this.env.deadlines.set(this.deadline, this.admitted.runsAt);
   }
 
   onDeadline(now: Instant): void {
-    if (now >= this.admitted.deadlineAt) return this.expire(now);
-    this.env.runLocally(now, this.admitted.id);
+    const { env, admitted } = this;
+    if (now >= admitted.deadlineAt || this.#cancelWait !== undefined) return this.expire(now);
+    const limit = env.sizeLimits.of(admitted.request.key);
+    if (limit?.isStalled !== true) return env.runLocally(now, admitted.id);
+    const { startedAt, deadlineAt } = admitted;
+    const giveUpAt = startedAt + (deadlineAt - startedAt) * WAIT_TIMEOUT_RATIO;
+    if (now >= giveUpAt) return this.expire(now);
+    env.deadlines.set(this.deadline, giveUpAt);
+    this.#cancelWait = limit.wait(now, (at) => {
+      env.deadlines.cancel(this.deadline);
+      env.runLocally(at, admitted.id);
+    });
   }
 
   expire(now: Instant): void {
@@ -42,5 +56,7 @@ export class StalledWrite extends CoordinatorOperation {
 
   onLost(): void {}
 
-  protected abandonPending(): void {}
+  protected abandonPending(): void {
+    this.#cancelWait?.();
+  }
 }

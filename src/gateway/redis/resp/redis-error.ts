@@ -27,7 +27,9 @@ export function toErrorReply(error: unknown): ErrorReply {
   if (GrammeError.is(error)) {
     const { code, message } = error;
     if (code === "FORBIDDEN") return new ErrorReply(`NOPERM${message.slice(code.length + 1)}`);
-    if (code === "OUT_OF_MEMORY") return new ErrorReply(`OOM${message.slice(code.length + 1)}`);
+    if (code === "OUT_OF_MEMORY" || code === "BUCKET_FULL") {
+      return new ErrorReply(`OOM${message.slice(code.length + 1)}`);
+    }
     if (code === "WRONG_TYPE") return WRONG_TYPE;
     if (code === "NOT_A_NUMBER") {
       return new ErrorReply(message.includes(NOT_AN_INTEGER_DETAIL) ? NOT_AN_INTEGER : NOT_A_FLOAT);

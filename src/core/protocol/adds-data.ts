@@ -1,0 +1,26 @@
+/** Separates the writes that a full node or bucket rejects from those that can free space. */
+import { decodeMutation, type MutationStep } from "../model/crdt/mutation.ts";
+import type { ClientRequest } from "./requests.ts";
+
+const ADDS_DATA: Readonly<Record<MutationStep["kind"], boolean>> = {
+  put: true,
+  add: true,
+  replace: true,
+  push: true,
+  "put-score": true,
+  pop: false,
+  "remove-range": false,
+  remove: false,
+  clear: false,
+  "expire-at": false,
+  "expire-after": false,
+  require: false,
+  "require-unchanged": false,
+};
+
+export function addsData({ operation, value }: ClientRequest): boolean {
+  if (operation !== "mutate") return operation === "put";
+  // The coordinator reports a malformed mutation.
+  const steps = decodeMutation(value)?.steps ?? [];
+  return steps.some(({ kind }) => ADDS_DATA[kind]);
+}

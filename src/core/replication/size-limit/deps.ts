@@ -1,0 +1,36 @@
+/** The interface through which size limits use the rest of the node. */
+import type { BackgroundJob } from "../../base/background-scheduler.ts";
+import type { HashSecret } from "../../base/half-siphash.ts";
+import type { Instant } from "../../base/instant.ts";
+import type { CausalContext } from "../../model/causality/context.ts";
+import type { Key } from "../../model/ring/key.ts";
+import type { Layout } from "../../model/ring/layout.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
+import type { Effects } from "../../protocol/effects.ts";
+import type { RowScanner } from "../../storage/engine.ts";
+import type { KeyEvicted } from "./events.ts";
+import type { SizeLimitEnvelope } from "./messages.ts";
+
+export interface SizeLimitDeps {
+  readonly self: NodeId;
+  readonly secret: HashSecret;
+  readonly rows: Pick<RowScanner, "scan">;
+  /** Paces the scan that builds the index. Eviction is part of a write's cost, and is not paced. */
+  readonly job: BackgroundJob;
+  readonly effects: Pick<Effects<SizeLimitEnvelope, KeyEvicted>, "send" | "emit">;
+  readonly layout: () => Layout;
+  readonly isUp: (peer: NodeId) => boolean;
+  readonly isTombstone: (row: Uint8Array) => boolean;
+  /** Returns the context of the local row, or undefined unless it is readable and live. */
+  readonly contextOf: (partition: number, key: Key) => CausalContext | undefined;
+  /**
+   * Coordinates a delete on this node. With a context, the local row changes before this returns.
+   * Without one, a quorum is read first.
+   */
+  readonly delete: (
+    now: Instant,
+    key: Key,
+    context: CausalContext | undefined,
+    done: (now: Instant, isDeleted: boolean) => void,
+  ) => void;
+}

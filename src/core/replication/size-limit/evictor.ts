@@ -1,0 +1,163 @@
+/**
+ * Evicts this node's part of a bucket's excess, least recently used keys first.
+ *
+ * Nodes have no fixed shares of the limit, because keys can be skewed. Each node reports the age of
+ * its oldest key, and only the nodes whose oldest key is nearly the oldest in the cluster evict.
+ * They divide the excess equally.
+ *
+ * An eviction is an ordinary delete of the versions in the local row. Its tombstone reaches the
+ * other replicas like any other, and a write that this node has not seen survives it.
+ */
+import type { Instant } from "../../base/instant.ts";
+import type { CausalContext } from "../../model/causality/context.ts";
+import type { Key } from "../../model/ring/key.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
+import type { BucketUsage } from "./bucket-usage.ts";
+import type { Coordinators } from "./coordinators.ts";
+import type { SizeLimitDeps } from "./deps.ts";
+import type { UsageReport } from "./messages.ts";
+
+/** A node evicts a key only if it has at least this fraction of the age of the oldest one. */
+const AGE_RATIO_MIN = 0.8;
+/** A peer with older keys is ignored after it has not evicted for this long. It may be paused. */
+const PEER_WAIT_MS = 300;
+/** One pass may always evict this fraction of the keys that fit in the bucket. */
+const STEP_RATIO = 0.01;
+/** The limit on deletes that are not durable yet, which also bounds the work of one pass. */
+const PENDING_MAX = 128;
+/** The pause after a failed delete. */
+const RETRY_MS = 100;
+
+interface Peer {
+  /** When the peer's oldest key was last used, on this node's clock. */
+  oldestUsedAt: Instant | undefined;
+  /** Since when this node has waited for the peer to evict. */
+  awaitedSince: Instant | undefined;
+}
+
+export class Evictor {
+  evictedCount = 0;
+  readonly #deps: SizeLimitDeps;
+  readonly #usage: BucketUsage;
+  readonly #coordinators: Coordinators;
+  readonly #peers: Map<NodeId, Peer> = new Map();
+  #pending = 0;
+  /** The size of a collection falls only as its delete proceeds, so nothing else is evicted. */
+  #isDeletingCollection = false;
+  #retryAt: Instant = Number.NEGATIVE_INFINITY;
+
+  constructor(deps: SizeLimitDeps, usage: BucketUsage, coordinators: Coordinators) {
+    this.#deps = deps;
+    this.#usage = usage;
+    this.#coordinators = coordinators;
+  }
+
+  onReport(now: Instant, from: NodeId, { hasKeys, oldestAgeMs, isEvicting }: UsageReport): void {
+    this.#peers.set(from, {
+      oldestUsedAt: hasKeys ? now - oldestAgeMs : undefined,
+      awaitedSince: isEvicting ? undefined : this.#peers.get(from)?.awaitedSince,
+    });
+  }
+
+  /** Ends the waits that have not timed out, because the bucket is within its limit again. */
+  onWithinLimit(now: Instant): void {
+    for (const peer of this.#peers.values()) {
+      if (!hasTimedOut(now, peer)) peer.awaitedSince = undefined;
+    }
+  }
+
+  /** Returns the age of the key that this node would evict next, or -1 if it has none. */
+  oldestAgeMs(now: Instant): number {
+    const partition = this.#oldestPartition(now);
+    return partition === undefined ? -1 : this.#usage.index.oldestAgeMs(now, partition);
+  }
+
+  /**
+   * Runs one pass. `excessKeys` returns about how many keys the cluster must still evict. Returns
+   * false if neither this node nor a peer is able to evict.
+   */
+  run(now: Instant, excessKeys: () => number): boolean {
+    const peerAges = this.#peerAges(now);
+    const ownAgeMs = this.oldestAgeMs(now);
+    if (ownAgeMs < 0) return peerAges.length > 0;
+    const excess = excessKeys();
+    if (peerAges.filter((ageMs) => ageMs > ownAgeMs).length >= excess) return true;
+    const ageMsMin = Math.max(ownAgeMs, ...peerAges) * AGE_RATIO_MIN;
+    const evictors = 1 + peerAges.filter((ageMs) => ageMs >= ageMsMin).length;
+    const peerAgeMsMin = Math.max(0, ...peerAges) * AGE_RATIO_MIN;
+    // A large excess is approached in steps, because the peers' evictions are reported late.
+    const step = Math.max(
+      (this.#usage.keys - excess) * STEP_RATIO,
+      excess / (2 * this.#deps.layout().nodes.length),
+    );
+    const count = Math.min(
+      Math.ceil(Math.min(excess / evictors, step)),
+      PENDING_MAX - this.#pending,
+    );
+    for (let done = 0; done < count && excessKeys() > 0; done++) {
+      if (this.#isDeletingCollection || now < this.#retryAt) break;
+      const partition = this.#oldestPartition(now);
+      const { index } = this.#usage;
+      if (partition === undefined || index.oldestAgeMs(now, partition) < peerAgeMsMin) break;
+      this.evict(now, partition, index.oldestKey(partition));
+    }
+    return true;
+  }
+
+  evict(now: Instant, partition: number, key: Key): void {
+    const { index } = this.#usage;
+    const hasChunks = index.hasChunks(partition, key);
+    const context = hasChunks ? undefined : this.#deps.contextOf(partition, key);
+    // The row is damaged, or the disk rejected it. It is counted again when it is repaired.
+    if (!hasChunks && context === undefined) {
+      return this.#usage.onRow(now, partition, key, undefined);
+    }
+    // A key that cannot be deleted must not block the others.
+    index.touch(now, partition, key);
+    if (hasChunks) this.#isDeletingCollection = true;
+    else this.#onEvicted(key, context);
+    this.#pending++;
+    this.#deps.delete(now, key, context, (at, isDeleted) => {
+      this.#pending--;
+      if (!isDeleted) this.#retryAt = at + RETRY_MS;
+      if (!hasChunks) return;
+      this.#isDeletingCollection = false;
+      if (isDeleted) this.#onEvicted(key, undefined);
+    });
+  }
+
+  #onEvicted(key: Key, context: CausalContext | undefined): void {
+    this.evictedCount++;
+    this.#deps.effects.emit({ kind: "key-evicted", key, context });
+  }
+
+  /** Returns the age of the oldest key of each peer that can be expected to evict. */
+  #peerAges(now: Instant): number[] {
+    const ages: number[] = [];
+    for (const [id, peer] of this.#peers) {
+      if (!this.#deps.isUp(id)) this.#peers.delete(id);
+      else if (peer.oldestUsedAt !== undefined && !hasTimedOut(now, peer)) {
+        peer.awaitedSince ??= now;
+        ages.push(Math.floor(now - peer.oldestUsedAt));
+      }
+    }
+    return ages;
+  }
+
+  #oldestPartition(now: Instant): number | undefined {
+    const { index } = this.#usage;
+    let oldest: number | undefined;
+    let oldestAgeMs = -1;
+    for (const partition of this.#coordinators.own(now)) {
+      const ageMs = index.oldestAgeMs(now, partition);
+      if (ageMs <= oldestAgeMs) continue;
+      oldest = partition;
+      oldestAgeMs = ageMs;
+    }
+    return oldest;
+  }
+}
+
+function hasTimedOut(now: Instant, { awaitedSince }: Peer): boolean {
+  return awaitedSince !== undefined && now - awaitedSince > PEER_WAIT_MS;
+}

@@ -1,0 +1,143 @@
+/**
+ * The size limits of buckets. This file routes inputs to the buckets that have a limit, and passes
+ * reads on to the node that would evict the key. See docs/internals/size-limits.md.
+ *
+ * While no bucket has a limit, each method returns after one comparison.
+ */
+import type { Instant } from "../../base/instant.ts";
+import { hasSizeLimit } from "../../model/ring/catalogue.ts";
+import { bucketOf, type Key } from "../../model/ring/key.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
+import type { ClientRequest } from "../../protocol/requests.ts";
+import { Coordinators } from "./coordinators.ts";
+import type { SizeLimitDeps } from "./deps.ts";
+import { LimitedBucket } from "./limited-bucket.ts";
+import { type SizeLimitMessage, sizeLimitEnvelope, USED_KEYS_MAX } from "./messages.ts";
+
+/** The size of a bucket that has a limit, as one node sees it. */
+export interface BucketUsageReport {
+  /** The name of the bucket. */
+  readonly bucket: string;
+  /** The live keys in the whole cluster, each counted once. */
+  readonly keys: number;
+  /** The size of those keys with their values and version metadata. */
+  readonly bytes: number;
+  /** The keys that this node has evicted since it started, or since the limit was set. */
+  readonly evictedKeys: number;
+}
+
+const NEVER = Number.POSITIVE_INFINITY;
+/** Reads are collected for this long before they are sent. */
+const USED_KEYS_DELAY_MS = 10;
+/** The rows are counted again once the disk has rejected no write for this long. */
+const RECOUNT_DELAY_MS = 2_000;
+
+export class SizeLimits {
+  readonly #deps: SizeLimitDeps;
+  readonly #coordinators: Coordinators;
+  readonly #buckets: Map<string, LimitedBucket> = new Map();
+  readonly #usedKeys: Map<NodeId, Set<Key>> = new Map();
+  #sendUsedAt: Instant = NEVER;
+  #recountAt: Instant = NEVER;
+
+  constructor(deps: SizeLimitDeps) {
+    this.#deps = deps;
+    this.#coordinators = new Coordinators(deps);
+  }
+
+  get nextDeadline(): Instant {
+    if (this.#buckets.size === 0) return NEVER;
+    let at = Math.min(this.#sendUsedAt, this.#recountAt);
+    for (const bucket of this.#buckets.values()) at = Math.min(at, bucket.nextDeadline);
+    return at;
+  }
+
+  /** The memory of the indexes. */
+  get memoryBytes(): number {
+    if (this.#buckets.size === 0) return 0;
+    let bytes = 0;
+    for (const { usage } of this.#buckets.values()) bytes += usage.index.memoryBytes;
+    return bytes;
+  }
+
+  /** Returns the key's bucket if it has a limit. */
+  of(key: Key): LimitedBucket | undefined {
+    return this.#buckets.size === 0 ? undefined : this.#buckets.get(bucketOf(key));
+  }
+
+  /** Call this at startup and after every layout change. */
+  onLayout(now: Instant): void {
+    const { catalogue } = this.#deps.layout();
+    this.#coordinators.onLayout();
+    for (const [name, bucket] of this.#buckets) {
+      if (hasSizeLimit(catalogue.get(name) ?? {})) continue;
+      this.#buckets.delete(name);
+      bucket.close(now);
+    }
+    for (const [name, settings] of catalogue.entries) {
+      if (!hasSizeLimit(settings)) continue;
+      const bucket =
+        this.#buckets.get(name) ?? new LimitedBucket(this.#deps, name, this.#coordinators);
+      this.#buckets.set(name, bucket);
+      bucket.configure(now, settings);
+    }
+  }
+
+  /** Records a client's request as a use of its key. A put counts when its row is written. */
+  onRequest(now: Instant, { key, operation }: ClientRequest): void {
+    if (this.#buckets.size === 0) return;
+    if (operation === "get" || operation === "query" || operation === "mutate") {
+      this.onUse(now, key);
+    }
+  }
+
+  onUse(now: Instant, key: Key): void {
+    const bucket = this.of(key);
+    if (bucket?.isLru !== true) return;
+    const partition = this.#deps.layout().partitioner.of(key);
+    bucket.touch(now, partition, key);
+    const coordinator = this.#coordinators.of(partition);
+    if (coordinator === undefined || coordinator === this.#deps.self) return;
+    const keys = this.#usedKeys.get(coordinator) ?? new Set();
+    this.#usedKeys.set(coordinator, keys.add(key));
+    if (keys.size === USED_KEYS_MAX) this.#sendUsed(coordinator, keys);
+    else this.#sendUsedAt = Math.min(this.#sendUsedAt, now + USED_KEYS_DELAY_MS);
+  }
+
+  /** A row is counted before the disk accepts it, so a rejected write leaves the count wrong. */
+  onWriteRejected(now: Instant): void {
+    if (this.#buckets.size > 0) this.#recountAt = now + RECOUNT_DELAY_MS;
+  }
+
+  receive(now: Instant, from: NodeId, message: SizeLimitMessage): void {
+    if (message.kind === "usage-report") {
+      return this.#buckets.get(message.bucket)?.onReport(now, from, message);
+    }
+    const { partitioner } = this.#deps.layout();
+    for (const key of message.keys) this.of(key)?.touch(now, partitioner.of(key), key);
+  }
+
+  advance(now: Instant): void {
+    if (this.#buckets.size === 0) return;
+    if (now >= this.#sendUsedAt) {
+      this.#sendUsedAt = NEVER;
+      for (const [to, keys] of this.#usedKeys) this.#sendUsed(to, keys);
+    }
+    if (now >= this.#recountAt) {
+      this.#recountAt = NEVER;
+      for (const { usage } of this.#buckets.values()) usage.recount();
+    }
+    for (const bucket of this.#buckets.values()) bucket.advance(now);
+  }
+
+  report(): readonly BucketUsageReport[] {
+    return Array.from(this.#buckets, ([bucket, { usage, evictor }]) => {
+      return { bucket, keys: usage.keys, bytes: usage.bytes, evictedKeys: evictor.evictedCount };
+    });
+  }
+
+  #sendUsed(to: NodeId, keys: ReadonlySet<Key>): void {
+    this.#usedKeys.delete(to);
+    this.#deps.effects.send(to, sizeLimitEnvelope({ kind: "keys-used", keys: [...keys] }));
+  }
+}

@@ -1,0 +1,47 @@
+/** Injected bugs in the eviction from buckets with a size limit. */
+import { Replica } from "../../core/replication/replica/replica.ts";
+import { BucketUsage } from "../../core/replication/size-limit/bucket-usage.ts";
+import { Evictor } from "../../core/replication/size-limit/evictor.ts";
+import { withCache } from "../runner/cache-run.ts";
+import type { InjectedBug } from "./injected-bug.ts";
+import { patchMethod, type Undo, undoAll } from "./patch.ts";
+
+export const EVICTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, InjectedBug>([
+  [
+    "eviction-without-tombstone",
+    {
+      description: "an eviction removes the coordinator's row instead of writing a tombstone",
+      checker: "S52",
+      apply: eraseEvictedRows,
+      provoke: withCache,
+    },
+  ],
+  [
+    "usage-reports-ignored",
+    {
+      description: "a node counts only the partitions that it stores toward a size limit",
+      checker: "S52",
+      apply: () => patchMethod(BucketUsage.prototype, "onReported", () => () => {}),
+      provoke: withCache,
+    },
+  ],
+]);
+
+function eraseEvictedRows(): Undo {
+  let isEvicting = false;
+  return undoAll([
+    patchMethod(Evictor.prototype, "evict", (original) => {
+      return function (this: Evictor, now, partition, key) {
+        isEvicting = true;
+        original.call(this, now, partition, key);
+        isEvicting = false;
+      };
+    }),
+    patchMethod(Replica.prototype, "apply", (original) => {
+      return function (this: Replica, rowId, incoming, waiter) {
+        if (isEvicting) this.erase(rowId);
+        return isEvicting ? undefined : original.call(this, rowId, incoming, waiter);
+      };
+    }),
+  ]);
+}

@@ -1,0 +1,149 @@
+/** Buckets with a size limit reject writes or evict their least recently used keys. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { BucketSettings } from "#src/core/model/ring/catalogue.ts";
+import { mergedRecord } from "#src/sim/checks/stored-records.ts";
+import type { OperationOptions } from "#src/sim/cluster/clients.ts";
+import { keyIn } from "#src/sim/cluster/clients.ts";
+import { Simulation } from "#src/sim/cluster/simulation.ts";
+import { withCache } from "#src/sim/runner/cache-run.ts";
+import { runSeed } from "#src/sim/runner/run.ts";
+import { drawRun } from "#src/sim/runner/swarm.ts";
+import { answered, done } from "../support/answered.ts";
+
+const LIMIT = 100;
+const CACHE: BucketSettings = { maxKeys: LIMIT, policy: "lru" };
+
+function cluster(settings?: BucketSettings): Simulation {
+  const buckets = settings === undefined ? {} : { overwrite: settings };
+  const sim = new Simulation({ seed: 1, nodes: 5, buckets });
+  sim.runFor(1_000);
+  return sim;
+}
+
+function names(prefix: string, count: number): string[] {
+  return Array.from({ length: count }, (_, index) => `${prefix}${index}`);
+}
+
+function isLive(sim: Simulation, key: string): boolean {
+  return !mergedRecord(sim, keyIn("overwrite", key)).isTombstone;
+}
+
+function liveCount(sim: Simulation): number {
+  return sim.keys.filter((key) => !mergedRecord(sim, key).isTombstone).length;
+}
+
+/** Writes the keys, 20 at a time, and returns the most live keys after any group. */
+function write(sim: Simulation, keys: readonly string[], options: OperationOptions = {}): number {
+  let most = 0;
+  for (let at = 0; at < keys.length; at += 20) {
+    const puts = keys.slice(at, at + 20).map((key) => sim.client("c").put(key, "v", options));
+    for (const put of puts) done(sim, put);
+    most = Math.max(most, liveCount(sim));
+  }
+  return most;
+}
+
+function assertAtLimit(sim: Simulation): void {
+  sim.runFor(1_000);
+  const count = liveCount(sim);
+  assert.ok(count >= 0.9 * LIMIT && count <= LIMIT, `${count} keys`);
+}
+
+test("size limit: a cache that gets ten times its limit stays near it, without tombstones", () => {
+  const sim = cluster(CACHE);
+  const most = write(sim, names("k", 10 * LIMIT));
+  assert.ok(most <= 1.2 * LIMIT, `${most} keys`);
+  assertAtLimit(sim);
+  assert.ok(names("k", 8 * LIMIT).every((key) => !isLive(sim, key)));
+  sim.runFor(20_000);
+  assert.deepEqual(sim.tombstones, []);
+});
+
+test("size limit: a read with R=1 through any node protects a key", () => {
+  const sim = cluster(CACHE);
+  const hot = names("hot", 20);
+  write(sim, hot);
+  for (let round = 0; round < 15; round++) {
+    write(sim, names(`cold${round}-`, 20));
+    for (const [index, key] of hot.entries()) {
+      sim.client("c").get(key, { r: "one", node: sim.nodes[index % sim.nodes.length]! });
+    }
+    sim.runFor(50);
+  }
+  assert.ok(hot.every((key) => isLive(sim, key)));
+  assertAtLimit(sim);
+});
+
+test("size limit: keys with the same coordinator can use the whole limit", () => {
+  const sim = cluster(CACHE);
+  const spread = names("k", LIMIT);
+  write(sim, spread);
+  sim.runFor(1_000);
+  const skewed = names("s", 15 * LIMIT).filter((key) => {
+    return sim.replicas(keyIn("overwrite", key))[0] === sim.nodes[0];
+  });
+  write(sim, skewed);
+  assertAtLimit(sim);
+  assert.ok(spread.every((key) => !isLive(sim, key)));
+});
+
+test("size limit: the limit holds while a node is down, and after all nodes restart", () => {
+  const sim = cluster(CACHE);
+  const [down, node] = sim.nodes;
+  write(sim, names("a", LIMIT));
+  sim.node(down!).crash();
+  sim.runFor(1_000);
+  write(sim, names("b", 2 * LIMIT), { node: node! });
+  assertAtLimit(sim);
+  sim.node(down!).restart();
+  assert.ok(sim.runUntil(() => sim.hints.length === 0, { within: 30_000 }));
+  for (const each of sim.nodes) sim.node(each).crash();
+  for (const each of sim.nodes) sim.node(each).restart();
+  sim.runFor(5_000);
+  write(sim, names("c", LIMIT / 2));
+  assertAtLimit(sim);
+  assert.ok(names("a", LIMIT).every((key) => !isLive(sim, key)));
+});
+
+test("size limit: a new limit applies to the keys that the bucket already has", () => {
+  const sim = cluster();
+  write(sim, names("k", 4 * LIMIT));
+  sim.changeBucket("overwrite", CACHE, sim.nodes[0]!);
+  sim.runFor(2_000);
+  assertAtLimit(sim);
+});
+
+test("size limit: a full bucket rejects new keys, but allows overwrites and deletes", () => {
+  const sim = cluster({ maxKeys: 20 });
+  const client = sim.client("c");
+  write(sim, names("k", 20));
+  sim.runFor(200);
+  for (const node of sim.nodes) {
+    const outcome = answered(sim, client.put("new", "v", { node })).outcome;
+    assert.equal(outcome?.kind === "failed" && outcome.code, "BUCKET_FULL");
+  }
+  done(sim, client.put("k0", "other"));
+  done(sim, client.delete("k1"));
+  sim.runFor(200);
+  done(sim, client.put("new", "v"));
+  assert.equal(liveCount(sim), 20);
+});
+
+test("size limit: a value above the limit fails instead of emptying the cache", () => {
+  const sim = cluster({ maxBytes: 1_000, policy: "lru" });
+  write(sim, names("k", 5));
+  const { outcome } = answered(sim, sim.client("c").put("large", "x".repeat(1_000)));
+  assert.equal(outcome?.kind === "failed" && outcome.code, "BUCKET_FULL");
+  assert.equal(liveCount(sim), 5);
+});
+
+test("size limit: caches violate no invariant under faults", () => {
+  let evictions = 0;
+  for (const seed of [1, 2]) {
+    const result = runSeed(seed, { ...withCache(drawRun(seed)), safetyMs: 5_000 });
+    assert.deepEqual(result.findings, [], `seed ${seed}`);
+    evictions += result.checked.get("S52")!;
+  }
+  assert.ok(evictions > 20, `${evictions} evictions`);
+});
