@@ -1,4 +1,5 @@
 /** Describes the steps of a run and their requests in plain words. */
+import { decodeBatch } from "../core/protocol/atomic-batch.ts";
 import { fromBinary, utf8Decode } from "../core/base/utf8.ts";
 import { decodeRecord } from "../core/model/causality/record-codec.ts";
 import { type DataType, partName } from "../core/model/crdt/data-type.ts";
@@ -64,16 +65,20 @@ function withoutRepeats(lines: readonly string[]): string[] {
 }
 
 function describe({ request, outcome }: Exchange): string {
+  return describeAction(request) + describeOutcome(request, outcome);
+}
+
+function describeAction(request: Pick<ClientRequest, "operation" | "key" | "value">): string {
   const key = nameOf(request.key);
-  const { operation } = request;
-  let action = `reads ${key}`;
-  if (operation === "put") action = `writes ${key}: ${formatValue(request.value)}`;
-  if (operation === "delete") action = `deletes ${key}`;
-  if (operation === "mutate") {
-    const { dataType, steps } = decodeMutation(request.value)!;
-    action = steps.flatMap((step) => describeStep(step, dataType, key)).join(" and ");
+  const { operation, value } = request;
+  if (operation === "put") return `writes ${key}: ${formatValue(value)}`;
+  if (operation === "delete") return `deletes ${key}`;
+  if (operation === "batch") {
+    return `atomically ${decodeBatch(value)!.map(describeAction).join(" and ")}`;
   }
-  return action + describeOutcome(request, outcome);
+  if (operation !== "mutate") return `reads ${key}`;
+  const { dataType, steps } = decodeMutation(value)!;
+  return steps.flatMap((step) => describeStep(step, dataType, key)).join(" and ");
 }
 
 function describeStep(step: MutationStep, type: DataType | undefined, key: string): string[] {
@@ -112,7 +117,7 @@ function describeOutcome(request: ClientRequest, outcome: CallOutcome | undefine
   if (outcome.kind === "failed") return `, but fails with ${outcome.code}`;
   if (outcome.kind === "not-found") return formatSiblings([]);
   if (outcome.kind === "found") return formatSiblings(outcome.siblings.map(({ value }) => value));
-  if (outcome.kind !== "parts") return "";
+  if (outcome.kind !== "parts" || request.operation === "batch") return "";
   const record = decodeRecord(outcome.parts)!;
   if (request.operation === "mutate") {
     const isRejected = decodeMutation(request.value)!.steps.some(

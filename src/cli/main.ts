@@ -72,6 +72,11 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
       load: async () => (await import("./kv/batch.ts")).defineBatch,
     },
     {
+      name: "atomic-batch",
+      summary: "Write several tuple keys, all or none",
+      load: async () => (await import("./kv/atomic-batch.ts")).defineAtomicBatch,
+    },
+    {
       name: "scan",
       summary: "List the keys and values in a bucket",
       load: async () => (await import("./kv/scan.ts")).defineScan,

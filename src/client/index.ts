@@ -42,6 +42,7 @@ export type { Scan, ScanOptions } from "./api/scan.ts";
 export type { TupleRange, RangeEntry, RangeOptions } from "./api/range.ts";
 export type { Watch, WatchEvent, WatchOptions } from "./api/watch.ts";
 export type { Siblings, PutResult, Versioned } from "./api/single-key.ts";
+export type { AtomicBatchItem, AtomicBatchResult } from "./api/atomic-batch.ts";
 export type { BatchItem, BatchResult } from "./api/batch.ts";
 export { DELETE } from "./api/update.ts";
 export type { Updater } from "./api/update.ts";

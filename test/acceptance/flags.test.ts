@@ -33,6 +33,11 @@ test("flags: request flags take effect with one of three replicas left", async (
     ])[] = [
       ["put new value -w 1", /^0/, ["-w 2", "--pw 2", "--session"]],
       ["batch new value -w 1", /^0/, ["-w 2", "--pw 2", "--session"]],
+      [
+        'atomic-batch delete ["a"] put ["a",1] v -r 1 -w 1',
+        /^0/,
+        ["-r 2", "-w 2", "--pr 2", "--pw 2", "--session"],
+      ],
       ["get key -r 1", /^0 value/, ["-r 2", "--pr 2", "--session"]],
       ["delete new -r 1 -w 1", /^0/, ["-r 2", "-w 2", "--pr 2", "--session"]],
     ];
@@ -101,6 +106,7 @@ test("flags: --timeout limits the wait for an unresponsive node in every command
     "get k",
     "delete k",
     "batch k v",
+    "atomic-batch delete [1]",
     "status",
     "watch",
     ...["list", "show b", "set b --ttl 1s", "unset b"].map((each) => `bucket ${each}`),

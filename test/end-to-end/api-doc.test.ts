@@ -43,6 +43,16 @@ test("open a store", async () => {
   assert.equal(value, "hello");
 });
 
+test("atomic batches", () =>
+  withStore(async (db) => {
+    const orders = db.bucket("orders", json<{ item: string }>());
+    await orders.atomicBatch([
+      { type: "put", key: ["ada", "shipped", 17], value: { item: "tea" } },
+      { type: "delete", key: ["ada", "open", 17] },
+    ]);
+    assert.deepEqual(await orders.get(["ada", "shipped", 17]), { item: "tea" });
+  }));
+
 test("open a directory", async (t) => {
   const dataDir = mkdtempSync(join(tmpdir(), "gramme-doc-"));
   t.after(() => rmSync(dataDir, { recursive: true, force: true }));

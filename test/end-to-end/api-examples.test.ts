@@ -63,6 +63,16 @@ test("leaderboard", async () => {
   ]);
 });
 
+test("paged-orders", async () => {
+  assert.deepEqual(await run("paged-orders"), [
+    "20 orders, from 45 to 26",
+    "20 orders, from 25 to 6",
+    "5 orders, from 5 to 1",
+    "shipped: item 7",
+    "shipped: item 30",
+  ]);
+});
+
 test("lease", async () => {
   assert.deepEqual(await run("lease"), [
     "alice holds the lease, and bob must wait: true",

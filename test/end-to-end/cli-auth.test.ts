@@ -171,7 +171,15 @@ test("auth: client commands take a token from --token-file or GRAMME_TOKEN", asy
   const reweight = ["layout", "apply", "--weight", "db-0=2"];
   const declare = ["bucket", "set", "carts", "--ttl", "1s"];
   const finalize = ["finalize-upgrade", "--yes"];
-  for (const command of [["put", "a", "1"], reweight, backup, safeToStop, finalize, declare]) {
+  for (const command of [
+    ["put", "a", "1"],
+    ["atomic-batch", "delete", '["a"]'],
+    reweight,
+    backup,
+    safeToStop,
+    finalize,
+    declare,
+  ]) {
     for (const env of [{}, { GRAMME_TOKEN: shop }]) {
       const { code, stderr } = await gramme([...command, ...node], { env });
       assert.equal(code, 2, stderr);

@@ -67,7 +67,13 @@ test("tls: start and the client commands use --tls-ca, --tls-cert and --tls-key"
     "--tls-key",
     "/nowhere/k",
   ];
-  for (const command of ["get k", "status", "finalize-upgrade --yes", "start --id n0"]) {
+  for (const command of [
+    "get k",
+    "atomic-batch delete [1]",
+    "status",
+    "finalize-upgrade --yes",
+    "start --id n0",
+  ]) {
     const { code, stderr } = await gramme([...command.split(" "), ...files]);
     assert.equal(code, 2, `${command}: ${stderr}`);
     assert.match(stderr, /tls\.ca: .*\/nowhere\/ca/, command);

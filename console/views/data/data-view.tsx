@@ -8,6 +8,7 @@ import { Field } from "../../components/field.tsx";
 import { EmptyState, ErrorState } from "../../components/states.tsx";
 import { useRoute } from "../../route.ts";
 import { SettingsCard } from "./bucket-settings.tsx";
+import { AtomicBatchCard } from "./atomic-batch.tsx";
 import { dataHref, KeyList } from "./key-list.tsx";
 import { KeyPanel } from "./key-panel.tsx";
 import { type BucketRef, loadSettings } from "./requests.ts";
@@ -66,6 +67,13 @@ export function DataView() {
             />
           )}
         </div>
+      )}
+      {bucket !== "" && !selected.isCas && (
+        <AtomicBatchCard
+          key={bucket}
+          bucket={selected}
+          onChange={() => setRevision((count) => count + 1)}
+        />
       )}
     </>
   );

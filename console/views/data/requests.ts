@@ -1,4 +1,4 @@
-/** The requests of the Data view. Every write carries the context or version that was read. */
+/** The requests of the Data view. An edit carries the context or version that was read. */
 import type {
   CopyDocument,
   KeyContents,
@@ -97,6 +97,32 @@ export async function deleteKey(target: KeyTarget, read: KeyRead): Promise<void>
   await request(urlOf("kv", target), { method: "DELETE", headers }).catch((error: ApiError) => {
     // The tombstone is written even if the coordinator's own copy had no value.
     if (error.code !== "NOT_FOUND") throw error;
+  });
+}
+
+export interface BatchWrite {
+  readonly type: "put" | "delete";
+  /** The key as a JSON array. */
+  readonly tuple: string;
+  readonly value: string;
+}
+
+export async function writeAtomicBatch(
+  ref: BucketRef,
+  writes: readonly BatchWrite[],
+): Promise<void> {
+  const { bucket, consistency } = ref;
+  const items = writes.map(({ type, tuple, value }, index) => {
+    try {
+      return { type, tuple: JSON.parse(tuple) as unknown, ...(type === "put" && { value }) };
+    } catch {
+      throw new Error(`tuple ${index + 1} must be a JSON array, such as ["ada",17]`);
+    }
+  });
+  await request(`v1/atomic-batch${consistency === "" ? "" : `?consistency=${consistency}`}`, {
+    method: "POST",
+    headers: { "content-type": "application/json" },
+    body: JSON.stringify({ bucket, items }),
   });
 }
 

@@ -77,7 +77,11 @@ export function defineSim(command: Command): void {
     )
     .option("--full", "use five nodes, clock skew, disk loss, and at least 30 s and 40 faults")
     .option("--elastic", "like --full, while members join, leave and are replaced")
-    .addOption(new Option("--ordered", "use tuple keys and check ranges").conflicts("cas"))
+    .addOption(
+      new Option("--ordered", "use tuple keys and check ranges and atomic batches").conflicts(
+        "cas",
+      ),
+    )
     .option("--cas", "use only cas buckets and check linearizability")
     .addOption(
       new Option("--cache", "limit the size of buckets and check eviction").conflicts([

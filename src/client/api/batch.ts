@@ -5,7 +5,7 @@
  * have no defined winner.
  */
 import type { BatchOptions } from "../request/call-options.ts";
-import { checkNames, checkOptions, checkTtl } from "../request/call-options.ts";
+import { checkNames, checkOptions, checkTtl, invalidOption } from "../request/call-options.ts";
 import type { ClientClock } from "../request/clock.ts";
 import type { Context } from "../request/context.ts";
 import { GrammeError } from "../request/gramme-error.ts";
@@ -83,7 +83,12 @@ async function runItem<V>(
 }
 
 /** Validates every item before the first is sent, so that an invalid batch has no effect. */
-function checkItems<V>(bucket: SingleKeyOps<V>, items: readonly BatchItem<V>[]): void {
+export function checkItems<V>(
+  bucket: Pick<SingleKeyOps<V>, "fullKey">,
+  items: readonly BatchItem<V>[],
+): void {
+  const isArray: boolean = Array.isArray(items);
+  if (!isArray) throw invalidOption("items", "an array", items);
   const keys = new Set<string>();
   for (const [index, item] of items.entries()) {
     const { type, key } = item;

@@ -11,6 +11,12 @@ import type { Key } from "../../core/model/ring/key.ts";
 import type { BucketSettings, BucketSettingsChange } from "../../core/model/ring/catalogue.ts";
 import type { CatalogueClient, ConfigureOptions } from "./catalogue-client.ts";
 import { declaredSettings, defaultMode } from "../request/declared-settings.ts";
+import {
+  type AtomicBatchItem,
+  type AtomicBatchResult,
+  encodeAtomicBatch,
+  readAtomicResults,
+} from "./atomic-batch.ts";
 import type { BatchItem, BatchResult } from "./batch.ts";
 import { runBatch } from "./batch.ts";
 import type { SuccessOutcome, CallScope } from "../request/call.ts";
@@ -54,7 +60,7 @@ import { TimeBudget } from "../request/time-budget.ts";
 import type { Updater } from "./update.ts";
 import { hasPlainValuesOnly, readContextBase } from "./context-update.ts";
 import { hasKey, readTtl, touchKey } from "./key-ttl.ts";
-import { type KeyRef, keyRequest } from "./key-request.ts";
+import { type KeyRef, keyRequest, sendRequest } from "./key-request.ts";
 import { readUpdateBase, runUpdate } from "./update.ts";
 import type { UserKey } from "../request/user-key.ts";
 import { TupleRange, type RangeOptions } from "./range.ts";
@@ -393,7 +399,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
   /**
    * Runs several puts and deletes concurrently, and returns one result per item, in the order of
    * `items`. A batch is not a transaction: each item succeeds or fails independently. A key may
-   * appear only once.
+   * appear only once. To write keys together, see {@link Bucket.atomicBatch}.
    *
    * @example
    * ```ts
@@ -406,6 +412,34 @@ export class Bucket<V> implements SingleKeyOps<V> {
    */
   batch(items: readonly BatchItem<V>[], options?: BatchOptions): Promise<BatchResult[]> {
     return runBatch(this, items, options, clockOf(this.#scope));
+  }
+
+  /**
+   * Writes up to 100 tuple keys that have the same first part, and returns one result per item.
+   * Each replica stores all items or none. If the call fails with `OUTCOME_UNKNOWN` or `ABORTED`,
+   * the whole batch may still have been stored.
+   *
+   * It is not isolated, has no conditions, and is not available in a `cas` bucket.
+   *
+   * @example
+   * ```ts
+   * await orders.atomicBatch([
+   *   { type: "put", key: ["ada", "shipped", 17], value: order },
+   *   { type: "delete", key: ["ada", "open", 17] },
+   * ]);
+   * ```
+   */
+  async atomicBatch(
+    items: readonly AtomicBatchItem<V>[],
+    options?: BatchOptions,
+  ): Promise<AtomicBatchResult[]> {
+    const checked = checkOptions("batch", options);
+    const { key, value } = encodeAtomicBatch(this.name, this.#codec, items);
+    const types = items.map(({ type }) => type);
+    const ref = { scope: this.#scope, mode: this.mode, key };
+    return sendRequest(ref, { operation: "batch", value }, checked, (done) => {
+      return readAtomicResults(types, done);
+    });
   }
 
   /** Returns a handle to the counter at this key. It sends no request. */

@@ -1,5 +1,6 @@
 /** Separates the writes that a full node or bucket rejects from those that can free space. */
 import { decodeMutation, type MutationStep } from "../model/crdt/mutation.ts";
+import { decodeBatch } from "./atomic-batch.ts";
 import type { ClientRequest } from "./requests.ts";
 
 const ADDS_DATA: Readonly<Record<MutationStep["kind"], boolean>> = {
@@ -19,6 +20,9 @@ const ADDS_DATA: Readonly<Record<MutationStep["kind"], boolean>> = {
 };
 
 export function addsData({ operation, value }: ClientRequest): boolean {
+  if (operation === "batch") {
+    return (decodeBatch(value) ?? []).some((item) => item.operation === "put");
+  }
   if (operation !== "mutate") return operation === "put";
   // The coordinator reports a malformed mutation.
   const steps = decodeMutation(value)?.steps ?? [];

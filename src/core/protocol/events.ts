@@ -84,6 +84,8 @@ export type ReplicationEvent =
       readonly elapsedMs: number;
     }
   | { readonly kind: "siblings-seen"; readonly key: Key; readonly count: number }
+  /** An atomic batch has finished, and has or may have changed these keys. */
+  | { readonly kind: "batch-written"; readonly keys: readonly Key[] }
   | RequestFinished;
 
 export interface RequestFinished {

@@ -63,7 +63,7 @@ export interface DeletedOutcome {
 
 export interface PartsOutcome {
   readonly kind: "parts";
-  /** An encoded record, or the result of a range (`range.ts`). */
+  /** An encoded record, or the result of a range (`range.ts`) or an atomic batch. */
   readonly parts: Uint8Array;
   /** Absent if the record implies it (see `impliedSummary`). */
   readonly summary?: KeySummary | undefined;

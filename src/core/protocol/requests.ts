@@ -10,8 +10,9 @@ import { EMPTY_BYTES } from "../base/bytes.ts";
 /**
  * `query` reads parts of a collection and `mutate` updates them. The request's `value` encodes the
  * query or mutation; see `model/crdt/`. `range` reads tuple keys in order; see `range.ts`.
+ * `batch` writes several tuple keys atomically; see `atomic-batch.ts`.
  */
-export type OperationKind = "get" | "put" | "delete" | "query" | "mutate" | "range";
+export type OperationKind = "get" | "put" | "delete" | "query" | "mutate" | "range" | "batch";
 
 /** Whether the operation has no side effects, so that it can be retried on any node. */
 export function isReadOnly(operation: OperationKind): boolean {
@@ -62,7 +63,7 @@ export interface ClientRequest {
    */
   readonly timeoutMs: number;
   readonly wallMs: number;
-  /** The time to live of a put's value. 0 means that it never expires. */
+  /** The time to live of the values of a put or batch. 0 means that they never expire. */
   readonly ttlMs: number;
   /** Another node has forwarded the request, so it must not be forwarded again. */
   readonly forwarded: boolean;
@@ -76,6 +77,7 @@ export interface ClientRequest {
  */
 export function needsSingleCoordinator({ mode, operation, context }: ClientRequest): boolean {
   if (mode === "cas") return false;
+  if (operation === "batch") return true;
   return operation === "mutate" || (operation === "delete" && context.length === 0);
 }
 

@@ -12,6 +12,7 @@
  * which limits retries to 10% of requests. One retry per call after a lost connection is exempt,
  * because a single node failure can fail far more pending requests than the budget holds.
  */
+import { decodeBatch } from "../protocol/atomic-batch.ts";
 import { assert } from "../base/assert.ts";
 import type { Instant } from "../base/instant.ts";
 import { RatioBudget } from "../base/ratio-budget.ts";
@@ -142,7 +143,7 @@ const NO_EFFECT_CODES: ReadonlySet<FailureCode> = new Set<FailureCode>([
  * or a put into a bucket that keeps siblings, is not retried, because another client may have read
  * and then deleted or merged its value, and the retry would bring that value back. A collection
  * mutation is not retried, because it may be an increment. A `cas` register deduplicates operations
- * by their ID.
+ * by their ID. An atomic batch is retried if each of its items could be.
  */
 export function isRetryable(code: FailureCode, request: ClientRequest): boolean {
   if (NO_EFFECT_CODES.has(code)) return true;
@@ -152,6 +153,9 @@ export function isRetryable(code: FailureCode, request: ClientRequest): boolean 
     return operation === "get" || (decodeCasOptions(context)?.operation ?? 0) !== 0;
   }
   if (operation === "mutate") return false;
-  if (operation !== "put") return true;
-  return context.length === 0 && (mode === "overwrite" || mode === "lww");
+  const writes = operation === "batch" ? (decodeBatch(request.value) ?? []) : [request];
+  const overwrites = mode === "overwrite" || mode === "lww";
+  return writes.every(
+    (each) => each.operation !== "put" || (overwrites && each.context.length === 0),
+  );
 }

@@ -30,6 +30,7 @@ const OPERATIONS = [
   "query",
   "mutate",
   "range",
+  "batch",
 ] as const satisfies readonly OperationKind[];
 const MODES = [
   "overwrite",

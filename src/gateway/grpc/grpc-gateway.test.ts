@@ -212,6 +212,22 @@ test("grpc: a batch returns a result for each item", async () => {
   assert.equal(summaries[2]?.case === "failure" && summaries[2].value.code, "CONTEXT_INVALID");
 });
 
+test("grpc: an atomic batch succeeds or fails as a whole", async () => {
+  const kv = createClient(KV, grpc);
+  const [bucket, first] = ["atomic", { kind: { case: "text", value: "ada" } } as const];
+  const put = { tuple: [first], operation: { case: "put", value: text("tea") } as const };
+  const other = { tuple: [first, first], operation: { case: "delete", value: {} } as const };
+  const forged = kv.atomicBatch({ bucket, items: [put, { ...other, context: text("forged") }] });
+  assert.equal((await toFailure(forged))[0], Code.InvalidArgument);
+  assert.equal((await kv.get({ bucket, tuple: [first] })).values.length, 0);
+  const { results } = await kv.atomicBatch({ bucket, items: [put, other] });
+  assert.deepEqual(
+    results.map(({ result }) => result.case),
+    ["put", "delete"],
+  );
+  assert.equal((await kv.get({ bucket, tuple: [first] })).values.length, 1);
+});
+
 test("grpc: following page tokens lists every key once and ends, for any limit", async () => {
   const kv = createClient(KV, grpc);
   const keys = ["a", "b", "c", "d"];

@@ -2,6 +2,7 @@
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { ServiceImpl } from "@connectrpc/connect";
 import { setMaxListeners } from "node:events";
+import type { AtomicBatchItem } from "../../client/api/atomic-batch.ts";
 import type { BatchItem, BatchResult } from "../../client/api/batch.ts";
 import type { Bucket } from "../../client/api/bucket.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
@@ -104,6 +105,17 @@ export class KvService {
       ...ttlOption(ttlMs),
     };
     return { results: (await into.batch(items.map(toBatchItem), callOptions)).map(toBatchResult) };
+  };
+
+  readonly atomicBatch: ServiceImpl<typeof KV>["atomicBatch"] = async (
+    { bucket, items, ttlMs, options },
+    scope,
+  ) => {
+    const into = bucketFor(this.#backend, { bucket, options }, scope);
+    // `atomicBatch` rejects plain keys.
+    const writes = items.map(toBatchItem) as AtomicBatchItem<Uint8Array>[];
+    const callOptions = { ...toCallOptions(options, scope), ...ttlOption(ttlMs) };
+    return { results: (await into.atomicBatch(writes, callOptions)).map(toBatchResult) };
   };
 
   async *scan(request: ScanRequest, scope: GrpcCallContext): AsyncGenerator<EntryPage> {

@@ -1,10 +1,11 @@
 /**
- * `POST /v1/batch`: many independent writes in one request.
+ * `POST /v1/batch`: many independent writes in one request. `POST /v1/atomic-batch` takes the same
+ * body with tuple keys, and stores all items or none.
  *
  *     { "bucket": "users", "items": [
  *         { "type": "put", "key": "ada", "value": "text" },
  *         { "type": "put", "key": { "base64": "AP8=" }, "value": { "base64": "AAEC" } },
- *         { "type": "delete", "key": "bob", "context": "…" } ] }
+ *         { "type": "delete", "tuple": ["bob", 7], "context": "…" } ] }
  *
  * The content type must be JSON, because a cross-origin page can send form and text bodies without
  * a CORS preflight.
@@ -13,6 +14,7 @@ import type { JsonSchema } from "@valibot/to-json-schema";
 import * as v from "valibot";
 import type { BatchItem, BatchResult } from "../../client/api/batch.ts";
 import { Context } from "../../client/request/context.ts";
+import { tupleFromJson } from "../../client/request/tuple-json.ts";
 import { errorDocument, HttpError } from "./http-error.ts";
 import { bodySchemaOf, BYTES, readJsonBody } from "./json-body.ts";
 import {
@@ -38,18 +40,41 @@ const CONTEXT = v.exactOptional(
     v.transform((text) => Context.parse(text)),
   ),
 );
-const ITEM = v.variant(
-  "type",
-  [
-    v.strictObject({ type: v.literal("put"), key: BYTES, value: BYTES, context: CONTEXT }),
-    v.strictObject({ type: v.literal("delete"), key: BYTES, context: CONTEXT }),
-  ],
-  ({ expected }) => (expected === "Object" ? "an object" : '"put" or "delete"'),
+const TUPLE = v.pipe(
+  v.array(v.unknown()),
+  v.description('A tuple key, such as ["ada", 17, { "base64": "AP8=" }]'),
+  v.transform((parts) => tupleFromJson(parts)),
 );
+const PUT = { type: v.literal("put"), value: BYTES, context: CONTEXT };
+const DELETE = { type: v.literal("delete"), context: CONTEXT };
+const ANY_KEY = { key: v.exactOptional(BYTES), tuple: v.exactOptional(TUPLE) };
+const expectedItem = ({ expected }: v.VariantIssue): string =>
+  expected === "Object" ? "an object" : '"put" or "delete"';
+const ITEM = v.pipe(
+  v.variant(
+    "type",
+    [v.strictObject({ ...PUT, ...ANY_KEY }), v.strictObject({ ...DELETE, ...ANY_KEY })],
+    expectedItem,
+  ),
+  v.transform(({ key, tuple, ...item }) => {
+    if ((key === undefined) !== (tuple === undefined)) return { ...item, key: (key ?? tuple)! };
+    throw new HttpError("MALFORMED", "each item must have key or tuple", "Set exactly one");
+  }),
+);
+const ATOMIC_ITEM = v.pipe(
+  v.variant(
+    "type",
+    [v.strictObject({ ...PUT, tuple: TUPLE }), v.strictObject({ ...DELETE, tuple: TUPLE })],
+    expectedItem,
+  ),
+  v.transform(({ tuple, ...item }) => ({ ...item, key: tuple })),
+);
+const BUCKET = v.exactOptional(v.string(), "default");
 export const BATCH_BODY: v.GenericSchema<unknown, Batch> = v.strictObject({
-  bucket: v.exactOptional(v.string(), "default"),
+  bucket: BUCKET,
   items: v.array(ITEM),
 });
+const ATOMIC_BATCH_BODY = v.strictObject({ bucket: BUCKET, items: v.array(ATOMIC_ITEM) });
 const RESULT: JsonSchema = {
   type: "object",
   required: ["ok"],
@@ -61,41 +86,76 @@ const RESULT: JsonSchema = {
   },
 };
 
-export const BATCH_ROUTE: Route = {
-  method: "POST",
-  path: "/v1/batch",
-  auth: "token",
-  name: "runBatch",
-  description: "Runs many puts and deletes, independently and in any order (not a transaction)",
-  parameters: [...COMMON_PARAMETERS, ...READ_QUORUM, ...WRITE_QUORUM, TTL],
-  requestBody: {
-    type: "application/json",
-    description: "The writes to run",
-    schema: bodySchemaOf(BATCH_BODY),
-  },
-  responses: {
-    200: {
+const RESULTS: JsonSchema = {
+  type: "object",
+  required: ["results"],
+  properties: { results: { type: "array", items: RESULT } },
+};
+const PARAMETERS = [...COMMON_PARAMETERS, ...READ_QUORUM, ...WRITE_QUORUM, TTL];
+
+export const BATCH_ROUTES: readonly Route[] = [
+  {
+    method: "POST",
+    path: "/v1/batch",
+    auth: "token",
+    name: "runBatch",
+    description: "Runs many puts and deletes, independently and in any order (not a transaction)",
+    parameters: PARAMETERS,
+    requestBody: {
       type: "application/json",
-      description: "One result per item, in request order; individual items may fail",
-      schema: {
-        type: "object",
-        required: ["results"],
-        properties: { results: { type: "array", items: RESULT } },
+      description: "The writes to run; each has either key or tuple",
+      schema: bodySchemaOf(BATCH_BODY),
+    },
+    responses: {
+      200: {
+        type: "application/json",
+        description: "One result per item, in request order; individual items may fail",
+        schema: RESULTS,
       },
     },
+    handle: batch,
   },
-  handle: batch,
-};
+  {
+    method: "POST",
+    path: "/v1/atomic-batch",
+    auth: "token",
+    name: "runAtomicBatch",
+    description: "Writes up to 100 tuple keys that have the same first part, all or none",
+    parameters: PARAMETERS,
+    requestBody: {
+      type: "application/json",
+      description: "The writes to store together",
+      schema: bodySchemaOf(ATOMIC_BATCH_BODY),
+    },
+    responses: {
+      200: {
+        type: "application/json",
+        description: "One result per item, in request order; all items have succeeded",
+        schema: RESULTS,
+      },
+    },
+    handle: atomicBatch,
+  },
+];
 
 async function batch(request: RouteRequest, ctx: RouteContext): Promise<HttpResponse> {
-  const { mode, options } = parseCallOptions(request);
-  if (Object.keys(parsePreconditions(request)).length > 0) {
-    const problem = "Gramme-Context, If-Match and If-None-Match do not apply to a batch";
-    throw new HttpError("MALFORMED", problem, "Set the context of each item in the body");
-  }
+  const { mode, options } = parseBatchOptions(request);
   const { bucket, items } = await readJsonBody(request, BATCH_BODY);
   const results = await ctx.bucket(bucket, mode).batch(items, options);
   return jsonResponse({ results: results.map(resultDocument) });
+}
+
+async function atomicBatch(request: RouteRequest, ctx: RouteContext): Promise<HttpResponse> {
+  const { mode, options } = parseBatchOptions(request);
+  const { bucket, items } = await readJsonBody(request, ATOMIC_BATCH_BODY);
+  const results = await ctx.bucket(bucket, mode).atomicBatch(items, options);
+  return jsonResponse({ results: results.map(resultDocument) });
+}
+
+function parseBatchOptions(request: RouteRequest): ReturnType<typeof parseCallOptions> {
+  if (Object.keys(parsePreconditions(request)).length === 0) return parseCallOptions(request);
+  const problem = "Gramme-Context, If-Match and If-None-Match do not apply to a batch";
+  throw new HttpError("MALFORMED", problem, "Set the context of each item in the body");
 }
 
 function resultDocument(result: BatchResult): object {

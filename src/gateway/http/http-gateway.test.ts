@@ -161,6 +161,31 @@ test("http: a batch returns a result for each item, and a malformed batch is rej
   assert.deepEqual(await codeOf(plain), [415, "NOT_JSON"]);
 });
 
+test("http: an atomic batch succeeds or fails as a whole", async () => {
+  const post = (...items: object[]): Promise<Response> =>
+    request("/v1/atomic-batch", {
+      method: "POST",
+      headers: { "content-type": "application/json" },
+      body: JSON.stringify({ bucket: "atomic", items }),
+    });
+  const read = (): Promise<Response> => request('/v1/kv/atomic/["ada",1]?tuple=true');
+  const put = { type: "put", tuple: ["ada", 1], value: "tea" };
+  const other = { type: "delete", tuple: ["ada", { base64: "AP8=" }] };
+  assert.equal(
+    (await codeOf(await post(put, { ...other, context: "AAAA" })))[1],
+    "CONTEXT_INVALID",
+  );
+  assert.deepEqual(await codeOf(await post(put, { ...other, tuple: ["bob"] })), [
+    400,
+    "INVALID_ARGUMENT",
+  ]);
+  assert.deepEqual(await codeOf(await post(put, { ...other, key: "ada" })), [400, "MALFORMED"]);
+  assert.equal((await read()).status, 404);
+  const { results } = (await (await post(put, other)).json()) as { results: object[] };
+  assert.deepEqual(results[1], { ok: true, existed: false });
+  assert.equal(await (await read()).text(), "tea");
+});
+
 interface Line {
   readonly key?: unknown;
   readonly value?: unknown;

@@ -1,6 +1,6 @@
 /** The table of all HTTP routes, used by the router, the OpenAPI document and the tests. */
 import { jsonResponse, JSON_TYPE } from "./response.ts";
-import { BATCH_ROUTE } from "./batch-route.ts";
+import { BATCH_ROUTES } from "./batch-route.ts";
 import { BUCKET_SETTINGS_ROUTES } from "./bucket-settings-routes.ts";
 import { COLLECTION_ROUTES } from "./collection-routes.ts";
 import { CONSOLE_ROUTES } from "./console-routes.ts";
@@ -22,7 +22,7 @@ export const ROUTES: readonly Route[] = [
   ...INSPECT_ROUTES,
   ...BUCKET_SETTINGS_ROUTES,
   WATCH_ROUTE,
-  BATCH_ROUTE,
+  ...BATCH_ROUTES,
   ...NODE_ROUTES,
   ...ADMIN_ROUTES,
   ...CONSOLE_ROUTES,

@@ -30,6 +30,7 @@ const REQUIRED_PERMISSIONS: Readonly<Record<OperationKind, readonly Permission[]
   range: ["read"],
   put: ["write"],
   delete: ["write"],
+  batch: ["write"],
   mutate: ["read", "write"],
 };
 const GRANT_PATTERN = /^(read|write) (?:\*|([A-Za-z0-9._-]{1,64}\/[^*]*)\*)$/;

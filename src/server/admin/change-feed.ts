@@ -98,9 +98,13 @@ export class ChangeFeed {
 
   /** Publishes a write when it finishes, so that a quorum read after the notification sees it. */
   #onEvent(event: NodeEvent): void {
+    if (event.kind === "batch-written") {
+      for (const key of event.keys) this.publish({ topic: key, body: EMPTY_BYTES });
+    }
     if (event.kind !== "request-finished" || event.isForwarded || isReadOnly(event.operation)) {
       return;
     }
+    if (event.operation === "batch") return;
     if (isFailureCode(event.outcome) && event.outcome !== "OUTCOME_UNKNOWN") return;
     this.publish({ topic: event.key, body: EMPTY_BYTES });
   }

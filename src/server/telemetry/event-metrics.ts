@@ -14,7 +14,15 @@ type Handlers = {
   readonly [Kind in NodeEvent["kind"]]?: (event: Extract<NodeEvent, { kind: Kind }>) => void;
 };
 
-const OPERATIONS: readonly OperationKind[] = ["get", "put", "delete", "query", "mutate", "range"];
+const OPERATIONS: readonly OperationKind[] = [
+  "get",
+  "put",
+  "delete",
+  "query",
+  "mutate",
+  "range",
+  "batch",
+];
 /** These outcomes are exported from 0, because `rate` misses the first sample of a series. */
 const ALERTED_OUTCOMES: readonly FailureCode[] = [
   "QUORUM_NOT_MET",

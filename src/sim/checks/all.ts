@@ -6,6 +6,7 @@
  */
 import type { CheckerFactory } from "../cluster/checker.ts";
 import { ackDurability } from "./ack-durability.ts";
+import { atomicBatches } from "./atomic-batches.ts";
 import { requestBounds } from "./request-bounds.ts";
 import { layoutTraffic } from "./layout-traffic.ts";
 import { replayedValues } from "./replayed-values.ts";
@@ -82,7 +83,7 @@ export const ALL_CHECKERS: readonly CheckerFactory[] = [
 ];
 
 /** The checkers for a run on tuple keys. */
-export const ORDERED_CHECKERS: readonly CheckerFactory[] = [...ALL_CHECKERS, ranges];
+export const ORDERED_CHECKERS: readonly CheckerFactory[] = [...ALL_CHECKERS, ranges, atomicBatches];
 
 /** The checkers for a run in which buckets evict keys. */
 export const CACHE_CHECKERS: readonly CheckerFactory[] = [...ALL_CHECKERS, eviction];

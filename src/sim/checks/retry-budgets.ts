@@ -8,7 +8,7 @@
  * The documented limits are repeated here because a checker that read them from the core would
  * share its bugs. A read counts on every node where it may have started: the node that received it
  * and any node that it was forwarded to. The write of an update counts too, because its coordinator
- * first reads the key from a quorum.
+ * first reads the key from a quorum, and so does each delete in an atomic batch.
  *
  * Applies always.
  */
@@ -70,6 +70,8 @@ class RetryBudgetsChecker extends BaseChecker {
 function byClient(history: readonly HistoryEntry[]): ReadonlyMap<string, readonly HistoryEntry[]> {
   const clients = new Map<string, HistoryEntry[]>();
   for (const entry of history) {
+    // The items of a batch are one request.
+    if (entry.batch !== undefined && entry !== entry.batch[0]) continue;
     const entries = clients.get(entry.client);
     if (entries === undefined) clients.set(entry.client, [entry]);
     else entries.push(entry);
@@ -77,7 +79,8 @@ function byClient(history: readonly HistoryEntry[]): ReadonlyMap<string, readonl
   return clients;
 }
 
-function isRead({ operation, expectedValues }: HistoryEntry): boolean {
+function isRead({ operation, expectedValues, batch }: HistoryEntry): boolean {
+  if (batch !== undefined) return operation === "delete";
   return operation === "get" || expectedValues !== undefined;
 }
 

@@ -35,6 +35,7 @@ import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import type { Message } from "../../core/node/messages.ts";
+import { rowsOf } from "../../core/protocol/messages.ts";
 import type { RowWrite } from "../../core/storage/engine.ts";
 import type { RunView } from "../cluster/checker.ts";
 import { type HistoryEntry, executionsMax } from "../cluster/history.ts";
@@ -58,7 +59,6 @@ export interface Replaceable {
 type DotMinted = Extract<CoreEvent, { readonly kind: "dot-minted" }>;
 
 interface DroppedValues {
-  readonly key: Key;
   readonly at: Instant;
   readonly values: readonly string[];
 }
@@ -72,13 +72,13 @@ export class WriteEvidence {
   readonly observer: Observer;
   readonly #run: RunView;
   readonly #minted: Map<string, MintedDot[]> = new Map();
-  /** Dots whose value has not been seen yet, by the node that minted them. */
-  readonly #pendingDots: Map<NodeId, PendingDot> = new Map();
+  /** Dots whose value has not been seen yet, by `placeOf` the node that minted them. */
+  readonly #pendingDots: Map<string, PendingDot> = new Map();
   /** The values that were live on some replica when a delete of the key ran. */
   readonly #deleted: Map<Key, Set<string>> = new Map();
   readonly #rows: Map<NodeId, Map<Key, CausalRecord>> = new Map();
-  /** The values that each node's last disk write dropped from a row. */
-  readonly #dropped: Map<NodeId, DroppedValues> = new Map();
+  /** The values that the last disk write dropped from each row, by `placeOf`. */
+  readonly #dropped: Map<string, DroppedValues> = new Map();
   /** The number of blind deletes with no known outcome, which may still run at any time. */
   readonly #undecided: Map<Key, number> = new Map();
   /** The values that were returned with each context. */
@@ -158,7 +158,10 @@ export class WriteEvidence {
   /** The event is emitted before the put is stored, so the row still has its previous values. */
   #onMinted(node: NodeId, event: DotMinted): void {
     const row = recordOf(this.#run.row(node, event.key));
-    this.#pendingDots.set(node, { event, priorValues: row?.dots.map(valueOf) ?? [] });
+    this.#pendingDots.set(placeOf(node, event.key), {
+      event,
+      priorValues: row?.dots.map(valueOf) ?? [],
+    });
   }
 
   #onPersist(node: NodeId, writes: readonly RowWrite[], at: Instant): void {
@@ -169,24 +172,33 @@ export class WriteEvidence {
       rows.set(key, record);
       const gone = before.dots.filter((dot) => isSuperseded(record, dot));
       const values = gone.map(valueOf);
-      this.#dropped.set(node, { key, at, values });
+      this.#dropped.set(placeOf(node, key), { at, values });
       if (record.isTombstone && (this.#undecided.get(key) ?? 0) > 0) this.#addDeleted(key, values);
-      if (this.#pendingDots.get(node)?.event.key === key) this.#resolvePendingDot(node, record);
+      this.#resolvePendingDot(placeOf(node, key), record);
     }
   }
 
   #onSend(from: NodeId, to: NodeId, message: Message, at: Instant): void {
     if (message.kind !== "write" && message.kind !== "hint") return;
-    const { key } = message;
-    const delta = deltaOf(message.delta);
-    if (!delta.isTombstone) {
-      if (this.#pendingDots.get(from)?.event.key === key) this.#resolvePendingDot(from, delta);
-      return;
+    for (const { key, delta: bytes } of rowsOf(message)) {
+      const delta = deltaOf(bytes);
+      if (!delta.isTombstone) {
+        this.#resolvePendingDot(placeOf(from, key), delta);
+        continue;
+      }
+      // The coordinator has already removed the values from its own row.
+      const last = this.#dropped.get(placeOf(from, key));
+      const dropped = last?.at === at ? last.values : [];
+      // If a coordinator runs a delete while it stores a hint for the recipient, the hint already
+      // includes the delete, so the message looks like a hint delivery.
+      if (dropped.length > 0 || !isDelivery(this.#run, from, to, message)) {
+        this.#onDelete(key, dropped);
+      }
     }
-    if (isDelivery(this.#run, from, to, message) && !this.#hasDropped(from, message, at)) return;
-    // The coordinator has already removed the values from its own row.
-    const dropped = this.#dropped.get(from);
-    if (dropped?.key === key && dropped.at === at) this.#addDeleted(key, dropped.values);
+  }
+
+  #onDelete(key: Key, dropped: readonly string[]): void {
+    this.#addDeleted(key, dropped);
     for (const replica of this.#run.holders(key).all) {
       this.#addDeleted(key, recordOf(this.#run.row(replica, key))?.dots.map(valueOf) ?? []);
     }
@@ -197,25 +209,16 @@ export class WriteEvidence {
   }
 
   /**
-   * Returns true if the sender has just dropped values of this key. If a coordinator runs a delete
-   * while it stores a hint for the recipient, the hint already includes the delete, so the message
-   * would otherwise look like a hint delivery.
-   */
-  #hasDropped(from: NodeId, message: Message, at: Instant): boolean {
-    const dropped = this.#dropped.get(from);
-    if (message.kind !== "write" || dropped === undefined) return false;
-    return dropped.key === message.key && dropped.at === at && dropped.values.length > 0;
-  }
-
-  /**
    * Finds the value of a pending dot in a row or delta. The coordinator's row comes first, but it
    * lacks the dot if its context already covered it or the disk was full.
    */
-  #resolvePendingDot(node: NodeId, record: CausalRecord): void {
-    const { event, priorValues } = this.#pendingDots.get(node)!;
+  #resolvePendingDot(place: string, record: CausalRecord): void {
+    const pending = this.#pendingDots.get(place);
+    if (pending === undefined) return;
+    const { event, priorValues } = pending;
     const dot = record.dots.find((candidate) => sameDot(candidate, event));
     if (dot === undefined) return;
-    this.#pendingDots.delete(node);
+    this.#pendingDots.delete(place);
     const value = valueOf(dot);
     const minted = { dot, order: ++this.#order, priorValues };
     const before = this.#minted.get(value);
@@ -248,9 +251,13 @@ export class WriteEvidence {
 
 /** Returns true if the message delivers a hint and so is not a new write. */
 function isDelivery(run: RunView, from: NodeId, to: NodeId, message: Message): boolean {
-  if (message.kind !== "write") return false;
+  if (message.kind !== "write" || message.more.length > 0) return false;
   const hint = hintOf(run.hint(from, message.key));
   return hint?.targets.has(to) === true && hint.record.absorbs(deltaOf(message.delta));
+}
+
+function placeOf(node: NodeId, key: Key): string {
+  return `${node} ${key}`;
 }
 
 function isBlindDeletion(entry: HistoryEntry): boolean {

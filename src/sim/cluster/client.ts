@@ -17,7 +17,7 @@ import { encodeMutation } from "../../core/model/crdt/mutation.ts";
 import { encodeRangeQuery, type RangeQuery } from "../../core/protocol/range.ts";
 import type { ClientRequest, OperationKind } from "../../core/protocol/requests.ts";
 import type { ClientState, ClientOperation, UpdateRequest } from "./client-operation.ts";
-import type { Clients, OperationOptions } from "./clients.ts";
+import type { BatchInput, Clients, OperationOptions } from "./clients.ts";
 
 /** A simulated client. Create one with `Simulation.client`. */
 export class Client implements ClientState {
@@ -58,6 +58,11 @@ export class Client implements ClientState {
   /** Starts a read of one page of a range. `prefix` is a JSON array such as `["ada"]`. */
   range(prefix: string, query: RangeQuery, options?: OperationOptions): ClientOperation {
     return this.#start("range", prefix, encodeRangeQuery(query), options);
+  }
+
+  /** Starts an atomic batch. */
+  atomicBatch(writes: readonly BatchInput[], options?: OperationOptions): ClientOperation {
+    return this.#clients.startBatch(this, writes, { ...this.#defaults, ...options });
   }
 
   /** Adds to a counter. */

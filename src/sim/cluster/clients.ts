@@ -22,6 +22,11 @@ import { type Key, keyOf } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { type Tuple, tupleKeyOf } from "../../core/model/ring/tuple.ts";
 import { decodeRangeQuery } from "../../core/protocol/range.ts";
+import {
+  type AtomicItem,
+  decodeBatchResults,
+  encodeBatch,
+} from "../../core/protocol/atomic-batch.ts";
 import { encodeCasOptions, decodeVersion } from "../../core/protocol/cas-options.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
@@ -71,6 +76,14 @@ export interface OperationOptions {
   readonly retries?: number;
   /** Disables throttling of overloaded nodes for the whole client. Liveness probes use this. */
   readonly bypassThrottle?: boolean;
+}
+
+/** One item of an atomic batch. */
+export interface BatchInput extends Pick<OperationOptions, "context" | "ttlMs"> {
+  /** A tuple key, written as a JSON array. */
+  readonly key: string;
+  /** Undefined for a delete. */
+  readonly value: string | undefined;
 }
 
 export interface ClientsDeps {
@@ -148,6 +161,54 @@ export class Clients {
     if (operation === "range") entry.range = decodeRangeQuery(bytes);
     entry.expectedValues = update?.expectedValues;
     this.#deps.recorder.invoke(entry);
+    this.#attempt(started, host, request);
+    return started;
+  }
+
+  /** The history records each item as a put or delete, so that all checkers apply. */
+  startBatch(
+    client: ClientState,
+    writes: readonly BatchInput[],
+    options: OperationOptions,
+  ): ClientOperation {
+    const { mode = "overwrite", timeoutMs = 0, retries = 0 } = options;
+    const host = this.#hostFor(options.node);
+    const items = writes.map(({ key, value, context = EMPTY_BYTES, ttlMs = 0 }): AtomicItem => {
+      const operation = value === undefined ? "delete" : "put";
+      return {
+        operation,
+        key: this.#key(mode, key),
+        value: utf8Encode(value ?? ""),
+        context,
+        ttlMs,
+      };
+    });
+    const { key } = items[0]!;
+    const entry = this.#entry(client.name, "batch", key, { host, value: undefined, options });
+    const batch: RecordedEntry[] = [];
+    for (const [index, item] of items.entries()) {
+      const { context, ttlMs } = item;
+      const input = { host, value: writes[index]!.value, options: { ...options, context, ttlMs } };
+      const recorded = this.#entry(client.name, item.operation, item.key, input);
+      recorded.attempts = entry.attempts;
+      recorded.batch = batch;
+      batch.push(recorded);
+      this.#deps.recorder.invoke(recorded);
+    }
+    entry.batch = batch;
+    const { r, w, session } = entry;
+    const value = encodeBatch(items);
+    const request = clientRequest({
+      operation: "batch",
+      key,
+      value,
+      mode,
+      r,
+      w,
+      session,
+      timeoutMs,
+    });
+    const started = new ClientOperation(client, entry, request, retries);
     this.#attempt(started, host, request);
     return started;
   }
@@ -260,11 +321,20 @@ export class Clients {
   #finish(operation: ClientOperation, outcome: CallOutcome): void {
     const { entry } = operation;
     operation.outcome = outcome;
+    this.#complete(entry, outcome);
+    if (entry.batch === undefined) this.#deps.recorder.reply(entry, outcome);
+    for (const [index, item] of entry.batch?.entries() ?? []) {
+      const itemOutcome = outcomeOfItem(outcome, item, index);
+      this.#complete(item, itemOutcome);
+      this.#deps.recorder.reply(item, itemOutcome);
+    }
+    operation.onDone?.();
+  }
+
+  #complete(entry: RecordedEntry, outcome: CallOutcome): void {
     this.#recordOutcome(entry, outcome);
     entry.completedAt = this.#deps.scheduler.now;
     entry.status = statusOf(outcome);
-    this.#deps.recorder.reply(entry, outcome);
-    operation.onDone?.();
   }
 
   #recordOutcome(entry: RecordedEntry, outcome: CallOutcome): void {
@@ -355,6 +425,15 @@ export class Clients {
     assert(host !== undefined, "there is no node {}", name);
     return host;
   }
+}
+
+function outcomeOfItem(outcome: CallOutcome, item: RecordedEntry, index: number): CallOutcome {
+  if (outcome.kind !== "parts") return outcome;
+  const { existed, context } = decodeBatchResults(outcome.parts)![index]!;
+  const { receipt } = outcome;
+  return item.operation === "put"
+    ? { kind: "stored", context, receipt }
+    : { kind: "deleted", existed, context, receipt };
 }
 
 function noResponseFailure({ operation }: PendingRequest, detail: string): CallFailure {

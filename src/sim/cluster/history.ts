@@ -68,6 +68,8 @@ export interface HistoryEntry {
   readonly inputContext: CausalContext | undefined;
   /** The values that a conditional write expects the key to have. It replaces exactly these. */
   readonly expectedValues?: readonly string[] | undefined;
+  /** The items of the atomic batch that this write is one of. They share their attempts. */
+  readonly batch?: readonly HistoryEntry[] | undefined;
   /** The bounds and limit of a range, whose prefix is `key`. */
   readonly range?: RangeQuery | undefined;
   /** The conditions of an operation on a `cas` bucket, which has no contexts. */
@@ -139,7 +141,7 @@ export class RecordedEntry implements HistoryEntry {
   readonly ttlMs: number;
   readonly value: string | undefined;
   readonly invokedAt: Instant;
-  readonly attempts: RequestAttempt[] = [];
+  attempts: RequestAttempt[] = [];
   completedAt: Instant | undefined = undefined;
   status: OperationStatus = "open";
   code: FailureCode | undefined = undefined;
@@ -147,6 +149,7 @@ export class RecordedEntry implements HistoryEntry {
   receipt: CoreReceipt | undefined = undefined;
   expectedValues: readonly string[] | undefined = undefined;
   range: RangeQuery | undefined = undefined;
+  batch: readonly RecordedEntry[] | undefined = undefined;
   /** The context of the response, still sealed. */
   sealed: Uint8Array = EMPTY_BYTES;
   readonly #secret: SipKey;

@@ -17,6 +17,7 @@ import { RETRY_BUGS, LOAD_BUGS } from "./load-bugs.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { TOMBSTONE_GC_BUGS } from "./tombstone-gc-bugs.ts";
 import { UPDATE_BUGS } from "./update-bugs.ts";
+import { BATCH_BUGS } from "./batch-bugs.ts";
 import { RANGE_BUGS } from "./range-bugs.ts";
 import { QUORUM_BUGS } from "./quorum-bugs.ts";
 import { DISK_BUGS, STORAGE_BUGS } from "./storage-bugs.ts";
@@ -33,6 +34,7 @@ export const INJECTED_BUGS: ReadonlyMap<string, InjectedBug> = new Map([
   ...QUORUM_BUGS,
   ...UPDATE_BUGS,
   ...RANGE_BUGS,
+  ...BATCH_BUGS,
   ...DISK_BUGS,
   ...HANDOFF_BUGS,
   ...EVICTION_BUGS,

@@ -28,6 +28,7 @@ import {
   REGISTER_CHECKERS,
 } from "../checks/all.ts";
 import { isCacheRun } from "./cache-run.ts";
+import { startBatches } from "./batch-workload.ts";
 import { startCounting } from "./counter-run.ts";
 import { startRanges } from "./ordered-run.ts";
 import { HealthySubset } from "./healthy-subset.ts";
@@ -152,7 +153,10 @@ class Run {
     const workload = new RandomWorkload(this.#sim, random.fork("workload"), this.#options.workload);
     const nemesis = new Nemesis(this.#sim, random.fork("nemesis"), this.#options.nemesis);
     if (this.#options.hasCounters === true) startCounting(this.#sim, random.fork("counts"));
-    if (this.#isOrderedRun) startRanges(this.#sim, random.fork("ranges"), this.#options.workload);
+    if (this.#isOrderedRun) {
+      startRanges(this.#sim, random.fork("ranges"), this.#options.workload);
+      startBatches(this.#sim, random.fork("batches"), this.#options.workload);
+    }
     workload.start();
     nemesis.start();
     const { safetyMs, hitsMin = 0 } = this.#options;

@@ -37,6 +37,7 @@ import {
 } from "../../protocol/requests.ts";
 import { excessValueBytes } from "../../protocol/value-size.ts";
 import { checkDeclaredMode, withBucketDefaults } from "./bucket-defaults.ts";
+import { BatchRead } from "./batch.ts";
 import { CasOperation, checkCasRequest, hasPlainValue, modeMismatch } from "./cas.ts";
 import { MutationRead, MutateOperation } from "./mutate.ts";
 import { DeleteOperation } from "./delete.ts";
@@ -363,6 +364,12 @@ export class Coordinator implements CoordinatorEnv {
     return requests * 2 > this.#limit.value || bytes * 2 > this.config.inFlightBytesMax;
   }
 
+  #startPart(now: Instant, create: (id: number) => CoordinatorOperation): void {
+    const operation = create(this.#operations.nextId());
+    this.#operations.set(operation.admitted.id, operation);
+    operation.start(now);
+  }
+
   #take(id: number): CoordinatorOperation | undefined {
     const operation = this.#operations.take(id);
     if (operation instanceof StalledWrite) {
@@ -428,6 +435,8 @@ export class Coordinator implements CoordinatorEnv {
           : new GetOperation(this, admitted);
       case "put":
         return this.#refillReadFor(admitted) ?? new PutOperation(this, admitted);
+      case "batch":
+        return new BatchRead(this, admitted, (at, create) => this.#startPart(at, create));
       case "delete":
         return new DeleteOperation(this, admitted);
       case "mutate":
@@ -601,7 +610,7 @@ export class Coordinator implements CoordinatorEnv {
 
 function checkTtl({ operation, ttlMs }: ClientRequest): Failed | undefined {
   if (ttlMs === 0) return undefined;
-  if (operation !== "put") {
+  if (operation !== "put" && operation !== "batch") {
     return failed(
       "INVALID_REQUEST",
       `ttlMs applies only to a put, got ttlMs ${ttlMs} with a ${operation}`,

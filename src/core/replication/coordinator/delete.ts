@@ -198,10 +198,9 @@ export class DeleteOperation extends CoordinatorOperation {
 
   /** Builds the tombstone, and records whether it deletes a live value. */
   #buildDelta(covered: CausalContext): void {
-    const deleted = this.#observed().dots.filter((dot) => contains(covered, dot, dot.n));
-    this.#existed =
-      deleted.length > 0 && !isDead(new CausalRecord(covered, deleted), this.env.wall.ms);
-    this.#delta = deleteDelta(covered, resetsFor(deleted));
+    const { delta, existed } = tombstoneOf(this.#observed(), covered, this.env.wall.ms);
+    this.#delta = delta;
+    this.#existed = existed;
   }
 
   /** Returns the current local row, joined with the read responses if the delete has no context. */
@@ -240,4 +239,15 @@ export class DeleteOperation extends CoordinatorOperation {
     const { needed, got } = this.#quorumWrite.tracker;
     return failed("OUTCOME_UNKNOWN", detail, { needed, got });
   }
+}
+
+/** Returns the delta that deletes the covered dots, and whether a live value is among them. */
+export function tombstoneOf(
+  observed: CausalRecord,
+  covered: CausalContext,
+  wallMs: number,
+): { readonly delta: CausalRecord; readonly existed: boolean } {
+  const deleted = observed.dots.filter((dot) => contains(covered, dot, dot.n));
+  const existed = deleted.length > 0 && !isDead(new CausalRecord(covered, deleted), wallMs);
+  return { delta: deleteDelta(covered, resetsFor(deleted)), existed };
 }

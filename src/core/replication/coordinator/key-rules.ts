@@ -13,6 +13,9 @@ export function checkKeyKind(request: ClientRequest): Failed | undefined {
 function problemOf({ operation, key, value, mode, session }: ClientRequest): string | undefined {
   const kind = kindOf(key);
   if (kind === "chunk") return "the key is a chunk of a collection; use the collection's key";
+  if (operation === "batch" && mode === "cas") {
+    return "a cas bucket has no atomic batches; keep the data in one key, or use another mode";
+  }
   if (operation === "range") {
     if (kind !== "tuple") return "a range needs a tuple as its prefix";
     if (mode === "cas") return "a cas bucket has no ranges; use a bucket in another mode";

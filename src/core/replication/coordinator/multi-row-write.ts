@@ -50,14 +50,7 @@ export abstract class MultiRowWrite extends WriteOperation {
     if ("kind" in changes) return changes;
     const waiter = { to: env.self, id: admitted.id };
     const rows = env.localReplica.storeRows(admitted.rowId.partition, changes, waiter);
-    if (typeof rows === "string") {
-      return rows === "damaged" ? this.damaged() : this.noVersion(false);
-    }
-    for (const { key, delta, isMinted } of changes) {
-      for (const { high, low, epoch, n } of isMinted ? delta.dots : []) {
-        env.effects.emit({ kind: "dot-minted", key, high, low, epoch, n });
-      }
-    }
-    return rows;
+    if (typeof rows !== "string") return rows;
+    return rows === "damaged" ? this.damaged() : this.noVersion(false);
   }
 }

@@ -62,7 +62,12 @@ export class RefillRead extends GetOperation {
       const record = quorumRead.merged();
       env.localReplica.repair(rowId, { record, bytes: encodeRecord(record) });
     }
+    this.onMerged(now);
+  }
+
+  /** Called once the responses are merged into the local row. */
+  protected onMerged(now: Instant): void {
     this.#isRead = true;
-    env.restart(now, admitted.id);
+    this.env.restart(now, this.admitted.id);
   }
 }

@@ -20,6 +20,7 @@ import {
   joinContexts,
 } from "../../model/causality/context.ts";
 import { resetsForOtherActors } from "../../model/causality/counter.ts";
+import type { HybridTime } from "../../model/causality/hybrid-time.ts";
 import { type CausalRecord, EXPIRING, putDelta, REGISTER } from "../../model/causality/record.ts";
 import {
   expiringPayload,
@@ -185,6 +186,7 @@ export abstract class WriteOperation extends CoordinatorOperation {
     put: Put,
     row: LocalRow,
     context: CausalContext | undefined,
+    time: HybridTime = nextTime(row.record, this.admitted.request.wallMs),
   ): CausalRecord | Failed {
     const { mode, wallMs } = this.admitted.request;
     const { key, value, ttlMs } = put;
@@ -195,7 +197,6 @@ export abstract class WriteOperation extends CoordinatorOperation {
     const replaced = row.record.dots.filter((dot) => contains(covered, dot, dot.n));
     // Copied field by field, because a spread took a tenth of the coordinator's CPU time.
     const { high, low, epoch, n } = next;
-    const time = nextTime(row.record, wallMs);
     const kind = ttlMs === 0 ? REGISTER : EXPIRING;
     const payload =
       ttlMs === 0 ? registerPayload(time, value) : expiringPayload(time, wallMs + ttlMs, value);

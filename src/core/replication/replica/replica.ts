@@ -361,6 +361,11 @@ export class Replica {
       assert(dot !== undefined || !isMinted, "a locally coordinated write has no dot of this node");
       merged.push({ key, before: this.#lastRow, row: encodeRow(reserved, joined), dot });
     }
+    for (const { key, delta, isMinted } of changes) {
+      for (const { high, low, epoch, n } of isMinted ? delta.dots : []) {
+        this.#effects.emit({ kind: "dot-minted", key, high, low, epoch, n });
+      }
+    }
     this.#persistRows(partition, merged, waiter);
     return undefined;
   }

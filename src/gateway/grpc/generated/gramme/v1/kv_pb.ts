@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file gramme/v1/kv.proto.
  */
 export const file_gramme_v1_kv: GenFile = /*@__PURE__*/
-  fileDesc("ChJncmFtbWUvdjEva3YucHJvdG8SCWdyYW1tZS52MSJFCgdLZXlQYXJ0Eg4KBHRleHQYASABKAlIABIQCgZudW1iZXIYAiABKAFIABIQCgZiaW5hcnkYAyABKAxIAEIGCgRraW5kIngKCkdldFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIqCgdvcHRpb25zGAMgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zEiEKBXR1cGxlGAQgAygLMhIuZ3JhbW1lLnYxLktleVBhcnQiagoLR2V0UmVzcG9uc2USDgoGdmFsdWVzGAEgAygMEg8KB2NvbnRleHQYAiABKAwSIwoHcmVjZWlwdBgDIAEoCzISLmdyYW1tZS52MS5SZWNlaXB0EhUKDWZlbmNpbmdfdG9rZW4YBCABKAQiuwEKClB1dFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBINCgV2YWx1ZRgDIAEoDBIPCgdjb250ZXh0GAQgASgMEhEKCWlmX2Fic2VudBgFIAEoCBIOCgZ0dGxfbXMYBiABKAQSKgoHb3B0aW9ucxgHIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucxIhCgV0dXBsZRgIIAMoCzISLmdyYW1tZS52MS5LZXlQYXJ0IloKC1B1dFJlc3BvbnNlEg8KB2NvbnRleHQYASABKAwSIwoHcmVjZWlwdBgCIAEoCzISLmdyYW1tZS52MS5SZWNlaXB0EhUKDWZlbmNpbmdfdG9rZW4YAyABKAQijAEKDURlbGV0ZVJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIPCgdjb250ZXh0GAMgASgMEioKB29wdGlvbnMYBCABKAsyGS5ncmFtbWUudjEuUmVxdWVzdE9wdGlvbnMSIQoFdHVwbGUYBSADKAsyEi5ncmFtbWUudjEuS2V5UGFydCIhCg5EZWxldGVSZXNwb25zZRIPCgdleGlzdGVkGAEgASgIIn8KDEJhdGNoUmVxdWVzdBIOCgZidWNrZXQYASABKAkSIwoFaXRlbXMYAiADKAsyFC5ncmFtbWUudjEuQmF0Y2hJdGVtEg4KBnR0bF9tcxgDIAEoBBIqCgdvcHRpb25zGAQgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zIpIBCglCYXRjaEl0ZW0SCwoDa2V5GAEgASgMEg8KB2NvbnRleHQYAiABKAwSDQoDcHV0GAMgASgMSAASKAoGZGVsZXRlGAQgASgLMhYuZ3JhbW1lLnYxLkJhdGNoRGVsZXRlSAASIQoFdHVwbGUYBSADKAsyEi5ncmFtbWUudjEuS2V5UGFydEILCglvcGVyYXRpb24iDQoLQmF0Y2hEZWxldGUiOAoNQmF0Y2hSZXNwb25zZRInCgdyZXN1bHRzGAEgAygLMhYuZ3JhbW1lLnYxLkJhdGNoUmVzdWx0IpIBCgtCYXRjaFJlc3VsdBIlCgNwdXQYASABKAsyFi5ncmFtbWUudjEuUHV0UmVzcG9uc2VIABIrCgZkZWxldGUYAiABKAsyGS5ncmFtbWUudjEuRGVsZXRlUmVzcG9uc2VIABIlCgdmYWlsdXJlGAMgASgLMhIuZ3JhbW1lLnYxLkZhaWx1cmVIAEIICgZyZXN1bHQijwEKC1NjYW5SZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIOCgZwcmVmaXgYAiABKAwSDQoFbGltaXQYAyABKA0SEgoKcGFnZV90b2tlbhgEIAEoCRIRCglrZXlzX29ubHkYBSABKAgSKgoHb3B0aW9ucxgGIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucyJKCgxTY2FuUmVzcG9uc2USIQoHZW50cmllcxgBIAMoCzIQLmdyYW1tZS52MS5FbnRyeRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiRgoFRW50cnkSCwoDa2V5GAEgASgMEg0KBXZhbHVlGAIgASgMEiEKBXR1cGxlGAMgAygLMhIuZ3JhbW1lLnYxLktleVBhcnQi5gEKDFJhbmdlUmVxdWVzdBIOCgZidWNrZXQYASABKAkSIgoGcHJlZml4GAIgAygLMhIuZ3JhbW1lLnYxLktleVBhcnQSIQoFc3RhcnQYAyADKAsyEi5ncmFtbWUudjEuS2V5UGFydBIfCgNlbmQYBCADKAsyEi5ncmFtbWUudjEuS2V5UGFydBIPCgdyZXZlcnNlGAUgASgIEg0KBWxpbWl0GAYgASgNEhIKCnBhZ2VfdG9rZW4YByABKAkSKgoHb3B0aW9ucxgIIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucyJLCg1SYW5nZVJlc3BvbnNlEiEKB2VudHJpZXMYASADKAsyEC5ncmFtbWUudjEuRW50cnkSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIloKDFdhdGNoUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcHJlZml4GAIgASgMEioKB29wdGlvbnMYAyABKAsyGS5ncmFtbWUudjEuUmVxdWVzdE9wdGlvbnMibQoNV2F0Y2hSZXNwb25zZRIOCgZpc19nYXAYASABKAgSCwoDa2V5GAIgASgMEhIKBXZhbHVlGAMgASgMSACIAQESIQoFdHVwbGUYBCADKAsyEi5ncmFtbWUudjEuS2V5UGFydEIICgZfdmFsdWUypwMKAktWEjkKA0dldBIVLmdyYW1tZS52MS5HZXRSZXF1ZXN0GhYuZ3JhbW1lLnYxLkdldFJlc3BvbnNlIgOQAgESNAoDUHV0EhUuZ3JhbW1lLnYxLlB1dFJlcXVlc3QaFi5ncmFtbWUudjEuUHV0UmVzcG9uc2USPQoGRGVsZXRlEhguZ3JhbW1lLnYxLkRlbGV0ZVJlcXVlc3QaGS5ncmFtbWUudjEuRGVsZXRlUmVzcG9uc2USOgoFQmF0Y2gSFy5ncmFtbWUudjEuQmF0Y2hSZXF1ZXN0GhguZ3JhbW1lLnYxLkJhdGNoUmVzcG9uc2USOQoEU2NhbhIWLmdyYW1tZS52MS5TY2FuUmVxdWVzdBoXLmdyYW1tZS52MS5TY2FuUmVzcG9uc2UwARI8CgVSYW5nZRIXLmdyYW1tZS52MS5SYW5nZVJlcXVlc3QaGC5ncmFtbWUudjEuUmFuZ2VSZXNwb25zZTABEjwKBVdhdGNoEhcuZ3JhbW1lLnYxLldhdGNoUmVxdWVzdBoYLmdyYW1tZS52MS5XYXRjaFJlc3BvbnNlMAFiBnByb3RvMw", [file_gramme_v1_call]);
+  fileDesc("ChJncmFtbWUvdjEva3YucHJvdG8SCWdyYW1tZS52MSJFCgdLZXlQYXJ0Eg4KBHRleHQYASABKAlIABIQCgZudW1iZXIYAiABKAFIABIQCgZiaW5hcnkYAyABKAxIAEIGCgRraW5kIngKCkdldFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIqCgdvcHRpb25zGAMgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zEiEKBXR1cGxlGAQgAygLMhIuZ3JhbW1lLnYxLktleVBhcnQiagoLR2V0UmVzcG9uc2USDgoGdmFsdWVzGAEgAygMEg8KB2NvbnRleHQYAiABKAwSIwoHcmVjZWlwdBgDIAEoCzISLmdyYW1tZS52MS5SZWNlaXB0EhUKDWZlbmNpbmdfdG9rZW4YBCABKAQiuwEKClB1dFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBINCgV2YWx1ZRgDIAEoDBIPCgdjb250ZXh0GAQgASgMEhEKCWlmX2Fic2VudBgFIAEoCBIOCgZ0dGxfbXMYBiABKAQSKgoHb3B0aW9ucxgHIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucxIhCgV0dXBsZRgIIAMoCzISLmdyYW1tZS52MS5LZXlQYXJ0IloKC1B1dFJlc3BvbnNlEg8KB2NvbnRleHQYASABKAwSIwoHcmVjZWlwdBgCIAEoCzISLmdyYW1tZS52MS5SZWNlaXB0EhUKDWZlbmNpbmdfdG9rZW4YAyABKAQijAEKDURlbGV0ZVJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIPCgdjb250ZXh0GAMgASgMEioKB29wdGlvbnMYBCABKAsyGS5ncmFtbWUudjEuUmVxdWVzdE9wdGlvbnMSIQoFdHVwbGUYBSADKAsyEi5ncmFtbWUudjEuS2V5UGFydCIhCg5EZWxldGVSZXNwb25zZRIPCgdleGlzdGVkGAEgASgIIn8KDEJhdGNoUmVxdWVzdBIOCgZidWNrZXQYASABKAkSIwoFaXRlbXMYAiADKAsyFC5ncmFtbWUudjEuQmF0Y2hJdGVtEg4KBnR0bF9tcxgDIAEoBBIqCgdvcHRpb25zGAQgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zIpIBCglCYXRjaEl0ZW0SCwoDa2V5GAEgASgMEg8KB2NvbnRleHQYAiABKAwSDQoDcHV0GAMgASgMSAASKAoGZGVsZXRlGAQgASgLMhYuZ3JhbW1lLnYxLkJhdGNoRGVsZXRlSAASIQoFdHVwbGUYBSADKAsyEi5ncmFtbWUudjEuS2V5UGFydEILCglvcGVyYXRpb24iDQoLQmF0Y2hEZWxldGUiOAoNQmF0Y2hSZXNwb25zZRInCgdyZXN1bHRzGAEgAygLMhYuZ3JhbW1lLnYxLkJhdGNoUmVzdWx0IpIBCgtCYXRjaFJlc3VsdBIlCgNwdXQYASABKAsyFi5ncmFtbWUudjEuUHV0UmVzcG9uc2VIABIrCgZkZWxldGUYAiABKAsyGS5ncmFtbWUudjEuRGVsZXRlUmVzcG9uc2VIABIlCgdmYWlsdXJlGAMgASgLMhIuZ3JhbW1lLnYxLkZhaWx1cmVIAEIICgZyZXN1bHQihQEKEkF0b21pY0JhdGNoUmVxdWVzdBIOCgZidWNrZXQYASABKAkSIwoFaXRlbXMYAiADKAsyFC5ncmFtbWUudjEuQmF0Y2hJdGVtEg4KBnR0bF9tcxgDIAEoBBIqCgdvcHRpb25zGAQgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zIj4KE0F0b21pY0JhdGNoUmVzcG9uc2USJwoHcmVzdWx0cxgBIAMoCzIWLmdyYW1tZS52MS5CYXRjaFJlc3VsdCKPAQoLU2NhblJlcXVlc3QSDgoGYnVja2V0GAEgASgJEg4KBnByZWZpeBgCIAEoDBINCgVsaW1pdBgDIAEoDRISCgpwYWdlX3Rva2VuGAQgASgJEhEKCWtleXNfb25seRgFIAEoCBIqCgdvcHRpb25zGAYgASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zIkoKDFNjYW5SZXNwb25zZRIhCgdlbnRyaWVzGAEgAygLMhAuZ3JhbW1lLnYxLkVudHJ5EhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSJGCgVFbnRyeRILCgNrZXkYASABKAwSDQoFdmFsdWUYAiABKAwSIQoFdHVwbGUYAyADKAsyEi5ncmFtbWUudjEuS2V5UGFydCLmAQoMUmFuZ2VSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIiCgZwcmVmaXgYAiADKAsyEi5ncmFtbWUudjEuS2V5UGFydBIhCgVzdGFydBgDIAMoCzISLmdyYW1tZS52MS5LZXlQYXJ0Eh8KA2VuZBgEIAMoCzISLmdyYW1tZS52MS5LZXlQYXJ0Eg8KB3JldmVyc2UYBSABKAgSDQoFbGltaXQYBiABKA0SEgoKcGFnZV90b2tlbhgHIAEoCRIqCgdvcHRpb25zGAggASgLMhkuZ3JhbW1lLnYxLlJlcXVlc3RPcHRpb25zIksKDVJhbmdlUmVzcG9uc2USIQoHZW50cmllcxgBIAMoCzIQLmdyYW1tZS52MS5FbnRyeRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiWgoMV2F0Y2hSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIOCgZwcmVmaXgYAiABKAwSKgoHb3B0aW9ucxgDIAEoCzIZLmdyYW1tZS52MS5SZXF1ZXN0T3B0aW9ucyJtCg1XYXRjaFJlc3BvbnNlEg4KBmlzX2dhcBgBIAEoCBILCgNrZXkYAiABKAwSEgoFdmFsdWUYAyABKAxIAIgBARIhCgV0dXBsZRgEIAMoCzISLmdyYW1tZS52MS5LZXlQYXJ0QggKBl92YWx1ZTL1AwoCS1YSOQoDR2V0EhUuZ3JhbW1lLnYxLkdldFJlcXVlc3QaFi5ncmFtbWUudjEuR2V0UmVzcG9uc2UiA5ACARI0CgNQdXQSFS5ncmFtbWUudjEuUHV0UmVxdWVzdBoWLmdyYW1tZS52MS5QdXRSZXNwb25zZRI9CgZEZWxldGUSGC5ncmFtbWUudjEuRGVsZXRlUmVxdWVzdBoZLmdyYW1tZS52MS5EZWxldGVSZXNwb25zZRI6CgVCYXRjaBIXLmdyYW1tZS52MS5CYXRjaFJlcXVlc3QaGC5ncmFtbWUudjEuQmF0Y2hSZXNwb25zZRJMCgtBdG9taWNCYXRjaBIdLmdyYW1tZS52MS5BdG9taWNCYXRjaFJlcXVlc3QaHi5ncmFtbWUudjEuQXRvbWljQmF0Y2hSZXNwb25zZRI5CgRTY2FuEhYuZ3JhbW1lLnYxLlNjYW5SZXF1ZXN0GhcuZ3JhbW1lLnYxLlNjYW5SZXNwb25zZTABEjwKBVJhbmdlEhcuZ3JhbW1lLnYxLlJhbmdlUmVxdWVzdBoYLmdyYW1tZS52MS5SYW5nZVJlc3BvbnNlMAESPAoFV2F0Y2gSFy5ncmFtbWUudjEuV2F0Y2hSZXF1ZXN0GhguZ3JhbW1lLnYxLldhdGNoUmVzcG9uc2UwAWIGcHJvdG8z", [file_gramme_v1_call]);
 
 /**
  * A part of a tuple key. The first part selects the replicas. Keys with the same first part are
@@ -429,6 +429,61 @@ export const BatchResultSchema: GenMessage<BatchResult> = /*@__PURE__*/
   messageDesc(file_gramme_v1_kv, 11);
 
 /**
+ * @generated from message gramme.v1.AtomicBatchRequest
+ */
+export type AtomicBatchRequest = Message<"gramme.v1.AtomicBatchRequest"> & {
+  /**
+   * @generated from field: string bucket = 1;
+   */
+  bucket: string;
+
+  /**
+   * Each item must set tuple, and the keys must be distinct.
+   *
+   * @generated from field: repeated gramme.v1.BatchItem items = 2;
+   */
+  items: BatchItem[];
+
+  /**
+   * Time to live for every put in the batch, in milliseconds.
+   *
+   * @generated from field: uint64 ttl_ms = 3;
+   */
+  ttlMs: bigint;
+
+  /**
+   * @generated from field: gramme.v1.RequestOptions options = 4;
+   */
+  options?: RequestOptions | undefined;
+};
+
+/**
+ * Describes the message gramme.v1.AtomicBatchRequest.
+ * Use `create(AtomicBatchRequestSchema)` to create a new message.
+ */
+export const AtomicBatchRequestSchema: GenMessage<AtomicBatchRequest> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_kv, 12);
+
+/**
+ * @generated from message gramme.v1.AtomicBatchResponse
+ */
+export type AtomicBatchResponse = Message<"gramme.v1.AtomicBatchResponse"> & {
+  /**
+   * One result per item, in request order. None of them is a failure.
+   *
+   * @generated from field: repeated gramme.v1.BatchResult results = 1;
+   */
+  results: BatchResult[];
+};
+
+/**
+ * Describes the message gramme.v1.AtomicBatchResponse.
+ * Use `create(AtomicBatchResponseSchema)` to create a new message.
+ */
+export const AtomicBatchResponseSchema: GenMessage<AtomicBatchResponse> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_kv, 13);
+
+/**
  * @generated from message gramme.v1.ScanRequest
  */
 export type ScanRequest = Message<"gramme.v1.ScanRequest"> & {
@@ -480,7 +535,7 @@ export type ScanRequest = Message<"gramme.v1.ScanRequest"> & {
  * Use `create(ScanRequestSchema)` to create a new message.
  */
 export const ScanRequestSchema: GenMessage<ScanRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 12);
+  messageDesc(file_gramme_v1_kv, 14);
 
 /**
  * @generated from message gramme.v1.ScanResponse
@@ -505,7 +560,7 @@ export type ScanResponse = Message<"gramme.v1.ScanResponse"> & {
  * Use `create(ScanResponseSchema)` to create a new message.
  */
 export const ScanResponseSchema: GenMessage<ScanResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 13);
+  messageDesc(file_gramme_v1_kv, 15);
 
 /**
  * @generated from message gramme.v1.Entry
@@ -536,7 +591,7 @@ export type Entry = Message<"gramme.v1.Entry"> & {
  * Use `create(EntrySchema)` to create a new message.
  */
 export const EntrySchema: GenMessage<Entry> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 14);
+  messageDesc(file_gramme_v1_kv, 16);
 
 /**
  * @generated from message gramme.v1.RangeRequest
@@ -602,7 +657,7 @@ export type RangeRequest = Message<"gramme.v1.RangeRequest"> & {
  * Use `create(RangeRequestSchema)` to create a new message.
  */
 export const RangeRequestSchema: GenMessage<RangeRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 15);
+  messageDesc(file_gramme_v1_kv, 17);
 
 /**
  * @generated from message gramme.v1.RangeResponse
@@ -626,7 +681,7 @@ export type RangeResponse = Message<"gramme.v1.RangeResponse"> & {
  * Use `create(RangeResponseSchema)` to create a new message.
  */
 export const RangeResponseSchema: GenMessage<RangeResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 16);
+  messageDesc(file_gramme_v1_kv, 18);
 
 /**
  * @generated from message gramme.v1.WatchRequest
@@ -657,7 +712,7 @@ export type WatchRequest = Message<"gramme.v1.WatchRequest"> & {
  * Use `create(WatchRequestSchema)` to create a new message.
  */
 export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 17);
+  messageDesc(file_gramme_v1_kv, 19);
 
 /**
  * @generated from message gramme.v1.WatchResponse
@@ -695,7 +750,7 @@ export type WatchResponse = Message<"gramme.v1.WatchResponse"> & {
  * Use `create(WatchResponseSchema)` to create a new message.
  */
 export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
-  messageDesc(file_gramme_v1_kv, 18);
+  messageDesc(file_gramme_v1_kv, 20);
 
 /**
  * A bucket name has 1 to 64 characters from A-Z a-z 0-9 . _ - and an empty name means "default".
@@ -741,6 +796,17 @@ export const KV: GenService<{
     methodKind: "unary";
     input: typeof BatchRequestSchema;
     output: typeof BatchResponseSchema;
+  },
+  /**
+   * Writes up to 100 tuple keys that have the same first part. Each replica stores all items or
+   * none, and a failure applies to the whole call. It is not available in a cas bucket.
+   *
+   * @generated from rpc gramme.v1.KV.AtomicBatch
+   */
+  atomicBatch: {
+    methodKind: "unary";
+    input: typeof AtomicBatchRequestSchema;
+    output: typeof AtomicBatchResponseSchema;
   },
   /**
    * Streams the entries of a bucket in unspecified order. A key that exists for the whole duration

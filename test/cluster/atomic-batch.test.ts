@@ -1,0 +1,156 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
+import { type Key, keyOf } from "#src/core/model/ring/key.ts";
+import { tupleKeyOf } from "#src/core/model/ring/tuple.ts";
+import {
+  type AtomicItem,
+  decodeBatchResults,
+  encodeBatch,
+} from "#src/core/protocol/atomic-batch.ts";
+import { DEFAULT_CONFIG } from "#src/core/protocol/config.ts";
+import { clientRequest, type ClientRequest } from "#src/core/protocol/requests.ts";
+import { isRetryable } from "#src/core/retry/retries.ts";
+import { bytesOf, kindOrCode, SmallCluster } from "../support/small-cluster.ts";
+
+const keyAt = (part: number): Key => tupleKeyOf("orders", ["ada", part]);
+const [ONE, TWO] = [keyAt(1), keyAt(2)];
+
+function put(key: Key, text: string, fields: Partial<AtomicItem> = {}): AtomicItem {
+  return { operation: "put", key, value: bytesOf(text), context: EMPTY_BYTES, ttlMs: 0, ...fields };
+}
+
+function remove(key: Key, context: Uint8Array = EMPTY_BYTES): AtomicItem {
+  return { operation: "delete", key, value: EMPTY_BYTES, context, ttlMs: 0 };
+}
+
+function batch(items: readonly AtomicItem[], options: Partial<ClientRequest> = {}): ClientRequest {
+  const [key, value] = [items[0]!.key, encodeBatch(items)];
+  return clientRequest({ operation: "batch", key, value, wallMs: 1000, ...options });
+}
+
+function valuesAt(cluster: SmallCluster, name: string): string[][] {
+  return [ONE, TWO].map((key) => cluster.at(name).values(key));
+}
+
+const BOTH = [put(ONE, "x"), put(TWO, "y")];
+
+test("atomic batch: each replica gets one message and acknowledges once", () => {
+  const cluster = new SmallCluster();
+  const id = cluster.submit("a", batch(BOTH));
+  assert.equal(cluster.deliver(), 2);
+  cluster.complete();
+  assert.equal(cluster.deliver({ kind: "write-ack" }), 2);
+  assert.equal(kindOrCode(cluster.reply(id)), "parts");
+  for (const name of "abc") assert.deepEqual(valuesAt(cluster, name), [["x"], ["y"]]);
+  cluster.finish();
+});
+
+test("atomic batch: a replica with one damaged row stores none of the rows", () => {
+  const cluster = new SmallCluster();
+  cluster.at("c").damage(TWO);
+  assert.equal(kindOrCode(cluster.do("a", batch(BOTH))), "parts");
+  assert.deepEqual(cluster.at("c").values(ONE), []);
+  cluster.finish();
+});
+
+test("atomic batch: a fallback stores the hints of all rows", () => {
+  const { hintBytesMax, hintBytesPerTargetMax } = DEFAULT_CONFIG;
+  const config = { pw: 1, hintBytesMax, hintBytesPerTargetMax };
+  const cluster = new SmallCluster({ others: 1, config });
+  cluster.disconnect("a", "c");
+  cluster.disconnect("x", "c");
+  assert.equal(kindOrCode(cluster.do("a", batch(BOTH, { w: 3 }))), "parts");
+  const hinted = cluster.at("x").eventsOf("hint-stored");
+  assert.deepEqual(
+    hinted.map(({ key }) => key),
+    [ONE, TWO],
+  );
+});
+
+test("atomic batch: deletes remove values that the coordinator lacks, even on a full disk", () => {
+  const cluster = new SmallCluster();
+  const keys = Array.from({ length: 40 }, (_, part) => keyAt(part));
+  for (const key of keys) {
+    cluster.submit("b", { operation: "put", key, value: bytesOf("old") });
+    cluster.run("a");
+  }
+  cluster.at("a").disk = "full";
+  const outcome = cluster.do("a", batch([...keys, keyAt(99)].map((key) => remove(key))));
+  assert.ok(outcome.kind === "parts");
+  const existed = decodeBatchResults(outcome.parts)!.map((result) => result.existed);
+  assert.deepEqual(existed, [...keys.map(() => true), false]);
+  for (const key of keys) assert.ok(cluster.at("b").record(key).isTombstone);
+  assert.equal(cluster.at("b").record(keyAt(99)).context.length, 0);
+  cluster.finish();
+});
+
+test("atomic batch: nothing is written if a delete misses its read quorum", () => {
+  const cluster = new SmallCluster();
+  const items = [put(ONE, "x"), remove(TWO), remove(keyAt(3))];
+  const id = cluster.submit("a", batch(items, { r: "all", timeoutMs: 300 }));
+  cluster.runFor(400, "c");
+  assert.equal(kindOrCode(cluster.reply(id)), "QUORUM_NOT_MET");
+  for (const name of "abc") assert.deepEqual(valuesAt(cluster, name), [[], []]);
+  cluster.finish();
+});
+
+test("atomic batch: each item has its own context and TTL", () => {
+  const cluster = new SmallCluster();
+  const first = cluster.do("a", batch(BOTH));
+  assert.ok(first.kind === "parts");
+  const [one, two] = decodeBatchResults(first.parts)!;
+  cluster.put("b", "unseen", { key: TWO, mode: "siblings" });
+  const items = [
+    put(ONE, "brief", { context: one!.context, ttlMs: 50 }),
+    remove(TWO, two!.context),
+  ];
+  cluster.do("c", batch(items, { mode: "siblings", ttlMs: 60_000 }));
+  assert.deepEqual(valuesAt(cluster, "b"), [["brief"], ["unseen"]]);
+  cluster.advance(100);
+  assert.deepEqual(valuesAt(cluster, "b"), [[], ["unseen"]]);
+  cluster.finish();
+});
+
+test("atomic batch: concurrent batches have the same order in every key", () => {
+  const cluster = new SmallCluster();
+  cluster.submit("b", { operation: "put", key: TWO, value: bytesOf("ahead"), wallMs: 9000 });
+  cluster.drop();
+  cluster.submit("b", batch([put(ONE, "b"), put(TWO, "b")], { forwarded: true }));
+  cluster.submit("a", batch([put(ONE, "a"), put(TWO, "a")], { wallMs: 5000 }));
+  cluster.run();
+  assert.deepEqual(valuesAt(cluster, "c"), [
+    ["b", "a"],
+    ["b", "a"],
+  ]);
+  cluster.finish();
+});
+
+test("atomic batch: one invalid item rejects the whole batch", () => {
+  const cluster = new SmallCluster({ config: { siblingsMax: 1 } });
+  const { context } = cluster.put("a", "old", { key: TWO });
+  const first = put(ONE, "x");
+  for (const [code, request] of [
+    ["INVALID_REQUEST", batch([first, put(ONE, "again")])],
+    ["INVALID_REQUEST", batch([first, put(tupleKeyOf("orders", ["bob", 1]), "y")])],
+    ["INVALID_REQUEST", batch([first, put(tupleKeyOf("other", ["ada", 1]), "y")])],
+    ["INVALID_REQUEST", batch([first, put(keyOf("orders", "ada"), "y")])],
+    // Access is checked against the key of the request.
+    ["INVALID_REQUEST", batch(BOTH, { key: tupleKeyOf("orders", ["bob", 1]) })],
+    ["INVALID_REQUEST", batch(Array.from({ length: 101 }, (_, part) => put(keyAt(part), "")))],
+    ["INVALID_REQUEST", batch(BOTH, { mode: "cas" })],
+    ["CONTEXT_INVALID", batch([first, remove(keyAt(3), context)])],
+    ["TOO_MANY_SIBLINGS", batch(BOTH, { mode: "siblings" })],
+  ] as const) {
+    assert.equal(kindOrCode(cluster.do("a", request)), code);
+  }
+  for (const name of "abc") assert.deepEqual(valuesAt(cluster, name), [[], ["old"]]);
+  cluster.finish();
+});
+
+test("atomic batch: an unknown outcome is retried only if every item could be", () => {
+  const mayRetry = (request: ClientRequest): boolean => isRetryable("OUTCOME_UNKNOWN", request);
+  assert.ok(mayRetry(batch([put(ONE, "x"), remove(TWO, bytesOf("context"))])));
+  assert.ok(!mayRetry(batch([remove(ONE), put(TWO, "y", { context: bytesOf("context") })])));
+  assert.ok(!mayRetry(batch(BOTH, { mode: "siblings" })));
+});
