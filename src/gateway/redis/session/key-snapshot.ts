@@ -2,7 +2,11 @@
  * The state of a key as returned by a query, or by a mutation before it was applied. Commands build
  * their replies from it. This file also builds the query and mutation requests.
  */
-import { collectionRecord, summaryOf } from "../../../client/api/collections/collection-handle.ts";
+import {
+  collectionRecord,
+  type Part,
+  summaryOf,
+} from "../../../client/api/collections/collection-handle.ts";
 import type { SuccessOutcome } from "../../../client/request/call.ts";
 import type { CausalRecord } from "../../../core/model/causality/record.ts";
 import { partPath, type DataType } from "../../../core/model/crdt/data-type.ts";
@@ -18,8 +22,7 @@ import type { KeySummary } from "../../../core/model/crdt/summary.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import { type ClientRequest, clientRequest } from "../../../core/protocol/requests.ts";
 
-/** A field, member or list element. Its name is a binary string. */
-export type Part = readonly [name: string, value: Uint8Array];
+export type { Part };
 
 export class KeySnapshot {
   /** The parts that the request named or selected. */
