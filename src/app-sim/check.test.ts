@@ -97,7 +97,7 @@ test("checkApplication: timeouts, TTLs and sleep use virtual time", async () => 
   assert.deepEqual((await replayApplication(app, { seed: 1, steps: [step] })).split(/\n */), [
     "1. c1 runs expire on n2.",
     "writes default/c1: 1",
-    "reads default/c1: 1",
+    "reads default/c1: it exists",
     "reads default/c1: no value",
     'adds "a" to default/set',
     'sets "f" in default/map to 1',

@@ -129,7 +129,11 @@ function describeOutcome(request: ClientRequest, outcome: CallOutcome | undefine
     return `, but is rejected, because the coordinator has${current.slice(1)}`;
   }
   const { dataType = "text", select } = decodeQuery(request.value)!;
-  if (select?.kind === "summary") return `: size ${outcome.summary?.size ?? 0}`;
+  if (select?.kind === "summary") {
+    const { dataType: found, size = 0 } = outcome.summary ?? {};
+    if (found === undefined) return formatSiblings([]);
+    return found === "text" ? ": it exists" : `: size ${size}`;
+  }
   if (dataType === "text") return formatSiblings(valuesToUpdate(record, request.mode));
   const parts = [...visibleParts(record, dataType, NO_EXPIRY_CHECK)].map(([name, value]) =>
     dataType === "list"
