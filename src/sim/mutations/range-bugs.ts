@@ -38,12 +38,16 @@ export const RANGE_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inje
   ],
 ]);
 
+/** Without hints and read repair, two replicas of a read often lack different writes. */
 function withStaleReplicas(base: RunOptions): RunOptions {
-  const { workload, nemesis, ...others } = withOrderedKeys(base);
+  const { workload, nemesis, simulation, ...others } = withOrderedKeys(base);
+  const config = { ...simulation.config, hintedHandoff: false, readRepair: false };
+  const partitions = { ...ISOLATION, intervalMsMean: 200, durationMsMax: 300 };
   return {
     ...others,
+    simulation: { ...simulation, nodes: 3, replicas: 3, config },
     workload: { ...workload, modes: ["overwrite"], r: ["quorum"], w: ["quorum"], expiryRate: 0 },
-    nemesis: { ...nemesis, partitions: ISOLATION },
+    nemesis: { ...nemesis, partitions, dataLossNodes: 0 },
   };
 }
 
