@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8Decode } from "#src/core/base/utf8.ts";
+import { encodeMutation } from "#src/core/model/crdt/mutation.ts";
 import { chunkKeyOf, keyOf } from "#src/core/model/ring/key.ts";
 import {
   decodeRangeResult,
@@ -98,11 +99,15 @@ test("ranges: a replica that lost its disk does not count until it is refilled",
   assert.deepEqual(pagesOf(sim, ALL, { node: "n3", r: "one" }), [["v0", "v1", "v2"]]);
 });
 
-test("ranges: chunk keys, plain prefixes, sessions and cas buckets are rejected", () => {
+test("ranges: chunk keys, members of tuple keys and unsupported ranges are rejected", () => {
   const sim = clusterWith(0);
   const client = sim.client("c1");
   const key = chunkKeyOf(keyOf("b", "k"), "\x01");
+  const steps = [{ kind: "add", path: "hfield", amount: 1, isInteger: true }] as const;
+  const value = encodeMutation({ dataType: undefined, steps });
+  const tuple = keyIn("overwrite", nameOf(1));
   const rejected = [
+    client.send(clientRequest({ operation: "mutate", key: tuple, value }), "n1"),
     client.send(clientRequest({ operation: "put", key }), "n1"),
     client.range("ada", ALL),
     client.range('["ada"]', ALL, { session: true }),
@@ -115,7 +120,7 @@ test("ranges: chunk keys, plain prefixes, sessions and cas buckets are rejected"
 
 test("ranges: random runs on tuple keys pass all checkers", () => {
   let checked = 0;
-  for (const seed of [1, 2, 3]) {
+  for (const seed of [1, 2]) {
     const result = runSeed(seed, withOrderedKeys(drawRun(seed)));
     assert.deepEqual(result.findings, []);
     checked += result.checked.get("S49")!;

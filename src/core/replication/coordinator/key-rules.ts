@@ -23,6 +23,11 @@ function problemOf({ operation, key, value, mode, session }: ClientRequest): str
     return decodeRangeQuery(value) === undefined ? "the range cannot be decoded" : undefined;
   }
   if (kind === "plain" || operation !== "mutate") return undefined;
-  if ((decodeMutation(value)?.dataType ?? "text") === "text") return undefined;
+  // A mutation without a type can still name members.
+  const { dataType = "text", steps = [] } = decodeMutation(value) ?? {};
+  const hasMembers = steps.some((step) =>
+    "path" in step ? step.path !== "" : step.kind === "push",
+  );
+  if (dataType === "text" && !hasMembers) return undefined;
   return "a tuple key holds a value or a counter; use a plain key for a set, map or list";
 }
