@@ -488,6 +488,11 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   ["test/end-to-end/cas", "cas: the simulator checks registers", ["sim --cas"]],
   ["test/end-to-end/cli-sim", "cli: sim --cache evicts keys", ["sim --cache"]],
   [
+    "test/end-to-end/large-collections",
+    "large collections: the simulator checks them",
+    ["sim --collections"],
+  ],
+  [
     "test/end-to-end/cli-certs",
     "certs: flags set the names and validity of a certificate",
     [

@@ -33,6 +33,7 @@ export class FinalView implements RunView {
   readonly phase: Phase = "done";
   readonly history: readonly HistoryEntry[];
   readonly mutationHistory: readonly HistoryEntry[] = [];
+  readonly collectionHistory: RunView["collectionHistory"] = [];
   readonly registerHistory: readonly HistoryEntry[] = [];
   readonly nodes: readonly NodeId[];
   readonly layout: Layout;

@@ -3,6 +3,7 @@
  * command line, and an optional injected bug. A plan is plain data, so it can be passed to a worker
  * thread.
  */
+import { withCollections } from "../../sim/runner/collection-run.ts";
 import { differencesBetween } from "../../sim/runner/determinism.ts";
 import { INJECTED_BUGS } from "../../sim/mutations/index.ts";
 import { runSeed, type Finding, type RunHooks, type RunResult } from "../../sim/runner/run.ts";
@@ -29,11 +30,13 @@ export interface SimPlan {
   readonly injected: string | undefined;
   /** Runs every seed twice and requires both traces to match. */
   readonly twice: boolean;
+  /** Adds clients that change large collections (`collection-run.ts`). */
+  readonly collections?: boolean;
 }
 
 export function optionsOf(
   seed: number,
-  { full, elastic, cas, cache, ordered, nodes, durationMs, injected }: SimPlan,
+  { full, elastic, cas, cache, ordered, nodes, durationMs, injected, collections }: SimPlan,
 ): RunOptions {
   const draw = elastic ? drawElasticRun : full ? drawFullRun : drawRun;
   const base = ordered === true ? withOrderedKeys(draw(seed)) : draw(seed);
@@ -42,6 +45,7 @@ export function optionsOf(
   let options = cache ? withCache(drawn) : drawn;
   if (faults !== undefined) options = faults(options);
   if (nodes !== undefined) options = withNodes(options, nodes);
+  if (collections === true) options = withCollections(options);
   if (durationMs === undefined) return options;
   return { ...options, safetyMs: durationMs };
 }

@@ -9,6 +9,7 @@
  *     --cas                use only `cas` buckets; combines with any of the above
  *     --cache              give every bucket a size limit with eviction
  *     --shrink             minimize the first failing run
+ *     --collections        add clients that change large collections
  *     --inject-bug <name>  inject a known bug that the checkers must find
  *
  * A seed produces the same run on every machine. The exit code distinguishes a node crash, a safety
@@ -47,6 +48,7 @@ interface SimFlags {
   readonly shrink?: true;
   readonly trace?: string | true;
   readonly listBugs?: true;
+  readonly collections?: true;
   readonly json?: true;
 }
 
@@ -90,6 +92,13 @@ export function defineSim(command: Command): void {
       ]),
     )
     .option("--nodes <count>", "cluster size (default: chosen by the seed)", integerIn(2, 100))
+    .addOption(
+      new Option("--collections", "also check large collections").conflicts([
+        "cas",
+        "ordered",
+        "cache",
+      ]),
+    )
     .addOption(
       durationOption(
         "--duration",
@@ -136,6 +145,7 @@ async function simulate(flags: SimFlags): Promise<void> {
     nodes: flags.nodes,
     durationMs: flags.duration,
     injected: flags.injectBug,
+    collections: flags.collections === true,
     twice: flags.checkDeterminism === true,
   };
   if (flags.seeds !== undefined) return simulateMany(flags.seeds, plan, flags);
@@ -218,6 +228,7 @@ function replayCommand(plan: SimPlan): string {
   if (cache) args.push("--cache");
   if (nodes !== undefined) args.push(`--nodes ${nodes}`);
   if (durationMs !== undefined) args.push(`--duration ${durationMs / 1_000}s`);
+  if (plan.collections === true) args.push("--collections");
   if (injected !== undefined) args.push(`--inject-bug ${injected}`);
   return args.join(" ");
 }

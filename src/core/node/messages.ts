@@ -9,6 +9,7 @@ import type { CasEnvelope } from "../consensus/cas/messages.ts";
 import type { ReplicationMessage } from "../protocol/messages.ts";
 import type { AntiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
 import type { SizeLimitEnvelope } from "../replication/size-limit/messages.ts";
+import type { CollectionEnvelope } from "../replication/collections/messages.ts";
 import type { GcEnvelope } from "../replication/tombstone-gc/messages.ts";
 
 export type Message =
@@ -17,6 +18,7 @@ export type Message =
   | AntiEntropyEnvelope
   | GcEnvelope
   | SizeLimitEnvelope
+  | CollectionEnvelope
   | RebalanceEnvelope
   | CasEnvelope
   | LayoutRequest

@@ -11,6 +11,7 @@ import type { NodeId } from "../model/ring/node-id.ts";
 import type { NodeConfig } from "../protocol/config.ts";
 import type { Effects } from "../protocol/effects.ts";
 import type { AntiEntropyConfig } from "../replication/anti-entropy/config.ts";
+import type { CollectionsConfig } from "../replication/collections/config.ts";
 import type { TombstoneGcConfig } from "../replication/tombstone-gc/config.ts";
 import type { CoreEvent } from "./events.ts";
 import type { Message } from "./messages.ts";
@@ -28,6 +29,8 @@ export interface NodeDeps {
   readonly tombstoneGc: TombstoneGcConfig;
   /** Garbage collection of deleted registers in `cas` buckets. */
   readonly registerGc: RegisterGcConfig;
+  /** Overrides the sizes and the memory limit of large collections. */
+  readonly collections?: Partial<CollectionsConfig>;
   /** Timing and limits for layout changes. */
   readonly rebalance: LayoutConfig;
   readonly layout: Layout;

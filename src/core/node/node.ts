@@ -40,6 +40,7 @@ import {
 import type { RepairCommand, RepairReport } from "../replication/anti-entropy/admin.ts";
 import type { MerkleTree } from "../replication/anti-entropy/merkle-tree.ts";
 import type { AntiEntropy } from "../replication/anti-entropy/anti-entropy.ts";
+import type { Collections } from "../replication/collections/collections.ts";
 import { Coordinator } from "../replication/coordinator/coordinator.ts";
 import type { HintCommand, HintReport } from "../replication/handoff/admin.ts";
 import { Handoff } from "../replication/handoff/handoff.ts";
@@ -47,7 +48,8 @@ import { Replica } from "../replication/replica/replica.ts";
 import type { BucketUsageReport, SizeLimits } from "../replication/size-limit/size-limits.ts";
 import type { TombstoneGc, TombstoneGcReport } from "../replication/tombstone-gc/tombstone-gc.ts";
 import { GC_TOKENS_MIN } from "../replication/tombstone-gc/participant.ts";
-import type { DiskWriteResult } from "../storage/engine.ts";
+import { DAMAGED, type DiskWriteResult } from "../storage/engine.ts";
+import { createCollections, isCollectionRow, onCollectionRow } from "./collection-wiring.ts";
 import {
   createTombstoneGc,
   createAntiEntropy,
@@ -76,6 +78,7 @@ export class Node {
   readonly #antiEntropy: AntiEntropy;
   readonly #tombstoneGc: TombstoneGc;
   readonly #sizeLimits: SizeLimits;
+  readonly #collections: Collections;
   readonly #replica: Replica;
   readonly #handoff: Handoff;
   /** The CASPaxos registers that back `cas` buckets. */
@@ -90,6 +93,9 @@ export class Node {
     replica: () => this.#replica,
     handler: () => this.#handler,
     hasHint: (partition, key) => this.#handoff.hasHint(partition, key),
+    onVisit: (partition, key, row) => {
+      if (isCollectionRow(key, row)) this.#collections.checkMarker(this.#now, partition, key);
+    },
     wallMs: () => this.#wall.ms,
   };
   #isStarted = false;
@@ -122,25 +128,16 @@ export class Node {
     this.#peers = new Reachability(this.#membership, (id) =>
       this.#load.disk.isDegraded(this.#now, id),
     );
-    this.#replica = new Replica({
-      identity: deps.actor,
-      epochs: deps.epochs,
-      rows: deps.rows,
-      effects: withDiskMonitoring(
-        deps.effects,
-        () => this.#now,
-        () => this.#load.disk,
-      ),
-      acknowledger: this,
-      onRow: ({ partition, key }, before, row) => {
-        this.#antiEntropy.onRow(this.#now, partition, key, before);
-        this.#tombstoneGc.onRow(this.#now, partition, key, before, row);
-        this.#sizeLimits.of(key)?.onRow(this.#now, partition, key, row);
-      },
-    });
+    this.#replica = this.#createReplica(deps);
     this.#tombstoneGc = createTombstoneGc(deps, this.#backgroundDeps());
     this.#antiEntropy = createAntiEntropy(deps, this.#backgroundDeps());
     this.#sizeLimits = createSizeLimits(deps, this.#backgroundDeps(), () => this.#coordinator);
+    this.#collections = createCollections(deps, {
+      ...this.#backgroundDeps(),
+      deadlines: this.#deadlines,
+      coordinator: () => this.#coordinator,
+      onPeerEpoch: (now, peer, epoch) => this.#layouts.onPeerEpoch(now, peer, epoch),
+    });
     this.registers = this.#createRegisters(deps);
     this.#handoff = this.#createHandoff(deps);
     this.#handler = new ReplicaHandler({
@@ -168,6 +165,7 @@ export class Node {
       membership: this.#membership,
       peers: this.#peers,
       coordinator: this.#coordinator,
+      collections: this.#collections,
       handoff: this.#handoff,
       antiEntropy: this.#antiEntropy,
       tombstoneGc: this.#tombstoneGc,
@@ -282,6 +280,8 @@ export class Node {
         return this.#tombstoneGc.receive(now, from, message.payload);
       case "size-limit":
         return this.#sizeLimits.receive(now, from, message.payload);
+      case "collection":
+        return this.#collections.receive(now, from, message.payload);
       case "disk-health":
         return this.#load.disk.onPeerReport(now, from, message);
       case "cas":
@@ -311,6 +311,7 @@ export class Node {
       if (answer === "full") {
         this.#layouts.onWriteRejected(now);
         this.#sizeLimits.onWriteRejected(now);
+        this.#collections.onDiskFull();
       }
       this.#replica.completed(now, token, answer);
     }
@@ -358,7 +359,7 @@ export class Node {
 
   /** The memory of the indexes that the core keeps in addition to those of the engine. */
   get indexBytes(): number {
-    return this.#sizeLimits.memoryBytes;
+    return this.#sizeLimits.memoryBytes + this.#collections.memoryBytes;
   }
 
   /** Runs an admin command that reports on or triggers anti-entropy. */
@@ -498,6 +499,32 @@ export class Node {
     });
   }
 
+  #createReplica(deps: NodeDeps): Replica {
+    return new Replica({
+      identity: deps.actor,
+      epochs: deps.epochs,
+      rows: deps.rows,
+      effects: withDiskMonitoring(
+        deps.effects,
+        () => this.#now,
+        () => this.#load.disk,
+      ),
+      acknowledger: this,
+      onDamaged: (partition, key) => {
+        if (this.#collections.isTracked(key)) {
+          this.#collections.onRow(this.#now, partition, key, DAMAGED);
+        }
+      },
+      onRow: (rowId, before, row) => {
+        const { partition, key } = rowId;
+        onCollectionRow(this.#collections, this.#now, rowId, before, row);
+        this.#antiEntropy.onRow(this.#now, partition, key, before);
+        this.#tombstoneGc.onRow(this.#now, partition, key, before, row);
+        this.#sizeLimits.of(key)?.onRow(this.#now, partition, key, row);
+      },
+    });
+  }
+
   #createHandoff(deps: NodeDeps): Handoff {
     return new Handoff({
       self: deps.id,
@@ -559,6 +586,7 @@ export class Node {
       localReplica: this.#replica,
       hints: this.#handoff,
       sizeLimits: this.#sizeLimits,
+      collections: this.#collections,
       registers: this.registers,
       deadlines: this.#deadlines,
       layout: () => this.layout,

@@ -12,6 +12,7 @@ import type { NodeId } from "../model/ring/node-id.ts";
 import type { Effects } from "../protocol/effects.ts";
 import { type Hello, ping } from "../protocol/messages.ts";
 import type { AntiEntropy } from "../replication/anti-entropy/anti-entropy.ts";
+import type { Collections } from "../replication/collections/collections.ts";
 import type { Coordinator } from "../replication/coordinator/coordinator.ts";
 import type { Handoff } from "../replication/handoff/handoff.ts";
 import type { TombstoneGc } from "../replication/tombstone-gc/tombstone-gc.ts";
@@ -23,6 +24,7 @@ export interface PeerEventListeners {
   readonly membership: Membership;
   readonly peers: Reachability;
   readonly coordinator: Coordinator;
+  readonly collections: Collections;
   readonly handoff: Handoff;
   readonly antiEntropy: AntiEntropy;
   readonly tombstoneGc: TombstoneGc;
@@ -135,6 +137,7 @@ export class PeerEventDispatcher {
   #onLost(now: Instant, peer: NodeId): void {
     const { coordinator, handoff, antiEntropy, layouts, registers } = this.#listeners;
     coordinator.onPeerLost(now, peer);
+    this.#listeners.collections.onPeerLost(now, peer);
     layouts.onPeerLost(now, peer);
     registers.onPeerLost(now, peer);
     handoff.onLost(now, peer);

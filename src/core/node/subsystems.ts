@@ -120,6 +120,8 @@ export interface RowAccess {
   readonly replica: () => Replica;
   readonly handler: () => ReplicaHandler;
   readonly hasHint: (partition: number, key: Key) => boolean;
+  /** See `TombstoneGcStore.onVisit`. */
+  readonly onVisit: (partition: number, key: Key, row: Uint8Array) => void;
   /** Returns the wall-clock time. */
   readonly wallMs: () => number;
 }
@@ -137,11 +139,15 @@ function antiEntropyStore({ rows }: NodeDeps, { replica, handler }: RowAccess): 
 /** Expired values are collected only after this time, so that writes in flight arrive first. */
 const EXPIRY_MARGIN_MS = 1_000;
 
+export function expiryCutoffMs(wallMs: number): number {
+  return Math.max(0, wallMs - EXPIRY_MARGIN_MS);
+}
+
 function tombstoneGcStore(deps: NodeDeps, access: RowAccess): TombstoneGcStore {
   const { rows, effects } = deps;
   const { deadEntriesMin } = deps.tombstoneGc;
   const { replica, hasHint, wallMs } = access;
-  const cutoffMs = (): number => Math.max(0, wallMs() - EXPIRY_MARGIN_MS);
+  const cutoffMs = (): number => expiryCutoffMs(wallMs());
   const kindOf = (row: Uint8Array | undefined): Collectable | undefined =>
     row === undefined ? undefined : collectableKind(row, cutoffMs(), deadEntriesMin);
   return {
@@ -150,6 +156,7 @@ function tombstoneGcStore(deps: NodeDeps, access: RowAccess): TombstoneGcStore {
     collectableInMs: (row) => Math.max(0, collectableFromMs(row, deadEntriesMin) - cutoffMs()),
     kindOf,
     digestOf: rowDigest,
+    onVisit: access.onVisit,
     match: (partition, key, digest) => kindOf(replica().rowWithDigest({ partition, key }, digest)),
     hasHint,
     collect: (partition, key, digest, kind, isConfirmed) =>

@@ -69,6 +69,7 @@ export const FRAME_KIND = {
 
   layoutRequest: 48,
   layoutResponse: 49,
+  collectionEnvelope: 50,
 
   statusRequest: 64,
   statusResponse: 65,

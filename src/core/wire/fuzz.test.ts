@@ -135,6 +135,7 @@ const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
   clientResponse: messageReencoder(FRAME_KIND.clientResponse),
   membershipEnvelope: messageReencoder(FRAME_KIND.membershipEnvelope),
   antiEntropyEnvelope: messageReencoder(FRAME_KIND.antiEntropyEnvelope),
+  collectionEnvelope: messageReencoder(FRAME_KIND.collectionEnvelope),
   gcEnvelope: messageReencoder(FRAME_KIND.gcEnvelope),
   rebalanceEnvelope: messageReencoder(FRAME_KIND.rebalanceEnvelope),
   casEnvelope: messageReencoder(FRAME_KIND.casEnvelope),

@@ -28,6 +28,7 @@ import * as messages from "../protocol/messages.ts";
 import { type CoreReceipt, failed } from "../protocol/outcomes.ts";
 import { clientRequest } from "../protocol/requests.ts";
 import { antiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
+import type { CollectionMessage } from "../replication/collections/messages.ts";
 import { gcEnvelope } from "../replication/tombstone-gc/messages.ts";
 import { sizeLimitEnvelope } from "../replication/size-limit/messages.ts";
 import {
@@ -67,6 +68,17 @@ const BYTES = Uint8Array.of(0xde, 0xad, 0xbe, 0xef);
 const KEY = keyOf("carts", "user:7\xff\x00");
 const MORE_ROWS = [{ key: keyOf("b", "k"), delta: Uint8Array.of(1) }];
 const GC_ROWS = [{ key: KEY, high: 0x8123_4567, low: 0x0000_0001 }];
+const DIGESTS = [{ number: 3, high: 0x8123_4567, low: 1 }];
+const NUMBERED_ROWS = [{ number: 97, record: BYTES }];
+const COLLECTION_MESSAGES: readonly CollectionMessage[] = [
+  { kind: "collection-compare", id: 7, epoch: 300, key: KEY, high: 0x8123_4567, low: 1 },
+  { kind: "collection-summary", id: 7, isMatch: false, isDamaged: true, groups: DIGESTS },
+  { kind: "collection-pull", id: 7, epoch: 300, key: KEY, group: 0, from: 2, digests: DIGESTS },
+  { kind: "collection-rows", id: 7, gcEpoch: 9, hasMore: true, rows: NUMBERED_ROWS },
+  { kind: "collection-push", id: 7, epoch: 300, gcEpoch: 9, key: KEY, rows: NUMBERED_ROWS },
+  { kind: "collection-merged", id: 7 },
+  { kind: "collection-rejected", id: 7, epoch: 300 },
+];
 const ID = 0x1f_ffff_0000_0007;
 const RECEIPT: CoreReceipt = {
   coordinator: nodeId("n1"),
@@ -247,6 +259,7 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
       blocked: [0, 4_095],
     }),
   ],
+  ...COLLECTION_MESSAGES.map((payload) => [payload.kind, { kind: "collection", payload }] as const),
   ["gc-rejected", gcEnvelope({ kind: "gc-rejected", id: 7 })],
   [
     "gc-collect",
@@ -754,6 +767,6 @@ test("golden bytes: every frame kind has a fixture", () => {
 
 test("golden bytes: a new frame kind needs a new protocol version", () => {
   // An older node closes the connection when it receives a frame of an unknown kind.
-  const kindsByVersion = new Map([[1, 54]]);
+  const kindsByVersion = new Map([[1, 55]]);
   assert.equal(Object.keys(FRAME_KIND).length, kindsByVersion.get(PROTOCOL_MAX));
 });

@@ -71,9 +71,11 @@ import {
 import { decodeRangeQuery, encodeRangeQuery } from "../protocol/range.ts";
 import type { AntiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
 import { type SizeLimitEnvelope, sizeLimitEnvelope } from "../replication/size-limit/messages.ts";
+import type { CollectionEnvelope } from "../replication/collections/messages.ts";
 import type { GcEnvelope } from "../replication/tombstone-gc/messages.ts";
 import { readAntiEntropy, writeAntiEntropy } from "./anti-entropy-codec.ts";
 import { readCas, writeCas } from "./cas-codec.ts";
+import { readCollectionMessage, writeCollectionMessage } from "./collection-codec.ts";
 import { FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
 import { readMembership, writeMembership } from "./membership-codec.ts";
 import { readOutcome, writeOutcome } from "./outcome-codec.ts";
@@ -115,6 +117,8 @@ export function encodeMessage(writer: ByteWriter, message: Message): void {
       return encodeMembershipEnvelope(writer, message);
     case "anti-entropy":
       return encodeAntiEntropyEnvelope(writer, message);
+    case "collection":
+      return encodeCollectionEnvelope(writer, message);
     case "tombstone-gc":
       return encodeGcEnvelope(writer, message);
     case "size-limit":
@@ -192,6 +196,8 @@ export function decodeMessage(
       return decodeMembershipEnvelope(reader);
     case FRAME_KIND.antiEntropyEnvelope:
       return decodeAntiEntropyEnvelope(reader);
+    case FRAME_KIND.collectionEnvelope:
+      return decodeCollectionEnvelope(reader);
     case FRAME_KIND.gcEnvelope:
       return decodeGcEnvelope(reader);
     case FRAME_KIND.sizeLimitEnvelope:
@@ -529,6 +535,17 @@ function encodeAntiEntropyEnvelope(writer: ByteWriter, { payload }: AntiEntropyE
 function decodeAntiEntropyEnvelope(reader: ByteReader): AntiEntropyEnvelope | undefined {
   const payload = readAntiEntropy(reader);
   return payload !== undefined && reader.finished ? { kind: "anti-entropy", payload } : undefined;
+}
+
+function encodeCollectionEnvelope(writer: ByteWriter, { payload }: CollectionEnvelope): void {
+  const frame = beginFrame(writer, FRAME_KIND.collectionEnvelope);
+  writeCollectionMessage(writer, payload);
+  endFrame(writer, frame);
+}
+
+function decodeCollectionEnvelope(reader: ByteReader): CollectionEnvelope | undefined {
+  const payload = readCollectionMessage(reader);
+  return payload !== undefined && reader.finished ? { kind: "collection", payload } : undefined;
 }
 
 function encodeGcEnvelope(writer: ByteWriter, { payload }: GcEnvelope): void {

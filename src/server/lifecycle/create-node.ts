@@ -27,7 +27,7 @@ import { NodeStorage } from "../disk/node-storage.ts";
 import { randomActorId } from "../disk/random-actor.ts";
 import type { NodeEvent } from "../runtime/events.ts";
 import { Host } from "../runtime/host.ts";
-import { rowBytesMaxOf } from "../runtime/memory-budget.ts";
+import { collectionBytesMaxOf, rowBytesMaxOf } from "../runtime/memory-budget.ts";
 
 export interface CreatedNode {
   readonly host: Host;
@@ -161,6 +161,7 @@ export function createHost(
     membership: { ...LAN_MEMBERSHIP, gossipIntervalMs: config.gossipIntervalMs },
     antiEntropy: { ...DEFAULT_ANTI_ENTROPY_CONFIG, intervalMs: config.antiEntropyIntervalMs },
     rebalance: DEFAULT_LAYOUT_CONFIG,
+    collections: { bytesMax: collectionBytesMaxOf(settings.maxMemory) },
     tombstoneGc: {
       ...DEFAULT_TOMBSTONE_GC_CONFIG,
       intervalMs: config.gcIntervalMs,

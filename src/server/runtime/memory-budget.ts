@@ -24,6 +24,8 @@ import { BufferBudget } from "./buffer-budget.ts";
 
 const CLIENT_WRITES_SHARE = 0.4;
 const ROWS_SHARE = 0.5;
+/** Above this share, the indexes of collections that are not in use are dropped. */
+const COLLECTIONS_SHARE = 0.15;
 const BUFFERS_SHARE = 0.25;
 /** The buffers always have space for this many values of the maximum size. */
 const BUFFERED_VALUES_MIN = 4;
@@ -33,6 +35,10 @@ const SYSTEM_PARTITIONS_FROM = 2 * PARTITION_COUNT_MAX;
 /** Returns the most memory that stored rows and indexes may take. */
 export function rowBytesMaxOf(limitBytes: number): number {
   return Math.floor(limitBytes * ROWS_SHARE);
+}
+
+export function collectionBytesMaxOf(limitBytes: number): number {
+  return Math.floor(Math.min(limitBytes, getHeapStatistics().heap_size_limit) * COLLECTIONS_SHARE);
 }
 
 export class MemoryBudget {
@@ -90,7 +96,7 @@ export class MemoryBudget {
 
   /** V8 ends the process when its heap is full, so the same share of the heap is a limit too. */
   #exceeds(share: number): boolean {
-    const { heapBytes = 0 } = this.#engine;
+    const heapBytes = (this.#engine.heapBytes ?? 0) + this.#indexBytes();
     return this.#rowBytes >= this.#limitBytes * share || heapBytes >= this.#heapLimitBytes * share;
   }
 

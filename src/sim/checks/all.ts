@@ -7,6 +7,7 @@
 import type { CheckerFactory } from "../cluster/checker.ts";
 import { ackDurability } from "./ack-durability.ts";
 import { atomicBatches } from "./atomic-batches.ts";
+import { collections } from "./collections.ts";
 import { requestBounds } from "./request-bounds.ts";
 import { layoutTraffic } from "./layout-traffic.ts";
 import { replayedValues } from "./replayed-values.ts";
@@ -55,6 +56,12 @@ export const COUNTER_CHECKERS: readonly CheckerFactory[] = [
   requestBounds,
   layoutTraffic,
   requestLeaks,
+];
+
+/** The checkers for a collection run, in which a value does not come from one put either. */
+export const COLLECTION_CHECKERS: readonly CheckerFactory[] = [
+  collections,
+  ...COUNTER_CHECKERS.filter((checker) => checker !== counters),
 ];
 
 /** The default checkers for all other runs. */

@@ -80,6 +80,7 @@ class ScriptedRun implements RunView {
   readonly history: HistoryEntry[] = [];
   readonly registerHistory: readonly HistoryEntry[] = [];
   readonly mutationHistory: readonly HistoryEntry[] = [];
+  readonly collectionHistory: RunView["collectionHistory"] = [];
   readonly nodes: readonly NodeId[] = [A, B, C, D];
   readonly members = this.nodes;
   readonly layout: Layout = LAYOUT;

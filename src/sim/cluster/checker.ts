@@ -17,6 +17,7 @@ import type { CoreEvent } from "../../core/node/events.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import type { RowEntry, RowRead } from "../../core/storage/engine.ts";
 import type { StorageKind } from "../storage/simulated-storage.ts";
+import type { CollectionEntry } from "./collection-history.ts";
 import type { FaultKind } from "./faults.ts";
 import type { HistoryEntry } from "./history.ts";
 import type { Observer } from "./observer.ts";
@@ -36,6 +37,8 @@ export interface RunView {
   readonly registerHistory: readonly HistoryEntry[];
   /** Mutations of counters, which are not included in `history` either. */
   readonly mutationHistory: readonly HistoryEntry[];
+  /** The requests of a collection run. */
+  readonly collectionHistory: readonly CollectionEntry[];
   /** All nodes, up or down, in creation order. */
   readonly nodes: readonly NodeId[];
   /** The nodes that are currently members of the cluster. */

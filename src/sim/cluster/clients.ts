@@ -277,8 +277,8 @@ export class Clients {
     const id = ++this.#lastId;
     const pending = { operation, host, isDone: false };
     this.#pending.set(id, pending);
-    const { timeoutMs } = request;
-    host.request(withEnvelope(request, { id, timeoutMs, wallMs: 0, forwarded: false }));
+    const { timeoutMs, forwarded } = request;
+    host.request(withEnvelope(request, { id, timeoutMs, wallMs: 0, forwarded }));
     if (pending.isDone) return;
     const clientTimeoutMs =
       (timeoutMs === 0 ? config.requestTimeoutMs : timeoutMs) + TIMEOUT_GRACE_MS;

@@ -19,6 +19,7 @@ import { planLayout } from "../../core/model/ring/placement.ts";
 import { PARTITION_COUNT_MIN } from "../../core/model/ring/slot.ts";
 import { createStrategy, type StrategyName } from "../../core/model/ring/strategies.ts";
 import { type NodeConfig, DEFAULT_CONFIG, findConfigProblem } from "../../core/protocol/config.ts";
+import type { CollectionsConfig } from "../../core/replication/collections/config.ts";
 import {
   type TombstoneGcConfig,
   DEFAULT_TOMBSTONE_GC_CONFIG,
@@ -57,6 +58,8 @@ export interface SimulationSettings {
   readonly tombstoneGc: TombstoneGcConfig;
   /** The settings of garbage collection for deleted registers. */
   readonly registerGc: RegisterGcConfig;
+  /** Overrides the sizes of large collections. */
+  readonly collections: Partial<CollectionsConfig>;
   /** The settings for layout changes. */
   readonly rebalance: LayoutConfig;
   /** The latency and fault rates of the network. */
@@ -144,6 +147,7 @@ export function resolveSettings(options: SimulationOptions): SimulationSettings 
     config,
     tombstoneGc: { ...DEFAULT_TOMBSTONE_GC_CONFIG, ...options.tombstoneGc },
     registerGc: { ...DEFAULT_REGISTER_GC_CONFIG, ...options.registerGc },
+    collections: options.collections ?? {},
     rebalance: { ...DEFAULT_LAYOUT_CONFIG, ...options.rebalance },
     network: { ...RELIABLE_NETWORK, ...options.network },
     connections: { ...DEFAULT_CONNECTIONS, ...options.connections },

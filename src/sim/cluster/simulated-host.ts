@@ -34,6 +34,7 @@ import { forwardRequest, hello, type Hello } from "../../core/protocol/messages.
 import type { Outcome } from "../../core/protocol/outcomes.ts";
 import { type ClientRequest, withEnvelope } from "../../core/protocol/requests.ts";
 import { DEFAULT_ANTI_ENTROPY_CONFIG } from "../../core/replication/anti-entropy/config.ts";
+import type { CollectionsConfig } from "../../core/replication/collections/config.ts";
 import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
 import { GC_EPOCH_PARTITION } from "../../core/replication/tombstone-gc/gc-epochs.ts";
 import type { TombstoneGcConfig } from "../../core/replication/tombstone-gc/config.ts";
@@ -72,6 +73,7 @@ interface SimulatedHostDeps {
   readonly random: Random;
   readonly config: NodeConfig;
   readonly tombstoneGc: TombstoneGcConfig;
+  readonly collections: Partial<CollectionsConfig>;
   readonly registerGc: RegisterGcConfig;
   readonly rebalance: LayoutConfig;
   readonly layout: Layout;
@@ -401,6 +403,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
       actor,
       generation,
       ...shared,
+      collections: this.#deps.collections,
       membership: { ...LAN_MEMBERSHIP, gossipIntervalMs: shared.config.gossipIntervalMs },
       antiEntropy: {
         ...DEFAULT_ANTI_ENTROPY_CONFIG,

@@ -41,6 +41,7 @@ import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
 import { isDeadRow, isPrunableRow, recordBytesOf } from "../../core/replication/replica/row.ts";
 import { type RowEntry, type RowRead, DAMAGED } from "../../core/storage/engine.ts";
 import type { StorageKind } from "../storage/simulated-storage.ts";
+import type { CollectionEntry } from "./collection-history.ts";
 import { Supervisor } from "./supervisor.ts";
 import type { Phase, RunView } from "./checker.ts";
 import type { ClientOperation } from "./client-operation.ts";
@@ -298,6 +299,9 @@ export class Simulation implements RunView {
     return this.#recorder.registerHistory;
   }
 
+  /** The requests of a collection run, which its workload records. */
+  readonly collectionHistory: CollectionEntry[] = [];
+
   /** Mutations of counters, which are not included in `history` either. */
   get mutationHistory(): readonly HistoryEntry[] {
     return this.#recorder.mutationHistory;
@@ -551,6 +555,7 @@ export class Simulation implements RunView {
       random,
       config,
       tombstoneGc,
+      collections: this.settings.collections,
       registerGc,
       rebalance,
       layout: this.#layouts.first,

@@ -102,6 +102,8 @@ export function messageDigest(message: Message): number {
       return mix(18, gcDigest(message.payload));
     case "size-limit":
       return mix(52, textDigest(message.payload.kind));
+    case "collection":
+      return mix(mix(50, textDigest(message.payload.kind)), message.payload.id);
     case "disk-health":
       return mix(mix(19, message.latencyMs), message.isDegraded ? 1 : 0);
     case "rebalance":

@@ -6,6 +6,7 @@
  * `gramme sim --inject-bug <name>` applies one.
  */
 import { CAS_BUGS, ACCEPTOR_BUGS } from "./cas-bugs.ts";
+import { COLLECTION_BUGS } from "./collection-bugs.ts";
 import { REBALANCE_BUGS } from "./rebalance-bugs.ts";
 import { CLUSTER_BUGS } from "./cluster-bugs.ts";
 import { EVICTION_BUGS } from "./eviction-bugs.ts";
@@ -35,6 +36,7 @@ export const INJECTED_BUGS: ReadonlyMap<string, InjectedBug> = new Map([
   ...UPDATE_BUGS,
   ...RANGE_BUGS,
   ...BATCH_BUGS,
+  ...COLLECTION_BUGS,
   ...DISK_BUGS,
   ...HANDOFF_BUGS,
   ...EVICTION_BUGS,

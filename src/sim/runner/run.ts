@@ -15,6 +15,7 @@
  * a `Checker`: L2 is a write without a context that the subset failed to serve, and L1 covers the
  * other liveness failures, except that uncollected tombstones are reported under checker B3.
  */
+import { CollectionWorkload } from "./collection-run.ts";
 import { LivenessProbe } from "./liveness-probe.ts";
 import { Random } from "../../core/base/random.ts";
 import { DAMAGED } from "../../core/storage/engine.ts";
@@ -23,6 +24,7 @@ import type { Client } from "../cluster/client.ts";
 import {
   ALL_CHECKERS,
   CACHE_CHECKERS,
+  COLLECTION_CHECKERS,
   COUNTER_CHECKERS,
   ORDERED_CHECKERS,
   REGISTER_CHECKERS,
@@ -131,6 +133,7 @@ class Run {
   readonly #checkers: readonly Checker[];
   readonly #findings: Finding[] = [];
   readonly #reader: Client;
+  #collections: CollectionWorkload | undefined = undefined;
 
   constructor(seed: number, options: RunOptions, hooks: RunHooks) {
     this.#seed = seed;
@@ -157,6 +160,14 @@ class Run {
       startRanges(this.#sim, random.fork("ranges"), this.#options.workload);
       startBatches(this.#sim, random.fork("batches"), this.#options.workload);
     }
+    if (this.#options.hasCollections === true) {
+      this.#collections = new CollectionWorkload(
+        this.#sim,
+        random.fork("collections"),
+        this.#options.safetyMs,
+      );
+      this.#collections.start();
+    }
     workload.start();
     nemesis.start();
     const { safetyMs, hitsMin = 0 } = this.#options;
@@ -175,6 +186,7 @@ class Run {
 
   get #defaultCheckers(): readonly CheckerFactory[] {
     if (this.#options.hasCounters === true) return COUNTER_CHECKERS;
+    if (this.#options.hasCollections === true) return COLLECTION_CHECKERS;
     if (this.#isOrderedRun) return ORDERED_CHECKERS;
     if (isCacheRun(this.#options)) return CACHE_CHECKERS;
     return this.#isCasRun ? REGISTER_CHECKERS : ALL_CHECKERS;
@@ -198,6 +210,7 @@ class Run {
     this.#runFor(this.#drainMs());
     this.#expectConvergence();
     this.#runFor(this.#drainMs());
+    this.#settleCollections();
     this.#expectTombstoneGc();
     // A layout change that was proposed during the fault phase may only have been agreed on now.
     const isLate = sim.layout.epoch > epoch && !sim.isRebalanced;
@@ -205,6 +218,7 @@ class Run {
       this.#expectRebalanced();
       this.#expectConvergence();
     }
+    this.#settleCollections();
     this.#expectIdle();
   }
 
@@ -410,8 +424,22 @@ class Run {
     }
   }
 
+  /** Waits for the final state of large collections, which their checker verifies, and reads it. */
+  #settleCollections(): void {
+    const collections = this.#collections;
+    if (collections === undefined) return;
+    this.#until(
+      () => collections.isSettled,
+      CONVERGE_WITHIN_MS,
+      () => collections.readDivergent(),
+    );
+    collections.readAll();
+    this.#runFor(this.#drainMs());
+  }
+
   #readDivergentKeys(): void {
     const sim = this.#sim;
+    this.#collections?.readDivergent();
     for (const { key, mode, id } of this.#targets) {
       if (sim.isConverged(id)) continue;
       for (const node of sim.replicas(id)) {

@@ -39,6 +39,8 @@ export interface RunOptions {
   readonly unavailableNodes?: number;
   /** Whether a client also adds to counters. Such a run has its own list of checkers. */
   readonly hasCounters?: boolean;
+  /** Whether clients also change large collections. Such a run has its own list of checkers. */
+  readonly hasCollections?: boolean;
 }
 
 export const SAFETY_EXTENSION_MAX = 8;

@@ -74,6 +74,11 @@ export class BackupRegisterClient {
     return record;
   }
 
+  /** Deletes an ordinary key. */
+  async delete(key: Key): Promise<void> {
+    await this.#send({ operation: "delete", key, session: true, mode: "siblings" });
+  }
+
   /**
    * Returns false if `ifAbsent` is set and the key has a value. Other failures reject with a
    * GrammeError.

@@ -13,9 +13,16 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { GrammeError } from "../../../client/request/gramme-error.ts";
 import type { RetryingCalls, NoResponse } from "../../../client/scan/retrying-calls.ts";
 import type { Actor } from "../../../core/model/causality/actor.ts";
-import { decodeRecord, encodeRecord } from "../../../core/model/causality/record-codec.ts";
+import {
+  decodeRecord,
+  encodeRecord,
+  isMarkedRecord,
+  isTombstoneRecord,
+} from "../../../core/model/causality/record-codec.ts";
+import { EMPTY_RECORD } from "../../../core/model/causality/record.ts";
 import { isDead } from "../../../core/model/causality/register.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
+import { hasMarker } from "../../../core/model/crdt/data-type.ts";
+import { type Key, kindOf, plainKeyOf } from "../../../core/model/ring/key.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
 import { DEFAULT_CONFIG } from "../../../core/protocol/config.ts";
 import {
@@ -31,6 +38,7 @@ import { readBlocks } from "./backup-reader.ts";
 import type { Manifest } from "./manifest.ts";
 import { FRAGMENT_BYTES_MAX, splitRecord } from "./record-fragments.ts";
 import { type BackupBackend, BackupRegisterClient } from "./register-client.ts";
+import { type CollectionPlan, planCollectionRestore } from "./restore-collection.ts";
 import { planRestore } from "./restore-plan.ts";
 import { type KeyRestoreResult, RestoreTally } from "./restore-tally.ts";
 import { type VerifiedBackup, verifyBackup } from "./verify-backup.ts";
@@ -87,11 +95,26 @@ export async function restoreBackup(
       "restore another copy of the backup; run gramme verify to list all corruption",
     );
   }
-  const restore = new KeyRestore(calls, backup.manifest.version, options);
+  const headers = await readHeaders(dir, backup.manifest);
+  const restore = new KeyRestore(calls, backup.manifest.version, headers, options);
   for await (const entry of readKeys(dir, backup.manifest, options.onSent)) {
-    if (options.selects?.(entry.key) !== false) await restore.add(entry);
+    if (options.selects?.(ownerOf(entry.key)) !== false) await restore.add(entry);
   }
   return { ...(await restore.end()), backup };
+}
+
+/** Returns the key that users know: that of the collection if the row is a chunk. */
+function ownerOf(key: Key): Key {
+  return kindOf(key) === "chunk" ? plainKeyOf(key) : key;
+}
+
+/** Returns the headers of large collections, which may come after their chunks in the backup. */
+async function readHeaders(dir: string, manifest: Manifest): Promise<ReadonlyMap<Key, Uint8Array>> {
+  const headers = new Map<Key, Uint8Array>();
+  for await (const { key, content, record } of readKeys(dir, manifest, () => {})) {
+    if (content === "records" && isMarkedRecord(record)) headers.set(key, new Uint8Array(record));
+  }
+  return headers;
 }
 
 /** Yields each key once. A key of a very large partition may have several entries to merge. */
@@ -163,6 +186,9 @@ class KeyRestore {
   readonly #client: BackupRegisterClient;
   readonly #tally: RestoreTally = new RestoreTally();
   readonly #writer: RecordWriter;
+  readonly #headers: ReadonlyMap<Key, Uint8Array>;
+  /** What happens to the chunks of each large collection that the restore has reached. */
+  readonly #chunkPlans: Map<Key, CollectionPlan["rows"]> = new Map();
   /** The actor of overwrites. Each of them uses the next epoch. */
   #actor: Actor = {
     high: randomBytes(4).readInt32BE(),
@@ -176,8 +202,10 @@ class KeyRestore {
   constructor(
     calls: RetryingCalls<BackupBackend>,
     manifestVersion: number,
+    headers: ReadonlyMap<Key, Uint8Array>,
     options: RestoreOptions,
   ) {
+    this.#headers = headers;
     this.#manifestVersion = manifestVersion;
     this.#options = options;
     this.#client = new BackupRegisterClient(calls.backend);
@@ -185,6 +213,8 @@ class KeyRestore {
   }
 
   async add(entry: BackupEntry): Promise<void> {
+    const isHeader = entry.content === "records" && this.#headers.has(entry.key);
+    if (isHeader || kindOf(entry.key) === "chunk") return this.#addCollectionRow(entry);
     this.#group.push(entry);
     this.#groupBytes += entry.record.length;
     if (this.#group.length >= GROUP_KEYS_MAX || this.#groupBytes >= GROUP_BYTES_MAX) {
@@ -195,6 +225,54 @@ class KeyRestore {
   async end(): Promise<Omit<RestoreReport, "backup">> {
     await this.#restoreGroup();
     return { ...(await this.#writer.end()), keys: this.#tally, tombstones: this.#tombstones };
+  }
+
+  /** Chunks whose header has no marker are newer than that header, and are left out. */
+  async #addCollectionRow({ key, record }: BackupEntry): Promise<void> {
+    const owner = ownerOf(key);
+    const header = this.#headers.get(owner);
+    if (header === undefined) return;
+    const rows = this.#chunkPlans.get(owner) ?? (await this.#restoreHeader(owner, header));
+    this.#chunkPlans.set(owner, rows);
+    if (key !== owner && !isTombstoneRecord(record)) await this.#sendRow(key, record, rows);
+  }
+
+  /** The header goes first, so that a second restore recognizes an interrupted one. */
+  async #restoreHeader(key: Key, header: Uint8Array): Promise<CollectionPlan["rows"]> {
+    const { overwrite = false, dryRun = false } = this.#options;
+    try {
+      const current = await this.#client.getRecord(key);
+      const saved = decodeRecord(header)!;
+      const { result, rows } = planCollectionRestore(saved, current, Date.now(), overwrite);
+      if (dryRun || result !== "restored") this.#tally.add(key, result);
+      if (dryRun) return "skip";
+      if (rows === "rewrite") await this.#client.delete(key);
+      if (result === "restored") await this.#sendRow(key, header, rows);
+      return rows;
+    } catch (error) {
+      this.#countFailure(key, error);
+      return "skip";
+    }
+  }
+
+  async #sendRow(key: Key, record: Uint8Array, rows: CollectionPlan["rows"]): Promise<void> {
+    if (rows === "copy") await this.#writer.send({ key, record });
+    if (rows !== "rewrite") return;
+    const input = { saved: decodeRecord(record)!, current: EMPTY_RECORD, wallMs: Date.now() };
+    const plan = planRestore({ ...input, overwriteAs: this.#nextActor() });
+    if (typeof plan !== "string") await this.#writer.send({ key, record: encodeRecord(plan) });
+  }
+
+  #nextActor(): Actor {
+    return (this.#actor = { ...this.#actor, epoch: this.#actor.epoch + 1 });
+  }
+
+  #countFailure(key: Key, error: unknown): void {
+    if (!(error instanceof GrammeError) || error.code === "FORBIDDEN") throw error;
+    // With a valid key and no options, a request is invalid only if the key has the other mode.
+    const isOtherMode = error.code === "INVALID_REQUEST" || error.code === "MODE_MISMATCH";
+    if (isOtherMode) this.#tally.add(key, "other-mode");
+    else this.#tally.fail(key, error.code);
   }
 
   async #restoreGroup(): Promise<void> {
@@ -217,11 +295,7 @@ class KeyRestore {
       if (result === "tombstone") this.#tombstones++;
       else this.#tally.add(key, result);
     } catch (error) {
-      if (!(error instanceof GrammeError) || error.code === "FORBIDDEN") throw error;
-      // With a valid key and no options, a request is invalid only if the key has the other mode.
-      const isOtherMode = error.code === "INVALID_REQUEST" || error.code === "MODE_MISMATCH";
-      if (isOtherMode) this.#tally.add(key, "other-mode");
-      else this.#tally.fail(key, error.code);
+      this.#countFailure(key, error);
     }
     return undefined;
   }
@@ -233,13 +307,19 @@ class KeyRestore {
     const saved = decodeRecord(record)!;
     if (saved.isTombstone) return "tombstone";
     if (isDead(saved, Date.now())) return "expired";
-    const current = await this.#client.getRecord(key);
+    let current = await this.#client.getRecord(key);
     // A value that expired during the read must not be reported as deleted.
     const wallMs = Date.now();
     if (isDead(saved, wallMs)) return "expired";
     const { overwrite, dryRun } = this.#options;
-    this.#actor = { ...this.#actor, epoch: this.#actor.epoch + 1 };
-    const overwriteAs = overwrite === true ? this.#actor : undefined;
+    const overwriteAs = overwrite === true ? this.#nextActor() : undefined;
+    if (hasMarker(current)) {
+      if (overwriteAs === undefined) return "changed";
+      if (dryRun === true) return "restored";
+      // Only a delete reaches the chunks of the collection that the key has become.
+      await this.#client.delete(key);
+      current = EMPTY_RECORD;
+    }
     const plan = planRestore({ saved, current, wallMs, overwriteAs });
     if (typeof plan === "string") return plan;
     if (dryRun === true) return "restored";
@@ -309,8 +389,8 @@ class RecordWriter {
         this.#moved.push({ record: { key, record }, attempts: attempts + 1 });
       } else {
         this.#count(storedCount, results);
-        if (storedCount > owners.length / 2) this.#tally.add(key, "restored");
-        else this.#tally.fail(key, results[0]!);
+        if (storedCount <= owners.length / 2) this.#tally.fail(ownerOf(key), results[0]!);
+        else if (kindOf(key) !== "chunk") this.#tally.add(key, "restored");
       }
     };
     for (const node of all) {

@@ -26,6 +26,7 @@ import {
   EMPTY_RECORD,
   EXPIRING,
   KEY_TTL,
+  MARKER,
   REGISTER,
 } from "../../../core/model/causality/record.ts";
 import {
@@ -112,7 +113,8 @@ function rewrite(
     dots.push(hasTwin ? { ...dot, payload: distinctPayload(dot.payload, dot) } : dot);
   }
   for (const dot of saved.dots) {
-    if (dot.kind === KEY_TTL) dots.push({ ...dot, ...actor, n: dots.length + 1 });
+    if (dot.kind !== KEY_TTL && dot.kind !== MARKER) continue;
+    dots.push({ ...dot, ...actor, n: dots.length + 1 });
   }
   const covered = joinContexts(current.context, saved.context);
   const removal = current.join(deleteDelta(covered, resetsFor(current.dots)));

@@ -1,7 +1,7 @@
 /**
  * The binary encoding of a record, which is used on disk, on the wire and for digests.
  *
- *     version    u8       1, or 2 if the record has counter resets or a key TTL
+ *     version    u8       1, or 2 if the record has counter resets, a key TTL or a marker
  *     identity   varint   length in bytes of the bracketed section
  *     ┌ entries  varint   count, then each: high u32, low u32, epoch varint, n varint,
  *     │                   ranges varint, then each: gap from the previous varint, length - 1 varint
@@ -9,7 +9,7 @@
  *     │                   path (varint length, bytes)
  *     │ resets   varint   version 2 only: count, then each: entry index varint, since varint,
  *     │                   n varint, sum f64, path (varint length, bytes)
- *     └ expires  u8       version 2 only: 1 if any dot is KEY_TTL or EXPIRING, else 0
+ *     └ flags    u8       version 2 only: bit 0 if any dot is KEY_TTL or EXPIRING, bit 1 if MARKER
  *     payloads            per dot: varint length, bytes
  *
  * The encoding is canonical, so the identity section decides whether two copies are equal. The
@@ -37,13 +37,16 @@ import {
   compareResets,
   EXPIRING,
   KEY_TTL,
+  MARKER,
   NO_RESETS,
   CausalRecord,
 } from "./record.ts";
 
-/** The version of a record without counter resets or a key TTL. Others use `EXTENDED_VERSION`. */
+/** The version of a record without resets, key TTL or marker. Others use `EXTENDED_VERSION`. */
 export const RECORD_VERSION = 1;
 const EXTENDED_VERSION = 2;
+const EXPIRES_FLAG = 1;
+const MARKER_FLAG = 2;
 /** Far above the context size of any real record. A larger count is rejected before allocating. */
 export const ENTRIES_MAX = 65_536;
 /**
@@ -98,17 +101,25 @@ export function recordBytes(record: CausalRecord): number {
 
 /** Returns true if the record needs version 2 of the encoding. */
 function needsExtension({ dots, resets }: CausalRecord): boolean {
-  return resets.length > 0 || hasTtl(dots);
+  return resets.length > 0 || hasKeyDot(dots);
 }
 
-function hasTtl(dots: readonly Dot[]): boolean {
-  for (let i = 0; i < dots.length; i++) if (dots[i]!.kind === KEY_TTL) return true;
+/** Whether a dot applies to the whole key. */
+function hasKeyDot(dots: readonly Dot[]): boolean {
+  for (let i = 0; i < dots.length; i++) {
+    const { kind } = dots[i]!;
+    if (kind === KEY_TTL || kind === MARKER) return true;
+  }
   return false;
 }
 
-/** Returns true if any dot has an expiry, so that the whole record may expire without a write. */
-function hasExpiry(dots: readonly Dot[]): boolean {
-  return dots.some(({ kind }) => kind === KEY_TTL || kind === EXPIRING);
+function flagsOf(dots: readonly Dot[]): number {
+  let flags = 0;
+  for (const { kind } of dots) {
+    if (kind === KEY_TTL || kind === EXPIRING) flags |= EXPIRES_FLAG;
+    else if (kind === MARKER) flags |= MARKER_FLAG;
+  }
+  return flags;
 }
 
 function identitySize(record: CausalRecord): number {
@@ -165,7 +176,7 @@ export function decodeRecord(
   const dots = readDots(reader, context, payloads);
   if (dots === undefined) return undefined;
   const isPlain = version === RECORD_VERSION;
-  if (isPlain && hasTtl(dots)) return undefined;
+  if (isPlain && hasKeyDot(dots)) return undefined;
   const resets = isPlain ? NO_RESETS : readExtension(reader, context, dots);
   if (resets === undefined || reader.offset !== identityEnd) return undefined;
   return payloads.finished ? new CausalRecord(context, dots, resets) : undefined;
@@ -204,9 +215,27 @@ export function mayBeDead(bytes: Uint8Array, start = 0): boolean {
     const end = at + identityBytes;
     if (identityBytes <= EMPTY_IDENTITY_BYTES || end > bytes.length) return false;
     if (end === bytes.length) return true;
-    return bytes[start] === RECORD_VERSION ? bytes[end - 2] === EXPIRING : bytes[end - 1] === 1;
+    if (bytes[start] === RECORD_VERSION) return bytes[end - 2] === EXPIRING;
+    return (bytes[end - 1]! & EXPIRES_FLAG) !== 0;
   }
   return false;
+}
+
+/** Returns true if an encoded record has a marker, which makes it the header of a collection. */
+export function isMarkedRecord(bytes: Uint8Array, start = 0): boolean {
+  if (bytes[start] !== EXTENDED_VERSION) return false;
+  return ((bytes[identityEndOf(bytes, start) - 1] ?? 0) & MARKER_FLAG) !== 0;
+}
+
+/** Returns true if an encoded record has no live dots. */
+export function isTombstoneRecord(bytes: Uint8Array): boolean {
+  return identityEndOf(bytes, 0) === bytes.length;
+}
+
+function identityEndOf(bytes: Uint8Array, start: number): number {
+  const reader = new ByteReader(bytes, start + 1);
+  const identityBytes = reader.varint();
+  return reader.offset + identityBytes;
 }
 
 /**
@@ -297,7 +326,7 @@ function writeExtension(writer: ByteWriter, { context, dots, resets }: CausalRec
     writer.f64(reset.sum);
     writer.binary(reset.path);
   }
-  writer.u8(hasExpiry(dots) ? 1 : 0);
+  writer.u8(flagsOf(dots));
 }
 
 /**
@@ -324,8 +353,8 @@ function readExtension(
     resets[i] = { high, low, epoch, path, since, n, sum };
     if (i > 0 && compareResets(resets[i - 1]!, resets[i]!) >= 0) return undefined;
   }
-  if (reader.u8() !== (hasExpiry(dots) ? 1 : 0)) return undefined;
-  if (count === 0 && !hasTtl(dots)) return undefined;
+  if (reader.u8() !== flagsOf(dots)) return undefined;
+  if (count === 0 && !hasKeyDot(dots)) return undefined;
   return count === 0 ? NO_RESETS : resets;
 }
 

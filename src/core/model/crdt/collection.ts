@@ -35,6 +35,8 @@ export const HEADER_ROW = 0;
 export interface RowLimits {
   readonly parts: number;
   readonly bytes: number;
+  /** The most rows that one write of a large removal changes. The default is 32. */
+  readonly removalRows?: number;
 }
 
 export const ROW_LIMITS: RowLimits = { parts: 32, bytes: 16 * 1024 };

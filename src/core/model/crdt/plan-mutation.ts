@@ -10,8 +10,15 @@ import { bytesEqual } from "../../base/bytes.ts";
 import { KEY_TTL } from "../causality/record.ts";
 import { CollectionView, type RankSpan } from "./answer-query.ts";
 import type { MutationAuthor, MutationError, RowStep } from "./apply-steps.ts";
-import type { Collection } from "./collection.ts";
-import { DATA_TYPES, type DataType, dataTypeOfPath, partName, partPath } from "./data-type.ts";
+import { type Collection, HEADER_ROW } from "./collection.ts";
+import {
+  DATA_TYPES,
+  type DataType,
+  dataTypeOfPath,
+  hasMarker,
+  partName,
+  partPath,
+} from "./data-type.ts";
 import { withDefaultTtl } from "./default-ttl.ts";
 import { claimed, positionBetween } from "./list-positions.ts";
 import { type CrdtMutation, type MutationStep, pathsOf } from "./mutation.ts";
@@ -30,8 +37,7 @@ export interface MutationPlan {
   readonly rest: CrdtMutation | undefined;
 }
 
-/** The most rows that one write of a large removal changes. */
-const REMOVAL_ROWS_MAX = 64;
+const REMOVAL_ROWS_MAX = 32;
 
 type NamedStep = Exclude<RowStep, { kind: "mark" | "unmark" }>;
 /** A step whose conditions and ranks are resolved. */
@@ -76,11 +82,18 @@ class Planner {
     }
     const steps = this.#resolve();
     const answer = this.#answer();
+    if (this.#mutation.steps.length === 0 && !this.#collection.isExpired(this.#author.wallMs)) {
+      return { changes: this.#reconcileMarker(), answer, rest: undefined };
+    }
     if (!hasChunks) return this.#route(steps, answer);
     const clearAt = steps.findLastIndex(({ kind }) => kind === "clear" || kind === "replace");
     if (clearAt >= 0) {
       const rest = steps.slice(clearAt).filter((step) => step.kind !== "remove-span");
-      return { changes: this.#clearChunks(), answer, rest: { dataType, steps: rest } };
+      const changes = this.#clearChunks();
+      if (rest.length > 1 || changes.length < this.#collection.chunkCount) {
+        return { changes, answer, rest: { dataType, steps: rest } };
+      }
+      return { changes: [...changes, { row: HEADER_ROW, steps: rest }], answer, rest: undefined };
     }
     const spans = steps.flatMap((step) => (step.kind === "remove-span" ? [step.span] : []));
     const removals = this.#boundedRemovals(spans);
@@ -89,6 +102,10 @@ class Planner {
       step.kind === "remove-span" ? this.#byBounds(step.span) : step,
     );
     return { changes: this.#routeRemovals(removals), answer, rest: { dataType, steps: rest } };
+  }
+
+  get #removalRowsMax(): number {
+    return this.#collection.limits.removalRows ?? REMOVAL_ROWS_MAX;
   }
 
   /** Removes some of the chunks of an expired key, or of the parts that another type hides. */
@@ -104,10 +121,23 @@ class Planner {
     return removals.length === 0 ? undefined : this.#routeRemovals(removals);
   }
 
+  /** A mutation without steps leaves a marker exactly if a chunk has parts. */
+  #reconcileMarker(): readonly RowSteps[] {
+    const collection = this.#collection;
+    const isMarked = hasMarker(collection.header);
+    if (collection.chunkParts === 0) {
+      // Such chunks have only counter dots that a reset hides.
+      const steps: readonly RowStep[] = isMarked ? [{ kind: "unmark" }] : [];
+      return [...this.#clearChunks(), { row: HEADER_ROW, steps }];
+    }
+    const dataType = DATA_TYPES.find((each) => collection.storedOrder(each).size > 0)!;
+    return [{ row: HEADER_ROW, steps: isMarked ? [] : [{ kind: "mark", dataType }] }];
+  }
+
   #clearChunks(): readonly RowSteps[] {
     const changes: RowSteps[] = [];
     for (const { id } of this.#collection.chunksFrom(0)) {
-      if (changes.push({ row: id, steps: [{ kind: "clear" }] }) === REMOVAL_ROWS_MAX) break;
+      if (changes.push({ row: id, steps: [{ kind: "clear" }] }) === this.#removalRowsMax) break;
     }
     return changes;
   }
@@ -118,7 +148,7 @@ class Planner {
     const rows = new Set<number>();
     for (const { order, from, to } of spans) {
       for (const path of order.paths(from, to)) {
-        if (rows.size >= REMOVAL_ROWS_MAX) return paths;
+        if (rows.size >= this.#removalRowsMax) return paths;
         paths.push(path);
         for (const row of this.#collection.rowsOf(path)) rows.add(row);
       }

@@ -39,12 +39,20 @@ import { excessValueBytes } from "../../protocol/value-size.ts";
 import { checkDeclaredMode, withBucketDefaults } from "./bucket-defaults.ts";
 import { BatchRead } from "./batch.ts";
 import { CasOperation, checkCasRequest, hasPlainValue, modeMismatch } from "./cas.ts";
+import { CollectionRead } from "./collection-read.ts";
+import {
+  deletesCollection,
+  isCollectionQuery,
+  isLarge,
+  mayNeedChunk,
+} from "./collection-routing.ts";
 import { MutationRead, MutateOperation } from "./mutate.ts";
 import { DeleteOperation } from "./delete.ts";
 import type {
   RequestSpan,
   CoordinatorEnv,
   Liveness,
+  LocalCollections,
   LocalHints,
   LocalRegisters,
   LocalReplica,
@@ -74,6 +82,8 @@ export interface CoordinatorDeps extends Omit<
   | "close"
   | "onResponded"
   | "restart"
+  | "renew"
+  | "restartAsCollection"
 > {
   readonly random: Random;
   readonly scheduler: BackgroundScheduler;
@@ -94,6 +104,7 @@ export class Coordinator implements CoordinatorEnv {
   readonly hints: LocalHints;
   readonly registers: LocalRegisters;
   readonly sizeLimits: LocalSizeLimits;
+  readonly collections: LocalCollections;
   readonly fallbacks: Fallbacks = new Fallbacks();
   readonly deadlines: DeadlineWheel;
   readonly hedges: RatioBudget;
@@ -127,6 +138,7 @@ export class Coordinator implements CoordinatorEnv {
     this.hints = deps.hints;
     this.registers = deps.registers;
     this.sizeLimits = deps.sizeLimits;
+    this.collections = deps.collections;
     this.deadlines = deps.deadlines;
     this.hedges = new RatioBudget(deps.config.hedgeRatio, HEDGES_MAX);
     this.layout = deps.layout;
@@ -336,6 +348,23 @@ export class Coordinator implements CoordinatorEnv {
     this.#reroute(now, this.#operations.get(id)!);
   }
 
+  renew(now: Instant, id: number): void {
+    const before = this.#operations.get(id)!;
+    const { startedAt, deadlineAt } = before.admitted;
+    const timeoutMs = Math.max(deadlineAt - startedAt, this.config.requestTimeoutMs);
+    const times = { startedAt: now, runsAt: now, deadlineAt: now + timeoutMs };
+    this.#reroute(now, before, { ...before.admitted, ...times, gcEpoch: this.#gcEpoch() });
+  }
+
+  restartAsCollection(now: Instant, id: number): void {
+    const before = this.#operations.get(id)!;
+    before.retire(now);
+    this.#resume(
+      now,
+      new CollectionRead(this, { ...before.admitted, id: this.#operations.nextId() }),
+    );
+  }
+
   runLocally(now: Instant, id: number): void {
     const { admitted } = this.#take(id)!;
     const operation = this.#localOperationFor(now, admitted);
@@ -379,8 +408,8 @@ export class Coordinator implements CoordinatorEnv {
     return operation;
   }
 
-  #reroute(now: Instant, before: CoordinatorOperation): void {
-    const { request, bytes, rowId } = before.admitted;
+  #reroute(now: Instant, before: CoordinatorOperation, base = before.admitted): void {
+    const { request, rowId } = base;
     const replicaSet = resolveReplicaSet(this.layout(), rowId.partition, request, this.config);
     before.retire(now);
     if ("kind" in replicaSet) {
@@ -388,13 +417,17 @@ export class Coordinator implements CoordinatorEnv {
       const code = isReadOnly(request.operation) ? replicaSet.code : "OUTCOME_UNKNOWN";
       return this.#fail(now, before.admitted, { ...replicaSet, code });
     }
-    const admitted = { ...before.admitted, ...replicaSet, id: this.#operations.nextId() };
+    const admitted = { ...base, ...replicaSet, id: this.#operations.nextId() };
     const operation = before.successor(admitted) ?? this.#operationFor(now, admitted);
     if (operation === undefined) {
       return this.#fail(now, admitted, this.#notOwner(admitted.epoch));
     }
-    this.#openBytes += bytes;
-    this.#operations.set(admitted.id, operation);
+    this.#resume(now, operation);
+  }
+
+  #resume(now: Instant, operation: CoordinatorOperation): void {
+    this.#openBytes += operation.admitted.bytes;
+    this.#operations.set(operation.admitted.id, operation);
     operation.start(now);
   }
 
@@ -415,7 +448,7 @@ export class Coordinator implements CoordinatorEnv {
     if (!admitted.replicas.includes(this.self)) {
       return admitted.request.forwarded ? undefined : new ForwardOperation(this, admitted);
     }
-    if (this.#shouldForward(admitted)) return new ForwardOperation(this, admitted);
+    if (this.#shouldForward(now, admitted)) return new ForwardOperation(this, admitted);
     return this.#localOperationFor(now, admitted);
   }
 
@@ -430,6 +463,9 @@ export class Coordinator implements CoordinatorEnv {
           return new DeferredRead(this, admitted);
         }
         if (request.operation === "range") return new RangeOperation(this, admitted);
+        if (isCollectionQuery(request) && isLarge(now, this, admitted)) {
+          return new CollectionRead(this, admitted);
+        }
         return request.session
           ? new SessionGetOperation(this, admitted)
           : new GetOperation(this, admitted);
@@ -438,8 +474,12 @@ export class Coordinator implements CoordinatorEnv {
       case "batch":
         return new BatchRead(this, admitted, (at, create) => this.#startPart(at, create));
       case "delete":
+        if (deletesCollection(now, this, admitted)) return new CollectionRead(this, admitted);
         return new DeleteOperation(this, admitted);
       case "mutate":
+        if (isLarge(now, this, admitted) || mayNeedChunk(this, admitted)) {
+          return new CollectionRead(this, admitted);
+        }
         return MutationRead.isNeeded(admitted)
           ? new MutationRead(this, admitted)
           : (this.#refillReadFor(admitted) ?? new MutateOperation(this, admitted));
@@ -455,10 +495,14 @@ export class Coordinator implements CoordinatorEnv {
    * Whether this replica should forward a request to another one, for example because its own disk
    * is degraded. A request is never forwarded twice.
    */
-  #shouldForward({ replicas, request }: AdmittedRequest): boolean {
+  #shouldForward(now: Instant, admitted: AdmittedRequest): boolean {
+    const { replicas, request } = admitted;
     const { liveness, self } = this;
     if (request.forwarded) return false;
-    if (needsPreferredCoordinator(request)) {
+    // Only the preferred coordinator should hold the index of a large collection.
+    const needsIndex =
+      replicas[0] !== self && isCollectionQuery(request) && isLarge(now, this, admitted);
+    if (needsIndex || needsPreferredCoordinator(request)) {
       return (
         replicas.find((replica) => replica === self || liveness.isResponsive(replica)) !== self
       );

@@ -17,6 +17,7 @@ import { resetsFor } from "../../model/causality/counter.ts";
 import { encodeRecord } from "../../model/causality/record-codec.ts";
 import { deleteDelta, EMPTY_RECORD, CausalRecord } from "../../model/causality/record.ts";
 import { isDead } from "../../model/causality/register.ts";
+import { hasMarker } from "../../model/crdt/data-type.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { RejectReason } from "../../protocol/messages.ts";
 import { type Outcome, failed } from "../../protocol/outcomes.ts";
@@ -179,6 +180,11 @@ export class DeleteOperation extends CoordinatorOperation {
     const { tracker } = this.#quorumRead;
     if (tracker.isMet) {
       const merged = this.#observed();
+      if (hasMarker(merged)) {
+        const { env, admitted } = this;
+        env.localReplica.repair(admitted.rowId, { record: merged, bytes: encodeRecord(merged) });
+        return env.restartAsCollection(now, admitted.id);
+      }
       // Write even over a tombstone: reading it somewhere does not mean that W replicas store it.
       if (merged.context.length > 0) return this.#writeTombstone(now, merged.context);
       this.respond(now, this.#deleted(this.#quorumRead.upToDateMask()));

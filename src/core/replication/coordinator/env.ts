@@ -11,6 +11,7 @@ import type { WallTime } from "../../base/wall-time.ts";
 import type { CasEnvelope } from "../../consensus/cas/messages.ts";
 import type { CausalContext } from "../../model/causality/context.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
+import type { Collection, RowLimits } from "../../model/crdt/collection.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -171,6 +172,31 @@ export interface LocalReplica {
   repair(rowId: RowId, incoming: EncodedRecord): boolean;
 }
 
+/** This node's state of one large collection, as implemented by `LoadedCollection`. */
+export interface LocalCollection {
+  readonly isDamaged: boolean;
+  readonly rollbacks: number;
+  enqueue(now: Instant, request: (now: Instant, index: Collection) => void): void;
+  lock(until: Instant): void;
+  unlock(now: Instant): void;
+  verify(row: number): boolean;
+  resetDamagedRows(): void;
+}
+
+/** The large collections of this node, as implemented by `Collections`. */
+export interface LocalCollections {
+  readonly rowLimits: RowLimits;
+  hasChunks(now: Instant, partition: number, key: Key): boolean;
+  use(now: Instant, partition: number, key: Key): LocalCollection;
+  sync(
+    now: Instant,
+    collection: LocalCollection,
+    peer: NodeId,
+    waiter: (now: Instant, isSynced: boolean) => void,
+  ): void;
+  isSyncSlow(collection: LocalCollection, peer: NodeId): boolean;
+}
+
 /** The start time, deadline and size of an admitted request. */
 export interface RequestSpan {
   readonly runsAt: Instant;
@@ -190,6 +216,7 @@ export interface CoordinatorEnv {
   readonly hints: LocalHints;
   readonly registers: LocalRegisters;
   readonly sizeLimits: LocalSizeLimits;
+  readonly collections: LocalCollections;
   readonly fallbacks: Fallbacks;
   readonly deadlines: DeadlineWheel;
   /** The budget for hedged reads. */
@@ -206,6 +233,10 @@ export interface CoordinatorEnv {
    * one.
    */
   restart(now: Instant, id: number): void;
+  /** Like `restart`, with a new deadline. The successor must not hold records that it has read. */
+  renew(now: Instant, id: number): void;
+  /** Starts a write again as one to a large collection. It must not have stored anything. */
+  restartAsCollection(now: Instant, id: number): void;
   /** Coordinates the request on this replica, because no other replica has taken it. */
   runLocally(now: Instant, id: number): void;
   /** Removes an operation that waits for no more responses. */

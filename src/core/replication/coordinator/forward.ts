@@ -24,6 +24,7 @@ import {
   needsSingleCoordinator,
   withEnvelope,
 } from "../../protocol/requests.ts";
+import { isCollectionQuery } from "./collection-routing.ts";
 import { requiredReplicas, CoordinatorOperation } from "./operation.ts";
 
 /** A replica that was confirmed alive within this time is not pinged first. */
@@ -165,10 +166,12 @@ export class ForwardOperation extends CoordinatorOperation {
 
   /**
    * A coordinator that is at an admission limit (`needed`) still runs other writes of the key, so a
-   * second coordinator could accept a conflicting one.
+   * second coordinator could accept a conflicting one. For a query, it would load a second index.
    */
   #mustWaitForCoordinator({ code, needed }: Failed): boolean {
-    return code === "OVERLOADED" && needed > 0 && needsSingleCoordinator(this.admitted.request);
+    const { request } = this.admitted;
+    if (code !== "OVERLOADED" || needed === 0) return false;
+    return needsSingleCoordinator(request) || isCollectionQuery(request);
   }
 
   /**
@@ -285,7 +288,10 @@ export class ForwardOperation extends CoordinatorOperation {
    */
   #nextReplica(): number {
     const { liveness } = this.env;
-    if (needsPreferredCoordinator(this.admitted.request)) return this.#firstInOrder();
+    const { request } = this.admitted;
+    if (needsPreferredCoordinator(request) || isCollectionQuery(request)) {
+      return this.#firstInOrder();
+    }
     let best = -1;
     let bestCost = Number.POSITIVE_INFINITY;
     for (let replica = 0; replica < this.admitted.replicas.length; replica++) {

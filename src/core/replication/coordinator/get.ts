@@ -4,14 +4,22 @@ import { encodeRecord } from "../../model/causality/record-codec.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
 import { siblingsOf } from "../../model/causality/register.ts";
 import { answerQuery } from "../../model/crdt/answer-query.ts";
+import { clientContextOf } from "../../model/crdt/client-context.ts";
 import { Collection } from "../../model/crdt/collection.ts";
 import { decodeQuery } from "../../model/crdt/query.ts";
-import { checkDataType } from "../../model/crdt/data-type.ts";
-import { type Outcome, failed } from "../../protocol/outcomes.ts";
+import { checkDataType, hasMarker } from "../../model/crdt/data-type.ts";
+import { type Failed, type Outcome, failed } from "../../protocol/outcomes.ts";
+import { isCollectionQuery } from "./collection-routing.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import type { AdmittedRequest } from "./operation.ts";
 import { ReadOperation } from "./read-operation.ts";
 import { RecordRead } from "./record-read.ts";
+
+export const UNDECODABLE_QUERY: Failed = failed(
+  "INVALID_REQUEST",
+  "the collection query cannot be decoded; check that the client and the node run compatible " +
+    "versions",
+);
 
 export class GetOperation extends ReadOperation<CausalRecord> {
   constructor(env: CoordinatorEnv, admitted: AdmittedRequest) {
@@ -20,7 +28,12 @@ export class GetOperation extends ReadOperation<CausalRecord> {
 
   /** `stored` is a bitmask of the replicas that store exactly this record. */
   protected succeed(now: Instant, record: CausalRecord, stored: number): void {
-    const isQuery = this.admitted.request.operation === "query";
+    const { env, admitted } = this;
+    if (hasMarker(record) && isCollectionQuery(admitted.request)) {
+      env.localReplica.repair(admitted.rowId, { record, bytes: encodeRecord(record) });
+      return env.restartAsCollection(now, admitted.id);
+    }
+    const isQuery = admitted.request.operation === "query";
     this.respond(
       now,
       isQuery ? this.#partsOutcome(record, stored) : this.#valueOutcome(record, stored),
@@ -33,18 +46,13 @@ export class GetOperation extends ReadOperation<CausalRecord> {
    */
   #partsOutcome(record: CausalRecord, stored: number): Outcome {
     const query = decodeQuery(this.admitted.request.value);
-    if (query === undefined) {
-      const detail =
-        "the collection query cannot be decoded; check that the client and the node run " +
-        "compatible versions";
-      return failed("INVALID_REQUEST", detail);
-    }
+    if (query === undefined) return UNDECODABLE_QUERY;
     const answer = answerQuery(Collection.of(record), query, this.env.wall.ms);
     if ("code" in answer) return failed(answer.code, answer.detail);
     const receipt = this.receipt(this.quorumRead.tracker, stored, 0);
     const parts = encodeRecord(answer.record);
     const { summary } = answer;
-    return { kind: "parts", parts, summary, context: this.seal(record.context), receipt };
+    return { kind: "parts", parts, summary, context: this.seal(clientContextOf(record)), receipt };
   }
 
   #valueOutcome(record: CausalRecord, stored: number): Outcome {
@@ -52,7 +60,7 @@ export class GetOperation extends ReadOperation<CausalRecord> {
     const problem = all.length === 0 ? checkDataType(record, "text", this.env.wall.ms) : undefined;
     if (problem !== undefined) return failed("WRONG_TYPE", problem);
     const siblings = this.admitted.request.mode === "lww" ? all.slice(0, 1) : all;
-    const context = this.seal(record.context);
+    const context = this.seal(clientContextOf(record));
     const receipt = this.receipt(this.quorumRead.tracker, stored, siblings.length);
     if (siblings.length > 1) {
       const { key } = this.admitted.rowId;

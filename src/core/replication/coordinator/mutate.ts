@@ -11,21 +11,36 @@ import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import { encodeRecord, recordBytes } from "../../model/causality/record-codec.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
-import { isDead } from "../../model/causality/register.ts";
 import { applyMutation } from "../../model/crdt/apply-mutation.ts";
 import { decodeMutation } from "../../model/crdt/mutation.ts";
 import {
+  type Failed,
   type Outcome,
   type CoreReceipt,
   failed,
   type PartsOutcome,
 } from "../../protocol/outcomes.ts";
+import { DAMAGED } from "../../storage/engine.ts";
 import type { CoordinatorEnv, EncodedRecord, LocalRow } from "./env.ts";
 import { GetOperation } from "./get.ts";
 import type { AdmittedRequest, CoordinatorOperation } from "./operation.ts";
 import { PutOperation } from "./put.ts";
 
 type PreviousParts = Pick<PartsOutcome, "parts" | "summary">;
+
+export const UNDECODABLE_MUTATION: Failed = failed(
+  "INVALID_REQUEST",
+  "the collection mutation cannot be decoded; check that its numbers are finite, and that the " +
+    "client and the node run compatible versions",
+);
+
+/** The failure of a coordinator that has read newer rows, but cannot merge them into its own. */
+export function cannotStoreRead(self: string): Failed {
+  const detail =
+    `node ${self} cannot store what it has read from other replicas; check whether its disk or ` +
+    "memory is full";
+  return failed("OVERLOADED", detail, { retryAfterMs: 50 });
+}
 
 export class MutateOperation extends PutOperation {
   #before: PreviousParts;
@@ -49,21 +64,8 @@ export class MutateOperation extends PutOperation {
 
   override buildDelta(row: LocalRow): CausalRecord | Outcome {
     const mutation = decodeMutation(this.admitted.request.value);
-    if (mutation === undefined) {
-      const detail =
-        "the collection mutation cannot be decoded; check that its numbers are finite, and " +
-        "that the client and the node run compatible versions";
-      return failed("INVALID_REQUEST", detail);
-    }
-    // Tombstone GC may already be deleting the parts that the mutation would keep alive. This
-    // uses the last reading, so that a clock that once ran ahead does not block the key.
-    if (isDead(row.record, this.env.wall.lastReadingMs) && !isDead(row.record, this.wallMs)) {
-      const detail =
-        `the key expired on node ${this.env.self} while the mutation was waiting; nothing was ` +
-        "written, so retry it, and check the clocks of the nodes if this persists";
-      return failed("OVERLOADED", detail, { retryAfterMs: 1 });
-    }
-    const next = this.nextDot(row);
+    if (mutation === undefined) return UNDECODABLE_MUTATION;
+    const next = this.checkNotExpiring(row.record) ?? this.nextDot(row);
     if ("kind" in next) return next;
     const defaultTtlMs = this.env.layout().catalogue.of(this.admitted.request.key)?.ttlMs;
     const author = { ...next, wallMs: this.wallMs, defaultTtlMs };
@@ -79,16 +81,13 @@ export class MutateOperation extends PutOperation {
     this.respond(now, { kind: "parts", ...this.#before, context, receipt });
   }
 
-  /** The outcome of a mutation that changes nothing, and therefore needs no replication. */
   #unchanged({ context }: CausalRecord): Outcome {
-    const { env, admitted } = this;
-    const zeroCounts = { needed: 0, answered: 0, stored: 0, hinted: 0, siblings: 0 };
-    return {
-      kind: "parts",
-      ...this.#before,
-      context: this.seal(context),
-      receipt: { coordinator: env.self, epoch: admitted.epoch, ...zeroCounts },
-    };
+    const receipt = this.emptyReceipt();
+    return { kind: "parts", ...this.#before, context: this.seal(context), receipt };
+  }
+
+  protected override concernsChunks(): boolean {
+    return true;
   }
 
   /**
@@ -129,6 +128,11 @@ export class MutationRead extends GetOperation {
     const { env, admitted } = this;
     const record = this.quorumRead.merged();
     env.localReplica.repair(admitted.rowId, { record, bytes: encodeRecord(record) });
+    const row = env.localReplica.load(admitted.rowId.partition, admitted.rowId.key);
+    if (row !== DAMAGED && !row.record.absorbs(record)) {
+      // The mutation would miss what was read, and might report a removal that removes nothing.
+      return this.respond(now, cannotStoreRead(env.self));
+    }
     this.#isRead = true;
     env.restart(now, admitted.id);
   }

@@ -3,11 +3,24 @@
  * replicates it; see `write.ts`.
  */
 import type { Instant } from "../../base/instant.ts";
-import type { CausalRecord } from "../../model/causality/record.ts";
+import { contains } from "../../model/causality/context.ts";
+import { type CausalRecord, MARKER } from "../../model/causality/record.ts";
+import { withExpired } from "../../model/causality/register.ts";
+import { hasMarker } from "../../model/crdt/data-type.ts";
 import type { Failed, Outcome, CoreReceipt } from "../../protocol/outcomes.ts";
 import type { CoordinatorEnv, EncodedRecord, LocalRow } from "./env.ts";
 import type { CoordinatorOperation, AdmittedRequest } from "./operation.ts";
-import { type NewDot, WriteOperation } from "./write.ts";
+import { type NewDot, WriteOperation, coveredBy } from "./write.ts";
+
+/** Whether a put would cover the marker of a large collection, and so must clear its chunks. */
+export function replacesCollection(
+  { request, context }: AdmittedRequest,
+  header: CausalRecord,
+  wallMs: number,
+): boolean {
+  const covered = withExpired(coveredBy(request.mode, header, context), header, wallMs);
+  return header.dots.some((dot) => dot.kind === MARKER && contains(covered, dot, dot.n));
+}
 
 export class PutOperation extends WriteOperation {
   /**
@@ -41,6 +54,10 @@ export class PutOperation extends WriteOperation {
     const { rowId } = admitted;
     const row = this.checkReachable() ?? this.loadRow(rowId.key);
     if ("kind" in row) return row;
+    if (hasMarker(row.record) && this.concernsChunks(row.record)) {
+      env.restartAsCollection(now, admitted.id);
+      return undefined;
+    }
     const delta = this.buildDelta(row);
     if ("kind" in delta) return delta;
     for (const { high, low, epoch, n } of delta.dots) {
@@ -51,6 +68,11 @@ export class PutOperation extends WriteOperation {
     this.#delta = { record: delta, bytes };
     this.quorumWrite.start(now, bytes);
     return undefined;
+  }
+
+  /** Whether this write cannot be applied to the header of a large collection alone. */
+  protected concernsChunks(header: CausalRecord): boolean {
+    return replacesCollection(this.admitted, header, this.wallMs);
   }
 
   /** Returns the delta to apply to the local row, or the outcome if nothing is to be written. */

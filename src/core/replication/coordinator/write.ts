@@ -24,12 +24,14 @@ import type { HybridTime } from "../../model/causality/hybrid-time.ts";
 import { type CausalRecord, EXPIRING, putDelta, REGISTER } from "../../model/causality/record.ts";
 import {
   expiringPayload,
+  isDead,
   nextTime,
   registerPayload,
   survivingSiblings,
   withExpired,
 } from "../../model/causality/register.ts";
 import { sealContext } from "../../model/causality/sealed-context.ts";
+import { clientContextOf } from "../../model/crdt/client-context.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { RejectReason } from "../../protocol/messages.ts";
@@ -62,6 +64,7 @@ export abstract class WriteOperation extends CoordinatorOperation {
 
   start(now: Instant): void {
     const rejection = this.replicate(now);
+    if (this.isClosed) return;
     if (rejection !== undefined) {
       this.respond(now, rejection);
       return this.close(now);
@@ -151,6 +154,26 @@ export abstract class WriteOperation extends CoordinatorOperation {
     return failed("QUORUM_NOT_MET", detail, { needed, got });
   }
 
+  /**
+   * Tombstone GC may already be deleting the parts that a mutation would keep alive. This uses the
+   * last reading, so that a clock that once ran ahead does not block the key.
+   */
+  protected checkNotExpiring(record: CausalRecord): Failed | undefined {
+    if (!isDead(record, this.env.wall.lastReadingMs) || isDead(record, this.wallMs)) {
+      return undefined;
+    }
+    const detail =
+      `the key expired on node ${this.env.self} while the mutation was waiting; nothing was ` +
+      "written, so retry it, and check the clocks of the nodes if this persists";
+    return failed("OVERLOADED", detail, { retryAfterMs: 1 });
+  }
+
+  /** The receipt of a mutation that changes nothing, and therefore needs no replication. */
+  protected emptyReceipt(): CoreReceipt {
+    const zeroCounts = { needed: 0, answered: 0, stored: 0, hinted: 0, siblings: 0 };
+    return { coordinator: this.env.self, epoch: this.admitted.epoch, ...zeroCounts };
+  }
+
   /** Loads a row of the request's partition. */
   protected loadRow(key: Key): LocalRow | Failed {
     const row = this.env.localReplica.load(this.admitted.rowId.partition, key);
@@ -225,7 +248,7 @@ export abstract class WriteOperation extends CoordinatorOperation {
       "TOO_MANY_SIBLINGS",
       `the put would leave ${got} ${unit}, but ${setting} is ${needed}; read the key, ` +
         "merge its siblings, and put the result with the context",
-      { needed, got, context: sealContext(this.env.secret, put.key, current.context) },
+      { needed, got, context: sealContext(this.env.secret, put.key, clientContextOf(current)) },
     );
   }
 
@@ -248,7 +271,7 @@ export abstract class WriteOperation extends CoordinatorOperation {
 }
 
 /** Returns the context that a put replaces, both in `current` and on other replicas. */
-function coveredBy(
+export function coveredBy(
   mode: BucketMode,
   current: CausalRecord,
   context: CausalContext | undefined,

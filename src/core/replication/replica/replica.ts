@@ -75,6 +75,8 @@ export interface ReplicaDeps {
   readonly rows: RowReader & RangeReader;
   readonly effects: Effects;
   readonly acknowledger: Acknowledger;
+  /** Called when a row turns out to be unreadable. */
+  readonly onDamaged?: (partition: number, key: Key) => void;
   /**
    * Called just before a row is replaced or removed. For a write of several rows, it is called for
    * each of them before any is stored.
@@ -125,6 +127,7 @@ export class Replica {
   readonly #effects: Effects;
   readonly #acknowledger: Acknowledger;
   readonly #onRow: ReplicaDeps["onRow"];
+  readonly #onDamaged: ReplicaDeps["onDamaged"];
   readonly #pending: IdTable<Pending> = new IdTable();
   readonly #unpersisted: UnpersistedDots;
   /** Caches the last row read, because a row is usually written in the same input that reads it. */
@@ -139,6 +142,7 @@ export class Replica {
     this.#effects = deps.effects;
     this.#acknowledger = deps.acknowledger;
     this.#onRow = deps.onRow;
+    this.#onDamaged = deps.onDamaged;
   }
 
   /** The number of pending writes whose completion needs action. */
@@ -152,6 +156,7 @@ export class Replica {
     const row = bytes === DAMAGED ? undefined : decodeRow(bytes);
     if (row !== undefined) return row;
     this.#effects.emit({ kind: "row-damaged", key });
+    this.#onDamaged?.(partition, key);
     return DAMAGED;
   }
 

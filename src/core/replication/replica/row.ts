@@ -8,7 +8,12 @@
 import { ByteReader, ByteWriter, allocTransient, varintBytes } from "../../base/bytes.ts";
 import type { Collectable } from "../../model/causality/collectable.ts";
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
-import { decodeRecord, digestOf, mayBeDead } from "../../model/causality/record-codec.ts";
+import {
+  decodeRecord,
+  digestOf,
+  isMarkedRecord,
+  mayBeDead,
+} from "../../model/causality/record-codec.ts";
 import { withoutDeadEntries } from "../../model/causality/pruning.ts";
 import { peekEntryCount, recordBytes, writeRecord } from "../../model/causality/record-codec.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
@@ -61,6 +66,11 @@ export function rowDigest(row: Uint8Array): RecordDigest {
   return digestOf(row, recordStart(row));
 }
 
+/** Whether the row is the header of a large collection. This decodes nothing. */
+export function isMarkedRow(row: Uint8Array): boolean {
+  return isMarkedRecord(row, recordStart(row));
+}
+
 /** A fast, conservative check of whether the row is a tombstone or will expire completely. */
 function mayBeDeadRow(row: Uint8Array): boolean {
   return mayBeDead(row, recordStart(row));
@@ -80,6 +90,8 @@ export function collectableKind(
 ): Collectable | undefined {
   const record = mayBeDeadRow(row) ? decodeRow(row)?.record : undefined;
   if (record !== undefined && isDead(record, wallMs)) {
+    // The header of an expired collection must outlive its chunks, so it is cleared with them.
+    if (isMarkedRow(row)) return undefined;
     return record.isTombstone ? "tombstone" : "expired";
   }
   return isPrunableRow(row, deadEntriesMin) ? "prunable" : undefined;

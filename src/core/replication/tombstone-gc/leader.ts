@@ -319,6 +319,7 @@ export class GcLeader {
       bytes += key.length + row.length;
       const kind = store.kindOf(row);
       if (kind === undefined) {
+        store.onVisit?.(partition, key, row);
         this.#index.onRow(now, partition, key, row);
         continue;
       }

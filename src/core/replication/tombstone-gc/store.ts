@@ -12,6 +12,11 @@ export interface TombstoneGcStore extends RowReader, RowScanner {
   collectableInMs(row: Uint8Array): number;
   /** Returns the row's kind if it is collectable now. */
   kindOf(row: Uint8Array): Collectable | undefined;
+  /**
+   * Reports a row that a scan has read, or that is due but not collectable. Large collections use
+   * this to find their expired headers, and the work that a previous boot has left.
+   */
+  onVisit?(partition: number, key: Key, row: Uint8Array): void;
   digestOf(row: Uint8Array): RecordDigest;
   /** Returns the kind of this node's row if it is collectable and has exactly that digest. */
   match(partition: number, key: Key, digest: RecordDigest): Collectable | undefined;

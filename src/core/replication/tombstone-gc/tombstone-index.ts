@@ -22,7 +22,7 @@ import { PartitionCursor } from "../../storage/partition-cursor.ts";
 import type { TombstoneGcConfig } from "./config.ts";
 import type { TombstoneGcStore } from "./store.ts";
 
-type Rows = Pick<TombstoneGcStore, "scan" | "collectableInMs">;
+type Rows = Pick<TombstoneGcStore, "scan" | "collectableInMs" | "onVisit">;
 
 export interface TrackedRow {
   readonly partition: number;
@@ -226,6 +226,7 @@ export class TombstoneIndex {
     let bytes = 0;
     for (const { key, row } of entries) {
       bytes += row.length;
+      this.#store.onVisit?.(queue.partition, key, row);
       const inMs = this.#store.collectableInMs(row);
       if (inMs === 0) this.#track(queue, key, at, scan.sliceAt, 0);
       else if (inMs !== NEVER) this.#trackFrom(queue, key, at + inMs);

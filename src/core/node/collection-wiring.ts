@@ -1,0 +1,81 @@
+/** Connects large collections to the rows, the coordinator and tombstone GC of a node. */
+import type { DeadlineWheel } from "../base/deadlines.ts";
+import type { Instant } from "../base/instant.ts";
+import { encodeMutation } from "../model/crdt/mutation.ts";
+import { type Key, kindOf } from "../model/ring/key.ts";
+import type { NodeId } from "../model/ring/node-id.ts";
+import { clientRequest } from "../protocol/requests.ts";
+import { Collections } from "../replication/collections/collections.ts";
+import { DEFAULT_COLLECTIONS_CONFIG } from "../replication/collections/config.ts";
+import type { Coordinator } from "../replication/coordinator/coordinator.ts";
+import { isMarkedRow, recordBytesOf } from "../replication/replica/row.ts";
+import { DAMAGED, type RowRead } from "../storage/engine.ts";
+import type { NodeDeps } from "./node-deps.ts";
+import { type BackgroundDeps, expiryCutoffMs } from "./subsystems.ts";
+
+export interface CollectionsDeps extends BackgroundDeps {
+  readonly deadlines: DeadlineWheel;
+  readonly coordinator: () => Coordinator;
+  readonly onPeerEpoch: (now: Instant, peer: NodeId, epoch: number) => void;
+}
+
+export function createCollections(deps: NodeDeps, node: CollectionsDeps): Collections {
+  const { rows, effects } = deps;
+  const { replica, handler, wallMs } = node.keepers;
+  const env = {
+    ...node,
+    self: deps.id,
+    config: { ...DEFAULT_COLLECTIONS_CONFIG, ...deps.collections },
+    isConnected: node.isUp,
+    expiryCutoffMs: () => expiryCutoffMs(wallMs()),
+  };
+  return new Collections(
+    {
+      ...env,
+      store: {
+        record: (partition, key) => replica().recordBytes(partition, key),
+        range: (partition, from, to, limit) =>
+          rows.range(partition, from, to, false, limit).map(({ key, row }) => {
+            return { key, record: row === DAMAGED ? row : recordBytesOf(row) };
+          }),
+        hasLostKeys: () => rows.hasLostKeys === true,
+        merge: (partition, key, record) => handler().repair(partition, key, record) === "merged",
+      },
+      send: (to, payload) => effects.send(to, { kind: "collection", payload }),
+      normalize: (now, key, done) => {
+        const value = encodeMutation({ dataType: undefined, steps: [] });
+        const request = clientRequest({
+          operation: "mutate",
+          key,
+          value,
+          r: "all",
+          wallMs: wallMs(),
+        });
+        node.coordinator().requestInternal(now, request, undefined, done);
+      },
+    },
+    deps.random.fork("collections"),
+  );
+}
+
+/** Passes on a write if it may concern a large collection. This runs for every write. */
+export function onCollectionRow(
+  collections: Collections,
+  now: Instant,
+  { partition, key }: { readonly partition: number; readonly key: Key },
+  before: RowRead,
+  row: Uint8Array | undefined,
+): void {
+  if (collections.isTracked(key)) {
+    collections.onRow(now, partition, key, row && recordBytesOf(row));
+  } else if (isMarked(before) || isMarked(row)) collections.checkMarker(now, partition, key);
+}
+
+/** Whether the row is a chunk, or a header with a marker. */
+export function isCollectionRow(key: Key, row: Uint8Array): boolean {
+  return kindOf(key) === "chunk" || isMarkedRow(row);
+}
+
+function isMarked(row: RowRead): boolean {
+  return typeof row === "object" && isMarkedRow(row);
+}

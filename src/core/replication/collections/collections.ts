@@ -1,0 +1,156 @@
+/**
+ * Large collections on one node: the loaded digests and indexes, their syncs with other replicas,
+ * and the checks of their markers. The coordinator's side is in `coordinator/collection-read.ts`
+ * and `collection-write.ts`. See docs/internals/large-collections.md.
+ */
+import { Deadline } from "../../base/deadlines.ts";
+import type { Instant } from "../../base/instant.ts";
+import type { Random } from "../../base/random.ts";
+import { HEADER_ROW, type RowLimits } from "../../model/crdt/collection.ts";
+import { chunkNumberOf } from "../../model/ring/collection-row.ts";
+import { type Key, kindOf, plainKeyOf } from "../../model/ring/key.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
+import type { RowRead } from "../../storage/engine.ts";
+import type { CollectionsEnv } from "./env.ts";
+import { findLiveChunk } from "./live-chunks.ts";
+import { LoadedCollection } from "./loaded-collection.ts";
+import { MarkerChecks } from "./marker-checks.ts";
+import type { CollectionMessage } from "./messages.ts";
+import { PeerSync, type SyncRegistry, type SyncWaiter } from "./peer-sync.ts";
+import { SyncResponder } from "./sync-responder.ts";
+
+/** A collection is never dropped sooner than this after its last use. */
+const IN_USE_MS = 1_000;
+const DROPS_PER_SLICE = 256;
+const ID_START_MAX: number = 2 ** 48;
+
+export class Collections implements SyncRegistry {
+  readonly #env: CollectionsEnv;
+  readonly #responder: SyncResponder;
+  readonly #markers: MarkerChecks;
+  readonly #deadline: Deadline = new Deadline({ onDeadline: (now) => this.#dropUnused(now) });
+  /** Least recently used first. */
+  readonly #loaded: Map<Key, LoadedCollection> = new Map();
+  readonly #syncs: Map<LoadedCollection, Map<NodeId, PeerSync>> = new Map();
+  readonly #requests: Map<number, PeerSync> = new Map();
+  #lastId: number;
+  #memoryBytes = 0;
+
+  constructor(env: CollectionsEnv, random: Random) {
+    this.#env = env;
+    this.#responder = new SyncResponder(env, (now, partition, key) =>
+      this.use(now, partition, key),
+    );
+    this.#markers = new MarkerChecks(env);
+    this.#lastId = random.integer(ID_START_MAX);
+  }
+
+  /** The approximate memory of all digests and indexes. */
+  get memoryBytes(): number {
+    return this.#memoryBytes;
+  }
+
+  get rowLimits(): RowLimits {
+    return this.#env.config.rowLimits;
+  }
+
+  /** Whether this node has a live chunk of the key, or requests that wait for its chunks. */
+  hasChunks(now: Instant, partition: number, key: Key): boolean {
+    if (this.#loaded.get(key)?.isBusy(now) === true) return true;
+    return findLiveChunk(this.#env, partition, key) === "found";
+  }
+
+  /** Returns the state of a collection. It must be requested again in a later input. */
+  use(now: Instant, partition: number, key: Key): LoadedCollection {
+    const { config, deadlines } = this.#env;
+    const collection =
+      this.#loaded.get(key) ??
+      new LoadedCollection(this.#env, partition, key, (bytes) => (this.#memoryBytes += bytes));
+    collection.usedAt = now;
+    this.#loaded.delete(key);
+    this.#loaded.set(key, collection);
+    const checkAt = now + (this.#memoryBytes > config.bytesMax ? IN_USE_MS : config.idleMs);
+    if (!this.#deadline.isSet || checkAt < this.#deadline.dueMs - 1) {
+      deadlines.set(this.#deadline, checkAt);
+    }
+    return collection;
+  }
+
+  /** Synchronizes a collection, whose digests must be loaded, with a replica. */
+  sync(now: Instant, collection: LoadedCollection, peer: NodeId, waiter: SyncWaiter): void {
+    const syncs = this.#syncs.get(collection) ?? new Map<NodeId, PeerSync>();
+    const sync = syncs.get(peer) ?? new PeerSync(this.#env, this, collection, peer);
+    this.#syncs.set(collection, syncs.set(peer, sync));
+    sync.join(now, waiter);
+  }
+
+  /** Whether a sync with this replica would have to wait for a repair or a slow response. */
+  isSyncSlow(collection: LoadedCollection, peer: NodeId): boolean {
+    return this.#syncs.get(collection)?.get(peer)?.isSlow === true;
+  }
+
+  /** Whether `onRow` must see a write of this key. It is cheap, because every write calls it. */
+  isTracked(key: Key): boolean {
+    return kindOf(key) === "chunk" || (this.#loaded.size > 0 && this.#loaded.has(key));
+  }
+
+  onRow(now: Instant, partition: number, key: Key, record: RowRead): void {
+    const header = plainKeyOf(key);
+    const row = header === key ? HEADER_ROW : chunkNumberOf(key);
+    if (row === undefined) return;
+    this.#loaded.get(header)?.onRow(row, record);
+    this.#markers.schedule(now, partition, header);
+  }
+
+  /** Schedules a check of the marker. `key` is that of the header or of a chunk. */
+  checkMarker(now: Instant, partition: number, key: Key): void {
+    this.#markers.schedule(now, partition, plainKeyOf(key));
+  }
+
+  onDiskFull(): void {
+    for (const collection of this.#loaded.values()) collection.invalidate();
+  }
+
+  receive(now: Instant, from: NodeId, message: CollectionMessage): void {
+    if ("key" in message) return this.#responder.onRequest(now, from, message);
+    const sync = this.#requests.get(message.id);
+    if (sync?.peer === from) sync.onResponse(now, message);
+  }
+
+  onPeerLost(now: Instant, peer: NodeId): void {
+    const lost = [...this.#requests].filter(([, sync]) => sync.peer === peer);
+    for (const [id, sync] of lost) if (this.#requests.has(id)) sync.fail(now);
+  }
+
+  register(sync: PeerSync): number {
+    this.#requests.set(++this.#lastId, sync);
+    return this.#lastId;
+  }
+
+  unregister(id: number): void {
+    this.#requests.delete(id);
+  }
+
+  onIdle({ collection, peer }: PeerSync): void {
+    const syncs = this.#syncs.get(collection)!;
+    syncs.delete(peer);
+    if (syncs.size === 0) this.#syncs.delete(collection);
+  }
+
+  #dropUnused(now: Instant): void {
+    const { config, deadlines } = this.#env;
+    let visited = 0;
+    for (const collection of this.#loaded.values()) {
+      const isOverBudget = this.#memoryBytes > config.bytesMax;
+      const dropAt = collection.usedAt + (isOverBudget ? IN_USE_MS : config.idleMs);
+      if (dropAt > now || visited++ === DROPS_PER_SLICE) {
+        return deadlines.set(this.#deadline, dropAt);
+      }
+      this.#loaded.delete(collection.key);
+      if (collection.isBusy(now) || this.#syncs.has(collection)) {
+        collection.usedAt = now;
+        this.#loaded.set(collection.key, collection);
+      } else this.#memoryBytes -= collection.memoryBytes;
+    }
+  }
+}

@@ -1,0 +1,43 @@
+/** The interfaces through which large collections use the rest of the node. */
+import type { DeadlineWheel } from "../../base/deadlines.ts";
+import type { Instant } from "../../base/instant.ts";
+import type { Key } from "../../model/ring/key.ts";
+import type { Layout } from "../../model/ring/layout.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
+import type { RowRead } from "../../storage/engine.ts";
+import type { CollectionsConfig } from "./config.ts";
+import type { CollectionMessage } from "./messages.ts";
+
+/** All rows are passed as encoded records, without the local header of a stored row. */
+export interface CollectionStore {
+  record(partition: number, key: Key): RowRead;
+  range(
+    partition: number,
+    from: string,
+    to: string,
+    limit: number,
+  ): readonly { readonly key: Key; readonly record: RowRead }[];
+  /** Whether the engine has lost rows whose keys are unknown, so that a range may omit some. */
+  hasLostKeys(): boolean;
+  /** Returns false if the record is malformed, or if the row cannot be written now. */
+  merge(partition: number, key: Key, record: Uint8Array): boolean;
+}
+
+export interface CollectionsEnv {
+  readonly self: NodeId;
+  readonly config: CollectionsConfig;
+  readonly store: CollectionStore;
+  readonly deadlines: DeadlineWheel;
+  readonly send: (to: NodeId, message: CollectionMessage) => void;
+  readonly layout: () => Layout;
+  readonly isConnected: (peer: NodeId) => boolean;
+  readonly isRefilling: (partition: number) => boolean;
+  /** Reports a layout epoch that a peer has used, so that a newer layout is fetched. */
+  readonly onPeerEpoch: (now: Instant, peer: NodeId, epoch: number) => void;
+  readonly gcEpoch: () => number;
+  readonly isGcEpochExpired: (from: NodeId, gcEpoch: number) => boolean;
+  /** The time before which an expired key may be collected. */
+  readonly expiryCutoffMs: () => number;
+  /** Runs a mutation without steps on this node, with a read of all replicas. */
+  readonly normalize: (now: Instant, key: Key, done: (now: Instant) => void) => void;
+}

@@ -1,0 +1,249 @@
+/**
+ * What a node holds in memory for one large collection: the digests of its rows, and on the
+ * coordinator also the index of its parts. Both are loaded from the rows in slices, and every write
+ * to a row updates them.
+ *
+ * Requests run in arrival order. They wait for the load, and while a write in several steps holds
+ * the lock.
+ */
+import { Deadline } from "../../base/deadlines.ts";
+import type { Instant } from "../../base/instant.ts";
+import {
+  ABSENT_DIGEST,
+  decodeRecord,
+  digestOf,
+  encodeRecord,
+} from "../../model/causality/record-codec.ts";
+import { EMPTY_RECORD } from "../../model/causality/record.ts";
+import { Collection, HEADER_ROW } from "../../model/crdt/collection.ts";
+import { chunkNumberOf, rowKeyOf } from "../../model/ring/collection-row.ts";
+import { type Key, chunkPrefix, prefixBounds } from "../../model/ring/key.ts";
+import { DAMAGED, type RowRead } from "../../storage/engine.ts";
+import type { CollectionsEnv } from "./env.ts";
+import type { NumberedRecord } from "./messages.ts";
+import { DAMAGED_DIGEST, RowDigests, sameDigest } from "./row-digests.ts";
+
+type Waiter = (now: Instant) => void;
+
+/** Hashing a row is this much faster than indexing its parts. */
+const DIGEST_SPEEDUP = 16;
+const REQUESTS_PER_SLICE = 64;
+/** The memory of an empty instance. */
+const BASE_BYTES = 2_048;
+const NO_RECORD = new Uint8Array(0);
+
+export class LoadedCollection {
+  readonly key: Key;
+  readonly partition: number;
+  readonly digests: RowDigests;
+  usedAt: Instant = 0;
+  /** Increases whenever rows turn out to have lost writes, because the disk was full. */
+  rollbacks = 0;
+  readonly #env: CollectionsEnv;
+  readonly #onResize: (bytes: number) => void;
+  readonly #deadline: Deadline = new Deadline({ onDeadline: (now) => this.#proceed(now) });
+  #index: Collection | undefined = undefined;
+  #hasDigests = false;
+  #hasIndex = false;
+  /** The next row that the running pass over all rows reads. */
+  #cursor: number | undefined = undefined;
+  /** Whether another pass is needed after the running one. */
+  #isStale = true;
+  #digestWaiters: Waiter[] = [];
+  readonly #requests: ((now: Instant, index: Collection) => void)[] = [];
+  #lockedUntil: Instant = Number.NEGATIVE_INFINITY;
+  #memoryBytes = 0;
+
+  /** `onResize` receives each change of `memoryBytes`. */
+  constructor(env: CollectionsEnv, partition: number, key: Key, onResize: (bytes: number) => void) {
+    this.#env = env;
+    this.partition = partition;
+    this.key = key;
+    this.#onResize = onResize;
+    this.digests = new RowDigests(env.config.groupRows);
+  }
+
+  get memoryBytes(): number {
+    return this.#memoryBytes;
+  }
+
+  /** Whether a row is unreadable or may be missing, so that this replica cannot count. */
+  get isDamaged(): boolean {
+    return this.digests.damaged.size > 0 || this.#env.store.hasLostKeys();
+  }
+
+  /** Empties the rows that are still unreadable. Call it only if no other replica has them. */
+  resetDamagedRows(): void {
+    for (const row of Array.from(this.digests.damaged)) {
+      this.#env.store.merge(this.partition, rowKeyOf(this.key, row), encodeRecord(EMPTY_RECORD));
+    }
+  }
+
+  /** Whether a load, a lock or a waiting request keeps later requests from running at once. */
+  isBusy(now: Instant): boolean {
+    return this.#deadline.isSet || this.#requests.length > 0 || now < this.#lockedUntil;
+  }
+
+  whenDigestsLoaded(now: Instant, waiter: Waiter): void {
+    this.#digestWaiters.push(waiter);
+    this.#proceedUnlessLoading(now);
+  }
+
+  /** Calls `request` in its turn, once the index is complete and the lock is free. */
+  enqueue(now: Instant, request: (now: Instant, index: Collection) => void): void {
+    if (this.#index === undefined) {
+      this.#index = new Collection(this.#env.config.rowLimits);
+      this.#cursor = HEADER_ROW;
+      this.#isStale = false;
+    }
+    this.#requests.push(request);
+    this.#proceedUnlessLoading(now);
+  }
+
+  /** The lock has an end, so that a holder that fails without unlocking blocks nothing for long. */
+  lock(until: Instant): void {
+    this.#lockedUntil = until;
+  }
+
+  unlock(now: Instant): void {
+    this.#lockedUntil = Number.NEGATIVE_INFINITY;
+    if (this.#requests.length > 0) this.#env.deadlines.set(this.#deadline, now);
+  }
+
+  /** Reads all rows again at the next use, because the disk has discarded some writes. */
+  invalidate(): void {
+    this.#isStale = true;
+  }
+
+  /** Returns false, and invalidates the index, if the stored row differs from the indexed one. */
+  verify(row: number): boolean {
+    const record = this.#env.store.record(this.partition, rowKeyOf(this.key, row));
+    const stored = typeof record === "object" ? digestOf(record) : ABSENT_DIGEST;
+    if (sameDigest(stored, this.digests.get(row))) return true;
+    this.invalidate();
+    return false;
+  }
+
+  onRow(row: number, record: RowRead): void {
+    this.#setRow(row, record, false);
+    this.#reportSize();
+  }
+
+  /** Reads the first of these rows that fit in one message. */
+  readPage(rows: readonly number[]): NumberedRecord[] {
+    const { store, config } = this.#env;
+    const page: NumberedRecord[] = [];
+    let bytes = 0;
+    for (const number of rows) {
+      if (bytes >= config.pageBytes) break;
+      const record = store.record(this.partition, rowKeyOf(this.key, number));
+      if (record === DAMAGED) this.onRow(number, record);
+      page.push({ number, record: typeof record === "object" ? record : NO_RECORD });
+      bytes += page.at(-1)!.record.length;
+    }
+    return page;
+  }
+
+  /** Merges the rows of a peer. Returns false if any of them could not be merged. */
+  merge(rows: readonly NumberedRecord[]): boolean {
+    return rows.every(({ number, record }) => {
+      const key = rowKeyOf(this.key, number);
+      return record.length === 0 || this.#env.store.merge(this.partition, key, record);
+    });
+  }
+
+  #proceedUnlessLoading(now: Instant): void {
+    // Gets and scans need the header, so a request should repair it even if the index is intact.
+    if (this.#env.store.record(this.partition, this.key) === DAMAGED) {
+      this.onRow(HEADER_ROW, DAMAGED);
+    }
+    if (this.#cursor !== undefined && this.#deadline.isSet) this.#release(now);
+    else this.#proceed(now);
+  }
+
+  #proceed(now: Instant): void {
+    const { deadlines } = this.#env;
+    deadlines.cancel(this.#deadline);
+    if (this.#cursor === undefined && this.#isStale) {
+      this.#cursor = HEADER_ROW;
+      this.#isStale = false;
+    }
+    if (this.#cursor !== undefined) this.#loadSlice(this.#cursor);
+    if (this.#cursor !== undefined) deadlines.set(this.#deadline, now);
+    this.#release(now);
+  }
+
+  #release(now: Instant): void {
+    if (this.#hasDigests && this.#digestWaiters.length > 0) {
+      const waiters = this.#digestWaiters;
+      this.#digestWaiters = [];
+      for (const waiter of waiters) waiter(now);
+    }
+    if (!this.#hasIndex) return;
+    for (let count = 0; count < REQUESTS_PER_SLICE && now >= this.#lockedUntil; count++) {
+      const request = this.#requests.shift();
+      if (request === undefined) return;
+      request(now, this.#index!);
+    }
+    if (this.#requests.length === 0 || this.#deadline.isSet) return;
+    this.#env.deadlines.set(this.#deadline, Math.max(now, this.#lockedUntil));
+  }
+
+  #loadSlice(start: number): void {
+    const { store, config } = this.#env;
+    const isIndexing = this.#index !== undefined && !this.#hasIndex;
+    const before = this.#hasDigests ? this.digests.total : undefined;
+    if (start === HEADER_ROW) {
+      this.#setRow(HEADER_ROW, store.record(this.partition, this.key), isIndexing);
+    }
+    const { to } = prefixBounds(chunkPrefix(this.key));
+    let next = Math.max(start, HEADER_ROW + 1);
+    let bytes = 0;
+    this.#cursor = undefined;
+    for (let pages = isIndexing ? 1 : DIGEST_SPEEDUP; ; pages--) {
+      if (pages === 0 || bytes >= config.pageBytes) {
+        this.#cursor = next;
+        break;
+      }
+      const rows = store.range(this.partition, rowKeyOf(this.key, next), to, config.pageRows);
+      for (const { key, record } of rows) {
+        const row = chunkNumberOf(key);
+        if (row === undefined) continue;
+        this.#dropRows(next, row);
+        this.#setRow(row, record, isIndexing);
+        bytes += typeof record === "object" ? record.length : 0;
+        next = row + 1;
+      }
+      if (rows.length === config.pageRows) continue;
+      this.#dropRows(next, Number.POSITIVE_INFINITY);
+      this.#hasDigests = true;
+      this.#hasIndex = this.#index !== undefined;
+      break;
+    }
+    if (before !== undefined && !sameDigest(before, this.digests.total)) this.rollbacks++;
+    this.#reportSize();
+  }
+
+  /** Forgets rows that the engine does not have, because a full disk has discarded them. */
+  #dropRows(from: number, to: number): void {
+    if (from === to) return;
+    for (const row of this.digests.rowsBetween(from, to)) this.#setRow(row, undefined, false);
+  }
+
+  #setRow(row: number, bytes: RowRead, isIndexing: boolean): void {
+    const isReadable = typeof bytes === "object";
+    const missing = bytes === DAMAGED ? DAMAGED_DIGEST : ABSENT_DIGEST;
+    const isChanged = this.digests.set(row, isReadable ? digestOf(bytes) : missing);
+    if (this.#index === undefined || !(isChanged || isIndexing)) return;
+    const record = isReadable ? decodeRecord(bytes) : undefined;
+    if (isReadable && record !== undefined) return this.#index.setRow(row, record, bytes);
+    if (isReadable) this.digests.set(row, DAMAGED_DIGEST);
+    this.#index.setRow(row, EMPTY_RECORD);
+  }
+
+  #reportSize(): void {
+    const bytes = BASE_BYTES + this.digests.memoryBytes + (this.#index?.memoryBytes ?? 0);
+    this.#onResize(bytes - this.#memoryBytes);
+    this.#memoryBytes = bytes;
+  }
+}

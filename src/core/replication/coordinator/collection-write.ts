@@ -1,0 +1,161 @@
+/**
+ * The write phase of a request for a large collection. It plans the mutation on the key's index and
+ * stores the changed rows with one multi-row write. A delete runs as a `clear` step, and a put as a
+ * `replace` step.
+ *
+ * A mutation that removes more chunks than fit in one write takes several, and covers the header in
+ * the last one. Other requests for the key wait meanwhile. Each write has its own deadline, so that
+ * the mutation ends even if its client has stopped waiting. If one fails, the outcome is unknown.
+ */
+import { assert } from "../../base/assert.ts";
+import { EMPTY_BYTES } from "../../base/bytes.ts";
+import type { Instant } from "../../base/instant.ts";
+import { type CausalContext, EMPTY_CONTEXT } from "../../model/causality/context.ts";
+import { resetsFor } from "../../model/causality/counter.ts";
+import { encodeRecord } from "../../model/causality/record-codec.ts";
+import { deleteDelta } from "../../model/causality/record.ts";
+import { type MutationAuthor, type RowStep, applySteps } from "../../model/crdt/apply-steps.ts";
+import { type Collection, HEADER_ROW } from "../../model/crdt/collection.ts";
+import { type CrdtMutation, type MutationStep, decodeMutation } from "../../model/crdt/mutation.ts";
+import { planMutation } from "../../model/crdt/plan-mutation.ts";
+import { type PartsAnswer, impliedSummary } from "../../model/crdt/summary.ts";
+import { rowKeyOf } from "../../model/ring/collection-row.ts";
+import type { RowDelta } from "../../protocol/messages.ts";
+import { type CoreReceipt, type Failed, type Outcome, failed } from "../../protocol/outcomes.ts";
+import type { ClientRequest } from "../../protocol/requests.ts";
+import type { RowChange } from "../../protocol/row-change.ts";
+import type { CoordinatorEnv, LocalCollection } from "./env.ts";
+import { MultiRowWrite } from "./multi-row-write.ts";
+import { UNDECODABLE_MUTATION } from "./mutate.ts";
+import type { AdmittedRequest, CoordinatorOperation } from "./operation.ts";
+
+/** The state that the writes of one request share. */
+export interface CollectionProgress {
+  readonly collection: LocalCollection;
+  readonly index: Collection;
+  answer?: PartsAnswer | undefined;
+  /** The part of the mutation that the next write plans. */
+  rest?: CrdtMutation | undefined;
+  headerContext?: CausalContext;
+  /** Whether the request takes several writes, and has locked the key. */
+  isLocked?: true;
+  /** Whether W nodes have stored an earlier write of the request. */
+  hasWritten?: true;
+}
+
+/** The response has no context, because that of the header does not cover the chunks. */
+export function partsOutcome({ record, summary }: PartsAnswer, receipt: CoreReceipt): Outcome {
+  return { kind: "parts", parts: encodeRecord(record), summary, context: EMPTY_BYTES, receipt };
+}
+
+export class CollectionWrite extends MultiRowWrite {
+  readonly #progress: CollectionProgress;
+  #isStored = false;
+
+  constructor(
+    env: CoordinatorEnv,
+    admitted: AdmittedRequest,
+    progress: CollectionProgress,
+    rows?: readonly RowDelta[],
+  ) {
+    super(env, admitted, rows);
+    this.#progress = progress;
+  }
+
+  override successor(admitted: AdmittedRequest): CoordinatorOperation | undefined {
+    if (!this.#isStored) return super.successor(admitted);
+    return new CollectionWrite(this.env, admitted, this.#progress);
+  }
+
+  protected resumeWith(admitted: AdmittedRequest, rows: readonly RowDelta[]): CoordinatorOperation {
+    return new CollectionWrite(this.env, admitted, this.#progress, rows);
+  }
+
+  buildRows(): readonly RowChange[] | Outcome {
+    const { env, admitted, wallMs } = this;
+    const progress = this.#progress;
+    const { key } = admitted.rowId;
+    if (!admitted.replicas.includes(env.self)) return failed("NOT_OWNER", "the key has moved");
+    const mutation = progress.rest ?? mutationOf(admitted.request);
+    if (mutation === undefined) return UNDECODABLE_MUTATION;
+    const header = this.loadRow(key);
+    if ("kind" in header) return header;
+    const expiring = progress.hasWritten ? undefined : this.checkNotExpiring(header.record);
+    const next = expiring ?? this.nextDotOf(key, header, undefined);
+    if ("kind" in next) return next;
+    const author = { ...next, wallMs, defaultTtlMs: env.layout().catalogue.of(key)?.ttlMs };
+    const plan = planMutation(progress.index, mutation, author);
+    if ("code" in plan) return failed(plan.code, plan.detail);
+    const changes: RowChange[] = [];
+    for (const { row, steps } of plan.changes) {
+      const change = this.#changeOf(row, steps, row === HEADER_ROW ? author : undefined);
+      if ("kind" in change) return change;
+      if (row === HEADER_ROW) progress.headerContext = change.delta.context;
+      if (change.delta.context.length > 0) changes.push(change);
+    }
+    progress.answer ??= plan.answer;
+    progress.rest = plan.rest;
+    if (plan.rest !== undefined) {
+      progress.isLocked = true;
+      progress.collection.lock(admitted.deadlineAt + 1);
+    }
+    if (changes.length > 0) return changes;
+    assert(plan.rest === undefined, "a step of a large removal has changed nothing");
+    return this.#outcome(this.emptyReceipt());
+  }
+
+  protected onQuorum(now: Instant, receipt: CoreReceipt): void {
+    if (this.#progress.rest === undefined) return this.respond(now, this.#outcome(receipt));
+    this.#progress.hasWritten = true;
+    this.#isStored = true;
+    this.env.renew(now, this.admitted.id);
+  }
+
+  protected override respond(now: Instant, outcome: Outcome): void {
+    const { collection, isLocked, hasWritten } = this.#progress;
+    if (isLocked) collection.unlock(now);
+    if (outcome.kind !== "failed" || !hasWritten) return super.respond(now, outcome);
+    const detail = `only some parts were removed, so repeat the request: ${outcome.detail}`;
+    super.respond(now, failed("OUTCOME_UNKNOWN", detail, outcome));
+  }
+
+  #changeOf(
+    number: number,
+    steps: readonly RowStep[],
+    headerAuthor: MutationAuthor | undefined,
+  ): RowChange | Failed {
+    const key = rowKeyOf(this.admitted.rowId.key, number);
+    const row = this.loadRow(key);
+    if ("kind" in row) return row;
+    if (!this.#progress.collection.verify(number)) return this.noVersion(true);
+    if (steps.length === 1 && steps[0]!.kind === "clear") {
+      // Like a delete, this needs no dot, so clearing many chunks takes no epochs from the lease.
+      const { context, dots } = row.record;
+      return { key, delta: deleteDelta(context, resetsFor(dots)), isMinted: false };
+    }
+    const next = headerAuthor ?? this.nextDotOf(key, row, undefined);
+    if ("kind" in next) return next;
+    const delta = applySteps(row.record, steps, { ...next, wallMs: this.wallMs });
+    return "code" in delta ? failed(delta.code, delta.detail) : { key, delta, isMinted: true };
+  }
+
+  #outcome(receipt: CoreReceipt): Outcome {
+    const { operation } = this.admitted.request;
+    const { answer, headerContext = EMPTY_CONTEXT } = this.#progress;
+    if (operation === "mutate") return partsOutcome(answer!, receipt);
+    const context = this.seal(headerContext);
+    if (operation === "put") return { kind: "stored", context, receipt };
+    const { summary, record } = answer!;
+    const existed = (summary ?? impliedSummary(record)).dataType !== undefined;
+    return { kind: "deleted", existed, context, receipt };
+  }
+}
+
+function mutationOf({ operation, value, ttlMs }: ClientRequest): CrdtMutation | undefined {
+  if (operation === "mutate") return decodeMutation(value);
+  const step: MutationStep =
+    operation === "put"
+      ? { kind: "replace", value, ttlMs: ttlMs === 0 ? Infinity : ttlMs }
+      : { kind: "clear" };
+  return { dataType: undefined, steps: [step] };
+}

@@ -1,0 +1,142 @@
+/**
+ * Checker S50: a collection that spans many rows behaves like one record.
+ *
+ *     every read          returns only values and additions that were written, each at most once
+ *     a quorum read       has every acknowledged write that nothing may have removed, and none that
+ *                         an acknowledged removal, delete or expiry followed
+ *     at the end          all replicas have the same rows, and a marker exactly if a chunk is live
+ *
+ * The rule for quorum reads applies to writes at a majority, and only while no node has lost
+ * durable rows of the key. Applies to collection runs (`runner/collection-run.ts`).
+ */
+import { hasMarker } from "../../core/model/crdt/data-type.ts";
+import { type Key, chunkPrefix } from "../../core/model/ring/key.ts";
+import { decodeRow, rowDigest } from "../../core/replication/replica/row.ts";
+import type { Checker, RunView } from "../cluster/checker.ts";
+import type { CollectionAction, CollectionEntry } from "../cluster/collection-history.ts";
+import type { HistoryEntry } from "../cluster/history.ts";
+import { BaseChecker } from "./base-checker.ts";
+import { DataLossTracker } from "./data-loss-tracker.ts";
+
+type Write = Extract<CollectionAction, { kind: "put" | "add" }>;
+
+interface Step<Action = CollectionAction> {
+  readonly entry: HistoryEntry;
+  readonly action: Action;
+}
+
+export function collections(run: RunView): Checker {
+  return new CollectionsChecker(run);
+}
+
+/** Describes why the rows of a collection are not in their final state, if they are not. */
+export function findUnsettled(run: RunView, key: Key): string | undefined {
+  const prefix = chunkPrefix(key);
+  let reference: string | undefined = undefined;
+  for (const node of run.replicas(key)) {
+    const rows = run
+      .contents(node)
+      .filter((each) => each.key === key || each.key.startsWith(prefix))
+      .flatMap((each) => {
+        const record = decodeRow(each.row)?.record;
+        return record === undefined || record.context.length === 0 ? [] : [{ ...each, record }];
+      });
+    const isMarked = rows.some((each) => each.key === key && hasMarker(each.record));
+    if (isMarked !== rows.some((each) => each.key !== key && !each.record.isTombstone)) {
+      return `${node} has ${isMarked ? "a marker but no chunk" : "chunks but no marker"}`;
+    }
+    const digests = rows.map((each) => `${each.key} ${rowDigest(each.row).low}`);
+    const state = digests.sort().join();
+    if (state !== (reference ??= state)) return `the rows of ${node} differ from other replicas`;
+  }
+  return undefined;
+}
+
+class CollectionsChecker extends BaseChecker {
+  readonly id = "S50";
+  readonly rule = "a large collection keeps acknowledged writes, and loses removed ones for good";
+  readonly #losses = this.track(new DataLossTracker(this.run));
+
+  protected override checkFinalState(run: RunView): void {
+    for (const key of new Set(run.collectionHistory.map(({ entry }) => entry.key))) {
+      const problem = findUnsettled(run, key);
+      if (problem !== undefined) this.violations.push(`${key}: ${problem}`);
+      const history = run.collectionHistory.filter(({ entry }) => entry.key === key);
+      const steps = history.flatMap(({ entry, actions }) => {
+        return entry.status === "fail" ? [] : actions.map((action) => ({ entry, action }));
+      });
+      for (const read of history) if (read.fields !== undefined) this.#checkRead(read, steps);
+    }
+  }
+
+  #checkRead(read: CollectionEntry, all: readonly Step[]): void {
+    const { entry, fields } = read;
+    const steps = all.filter((step) => step.entry.invokedAt <= entry.completedAt!);
+    const report = (problem: string): void => {
+      this.violations.push(`${entry.key}: the read at ${entry.invokedAt} ms ${problem}`);
+    };
+    const writes = steps.filter((step): step is Step<Write> => {
+      return step.action.kind === "put" || step.action.kind === "add";
+    });
+    for (const [field, value] of fields!) {
+      const visible = writes.filter(({ action }) => action.field === field && shows(value, action));
+      const expected = visible.reduce((sum, { action }) => sum + amountOf(action), 0n);
+      const isKnown = visible[0]?.action.kind === "put" || String(expected) === value;
+      if (!isKnown) report(`has ${field} = ${value}, which no writes add up to`);
+    }
+    if (this.#losses.durableLosses(entry.key) > 0) return;
+    for (const write of writes) {
+      if (!isBefore(write.entry, entry)) continue;
+      this.checked++;
+      const { action } = write;
+      const value = fields!.get(action.field);
+      const name = `${action.field} of the write at ${write.entry.invokedAt} ms`;
+      const isShown = value !== undefined && shows(value, action);
+      if (isShown && mustBeRemoved(write, steps, read)) report(`has the removed ${name}`);
+      const isPresent = action.kind === "put" ? value !== undefined : isShown;
+      if (!isPresent && !mayBeRemoved(write, steps)) report(`lacks ${name}`);
+    }
+  }
+}
+
+function amountOf(write: Write): bigint {
+  return write.kind === "add" ? 1n << BigInt(write.bit) : 0n;
+}
+
+function shows(value: string, write: Write): boolean {
+  return write.kind === "put" ? value === write.value : (BigInt(value) & amountOf(write)) !== 0n;
+}
+
+/** Whether a majority had acknowledged `first` when `second` started. */
+function isBefore(first: HistoryEntry, second: HistoryEntry): boolean {
+  return first.status === "ok" && first.w === "quorum" && first.completedAt! < second.invokedAt;
+}
+
+function removes(action: CollectionAction, { field }: Write): boolean {
+  return action.kind === "clear" || (action.kind === "remove" && action.field === field);
+}
+
+function mayBeRemoved(write: Step<Write>, steps: readonly Step[]): boolean {
+  return steps.some(({ entry, action }) => {
+    if (action.kind === "expire" || action.kind === "replace") return true;
+    return removes(action, write.action) && entry !== write.entry && !isBefore(entry, write.entry);
+  });
+}
+
+function mustBeRemoved(write: Step<Write>, steps: readonly Step[], read: CollectionEntry): boolean {
+  // Among concurrent TTLs the latest wins.
+  const untilMs = Math.max(
+    ...steps.map(({ action }) => ("untilMs" in action ? action.untilMs : 0)),
+  );
+  return steps.some(({ entry, action }) => {
+    if (!isBefore(write.entry, entry) || !isBefore(entry, read.entry)) return false;
+    // A removal covers only live dots, so it may rely on an earlier write that replaced this one.
+    const isUncertain = steps.some((other) => {
+      if (other === write || other.entry.invokedAt > entry.completedAt!) return false;
+      const isRelated = !("field" in other.action) || other.action.field === write.action.field;
+      return isRelated && !isBefore(other.entry, read.entry);
+    });
+    if (isUncertain) return false;
+    return action.kind === "expire" ? untilMs < read.wallMs : removes(action, write.action);
+  });
+}

@@ -1,0 +1,100 @@
+/** Tests a map that spans many chunks on a real cluster: reads, listing, backup and restore. */
+import assert from "node:assert/strict";
+import * as fs from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, before, test } from "node:test";
+import { BackupWriter } from "#src/cli/backup/archive/backup-writer.ts";
+import { restoreBackup } from "#src/cli/backup/archive/restore-backup.ts";
+import { takeBackup } from "#src/cli/backup/archive/take-backup.ts";
+import { RemoteClient } from "#src/client/remote/remote-client.ts";
+import { RetryingCalls } from "#src/client/scan/retrying-calls.ts";
+import { type MutationStep, encodeMutation } from "#src/core/model/crdt/mutation.ts";
+import { encodeQuery } from "#src/core/model/crdt/query.ts";
+import { keyOf } from "#src/core/model/ring/key.ts";
+import { gramme } from "../support/cli.ts";
+import { done, LocalCluster } from "../support/local-cluster.ts";
+
+const KEY = keyOf("maps", "large");
+const FIELDS = 3_000;
+const timeoutMs = 20_000;
+const root = fs.mkdtempSync(join(tmpdir(), "gramme-large-collections-"));
+const clusters: LocalCluster[] = [];
+const clients: RemoteClient[] = [];
+
+async function connect(): Promise<RemoteClient> {
+  clusters.push(await LocalCluster.start());
+  clients.push(await RemoteClient.connect(clusters.at(-1)!.addresses));
+  return clients.at(-1)!;
+}
+
+async function fill(client: RemoteClient, from: number, to: number): Promise<void> {
+  const steps = Array.from({ length: to - from }, (_, at): MutationStep => {
+    return { kind: "put", path: `f${from + at}`, value: Uint8Array.of(1), when: "always" };
+  });
+  const value = encodeMutation({ dataType: "hash", steps });
+  const outcome = await done(client, { operation: "mutate", key: KEY, value, timeoutMs });
+  assert.equal(outcome.kind, "parts", JSON.stringify(outcome));
+}
+
+async function sizeOf(client: RemoteClient): Promise<number> {
+  const value = encodeQuery({ dataType: undefined, paths: undefined, select: { kind: "summary" } });
+  const outcome = await done(client, { operation: "query", key: KEY, value, timeoutMs });
+  assert.equal(outcome.kind, "parts", JSON.stringify(outcome));
+  return outcome.summary?.size ?? 0;
+}
+
+async function restore(client: RemoteClient, overwrite: boolean): Promise<readonly string[]> {
+  const options = { overwrite, onVerified: () => {}, onSent: () => {} };
+  const calls = new RetryingCalls(client, { timeoutMs });
+  const { keys } = await restoreBackup(calls, join(root, "backup"), options);
+  return Object.entries(keys.counts).flatMap(([name, n]) => (n === 0 ? [] : [`${n} ${name}`]));
+}
+
+before(async () => {
+  const client = await connect();
+  for (let from = 0; from < FIELDS; from += 1_000) await fill(client, from, from + 1_000);
+});
+
+after(async () => {
+  for (const client of clients) await client.close();
+  for (const cluster of clusters) await cluster.stop();
+  fs.rmSync(root, { recursive: true, force: true });
+});
+
+test("large collections: a get finds the type in the header", async () => {
+  assert.equal(await sizeOf(clients[0]!), FIELDS);
+  const outcome = await done(clients[0]!, { operation: "get", key: KEY, timeoutMs });
+  assert.equal(outcome.kind === "failed" && outcome.code, "WRONG_TYPE");
+});
+
+test("large collections: a restore treats the header and its chunks as one key", async () => {
+  const writer = await BackupWriter.create(join(root, "backup"), new Uint8Array(8));
+  await takeBackup(new RetryingCalls(clients[0]!, { timeoutMs }), writer, {
+    owners: "all",
+    program: "test",
+    findings: new Map(),
+    onPartition: () => {},
+    isPartial: false,
+  });
+  const target = await connect();
+  assert.deepEqual(await restore(target, false), ["1 restored"]);
+  assert.equal(await sizeOf(target), FIELDS);
+  assert.deepEqual(await restore(target, false), ["1 present"]);
+
+  await fill(target, FIELDS, FIELDS + 100);
+  assert.deepEqual(await restore(target, false), ["1 changed"]);
+  assert.deepEqual(await restore(target, true), ["1 restored"]);
+  assert.equal(await sizeOf(target), FIELDS);
+
+  const deleted = await done(target, { operation: "delete", key: KEY, timeoutMs });
+  assert.equal(deleted.kind === "deleted" && deleted.existed, true);
+  assert.equal(await sizeOf(target), 0);
+});
+
+test("large collections: the simulator checks them", async () => {
+  const { code, stdout } = await gramme(["sim", "--collections", "--seed", "3", "--json"]);
+  assert.equal(code, 0);
+  const { checked } = JSON.parse(stdout) as { checked: Record<string, number> };
+  assert.ok(checked["S50"]! > 0);
+});

@@ -1,0 +1,128 @@
+/** Collections that span many rows: their cost, repair, clearing and expiry. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type MutationStep, encodeMutation } from "#src/core/model/crdt/mutation.ts";
+import { encodeQuery } from "#src/core/model/crdt/query.ts";
+import { kindOf } from "#src/core/model/ring/key.ts";
+import { type ClientRequest, clientRequest } from "#src/core/protocol/requests.ts";
+import type { CallOutcome } from "#src/core/retry/call-outcome.ts";
+import { keyIn } from "#src/sim/cluster/clients.ts";
+import { Simulation } from "#src/sim/index.ts";
+import { withCollections } from "#src/sim/runner/collection-run.ts";
+import { runSeed } from "#src/sim/runner/run.ts";
+import { drawRun } from "#src/sim/runner/swarm.ts";
+
+const KEY = keyIn("overwrite", "map");
+const SUMMARY = encodeQuery({ dataType: "hash", paths: undefined, select: { kind: "summary" } });
+
+type Fields = Pick<ClientRequest, "operation"> & Partial<ClientRequest>;
+
+function start(size: number): Simulation {
+  const sim = new Simulation({ seed: 1, nodes: 3, wire: true, config: { hintedHandoff: false } });
+  sim.runFor(1_000);
+  mutate(sim, puts(0, size));
+  return sim;
+}
+
+function send(sim: Simulation, fields: Fields, node = sim.replicas(KEY)[0]!): CallOutcome {
+  const operation = sim.client("c").send(clientRequest({ ...fields, key: KEY }), node);
+  sim.runUntil(() => operation.isDone, { within: 5_000 });
+  sim.runFor(10);
+  assert.notEqual(operation.outcome!.kind, "failed", JSON.stringify(operation.outcome));
+  return operation.outcome!;
+}
+
+function puts(from: number, to: number): readonly MutationStep[] {
+  return Array.from({ length: to - from }, (_, at) => {
+    return { kind: "put", path: `f${from + at}`, value: Uint8Array.of(1), when: "always" };
+  });
+}
+
+function mutate(
+  sim: Simulation,
+  steps: readonly MutationStep[],
+  node?: Simulation["nodes"][0],
+): void {
+  send(sim, { operation: "mutate", value: encodeMutation({ dataType: "hash", steps }) }, node);
+}
+
+function sizeOf(sim: Simulation): number {
+  const outcome = send(sim, { operation: "query", value: SUMMARY });
+  assert.equal(outcome.kind, "parts");
+  return outcome.summary?.size ?? 0;
+}
+
+function rowCount(sim: Simulation): number {
+  return sim.nodes.flatMap((node) => sim.contents(node)).length;
+}
+
+/** Returns the number of rows that all nodes write, and of sync messages, during an action. */
+function costOf(sim: Simulation, action: () => void): { rows: number; syncs: number } {
+  const cost = { rows: 0, syncs: 0 };
+  sim.observe({
+    onPersist: (_node, writes) => void (cost.rows += writes.length),
+    onSend: (_from, _to, { kind }) => void (cost.syncs += Number(kind === "collection")),
+  });
+  action();
+  return { ...cost };
+}
+
+test("large collections: a write stores two rows, and a read takes one round trip", () => {
+  const sim = start(3_000);
+  assert.deepEqual(
+    costOf(sim, () => mutate(sim, puts(2_000, 2_001))),
+    { rows: 6, syncs: 0 },
+  );
+  assert.deepEqual(
+    costOf(sim, () => assert.equal(sizeOf(sim), 3_000)),
+    { rows: 0, syncs: 2 },
+  );
+});
+
+test("large collections: a stale coordinator pulls only the rows that differ", () => {
+  const sim = start(3_000);
+  const [first, second] = sim.replicas(KEY);
+  sim.node(first!).crash();
+  sim.runFor(100);
+  mutate(sim, [{ kind: "remove", path: "f1500" }], second);
+  sim.node(first!).restart();
+  sim.runFor(100);
+  assert.equal(costOf(sim, () => assert.equal(sizeOf(sim), 2_999)).rows, 2);
+});
+
+test("large collections: a delete takes several writes, and leaves no row behind", () => {
+  const sim = start(5_000);
+  const outcome = send(sim, { operation: "delete" });
+  assert.equal(outcome.kind === "deleted" && outcome.existed, true);
+  assert.equal(sizeOf(sim), 0);
+  assert.ok(sim.runUntil(() => rowCount(sim) === 0, { within: 60_000 }));
+});
+
+test("large collections: a put replaces the chunks too", () => {
+  const sim = start(100);
+  send(sim, { operation: "put", value: Uint8Array.of(65) });
+  assert.equal(send(sim, { operation: "get" }).kind, "found");
+  assert.ok(sim.runUntil(() => rowCount(sim) === 3, { within: 60_000 }));
+});
+
+test("large collections: an expired key is collected after a restart, but not without a replica", () => {
+  const sim = start(100);
+  const [first, , third] = sim.replicas(KEY);
+  mutate(sim, [{ kind: "expire-after", ms: 1_000 }]);
+  sim.node(third!).crash();
+  sim.node(first!).crash();
+  sim.node(first!).restart();
+  sim.runFor(20_000);
+  assert.equal(sizeOf(sim), 0);
+  assert.ok(sim.contents(first!).some(({ key }) => kindOf(key) === "chunk"));
+  sim.node(third!).restart();
+  assert.ok(sim.runUntil(() => rowCount(sim) === 0, { within: 60_000 }));
+});
+
+test("large collections: runs with faults pass their checkers", () => {
+  for (const seed of [1, 2, 14]) {
+    const { findings, checked } = runSeed(seed, withCollections(drawRun(seed)));
+    assert.deepEqual(findings, [], `seed ${seed}`);
+    assert.ok(checked.has("S50"));
+  }
+});
