@@ -129,6 +129,7 @@ test("settings: the CLI lists, shows, sets and removes them", async () => {
   assert.deepEqual(JSON.parse(shown.stdout), { name: "cache", settings });
   await dev.json(["bucket", "set", "jobs", "--mode", "cas"]);
   assert.ok("version" in (await dev.json(["put", "-b", "jobs", "k", "v", "--if-absent"])));
+  await dev.json(["locate", "-b", "jobs", "k"]);
   const refused = await dev.run(["get", "-b", "jobs", "-m", "lww", "k"]);
   assert.equal(refused.code, 2);
   assert.match(refused.stderr, /bucket jobs has mode cas, but the request has mode lww/);

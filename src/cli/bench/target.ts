@@ -3,6 +3,7 @@
  * target for the native protocol.
  */
 import type { RequestBackend } from "../../client/request/backend.ts";
+import { defaultMode } from "../../client/request/declared-settings.ts";
 import { keyOf } from "../../core/model/ring/key.ts";
 import { clientRequest, type Level } from "../../core/protocol/requests.ts";
 import type { Address } from "../../net/tcp/address.ts";
@@ -76,9 +77,10 @@ export function nativeTarget(
   { keys: length, value, r, w }: Workload,
 ): BenchTarget {
   const keys = Array.from({ length }, (_, index) => keyOf(BUCKET, keyName(index)));
+  const mode = defaultMode(backend, BUCKET);
   // Requests are immutable and reusable. Building them up front keeps that cost out of the result.
-  const puts = keys.map((key) => clientRequest({ operation: "put", key, value, r, w }));
-  const gets = keys.map((key) => clientRequest({ operation: "get", key, r, w }));
+  const puts = keys.map((key) => clientRequest({ operation: "put", key, value, mode, r, w }));
+  const gets = keys.map((key) => clientRequest({ operation: "get", key, mode, r, w }));
   return {
     send: (isPut, key, onResponse) => {
       backend.submit((isPut ? puts : gets)[key]!, (outcome) => {

@@ -3,6 +3,7 @@
  */
 import type { Command } from "commander";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
+import { defaultMode } from "../../client/request/declared-settings.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
 import { readReplica } from "../../client/scan/read-replica.ts";
 import { RetryingCalls } from "../../client/scan/retrying-calls.ts";
@@ -45,7 +46,13 @@ export function defineLocate(command: Command): void {
     const key = toFullKey(flags.bucket, parseKey(userKey, flags));
     await withCluster(flags, async (client) => {
       const replicas = await fetchKeyReplicas(client, key, flags.timeout);
-      const request = clientRequest({ operation: "query", key, value: new Uint8Array(2) });
+      const mode = defaultMode(client, flags.bucket);
+      // A query reads a key of any type, but a cas bucket supports only gets.
+      const request = clientRequest(
+        mode === "cas"
+          ? { operation: "get", key, mode }
+          : { operation: "query", key, mode, value: new Uint8Array(2) },
+      );
       const { receipt } = await sendRequest(client, request);
       const layout = client.layout();
       const { slot, partition } = locateKey(layout, key);
