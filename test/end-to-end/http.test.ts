@@ -65,6 +65,7 @@ test("http: the commands in docs/reference/http.md work as documented", async ()
     ...["204", "200 book, ink", "204", "204"],
     ...["204", "204", '300 ["cGVu","Ym9vaw=="]', "204"],
     ...["204", "204", '200 {"key":"bob","value":"book, pen"}\n{"next":null}'],
+    ...["204", '200 {"tuple":["ada",17],"value":"tea"}\n{"next":null}'],
     ...['200 {"ready":true,"reasons":[]}'],
   ]);
   assert.match(batch, /^200 \{"results":\[\{"ok":true,.*\{"ok":true,"existed":false\}\]\}$/);
