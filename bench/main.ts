@@ -25,6 +25,7 @@ import { benchRedis, formatRedis } from "./redis.ts";
 import { benchRefill, formatRefill, type RefillResult } from "./refill.ts";
 import { benchStorage, formatStorage } from "./storage.ts";
 import { benchRanges, formatRanges } from "./ranges.ts";
+import { benchCache, formatCache } from "./cache.ts";
 import { benchUpdates, formatUpdates } from "./updates.ts";
 import { benchGateways, formatGateways } from "./gateways.ts";
 import { benchConsole, type ConsoleResult, formatConsole } from "./console.ts";
@@ -40,6 +41,7 @@ const { values, positionals } = parseArgs({
     outage: { type: "string", default: "60" },
     scale: { type: "string", default: "1" },
     "range-keys": { type: "string", default: "2000000" },
+    "cache-keys": { type: "string", default: "10000" },
     races: { type: "string", default: "1000" },
     "refill-keys": { type: "string", default: "5000,1000000" },
     "expired-keys": { type: "string", default: "200000" },
@@ -102,6 +104,9 @@ switch (name) {
   case "ranges":
     await ranges();
     break;
+  case "cache":
+    await cache();
+    break;
   case "updates":
     await updates();
     break;
@@ -111,7 +116,7 @@ switch (name) {
   default:
     console.error(
       `unknown benchmark ${name}; use cluster, drain, durable, failures, changes, storage, ` +
-        "attacks, collections, ranges, " +
+        "attacks, cache, collections, ranges, " +
         "updates, refill, console, expiry, redis, gateways, package, micro or simulation",
     );
     process.exitCode = 2;
@@ -170,6 +175,12 @@ async function ranges(): Promise<void> {
   const results = await benchRanges(positive("range-keys", values["range-keys"], 1e8));
   console.log(formatRanges(results));
   record("ranges", results);
+}
+
+async function cache(): Promise<void> {
+  const result = await benchCache(positive("cache-keys", values["cache-keys"], 1e6));
+  console.log(formatCache(result));
+  record("cache", [result]);
 }
 
 async function updates(): Promise<void> {

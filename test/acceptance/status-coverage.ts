@@ -106,8 +106,8 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
     ["nodes[].storage.quarantined"],
   ],
   [
-    "server/telemetry/node-metrics",
-    "metrics: every metric is exported and changes with its input",
+    "test/cluster/size-limits",
+    "size limit: the status has the size of a bucket and its evictions",
     ["nodes[].buckets"],
   ],
   [

@@ -83,6 +83,15 @@ test("lease", async () => {
   ]);
 });
 
+test("session-store", async () => {
+  assert.deepEqual(await run("session-store"), [
+    "active user: ada",
+    "idle user: undefined",
+    "near the limit: true",
+    "after logout: undefined",
+  ]);
+});
+
 test("custom-engine", async () => {
   assert.deepEqual(await run("custom-engine"), [
     "[ { key: 'tea', value: 'green' } ]",

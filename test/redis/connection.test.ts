@@ -133,7 +133,8 @@ test("redis connection: rejects settings and options that would have no effect",
   const before = await client.send("CONFIG GET *");
   for (const [command, error] of [
     ["CONFIG SET requirepass hunter2", /^-ERR .*'requirepass'.*--tokens\r\n$/],
-    ["CONFIG SET maxmemory 1", /^-ERR .*--max-memory/],
+    ["CONFIG SET maxmemory much", /^-ERR .*must be a size/],
+    ["CONFIG SET maxmemory 1mb maxmemory-policy allkeys-lfu", /^-ERR .*allkeys-lru/],
     ["CONFIG SET notify-keyspace-events KEA", /^-ERR .*watch/],
     ["CONFIG SET timeout 0 a b", /^-ERR .*'a'/],
     ["CONFIG REWRITE", /^-ERR .*not supported/],

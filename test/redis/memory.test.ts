@@ -29,6 +29,22 @@ async function serve(settings: Partial<NodeSettings>): Promise<Served> {
   };
 }
 
+test("memory: maxmemory limits the selected database, and its policy rejects or evicts", async () => {
+  await using node = await serve({});
+  const fill = Array.from({ length: 100 }, (_, index) => `SET k${index} ${"x".repeat(1_000)}`);
+  assert.deepEqual(await node.run(["CONFIG SET maxmemory 20kb"]), ["+OK"]);
+  assert.match((await node.run(fill)).at(-1)!, /^-OOM .*maxBytes is 20480/);
+  assert.equal((await node.run(["SELECT 1", ...fill])).at(-1), "+OK");
+  assert.deepEqual(await node.run(["CONFIG SET maxmemory-policy allkeys-lru"]), ["+OK"]);
+  assert.deepEqual(new Set(await node.run(fill)), new Set(["+OK"]));
+  const [size, ...info] = await node.run(["DBSIZE", "INFO"]);
+  assert.ok(Number(size!.slice(1)) <= 21, size);
+  assert.match(info.join(" "), / maxmemory:20480 .*_policy:allkeys-lru .* evicted_keys:[1-9]\d/);
+  assert.deepEqual(await node.run(["CONFIG SET maxmemory 0"]), ["+OK"]);
+  await node.run(fill);
+  assert.deepEqual(await node.run(["DBSIZE"]), [":100"]);
+});
+
 test("memory: at the limit, writes fail with OOM while reads and deletes go on", async () => {
   await using node = await serve({ maxMemory: 16 * 1024 * 1024 });
   const keys = Array.from({ length: 600 }, (_, index) => `k${index}`);

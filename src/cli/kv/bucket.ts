@@ -20,7 +20,7 @@ import {
   integerIn,
   parseLevel,
 } from "../shared/flags.ts";
-import { formatTable, print, printJson, printStderr } from "../shared/output.ts";
+import { formatBytes, formatTable, print, printJson, printStderr } from "../shared/output.ts";
 import { addDefaultSubcommand, addSubcommand } from "../shared/subcommands.ts";
 import { ttlOption } from "./request-flags.ts";
 import { bucketOf } from "./scan.ts";
@@ -33,6 +33,13 @@ interface ChangeFlags extends ClusterFlags {
 
 interface SetFlags extends ChangeFlags, Omit<BucketSettings, "ttlMs"> {
   readonly ttl?: number;
+}
+
+interface ListedBucket {
+  readonly name: string;
+  readonly settings: BucketSettings;
+  /** Only a bucket with a size limit has this, and only if the token may read the status. */
+  readonly usage: { readonly keys: number; readonly bytes: number } | undefined;
 }
 
 /** The name of each setting on the command line. */
@@ -65,9 +72,15 @@ function defineList(command: Command): void {
     if (flags.json) return printJson({ buckets, isComplete });
     if (!isComplete) printStderr("warning: buckets without settings may be missing from the list");
     if (buckets.length === 0) return printStderr("no bucket has keys or settings");
-    const head = ["BUCKET", ...SETTING_NAMES.map((name) => FLAG_NAMES[name].toUpperCase())];
-    const rows = buckets.map(({ name, settings }) => {
-      return [name, ...SETTING_NAMES.map((setting) => formatSetting(settings, setting))];
+    const head = [
+      "BUCKET",
+      ...SETTING_NAMES.map((name) => FLAG_NAMES[name].toUpperCase()),
+      "KEYS",
+      "SIZE",
+    ];
+    const rows = buckets.map(({ name, settings, usage }) => {
+      const size = usage ? [String(usage.keys), formatBytes(usage.bytes)] : ["-", "-"];
+      return [name, ...SETTING_NAMES.map((setting) => formatSetting(settings, setting)), ...size];
     });
     print(formatTable({ head, rows }));
   });
@@ -146,16 +159,21 @@ async function changeSettings(
 }
 
 async function listBuckets(client: RemoteClient): Promise<{
-  readonly buckets: readonly { readonly name: string; readonly settings: BucketSettings }[];
+  readonly buckets: readonly ListedBucket[];
   readonly isComplete: boolean;
 }> {
   const pages = new KeyPages(client);
   const listings = [await pages.buckets(false, () => true), await pages.buckets(true, () => true)];
+  const status = await client.status();
+  const limited = "buckets" in status ? status.buckets : [];
+  const usage = new Map(limited.map(({ bucket, keys, bytes }) => [bucket, { keys, bytes }]));
   const { catalogue } = client.layout();
   const declared = catalogue.entries.map(([name]) => name);
   const names = new Set([...declared, ...listings.flatMap((listing) => listing.names)]);
   return {
-    buckets: [...names].sort().map((name) => ({ name, settings: catalogue.get(name) ?? {} })),
+    buckets: [...names]
+      .sort()
+      .map((name) => ({ name, settings: catalogue.get(name) ?? {}, usage: usage.get(name) })),
     isComplete: listings.every(({ isComplete }) => isComplete),
   };
 }

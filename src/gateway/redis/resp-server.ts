@@ -31,6 +31,8 @@ import { RedisSession, type RespServerState } from "./session/session.ts";
 import { CLUSTER_LISTENER, SlotMap } from "./session/slot-map.ts";
 import type { ResolvedSettings } from "../../server/config/node-settings.ts";
 import { WaitingBackend } from "./waiting-backend.ts";
+import { CatalogueClient } from "../../client/api/catalogue-client.ts";
+import type { BucketUsageReport } from "../../core/replication/size-limit/size-limits.ts";
 import type { MemoryStatus } from "../../core/node/status.ts";
 import { UNAUTHENTICATED, type UnauthenticatedEntry } from "../../net/tcp/unauthenticated-pool.ts";
 
@@ -44,6 +46,7 @@ export class RespServer implements RespServerState {
   readonly channels: PubSub;
   readonly concurrencyLimit: ConcurrencyLimit;
   readonly pages: KeyPages;
+  readonly catalogue: CatalogueClient;
   readonly commands: CommandTable = new CommandTable(COMMAND_GROUPS);
   readonly tokens: TokenFile | undefined;
   readonly sessions: Map<number, RedisSession> = new Map();
@@ -101,6 +104,7 @@ export class RespServer implements RespServerState {
       this.#connections.get(session)?.push(pushes);
     });
     this.pages = new KeyPages(this.#rows);
+    this.catalogue = new CatalogueClient(this.#rows);
     this.tokens = authenticator.file;
     const { valueBytesMax, inFlightMax } = node.settings.config;
     this.concurrencyLimit = new ConcurrencyLimit(inFlightMax);
@@ -123,6 +127,10 @@ export class RespServer implements RespServerState {
 
   memoryStatus(): MemoryStatus {
     return this.#node.host.memory.status();
+  }
+
+  bucketUsage(): readonly BucketUsageReport[] {
+    return this.#node.host.bucketUsage();
   }
 
   disconnect(session: RedisSession): void {

@@ -136,7 +136,7 @@ export class LimitedBucket {
   onReport(now: Instant, from: NodeId, report: UsageReport): void {
     for (const size of report.sizes) this.usage.onReported(size);
     this.evictor.onReport(now, from, report);
-    this.#schedulePass(now);
+    this.#schedulePass(now, this.#waiting.size > 0 ? 0 : PASS_MS);
   }
 
   advance(now: Instant): void {
@@ -180,10 +180,15 @@ export class LimitedBucket {
     const evictedBefore = evictor.evictedCount;
     this.#lastPassAt = now;
     this.#passAt = NEVER;
-    this.#canEvict = !this.#isOver || evictor.run(now, () => this.#excessKeys());
-    if (this.#isOver) this.#onChange(now, 0);
-    else evictor.onWithinLimit(now);
-    this.#resumeWrites(now);
+    // A small bucket has room for few writes at a time, so evictions and writes alternate.
+    let waiting: number;
+    do {
+      waiting = this.#waiting.size;
+      this.#canEvict = !this.#isOver || evictor.run(now, () => this.#excessKeys());
+      if (this.#isOver) this.#onChange(now, 0);
+      else evictor.onWithinLimit(now);
+      this.#resumeWrites(now);
+    } while (this.#waiting.size < waiting);
     // Rows and reports schedule the next pass, so a node that waits for them need not poll often.
     const isBusy = evictor.evictedCount > evictedBefore || this.#waiting.size > 0;
     this.#schedulePass(now, isBusy ? PASS_MS : REPORT_MS.changed / 4);

@@ -1,14 +1,16 @@
 /**
- * `CONFIG GET` and `CONFIG SET`. Nodes are configured at startup, so `CONFIG SET` succeeds only for
- * a value that is already in effect.
+ * `CONFIG GET` and `CONFIG SET`. `maxmemory` and `maxmemory-policy` are the size limit of the
+ * selected database's bucket. Nodes are configured at startup, so any other setting can only be set
+ * to the value that is already in effect.
  */
+import type { BucketSettingsChange, LimitPolicy } from "../../../core/model/ring/catalogue.ts";
 import { textOf } from "../resp/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError } from "../resp/redis-error.ts";
 import { OK, type RespReply } from "../resp/reply.ts";
 import { Glob } from "../session/glob.ts";
 import { DATABASES } from "../session/keyspace.ts";
-import type { RedisSession, RespServerState } from "../session/session.ts";
+import type { RedisSession } from "../session/session.ts";
 
 /** The Gramme equivalent of each Redis setting that has one. */
 const ALTERNATIVES: ReadonlyMap<string, string> = new Map([
@@ -18,8 +20,6 @@ const ALTERNATIVES: ReadonlyMap<string, string> = new Map([
   ["dir", "start the node with --data-dir"],
   ["loglevel", "start the node with --log"],
   ["maxclients", "start the node with --set limits.clientConnectionsMax=N"],
-  ["maxmemory", "start the node with --max-memory"],
-  ["maxmemory-policy", "keys are never evicted, so give them a TTL"],
   ["notify-keyspace-events", "use a watch of the TypeScript, HTTP or gRPC API"],
   ["port", "start the node with --redis"],
   ["proto-max-bulk-len", "start the node with --set request.valueBytesMax=N"],
@@ -28,17 +28,36 @@ const ALTERNATIVES: ReadonlyMap<string, string> = new Map([
   ["slowlog-log-slower-than", "start the node with --log-slow"],
 ]);
 const NAME_LENGTH_MAX = 64;
+const POLICIES: ReadonlyMap<string, LimitPolicy> = new Map([
+  ["noeviction", "reject"],
+  ["allkeys-lru", "lru"],
+]);
+const MEMORY_SIZE = /^(\d{1,16})(?:([kmg])(b?)|b?)$/;
+
+/** Returns the selected database's limit, or the node's memory budget if it has none. */
+export function maxmemoryOf({ server, bucket }: RedisSession): {
+  readonly bytes: number;
+  readonly policy: string;
+} {
+  const { maxBytes, policy } = server.layout().catalogue.get(bucket) ?? {};
+  return {
+    bytes: maxBytes ?? server.settings.maxMemory,
+    policy: policy === "lru" ? "allkeys-lru" : "noeviction",
+  };
+}
 
 /** Returns the Redis settings that have a meaning in Gramme, with the values in effect. */
-function effectiveSettings(server: RespServerState): ReadonlyMap<string, string> {
+function effectiveSettings(session: RedisSession): ReadonlyMap<string, string> {
+  const { server } = session;
+  const maxmemory = maxmemoryOf(session);
   const { storage, limits } = server.settings;
   return new Map([
     ["appendonly", storage === undefined ? "no" : "yes"],
     ["cluster-enabled", server.slots === undefined ? "no" : "yes"],
     ["databases", String(server.slots === undefined ? DATABASES : 1)],
     ["maxclients", String(limits.clientConnectionsMax)],
-    ["maxmemory", String(server.settings.maxMemory)],
-    ["maxmemory-policy", "noeviction"],
+    ["maxmemory", String(maxmemory.bytes)],
+    ["maxmemory-policy", maxmemory.policy],
     ["notify-keyspace-events", ""],
     ["port", String(server.port)],
     ["proto-max-bulk-len", String(server.valueBytesMax)],
@@ -48,23 +67,54 @@ function effectiveSettings(server: RespServerState): ReadonlyMap<string, string>
   ]);
 }
 
-export function configGet({ server }: RedisSession, args: CommandArgs): RespReply {
+export function configGet(session: RedisSession, args: CommandArgs): RespReply {
   const globs = args.slice(2).map((arg) => new Glob(textOf(arg).toLowerCase()));
-  const settings = [...effectiveSettings(server)];
+  const settings = [...effectiveSettings(session)];
   return new Map(settings.filter(([name]) => globs.some((glob) => glob.matches(name))));
 }
 
-export function configSet({ server }: RedisSession, args: CommandArgs): RespReply {
+export function configSet(
+  session: RedisSession,
+  args: CommandArgs,
+): RespReply | Promise<RespReply> {
   if (args.length % 2 !== 0) {
     throw new RedisError("ERR wrong number of arguments for 'config|set' command");
   }
-  const settings = effectiveSettings(server);
+  const settings = effectiveSettings(session);
+  let change: BucketSettingsChange | undefined;
   for (let at = 2; at < args.length; at += 2) {
     const name = textOf(args[at]!.subarray(0, NAME_LENGTH_MAX)).toLowerCase();
-    if (settings.get(name) === textOf(args[at + 1]!).toLowerCase()) continue;
+    const value = textOf(args[at + 1]!).toLowerCase();
+    if (name === "maxmemory") {
+      change = { ...change, maxBytes: parseMaxmemory(value) };
+      continue;
+    }
+    if (settings.get(name) === value) continue;
+    if (name === "maxmemory-policy") {
+      change = { ...change, policy: parsePolicy(value) };
+      continue;
+    }
     // The value is not repeated, because it may be a password.
     const alternative = ALTERNATIVES.get(name) ?? "see gramme config for the settings of a node";
     throw new RedisError(`ERR CONFIG SET cannot change '${name}' in Gramme: ${alternative}`);
   }
-  return OK;
+  if (change === undefined) return OK;
+  // The mode does not change, so there is no need to look for keys that it would hide.
+  const changed = session.server.catalogue.change(session.bucket, change, async () => false, {});
+  return changed.then(() => OK);
+}
+
+/** Returns null for 0, which removes the limit. As in Redis, `k` is 1000 and `kb` is 1024. */
+function parseMaxmemory(value: string): number | null {
+  const [, digits, prefix, binary] = MEMORY_SIZE.exec(value) ?? [];
+  const power = prefix === undefined ? 0 : 1 + "kmg".indexOf(prefix);
+  const bytes = Number(digits) * (binary === "b" ? 1024 : 1000) ** power;
+  if (Number.isSafeInteger(bytes)) return bytes === 0 ? null : bytes;
+  throw new RedisError("ERR 'maxmemory' must be a size such as 1048576, 512mb or 2gb");
+}
+
+function parsePolicy(value: string): LimitPolicy {
+  const policy = POLICIES.get(value);
+  if (policy !== undefined) return policy;
+  throw new RedisError("ERR 'maxmemory-policy' must be noeviction or allkeys-lru in Gramme");
 }

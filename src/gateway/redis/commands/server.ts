@@ -7,7 +7,7 @@ import { RedisError } from "../resp/redis-error.ts";
 import { ErrorReply, OK, type RespReply, VerbatimReply, StatusReply } from "../resp/reply.ts";
 import type { RedisSession } from "../session/session.ts";
 import { textOf } from "../resp/arguments.ts";
-import { configGet, configSet } from "./config.ts";
+import { configGet, configSet, maxmemoryOf } from "./config.ts";
 import { REDIS_VERSION } from "./connection.ts";
 
 export const SERVER_COMMANDS: readonly RedisCommand[] = [
@@ -43,7 +43,7 @@ export const SERVER_COMMANDS: readonly RedisCommand[] = [
     arity: -4,
     flags: ["admin"],
     keys: NO_KEYS,
-    summary: "Fails unless the value is already in effect.",
+    summary: "Sets maxmemory and maxmemory-policy for the selected database.",
     run: configSet,
   },
   {
@@ -125,6 +125,7 @@ export const SERVER_COMMANDS: readonly RedisCommand[] = [
 function info(session: RedisSession, args: CommandArgs): string {
   const { server } = session;
   const memory = server.memoryStatus();
+  const maxmemory = maxmemoryOf(session);
   const sections = {
     Server: {
       redis_version: REDIS_VERSION,
@@ -140,15 +141,16 @@ function info(session: RedisSession, args: CommandArgs): string {
       used_memory: memory.rowBytes + memory.bufferBytes,
       used_memory_rss: process.memoryUsage.rss(),
       used_memory_dataset: memory.rowBytes,
-      maxmemory: memory.limitBytes,
+      maxmemory: maxmemory.bytes,
       maxmemory_dataset: memory.rowBytesMax,
       maxmemory_clients: memory.bufferBytesMax,
-      maxmemory_policy: "noeviction",
+      maxmemory_policy: maxmemory.policy,
     },
     Persistence: { loading: 0 },
     Stats: {
       total_connections_received: server.connectionCount,
       total_commands_processed: server.commandCount,
+      evicted_keys: server.bucketUsage().reduce((sum, { evictedKeys }) => sum + evictedKeys, 0),
       evicted_clients: memory.evictedConnections,
     },
     Replication: { role: "master", connected_slaves: 0 },

@@ -38,7 +38,7 @@ export const UNSUPPORTED_COMMANDS: readonly (readonly [names: string, reason: st
     "shutdown debug",
     "nodes are managed outside the Redis protocol; see gramme status and gramme locate",
   ],
-  ["object|freq object|idletime", "keys are never evicted, so accesses are not tracked"],
+  ["object|freq object|idletime", "only the preferred coordinator of a key tracks its use"],
 ];
 
 const REASONS: ReadonlyMap<string, string> = new Map(

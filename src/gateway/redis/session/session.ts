@@ -26,6 +26,8 @@ import { Receipts } from "./receipts.ts";
 import { type SessionOptions, DEFAULT_SESSION_OPTIONS } from "./session-options.ts";
 import type { ResolvedSettings } from "../../../server/config/node-settings.ts";
 import { TokenAccess } from "../../../net/auth/token-access.ts";
+import type { CatalogueClient } from "../../../client/api/catalogue-client.ts";
+import type { BucketUsageReport } from "../../../core/replication/size-limit/size-limits.ts";
 import type { MemoryStatus } from "../../../core/node/status.ts";
 import { ReplySize } from "../resp/reply-size.ts";
 
@@ -50,6 +52,7 @@ export interface RespServerState {
   readonly channels: PubSub;
   readonly concurrencyLimit: ConcurrencyLimit;
   readonly pages: KeyPages;
+  readonly catalogue: CatalogueClient;
   readonly commands: CommandLookup;
   /** The token file. Without one, every client that can connect has full access. */
   readonly tokens: TokenFile | undefined;
@@ -64,6 +67,7 @@ export interface RespServerState {
   layout(): Layout;
   disconnect(session: RedisSession): void;
   memoryStatus(): MemoryStatus;
+  bucketUsage(): readonly BucketUsageReport[];
   connectionCount: number;
   commandCount: number;
 }
