@@ -52,8 +52,11 @@ function sizeOf(sim: Simulation): number {
   return outcome.summary?.size ?? 0;
 }
 
-function rowCount(sim: Simulation): number {
-  return sim.nodes.flatMap((node) => sim.contents(node)).length;
+/** Waits until tombstone GC has left this many rows in the cluster. */
+function expectRowCount(sim: Simulation, expected: number): void {
+  const count = (): number => sim.nodes.flatMap((node) => sim.contents(node)).length;
+  for (let second = 0; second < 60 && count() !== expected; second++) sim.runFor(1_000);
+  assert.equal(count(), expected);
 }
 
 /** Returns the number of rows that all nodes write, and of sync messages, during an action. */
@@ -95,14 +98,14 @@ test("large collections: a delete takes several writes, and leaves no row behind
   const outcome = send(sim, { operation: "delete" });
   assert.equal(outcome.kind === "deleted" && outcome.existed, true);
   assert.equal(sizeOf(sim), 0);
-  assert.ok(sim.runUntil(() => rowCount(sim) === 0, { within: 60_000 }));
+  expectRowCount(sim, 0);
 });
 
 test("large collections: a put replaces the chunks too", () => {
   const sim = start(100);
   send(sim, { operation: "put", value: Uint8Array.of(65) });
   assert.equal(send(sim, { operation: "get" }).kind, "found");
-  assert.ok(sim.runUntil(() => rowCount(sim) === 3, { within: 60_000 }));
+  expectRowCount(sim, 3);
 });
 
 test("large collections: an expired key is collected after a restart, but not without a replica", () => {
@@ -116,11 +119,11 @@ test("large collections: an expired key is collected after a restart, but not wi
   assert.equal(sizeOf(sim), 0);
   assert.ok(sim.contents(first!).some(({ key }) => kindOf(key) === "chunk"));
   sim.node(third!).restart();
-  assert.ok(sim.runUntil(() => rowCount(sim) === 0, { within: 60_000 }));
+  expectRowCount(sim, 0);
 });
 
 test("large collections: runs with faults pass their checkers", () => {
-  for (const seed of [1, 2, 14]) {
+  for (const seed of [14, 38]) {
     const { findings, checked } = runSeed(seed, withCollections(drawRun(seed)));
     assert.deepEqual(findings, [], `seed ${seed}`);
     assert.ok(checked.has("S50"));

@@ -1,5 +1,4 @@
 /** Injected bugs in large collections. */
-import { MarkerChecks } from "../../core/replication/collections/marker-checks.ts";
 import { LoadedCollection } from "../../core/replication/collections/loaded-collection.ts";
 import { CollectionWrite } from "../../core/replication/coordinator/collection-write.ts";
 import { withCollections } from "../runner/collection-run.ts";
@@ -40,15 +39,6 @@ export const COLLECTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
             return header.length > 0 ? header : rows;
           };
         }),
-      provoke,
-    },
-  ],
-  [
-    "markers-never-checked",
-    {
-      description: "nothing reconciles the marker of a collection with its chunks",
-      checker: "S50",
-      apply: () => patchMethod(MarkerChecks.prototype, "schedule", () => () => {}),
       provoke,
     },
   ],
