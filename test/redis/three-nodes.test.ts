@@ -20,6 +20,10 @@ function onAllClients<T>(
   return Promise.all(NUMBERS.map((number, index) => run(all[index % all.length]!, number)));
 }
 
+function namesOf(prefix: string, length: number): string[] {
+  return Array.from({ length }, (_, index) => `${prefix}${index}`);
+}
+
 function assertEachOnce(got: readonly unknown[]): void {
   assert.deepEqual(got.map(String).sort(), NUMBERS.toSorted());
 }
@@ -57,6 +61,51 @@ test("three nodes: workers take each job once, and concurrent renames have one w
   await first.multi().rpush("queue", "job").set("text", "a").exec();
   await assert.rejects(second.rpoplpush("queue", "text"), /WRONGTYPE/);
   assert.deepEqual(await first.lrange("queue", 0, -1), ["job"]);
+});
+
+test("three nodes: a scan through all nodes returns the members that exist throughout", async () => {
+  const stable = namesOf("stable", 600);
+  await first.sadd("scanned", [...namesOf("early", 200), ...stable]);
+  const found = new Set<string>();
+  let [cursor, pages] = ["0", 0];
+  do {
+    const client = clients[pages++ % clients.length]!;
+    const [next, names] = await client.sscan("scanned", cursor, "MATCH", "stable*", "COUNT", 50);
+    assert.ok(names.length < 150);
+    for (const name of names) found.add(name);
+    await client.srem("scanned", namesOf("early", 20 * pages));
+    await client.sadd("scanned", namesOf(`late${pages}:`, 10));
+    cursor = next;
+  } while (cursor !== "0");
+  assert.deepEqual(found, new Set(stable));
+});
+
+test("three nodes: samples and pops more members than one page holds", async () => {
+  const names = namesOf("m", 1_500);
+  const isMember = (name: string): boolean => names.includes(name);
+  await first.sadd("drawn", names);
+  for (const count of [0, 1, 300, 1_000, 2_000]) {
+    const drawn = await second.srandmember("drawn", count);
+    const expected = Math.min(count, names.length);
+    assert.deepEqual([drawn.length, new Set(drawn.filter(isMember)).size], [expected, expected]);
+  }
+  const repeated = (await second.srandmember("drawn", -2_000)).filter(isMember);
+  assert.equal(repeated.length, 2_000);
+  assert.ok(new Set(repeated).size > 800);
+  const popped = await Promise.all(clients.map((client) => client.spop("drawn", 600)));
+  assert.deepEqual(popped.flat().sort(), names.toSorted());
+  assert.equal(await first.exists("drawn"), 0);
+});
+
+test("three nodes: a long list keeps the order of a pipeline, and WATCH sees its changes", async () => {
+  const names = namesOf("e", 400);
+  await first.pipeline(names.map((name) => ["rpush", "long", name])).exec();
+  assert.deepEqual(await second.lrange("long", 0, -1), names);
+  for (const isChanged of [false, true]) {
+    await first.watch("long");
+    if (isChanged) await second.lset("long", -1, "changed");
+    assert.deepEqual(await first.multi().llen("long").exec(), isChanged ? null : [[null, 400]]);
+  }
 });
 
 test("three nodes: delivers published messages in order to subscribers on other nodes", async () => {
