@@ -177,7 +177,7 @@ class CollectionRun {
     await this.#client!.call("GRAMME.OPTIONS", "r", "all");
     return this.#usageOf(true, async () => {
       await this.#read();
-      const args = [CLI, "repair", "--node", this.#nodes.addresses[0]!];
+      const args = [CLI, "repair", "--replica", stale.id, "--node", this.#nodes.addresses[0]!];
       await promisify(execFile)(process.execPath, args);
     });
   }

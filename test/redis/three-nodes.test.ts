@@ -100,6 +100,8 @@ test("three nodes: samples and pops more members than one page holds", async () 
 test("three nodes: a long list keeps the order of a pipeline, and WATCH sees its changes", async () => {
   const names = namesOf("e", 400);
   await first.pipeline(names.map((name) => ["rpush", "long", name])).exec();
+  assert.equal(await first.ltrim("long", 0, -1), "OK");
+  assert.equal(await first.ltrim("missing", 0, -1), "OK");
   assert.deepEqual(await second.lrange("long", 0, -1), names);
   for (const isChanged of [false, true]) {
     await first.watch("long");

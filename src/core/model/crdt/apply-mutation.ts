@@ -21,7 +21,7 @@ export function applyMutation(
 ): MutationResult | MutationError {
   const plan = planMutation(Collection.of(record), mutation, author);
   if ("code" in plan) return plan;
-  const delta = applySteps(record, plan.changes[0]!.steps, author);
+  const delta = applySteps(record, plan.changes[0]?.steps ?? [], author);
   if ("code" in delta) return delta;
   return { delta, before: plan.answer!.record, summary: plan.answer!.summary };
 }
