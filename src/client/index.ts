@@ -34,6 +34,8 @@ export type {
   Bucket,
   BucketOptions,
   ClearOptions,
+  CountOptions,
+  DropOptions,
   EntriesOptions,
   ScanEntry,
   TypedEntry,

@@ -109,7 +109,9 @@ test("flags: --timeout limits the wait for an unresponsive node in every command
     "atomic-batch delete [1]",
     "status",
     "watch",
-    ...["list", "show b", "set b --ttl 1s", "unset b"].map((each) => `bucket ${each}`),
+    ...["list", "show b", "set b --ttl 1s", "unset b", "count b", "drop b --yes"].map(
+      (each) => `bucket ${each}`,
+    ),
     "ring",
     "safe-to-stop n0",
     "finalize-upgrade --yes",

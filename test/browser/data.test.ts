@@ -234,3 +234,17 @@ browserTest("data: an atomic batch writes all of its keys or none", async (page)
   await form.getByText("Stored 2 writes.").waitFor();
   assert.deepEqual(await valuesOf('atomic/["ada",2]?tuple=true'), ["tea"]);
 });
+
+browserTest("data: a bucket is counted and dropped", async (page) => {
+  for (const key of ["a", "b"]) {
+    await fetch(`${base}/v1/kv/old/${key}`, { method: "PUT", body: "1" });
+  }
+  await page.goto(`${base}/#/data?bucket=old`);
+  await click(page, "Count keys");
+  await page.getByText("old has 2 keys.").waitFor();
+  await click(page, "Drop bucket");
+  await assertAccessible(page);
+  await click(page, "Delete all keys");
+  await page.getByText("Choose a bucket").waitFor();
+  assert.deepEqual(await (await fetch(`${base}/v1/buckets/old/count`)).json(), { count: 0 });
+});

@@ -3,7 +3,7 @@ import { renameSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { ClassicLevel } from "classic-level";
-import { keyOf } from "#src/core/model/ring/key.ts";
+import { keyOf, prefixBounds } from "#src/core/model/ring/key.ts";
 import {
   DAMAGED,
   type DiskWriteResult,
@@ -16,6 +16,9 @@ import { testCrashes } from "#src/conformance/engine-crash.ts";
 import { engineOnDisk, temporaryDirectory } from "#src/conformance/engine-on-disk.ts";
 import type { EngineUnderTest } from "#src/conformance/engine-harness.ts";
 import { testDurableEngine } from "#src/conformance/engine.ts";
+import { tupleKeyOf } from "#src/core/model/ring/tuple.ts";
+import { scanInSlices } from "#src/conformance/engine-harness.ts";
+import { withChecksum } from "#src/server/disk/engines/row-checksum.ts";
 
 const openLevel = (directory: string): ReturnType<typeof LevelEngine.open> =>
   LevelEngine.open(directory);
@@ -239,4 +242,46 @@ test("level engine: rejects data files without a CURRENT file instead of startin
   const second = await harness(directory);
   assert.deepEqual(second.engine.get(1, key), new Uint8Array(5));
   await closed(second);
+});
+
+test("level engine: a range reports a corrupt row", async () => {
+  const directory = temporaryDirectory();
+  const [key, row] = [tupleKeyOf("b", ["p", 1]), new Uint8Array(5)];
+  const first = await harness(directory);
+  first.engine.write([{ partition: 1, key, row }], 1);
+  await closed(first);
+  await put(directory, `\x00\x01${key}`, (stored) => stored.fill(1));
+  const second = await harness(directory);
+  const { from, to } = prefixBounds("b,/");
+  assert.deepEqual(second.engine.range(1, from, to, false, 9), [{ key, row: DAMAGED }]);
+  assert.deepEqual(second.engine.scan(1, undefined, 9).damaged, [key]);
+  await closed(second);
+});
+
+test("level engine: reads a store with one list per partition and no journal", async () => {
+  const directory = temporaryDirectory();
+  const [one, other, added] = [keyOf("a", "1"), keyOf("b", "1"), keyOf("b", "2")];
+  const row = new Uint8Array(5);
+  const database = new ClassicLevel<Buffer, Uint8Array>(directory, {
+    keyEncoding: "buffer",
+    valueEncoding: "view",
+  });
+  for (const [index, key] of [other, one].entries()) {
+    const position = String.fromCharCode(0, 0, 0, index);
+    const entries = { [key]: "\0".repeat(5), [`\0${position}`]: key, [`\x01${key}`]: position };
+    for (const [dbKey, value] of Object.entries(entries)) {
+      const stored = withChecksum(Buffer.from(value, "latin1"));
+      await database.put(Buffer.from(`\x00\x01${dbKey}`, "latin1"), stored);
+    }
+  }
+  await database.close();
+  const instance = await harness(directory);
+  const { engine } = instance;
+  engine.write([{ partition: 1, key: added, row }], 1);
+  assert.deepEqual(scanInSlices(engine, 1, 1), [other, one, added]);
+  assert.deepEqual(scanInSlices(engine, 1, 1, "b/"), [other, added]);
+  assert.equal(engine.keyspaces(1).get("b/")?.keys, 2);
+  engine.write([{ partition: 1, key: other, row: undefined }], 2);
+  assert.deepEqual(scanInSlices(engine, 1, 9), [one, added]);
+  await closed(instance);
 });

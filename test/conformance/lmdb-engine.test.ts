@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { open } from "lmdb";
-import { keyOf, type Key } from "#src/core/model/ring/key.ts";
+import { chunkKeyOf, keyOf, prefixBounds, type Key } from "#src/core/model/ring/key.ts";
 import { DAMAGED, type DiskWriteResult, type EngineEvents } from "#src/core/storage/engine.ts";
 import { LmdbEngine, type LmdbOptions } from "#src/server/disk/engines/lmdb-engine.ts";
 import { testCrashes } from "#src/conformance/engine-crash.ts";
@@ -222,5 +222,24 @@ test("lmdb engine: recounts damaged totals", async () => {
   await database.close();
   const second = await harness(directory);
   assert.deepEqual(second.engine.stats(), expected);
+  await closed(second);
+});
+
+test("lmdb engine: a range reports a corrupt row under its whole key", async () => {
+  const directory = temporaryDirectory();
+  const keys = ["short", `long${"g".repeat(3000)}`].map((name) =>
+    chunkKeyOf(keyOf("b", name), "1"),
+  );
+  const first = await harness(directory);
+  for (const key of keys) first.engine.write([{ partition: 1, key, row: new Uint8Array(5) }], 1);
+  await closed(first);
+  await damage(directory, "short");
+  await damage(directory, "long");
+  const second = await harness(directory);
+  const { from, to } = prefixBounds("b#/");
+  assert.deepEqual(
+    second.engine.range(1, from, to, false, 9),
+    keys.map((key) => ({ key, row: DAMAGED })),
+  );
   await closed(second);
 });

@@ -99,6 +99,11 @@ test("gateways: HTTP requires a token and enforces its grants", async () => {
       assert.equal(await status(caller, "/v1/replicas/carts/user:ada"), expected, caller);
     }
     assert.equal(await status("shop", "/v1/watch/carts?prefix=use"), 403);
+    assert.equal(await status("shop", "/v1/buckets/carts/count?prefix=user:"), 200);
+    assert.equal(await status("shop", "/v1/buckets/carts/count"), 403);
+    for (const caller of ["shop", "reader", "writer"] as const) {
+      assert.equal(await status(caller, "/v1/buckets/carts", { method: "DELETE" }), 403, caller);
+    }
     assert.equal(await status("shop", "/v1/buckets/carts/settings"), 200);
     for (const method of ["PATCH", "DELETE"]) {
       assert.equal(await status("shop", "/v1/buckets/carts/settings", { method }), 403);

@@ -6,7 +6,7 @@ import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
 import { EMPTY_CONTEXT } from "#src/core/model/causality/context.ts";
 import { decodeRecord, encodeRecord } from "#src/core/model/causality/record-codec.ts";
 import { putDelta, REGISTER, type CausalRecord } from "#src/core/model/causality/record.ts";
-import { keyOf, type Key } from "#src/core/model/ring/key.ts";
+import { chunkKeyOf, keyOf, keyspaceOf, type Key } from "#src/core/model/ring/key.ts";
 import { nodeId, type NodeId } from "#src/core/model/ring/node-id.ts";
 import {
   type BulkResponse,
@@ -18,6 +18,7 @@ import {
 import { FRAME_KIND } from "#src/core/wire/frame.ts";
 import { done, get, LocalCluster, put, until } from "../support/local-cluster.ts";
 import { RawConnection } from "../support/raw-connection.ts";
+import { tupleKeyOf } from "#src/core/model/ring/tuple.ts";
 
 const N1 = nodeId("n1");
 const TIMEOUT_MS = 5_000;
@@ -123,11 +124,12 @@ test("bulk: the node reads few more rows than it returns, at any row size", asyn
     const { host } = cluster.nodes[0]!;
     for (let i = 0; i < 60; i++) await put(host, `{same}${i}`, new Uint8Array(valueBytes));
     const partition = host.layout().partitioner.of(keyOf("test", "{same}0"));
-    const scan = host.scan.bind(host);
+    const engine = host.rows!;
+    const scan = engine.scan.bind(engine);
     let readCount = 0;
-    host.scan = (...args) => {
+    engine.scan = (...args) => {
       const slice = scan(...args);
-      readCount += slice!.entries.length;
+      readCount += slice.entries.length;
       return slice;
     };
     let responseCount = 0;
@@ -145,6 +147,48 @@ test("bulk: the node reads few more rows than it returns, at any row size", asyn
     await client.close();
     await cluster.stop();
   }
+});
+
+test("bulk: a listing or backup of one bucket reads no other rows", async () => {
+  const { cluster, client } = await started({ count: 1, settings: { partitions: 16 } });
+  const { host } = cluster.nodes[0]!;
+  for (let i = 0; i < 60; i++) await put(host, `{same}${i}`, EMPTY_BYTES);
+  const { epoch, partitioner } = host.layout();
+  const plain = keyOf("small", "same");
+  const keys = [chunkKeyOf(plain, "1"), tupleKeyOf("small", ["same", 1]), plain];
+  const partition = partitioner.of(plain);
+  const { record } = (await readSlice(client, N1, { partition })).records[0]!;
+  const records = keys.map((key) => ({ key, record }));
+  await sendBulk(client, N1, { kind: "merge-request", epoch, records });
+  const engine = host.rows!;
+  const scan = engine.scan.bind(engine);
+  let readCount = 0;
+  engine.scan = (...args) => {
+    const slice = scan(...args);
+    if (args[0] === partition) readCount += slice.entries.length;
+    return slice;
+  };
+  const read = async (request: object): Promise<readonly string[]> => {
+    const found: string[] = [];
+    let position = EMPTY_BYTES;
+    do {
+      const body = { epoch, partition, position, ...request } as BulkRequestBody;
+      const slice = await sendBulk(client, N1, body);
+      assert.ok(slice.kind === "rows-response");
+      found.push(...slice.records.map(({ key }) => key));
+      position = slice.next;
+    } while (position.length > 0);
+    return found;
+  };
+  const listing = { kind: "keys-request", isHinted: false, isFirstOnly: false };
+  assert.deepEqual(await read({ kind: "rows-request", bytesMax: 1, bucket: "small" }), keys);
+  assert.deepEqual(await read({ ...listing, prefix: "small/sa" }), keys.slice(1));
+  assert.deepEqual(await read({ ...listing, prefix: "small/x" }), []);
+  const firstKeys = await read({ ...listing, isFirstOnly: true, prefix: "" });
+  assert.deepEqual(firstKeys.map(keyspaceOf), ["small,/", "small/", "test/"]);
+  assert.ok(readCount < 30, `${readCount} rows are read`);
+  await client.close();
+  await cluster.stop();
 });
 
 test("bulk: a client that sends many requests at once does not block others", async () => {

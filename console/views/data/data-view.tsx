@@ -7,6 +7,7 @@ import { Card } from "../../components/card.tsx";
 import { Field } from "../../components/field.tsx";
 import { EmptyState, ErrorState } from "../../components/states.tsx";
 import { useRoute } from "../../route.ts";
+import { BucketActions } from "./bucket-actions.tsx";
 import { SettingsCard } from "./bucket-settings.tsx";
 import { AtomicBatchCard } from "./atomic-batch.tsx";
 import { dataHref, KeyList } from "./key-list.tsx";
@@ -41,6 +42,16 @@ export function DataView() {
             </select>
           </Field>
         </div>
+        {bucket !== "" && (
+          <BucketActions
+            key={`${bucketId} ${revision}`}
+            bucket={selected}
+            onDropped={() => {
+              location.hash = "#/data";
+              setSettingsRevision((count) => count + 1);
+            }}
+          />
+        )}
       </Card>
       {settings && (
         <SettingsCard

@@ -44,6 +44,7 @@ interface ScanLine {
 }
 
 const PAGE_KEYS = 50;
+const WHOLE_BUCKET_TIMEOUT_MS = 3_600_000;
 
 /** A prefix that is a tuple selects a range. Others select a scan, which repairs nothing. */
 export async function listKeys(
@@ -160,6 +161,20 @@ export async function changeSettings(bucket: string, change: object): Promise<vo
   await request(settingsUrl(bucket), { method: "PATCH", headers, body: JSON.stringify(change) });
 }
 
+export async function countKeys({ bucket, isCas }: BucketRef): Promise<number> {
+  const url = `${bucketPath(bucket)}/count?path=base64url${isCas ? "&mode=cas" : ""}`;
+  return (await getJson<{ count: number }>(url, { timeoutMs: WHOLE_BUCKET_TIMEOUT_MS })).count;
+}
+
+export async function dropBucket(bucket: string): Promise<void> {
+  const url = `${bucketPath(bucket)}?path=base64url`;
+  await request(url, { method: "DELETE", timeoutMs: WHOLE_BUCKET_TIMEOUT_MS });
+}
+
+function bucketPath(bucket: string): string {
+  return `v1/buckets/${base64Url(bytesOf(bucket))}`;
+}
+
 function settingsUrl(bucket: string): string {
-  return `v1/buckets/${base64Url(bytesOf(bucket))}/settings?path=base64url`;
+  return `${bucketPath(bucket)}/settings?path=base64url`;
 }

@@ -27,10 +27,12 @@ import {
 } from "./archive/manifest.ts";
 import { takeBackup } from "./archive/take-backup.ts";
 import { withBackupErrors, countProgress, formatUnderRead } from "./reporting.ts";
+import { toFullKey } from "../../client/request/user-key.ts";
 
 interface BackupFlags extends AdminFlags {
   readonly replicas: "all" | "one";
   readonly partial?: true;
+  readonly bucket?: string;
 }
 
 const RESPONSE_TIMEOUT_MS = 5_000;
@@ -55,6 +57,7 @@ export function defineBackup(command: Command): void {
         .choices(["all", "one"])
         .default("all"),
     )
+    .option("-b, --bucket <name>", "back up only this bucket")
     .option("--partial", "skip data that cannot be read instead of failing")
     .addHelpText("after", EXTRA_HELP);
   addExamples(command, [
@@ -76,6 +79,8 @@ export function defineBackup(command: Command): void {
 }
 
 async function runBackup(dir: string, flags: BackupFlags): Promise<Manifest> {
+  // Building a key validates the bucket name.
+  if (flags.bucket !== undefined) toFullKey(flags.bucket, "key");
   return withCluster(flags, async (client) => {
     const timeoutMs = flags.timeout;
     const findings = await fetchRecoveryFindings(client);
@@ -87,6 +92,7 @@ async function runBackup(dir: string, flags: BackupFlags): Promise<Manifest> {
       return await takeBackup(new RetryingCalls(client, { timeoutMs }), writer, {
         owners: flags.replicas,
         isPartial: flags.partial === true,
+        bucket: flags.bucket,
         program: VERSION,
         findings,
         onPartition: (bytes, registers) => {
@@ -113,6 +119,7 @@ async function fetchRecoveryFindings(client: RemoteClient): Promise<ReadonlyMap<
 interface Summary {
   readonly id: string;
   readonly clusterId: string;
+  readonly bucket: string | undefined;
   readonly complete: boolean;
   readonly keys: number;
   readonly entries: number;
@@ -137,6 +144,7 @@ function summarize(manifest: Manifest): Summary {
   return {
     id,
     clusterId: cluster.id,
+    bucket: manifest.bucket,
     complete: !isIncomplete(manifest),
     keys: partitions.reduce((sum, { keys }) => sum + keys, 0),
     entries: partitions.reduce((sum, { entries }) => sum + entries, 0),
@@ -159,7 +167,8 @@ function printSummary(dir: string, manifest: Manifest, elapsedMs: number): void 
   const totals = `${formatCount(keys, "key")} including tombstones, ${size}`;
   const coverage = `${partitions - missing.length} of ${partitions} partitions`;
   const label = isIncomplete(manifest) ? "partial backup" : "backup";
-  print(`${label} of cluster ${manifest.cluster.id} in ${dir}: ${totals} in ${coverage}`);
+  const scope = manifest.bucket === undefined ? "" : `bucket ${manifest.bucket} of `;
+  print(`${label} of ${scope}cluster ${manifest.cluster.id} in ${dir}: ${totals} in ${coverage}`);
   print(`finished in ${formatDuration(elapsedMs)}; the backup is not a point-in-time snapshot`);
 }
 

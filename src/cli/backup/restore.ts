@@ -6,7 +6,7 @@ import type { Command } from "commander";
 import { toFullKey } from "../../client/request/user-key.ts";
 import { RetryingCalls } from "../../client/scan/retrying-calls.ts";
 import { toBinary } from "../../core/base/utf8.ts";
-import { bucketOf, type Key, userKeyOf } from "../../core/model/ring/key.ts";
+import { bucketOf, type Key, partitionKeyOf } from "../../core/model/ring/key.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { EXIT, type ExitCode } from "../shared/exit-codes.ts";
 import { adminFlags, addExamples, nodesOf, type AdminFlags } from "../shared/flags.ts";
@@ -125,7 +125,9 @@ function keySelector({ bucket, prefix = "" }: RestoreFlags): (key: Key) => boole
   if (bucket !== undefined) toFullKey(bucket, "key");
   const start = toBinary(prefix);
   return (key) => {
-    return (bucket === undefined || bucketOf(key) === bucket) && userKeyOf(key).startsWith(start);
+    return (
+      (bucket === undefined || bucketOf(key) === bucket) && partitionKeyOf(key).startsWith(start)
+    );
   };
 }
 

@@ -49,6 +49,7 @@ function toDocument(dir: string, verified: VerifiedBackup): object {
     verdict: verdictOf(verified),
     id,
     clusterId: cluster.id,
+    bucket: manifest.bucket,
     program,
     startedAt,
     finishedAt,
@@ -79,6 +80,7 @@ function printVerification(dir: string, verified: VerifiedBackup): void {
     `${keys}, ${formatCount(cluster.partitions, "partition")}, ` +
       `${formatCount(manifest.files.length, "file")}`,
   );
+  if (manifest.bucket !== undefined) print(`it holds only the bucket ${manifest.bucket}`);
   if (missing.length > 0) print(`partial: missing partitions ${missing.join(" ")}`);
   if (incomplete.length > 0) print(`partial: missing cas keys in ${incomplete.join(" ")}`);
   const underRead = formatUnderRead(manifest);

@@ -22,6 +22,7 @@ import {
 } from "../shared/flags.ts";
 import { formatBytes, formatTable, print, printJson, printStderr } from "../shared/output.ts";
 import { addDefaultSubcommand, addSubcommand } from "../shared/subcommands.ts";
+import { defineCount, defineDrop } from "./bucket-contents.ts";
 import { ttlOption } from "./request-flags.ts";
 import { bucketOf } from "./scan.ts";
 
@@ -59,6 +60,8 @@ export function defineBucket(command: Command): void {
   defineShow(addSubcommand(command, "show", "Show the settings of a bucket"));
   defineSet(addSubcommand(command, "set", "Change the settings of a bucket"));
   defineUnset(addSubcommand(command, "unset", "Remove settings of a bucket, and keep its keys"));
+  defineCount(addSubcommand(command, "count", "Count the keys of a bucket"));
+  defineDrop(addSubcommand(command, "drop", "Delete all keys and settings of a bucket"));
   addExamples(command, [
     ["gramme bucket", "list the buckets"],
     ["gramme bucket set locks --mode cas", "clients no longer need to state the mode"],
@@ -163,7 +166,7 @@ async function listBuckets(client: RemoteClient): Promise<{
   readonly isComplete: boolean;
 }> {
   const pages = new KeyPages(client);
-  const listings = [await pages.buckets(false, () => true), await pages.buckets(true, () => true)];
+  const listings = [await pages.buckets(false), await pages.buckets(true)];
   const status = await client.status();
   const limited = "buckets" in status ? status.buckets : [];
   const usage = new Map(limited.map(({ bucket, keys, bytes }) => [bucket, { keys, bytes }]));

@@ -169,7 +169,15 @@ async function fetchRecord(
   let record: CausalRecord | undefined = EMPTY_RECORD;
   const failure = await readReplica(calls, node, {
     nextRequest: (epoch, position) => {
-      return { kind: "keys-request", epoch, partition, isHinted: isHint, position, prefix: key };
+      return {
+        kind: "keys-request",
+        epoch,
+        partition,
+        isHinted: isHint,
+        isFirstOnly: false,
+        position,
+        prefix: key,
+      };
     },
     onSlice: ({ records, damaged }) => {
       const found = records.find((each) => each.key === key);

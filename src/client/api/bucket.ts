@@ -29,7 +29,7 @@ import type {
   PutOptions,
   UpdateOptions,
 } from "../request/call-options.ts";
-import { checkOptions, invalidOption } from "../request/call-options.ts";
+import { checkNames, checkOptions, invalidOption } from "../request/call-options.ts";
 import type { Codec } from "../request/codec.ts";
 import { decodeWith, encodeWith } from "../request/codec.ts";
 import { Counter } from "./collections/counter.ts";
@@ -68,6 +68,7 @@ import { isTupleKey, toFullKey, toUserKey } from "../request/user-key.ts";
 import { fencingTokenOf, versionOf } from "../request/version.ts";
 import type { ChangeFeedSource } from "./change-feed.ts";
 import { Watch, type WatchOptions } from "./watch.ts";
+import { replacementBy } from "../../core/model/ring/catalogue.ts";
 
 /**
  * Selects how a bucket handles concurrent writes. Concurrent values of one key are called siblings.
@@ -118,6 +119,15 @@ export interface EntriesOptions extends ScanOptions, GetOptions {
 
 /** Options for {@link Bucket.clear}. */
 export interface ClearOptions extends ReadWriteOptions, Pick<ScanOptions, "prefix"> {}
+
+/** Options for {@link Bucket.count}. */
+export type CountOptions = Pick<ScanOptions, "prefix" | "signal" | "r">;
+
+/** Options for {@link Bucket.drop}. `timeoutMs` applies to each delete. */
+export type DropOptions = Pick<ReadWriteOptions, "signal" | "timeoutMs">;
+
+const COUNT_OPTIONS: ReadonlySet<string> = new Set<keyof CountOptions>(["prefix", "signal", "r"]);
+const DROP_OPTIONS: ReadonlySet<string> = new Set<keyof DropOptions>(["signal", "timeoutMs"]);
 
 /** The state shared by all buckets of a store. */
 export interface StoreScope extends CallScope {
@@ -574,6 +584,35 @@ export class Bucket<V> implements SingleKeyOps<V> {
     });
     for await (const _key of cleared) count++;
     return count;
+  }
+
+  /**
+   * Counts the keys that `keys` returns. The count is exact, and its cost grows with the bucket.
+   */
+  async count(options: CountOptions = {}): Promise<number> {
+    checkNames("count", options, COUNT_OPTIONS);
+    let count = 0;
+    for await (const _key of this.keys(options)) count++;
+    return count;
+  }
+
+  /**
+   * Deletes the keys of all modes like `clear`, removes the bucket's settings, and returns the
+   * number of keys deleted. A bucket with settings needs the `admin` grant. Stop its writers first,
+   * and repeat the call if it fails.
+   */
+  async drop(options: DropOptions = {}): Promise<number> {
+    checkNames("drop", options, DROP_OPTIONS);
+    const clear = (mode: BucketMode): Promise<number> => {
+      const stated = mode === "merge" ? "siblings" : mode;
+      return new Bucket(this.#scope, this.name, this.#codec, { mode: stated }).clear(options);
+    };
+    const isDeclared = Object.keys(this.settings()).length > 0;
+    // An empty change checks the grant before any key is deleted.
+    const { mode = this.mode } = isDeclared ? await this.configure({}) : {};
+    const deleted = await clear(mode);
+    if (isDeclared) await this.configure(replacementBy({}), { force: true });
+    return deleted + (await clear(mode === "cas" ? "overwrite" : "cas"));
   }
 
   /**

@@ -6,7 +6,7 @@ import { bytesToBinary, toBinary } from "../../core/base/utf8.ts";
 import type { Level } from "../../core/protocol/requests.ts";
 import type { KeyType } from "../../core/model/crdt/data-type.ts";
 import type { Key } from "../../core/model/ring/key.ts";
-import { userKeyOf } from "../../core/model/ring/key.ts";
+import { keyspace, kindOf, userKeyOf } from "../../core/model/ring/key.ts";
 import type { KeyPage, KeyPages } from "../scan/key-pages.ts";
 import { ScanFailure } from "../scan/scan-failure.ts";
 import { aborted } from "../request/call.ts";
@@ -62,6 +62,7 @@ const OPTIONS: ReadonlySet<string> = new Set<keyof ScanOptions>([
   "r",
 ]);
 const END_CURSOR = "end";
+const TUPLE_SEPARATOR = "..";
 const PAGE_KEYS = 512;
 /** Kept low, because other callers share the cluster and values stay in memory until consumed. */
 const READ_CONCURRENCY = 16;
@@ -115,7 +116,8 @@ export class Scan<Item> implements AsyncIterable<Item> {
     if (this.#checkpoint === undefined) return END_CURSOR;
     const { cursor, after } = this.#checkpoint;
     if (after === undefined) return String(cursor);
-    return `${cursor}.${Buffer.from(userKeyOf(after), "latin1").toString("base64url")}`;
+    const separator = kindOf(after) === "tuple" ? TUPLE_SEPARATOR : ".";
+    return `${cursor}${separator}${Buffer.from(userKeyOf(after), "latin1").toString("base64url")}`;
   }
 
   /** Yields the remaining items. Iterating again continues from the current position. */
@@ -151,7 +153,15 @@ export class Scan<Item> implements AsyncIterable<Item> {
     assertOpen();
     if (this.#signal?.aborted === true) throw aborted(this.#signal);
     const count = Math.min(this.#remaining, PAGE_KEYS);
-    const request = { bucket, prefix: this.#prefix, r: this.#r, isCas, cursor, count };
+    const request = {
+      bucket,
+      prefix: this.#prefix,
+      r: this.#r,
+      isCas,
+      withTuples: true,
+      cursor,
+      count,
+    };
     const fetchPage = await pages
       .page(withTypes ? { ...request, withTypes } : request)
       .catch((error: unknown) => {
@@ -187,15 +197,13 @@ export function checkScanOptions(options: ScanOptions): void {
 
 function parseCursor(text: string, bucket: string): ScanCheckpoint | undefined {
   if (text === END_CURSOR) return undefined;
-  const [, number, after] = /^(\d{1,16})(?:\.([A-Za-z0-9_-]+))?$/.exec(text) ?? [];
+  const [, number, separator, after] = /^(\d{1,16})(?:(\.\.?)([A-Za-z0-9_-]+))?$/.exec(text) ?? [];
   const cursor = Number(number);
   if (!Number.isSafeInteger(cursor)) {
     const hint = "Pass the unmodified cursor of an earlier scan, or omit it";
     throw new GrammeError("INVALID_ARGUMENT", "cursor is not a valid scan cursor", { hint });
   }
   if (after === undefined) return { cursor };
-  return {
-    cursor,
-    after: `${bucket}/${Buffer.from(after, "base64url").toString("latin1")}` as Key,
-  };
+  const start = keyspace(bucket, separator === TUPLE_SEPARATOR ? "tuple" : "plain");
+  return { cursor, after: (start + Buffer.from(after, "base64url").toString("latin1")) as Key };
 }

@@ -146,7 +146,13 @@ test("fake rows: only the replica that stored a key lists it", async () => {
   const key = "b/k" as Key;
   rows.put(key, [OWNERS[0]!]);
   const partition = rows.layout().partitioner.of(key);
-  const request = { kind: "keys-request", epoch: 1, isHinted: false, partition } as const;
+  const request = {
+    kind: "keys-request",
+    epoch: 1,
+    isHinted: false,
+    isFirstOnly: false,
+    partition,
+  } as const;
   for (const [index, owner] of OWNERS.entries()) {
     const slice = await rows.copy(owner, { ...request, position: EMPTY_BYTES, prefix: "b/" });
     assert.ok(slice.kind === "rows-response");

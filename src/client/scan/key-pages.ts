@@ -34,6 +34,8 @@ export interface KeyQuery {
   readonly isCoordinator?: CoordinatorFilter;
   /** Whether the bucket has mode `cas`. Its listing includes deleted keys, so each must be read. */
   readonly isCas?: boolean;
+  /** Includes the tuple keys whose first part has the prefix. */
+  readonly withTuples?: boolean;
 }
 
 export interface KeyPageQuery extends KeyQuery {
@@ -61,12 +63,7 @@ export interface KeyCount {
 
 export interface BucketListing {
   readonly names: readonly string[];
-  /** If false, the names come from a sample of partitions, so small buckets may be missing. */
-  readonly isComplete: boolean;
-}
-
-interface KeySample {
-  readonly keys: readonly Key[];
+  /** If false, some partitions were not read, so small buckets may be missing. */
   readonly isComplete: boolean;
 }
 
@@ -81,10 +78,6 @@ const TRIES_MAX = 2;
 const PARTITION_CONCURRENCY_MAX = 8;
 /** A sample of this size estimates the count to about 1%. */
 const SAMPLE_KEYS_MIN = 20_000;
-/**
- * Bounds the time of a count, because a small bucket may be spread among many rows of other
- * buckets.
- */
 const SAMPLE_MS_MAX = 5_000;
 /** Odd, and so coprime with the partition count. It spreads the sample over the whole ring. */
 const COUNT_STRIDE = 0x9e37;
@@ -94,8 +87,8 @@ export class KeyPages {
   readonly #calls: RetryingCalls;
   readonly #partitions: PartitionKeys;
   readonly #readAhead: ReadAheadCache = new ReadAheadCache();
-  /** The running samples of `buckets`, by `isCas`. */
-  readonly #bucketSamples: Map<boolean, Promise<KeySample>> = new Map();
+  /** The running listings of all buckets, by `isCas`. */
+  readonly #bucketListings: Map<boolean, Promise<BucketListing>> = new Map();
 
   constructor(backend: RowBackend) {
     this.#backend = backend;
@@ -106,15 +99,20 @@ export class KeyPages {
 
   /** Rejects with a ScanFailure if too few nodes are reachable. */
   async page(query: KeyPageQuery): Promise<KeyPage> {
-    const { cursor, count, withTypes = false } = query;
-    const listing = `${withTypes} ${keyPrefixOf(query)}`;
+    const { cursor, count, withTypes = false, withTuples = false } = query;
+    const listing = `${withTypes} ${withTuples} ${query.isCas === true} ${keyPrefixOf(query)}`;
     const list = this.#listing(query);
     let buffer =
       this.#readAhead.take(listing, cursor) ??
       emptyBufferAt(Math.floor(cursor / CURSOR_NONCES), withTypes);
     let concurrency = 1;
     while (buffer.keys.length - buffer.returned < count && buffer.next < this.#end) {
-      buffer = await this.#readMore(buffer, list, Math.min(concurrency, PARTITION_CONCURRENCY_MAX));
+      buffer = await this.#readMore(
+        buffer,
+        list,
+        Math.min(concurrency, PARTITION_CONCURRENCY_MAX),
+        withTuples,
+      );
       concurrency *= 2;
     }
     return this.#takePage(buffer, listing, count);
@@ -123,28 +121,28 @@ export class KeyPages {
   /** Counts keys, exactly for small buckets or if `mustBeExact` is set. Rejects like `page`. */
   async count(query: KeyQuery, mustBeExact = false): Promise<KeyCount> {
     let count = 0;
-    const share = await this.#sample(this.#listing(query), mustBeExact, () => count++);
+    const endsAt = performance.now() + SAMPLE_MS_MAX;
+    const share = await this.#sample(
+      this.#listing(query),
+      () => !mustBeExact && (count >= SAMPLE_KEYS_MIN || performance.now() > endsAt),
+      (union) => (count += union.present(query.withTuples === true).length),
+    );
     return { count: Math.round(count / share), isExact: share === 1 };
   }
 
   /**
-   * Lists the buckets that have a key for which `isVisible` returns true. There is no index of
-   * buckets, so it reads the same bounded sample as `count`, from whichever replicas respond.
-   * Concurrent callers share one sample.
+   * Lists the buckets that have a key with one of the prefixes, from whichever replicas respond. A
+   * prefix is empty or starts with a bucket name and a slash. Nodes return about one key per bucket
+   * and partition, except that they return all `cas` keys.
    */
-  async buckets(isCas: boolean, isVisible: (key: Key) => boolean): Promise<BucketListing> {
-    let sample = this.#bucketSamples.get(isCas);
-    if (sample === undefined) {
-      sample = this.#sampleAllBuckets(isCas).finally(() => this.#bucketSamples.delete(isCas));
-      this.#bucketSamples.set(isCas, sample);
+  async buckets(isCas: boolean, prefixes: readonly string[] = [""]): Promise<BucketListing> {
+    if (!prefixes.includes("")) return this.#listBuckets(isCas, prefixes);
+    let listing = this.#bucketListings.get(isCas);
+    if (listing === undefined) {
+      listing = this.#listBuckets(isCas, [""]).finally(() => this.#bucketListings.delete(isCas));
+      this.#bucketListings.set(isCas, listing);
     }
-    const { keys, isComplete } = await sample;
-    const names = new Set<string>();
-    for (const key of keys) {
-      const name = bucketOf(key);
-      if (!names.has(name) && isVisible(key)) names.add(name);
-    }
-    return { names: [...names].sort(), isComplete };
+    return listing;
   }
 
   /** Returns the cursor that resumes at this key and the other keys with its hash. */
@@ -156,38 +154,50 @@ export class KeyPages {
     return this.#backend.layout().partitionCount * HASH_END;
   }
 
-  /** Skips the partitions that cannot be listed. */
-  async #sampleAllBuckets(isCas: boolean): Promise<KeySample> {
-    const list = this.#listing({ bucket: "", isBucketPrefix: true, r: "one", isCas });
-    let hasSkipped = false;
-    const listOrSkip: ListKeys = (partition, from) =>
-      list(partition, from).catch((error: unknown) => {
-        if (!(error instanceof ScanFailure)) throw error;
-        hasSkipped = true;
-        return new KeyUnion(from);
-      });
-    const keys: Key[] = [];
-    const share = await this.#sample(listOrSkip, false, (key) => keys.push(key));
-    return { keys, isComplete: share === 1 && !hasSkipped };
+  /** Skips the partitions that cannot be listed, and stops after a bounded time. */
+  async #listBuckets(isCas: boolean, prefixes: readonly string[]): Promise<BucketListing> {
+    const lister = isCas ? new RegisterLister(this.#calls) : this.#partitions;
+    const endsAt = performance.now() + SAMPLE_MS_MAX;
+    const names = new Set<string>();
+    let isComplete = true;
+    for (const keyPrefix of prefixes) {
+      const isFound = (): boolean => keyPrefix !== "" && names.has(bucketOf(keyPrefix));
+      const listOrSkip: ListKeys = (partition, from) =>
+        lister
+          .list({ partition, keyPrefix, from, r: "one", isFirstOnly: true })
+          .catch((error: unknown) => {
+            if (!(error instanceof ScanFailure)) throw error;
+            isComplete = false;
+            return new KeyUnion(from);
+          });
+      const share = await this.#sample(
+        listOrSkip,
+        () => isFound() || performance.now() > endsAt,
+        (union) => {
+          for (const { key } of union.present()) names.add(bucketOf(key));
+        },
+      );
+      if (share < 1 && !isFound()) isComplete = false;
+    }
+    return { names: [...names].sort(), isComplete };
   }
 
-  /** Visits all keys of some partitions, and returns the fraction of partitions that it read. */
-  async #sample(list: ListKeys, readsAll: boolean, visit: (key: Key) => void): Promise<number> {
+  /** Visits partitions until `isEnough`, and returns the fraction of them that it read. */
+  async #sample(
+    list: ListKeys,
+    isEnough: () => boolean,
+    visit: (union: KeyUnion) => void,
+  ): Promise<number> {
     const { partitionCount } = this.#backend.layout();
-    let count = 0;
     let read = 0;
-    const endsAt = performance.now() + SAMPLE_MS_MAX;
-    const isEnough = (): boolean => count >= SAMPLE_KEYS_MIN || performance.now() > endsAt;
     const readPartition = async (partition: number): Promise<void> => {
       for (let from = 0; from < HASH_END;) {
         const union = await list(partition, from);
-        const present = union.present();
-        for (const { key } of present) visit(key);
-        count += present.length;
+        visit(union);
         from = union.until;
       }
     };
-    while (read < partitionCount && (readsAll || !isEnough())) {
+    while (read < partitionCount && !isEnough()) {
       const length = Math.min(PARTITION_CONCURRENCY_MAX, partitionCount - read);
       await Promise.all(
         Array.from({ length }, () => readPartition((read++ * COUNT_STRIDE) % partitionCount)),
@@ -210,6 +220,7 @@ export class KeyPages {
     { next, ...buffer }: ReadAhead,
     list: ListKeys,
     concurrency: number,
+    withTuples: boolean,
   ): Promise<ReadAhead> {
     const first = Math.floor(next / HASH_END);
     const last = Math.min(first + concurrency, this.#end / HASH_END);
@@ -222,7 +233,7 @@ export class KeyPages {
     let nextPosition = next;
     for (const [index, union] of (await Promise.all(reading)).entries()) {
       const start = (first + index) * HASH_END;
-      for (const { key, hash } of union.present()) {
+      for (const { key, hash } of union.present(withTuples)) {
         keys.push(key);
         positions.push(start + hash);
         types?.push(union.typeOf(key));

@@ -14,11 +14,12 @@
  */
 import { bytesEqual, EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { hash32OfString } from "../../core/base/hash.ts";
-import { decodeRecord, encodeRecord, mayBeDead } from "../../core/model/causality/record-codec.ts";
+import { decodeRecord, encodeRecord } from "../../core/model/causality/record-codec.ts";
+import { hasValue } from "../../core/model/causality/record-metadata.ts";
 import { CausalRecord, EXPIRING, KEY_TTL, REGISTER } from "../../core/model/causality/record.ts";
 import { type KeyType, keyTypeOf } from "../../core/model/crdt/data-type.ts";
 import { NO_EXPIRY_CHECK } from "../../core/model/crdt/query.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import { isOrdered, type Key } from "../../core/model/ring/key.ts";
 import type { BulkRowsResponse } from "../../core/wire/bulk-codec.ts";
 
 const HASH_BITS = 24;
@@ -61,10 +62,11 @@ export class KeyUnion {
   }
 
   /** Returns the existing keys, sorted by hash and then by key. */
-  present(): readonly HashedKey[] {
+  present(withTuples = true): readonly HashedKey[] {
     const present: HashedKey[] = [];
     for (const [key, metadata] of this.#metadataByKey) {
-      if (isPresent(metadata)) present.push({ key, hash: hashOf(key) });
+      if (!withTuples && isOrdered(key)) continue;
+      if (hasValue(metadata)) present.push({ key, hash: hashOf(key) });
     }
     return present.sort((left, right) => left.hash - right.hash || (left.key < right.key ? -1 : 1));
   }
@@ -119,14 +121,4 @@ function joined(existing: Uint8Array, metadata: Uint8Array): Uint8Array {
   const right = decodeRecord(metadata);
   if (left === undefined || right === undefined) return left === undefined ? metadata : existing;
   return encodeRecord(left.join(right));
-}
-
-/**
- * Whether a key exists. An unreadable record is assumed to exist, and a TTL alone is not a value.
- */
-function isPresent(metadata: Uint8Array): boolean {
-  // Most records are live, and this check avoids decoding them.
-  if (!mayBeDead(metadata)) return true;
-  const record = decodeRecord(metadata);
-  return record === undefined || record.dots.some(({ kind }) => kind !== KEY_TTL);
 }

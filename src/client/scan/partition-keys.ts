@@ -34,6 +34,8 @@ export interface KeyRange {
   readonly from: number;
   /** The number of replicas that suffices. The default is as many as needed to miss no key. */
   readonly r: Level;
+  /** Lists only enough keys to show which buckets have any. */
+  readonly isFirstOnly?: boolean;
 }
 
 export interface KeyLister {
@@ -108,13 +110,13 @@ export class PartitionKeys implements KeyLister {
 
   #readOne(
     node: NodeId,
-    { partition, keyPrefix }: KeyRange,
+    { partition, keyPrefix: prefix, isFirstOnly = false }: KeyRange,
     union: KeyUnion,
     isHinted: boolean,
   ): Promise<ReadFailure | undefined> {
     return readReplica(this.#calls, node, {
       nextRequest: (epoch, position) => {
-        return { kind: "keys-request", epoch, partition, isHinted, position, prefix: keyPrefix };
+        return { kind: "keys-request", epoch, partition, isHinted, isFirstOnly, position, prefix };
       },
       onSlice: (slice) => union.add(slice),
     });

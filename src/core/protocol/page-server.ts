@@ -7,12 +7,15 @@
  */
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { RowScanner } from "../storage/engine.ts";
+import { KeyspaceScanner } from "../storage/key-selection.ts";
 import { PartitionCursor } from "../storage/partition-cursor.ts";
 
 interface PageRequest {
   readonly id: number;
   readonly partition: number;
   readonly page: number;
+  /** Limits the scan to these keyspaces. */
+  readonly keyspaces?: readonly string[];
 }
 
 interface NumberedPage {
@@ -51,13 +54,15 @@ export class PageServer<State, Page extends NumberedPage> {
    */
   serve(
     peer: NodeId,
-    { id, partition, page }: PageRequest,
+    { id, partition, page, keyspaces }: PageRequest,
     initial: State,
     readPage: (cursor: PartitionCursor, state: State) => Page,
   ): Page | undefined {
     let scan = this.find(peer, id);
     if (scan === undefined && page === 0) {
-      const cursor = new PartitionCursor(this.#rows, partition);
+      const rows =
+        keyspaces === undefined ? this.#rows : new KeyspaceScanner(this.#rows, keyspaces);
+      const cursor = new PartitionCursor(rows, partition);
       scan = { partition, cursor, state: initial, lastPage: undefined };
     }
     if (scan?.partition !== partition) return undefined;

@@ -26,7 +26,15 @@ function again(frame: BulkRequest | BulkResponse): BulkRequest | BulkResponse | 
 
 test("bulk codec: limits the position size in requests and responses", () => {
   const request = (position: Uint8Array): BulkRequest => {
-    return { kind: "rows-request", id: 1, epoch: 1, partition: 3, bytesMax: 10, position };
+    return {
+      kind: "rows-request",
+      id: 1,
+      epoch: 1,
+      partition: 3,
+      bytesMax: 10,
+      position,
+      bucket: "b",
+    };
   };
   const response = (next: Uint8Array): BulkResponse => {
     return { kind: "rows-response", id: 1, next, damaged: [], records: [ROW] };

@@ -6,7 +6,7 @@
  */
 import { type ByteWriter, ByteReader } from "../base/bytes.ts";
 import type { ListRegistersResponse } from "../consensus/cas/messages.ts";
-import { type Key, BUCKET_LENGTH_MAX, USER_KEY_BYTES_MAX } from "../model/ring/key.ts";
+import { type Key, KEY_BYTES_MAX } from "../model/ring/key.ts";
 import {
   type ChangeFeedRequest,
   type ChangeFeedResponse,
@@ -25,6 +25,7 @@ import {
   keyRecord,
   list,
   maxLength,
+  name,
   nextFlag,
   nonEmpty,
   oneOf,
@@ -32,6 +33,7 @@ import {
   restList,
   u64,
   varint,
+  type WireField,
 } from "./schema.ts";
 
 /** A key and its encoded record. */
@@ -49,6 +51,8 @@ export interface BulkRowsRequest {
   readonly bytesMax: number;
   /** The `next` of the previous response, or empty to start at the beginning. */
   readonly position: Uint8Array;
+  /** Limits the rows to those of one bucket. */
+  readonly bucket?: string | undefined;
 }
 
 /**
@@ -61,8 +65,10 @@ export interface BulkKeysRequest {
   readonly partition: number;
   /** Lists the hints that the node stores for other replicas, instead of its own rows. */
   readonly isHinted: boolean;
+  /** Skips the rest of a keyspace after a key that has a value, which suffices to list buckets. */
+  readonly isFirstOnly: boolean;
   readonly position: Uint8Array;
-  /** A bucket name, a slash, and a prefix of the user key. */
+  /** A bucket name, a slash, and a prefix of the user key; or a prefix of the bucket name. */
   readonly prefix: string;
 }
 
@@ -179,8 +185,6 @@ export type BulkRequestBody =
   | Omit<RegisterKeysRequest, "id">
   | Omit<ChangeFeedRequest, "id">;
 
-/** The maximum length of a full key. */
-const PREFIX_BYTES_MAX: number = BUCKET_LENGTH_MAX + 1 + USER_KEY_BYTES_MAX;
 export const POSITION_BYTES_MAX: number = 8 * 1024;
 export const MERGE_RECORDS_MAX = 1024;
 export const DAMAGED_KEYS_MAX = 4096;
@@ -188,16 +192,28 @@ export const DAMAGED_KEYS_MAX = 4096;
 export const LIST_ID_LIMIT: number = 2 ** 48;
 
 const position = maxLength(blob, POSITION_BYTES_MAX);
+const trailingBucket: WireField<string | undefined> = {
+  write: (writer, bucket) => {
+    if (bucket !== undefined) name.write(writer, bucket);
+  },
+  read: (reader) => (reader.remaining > 0 ? name.read(reader) : undefined),
+};
 const partitionHeader = { id: u64, epoch: varint, partition: partitionIndex };
 
 const REQUESTS = new MessageTable<BulkRequest, FrameKind>({
   "rows-request": {
     code: FRAME_KIND.rowsRequest,
-    fields: { ...partitionHeader, bytesMax: varint, position },
+    fields: { ...partitionHeader, bytesMax: varint, position, bucket: trailingBucket },
   },
   "keys-request": {
     code: FRAME_KIND.keysRequest,
-    fields: { ...partitionHeader, isHinted: bool, position, prefix: binary(PREFIX_BYTES_MAX) },
+    fields: {
+      ...partitionHeader,
+      isHinted: firstFlag(2),
+      isFirstOnly: nextFlag(1),
+      position,
+      prefix: binary(KEY_BYTES_MAX),
+    },
   },
   "record-request": {
     code: FRAME_KIND.recordRequest,
@@ -213,7 +229,7 @@ const REQUESTS = new MessageTable<BulkRequest, FrameKind>({
       ...partitionHeader,
       list: inRange(varint, 0, LIST_ID_LIMIT - 1),
       page: varint,
-      prefix: binary(PREFIX_BYTES_MAX),
+      prefix: binary(KEY_BYTES_MAX),
     },
   },
   "change-feed-request": CHANGE_FEED_REQUEST,

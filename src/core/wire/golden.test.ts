@@ -413,6 +413,7 @@ const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkRe
       partition: 0x3fff,
       bytesMax: 262_144,
       position: Uint8Array.of(1, 2, 3),
+      bucket: undefined,
     },
   ],
   [
@@ -435,6 +436,7 @@ const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkRe
     "keys-ask",
     {
       kind: "keys-request",
+      isFirstOnly: false,
       id: ID,
       epoch: 300,
       partition: 0x3fff,

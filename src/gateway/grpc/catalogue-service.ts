@@ -1,6 +1,7 @@
-/** The `gramme.v1.Catalogue` service, which reads and replaces the settings of buckets. */
+/** The `gramme.v1.Catalogue` service, which configures, counts and drops buckets. */
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { ServiceImpl } from "@connectrpc/connect";
+import { BUCKET_DEFAULT } from "../../client/api/buckets.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import {
   type BucketSettings,
@@ -9,6 +10,7 @@ import {
   replacementBy,
 } from "../../core/model/ring/catalogue.ts";
 import type { GatewayBackend } from "../backend/gateway-backend.ts";
+import { guardOf } from "./call-auth.ts";
 import { Level, Mode, type ReplicaCountSchema } from "./generated/gramme/v1/call_pb.ts";
 import {
   type BucketSettings as SettingsMessage,
@@ -16,7 +18,7 @@ import {
   type Catalogue,
   LimitPolicy,
 } from "./generated/gramme/v1/catalogue_pb.ts";
-import { bucketFor, toConsistencyLevel, toMode } from "./request-options.ts";
+import { allowManyListeners, bucketFor, toConsistencyLevel, toMode } from "./request-options.ts";
 
 const MODES = { overwrite: Mode.OVERWRITE, siblings: Mode.SIBLINGS, lww: Mode.LWW, cas: Mode.CAS };
 const LEVELS = { one: Level.ONE, quorum: Level.QUORUM, all: Level.ALL };
@@ -39,6 +41,23 @@ export function catalogue(backend: GatewayBackend): ServiceImpl<typeof Catalogue
       return {
         settings: toMessage(await bucketFor(backend, request, call).configure(change, { force })),
       };
+    },
+    countKeys: async (request, call) => {
+      const { bucket, prefix, r } = request;
+      const options = {
+        prefix,
+        r: r && toConsistencyLevel(r),
+        signal: allowManyListeners(call).signal,
+      };
+      const from = backend.bucket(bucket || BUCKET_DEFAULT, toMode(request), guardOf(call));
+      return { count: BigInt(await from.count(options)) };
+    },
+    dropBucket: async (request, call) => {
+      if (request.bucket === "") {
+        throw new GrammeError("INVALID_ARGUMENT", "bucket must name the bucket to drop");
+      }
+      const { signal } = allowManyListeners(call);
+      return { deleted: BigInt(await bucketFor(backend, request, call).drop({ signal })) };
     },
   };
 }

@@ -1,7 +1,6 @@
 /** The `gramme.v1.KV` service. Each call maps to a `Bucket` method of the client library. */
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { ServiceImpl } from "@connectrpc/connect";
-import { setMaxListeners } from "node:events";
 import type { AtomicBatchItem } from "../../client/api/atomic-batch.ts";
 import type { BatchItem, BatchResult } from "../../client/api/batch.ts";
 import type { Bucket } from "../../client/api/bucket.ts";
@@ -12,6 +11,7 @@ import { fencingTokenOf } from "../../client/request/version.ts";
 import { TUPLE_BYTES_MAX } from "../../core/model/ring/tuple.ts";
 import type { GatewayBackend } from "../backend/gateway-backend.ts";
 import {
+  allowManyListeners,
   bucketFor,
   type GrpcCallContext,
   contextOption,
@@ -196,12 +196,6 @@ function scanOf(
     throw new GrammeError("INVALID_ARGUMENT", "timeout_ms does not apply to keys_only", { hint });
   }
   return from.keys({ ...range, ...listing });
-}
-
-/** Disables the listener leak warning, because many concurrent requests share the call's signal. */
-function allowManyListeners(scope: GrpcCallContext): GrpcCallContext {
-  setMaxListeners(0, scope.signal);
-  return scope;
 }
 
 function scanRange({

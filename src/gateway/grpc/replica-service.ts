@@ -8,19 +8,21 @@ import { BUCKET_DEFAULT } from "../../client/api/buckets.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
-import { binaryToBytes } from "../../core/base/utf8.ts";
+import { binaryToBytes, bytesToBinary } from "../../core/base/utf8.ts";
 import { formatActor } from "../../core/model/causality/actor.ts";
 import { encodeRecord } from "../../core/model/causality/record-codec.ts";
-import { bucketOf, type Key, userKeyOf } from "../../core/model/ring/key.ts";
+import { bucketOf, keyspace, kindOf, type Key, userKeyOf } from "../../core/model/ring/key.ts";
 import { decodeRow } from "../../core/replication/replica/row.ts";
 import { DAMAGED, type RowRead } from "../../core/storage/engine.ts";
 import type { BulkResponse, BulkRequest } from "../../core/wire/bulk-codec.ts";
 import type { ServedNode, GatewayBackend } from "../backend/gateway-backend.ts";
 import {
+  KeyKind,
   type Replica,
   type ReplicaGetResponseSchema,
   RowState,
 } from "./generated/gramme/v1/replica_pb.ts";
+import { isValidKey } from "../../core/model/ring/tuple.ts";
 
 type RowDetails = Omit<MessageInitShape<typeof ReplicaGetResponseSchema>, "$typeName" | "$unknown">;
 
@@ -95,13 +97,16 @@ interface RawRow {
   readonly bucket: string;
   readonly key: Uint8Array;
   readonly record: Uint8Array;
+  readonly kind: KeyKind;
 }
 
+const KEY_KINDS = ["plain", "tuple", "chunk"] as const;
+const KIND_CODES = { plain: KeyKind.UNSPECIFIED, tuple: KeyKind.TUPLE, chunk: KeyKind.CHUNK };
 const SLICE_BYTES = 256 * 1024;
 
 async function mergeRow(node: ServedNode, row: RawRow | undefined): Promise<void> {
   if (row === undefined) throw rejection("malformed");
-  const key = toFullKey(row.bucket || BUCKET_DEFAULT, row.key);
+  const key = keyOfRow(row);
   const records = [{ key, record: new Uint8Array(row.record) }];
   const response = await sendCopyRequest(node, {
     kind: "merge-request",
@@ -157,7 +162,17 @@ function toUint64(high: number, low: number): bigint {
 }
 
 function toRawRow(key: Key, record: Uint8Array): RawRow {
-  return { bucket: bucketOf(key), key: binaryToBytes(userKeyOf(key)), record };
+  const kind = KIND_CODES[kindOf(key)];
+  return { bucket: bucketOf(key), key: binaryToBytes(userKeyOf(key)), record, kind };
+}
+
+function keyOfRow(row: RawRow): Key {
+  const bucket = row.bucket || BUCKET_DEFAULT;
+  const kind = KEY_KINDS.find((each) => KIND_CODES[each] === row.kind);
+  if (kind === "plain") return toFullKey(bucket, row.key);
+  const key = kind === undefined ? "" : keyspace(bucket, kind) + bytesToBinary(row.key);
+  if (isValidKey(key) && bucketOf(key) === bucket) return key;
+  throw rejection("malformed");
 }
 
 async function sendCopyRequest(node: ServedNode, request: BulkRequest): Promise<BulkResponse> {

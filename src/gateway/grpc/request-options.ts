@@ -2,6 +2,7 @@
  * Converts gRPC `RequestOptions` to client library options. The library validates them and rejects,
  * by name, any option that the call does not support.
  */
+import { setMaxListeners } from "node:events";
 import type { HandlerContext } from "@connectrpc/connect";
 import type { Bucket } from "../../client/api/bucket.ts";
 import { BUCKET_DEFAULT } from "../../client/api/buckets.ts";
@@ -48,6 +49,12 @@ const MODES: Readonly<Record<Mode, WireMode | undefined>> = {
   [Mode.LWW]: "lww",
   [Mode.CAS]: "cas",
 };
+
+/** Disables the listener leak warning, because many concurrent requests share the call's signal. */
+export function allowManyListeners(scope: GrpcCallContext): GrpcCallContext {
+  setMaxListeners(0, scope.signal);
+  return scope;
+}
 
 /** Returns the requested bucket, restricted to the caller's permissions. */
 export function bucketFor(

@@ -12,6 +12,7 @@ import { toFullKey } from "../../client/request/user-key.ts";
 import { encodeQuery, NO_EXPIRY_CHECK } from "../../core/model/crdt/query.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import { decodeVersion } from "../../core/protocol/cas-options.ts";
+import { parseGrant } from "../../net/auth/grant.ts";
 import { assertReadable, assertWithinRate } from "../auth/authorized-backend.ts";
 import { WrongNodeKindError } from "../backend/gateway-backend.ts";
 import {
@@ -86,18 +87,20 @@ export const INSPECT_ROUTES: readonly Route[] = [
 async function listBuckets(ctx: RouteContext): Promise<BucketsDocument> {
   const { access, pages } = ctx;
   if (access !== undefined) assertWithinRate(access);
-  const canRead = ctx.grants().grants.some((grant) => grant.startsWith("read "));
-  if (!canRead) return { buckets: [], isComplete: true };
-  const isVisible = (key: Key): boolean => access?.checkPermission("read", key) === undefined;
-  const plain = await pages.buckets(false, isVisible);
-  const cas = await pages.buckets(true, isVisible);
+  const prefixes = ctx.grants().grants.flatMap((text) => {
+    const grant = parseGrant(text);
+    return "permission" in grant && grant.permission === "read" ? [grant.prefix] : [];
+  });
+  const plain = await pages.buckets(false, prefixes);
+  const cas = await pages.buckets(true, prefixes);
   const buckets = [
     ...plain.names.map((name) => ({ name, isCas: false })),
     ...cas.names.map((name) => ({ name, isCas: true })),
   ];
   for (const [name, { mode }] of ctx.node.layout().catalogue.entries) {
     const isListed = buckets.some((each) => each.name === name);
-    if (!isListed && isVisible(`${name}/` as Key)) buckets.push({ name, isCas: mode === "cas" });
+    const isVisible = prefixes.some((prefix) => `${name}/`.startsWith(prefix));
+    if (!isListed && isVisible) buckets.push({ name, isCas: mode === "cas" });
   }
   return { buckets, isComplete: plain.isComplete && cas.isComplete };
 }

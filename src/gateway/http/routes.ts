@@ -1,6 +1,7 @@
 /** The table of all HTTP routes, used by the router, the OpenAPI document and the tests. */
 import { jsonResponse, JSON_TYPE } from "./response.ts";
 import { BATCH_ROUTES } from "./batch-route.ts";
+import { BUCKET_CONTENTS_ROUTES } from "./bucket-contents-routes.ts";
 import { BUCKET_SETTINGS_ROUTES } from "./bucket-settings-routes.ts";
 import { COLLECTION_ROUTES } from "./collection-routes.ts";
 import { CONSOLE_ROUTES } from "./console-routes.ts";
@@ -20,6 +21,7 @@ export const ROUTES: readonly Route[] = [
   RANGE_ROUTE,
   ...COLLECTION_ROUTES,
   ...INSPECT_ROUTES,
+  ...BUCKET_CONTENTS_ROUTES,
   ...BUCKET_SETTINGS_ROUTES,
   WATCH_ROUTE,
   ...BATCH_ROUTES,

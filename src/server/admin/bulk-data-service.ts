@@ -21,10 +21,14 @@
 import { assert } from "../../core/base/assert.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { IdTable } from "../../core/base/id-table.ts";
-import { type ListRegistersResponse, casEnvelope } from "../../core/consensus/cas/messages.ts";
+import {
+  type ListRegistersResponse,
+  type LocalListRegistersRequest,
+  casEnvelope,
+} from "../../core/consensus/cas/messages.ts";
 import { decodeRecord } from "../../core/model/causality/record-codec.ts";
-import { recordMetadataAt } from "../../core/model/causality/record-metadata.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import { hasValue, recordMetadataAt } from "../../core/model/causality/record-metadata.ts";
+import { type Key, keyspace, keyspaceOf, kindOf } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
 import { type RejectReason, write } from "../../core/protocol/messages.ts";
@@ -32,7 +36,8 @@ import { SLICE_ROWS } from "../../core/base/background-scheduler.ts";
 import { decodeHintRow } from "../../core/replication/handoff/hint-row.ts";
 import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
 import { recordBytesOf } from "../../core/replication/replica/row.ts";
-import { DAMAGED, type ScanPosition } from "../../core/storage/engine.ts";
+import { DAMAGED, type EngineReader, type ScanPosition } from "../../core/storage/engine.ts";
+import { isListed, KeyspaceScanner, listedKeyspaces } from "../../core/storage/key-selection.ts";
 import {
   type BulkKeysRequest,
   type BulkRecordRequest,
@@ -193,11 +198,13 @@ export class BulkDataService {
     if (!isHinted && this.#host.isRefilling(partition)) {
       return this.#reject(request, requester, "refilling");
     }
-    const plan = scanPlanFor(request);
+    const { rows } = this.#host;
+    if (rows === undefined) return this.#reject(request, requester, "busy");
+    const plan = scanPlanFor(request, rows);
     const isFirst = position.length === 0;
     const from = isFirst ? undefined : this.#cursors.open(plan.enginePartition, position);
     if (!isFirst && from === undefined) return this.#reject(request, requester, "unknown-position");
-    const page = this.#readPage(request.id, plan, from);
+    const page = this.#readPage(request.id, rows, plan, from);
     requester.respond(typeof page === "string" ? this.#rejection(request, page) : page);
   }
 
@@ -227,14 +234,21 @@ export class BulkDataService {
    * does not know the list.
    */
   #listRegisterKeys(request: RegisterKeysRequest, requester: BulkRequester): void {
-    const { id, partition, list, page } = request;
+    const { id, partition, list, page, prefix } = request;
     const layout = this.#host.layout();
     const isHolder = partition < layout.partitionCount && layout.isHolder(this.#host.id, partition);
     if (!isHolder) return this.#reject(request, requester, "not-owner");
     const epoch = layout.epochOf(partition);
     if (epoch > request.epoch) return this.#reject(request, requester, "stale-epoch");
     this.#registersResponse = undefined;
-    const query = { kind: "list-registers-request", id: list, partition, epoch, page } as const;
+    const query: LocalListRegistersRequest = {
+      kind: "list-registers-request",
+      id: list,
+      partition,
+      epoch,
+      page,
+      ...(prefix.includes("/") && { keyspaces: listedKeyspaces(prefix) }),
+    };
     this.#host.receive(BULK_SENDER_ID, casEnvelope(query));
     if (this.#registersResponse === undefined) {
       return this.#reject(request, requester, "unknown-position");
@@ -248,7 +262,7 @@ export class BulkDataService {
       isLast,
       isUsed,
       isIntact,
-      keys: keys.filter((key) => key.startsWith(request.prefix)),
+      keys: keys.filter((key) => isListed(key, prefix)),
     });
   }
 
@@ -259,20 +273,21 @@ export class BulkDataService {
    */
   #readPage(
     id: number,
-    { enginePartition, bytesMax, msMax, matches, extractRecord }: ScanPlan,
+    engine: EngineReader,
+    { enginePartition, keyspaces, isFirstOnly, bytesMax, msMax, matches, extractRecord }: ScanPlan,
     from: ScanPosition | undefined,
   ): BulkRowsResponse | BulkRejectionReason {
     const endsAt = performance.now() + msMax;
     const records: KeyRecord[] = [];
     const damaged: Key[] = [];
+    const scanner = keyspaces && new KeyspaceScanner(engine, keyspaces);
     let position = from;
     let rows = 0;
     let bytes = 0;
     let limit = 1;
     let limitMax = SCAN_ROWS_MAX;
     do {
-      const slice = this.#host.scan(enginePartition, position, limit);
-      if (slice === undefined) return "busy";
+      const slice = (scanner ?? engine).scan(enginePartition, position, limit);
       if (slice.hasGap) return "damaged";
       let sliceBytes = 0;
       for (const { key, row } of slice.entries) sliceBytes += key.length + row.length;
@@ -280,18 +295,24 @@ export class BulkDataService {
         limit = limitMax = 1;
         continue;
       }
+      position = slice.next;
+      let isSkipping = false;
       for (const { key, row } of slice.entries) {
         const record = matches(key) ? extractRecord(row) : undefined;
-        if (record !== undefined) records.push({ key, record });
+        if (record === undefined) continue;
+        records.push({ key, record });
+        isSkipping = isFirstOnly && hasValue(record);
+        if (!isSkipping) continue;
+        position = scanner!.after(keyspaceOf(key));
+        break;
       }
       for (const key of slice.damaged ?? []) if (matches(key)) damaged.push(key);
       rows += slice.entries.length + (slice.damaged?.length ?? 0);
       bytes += sliceBytes;
-      position = slice.next;
       // Estimate how many more rows fit, from the average size so far.
       const estimatedRows =
         bytes === 0 ? limitMax : Math.floor(((bytesMax - bytes) * rows) / bytes);
-      limit = Math.max(1, Math.min(limitMax, estimatedRows));
+      limit = isSkipping ? 1 : Math.max(1, Math.min(limitMax, estimatedRows));
     } while (
       position !== undefined &&
       bytes < bytesMax &&
@@ -367,6 +388,9 @@ function toMergeResult(reason: RejectReason): BulkMergeResult {
 interface ScanPlan {
   /** The engine partition that holds the rows. */
   readonly enginePartition: number;
+  /** The keyspaces to read, or undefined for the whole partition. */
+  readonly keyspaces: readonly string[] | undefined;
+  readonly isFirstOnly: boolean;
   /** Limit on the bytes read for one response. */
   readonly bytesMax: number;
   /** A page ends early after this much time. */
@@ -382,23 +406,33 @@ const ROWS_MS_MAX = 4;
 /** Lower than `ROWS_MS_MAX`, because scans run at any time and backups typically run off-peak. */
 const KEYS_MS_MAX = 1;
 
-function scanPlanFor(request: BulkRowsRequest | BulkKeysRequest): ScanPlan {
+function scanPlanFor(request: BulkRowsRequest | BulkKeysRequest, rows: EngineReader): ScanPlan {
   const { partition } = request;
   if (request.kind === "rows-request") {
+    const { bucket } = request;
+    const kinds = ["plain", "tuple", "chunk"] as const;
     return {
       enginePartition: partition,
+      keyspaces: bucket === undefined ? undefined : kinds.map((kind) => keyspace(bucket, kind)),
+      isFirstOnly: false,
       bytesMax: Math.min(request.bytesMax, PAGE_BYTES_MAX),
       msMax: ROWS_MS_MAX,
       matches: () => true,
       extractRecord: recordBytesOf,
     };
   }
-  const { isHinted, prefix } = request;
+  const { isHinted, isFirstOnly, prefix } = request;
+  const enginePartition = isHinted ? HINT_PARTITIONS + partition : partition;
+  const isMatch = (name: string): boolean => name.startsWith(prefix) && kindOf(name) !== "chunk";
   return {
-    enginePartition: isHinted ? HINT_PARTITIONS + partition : partition,
+    enginePartition,
+    keyspaces: prefix.includes("/")
+      ? listedKeyspaces(prefix)
+      : [...rows.keyspaces(enginePartition).keys()].filter(isMatch),
+    isFirstOnly,
     bytesMax: PAGE_BYTES_MAX,
     msMax: KEYS_MS_MAX,
-    matches: (key) => key.startsWith(prefix),
+    matches: (key) => isListed(key, prefix),
     extractRecord: isHinted ? hintMetadata : rowMetadata,
   };
 }

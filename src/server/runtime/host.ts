@@ -54,8 +54,7 @@ import type {
   EngineStats,
   RowRead,
   RowWrite,
-  ScanPosition,
-  ScanSlice,
+  EngineReader,
 } from "../../core/storage/engine.ts";
 import { FORMAT_INITIAL } from "../../core/wire/format-version.ts";
 import { DeadlineTimer } from "../../net/tcp/deadline-timer.ts";
@@ -277,9 +276,9 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     return statsWithoutSystemRows(this.#engine);
   }
 
-  /** Reads stored rows for a scan or a backup. Returns undefined once the node has stopped. */
-  scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice | undefined {
-    return this.#stopped === undefined ? this.#engine.scan(partition, from, limit) : undefined;
+  /** The stored rows, for a scan or a backup. Undefined once the node has stopped. */
+  get rows(): EngineReader | undefined {
+    return this.#stopped === undefined ? this.#engine : undefined;
   }
 
   /** Reads the local row of a key. Returns undefined once the node has stopped. */

@@ -10,7 +10,7 @@
 import * as v from "valibot";
 import { crc32c } from "../../../core/base/crc32c.ts";
 import { fromBinary, toBinary, utf8Decode, utf8Encode } from "../../../core/base/utf8.ts";
-import { bucketOf, type Key, userKeyOf } from "../../../core/model/ring/key.ts";
+import { bucketOf, isOrdered, type Key, userKeyOf } from "../../../core/model/ring/key.ts";
 import { checkPartitionCount } from "../../../core/model/ring/slot.ts";
 import {
   type CatalogueEntry,
@@ -18,6 +18,7 @@ import {
   checkCatalogue,
 } from "../../../core/model/ring/catalogue.ts";
 import { BUCKET_SETTINGS_CHANGE } from "../../../net/admin-methods.ts";
+import { formatUserKey } from "../../../core/model/ring/tuple.ts";
 
 /** Used for a backup without registers, so that programs that know only version 1 can read it. */
 export const VERSION_RECORDS_ONLY = 1;
@@ -98,6 +99,8 @@ export interface Manifest {
   readonly cluster: BackedUpCluster;
   /** The settings of the declared buckets. It is absent if there are none. */
   readonly buckets?: readonly CatalogueEntry[];
+  /** Present if the backup holds only this bucket. */
+  readonly bucket?: string;
   readonly owners: "all" | "one";
   readonly complete: boolean;
   readonly files: readonly DataFile[];
@@ -154,6 +157,7 @@ const MANIFEST: v.GenericSchema<unknown, Manifest> = v.object({
     nodes: v.array(NODE),
   }),
   buckets: v.exactOptional(v.array(v.tuple([PRINTABLE, SETTINGS]))),
+  bucket: v.exactOptional(PRINTABLE),
   owners: v.picklist(["all", "one"]),
   complete: v.boolean(),
   files: v.array(v.object({ name: PRINTABLE, bytes: COUNT, blocks: COUNT })),
@@ -220,6 +224,7 @@ export function missingRegisters({ partitions }: Manifest): readonly number[] {
 /** Splits a key for display. The user key is text if it is valid UTF-8, and base64 otherwise. */
 export function printableKey(key: Key): Pick<DamagedRow, "bucket" | "key" | "encoding"> {
   const bucket = bucketOf(key);
+  if (isOrdered(key)) return { bucket, key: formatUserKey(key), encoding: "utf8" };
   const binary = userKeyOf(key);
   const text = fromBinary(binary);
   if (toBinary(text) === binary) return { bucket, key: text, encoding: "utf8" };

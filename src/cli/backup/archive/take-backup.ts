@@ -38,6 +38,8 @@ export interface BackupOptions {
   readonly owners: "all" | "one";
   /** If true, an unreadable partition does not fail the backup. */
   readonly isPartial: boolean;
+  /** Limits the backup to the keys and settings of one bucket. */
+  readonly bucket?: string | undefined;
   readonly program: string;
   /** The storage problems that each node found at startup, recorded in the manifest. */
   readonly findings: ReadonlyMap<NodeId, string>;
@@ -80,6 +82,7 @@ class BackupRun {
     this.#options = options;
     this.#registers = new RegisterBackup(calls, writer, {
       isPartial: options.isPartial,
+      prefix: options.bucket === undefined ? "" : `${options.bucket}/`,
       onUnreadable: (partition, key) => {
         const [node = ""] = calls.backend.layout().owners(partition);
         this.#listDamaged({ node, partition, ...printableKey(key), isSaved: false });
@@ -173,9 +176,10 @@ class BackupRun {
     damaged: Map<NodeId, Set<Key>>,
   ): Promise<string | undefined> {
     const { partition } = copy;
+    const { bucket } = this.#options;
     const failure = await readReplica(this.#calls, replica, {
       nextRequest: (epoch, position) => {
-        return { kind: "rows-request", epoch, partition, bytesMax: PAGE_BYTES, position };
+        return { kind: "rows-request", epoch, partition, bytesMax: PAGE_BYTES, position, bucket };
       },
       onSlice: async ({ records, damaged: unreadable }) => {
         const bad = records.filter((record) => !copy.add(record)).map(({ key }) => key);
@@ -212,6 +216,8 @@ class BackupRun {
       return { id, address, reached, findings: this.#options.findings.get(id) ?? "" };
     });
     const { clusterId, epoch, strategy, replicas, partitionCount } = layout;
+    const { bucket } = this.#options;
+    const buckets = layout.catalogue.entries.filter(([name]) => name === (bucket ?? name));
     const hasRegisters = this.#partitions.some(({ registers }) => registers !== undefined);
     return {
       version: hasRegisters ? VERSION_WITH_REGISTERS : VERSION_RECORDS_ONLY,
@@ -220,7 +226,8 @@ class BackupRun {
       startedAt: this.#startedAt.toISOString(),
       finishedAt: new Date().toISOString(),
       cluster: { id: clusterId, epoch, strategy, replicas, partitions: partitionCount, nodes },
-      ...(!layout.catalogue.isEmpty && { buckets: layout.catalogue.entries }),
+      ...(buckets.length > 0 && { buckets }),
+      ...(bucket !== undefined && { bucket }),
       owners: this.#options.owners,
       complete: this.#partitions.every(({ read, registers }) => {
         return read.length > 0 && registers?.complete !== false;
@@ -247,6 +254,7 @@ function addTo(damaged: Map<NodeId, Set<Key>>, node: NodeId, key: Key): void {
 interface RegisterBackupOptions {
   /** If true, registers without a reachable majority do not fail the backup. */
   readonly isPartial: boolean;
+  readonly prefix: string;
   /** Called for a register that no client can read, because the key also has a non-cas value. */
   readonly onUnreadable: (partition: number, key: Key) => void;
 }
@@ -277,7 +285,7 @@ class RegisterBackup {
    * unreadable, unless a partial backup is allowed.
    */
   async copy(partition: number): Promise<BackedUpRegisters | undefined> {
-    const { keys, problem } = await this.#keys.list(partition);
+    const { keys, problem } = await this.#keys.list(partition, this.#options.prefix);
     if (problem !== undefined) {
       this.#failUnlessPartial(
         `too few replicas of partition ${partition} can list its cas keys: ${problem}`,

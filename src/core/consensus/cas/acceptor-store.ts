@@ -125,8 +125,13 @@ export class AcceptorStore {
     return this.#rows.get(ACCEPTOR_PARTITION_BASE + partition, PROBE_KEY) !== DAMAGED;
   }
 
-  scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice {
-    return this.#rows.scan(ACCEPTOR_PARTITION_BASE + partition, from, limit);
+  scan(
+    partition: number,
+    from: ScanPosition | undefined,
+    limit: number,
+    keyspace?: string,
+  ): ScanSlice {
+    return this.#rows.scan(ACCEPTOR_PARTITION_BASE + partition, from, limit, keyspace);
   }
 
   /** Erases up to `limit` rows of a partition. Returns true once all rows are durably gone. */

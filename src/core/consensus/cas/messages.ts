@@ -49,6 +49,11 @@ export interface ListRegistersRequest {
   readonly page: number;
 }
 
+/** The request of a node's own host, which may limit the listing to the keyspaces of a bucket. */
+export interface LocalListRegistersRequest extends ListRegistersRequest {
+  readonly keyspaces?: readonly string[];
+}
+
 export interface ListRegistersResponse {
   readonly kind: "list-registers-response";
   readonly id: number;

@@ -12,7 +12,7 @@ import { NO_BALLOT } from "../../protocol/ballot.ts";
 import { PageServer } from "../../protocol/page-server.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import type { PartitionCursor } from "../../storage/partition-cursor.ts";
-import type { ListRegistersRequest, ListRegistersResponse } from "./messages.ts";
+import type { ListRegistersResponse, LocalListRegistersRequest } from "./messages.ts";
 import type { AcceptorStore } from "./acceptor-store.ts";
 
 export interface VoterRegistryView {
@@ -71,7 +71,7 @@ export class RegisterLister {
   nextPage(
     now: Instant,
     from: NodeId,
-    request: ListRegistersRequest,
+    request: LocalListRegistersRequest,
   ): ListRegistersResponse | undefined {
     const { id, partition, epoch, page } = request;
     const layout = this.#layout();

@@ -9,7 +9,7 @@
  */
 import { ByteReader } from "../../base/bytes.ts";
 import { decodeRecord, encodeRecord, mayBeDead } from "./record-codec.ts";
-import { CausalRecord } from "./record.ts";
+import { CausalRecord, KEY_TTL } from "./record.ts";
 import { isDead } from "./register.ts";
 
 /**
@@ -36,4 +36,15 @@ export function recordMetadataAt(record: Uint8Array, wallMs: number): Uint8Array
   if (decoded === undefined) return record;
   const hasExpired = !decoded.isTombstone && isDead(decoded, wallMs);
   return hasExpired ? encodeRecord(new CausalRecord(decoded.context, [])) : recordMetadata(record);
+}
+
+/**
+ * Returns whether a record or its metadata has a value. An unreadable record is assumed to have
+ * one, and a TTL alone is not a value.
+ */
+export function hasValue(metadata: Uint8Array): boolean {
+  // Most records are live, and this check avoids decoding them.
+  if (!mayBeDead(metadata)) return true;
+  const record = decodeRecord(metadata);
+  return record === undefined || record.dots.some(({ kind }) => kind !== KEY_TTL);
 }

@@ -128,7 +128,7 @@ async function flushAll(session: RedisSession, args: CommandArgs): Promise<RespR
   for (const bucket of BUCKETS) {
     if (bucket !== session.bucket) session.assertAllowed("read", `${bucket}/`);
   }
-  // A listing visits every row regardless of its prefix, so all databases share one.
+  // A listing queries every partition, so all databases share one.
   const part = await listing(session, session.bucket);
   await deleteAll(session, { ...part, bucket: BUCKETS_PREFIX, isBucketPrefix: true });
   return OK;

@@ -15,7 +15,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file gramme/v1/catalogue.proto.
  */
 export const file_gramme_v1_catalogue: GenFile = /*@__PURE__*/
-  fileDesc("ChlncmFtbWUvdjEvY2F0YWxvZ3VlLnByb3RvEglncmFtbWUudjEi1AEKDkJ1Y2tldFNldHRpbmdzEh0KBG1vZGUYASABKA4yDy5ncmFtbWUudjEuTW9kZRIiCgFyGAIgASgLMhcuZ3JhbW1lLnYxLlJlcGxpY2FDb3VudBIiCgF3GAMgASgLMhcuZ3JhbW1lLnYxLlJlcGxpY2FDb3VudBIOCgZ0dGxfbXMYBCABKAQSEQoJbWF4X2J5dGVzGAUgASgEEhAKCG1heF9rZXlzGAYgASgEEiYKBnBvbGljeRgHIAEoDjIWLmdyYW1tZS52MS5MaW1pdFBvbGljeSIcChpMaXN0RGVjbGFyZWRCdWNrZXRzUmVxdWVzdCKuAQobTGlzdERlY2xhcmVkQnVja2V0c1Jlc3BvbnNlEkQKB2J1Y2tldHMYASADKAsyMy5ncmFtbWUudjEuTGlzdERlY2xhcmVkQnVja2V0c1Jlc3BvbnNlLkJ1Y2tldHNFbnRyeRpJCgxCdWNrZXRzRW50cnkSCwoDa2V5GAEgASgJEigKBXZhbHVlGAIgASgLMhkuZ3JhbW1lLnYxLkJ1Y2tldFNldHRpbmdzOgI4ASIqChhHZXRCdWNrZXRTZXR0aW5nc1JlcXVlc3QSDgoGYnVja2V0GAEgASgJIkgKGUdldEJ1Y2tldFNldHRpbmdzUmVzcG9uc2USKwoIc2V0dGluZ3MYASABKAsyGS5ncmFtbWUudjEuQnVja2V0U2V0dGluZ3MiZgoYU2V0QnVja2V0U2V0dGluZ3NSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIrCghzZXR0aW5ncxgCIAEoCzIZLmdyYW1tZS52MS5CdWNrZXRTZXR0aW5ncxINCgVmb3JjZRgDIAEoCCJIChlTZXRCdWNrZXRTZXR0aW5nc1Jlc3BvbnNlEisKCHNldHRpbmdzGAEgASgLMhkuZ3JhbW1lLnYxLkJ1Y2tldFNldHRpbmdzKloKC0xpbWl0UG9saWN5EhwKGExJTUlUX1BPTElDWV9VTlNQRUNJRklFRBAAEhcKE0xJTUlUX1BPTElDWV9SRUpFQ1QQARIUChBMSU1JVF9QT0xJQ1lfTFJVEAIywAIKCUNhdGFsb2d1ZRJpChNMaXN0RGVjbGFyZWRCdWNrZXRzEiUuZ3JhbW1lLnYxLkxpc3REZWNsYXJlZEJ1Y2tldHNSZXF1ZXN0GiYuZ3JhbW1lLnYxLkxpc3REZWNsYXJlZEJ1Y2tldHNSZXNwb25zZSIDkAIBEmMKEUdldEJ1Y2tldFNldHRpbmdzEiMuZ3JhbW1lLnYxLkdldEJ1Y2tldFNldHRpbmdzUmVxdWVzdBokLmdyYW1tZS52MS5HZXRCdWNrZXRTZXR0aW5nc1Jlc3BvbnNlIgOQAgESYwoRU2V0QnVja2V0U2V0dGluZ3MSIy5ncmFtbWUudjEuU2V0QnVja2V0U2V0dGluZ3NSZXF1ZXN0GiQuZ3JhbW1lLnYxLlNldEJ1Y2tldFNldHRpbmdzUmVzcG9uc2UiA5ACAmIGcHJvdG8z", [file_gramme_v1_call]);
+  fileDesc("ChlncmFtbWUvdjEvY2F0YWxvZ3VlLnByb3RvEglncmFtbWUudjEi1AEKDkJ1Y2tldFNldHRpbmdzEh0KBG1vZGUYASABKA4yDy5ncmFtbWUudjEuTW9kZRIiCgFyGAIgASgLMhcuZ3JhbW1lLnYxLlJlcGxpY2FDb3VudBIiCgF3GAMgASgLMhcuZ3JhbW1lLnYxLlJlcGxpY2FDb3VudBIOCgZ0dGxfbXMYBCABKAQSEQoJbWF4X2J5dGVzGAUgASgEEhAKCG1heF9rZXlzGAYgASgEEiYKBnBvbGljeRgHIAEoDjIWLmdyYW1tZS52MS5MaW1pdFBvbGljeSIcChpMaXN0RGVjbGFyZWRCdWNrZXRzUmVxdWVzdCKuAQobTGlzdERlY2xhcmVkQnVja2V0c1Jlc3BvbnNlEkQKB2J1Y2tldHMYASADKAsyMy5ncmFtbWUudjEuTGlzdERlY2xhcmVkQnVja2V0c1Jlc3BvbnNlLkJ1Y2tldHNFbnRyeRpJCgxCdWNrZXRzRW50cnkSCwoDa2V5GAEgASgJEigKBXZhbHVlGAIgASgLMhkuZ3JhbW1lLnYxLkJ1Y2tldFNldHRpbmdzOgI4ASIqChhHZXRCdWNrZXRTZXR0aW5nc1JlcXVlc3QSDgoGYnVja2V0GAEgASgJIkgKGUdldEJ1Y2tldFNldHRpbmdzUmVzcG9uc2USKwoIc2V0dGluZ3MYASABKAsyGS5ncmFtbWUudjEuQnVja2V0U2V0dGluZ3MiZgoYU2V0QnVja2V0U2V0dGluZ3NSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIrCghzZXR0aW5ncxgCIAEoCzIZLmdyYW1tZS52MS5CdWNrZXRTZXR0aW5ncxINCgVmb3JjZRgDIAEoCCJIChlTZXRCdWNrZXRTZXR0aW5nc1Jlc3BvbnNlEisKCHNldHRpbmdzGAEgASgLMhkuZ3JhbW1lLnYxLkJ1Y2tldFNldHRpbmdzInUKEENvdW50S2V5c1JlcXVlc3QSDgoGYnVja2V0GAEgASgJEg4KBnByZWZpeBgCIAEoDBIdCgRtb2RlGAMgASgOMg8uZ3JhbW1lLnYxLk1vZGUSIgoBchgEIAEoCzIXLmdyYW1tZS52MS5SZXBsaWNhQ291bnQiIgoRQ291bnRLZXlzUmVzcG9uc2USDQoFY291bnQYASABKAQiIwoRRHJvcEJ1Y2tldFJlcXVlc3QSDgoGYnVja2V0GAEgASgJIiUKEkRyb3BCdWNrZXRSZXNwb25zZRIPCgdkZWxldGVkGAEgASgEKloKC0xpbWl0UG9saWN5EhwKGExJTUlUX1BPTElDWV9VTlNQRUNJRklFRBAAEhcKE0xJTUlUX1BPTElDWV9SRUpFQ1QQARIUChBMSU1JVF9QT0xJQ1lfTFJVEAIy3QMKCUNhdGFsb2d1ZRJpChNMaXN0RGVjbGFyZWRCdWNrZXRzEiUuZ3JhbW1lLnYxLkxpc3REZWNsYXJlZEJ1Y2tldHNSZXF1ZXN0GiYuZ3JhbW1lLnYxLkxpc3REZWNsYXJlZEJ1Y2tldHNSZXNwb25zZSIDkAIBEmMKEUdldEJ1Y2tldFNldHRpbmdzEiMuZ3JhbW1lLnYxLkdldEJ1Y2tldFNldHRpbmdzUmVxdWVzdBokLmdyYW1tZS52MS5HZXRCdWNrZXRTZXR0aW5nc1Jlc3BvbnNlIgOQAgESYwoRU2V0QnVja2V0U2V0dGluZ3MSIy5ncmFtbWUudjEuU2V0QnVja2V0U2V0dGluZ3NSZXF1ZXN0GiQuZ3JhbW1lLnYxLlNldEJ1Y2tldFNldHRpbmdzUmVzcG9uc2UiA5ACAhJLCglDb3VudEtleXMSGy5ncmFtbWUudjEuQ291bnRLZXlzUmVxdWVzdBocLmdyYW1tZS52MS5Db3VudEtleXNSZXNwb25zZSIDkAIBEk4KCkRyb3BCdWNrZXQSHC5ncmFtbWUudjEuRHJvcEJ1Y2tldFJlcXVlc3QaHS5ncmFtbWUudjEuRHJvcEJ1Y2tldFJlc3BvbnNlIgOQAgJiBnByb3RvMw", [file_gramme_v1_call]);
 
 /**
  * A field that is unset or 0 is not declared.
@@ -191,6 +191,99 @@ export const SetBucketSettingsResponseSchema: GenMessage<SetBucketSettingsRespon
   messageDesc(file_gramme_v1_catalogue, 6);
 
 /**
+ * @generated from message gramme.v1.CountKeysRequest
+ */
+export type CountKeysRequest = Message<"gramme.v1.CountKeysRequest"> & {
+  /**
+   * Empty for the default bucket.
+   *
+   * @generated from field: string bucket = 1;
+   */
+  bucket: string;
+
+  /**
+   * Counts only keys with this prefix, and tuple keys whose first part has it.
+   *
+   * @generated from field: bytes prefix = 2;
+   */
+  prefix: Uint8Array;
+
+  /**
+   * @generated from field: gramme.v1.Mode mode = 3;
+   */
+  mode: Mode;
+
+  /**
+   * If set, only that many replicas must respond, and keys stored only on others may be missed.
+   *
+   * @generated from field: gramme.v1.ReplicaCount r = 4;
+   */
+  r?: ReplicaCount | undefined;
+};
+
+/**
+ * Describes the message gramme.v1.CountKeysRequest.
+ * Use `create(CountKeysRequestSchema)` to create a new message.
+ */
+export const CountKeysRequestSchema: GenMessage<CountKeysRequest> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_catalogue, 7);
+
+/**
+ * @generated from message gramme.v1.CountKeysResponse
+ */
+export type CountKeysResponse = Message<"gramme.v1.CountKeysResponse"> & {
+  /**
+   * @generated from field: uint64 count = 1;
+   */
+  count: bigint;
+};
+
+/**
+ * Describes the message gramme.v1.CountKeysResponse.
+ * Use `create(CountKeysResponseSchema)` to create a new message.
+ */
+export const CountKeysResponseSchema: GenMessage<CountKeysResponse> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_catalogue, 8);
+
+/**
+ * @generated from message gramme.v1.DropBucketRequest
+ */
+export type DropBucketRequest = Message<"gramme.v1.DropBucketRequest"> & {
+  /**
+   * It is required, even for the bucket "default".
+   *
+   * @generated from field: string bucket = 1;
+   */
+  bucket: string;
+};
+
+/**
+ * Describes the message gramme.v1.DropBucketRequest.
+ * Use `create(DropBucketRequestSchema)` to create a new message.
+ */
+export const DropBucketRequestSchema: GenMessage<DropBucketRequest> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_catalogue, 9);
+
+/**
+ * @generated from message gramme.v1.DropBucketResponse
+ */
+export type DropBucketResponse = Message<"gramme.v1.DropBucketResponse"> & {
+  /**
+   * The number of keys deleted.
+   *
+   * @generated from field: uint64 deleted = 1;
+   */
+  deleted: bigint;
+};
+
+/**
+ * Describes the message gramme.v1.DropBucketResponse.
+ * Use `create(DropBucketResponseSchema)` to create a new message.
+ */
+export const DropBucketResponseSchema: GenMessage<DropBucketResponse> = /*@__PURE__*/
+  messageDesc(file_gramme_v1_catalogue, 10);
+
+/**
  * What happens to a write when a bucket is at its size limit.
  *
  * @generated from enum gramme.v1.LimitPolicy
@@ -264,6 +357,27 @@ export const Catalogue: GenService<{
     methodKind: "unary";
     input: typeof SetBucketSettingsRequestSchema;
     output: typeof SetBucketSettingsResponseSchema;
+  },
+  /**
+   * Counts the keys that KV.Scan lists. It requires the read grant for the prefix.
+   *
+   * @generated from rpc gramme.v1.Catalogue.CountKeys
+   */
+  countKeys: {
+    methodKind: "unary";
+    input: typeof CountKeysRequestSchema;
+    output: typeof CountKeysResponseSchema;
+  },
+  /**
+   * Deletes the keys of all modes one by one, and removes the settings. It requires the read and
+   * write grants for the bucket, and the admin grant if the bucket has settings.
+   *
+   * @generated from rpc gramme.v1.Catalogue.DropBucket
+   */
+  dropBucket: {
+    methodKind: "unary";
+    input: typeof DropBucketRequestSchema;
+    output: typeof DropBucketResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_gramme_v1_catalogue, 0);

@@ -1,0 +1,60 @@
+/** `gramme bucket count` and `gramme bucket drop`. */
+import type { Command } from "commander";
+import type { RemoteClient } from "../../client/remote/remote-client.ts";
+import { formatCount } from "../../core/base/format-count.ts";
+import { DECLARED_MODES, type DeclaredMode } from "../../core/model/ring/catalogue.ts";
+import { withCluster } from "../shared/cluster.ts";
+import { CommandError, EXIT } from "../shared/exit-codes.ts";
+import { addExamples, type ClusterFlags, clusterFlags } from "../shared/flags.ts";
+import { print, printJson } from "../shared/output.ts";
+import { modeFlag } from "./request-flags.ts";
+import { bucketOf } from "./scan.ts";
+
+interface KeyFilter {
+  readonly mode?: DeclaredMode;
+  readonly prefix?: string;
+}
+
+export function defineCount(command: Command): void {
+  modeFlag(clusterFlags(command.argument("<bucket>")), DECLARED_MODES).option(
+    "-p, --prefix <text>",
+    "count only keys with this prefix",
+  );
+  addExamples(command, [["gramme bucket count carts -p user:", ""]]);
+  command.action(async (name: string, flags: ClusterFlags & KeyFilter) => {
+    const count = await withCluster(flags, (client) => countKeys(client, name, flags));
+    if (flags.json) printJson({ name, count });
+    else print(String(count));
+  });
+}
+
+export function defineDrop(command: Command): void {
+  clusterFlags(command.argument("<bucket>")).option("--yes", "confirm the drop");
+  addExamples(command, [
+    ["gramme bucket drop carts", "count the keys and change nothing"],
+    ["gramme bucket drop carts --yes", "delete them"],
+  ]);
+  command.action(async (name: string, flags: ClusterFlags & { readonly yes?: true }) => {
+    const deleted = await withCluster(flags, async (client) => {
+      if (flags.yes) return bucketOf(client, { bucket: name }).drop();
+      const keys = formatCount(await countKeys(client, name, {}), "key");
+      const problem = `this would delete ${keys} and any settings of ${name}; nothing was changed`;
+      throw new CommandError(EXIT.usage, problem, "add --yes to drop the bucket");
+    });
+    if (flags.json) printJson({ name, deleted });
+    else print(`dropped ${name} and deleted ${formatCount(deleted, "key")}`);
+  });
+}
+
+/** Like `gramme scan`, it includes `cas` keys if the mode is neither stated nor declared. */
+async function countKeys(
+  client: RemoteClient,
+  bucket: string,
+  { mode = client.layout().catalogue.get(bucket)?.mode, prefix }: KeyFilter,
+): Promise<number> {
+  let count = 0;
+  for (const each of mode === undefined ? (["overwrite", "cas"] as const) : [mode]) {
+    count += await bucketOf(client, { bucket, mode: each }).count({ prefix });
+  }
+  return count;
+}
