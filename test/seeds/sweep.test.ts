@@ -9,8 +9,11 @@ import assert from "node:assert/strict";
 import { randomInt } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
+import { withCache } from "#src/sim/runner/cache-run.ts";
+import { withCollections } from "#src/sim/runner/collection-run.ts";
 import { differencesBetween } from "#src/sim/runner/determinism.ts";
 import { drawElasticRun } from "#src/sim/runner/elastic-run.ts";
+import { withOrderedKeys } from "#src/sim/runner/ordered-run.ts";
 import { runSeed, type RunResult } from "#src/sim/runner/run.ts";
 import { drawRun, withModel, type RunOptions } from "#src/sim/runner/swarm.ts";
 import { SweepTotals, type SweepSummary } from "#src/sim/runner/sweep.ts";
@@ -21,9 +24,12 @@ interface KnownSeed {
   readonly description: string;
   /** Set if the seed failed on model storage and may now draw log storage. */
   readonly storage?: "model";
+  /** The flag of `gramme sim` with which the seed failed. */
+  readonly mode?: keyof typeof MODES;
   readonly options?: RunOptions;
 }
 
+const MODES = { ordered: withOrderedKeys, collections: withCollections, cache: withCache };
 const SEED_MAX = 2 ** 31 - 1;
 /** One in this many seeds runs twice to check that the traces match. */
 const TWICE_EVERY = 20;
@@ -65,7 +71,8 @@ for (const known of knownSeeds()) {
   });
 }
 
-function optionsOf({ seed, storage, options = drawRun(seed) }: KnownSeed): RunOptions {
+function optionsOf({ seed, storage, mode, options = drawRun(seed) }: KnownSeed): RunOptions {
+  if (mode !== undefined) return MODES[mode](options);
   return storage === "model" ? withModel(options) : options;
 }
 

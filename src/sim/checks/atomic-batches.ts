@@ -74,7 +74,7 @@ class AtomicBatchesChecker extends BaseChecker {
   /** The join of everything that was stored or sent for each key. */
   readonly #joined: Map<Key, CausalRecord> = new Map();
   readonly #sentByDot: Map<string, SentBatch> = new Map();
-  /** The write or hint of several rows that a node is handling. */
+  /** The write or hint of several rows that a node is handling, until it rejects or drops it. */
   #handling:
     | { readonly node: NodeId; readonly at: Instant; readonly rows: readonly Row[] }
     | undefined;
@@ -86,7 +86,13 @@ class AtomicBatchesChecker extends BaseChecker {
       onInvoke: (entry) => {
         if (entry.batch && entry.value !== undefined) this.#puts.set(entry.value, entry);
       },
-      onSend: (from, _to, message) => this.#onSend(from, rowsIn(message)),
+      onSend: (from, _to, message) => {
+        if (message.kind === "rejected") this.#handling = undefined;
+        this.#onSend(from, rowsIn(message));
+      },
+      onEvent: (_node, { kind }) => {
+        if (kind === "message-dropped") this.#handling = undefined;
+      },
       onReceive: (_from, node, message, at) => {
         const rows = rowsIn(message);
         this.#handling = rows.length > 1 ? { node, at, rows } : undefined;

@@ -112,7 +112,8 @@ export class BatchRead extends CoordinatorOperation {
   }
 
   get #mayRead(): boolean {
-    return this.#reads.size < (this.env.isBusy ? 1 : READS_MAX);
+    const { isBusy, openCount, config } = this.env;
+    return this.#reads.size < (isBusy || openCount >= config.inFlightMax ? 1 : READS_MAX);
   }
 
   #read(now: Instant, item: Item): void {

@@ -78,6 +78,7 @@ export interface CoordinatorDeps extends Omit<
   | "hedges"
   | "isBusy"
   | "hasTooManyOpen"
+  | "openCount"
   | "runLocally"
   | "close"
   | "onResponded"
@@ -242,7 +243,18 @@ export class Coordinator implements CoordinatorEnv {
     this.#limit.onAdmitted(++this.#inFlight);
     this.#inFlightBytes += admitted.bytes;
     this.#openBytes += admitted.bytes;
-    this.#operations.set(admitted.id, operation);
+    this.#open(now, operation);
+  }
+
+  /** The reads of batches can exceed the limit. Completed requests then make room for them. */
+  #open(now: Instant, operation: CoordinatorOperation): void {
+    if (this.#operations.size >= this.config.inFlightMax * 3) {
+      for (const id of this.#operations.ids()) {
+        const other = this.#operations.get(id);
+        if (other?.hasResponded === true) other.stopWaiting(now);
+      }
+    }
+    this.#operations.set(operation.admitted.id, operation);
     operation.start(now);
   }
 
@@ -393,12 +405,6 @@ export class Coordinator implements CoordinatorEnv {
     return requests * 2 > this.#limit.value || bytes * 2 > this.config.inFlightBytesMax;
   }
 
-  #startPart(now: Instant, create: (id: number) => CoordinatorOperation): void {
-    const operation = create(this.#operations.nextId());
-    this.#operations.set(operation.admitted.id, operation);
-    operation.start(now);
-  }
-
   #take(id: number): CoordinatorOperation | undefined {
     const operation = this.#operations.take(id);
     if (operation instanceof StalledWrite) {
@@ -472,7 +478,9 @@ export class Coordinator implements CoordinatorEnv {
       case "put":
         return this.#refillReadFor(admitted) ?? new PutOperation(this, admitted);
       case "batch":
-        return new BatchRead(this, admitted, (at, create) => this.#startPart(at, create));
+        return new BatchRead(this, admitted, (at, create) => {
+          this.#open(at, create(this.#operations.nextId()));
+        });
       case "delete":
         if (deletesCollection(now, this, admitted)) return new CollectionRead(this, admitted);
         return new DeleteOperation(this, admitted);

@@ -228,6 +228,7 @@ export interface CoordinatorEnv {
   readonly wall: WallTime;
   /** Whether too many operations are open. If so, operations close as soon as they respond. */
   readonly hasTooManyOpen: boolean;
+  readonly openCount: number;
   /**
    * Starts the request again under the current layout, with the operation's successor if it has
    * one.
