@@ -88,6 +88,8 @@ export function scanInSlices(
     assert.ok(slice.entries.length <= limit);
     keys.push(...slice.entries.map((entry) => entry.key));
     from = slice.next;
+    const isEncodable = typeof from !== "number" || (Number.isSafeInteger(from) && from >= 0);
+    assert.ok(isEncodable, `a numeric scan position must be a non-negative integer, got ${from}`);
   } while (from !== undefined);
   return keys;
 }

@@ -54,6 +54,50 @@ test("atomic batch: a replica with one damaged row stores none of the rows", () 
   cluster.finish();
 });
 
+test("atomic batch: the coordinator repairs its damaged rows first, at any R", () => {
+  for (const r of ["one", "quorum", "all"] as const) {
+    const cluster = new SmallCluster();
+    const [deleted, absent] = [keyAt(3), keyAt(4)];
+    cluster.do("a", batch([...BOTH, put(deleted, "old")]));
+    for (const key of [TWO, deleted, absent]) cluster.at("a").damage(key);
+    const items = [put(TWO, "new"), remove(deleted), put(absent, "z")];
+    assert.equal(kindOrCode(cluster.do("a", batch(items, { r }))), "parts", r);
+    for (const name of "abc") {
+      const values = items.map(({ key }) => cluster.at(name).values(key));
+      assert.deepEqual(values, [["new"], [], ["z"]]);
+    }
+    cluster.finish();
+  }
+});
+
+test("atomic batch: a damaged row is not repaired from a minority", () => {
+  const cluster = new SmallCluster();
+  cluster.at("a").damage(TWO);
+  cluster.disconnect("a", "c");
+  assert.equal(kindOrCode(cluster.do("a", batch(BOTH, { r: "one" }))), "DAMAGED");
+  assert.ok(cluster.at("a").isDamaged(TWO));
+});
+
+test("atomic batch: the existing values are limited, even if the coordinator lacks them", () => {
+  const deletes = [remove(ONE), remove(TWO)];
+  const large = "v".repeat(600);
+  for (const [items, stale] of [
+    [BOTH, "c"],
+    [deletes, "c"],
+    [deletes, "a"],
+  ] as const) {
+    const cluster = new SmallCluster({ config: { recordBytesMax: 1024 } });
+    for (const key of [ONE, TWO]) {
+      cluster.submit("b", { operation: "put", key, value: bytesOf(large) });
+      cluster.run(stale);
+    }
+    assert.equal(kindOrCode(cluster.do("a", batch(items))), "VALUE_TOO_LARGE");
+    assert.deepEqual(valuesAt(cluster, "b"), [[large], [large]]);
+    assert.equal(kindOrCode(cluster.do("a", batch(items.slice(0, 1)))), "parts");
+    cluster.finish();
+  }
+});
+
 test("atomic batch: a fallback stores the hints of all rows", () => {
   const { hintBytesMax, hintBytesPerTargetMax } = DEFAULT_CONFIG;
   const config = { pw: 1, hintBytesMax, hintBytesPerTargetMax };

@@ -14,10 +14,9 @@ import type { KeyListOptions } from "#src/server/disk/engines/key-list-engine.ts
 import { LevelEngine } from "#src/server/disk/engines/level-engine.ts";
 import { testCrashes } from "#src/conformance/engine-crash.ts";
 import { engineOnDisk, temporaryDirectory } from "#src/conformance/engine-on-disk.ts";
-import type { EngineUnderTest } from "#src/conformance/engine-harness.ts";
+import { type EngineUnderTest, scanInSlices } from "#src/conformance/engine-harness.ts";
 import { testDurableEngine } from "#src/conformance/engine.ts";
 import { tupleKeyOf } from "#src/core/model/ring/tuple.ts";
-import { scanInSlices } from "#src/conformance/engine-harness.ts";
 import { withChecksum } from "#src/server/disk/engines/row-checksum.ts";
 
 const openLevel = (directory: string): ReturnType<typeof LevelEngine.open> =>
@@ -172,6 +171,14 @@ test("level engine: reuses the list indexes of removed keys", async () => {
     slices++;
   } while (from !== undefined);
   assert.ok(slices <= 6, `${slices} list entries for 3 keys`);
+  await closed(instance);
+});
+
+test("level engine: a scan can stop between the plain keys and the tuple keys", async () => {
+  const instance = await harness(temporaryDirectory(), { sync: "never" });
+  const keys = [keyOf("b", "plain"), tupleKeyOf("b", ["ada", 1])];
+  for (const key of keys) instance.engine.write([{ partition: 1, key, row: new Uint8Array(3) }], 1);
+  assert.deepEqual(scanInSlices(instance.engine, 1, 1), keys);
   await closed(instance);
 });
 

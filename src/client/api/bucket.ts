@@ -599,13 +599,15 @@ export class Bucket<V> implements SingleKeyOps<V> {
   /**
    * Deletes the keys of all modes like `clear`, removes the bucket's settings, and returns the
    * number of keys deleted. A bucket with settings needs the `admin` grant. Stop its writers first,
-   * and repeat the call if it fails.
+   * and repeat the call if it fails. The deletes use majorities, whatever quorums are declared.
    */
   async drop(options: DropOptions = {}): Promise<number> {
     checkNames("drop", options, DROP_OPTIONS);
     const clear = (mode: BucketMode): Promise<number> => {
       const stated = mode === "merge" ? "siblings" : mode;
-      return new Bucket(this.#scope, this.name, this.#codec, { mode: stated }).clear(options);
+      const bucket = new Bucket(this.#scope, this.name, this.#codec, { mode: stated });
+      // With a declared R of 1, a delete would miss a value that its coordinator lacks.
+      return bucket.clear(mode === "cas" ? options : { ...options, r: "quorum", w: "quorum" });
     };
     const isDeclared = Object.keys(this.settings()).length > 0;
     // An empty change checks the grant before any key is deleted.

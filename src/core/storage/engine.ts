@@ -61,7 +61,7 @@ export interface EngineStats {
 
 /**
  * An opaque position at which a scan resumes. Only the engine that returned it can interpret it. It
- * stays valid while rows are written and removed.
+ * stays valid while rows are written and removed. A number must be a non-negative integer.
  */
 export type ScanPosition = number | string;
 

@@ -63,12 +63,7 @@ export class BackupRegisterClient {
   /** Returns the live part of an ordinary key's record, once a majority of replicas stores it. */
   async getRecord(key: Key): Promise<CausalRecord> {
     const request = { operation: "query", key, value: ALL_PARTS, session: true } as const;
-    // In a bucket that is declared as cas, the node rejects this request.
-    const declared = defaultMode(this.#scope.backend, bucketOf(key));
-    const done = await this.#send({
-      ...request,
-      mode: declared === "cas" ? "overwrite" : declared,
-    });
+    const done = await this.#send({ ...request, mode: this.#ordinaryMode(key) });
     const record = done.kind === "parts" ? decodeRecord(done.parts) : undefined;
     assert(record !== undefined, "the response to a query has no valid record");
     return record;
@@ -76,7 +71,7 @@ export class BackupRegisterClient {
 
   /** Deletes an ordinary key. */
   async delete(key: Key): Promise<void> {
-    await this.#send({ operation: "delete", key, session: true, mode: "siblings" });
+    await this.#send({ operation: "delete", key, session: true, mode: this.#ordinaryMode(key) });
   }
 
   /**
@@ -92,6 +87,12 @@ export class BackupRegisterClient {
       if (GrammeError.is(error, "CONFLICT")) return false;
       throw error;
     }
+  }
+
+  /** In a bucket that is declared as cas, the node rejects a request with the returned mode. */
+  #ordinaryMode(key: Key): ClientRequest["mode"] {
+    const declared = defaultMode(this.#scope.backend, bucketOf(key));
+    return declared === "cas" ? "overwrite" : declared;
   }
 
   async #send(fields: RequestFields): Promise<SuccessOutcome> {

@@ -2,6 +2,7 @@
  * Coordinates an atomic batch: puts and deletes of tuple keys that have the same first part.
  *
  *     BatchRead    validates the items, and reads the keys that a single put or delete would read
+ *         │        ├─ a local row is damaged ──▶ it is first repaired from the other replicas
  *         │        └─ a delete without a context misses its read quorum ──▶ nothing is written
  *     BatchWrite   builds one delta per key, and replicates them as one write
  *
@@ -12,6 +13,7 @@ import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import { type CausalContext, EMPTY_CONTEXT } from "../../model/causality/context.ts";
 import { compareTimes, type HybridTime } from "../../model/causality/hybrid-time.ts";
+import { recordBytes } from "../../model/causality/record-codec.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../../model/causality/record.ts";
 import { nextTime } from "../../model/causality/register.ts";
 import { openContext, sealContext } from "../../model/causality/sealed-context.ts";
@@ -27,6 +29,7 @@ import type { RowDelta } from "../../protocol/messages.ts";
 import { type CoreReceipt, type Failed, failed, type Outcome } from "../../protocol/outcomes.ts";
 import { TTL_MS_MAX } from "../../protocol/requests.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
+import { DAMAGED } from "../../storage/engine.ts";
 import { hasPlainValue, modeMismatch } from "./cas.ts";
 import { tombstoneOf } from "./delete.ts";
 import type { CoordinatorEnv, LocalRow } from "./env.ts";
@@ -40,8 +43,10 @@ const READS_MAX = 16;
 
 interface Item extends Omit<AtomicItem, "context"> {
   readonly context: CausalContext | undefined;
-  /** What the read quorum returned, for a delete without a context. */
+  /** What the read quorum returned, if the key was read. */
   observed: CausalRecord;
+  /** Whether the local row is damaged, and no repair has been attempted yet. */
+  needsRepair: boolean;
   /** The item's delta, once it is built. */
   delta: CausalRecord;
   existed: boolean;
@@ -60,6 +65,7 @@ export class BatchRead extends CoordinatorOperation {
   #items: readonly Item[] = [];
   #unread: Item[] = [];
   readonly #reads: Set<CoordinatorOperation> = new Set();
+  #observedBytes = 0;
   #isRead = false;
 
   constructor(env: CoordinatorEnv, admitted: AdmittedRequest, startPart: StartPart) {
@@ -72,9 +78,12 @@ export class BatchRead extends CoordinatorOperation {
     const items = openItems(env, admitted);
     if ("kind" in items) return this.#fail(now, items);
     this.#items = items;
+    const problem = this.#inspectRows();
+    if (problem !== undefined) return this.#fail(now, problem);
     const isRefilling = env.isRefilling(admitted.rowId.partition);
     this.#unread = items.filter((item) => {
-      if (item.operation === "delete") return item.context === undefined;
+      if (item.needsRepair) return true;
+      if (item.operation === "delete") return needsQuorumRead(item);
       return isRefilling && RefillRead.isNeeded(partOf(admitted, item));
     });
     if (this.#unread.length > 0) env.deadlines.set(this.deadline, admitted.deadlineAt);
@@ -100,6 +109,19 @@ export class BatchRead extends CoordinatorOperation {
     for (const read of this.#reads) read.retire(now);
   }
 
+  /** Finds the damaged local rows, and stops as soon as the others are too large. */
+  #inspectRows(): Failed | undefined {
+    let bytes = 0;
+    for (const item of this.#items) {
+      const row = this.env.localReplica.load(this.admitted.rowId.partition, item.key);
+      if (row === DAMAGED) item.needsRepair = true;
+      else bytes += recordBytes(row.record);
+      const excess = checkStoredBytes(this.env, bytes);
+      if (excess !== undefined) return excess;
+    }
+    return undefined;
+  }
+
   /** A read may finish at once, and then calls this method again. */
   #proceed(now: Instant): void {
     if (this.#unread.length === 0 && this.#reads.size === 0) {
@@ -117,18 +139,31 @@ export class BatchRead extends CoordinatorOperation {
   }
 
   #read(now: Instant, item: Item): void {
-    const Read = item.operation === "delete" ? DeleteItemRead : PutItemRead;
+    const Read = needsQuorumRead(item) && !item.needsRepair ? DeleteItemRead : RepairItemRead;
+    const quorum = item.needsRepair ? repairQuorum(this.admitted) : undefined;
     this.#startPart(now, (id) => {
-      const admitted = { ...partOf(this.admitted, item), id, startedAt: now };
+      const admitted = { ...partOf(this.admitted, item), ...quorum, id, startedAt: now };
       const read: CoordinatorOperation = new Read(this.env, admitted, (at, result) => {
         this.#reads.delete(read);
         if ("kind" in result) return this.#fail(at, result);
-        item.observed = result;
-        this.#proceed(at);
+        this.#onRead(at, item, result);
       });
       this.#reads.add(read);
       return read;
     });
+  }
+
+  #onRead(now: Instant, item: Item, record: CausalRecord): void {
+    // A repair does not replace the read of a delete, which must meet the request's own quorum.
+    if (item.needsRepair && needsQuorumRead(item)) this.#unread.push(item);
+    else {
+      item.observed = record;
+      this.#observedBytes += recordBytes(record);
+    }
+    item.needsRepair = false;
+    const excess = checkStoredBytes(this.env, this.#observedBytes);
+    if (excess === undefined) this.#proceed(now);
+    else this.#fail(now, excess);
   }
 
   #fail(now: Instant, failure: Failed): void {
@@ -164,8 +199,11 @@ class DeleteItemRead extends GetOperation {
   }
 }
 
-/** The read of a key that the batch overwrites while this node is refilling. It cannot fail. */
-class PutItemRead extends RefillRead {
+/**
+ * The read of a key whose local row is damaged, or that the batch overwrites while this node is
+ * refilling. Without a quorum, the batch continues and a damaged row stays damaged.
+ */
+class RepairItemRead extends RefillRead {
   readonly #onRead: OnRead;
 
   constructor(env: CoordinatorEnv, admitted: AdmittedRequest, onRead: OnRead) {
@@ -179,7 +217,7 @@ class PutItemRead extends RefillRead {
 
   protected override onMerged(now: Instant): void {
     this.retire(now);
-    this.#onRead(now, EMPTY_RECORD);
+    this.#onRead(now, this.quorumRead.merged());
   }
 
   protected override fail(now: Instant, detail: string): void {
@@ -203,9 +241,14 @@ export class BatchWrite extends MultiRowWrite {
 
   buildRows(): readonly RowChange[] | Outcome {
     const rows: LocalRow[] = [];
+    let bytes = 0;
     for (const { key } of this.#items) {
       const row = this.loadRow(key);
       if ("kind" in row) return naming(key, row);
+      // The rows may have grown during the reads.
+      bytes += recordBytes(row.record);
+      const excess = checkStoredBytes(this.env, bytes);
+      if (excess !== undefined) return excess;
       rows.push(row);
     }
     // With one time for all values, concurrent batches are in the same order in every key.
@@ -229,6 +272,11 @@ export class BatchWrite extends MultiRowWrite {
     return this.#outcome({ coordinator: this.env.self, epoch: this.admitted.epoch, ...zeroCounts });
   }
 
+  /** Reports that replicas have stored the batch, or may have. */
+  emitWritten(): void {
+    this.env.effects.emit({ kind: "batch-written", keys: this.#items.map(({ key }) => key) });
+  }
+
   protected resumeWith(admitted: AdmittedRequest, rows: readonly RowDelta[]): CoordinatorOperation {
     return new BatchWrite(this.env, admitted, this.#items, rows);
   }
@@ -238,9 +286,7 @@ export class BatchWrite extends MultiRowWrite {
   }
 
   protected override respond(now: Instant, outcome: Outcome): void {
-    if (outcome.kind !== "failed" || outcome.code === "OUTCOME_UNKNOWN") {
-      this.env.effects.emit({ kind: "batch-written", keys: this.#items.map(({ key }) => key) });
-    }
+    if (outcome.kind !== "failed" || outcome.code === "OUTCOME_UNKNOWN") this.emitWritten();
     super.respond(now, outcome);
   }
 
@@ -288,9 +334,34 @@ function openItems(env: CoordinatorEnv, { request, rowId }: AdmittedRequest): It
       return naming(key, failed("CONTEXT_INVALID", detail));
     }
     const unbuilt = { observed: EMPTY_RECORD, delta: EMPTY_RECORD, existed: false };
-    opened.push({ ...item, ttlMs: ttlMs || defaultTtlMs, context, ...unbuilt });
+    opened.push({ ...item, ttlMs: ttlMs || defaultTtlMs, context, needsRepair: false, ...unbuilt });
   }
   return opened;
+}
+
+function needsQuorumRead({ operation, context }: Item): boolean {
+  return operation === "delete" && context === undefined;
+}
+
+/**
+ * Returns the quorum that may replace a damaged row, whatever the request's R is: a majority, or
+ * all other replicas. A row repaired from fewer might lack an acknowledged write.
+ */
+function repairQuorum({
+  replicas: { length },
+}: AdmittedRequest): Pick<AdmittedRequest, "readNeeded" | "readPrimaries"> {
+  const needed = Math.max(1, Math.min(Math.floor(length / 2) + 1, length - 1));
+  return { readNeeded: needed, readPrimaries: needed };
+}
+
+/** Limits the existing records of a batch's keys, which every replica loads in one step. */
+function checkStoredBytes({ config }: CoordinatorEnv, bytes: number): Failed | undefined {
+  const { recordBytesMax } = config;
+  if (bytes <= recordBytesMax) return undefined;
+  const detail =
+    `the keys of the atomic batch already hold at least ${bytes} bytes, but ` +
+    `request.recordBytesMax is ${recordBytesMax}; use smaller batches or single writes`;
+  return failed("VALUE_TOO_LARGE", detail, { needed: recordBytesMax, got: bytes });
 }
 
 /** Returns an item as a request of its own. Its bytes are counted by the batch. */

@@ -37,7 +37,7 @@ import {
 } from "../../protocol/requests.ts";
 import { excessValueBytes } from "../../protocol/value-size.ts";
 import { checkDeclaredMode, withBucketDefaults } from "./bucket-defaults.ts";
-import { BatchRead } from "./batch.ts";
+import { BatchRead, BatchWrite } from "./batch.ts";
 import { CasOperation, checkCasRequest, hasPlainValue, modeMismatch } from "./cas.ts";
 import { CollectionRead } from "./collection-read.ts";
 import {
@@ -420,6 +420,7 @@ export class Coordinator implements CoordinatorEnv {
     before.retire(now);
     if ("kind" in replicaSet) {
       // Replicas may have stored a write under the previous layout.
+      if (before instanceof BatchWrite) before.emitWritten();
       const code = isReadOnly(request.operation) ? replicaSet.code : "OUTCOME_UNKNOWN";
       return this.#fail(now, before.admitted, { ...replicaSet, code });
     }

@@ -115,6 +115,11 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
     return (this.#refilling & ~(this.tracker.acked | this.tracker.failed)) !== 0;
   }
 
+  /** The replicas whose copy was found to be damaged, and has not been repaired. */
+  get damagedReplicas(): readonly NodeId[] {
+    return this.admitted.replicas.filter((_, replica) => (this.#damaged & (1 << replica)) !== 0);
+  }
+
   /** Returns the highest p95 latency of the pending replicas, or Infinity if one is unknown. */
   pendingP95Ms(): number {
     const { replicas } = this.admitted;

@@ -69,7 +69,7 @@ type KeyLists = (BTree<KeyList> | undefined)[];
 /** The keyspace of the list that may hold any plain key. */
 const MIXED = "";
 /** The position at which a scan of a whole partition moves on to the ordered keys. */
-const ORDERED_START = -1;
+const ORDERED_START = "\0ordered";
 
 export class KeyListEngine implements NativeEngine {
   readonly #db: KeyListDatabase;
