@@ -217,23 +217,27 @@ browserTest("data: bucket settings are shown and changed", async (page) => {
   assert.deepEqual(saved, { mode: "lww", ttlMs: 90_000, maxKeys: 100, policy: "lru" });
 });
 
-browserTest("data: an atomic batch writes all of its keys or none", async (page) => {
-  await page.goto(`${base}/#/data?bucket=atomic`);
-  const form = card(page, "Atomic batch");
-  for (const [index, tuple] of ['["ada",1]', '["bob",2]'].entries()) {
-    await click(form, "Add a write");
-    await form.getByLabel(`Tuple ${index + 1}`).fill(tuple);
-    await form.getByLabel(`Text ${index + 1}`).fill("tea");
-  }
-  await click(form, "Store atomically");
-  await form.getByText(/same first part as item 0/).waitFor();
-  await assertAccessible(page);
-  assert.deepEqual(await valuesOf('atomic/["ada",1]?tuple=true'), []);
-  await form.getByLabel("Tuple 2").fill('["ada",2]');
-  await click(form, "Store atomically");
-  await form.getByText("Stored 2 writes.").waitFor();
-  assert.deepEqual(await valuesOf('atomic/["ada",2]?tuple=true'), ["tea"]);
-});
+browserTest(
+  "data: an atomic batch writes all of its keys or none",
+  async (page) => {
+    await page.goto(`${base}/#/data?bucket=atomic`);
+    const form = card(page, "Atomic batch");
+    for (const [index, tuple] of ['["ada",1]', '["bob",2]'].entries()) {
+      await click(form, "Add a write");
+      await form.getByLabel(`Tuple ${index + 1}`).fill(tuple);
+      await form.getByLabel(`Text ${index + 1}`).fill("tea");
+    }
+    await click(form, "Store atomically");
+    await form.getByText(/same first part as item 0/).waitFor();
+    await assertAccessible(page);
+    assert.deepEqual(await valuesOf('atomic/["ada",1]?tuple=true'), []);
+    await form.getByLabel("Tuple 2").fill('["ada",2]');
+    await click(form, "Store atomically");
+    await form.getByText("Stored 2 writes.").waitFor();
+    assert.deepEqual(await valuesOf('atomic/["ada",2]?tuple=true'), ["tea"]);
+  },
+  { expectedFailures: /^400 .*atomic-batch/ },
+);
 
 browserTest("data: a bucket is counted and dropped", async (page) => {
   for (const key of ["a", "b"]) {
