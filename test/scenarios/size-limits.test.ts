@@ -1,7 +1,9 @@
 /** Buckets with a size limit reject writes or evict their least recently used keys. */
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { type TestContext, test } from "node:test";
 import type { BucketSettings } from "#src/core/model/ring/catalogue.ts";
+import { Evictor } from "#src/core/replication/size-limit/evictor.ts";
+import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { mergedRecord } from "#src/sim/checks/stored-records.ts";
 import type { OperationOptions } from "#src/sim/cluster/clients.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
@@ -48,6 +50,20 @@ function assertAtLimit(sim: Simulation): void {
   sim.runFor(1_000);
   const count = liveCount(sim);
   assert.ok(count >= 0.9 * LIMIT && count <= LIMIT, `${count} keys`);
+}
+
+/** Returns a cache that is far above its limit, and whose eviction makes no progress. */
+function stalledCluster(t: TestContext): Simulation {
+  t.mock.method(Evictor.prototype, "run", () => true);
+  const sim = cluster();
+  write(sim, names("k", 40));
+  sim.changeBucket("overwrite", { maxKeys: 10, policy: "lru" }, sim.nodes[0]!);
+  sim.runFor(2_000);
+  return sim;
+}
+
+function failureOf(sim: Simulation, operation: ClientOperation): string | undefined {
+  return answered(sim, operation).entry.code;
 }
 
 test("size limit: a cache that gets ten times its limit stays near it, without tombstones", () => {
@@ -136,6 +152,50 @@ test("size limit: a value above the limit fails instead of emptying the cache", 
   const { outcome } = answered(sim, sim.client("c").put("large", "x".repeat(1_000)));
   assert.equal(outcome?.kind === "failed" && outcome.code, "BUCKET_FULL");
   assert.equal(liveCount(sim), 5);
+});
+
+test("size limit: a mutation that a stall rejects does not get a second coordinator", (t) => {
+  const sim = stalledCluster(t);
+  const replicas = sim.replicas(keyIn("overwrite", "counter"));
+  const node = sim.nodes.find((each) => !replicas.includes(each))!;
+  const before = sim.eventCount("request-forwarded");
+  assert.equal(failureOf(sim, sim.client("c").add("counter", 1, { node })), "OVERLOADED");
+  assert.equal(sim.eventCount("request-forwarded") - before, 1);
+});
+
+test("size limit: a delete waits in a stall only behind a write of its key", (t) => {
+  const sim = stalledCluster(t);
+  const client = sim.client("c");
+  done(sim, client.delete("k0"));
+  const node = sim.replicas(keyIn("overwrite", "k1"))[0]!;
+  const writes = [client.put("k1", "v", { node }), client.delete("k1", { node })];
+  sim.runFor(100);
+  assert.ok(writes.every(({ isDone }) => !isDone));
+  t.mock.restoreAll();
+  for (const each of writes) done(sim, each);
+  assert.ok(!isLive(sim, "k1"));
+});
+
+test("size limit: a replica that takes over a forwarded mutation applies the limit", () => {
+  const sim = cluster({ maxKeys: 20 });
+  write(sim, names("k", 20));
+  sim.runFor(2_000);
+  const [preferred, node] = sim.replicas(keyIn("overwrite", "counter"));
+  sim.node(preferred!).crash();
+  assert.equal(failureOf(sim, sim.client("c").add("counter", 1, { node: node! })), "BUCKET_FULL");
+});
+
+test("size limit: a batch counts with the keys that it adds and removes", () => {
+  const sim = cluster({ maxKeys: 2 });
+  const batch = (...values: (string | undefined)[]): ClientOperation => {
+    sim.runFor(200);
+    return sim.client("c").atomicBatch(values.map((value, at) => ({ key: `["p",${at}]`, value })));
+  };
+  assert.equal(failureOf(sim, batch("a", "b", "c")), "BUCKET_FULL");
+  done(sim, batch("a", "b"));
+  done(sim, batch("c", "d"));
+  done(sim, batch(undefined, "e", "f"));
+  assert.equal(liveCount(sim), 2);
 });
 
 test("size limit: caches violate no invariant under faults", () => {

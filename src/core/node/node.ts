@@ -362,6 +362,11 @@ export class Node {
     return this.#sizeLimits.memoryBytes + this.#collections.memoryBytes;
   }
 
+  /** The part of `indexBytes` that is on the JavaScript heap. */
+  get indexHeapBytes(): number {
+    return this.#collections.memoryBytes;
+  }
+
   /** Runs an admin command that reports on or triggers anti-entropy. */
   repair(now: Instant, command: RepairCommand): RepairReport {
     this.#now = now;

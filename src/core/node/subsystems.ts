@@ -99,6 +99,7 @@ export function createSizeLimits(
       const row = keepers.replica().load(partition, key);
       return row === DAMAGED || row.record.isTombstone ? undefined : row.record.context;
     },
+    hasCapacity: (now) => coordinator().hasCapacity(now),
     delete: (now, key, context, done) => {
       const mode = layout().catalogue.of(key)?.mode ?? "overwrite";
       // Eviction must keep up with writes at any level, so it needs only the local replica.

@@ -13,7 +13,7 @@ import { decodeBinaryString } from "../base/bytes.ts";
 import type { Key } from "../model/ring/key.ts";
 
 const CHUNK_LOG2 = 20;
-const CHUNK_BYTES = 1 << CHUNK_LOG2;
+export const CHUNK_BYTES: number = 1 << CHUNK_LOG2;
 const CHUNKS_MAX = 4096;
 const LENGTH_BYTES = 2;
 /** Ends a free list. No key can start this close to the end of the last chunk. */

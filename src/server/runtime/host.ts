@@ -205,7 +205,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       deps.maxMemory,
       deps.config.valueBytesMax,
       this.#engine,
-      () => this.#node.indexBytes,
+      () => this.#node,
     );
     this.#requestTimeoutMs = deps.config.requestTimeoutMs;
     this.#gate = new RequestGate({

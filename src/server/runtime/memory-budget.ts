@@ -41,21 +41,26 @@ export function collectionBytesMaxOf(limitBytes: number): number {
   return Math.floor(Math.min(limitBytes, getHeapStatistics().heap_size_limit) * COLLECTIONS_SHARE);
 }
 
+/** The memory of the indexes that are outside the engine, and the part of it on the V8 heap. */
+interface IndexMemory {
+  readonly indexBytes: number;
+  readonly indexHeapBytes: number;
+}
+
 export class MemoryBudget {
   readonly buffers: BufferBudget;
   readonly #limitBytes: number;
   readonly #heapLimitBytes: number = getHeapStatistics().heap_size_limit;
   readonly #engine: Engine;
-  readonly #indexBytes: () => number;
+  readonly #indexes: () => IndexMemory;
 
-  /** `indexBytes` returns the memory of the indexes that are outside the engine. */
   constructor(
     limitBytes: number,
     valueBytesMax: number,
     engine: Engine,
-    indexBytes: () => number = () => 0,
+    indexes: () => IndexMemory = () => ({ indexBytes: 0, indexHeapBytes: 0 }),
   ) {
-    this.#indexBytes = indexBytes;
+    this.#indexes = indexes;
     this.#limitBytes = limitBytes;
     this.#engine = engine;
     const bufferBytes = Math.max(limitBytes * BUFFERS_SHARE, BUFFERED_VALUES_MIN * valueBytesMax);
@@ -91,12 +96,12 @@ export class MemoryBudget {
   }
 
   get #rowBytes(): number {
-    return (this.#engine.memoryBytes ?? 0) + this.#indexBytes();
+    return (this.#engine.memoryBytes ?? 0) + this.#indexes().indexBytes;
   }
 
   /** V8 ends the process when its heap is full, so the same share of the heap is a limit too. */
   #exceeds(share: number): boolean {
-    const heapBytes = (this.#engine.heapBytes ?? 0) + this.#indexBytes();
+    const heapBytes = (this.#engine.heapBytes ?? 0) + this.#indexes().indexHeapBytes;
     return this.#rowBytes >= this.#limitBytes * share || heapBytes >= this.#heapLimitBytes * share;
   }
 

@@ -79,6 +79,7 @@ export interface CoordinatorDeps extends Omit<
   | "isBusy"
   | "hasTooManyOpen"
   | "openCount"
+  | "takeOver"
   | "runLocally"
   | "close"
   | "onResponded"
@@ -169,6 +170,11 @@ export class Coordinator implements CoordinatorEnv {
     return this.#limit.valueAt(now);
   }
 
+  /** Whether the limit on requests in flight admits one more with the default timeout. */
+  hasCapacity(now: Instant): boolean {
+    return this.#limit.admits(now, this.#inFlight, this.config.requestTimeoutMs);
+  }
+
   get isSaturated(): boolean {
     return this.#inFlight >= this.#limit.value;
   }
@@ -200,24 +206,34 @@ export class Coordinator implements CoordinatorEnv {
     }
     // A forwarded write is stalled by the node that runs it.
     if (!isReadOnly(request.operation) && !(operation instanceof ForwardOperation)) {
-      const limit = this.sizeLimits.of(request.key);
-      const excess = limit?.check(request, admitted.rowId.partition);
-      if (excess !== undefined) return this.#reject(request, forwarder, excess);
-      const delayMs = this.#scheduler.writeDelayMs(now);
-      const mustWait = delayMs > 0 || limit?.isStalled === true;
-      // Waiting writes must leave capacity for reads.
-      const isFull = this.#exceedsHalfOfLimit(this.#stalled, this.#stalledBytes);
-      if (mustWait && (isFull || !StalledWrite.canWait(admitted, delayMs))) {
-        return this.#reject(request, forwarder, StalledWrite.rejection(this.self, delayMs));
-      }
+      const stall = this.#checkWrite(now, admitted, this.#scheduler.writeDelayMs(now));
+      if (stall !== undefined && "kind" in stall) return this.#reject(request, forwarder, stall);
       this.#scheduler.onClientWrite(now, admitted.bytes);
-      if (mustWait) {
-        operation = new StalledWrite(this, { ...admitted, runsAt: now + delayMs });
-        this.#stalled++;
-        this.#stalledBytes += admitted.bytes;
-      }
+      operation = stall ?? operation;
     }
     this.#start(now, operation);
+  }
+
+  /** Returns the failure of a write, its stall, or undefined if it may run at once. */
+  #checkWrite(
+    now: Instant,
+    admitted: AdmittedRequest,
+    delayMs: number,
+  ): Failed | StalledWrite | undefined {
+    const { request, rowId, bytes } = admitted;
+    const limit = this.sizeLimits.of(request.key);
+    const excess = limit?.check(request, rowId.partition);
+    if (excess !== undefined) return excess;
+    const mustWait = delayMs > 0 || limit?.mustWait(request) === true;
+    if (!mustWait) return undefined;
+    // Waiting writes must leave capacity for reads.
+    const isFull = this.#exceedsHalfOfLimit(this.#stalled, this.#stalledBytes);
+    if (isFull || !StalledWrite.canWait(admitted, delayMs)) {
+      return StalledWrite.rejection(this.self, delayMs, limit);
+    }
+    this.#stalled++;
+    this.#stalledBytes += bytes;
+    return new StalledWrite(this, { ...admitted, runsAt: now + delayMs });
   }
 
   /**
@@ -375,6 +391,21 @@ export class Coordinator implements CoordinatorEnv {
       now,
       new CollectionRead(this, { ...before.admitted, id: this.#operations.nextId() }),
     );
+  }
+
+  takeOver(now: Instant, id: number): Failed | undefined {
+    const { admitted } = this.#operations.get(id)!;
+    const isWrite = !isReadOnly(admitted.request.operation);
+    const stall = isWrite ? this.#checkWrite(now, admitted, 0) : undefined;
+    if (stall === undefined) {
+      this.runLocally(now, id);
+      return undefined;
+    }
+    if ("kind" in stall) return stall;
+    this.#take(id);
+    this.#operations.set(id, stall);
+    stall.start(now);
+    return undefined;
   }
 
   runLocally(now: Instant, id: number): void {

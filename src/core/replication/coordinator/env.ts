@@ -107,10 +107,12 @@ export interface LocalRegisters {
 export interface BucketLimit {
   /** Returns the failure of a write that the limit does not allow. */
   check(request: ClientRequest, partition: number): Failed | undefined;
-  /** Whether writes must wait for eviction. */
+  /** Whether the bucket is in a write stall. */
   readonly isStalled: boolean;
+  /** Whether this write must wait for eviction. */
+  mustWait(request: ClientRequest): boolean;
   /** Calls `resume` when the write may run. Returns a function that cancels the wait. */
-  wait(now: Instant, resume: (now: Instant) => void): () => void;
+  wait(now: Instant, request: ClientRequest, resume: (now: Instant) => void): () => void;
 }
 
 export interface LocalSizeLimits {
@@ -238,7 +240,12 @@ export interface CoordinatorEnv {
   renew(now: Instant, id: number): void;
   /** Starts a write again as one to a large collection. It must not have stored anything. */
   restartAsCollection(now: Instant, id: number): void;
-  /** Coordinates the request on this replica, because no other replica has taken it. */
+  /**
+   * Coordinates the request on this replica, because no other replica has taken it. If the size
+   * limit of its bucket rejects it, this returns the failure, and the operation stays open.
+   */
+  takeOver(now: Instant, id: number): Failed | undefined;
+  /** Runs a write whose stall has ended. */
   runLocally(now: Instant, id: number): void;
   /** Removes an operation that waits for no more responses. */
   close(id: number): void;

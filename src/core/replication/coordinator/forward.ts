@@ -165,8 +165,9 @@ export class ForwardOperation extends CoordinatorOperation {
   }
 
   /**
-   * A coordinator that is at an admission limit (`needed`) still runs other writes of the key, so a
-   * second coordinator could accept a conflicting one. For a query, it would load a second index.
+   * A coordinator that is at an admission limit or waits for eviction (`needed`) still runs other
+   * writes of the key, so a second coordinator could accept a conflicting one. For a query, it
+   * would load a second index.
    */
   #mustWaitForCoordinator({ code, needed }: Failed): boolean {
     const { request } = this.admitted;
@@ -231,7 +232,9 @@ export class ForwardOperation extends CoordinatorOperation {
     if (replica < 0) {
       if (isAwaited && this.#isLocalReplica()) {
         env.deadlines.cancel(deadline);
-        return env.runLocally(now, admitted.id);
+        const rejection = env.takeOver(now, admitted.id);
+        if (rejection !== undefined) this.#finish(now, rejection);
+        return;
       }
       if (isAwaited && this.#pinged !== 0) return this.#awaitPongs(now);
       const none = failed(

@@ -5,6 +5,7 @@
  */
 import type { Instant } from "../../base/instant.ts";
 import { type Failed, failed } from "../../protocol/outcomes.ts";
+import type { BucketLimit } from "./env.ts";
 import { type AdmittedRequest, CoordinatorOperation } from "./operation.ts";
 
 /** A write may wait for this fraction of its timeout. It needs the rest for replication. */
@@ -18,11 +19,13 @@ export class StalledWrite extends CoordinatorOperation {
     return delayMs <= (deadlineAt - startedAt) * WAIT_TIMEOUT_RATIO;
   }
 
-  static rejection(self: string, delayMs: number): Failed {
+  /** During an eviction stall, `needed` keeps a forwarder from trying a second coordinator. */
+  static rejection(self: string, delayMs: number, limit: BucketLimit | undefined): Failed {
     const detail =
       `node ${self} is slowing down writes until its background work or eviction catches up, ` +
       "and this write cannot wait that long: write less, or see the backlog in gramme status";
-    return failed("OVERLOADED", detail, { retryAfterMs: Math.max(1, Math.ceil(delayMs)) });
+    const needed = limit?.isStalled === true ? 1 : 0;
+    return failed("OVERLOADED", detail, { needed, retryAfterMs: Math.max(1, Math.ceil(delayMs)) });
   }
 
   start(now: Instant): void {
@@ -34,19 +37,21 @@ export class StalledWrite extends CoordinatorOperation {
     const { env, admitted } = this;
     if (now >= admitted.deadlineAt || this.#cancelWait !== undefined) return this.expire(now);
     const limit = env.sizeLimits.of(admitted.request.key);
-    if (limit?.isStalled !== true) return env.runLocally(now, admitted.id);
+    if (limit?.mustWait(admitted.request) !== true) return env.runLocally(now, admitted.id);
     const { startedAt, deadlineAt } = admitted;
     const giveUpAt = startedAt + (deadlineAt - startedAt) * WAIT_TIMEOUT_RATIO;
     if (now >= giveUpAt) return this.expire(now);
     env.deadlines.set(this.deadline, giveUpAt);
-    this.#cancelWait = limit.wait(now, (at) => {
+    this.#cancelWait = limit.wait(now, admitted.request, (at) => {
       env.deadlines.cancel(this.deadline);
       env.runLocally(at, admitted.id);
     });
   }
 
   expire(now: Instant): void {
-    this.respond(now, StalledWrite.rejection(this.env.self, this.admitted.runsAt - now));
+    const { env, admitted } = this;
+    const limit = env.sizeLimits.of(admitted.request.key);
+    this.respond(now, StalledWrite.rejection(env.self, admitted.runsAt - now, limit));
     this.close(now);
   }
 

@@ -23,6 +23,8 @@ export interface SizeLimitDeps {
   readonly isTombstone: (row: Uint8Array) => boolean;
   /** Returns the context of the local row, or undefined unless it is readable and live. */
   readonly contextOf: (partition: number, key: Key) => CausalContext | undefined;
+  /** Whether the limit on requests in flight admits another delete. */
+  readonly hasCapacity: (now: Instant) => boolean;
   /**
    * Coordinates a delete on this node. With a context, the local row changes before this returns.
    * Without one, a quorum is read first.

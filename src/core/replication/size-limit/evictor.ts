@@ -36,6 +36,7 @@ interface Peer {
 }
 
 export class Evictor {
+  /** The evictions whose delete has succeeded. */
   evictedCount = 0;
   readonly #deps: SizeLimitDeps;
   readonly #usage: BucketUsage;
@@ -95,7 +96,7 @@ export class Evictor {
       PENDING_MAX - this.#pending,
     );
     for (let done = 0; done < count && excessKeys() > 0; done++) {
-      if (this.#isDeletingCollection || now < this.#retryAt) break;
+      if (this.#isDeletingCollection || now < this.#retryAt || !this.#deps.hasCapacity(now)) break;
       const partition = this.#oldestPartition(now);
       const { index } = this.#usage;
       if (partition === undefined || index.oldestAgeMs(now, partition) < peerAgeMsMin) break;
@@ -115,19 +116,20 @@ export class Evictor {
     // A key that cannot be deleted must not block the others.
     index.touch(now, partition, key);
     if (hasChunks) this.#isDeletingCollection = true;
-    else this.#onEvicted(key, context);
+    else this.#emit(key, context);
     this.#pending++;
     this.#deps.delete(now, key, context, (at, isDeleted) => {
       this.#pending--;
-      if (!isDeleted) this.#retryAt = at + RETRY_MS;
+      if (isDeleted) this.evictedCount++;
+      else this.#retryAt = at + RETRY_MS;
       if (!hasChunks) return;
       this.#isDeletingCollection = false;
-      if (isDeleted) this.#onEvicted(key, undefined);
+      if (isDeleted) this.#emit(key, undefined);
     });
   }
 
-  #onEvicted(key: Key, context: CausalContext | undefined): void {
-    this.evictedCount++;
+  /** With a context, the event precedes the delete, which can take effect even if it fails. */
+  #emit(key: Key, context: CausalContext | undefined): void {
     this.#deps.effects.emit({ kind: "key-evicted", key, context });
   }
 

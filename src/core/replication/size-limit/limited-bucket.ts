@@ -3,19 +3,21 @@
  *
  *     policy   at the limit                    3 % above it
  *     reject   writes that add data fail
- *     lru      keys are evicted                writes wait, in order, until eviction catches up
+ *     lru      keys are evicted                writes that add data wait, in order, for eviction
  */
 import type { Instant } from "../../base/instant.ts";
 import type { BucketSettings } from "../../model/ring/catalogue.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { addsData } from "../../protocol/adds-data.ts";
+import { BATCH_ITEMS_MAX, decodeBatch } from "../../protocol/atomic-batch.ts";
 import { type Failed, failed } from "../../protocol/outcomes.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
 import { BucketUsage } from "./bucket-usage.ts";
 import type { Coordinators } from "./coordinators.ts";
 import type { SizeLimitDeps } from "./deps.ts";
 import { Evictor } from "./evictor.ts";
+import { growthOf } from "./growth.ts";
 import { type PartitionSize, sizeLimitEnvelope, type UsageReport } from "./messages.ts";
 
 const NEVER = Number.POSITIVE_INFINITY;
@@ -30,12 +32,21 @@ const PASS_MS = 2;
 const UNREPORTED_RATIO = 0.02;
 const REPORT_MS = { changed: 100, idle: 2_000 };
 
+/** Values over all buckets of a node. Each bucket updates them, so that requests need no loop. */
+export interface BucketTotals {
+  /** The memory of the indexes. */
+  memoryBytes: number;
+  /** The earliest `dueAt`. */
+  dueAt: Instant;
+}
+
 export class LimitedBucket {
   readonly usage: BucketUsage;
   readonly evictor: Evictor;
   readonly #deps: SizeLimitDeps;
   readonly #name: string;
   readonly #coordinators: Coordinators;
+  readonly #totals: BucketTotals;
   #maxKeys = NEVER;
   #maxBytes = NEVER;
   #isLru = false;
@@ -44,13 +55,16 @@ export class LimitedBucket {
   #reportAt: Instant = NEVER;
   /** The changes since the last report, as a fraction of the limit. */
   #unreported = 0;
-  #wasOver = false;
+  #reportedEvictions = 0;
   /** False while no node can evict. Writes then go on, because waiting would not help. */
   #canEvict = true;
-  /** Resumes the waiting writes, oldest first. */
-  readonly #waiting: Set<(now: Instant) => void> = new Set();
+  /** The function that resumes each waiting write, oldest first, and the keys of that write. */
+  readonly #waiting: Map<(now: Instant) => void, readonly Key[]> = new Map();
+  /** The number of waiting writes of each key. */
+  readonly #waitingByKey: Map<Key, number> = new Map();
 
-  constructor(deps: SizeLimitDeps, name: string, coordinators: Coordinators) {
+  constructor(deps: SizeLimitDeps, name: string, coordinators: Coordinators, totals: BucketTotals) {
+    this.#totals = totals;
     this.#deps = deps;
     this.#name = name;
     this.#coordinators = coordinators;
@@ -62,14 +76,19 @@ export class LimitedBucket {
     return this.#isLru;
   }
 
-  get nextDeadline(): Instant {
-    const scanAt = this.usage.isCounted ? NEVER : this.#deps.job.readyAt;
-    return Math.min(this.#passAt, this.#reportAt, scanAt);
+  /** The time of the next pass or report. */
+  get dueAt(): Instant {
+    return Math.min(this.#passAt, this.#reportAt);
   }
 
-  /** Whether a write that arrives now must wait for eviction. */
   get isStalled(): boolean {
     return this.#waiting.size > 0 || this.#isFarOver;
+  }
+
+  /** A write that adds no data waits only to stay behind an earlier write of the same key. */
+  mustWait(request: ClientRequest): boolean {
+    if (!this.isStalled) return false;
+    return addsData(request) || keysOf(request).some((key) => this.#waitingByKey.has(key));
   }
 
   configure(now: Instant, { maxKeys = NEVER, maxBytes = NEVER, policy }: BucketSettings): void {
@@ -99,29 +118,32 @@ export class LimitedBucket {
       const counts = { needed: this.#maxBytes, got: written };
       return failed("BUCKET_FULL", `${detail} ${this.#maxBytes}`, counts);
     }
-    if (keys < this.#maxKeys && bytes + written <= this.#maxBytes) return undefined;
+    const newKeysMax = operation === "batch" ? BATCH_ITEMS_MAX : 1;
+    if (keys + newKeysMax <= this.#maxKeys && bytes + written <= this.#maxBytes) return undefined;
     if (!addsData(request)) return undefined;
-    const isOneKey = operation === "put" || operation === "mutate";
-    const before = isOneKey ? index.rowBytes(partition, key) : undefined;
-    if (before === undefined && keys >= this.#maxKeys) {
+    const growth = growthOf(request, index, partition);
+    if (growth.keys > 0 && keys + growth.keys > this.#maxKeys) {
       return this.#full(keys, "keys", "maxKeys", this.#maxKeys);
     }
-    const growth = operation === "put" ? written - (before ?? 0) : written;
-    if (growth <= 0 || bytes + growth <= this.#maxBytes) return undefined;
+    if (growth.bytes <= 0 || bytes + growth.bytes <= this.#maxBytes) return undefined;
     return this.#full(bytes, "bytes", "maxBytes", this.#maxBytes);
   }
 
   /** Queues a stalled write. Returns a function that removes it from the queue. */
-  wait(now: Instant, resume: (now: Instant) => void): () => void {
-    this.#waiting.add(resume);
+  wait(now: Instant, request: ClientRequest, resume: (now: Instant) => void): () => void {
+    const keys = keysOf(request);
+    this.#waiting.set(resume, keys);
+    for (const key of keys) this.#waitingByKey.set(key, (this.#waitingByKey.get(key) ?? 0) + 1);
     this.#schedulePass(now);
-    return () => void this.#waiting.delete(resume);
+    return () => this.#dequeue(resume);
   }
 
   onRow(now: Instant, partition: number, key: Key, row: Uint8Array | undefined): void {
     const { usage } = this;
     const before = this.#fill;
+    const memoryBefore = usage.index.memoryBytes;
     usage.onRow(now, partition, key, row);
+    this.#totals.memoryBytes += usage.index.memoryBytes - memoryBefore;
     if (this.#coordinators.of(partition) === this.#deps.self) {
       this.#onChange(now, Math.abs(this.#fill - before));
     }
@@ -172,12 +194,11 @@ export class LimitedBucket {
   #schedulePass(now: Instant, waitMs: number = PASS_MS): void {
     if (!this.#isOver && this.#waiting.size === 0) return;
     this.#passAt = Math.min(this.#passAt, Math.max(now, this.#lastPassAt + waitMs));
-    this.#wasOver ||= this.#isOver;
+    this.#totals.dueAt = Math.min(this.#totals.dueAt, this.#passAt);
   }
 
   #runPass(now: Instant): void {
     const { evictor } = this;
-    const evictedBefore = evictor.evictedCount;
     this.#lastPassAt = now;
     this.#passAt = NEVER;
     // A small bucket has room for few writes at a time, so evictions and writes alternate.
@@ -190,22 +211,31 @@ export class LimitedBucket {
       this.#resumeWrites(now);
     } while (this.#waiting.size < waiting);
     // Rows and reports schedule the next pass, so a node that waits for them need not poll often.
-    const isBusy = evictor.evictedCount > evictedBefore || this.#waiting.size > 0;
-    this.#schedulePass(now, isBusy ? PASS_MS : REPORT_MS.changed / 4);
+    this.#schedulePass(now, this.#waiting.size > 0 ? PASS_MS : REPORT_MS.changed / 4);
   }
 
   #resumeWrites(now: Instant): void {
-    for (const resume of this.#waiting) {
+    for (const resume of this.#waiting.keys()) {
       if (this.#isFarOver) return;
-      this.#waiting.delete(resume);
+      this.#dequeue(resume);
       resume(now);
     }
+  }
+
+  #dequeue(resume: (now: Instant) => void): void {
+    for (const key of this.#waiting.get(resume) ?? []) {
+      const count = this.#waitingByKey.get(key)! - 1;
+      if (count === 0) this.#waitingByKey.delete(key);
+      else this.#waitingByKey.set(key, count);
+    }
+    this.#waiting.delete(resume);
   }
 
   #onChange(now: Instant, fraction: number): void {
     this.#unreported += fraction;
     const isLarge = this.#unreported * this.#deps.layout().nodes.length >= UNREPORTED_RATIO;
     this.#reportAt = Math.min(this.#reportAt, isLarge ? now : now + REPORT_MS.changed);
+    this.#totals.dueAt = Math.min(this.#totals.dueAt, this.#reportAt);
   }
 
   #report(now: Instant): void {
@@ -213,7 +243,7 @@ export class LimitedBucket {
     const layout = this.#deps.layout();
     const ageMs = this.evictor.oldestAgeMs(now);
     const state = {
-      isEvicting: this.#wasOver,
+      isEvicting: this.evictor.evictedCount > this.#reportedEvictions,
       hasKeys: ageMs >= 0,
       oldestAgeMs: Math.max(0, ageMs),
     };
@@ -231,11 +261,15 @@ export class LimitedBucket {
     // The last report of a burst is repeated soon, in case an earlier one has overtaken it.
     this.#reportAt = now + (this.#unreported > 0 ? REPORT_MS.changed : REPORT_MS.idle);
     this.#unreported = 0;
-    this.#wasOver = this.#isOver;
+    this.#reportedEvictions = this.evictor.evictedCount;
   }
 
   #full(got: number, unit: string, setting: string, needed: number): Failed {
     const detail = `bucket ${this.#name} has ${got} ${unit}, and its ${setting} is ${needed}`;
     return failed("BUCKET_FULL", detail, { needed, got });
   }
+}
+
+function keysOf({ operation, key, value }: ClientRequest): readonly Key[] {
+  return operation === "batch" ? (decodeBatch(value) ?? []).map((item) => item.key) : [key];
 }

@@ -17,7 +17,7 @@ export interface PartitionSize {
 export interface UsageReport {
   readonly kind: "usage-report";
   readonly bucket: string;
-  /** Whether the sender has found the bucket above its limit since its previous report. */
+  /** Whether the sender has evicted a key since its previous report. */
   readonly isEvicting: boolean;
   readonly hasKeys: boolean;
   /** The time since the last use of the key that the sender would evict next. */

@@ -11,6 +11,7 @@ import type { HashSecret } from "../../base/half-siphash.ts";
 import type { Instant } from "../../base/instant.ts";
 import { PagedUint32Array } from "../../base/paged-array.ts";
 import { type Key, kindOf, plainKeyOf } from "../../model/ring/key.ts";
+import { CHUNK_BYTES } from "../../storage/key-arena.ts";
 import { KeyTable, NO_KEY_ID } from "../../storage/key-table.ts";
 
 export interface Size {
@@ -46,8 +47,10 @@ export class RecencyIndex {
     this.#table = new KeyTable(secret);
   }
 
+  /** The first key allocates a whole chunk of the key arena. */
   get memoryBytes(): number {
-    return this.#table.keyBytes + this.#table.count * ENTRY_BYTES;
+    const { keyBytes, count } = this.#table;
+    return count === 0 ? 0 : Math.max(keyBytes, CHUNK_BYTES) + count * ENTRY_BYTES;
   }
 
   sizeOf(partition: number): Size {

@@ -11,7 +11,7 @@ import type { NodeId } from "../../model/ring/node-id.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
 import { Coordinators } from "./coordinators.ts";
 import type { SizeLimitDeps } from "./deps.ts";
-import { LimitedBucket } from "./limited-bucket.ts";
+import { type BucketTotals, LimitedBucket } from "./limited-bucket.ts";
 import { type SizeLimitMessage, sizeLimitEnvelope, USED_KEYS_MAX } from "./messages.ts";
 
 /** The size of a bucket that has a limit, as one node sees it. */
@@ -37,6 +37,9 @@ export class SizeLimits {
   readonly #coordinators: Coordinators;
   readonly #buckets: Map<string, LimitedBucket> = new Map();
   readonly #usedKeys: Map<NodeId, Set<Key>> = new Map();
+  readonly #totals: BucketTotals = { memoryBytes: 0, dueAt: NEVER };
+  /** Whether the rows of any bucket are still being counted. */
+  #isScanning = false;
   #sendUsedAt: Instant = NEVER;
   #recountAt: Instant = NEVER;
 
@@ -47,17 +50,13 @@ export class SizeLimits {
 
   get nextDeadline(): Instant {
     if (this.#buckets.size === 0) return NEVER;
-    let at = Math.min(this.#sendUsedAt, this.#recountAt);
-    for (const bucket of this.#buckets.values()) at = Math.min(at, bucket.nextDeadline);
-    return at;
+    const scanAt = this.#isScanning ? this.#deps.job.readyAt : NEVER;
+    return Math.min(this.#sendUsedAt, this.#recountAt, this.#totals.dueAt, scanAt);
   }
 
   /** The memory of the indexes. */
   get memoryBytes(): number {
-    if (this.#buckets.size === 0) return 0;
-    let bytes = 0;
-    for (const { usage } of this.#buckets.values()) bytes += usage.index.memoryBytes;
-    return bytes;
+    return this.#totals.memoryBytes;
   }
 
   /** Returns the key's bucket if it has a limit. */
@@ -77,10 +76,12 @@ export class SizeLimits {
     for (const [name, settings] of catalogue.entries) {
       if (!hasSizeLimit(settings)) continue;
       const bucket =
-        this.#buckets.get(name) ?? new LimitedBucket(this.#deps, name, this.#coordinators);
+        this.#buckets.get(name) ??
+        new LimitedBucket(this.#deps, name, this.#coordinators, this.#totals);
       this.#buckets.set(name, bucket);
       bucket.configure(now, settings);
     }
+    this.#computeTotals();
   }
 
   /** Records a client's request as a use of its key. A put counts when its row is written. */
@@ -118,7 +119,7 @@ export class SizeLimits {
   }
 
   advance(now: Instant): void {
-    if (this.#buckets.size === 0) return;
+    if (now < this.nextDeadline) return;
     if (now >= this.#sendUsedAt) {
       this.#sendUsedAt = NEVER;
       for (const [to, keys] of this.#usedKeys) this.#sendUsed(to, keys);
@@ -128,12 +129,25 @@ export class SizeLimits {
       for (const { usage } of this.#buckets.values()) usage.recount();
     }
     for (const bucket of this.#buckets.values()) bucket.advance(now);
+    this.#computeTotals();
   }
 
   report(): readonly BucketUsageReport[] {
     return Array.from(this.#buckets, ([bucket, { usage, evictor }]) => {
       return { bucket, keys: usage.keys, bytes: usage.bytes, evictedKeys: evictor.evictedCount };
     });
+  }
+
+  #computeTotals(): void {
+    const totals = this.#totals;
+    totals.memoryBytes = 0;
+    totals.dueAt = NEVER;
+    this.#isScanning = false;
+    for (const { usage, dueAt } of this.#buckets.values()) {
+      totals.memoryBytes += usage.index.memoryBytes;
+      totals.dueAt = Math.min(totals.dueAt, dueAt);
+      this.#isScanning ||= !usage.isCounted;
+    }
   }
 
   #sendUsed(to: NodeId, keys: ReadonlySet<Key>): void {
