@@ -46,8 +46,8 @@ function mutate(
   send(sim, { operation: "mutate", value: encodeMutation({ dataType: "hash", steps }) }, node);
 }
 
-function sizeOf(sim: Simulation): number {
-  const outcome = send(sim, { operation: "query", value: SUMMARY });
+function sizeOf(sim: Simulation, node?: Simulation["nodes"][0]): number {
+  const outcome = send(sim, { operation: "query", value: SUMMARY }, node);
   assert.equal(outcome.kind, "parts");
   return outcome.summary?.size ?? 0;
 }
@@ -120,6 +120,45 @@ test("large collections: an expired key is collected after a restart, but not wi
   assert.ok(sim.contents(first!).some(({ key }) => kindOf(key) === "chunk"));
   sim.node(third!).restart();
   expectRowCount(sim, 0);
+});
+
+test("large collections: a key is cleared only when it has expired by every replica's clock", () => {
+  const sim = start(100);
+  const [first, second] = sim.replicas(KEY);
+  mutate(sim, [{ kind: "expire-after", ms: 40_000 }]);
+  sim.node(first!).jumpClock(60_000);
+  sim.runFor(20_000);
+  sim.node(first!).crash();
+  sim.runFor(100);
+  assert.equal(sizeOf(sim, second), 100);
+  sim.node(first!).restart();
+  expectRowCount(sim, 0);
+});
+
+test("large collections: a write keeps the TTL if the coordinator has only the header", () => {
+  const sim = start(0);
+  const [first, second] = sim.replicas(KEY);
+  sim.node(first!).crash();
+  sim.runFor(100);
+  mutate(sim, puts(0, 100), second);
+  const headerParts = Array.from({ length: 32 }, (_, at): MutationStep => {
+    return { kind: "remove", path: `f${at}` };
+  });
+  mutate(sim, [...headerParts, { kind: "expire-after", ms: 600_000 }], second);
+  sim.node(first!).restart();
+  sim.runFor(100);
+  // The get fails because of the key's type, but its read repair delivers the header.
+  sim.client("c").send(clientRequest({ operation: "get", key: KEY, r: "all" }), first!);
+  sim.runFor(50);
+  assert.deepEqual(
+    sim.contents(first!).map(({ key }) => key),
+    [KEY],
+  );
+  mutate(sim, puts(100, 101));
+  const outcome = send(sim, { operation: "query", value: SUMMARY });
+  assert.equal(outcome.kind, "parts");
+  assert.equal(outcome.summary?.size, 69);
+  assert.ok(Number.isFinite(outcome.summary.expiresAtMs), "the write has removed the TTL");
 });
 
 test("large collections: runs with faults pass their checkers", () => {

@@ -28,6 +28,7 @@ export function createCollections(deps: NodeDeps, node: CollectionsDeps): Collec
     config: { ...DEFAULT_COLLECTIONS_CONFIG, ...deps.collections },
     isConnected: node.isUp,
     expiryCutoffMs: () => expiryCutoffMs(wallMs()),
+    lastCutoffMs: () => Math.floor(expiryCutoffMs(node.coordinator().wall.lastReadingMs)),
   };
   return new Collections(
     {
@@ -42,14 +43,14 @@ export function createCollections(deps: NodeDeps, node: CollectionsDeps): Collec
         merge: (partition, key, record) => handler().repair(partition, key, record) === "merged",
       },
       send: (to, payload) => effects.send(to, { kind: "collection", payload }),
-      normalize: (now, key, done) => {
+      normalize: (now, key, asOfMs, done) => {
         const value = encodeMutation({ dataType: undefined, steps: [] });
         const request = clientRequest({
           operation: "mutate",
           key,
           value,
           r: "all",
-          wallMs: wallMs(),
+          wallMs: asOfMs,
         });
         node.coordinator().requestInternal(now, request, undefined, done);
       },

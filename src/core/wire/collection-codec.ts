@@ -34,6 +34,8 @@ const MESSAGES = new MessageTable<CollectionMessage>({
   "collection-push": { code: 5, fields: { id: u64, epoch: varint, gcEpoch: varint, key, rows } },
   "collection-merged": { code: 6, fields: { id: u64 } },
   "collection-rejected": { code: 7, fields: { id: u64, epoch: varint } },
+  "collection-clock-request": { code: 8, fields: {} },
+  "collection-clock": { code: 9, fields: { cutoffMs: u64 } },
 });
 
 export function writeCollectionMessage(writer: ByteWriter, message: CollectionMessage): void {

@@ -103,7 +103,10 @@ export function messageDigest(message: Message): number {
     case "size-limit":
       return mix(52, textDigest(message.payload.kind));
     case "collection":
-      return mix(mix(50, textDigest(message.payload.kind)), message.payload.id);
+      return mix(
+        mix(50, textDigest(message.payload.kind)),
+        "id" in message.payload ? message.payload.id : 0,
+      );
     case "disk-health":
       return mix(mix(19, message.latencyMs), message.isDegraded ? 1 : 0);
     case "rebalance":

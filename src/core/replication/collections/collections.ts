@@ -112,6 +112,12 @@ export class Collections implements SyncRegistry {
   }
 
   receive(now: Instant, from: NodeId, message: CollectionMessage): void {
+    if (message.kind === "collection-clock-request") {
+      return this.#env.send(from, { kind: "collection-clock", cutoffMs: this.#env.lastCutoffMs() });
+    }
+    if (message.kind === "collection-clock") {
+      return this.#markers.onClock(now, from, message.cutoffMs);
+    }
     if ("key" in message) return this.#responder.onRequest(now, from, message);
     const sync = this.#requests.get(message.id);
     if (sync?.peer === from) sync.onResponse(now, message);
@@ -147,7 +153,7 @@ export class Collections implements SyncRegistry {
         return deadlines.set(this.#deadline, dropAt);
       }
       this.#loaded.delete(collection.key);
-      if (collection.isBusy(now) || this.#syncs.has(collection)) {
+      if (collection.isBusy(now) || this.#syncs.has(collection) || now < collection.keptUntil) {
         collection.usedAt = now;
         this.#loaded.set(collection.key, collection);
       } else this.#memoryBytes -= collection.memoryBytes;

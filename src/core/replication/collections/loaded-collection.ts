@@ -30,6 +30,8 @@ const DIGEST_SPEEDUP = 16;
 const REQUESTS_PER_SLICE = 64;
 /** The memory of an empty instance. */
 const BASE_BYTES = 2_048;
+/** A new index is kept for this multiple of its load time, even above the memory limit. */
+const KEEP_LOAD_TIMES = 10;
 const NO_RECORD = new Uint8Array(0);
 
 export class LoadedCollection {
@@ -37,6 +39,8 @@ export class LoadedCollection {
   readonly partition: number;
   readonly digests: RowDigests;
   usedAt: Instant = 0;
+  /** The index is not dropped before this time, so that a client that gave up can retry. */
+  keptUntil: Instant = 0;
   /** Increases whenever rows turn out to have lost writes, because the disk was full. */
   rollbacks = 0;
   readonly #env: CollectionsEnv;
@@ -45,6 +49,7 @@ export class LoadedCollection {
   #index: Collection | undefined = undefined;
   #hasDigests = false;
   #hasIndex = false;
+  #indexStartedAt: Instant = 0;
   /** The next row that the running pass over all rows reads. */
   #cursor: number | undefined = undefined;
   /** Whether another pass is needed after the running one. */
@@ -93,6 +98,7 @@ export class LoadedCollection {
   enqueue(now: Instant, request: (now: Instant, index: Collection) => void): void {
     if (this.#index === undefined) {
       this.#index = new Collection(this.#env.config.rowLimits);
+      this.#indexStartedAt = now;
       this.#cursor = HEADER_ROW;
       this.#isStale = false;
     }
@@ -168,7 +174,11 @@ export class LoadedCollection {
       this.#cursor = HEADER_ROW;
       this.#isStale = false;
     }
+    const hadIndex = this.#hasIndex;
     if (this.#cursor !== undefined) this.#loadSlice(this.#cursor);
+    if (this.#hasIndex && !hadIndex) {
+      this.keptUntil = now + KEEP_LOAD_TIMES * (now - this.#indexStartedAt);
+    }
     if (this.#cursor !== undefined) deadlines.set(this.#deadline, now);
     this.#release(now);
   }

@@ -8,7 +8,8 @@
  *     live chunk, no marker        the marker is restored; a delete missed a write to the chunk
  *
  * The local rows only raise the suspicion. The mutation that acts on it reads all replicas first,
- * because repair may deliver a header and its chunks in any order.
+ * because repair may deliver a header and its chunks in any order. It runs as of the earliest clock
+ * of all replicas, so that a clock that is ahead cannot clear a key that has not expired.
  */
 import { Deadline } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -16,11 +17,14 @@ import { decodeRecord } from "../../model/causality/record-codec.ts";
 import { keyExpiryOf } from "../../model/causality/register.ts";
 import { hasMarker } from "../../model/crdt/data-type.ts";
 import type { Key } from "../../model/ring/key.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
 import { findLiveChunk } from "./live-chunks.ts";
 import type { CollectionsEnv } from "./env.ts";
 
 const CHECKS_PER_SLICE = 16;
 const RUNNING_MAX = 16;
+/** A peer's clock reading is used for this many check delays. */
+const CLOCK_VALID_DELAYS = 2;
 
 export class MarkerChecks {
   readonly #env: CollectionsEnv;
@@ -28,6 +32,8 @@ export class MarkerChecks {
   /** When each key is due. All keys wait equally long, so they are in that order. */
   readonly #dueAt: Map<Key, Instant> = new Map();
   readonly #running: Set<Key> = new Set();
+  readonly #clocks: Map<NodeId, { readonly cutoffMs: number; readonly at: Instant }> = new Map();
+  readonly #clockRequestedAt: Map<NodeId, Instant> = new Map();
 
   constructor(env: CollectionsEnv) {
     this.#env = env;
@@ -38,6 +44,10 @@ export class MarkerChecks {
     if (this.#dueAt.has(key) || !this.#isLed(partition)) return;
     this.#dueAt.set(key, now + config.checkDelayMs);
     if (!this.#deadline.isSet) deadlines.set(this.#deadline, now + config.checkDelayMs);
+  }
+
+  onClock(now: Instant, peer: NodeId, cutoffMs: number): void {
+    this.#clocks.set(peer, { cutoffMs, at: now });
   }
 
   #isLed(partition: number): boolean {
@@ -58,28 +68,47 @@ export class MarkerChecks {
   }
 
   #check(now: Instant, key: Key): void {
-    const { self, layout, isConnected, normalize, deadlines } = this.#env;
+    const { self, layout, isConnected, normalize, deadlines, expiryCutoffMs } = this.#env;
     const partition = layout().partitioner.of(key);
     if (!this.#isLed(partition) || this.#running.has(key)) return;
-    if (!this.#isSuspect(partition, key)) return;
+    if (!this.#isSuspect(partition, key, expiryCutoffMs())) return;
     const owners = layout().owners(partition);
     if (!owners.every((node) => node === self || isConnected(node))) {
       return this.schedule(now, partition, key);
     }
+    const peers = owners.filter((node) => node !== self);
+    const cutoffs = peers.map((peer) => this.#cutoffOf(now, peer));
+    const cutoffMs = Math.min(expiryCutoffMs(), ...cutoffs);
+    if (cutoffMs < 0 || !this.#isSuspect(partition, key, cutoffMs)) {
+      return this.schedule(now, partition, key);
+    }
     this.#running.add(key);
-    normalize(now, key, (doneAt) => {
+    normalize(now, key, cutoffMs, (doneAt) => {
       this.#running.delete(key);
       this.schedule(doneAt, partition, key);
       if (this.#dueAt.size > 0) deadlines.set(this.#deadline, doneAt);
     });
   }
 
-  #isSuspect(partition: number, key: Key): boolean {
-    const { store, expiryCutoffMs } = this.#env;
+  /** Returns the peer's recent expiry cutoff, or -1, and requests a new one for the next check. */
+  #cutoffOf(now: Instant, peer: NodeId): number {
+    const { config, send } = this.#env;
+    const requestedAt = this.#clockRequestedAt.get(peer) ?? Number.NEGATIVE_INFINITY;
+    if (now >= requestedAt + config.checkDelayMs) {
+      this.#clockRequestedAt.set(peer, now);
+      send(peer, { kind: "collection-clock-request" });
+    }
+    const clock = this.#clocks.get(peer);
+    if (clock === undefined) return -1;
+    return now <= clock.at + CLOCK_VALID_DELAYS * config.checkDelayMs ? clock.cutoffMs : -1;
+  }
+
+  #isSuspect(partition: number, key: Key, cutoffMs: number): boolean {
+    const { store } = this.#env;
     const bytes = store.record(partition, key);
     const header = typeof bytes === "object" ? decodeRecord(bytes) : undefined;
     const chunks = findLiveChunk(this.#env, partition, key);
     if (header === undefined || !hasMarker(header)) return chunks === "found";
-    return chunks === "none" || keyExpiryOf(header) <= expiryCutoffMs();
+    return chunks === "none" || keyExpiryOf(header) <= cutoffMs;
   }
 }

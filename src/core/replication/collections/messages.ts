@@ -9,7 +9,8 @@
  *        │── push (merged rows) ────────────────▶│  if the replica lacks something
  *        │◀────────────────────────────── merged │
  *
- * The replica stores nothing about a sync, and every request may be repeated.
+ * The replica stores nothing about a sync, and every request may be repeated. The two clock
+ * messages are not part of a sync; see `marker-checks.ts`.
  */
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import type { Key } from "../../model/ring/key.ts";
@@ -76,9 +77,23 @@ export interface SyncRejection {
   readonly epoch: number;
 }
 
+export interface ClockRequest {
+  readonly kind: "collection-clock-request";
+}
+
+export interface ClockResponse {
+  readonly kind: "collection-clock";
+  /** The time before which an expired key may be collected, by the sender's clock. */
+  readonly cutoffMs: number;
+}
+
 export type CollectionRequest = CompareRequest | PullRequest | PushRequest;
 export type CollectionResponse = SummaryResponse | RowsResponse | MergedResponse | SyncRejection;
-export type CollectionMessage = CollectionRequest | CollectionResponse;
+export type CollectionMessage =
+  | CollectionRequest
+  | CollectionResponse
+  | ClockRequest
+  | ClockResponse;
 
 export interface CollectionEnvelope {
   readonly kind: "collection";

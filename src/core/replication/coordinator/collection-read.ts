@@ -18,7 +18,7 @@ import { hasMarker } from "../../model/crdt/data-type.ts";
 import { decodeMutation } from "../../model/crdt/mutation.ts";
 import { decodeQuery } from "../../model/crdt/query.ts";
 import { type Outcome, failed } from "../../protocol/outcomes.ts";
-import { CollectionWrite, partsOutcome } from "./collection-write.ts";
+import { CollectionWrite, checkAnswerSize, partsOutcome } from "./collection-write.ts";
 import { DeleteOperation } from "./delete.ts";
 import type { CoordinatorEnv, LocalCollection } from "./env.ts";
 import { UNDECODABLE_QUERY } from "./get.ts";
@@ -126,6 +126,8 @@ export class CollectionRead extends CoordinatorOperation {
     if (env.isRefilling(admitted.rowId.partition)) return true;
     if (this.#collection(now).isDamaged) return true;
     if (hasMarker(index.header) && isDead(index.header, env.wall.ms)) return true;
+    // The header may have arrived before its chunks, so that the key only appears to be empty.
+    if (hasMarker(index.header) && index.chunkParts === 0) return true;
     // A mutation without steps reconciles the marker with the chunks.
     const isEmpty = decodeMutation(admitted.request.value)?.steps.length === 0;
     return isEmpty || MutationRead.isNeeded(admitted);
@@ -225,6 +227,8 @@ export class CollectionRead extends CoordinatorOperation {
   #answer(index: Collection): Outcome {
     const query = decodeQuery(this.admitted.request.value);
     if (query === undefined) return UNDECODABLE_QUERY;
+    const excess = checkAnswerSize(this.env, index, query.paths ?? []);
+    if (excess !== undefined) return excess;
     const answer = answerQuery(index, query, this.env.wall.ms);
     if ("code" in answer) return failed(answer.code, answer.detail);
     return partsOutcome(answer, this.receipt(this.#tracker, this.#tracker.acked, 0));

@@ -26,8 +26,17 @@ import type { ClientRequest } from "../../protocol/requests.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
 import type { CoordinatorEnv, LocalCollection } from "./env.ts";
 import { MultiRowWrite } from "./multi-row-write.ts";
-import { UNDECODABLE_MUTATION } from "./mutate.ts";
+import { UNDECODABLE_MUTATION, checkRowSize } from "./mutate.ts";
 import type { AdmittedRequest, CoordinatorOperation } from "./operation.ts";
+
+/** The steps of a removal, which also renews the marker and may drop the TTL. */
+const REMOVAL_STEPS: ReadonlySet<RowStep["kind"]> = new Set([
+  "remove",
+  "clear",
+  "mark",
+  "unmark",
+  "expire-at",
+] as const);
 
 /** The state that the writes of one request share. */
 export interface CollectionProgress {
@@ -46,6 +55,30 @@ export interface CollectionProgress {
 /** The response has no context, because that of the header does not cover the chunks. */
 export function partsOutcome({ record, summary }: PartsAnswer, receipt: CoreReceipt): Outcome {
   return { kind: "parts", parts: encodeRecord(record), summary, context: EMPTY_BYTES, receipt };
+}
+
+/** Limits the values of the parts that a request names, because its response contains them. */
+export function checkAnswerSize(
+  { config: { recordBytesMax } }: CoordinatorEnv,
+  index: Collection,
+  paths: readonly string[],
+): Failed | undefined {
+  // The size of the rows is an upper bound that needs no decoding.
+  let rowBytes = 0;
+  for (const row of new Set(paths.flatMap((path) => index.rowsOf(path)))) {
+    rowBytes += index.usage(row).bytes;
+  }
+  if (rowBytes <= recordBytesMax) return undefined;
+  let bytes = 0;
+  for (const path of new Set(paths)) {
+    bytes += index.value(path)?.length ?? 0;
+    if (bytes <= recordBytesMax) continue;
+    const detail =
+      `the stored values that the request names have at least ${bytes} bytes, but ` +
+      `request.recordBytesMax is ${recordBytesMax}; name fewer in one request`;
+    return failed("VALUE_TOO_LARGE", detail, { needed: recordBytesMax, got: bytes });
+  }
+  return undefined;
 }
 
 export class CollectionWrite extends MultiRowWrite {
@@ -78,6 +111,11 @@ export class CollectionWrite extends MultiRowWrite {
     if (!admitted.replicas.includes(env.self)) return failed("NOT_OWNER", "the key has moved");
     const mutation = progress.rest ?? mutationOf(admitted.request);
     if (mutation === undefined) return UNDECODABLE_MUTATION;
+    if (progress.rest === undefined) {
+      const paths = mutation.steps.flatMap((step) => ("path" in step ? [step.path] : []));
+      const excess = checkAnswerSize(env, progress.index, paths);
+      if (excess !== undefined) return excess;
+    }
     const header = this.loadRow(key);
     if ("kind" in header) return header;
     const expiring = progress.hasWritten ? undefined : this.checkNotExpiring(header.record);
@@ -136,7 +174,10 @@ export class CollectionWrite extends MultiRowWrite {
     const next = headerAuthor ?? this.nextDotOf(key, row, undefined);
     if ("kind" in next) return next;
     const delta = applySteps(row.record, steps, { ...next, wallMs: this.wallMs });
-    return "code" in delta ? failed(delta.code, delta.detail) : { key, delta, isMinted: true };
+    if ("code" in delta) return failed(delta.code, delta.detail);
+    const change = { key, delta, isMinted: true };
+    if (steps.every(({ kind }) => REMOVAL_STEPS.has(kind))) return change;
+    return checkRowSize(this.env, row.record, delta, "one row of the collection") ?? change;
   }
 
   #outcome(receipt: CoreReceipt): Outcome {

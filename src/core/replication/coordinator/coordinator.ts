@@ -387,10 +387,15 @@ export class Coordinator implements CoordinatorEnv {
   restartAsCollection(now: Instant, id: number): void {
     const before = this.#operations.get(id)!;
     before.retire(now);
-    this.#resume(
-      now,
-      new CollectionRead(this, { ...before.admitted, id: this.#operations.nextId() }),
-    );
+    const admitted = { ...before.admitted, id: this.#operations.nextId() };
+    const { request, needsIndex } = admitted;
+    // With `needsIndex`, the put is back because no other replica has taken it.
+    const mayForward = request.operation === "put" && !request.forwarded && !needsIndex;
+    const operation =
+      mayForward && !this.#isFirstResponsive(admitted)
+        ? new ForwardOperation(this, { ...admitted, needsIndex: true })
+        : new CollectionRead(this, admitted);
+    this.#resume(now, operation);
   }
 
   takeOver(now: Instant, id: number): Failed | undefined {
@@ -542,15 +547,16 @@ export class Coordinator implements CoordinatorEnv {
     // Only the preferred coordinator should hold the index of a large collection.
     const needsIndex =
       replicas[0] !== self && isCollectionQuery(request) && isLarge(now, this, admitted);
-    if (needsIndex || needsPreferredCoordinator(request)) {
-      return (
-        replicas.find((replica) => replica === self || liveness.isResponsive(replica)) !== self
-      );
-    }
+    if (needsIndex || needsPreferredCoordinator(request)) return !this.#isFirstResponsive(admitted);
     if (!liveness.isDegraded(self)) return false;
     return replicas.some((replica) => {
       return replica !== self && liveness.isConnected(replica) && liveness.isHealthy(replica);
     });
+  }
+
+  #isFirstResponsive({ replicas }: AdmittedRequest): boolean {
+    const { liveness, self } = this;
+    return replicas.find((replica) => replica === self || liveness.isResponsive(replica)) === self;
   }
 
   #admit(

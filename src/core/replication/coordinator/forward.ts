@@ -170,9 +170,9 @@ export class ForwardOperation extends CoordinatorOperation {
    * would load a second index.
    */
   #mustWaitForCoordinator({ code, needed }: Failed): boolean {
-    const { request } = this.admitted;
+    const { request, needsIndex = false } = this.admitted;
     if (code !== "OVERLOADED" || needed === 0) return false;
-    return needsSingleCoordinator(request) || isCollectionQuery(request);
+    return needsIndex || needsSingleCoordinator(request) || isCollectionQuery(request);
   }
 
   /**
@@ -291,8 +291,8 @@ export class ForwardOperation extends CoordinatorOperation {
    */
   #nextReplica(): number {
     const { liveness } = this.env;
-    const { request } = this.admitted;
-    if (needsPreferredCoordinator(request) || isCollectionQuery(request)) {
+    const { request, needsIndex = false } = this.admitted;
+    if (needsIndex || needsPreferredCoordinator(request) || isCollectionQuery(request)) {
       return this.#firstInOrder();
     }
     let best = -1;

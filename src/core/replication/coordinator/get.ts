@@ -47,6 +47,11 @@ export class GetOperation extends ReadOperation<CausalRecord> {
   #partsOutcome(record: CausalRecord, stored: number): Outcome {
     const query = decodeQuery(this.admitted.request.value);
     if (query === undefined) return UNDECODABLE_QUERY;
+    if (hasMarker(record)) {
+      // The header may have no parts, so that only its marker shows the type.
+      const problem = checkDataType(record, query.dataType, this.env.wall.ms);
+      if (problem !== undefined) return failed("WRONG_TYPE", problem);
+    }
     const answer = answerQuery(Collection.of(record), query, this.env.wall.ms);
     if ("code" in answer) return failed(answer.code, answer.detail);
     const receipt = this.receipt(this.quorumRead.tracker, stored, 0);

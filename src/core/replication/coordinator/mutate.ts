@@ -42,6 +42,22 @@ export function cannotStoreRead(self: string): Failed {
   return failed("OVERLOADED", detail, { retryAfterMs: 50 });
 }
 
+/** A delta that only removes parts is never rejected, because it is the only way to free space. */
+export function checkRowSize(
+  { config: { recordBytesMax } }: CoordinatorEnv,
+  record: CausalRecord,
+  delta: CausalRecord,
+  subject = "the key",
+): Failed | undefined {
+  const isSmall = recordBytes(record) + recordBytes(delta) <= recordBytesMax;
+  if (isSmall || delta.isTombstone) return undefined;
+  const bytes = recordBytes(record.join(delta));
+  if (bytes <= recordBytesMax) return undefined;
+  const detail =
+    `${subject} would have ${bytes} bytes, ` + `but request.recordBytesMax is ${recordBytesMax}`;
+  return failed("VALUE_TOO_LARGE", detail, { needed: recordBytesMax, got: bytes });
+}
+
 export class MutateOperation extends PutOperation {
   #before: PreviousParts;
 
@@ -74,7 +90,7 @@ export class MutateOperation extends PutOperation {
     const { delta, before, summary } = changed;
     this.#before = { parts: encodeRecord(before), summary };
     if (delta.context.length === 0) return this.#unchanged(row.record);
-    return this.#checkSize(row.record, delta) ?? delta;
+    return checkRowSize(this.env, row.record, delta) ?? delta;
   }
 
   protected override respondStored(now: Instant, context: Uint8Array, receipt: CoreReceipt): void {
@@ -88,20 +104,6 @@ export class MutateOperation extends PutOperation {
 
   protected override concernsChunks(): boolean {
     return true;
-  }
-
-  /**
-   * A mutation that only removes parts is never rejected, because it is the only way to free space.
-   */
-  #checkSize(record: CausalRecord, delta: CausalRecord): Outcome | undefined {
-    const { recordBytesMax } = this.env.config;
-    const isSmall = recordBytes(record) + recordBytes(delta) <= recordBytesMax;
-    if (isSmall || delta.isTombstone) return undefined;
-    const bytes = recordBytes(record.join(delta));
-    if (bytes <= recordBytesMax) return undefined;
-    const detail =
-      `the key would have ${bytes} bytes, ` + `but request.recordBytesMax is ${recordBytesMax}`;
-    return failed("VALUE_TOO_LARGE", detail, { needed: recordBytesMax, got: bytes });
   }
 }
 

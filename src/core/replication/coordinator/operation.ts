@@ -46,6 +46,8 @@ export interface AdmittedRequest {
   readonly forwarder: NodeId | undefined;
   /** Set for a request that the node itself has made. It replaces the reply and its event. */
   readonly onOutcome?: (now: Instant, outcome: Outcome) => void;
+  /** Set once a write has turned out to need the index of a large collection. */
+  readonly needsIndex?: true;
   readonly startedAt: Instant;
   /** Later than `startedAt` for a write that waits in a write stall. */
   readonly runsAt: Instant;

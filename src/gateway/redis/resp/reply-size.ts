@@ -5,7 +5,7 @@
 import { RedisError } from "./redis-error.ts";
 import { EncodedList, type RespReply } from "./reply.ts";
 
-const REPLY_BYTES_MAX = 256 * 1024 * 1024;
+export const REPLY_BYTES_MAX: number = 256 * 1024 * 1024;
 const ELEMENT_BYTES = 16;
 
 export class ReplySize {

@@ -15,6 +15,7 @@ import type { PartRange, Selection } from "../../../../core/model/crdt/selection
 import type { Key } from "../../../../core/model/ring/key.ts";
 import { clientRequest } from "../../../../core/protocol/requests.ts";
 import { RedisError } from "../../resp/redis-error.ts";
+import { REPLY_BYTES_MAX } from "../../resp/reply-size.ts";
 import {
   KeySnapshot,
   mutationRequest,
@@ -25,6 +26,10 @@ import type { Keyspace } from "../../session/keyspace.ts";
 
 export type Pages<Item = Part> = AsyncIterable<readonly Item[]>;
 
+/** A pop stops at this size, which leaves room in the reply for its last page. */
+const POPPED_BYTES_MAX = REPLY_BYTES_MAX * 0.75;
+/** The most that a part adds to a reply besides its name and value. */
+const PART_OVERHEAD_BYTES = 64;
 const REPEATS_MAX = 1_000_000;
 /** Above this share of a collection, repeated samples would mostly return known parts. */
 const SAMPLED_SHARE_MAX = 0.25;
@@ -78,9 +83,13 @@ export class PartPages {
     return count < 0 ? this.#withRepeats(-count) : this.#distinct(count);
   }
 
-  /** Removes and yields up to `count` parts. It yields no page if the collection is empty. */
+  /**
+   * Removes and yields up to `count` parts. It yields no page if the collection is empty, and stops
+   * early if a later page fails or might not fit in the reply.
+   */
   async *pop(from: "first" | "last" | "random", count: number): Pages {
     const reverse = from === "last";
+    let bytes = 0;
     for (let left = count; ; await nextTurn()) {
       const range: PartRange = { by: "rank", start: 0, stop: -1, reverse, limit: left };
       const select: Selection = from === "random" ? sampleOf(left) : { kind: "range", range };
@@ -90,7 +99,7 @@ export class PartPages {
         before = new KeySnapshot(await this.#keyspace.send(request));
       } catch (error) {
         // An error reply would lose the parts that earlier pages have removed.
-        if (left < count && GrammeError.is(error) && error.code !== "OUTCOME_UNKNOWN") return;
+        if (left < count && GrammeError.is(error)) return;
         throw error;
       }
       if (before.summary.size === 0) return;
@@ -98,6 +107,8 @@ export class PartPages {
       yield parts;
       left -= parts.length;
       if (left === 0 || parts.length >= before.summary.size) return;
+      for (const [name, value] of parts) bytes += name.length + value.length + PART_OVERHEAD_BYTES;
+      if (bytes >= POPPED_BYTES_MAX) return;
     }
   }
 
