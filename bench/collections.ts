@@ -68,6 +68,7 @@ const FILL_BATCH = 500;
 /** The commands take turns in short runs, so that pushes and pops keep a list near its size. */
 const RUN_LENGTH = 50;
 const RUNS = 10;
+const READ_WITHIN_MS = 60_000;
 const PROBE = new URL("./usage-probe.js", import.meta.url).href;
 
 export async function benchCollections(
@@ -194,8 +195,17 @@ class CollectionRun {
     }
   }
 
-  #read(): Promise<void> {
-    return this.#send(this.#workload.commands.at(-1)!(0));
+  /** Requests fail while the coordinator loads its index or repairs a replica, so this retries. */
+  async #read(): Promise<void> {
+    const endsAt = performance.now() + READ_WITHIN_MS;
+    for (;;) {
+      try {
+        return await this.#send(this.#workload.commands.at(-1)!(0));
+      } catch (error) {
+        const isTransient = /OVERLOADED|QUORUM_NOT_MET/.test(String(error));
+        if (!isTransient || performance.now() > endsAt) throw error;
+      }
+    }
   }
 
   async #send([name, ...args]: Command): Promise<void> {
