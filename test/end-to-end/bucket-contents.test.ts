@@ -73,7 +73,8 @@ test("contents: the CLI counts a bucket, and drops its keys and settings once co
   assert.equal(unconfirmed.code, 2);
   assert.match(unconfirmed.stderr, /would delete 4 keys/);
   assert.equal((await dev.json(["bucket", "drop", "cli", "--yes"]))["deleted"], 5);
-  assert.equal(await count(), 0);
+  const counted = await dev.run(["bucket", "count", "cli", "--json"]);
+  assert.equal((JSON.parse(counted.stdout) as { count: number }).count, 0);
   assert.deepEqual((await dev.json(["bucket", "show", "cli"]))["settings"], {});
 });
 

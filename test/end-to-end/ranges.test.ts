@@ -157,6 +157,6 @@ test("ranges: the CLI", async () => {
   const bounds = ["--start", '["ada",2]', "--end", '["ada",9]', "--timeout", "5000", "--json"];
   const rest = await run("range", '["ada"]', "--reverse", "--cursor", cursor, ...bounds);
   assert.deepEqual(JSON.parse(rest.stdout), { tuple: ["ada", 2], value: "v", encoding: "utf8" });
-  assert.equal((await gramme(["range", "ada"])).code, 2);
+  assert.equal((await gramme(["range", "ada", "--node", dev.addresses[0]!])).code, 2);
   assert.equal((await gramme(["sim", "--ordered", "--seed", "1"])).code, 0);
 });
