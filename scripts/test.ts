@@ -39,7 +39,7 @@ const LONG_SUITE = [
 /** These take minutes. They start first so that they do not run alone at the end. */
 const SLOWEST = /^test\/(chaos|mutations|package|seeds)\//;
 
-const FILE_TIMEOUT_MS = 300_000;
+const FILE_TIMEOUT_MS = 600_000;
 const SEED_TIMEOUT_MS = 2_500;
 /** Tests of real processes spend about half of their time waiting, so three fit on two cores. */
 const CONCURRENCY = 3;

@@ -27,13 +27,13 @@ export const buffering: StorageEngine = modifiedEngine((database) => {
   };
 });
 
-/** Postpones the last change of each write until the next one, so a kill always splits a write. */
+/** Postpones the first change of each write until the next one, so a kill always splits a write. */
 export const nonAtomic: StorageEngine = modifiedEngine((database) => {
   let postponed: EngineChange[] = [];
   return {
     write: async (changes) => {
-      await database.write([...postponed, ...changes.slice(0, -1)]);
-      postponed = changes.slice(-1);
+      await database.write([...postponed, ...changes.slice(1)]);
+      postponed = changes.slice(0, 1);
     },
   };
 });
