@@ -127,8 +127,9 @@ test("auth: every admin method needs a grant, and raw rows need data grants too"
     const { epoch } = layout;
     const node = nodeId("db-0");
     const change = { baseEpoch: epoch, target: targetLayoutOf(layout) };
+    const settings = { bucket: "carts", change: { ttlMs: 1_000 } };
     for (const method of ADMIN_METHODS) {
-      const valid = [{}, { target: node }, { from: 0 }, change]
+      const valid = [{}, { target: node }, { from: 0 }, { epoch }, change, settings]
         .map((params) => checkAdminParams(method, params))
         .find((checked) => "params" in checked);
       assert.ok(valid !== undefined, `add parameters for ${method}`);
