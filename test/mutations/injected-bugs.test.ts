@@ -6,6 +6,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
   ALL_CHECKERS,
+  CACHE_CHECKERS,
   COLLECTION_CHECKERS,
   COUNTER_CHECKERS,
   ORDERED_CHECKERS,
@@ -36,6 +37,7 @@ test("every checker has an injected bug to find", () => {
   const others = ["S19", "L1", "L2"];
   const factories = new Set([
     ...ALL_CHECKERS,
+    ...CACHE_CHECKERS,
     ...COLLECTION_CHECKERS,
     ...COUNTER_CHECKERS,
     ...ORDERED_CHECKERS,

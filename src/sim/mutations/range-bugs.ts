@@ -38,10 +38,14 @@ export const RANGE_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inje
   ],
 ]);
 
-/** Without hints and read repair, two replicas of a read often lack different writes. */
+/**
+ * Without hints and read repair, two replicas of a read often lack different writes. Only
+ * anti-entropy can then make the replicas converge, so it must run before the end of the run.
+ */
 function withStaleReplicas(base: RunOptions): RunOptions {
   const { workload, nemesis, simulation, ...others } = withOrderedKeys(base);
-  const config = { ...simulation.config, hintedHandoff: false, readRepair: false };
+  const repair = { hintedHandoff: false, readRepair: false, antiEntropyIntervalMs: 20_000 };
+  const config = { ...simulation.config, ...repair };
   const partitions = { ...ISOLATION, intervalMsMean: 200, durationMsMax: 300 };
   return {
     ...others,
