@@ -23,6 +23,7 @@ for (const victim of ["n0", "n1", "n2"]) {
       await until(
         "the load continues",
         () => load.done > before + 2_000 || load.failures.length > 0,
+        30_000,
       );
       load.isDone = true;
       await done;
