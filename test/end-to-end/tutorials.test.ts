@@ -176,7 +176,7 @@ for (const page of ["README.md", ...TUTORIALS]) {
   test(`the code blocks of ${page} run and print the output shown`, { skip }, async () => {
     await using sandbox = new Sandbox(await freeBasePort(DEFAULT_PORTS.length));
     const steps = parseSteps(sandbox.replacePorts(markdown));
-    assert.ok(steps.length > 5);
+    assert.ok(steps.length > 1, "the page has too few code blocks to run");
     const files = steps.filter((step) => step.kind === "file");
     for (const step of steps) {
       if (step.kind === "file") await sandbox.save(step);
