@@ -4,6 +4,8 @@
  *     every read          returns only values and additions that were written, each at most once
  *     a quorum read       has every acknowledged write that nothing may have removed, and none that
  *                         an acknowledged removal, delete or expiry followed
+ *     a list              has its elements in the order of their acknowledged pushes
+ *     a pop               is a read that may lack any part, so it never repeats an acknowledged pop
  *     at the end          all replicas have the same rows, and a marker exactly if a chunk is live
  *
  * The rule for quorum reads applies to writes at a majority, and only while no node has lost
@@ -70,7 +72,7 @@ class CollectionsChecker extends BaseChecker {
   }
 
   #checkRead(read: CollectionEntry, all: readonly Step[]): void {
-    const { entry, fields } = read;
+    const { entry, fields, size } = read;
     const steps = all.filter((step) => step.entry.invokedAt <= entry.completedAt!);
     const report = (problem: string): void => {
       this.violations.push(`${entry.key}: the read at ${entry.invokedAt} ms ${problem}`);
@@ -78,6 +80,9 @@ class CollectionsChecker extends BaseChecker {
     const writes = steps.filter((step): step is Step<Write> => {
       return step.action.kind === "put" || step.action.kind === "add";
     });
+    if (size !== undefined && size !== fields!.size) {
+      report(`has ${fields!.size} distinct parts, but a size of ${size}`);
+    }
     for (const [field, value] of fields!) {
       const visible = writes.filter(({ action }) => action.field === field && shows(value, action));
       const expected = visible.reduce((sum, { action }) => sum + amountOf(action), 0n);
@@ -94,7 +99,9 @@ class CollectionsChecker extends BaseChecker {
       const isShown = value !== undefined && shows(value, action);
       if (isShown && mustBeRemoved(write, steps, read)) report(`has the removed ${name}`);
       const isPresent = action.kind === "put" ? value !== undefined : isShown;
-      if (!isPresent && !mayBeRemoved(write, steps)) report(`lacks ${name}`);
+      if (size === undefined || mayBeRemoved(write, steps)) continue;
+      if (!isPresent) report(`lacks ${name}`);
+      else if (isOutOfOrder(write, writes, [...fields!.keys()])) report(`misplaces ${name}`);
     }
   }
 }
@@ -105,6 +112,16 @@ function amountOf(write: Write): bigint {
 
 function shows(value: string, write: Write): boolean {
   return write.kind === "put" ? value === write.value : (BigInt(value) & amountOf(write)) !== 0n;
+}
+
+/** Whether a later push has ended up on the wrong side of this one. */
+function isOutOfOrder(write: Step<Write>, all: readonly Step<Write>[], order: string[]): boolean {
+  return all.some(({ entry, action }) => {
+    if (action.kind !== "put" || action.end === undefined) return false;
+    const at = order.indexOf(action.field);
+    if (at < 0 || !isBefore(write.entry, entry)) return false;
+    return action.end !== (at < order.indexOf(write.action.field) ? "first" : "last");
+  });
 }
 
 /** Whether a majority had acknowledged `first` when `second` started. */
@@ -119,7 +136,11 @@ function removes(action: CollectionAction, { field }: Write): boolean {
 function mayBeRemoved(write: Step<Write>, steps: readonly Step[]): boolean {
   return steps.some(({ entry, action }) => {
     if (action.kind === "expire" || action.kind === "replace") return true;
-    return removes(action, write.action) && entry !== write.entry && !isBefore(entry, write.entry);
+    return (
+      (action.kind === "trim" || removes(action, write.action)) &&
+      entry !== write.entry &&
+      !isBefore(entry, write.entry)
+    );
   });
 }
 

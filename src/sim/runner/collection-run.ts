@@ -1,6 +1,6 @@
 /**
- * Runs in which clients change a few maps alongside the normal workload, for
- * `gramme sim --collections`. Rows, groups and pages are tiny, so that a dozen fields span many
+ * Runs in which clients change a few collections of all types alongside the normal workload, for
+ * `gramme sim --collections`. Rows, groups and pages are tiny, so that a dozen parts span many
  * chunks and a clear takes several writes.
  *
  *     drawn from the seed   network, storage, clients, fault kinds and rates
@@ -9,9 +9,14 @@
 import type { Random } from "../../core/base/random.ts";
 import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
 import { decodeRecord } from "../../core/model/causality/record-codec.ts";
-import { partPath } from "../../core/model/crdt/data-type.ts";
-import { type MutationStep, encodeMutation } from "../../core/model/crdt/mutation.ts";
-import { NO_EXPIRY_CHECK, encodeQuery, visibleParts } from "../../core/model/crdt/query.ts";
+import { type DataType, partPath } from "../../core/model/crdt/data-type.ts";
+import {
+  type MutationStep,
+  decodeMutation,
+  encodeMutation,
+} from "../../core/model/crdt/mutation.ts";
+import { encodeQuery, orderedParts } from "../../core/model/crdt/query.ts";
+import type { Selection } from "../../core/model/crdt/selection.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { type ClientRequest, clientRequest } from "../../core/protocol/requests.ts";
@@ -27,8 +32,9 @@ const STEPS_MAX = 300;
 const PLAIN_OPERATIONS_MAX = 100;
 /** The clients move on to another key after this many steps, because a delete excuses much. */
 const STEPS_PER_KEY = 50;
-const FIELDS = 14;
-const COUNTERS = 2;
+const TYPES = ["hash", "hash", "set", "sorted-set", "sorted-set", "list", "list"] as const;
+/** The parts of maps and sorted sets: 14 values and 2 counters. */
+const NAMES = Array.from({ length: 16 }, (_, at) => (at < 14 ? `v${at}` : `n${at}`));
 const TTL_MS_MAX = 1_500;
 const LEASE_BLOCK_MIN = 32;
 /** No read repairs the chunk tombstones of a key that has become small. */
@@ -67,6 +73,7 @@ export class CollectionWorkload {
   readonly #random: Random;
   readonly #thinkMsMean: number;
   readonly #reader: Client;
+  readonly #types: Map<Key, DataType> = new Map();
   /** The number of additions to each key. */
   readonly #additions: Map<Key, number> = new Map();
   #steps = 0;
@@ -84,25 +91,29 @@ export class CollectionWorkload {
 
   /** Whether the replicas of all collections agree, and every marker matches its chunks. */
   get isSettled(): boolean {
-    return [...this.#additions.keys()].every((key) => findUnsettled(this.#sim, key) === undefined);
+    return [...this.#types.keys()].every((key) => findUnsettled(this.#sim, key) === undefined);
   }
 
   /** Reads every collection through each of its replicas, from all of them. */
   readAll(): void {
-    for (const key of this.#additions.keys()) this.#read(key);
+    for (const key of this.#types.keys()) this.#read(key);
   }
 
   /** Like `readAll`, to repair the collections that are not settled. */
   readDivergent(): void {
     const sim = this.#sim;
-    for (const key of this.#additions.keys()) {
+    for (const key of this.#types.keys()) {
       if (!sim.isConverged(key) || findUnsettled(sim, key) !== undefined) this.#read(key);
     }
   }
 
   #read(key: Key): void {
     for (const node of this.#sim.replicas(key)) {
-      this.#send(this.#reader, key, node, [], { ...queryOf(), r: "all", forwarded: true });
+      this.#send(this.#reader, key, node, [], {
+        ...queryOf(this.#types.get(key)!),
+        r: "all",
+        forwarded: true,
+      });
     }
   }
 
@@ -114,8 +125,8 @@ export class CollectionWorkload {
     const sim = this.#sim;
     const random = this.#random;
     if (sim.phase !== "safety" || this.#steps >= STEPS_MAX) return;
-    const key = keyIn("overwrite", `map${Math.floor(this.#steps++ / STEPS_PER_KEY)}`);
-    if (!this.#additions.has(key)) this.#additions.set(key, 0);
+    const key = keyIn("overwrite", `collection${Math.floor(this.#steps++ / STEPS_PER_KEY)}`);
+    if (!this.#types.has(key)) this.#types.set(key, random.pick(TYPES));
     const node = random.pick(random.chance(0.7) ? sim.replicas(key) : sim.nodes);
     const [actions, request] = this.#draw(key, node);
     // A request that counts as forwarded runs on this replica, so that coordinators compete.
@@ -128,28 +139,77 @@ export class CollectionWorkload {
 
   #draw(key: Key, node: NodeId): readonly [readonly CollectionAction[], Request] {
     const random = this.#random;
+    const dataType = this.#types.get(key)!;
     const draw = random.integer(100);
-    if (draw < 30) return [[], { ...queryOf(), session: random.chance(0.2) }];
+    if (draw < 30) return [[], { ...queryOf(dataType), session: random.chance(0.2) }];
     if (draw < 32) return [[{ kind: "clear" }], { operation: "delete" }];
     if (draw < 33) return [[{ kind: "replace" }], { operation: "put", value: utf8Encode("text") }];
+    const actions: CollectionAction[] = draw === 99 ? [{ kind: "clear" }] : [];
     if (draw < 34) {
       const untilMs = Math.ceil(this.#sim.wallMs(node)) + 1 + random.integer(TTL_MS_MAX);
-      return mutationOf([{ kind: "expire", untilMs }]);
+      actions.push({ kind: "expire", untilMs });
+    } else if (dataType !== "hash" && draw < (dataType === "sorted-set" ? 44 : 50)) {
+      const [removals, step] = this.#drawSelection(dataType, draw < 36);
+      return [removals, mutationOf(dataType, [step])];
+    } else {
+      for (let count = 1 + random.integer(3); count > 0; count--) {
+        const action = this.#drawChange(key, draw < 50, actions.length);
+        const isRepeated = actions.some((each) => "field" in each && each.field === action.field);
+        if (!isRepeated) actions.push(action);
+      }
     }
-    const actions = new Map<string, CollectionAction>();
-    for (let count = 1 + random.integer(3); count > 0; count--) {
-      const action = this.#drawChange(key, draw < 50, actions.size);
-      if (!actions.has(action.field)) actions.set(action.field, action);
+    return [
+      actions,
+      mutationOf(
+        dataType,
+        actions.map((action) => stepOf(dataType, action)),
+      ),
+    ];
+  }
+
+  /** Draws a pop, or the removal of a range. */
+  #drawSelection(
+    dataType: DataType,
+    isRange: boolean,
+  ): readonly [readonly CollectionAction[], MutationStep] {
+    const random = this.#random;
+    if (isRange && dataType === "sorted-set" && random.chance(0.7)) {
+      const min = { name: random.pick(NAMES) };
+      const actions = NAMES.filter((name) => name >= min.name).map(
+        (field) => ({ kind: "remove", field }) as const,
+      );
+      return [actions, { kind: "remove-range", range: { by: "name", min } }];
     }
-    return mutationOf([...(draw === 99 ? [{ kind: "clear" } as const] : []), ...actions.values()]);
+    const count = 1 + random.integer(3);
+    const range = { by: "rank", start: 0, stop: -1, reverse: random.chance(0.5) } as const;
+    const select: Selection =
+      dataType === "set"
+        ? { kind: "sample", count, seed: this.#steps }
+        : { kind: "range", range: { ...range, limit: count } };
+    return [
+      [{ kind: "trim" }],
+      isRange
+        ? { kind: "remove-range", range: { ...range, start: count } }
+        : { kind: "pop", select },
+    ];
   }
 
   #drawChange(key: Key, isRemoval: boolean, index: number): CollectionAction & { field: string } {
-    const number = this.#random.integer(FIELDS + COUNTERS);
-    const field = number < FIELDS ? `v${number}` : `n${number}`;
+    const dataType = this.#types.get(key)!;
+    const value = `${this.#steps}.${index}`;
+    if (dataType === "set") return { kind: "put", field: value, value };
+    if (dataType === "list") {
+      return {
+        kind: "put",
+        field: value,
+        value,
+        end: this.#random.pick(["first", "last"] as const),
+      };
+    }
+    const field = this.#random.pick(NAMES);
     if (isRemoval) return { kind: "remove", field };
-    if (number < FIELDS) return { kind: "put", field, value: `${this.#steps}.${index}` };
-    const bit = this.#additions.get(key)!;
+    if (field.startsWith("v")) return { kind: "put", field, value };
+    const bit = this.#additions.get(key) ?? 0;
     this.#additions.set(key, bit + 1);
     return { kind: "add", field, bit };
   }
@@ -168,33 +228,49 @@ export class CollectionWorkload {
     sim.collectionHistory.push(entry);
     const onDone = (): void => {
       const { outcome } = operation;
-      if (request.operation !== "query" || outcome?.kind !== "parts") return;
-      const parts = visibleParts(decodeRecord(outcome.parts)!, "hash", NO_EXPIRY_CHECK);
-      entry.fields = new Map([...parts].map(([name, value]) => [name, utf8Decode(value)!]));
+      if (outcome?.kind !== "parts") return;
+      const isRead = request.operation === "query";
+      if (!isRead && decodeMutation(request.value!)!.steps[0]!.kind !== "pop") return;
+      entry.fields = fieldsOf(outcome.parts, this.#types.get(key)!);
+      if (isRead) entry.size = outcome.summary?.size ?? 0;
+      else entry.actions = [...entry.fields.keys()].map((field) => ({ kind: "remove", field }));
     };
     if (operation.isDone) onDone();
     else operation.onDone = onDone;
   }
 }
 
-function queryOf(): Request {
-  return { operation: "query", value: encodeQuery({ dataType: "hash", paths: undefined }) };
+function fieldsOf(parts: Uint8Array, dataType: DataType): ReadonlyMap<string, string> {
+  return new Map(
+    orderedParts(decodeRecord(parts)!, dataType).map(([name, bytes]) => {
+      const value = dataType === "set" ? name : utf8Decode(bytes)!;
+      return [dataType === "list" ? value : name, value];
+    }),
+  );
 }
 
-function mutationOf(
-  actions: readonly CollectionAction[],
-): readonly [readonly CollectionAction[], Request] {
-  const value = encodeMutation({ dataType: "hash", steps: actions.map(stepOf) });
-  return [actions, { operation: "mutate", value }];
+/** A sorted set is read by rank, which uses its index of scores. */
+function queryOf(dataType: DataType): Request {
+  const select = { kind: "range", range: { by: "rank", start: 0, stop: -1 } } as const;
+  const query = dataType === "sorted-set" ? { dataType, select } : { dataType };
+  return { operation: "query", value: encodeQuery(query) };
 }
 
-function stepOf(action: CollectionAction): MutationStep {
+function mutationOf(dataType: DataType, steps: readonly MutationStep[]): Request {
+  return { operation: "mutate", value: encodeMutation({ dataType, steps }) };
+}
+
+function stepOf(dataType: DataType, action: CollectionAction): MutationStep {
   if (action.kind === "expire") return { kind: "expire-at", untilMs: action.untilMs };
   if (!("field" in action)) return { kind: "clear" };
-  const path = partPath("hash", action.field);
+  const path = partPath(dataType, action.field);
   if (action.kind === "remove") return { kind: "remove", path };
   if (action.kind === "put") {
-    return { kind: "put", path, value: utf8Encode(action.value), when: "always" };
+    const { end } = action;
+    const value = utf8Encode(dataType === "set" ? "" : action.value);
+    return end === undefined
+      ? { kind: "put", path, value, when: "always" }
+      : { kind: "push", end, value };
   }
   return { kind: "add", path, amount: Number(1n << BigInt(action.bit)), isInteger: true };
 }
