@@ -2,7 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { open } from "lmdb";
 import { chunkKeyOf, keyOf, prefixBounds, type Key } from "#src/core/model/ring/key.ts";
+import { rowKeyOf } from "#src/core/model/ring/collection-row.ts";
 import { DAMAGED, type DiskWriteResult, type EngineEvents } from "#src/core/storage/engine.ts";
+import { LmdbDatabase } from "#src/server/disk/engines/lmdb-database.ts";
 import { LmdbEngine, type LmdbOptions } from "#src/server/disk/engines/lmdb-engine.ts";
 import { testCrashes } from "#src/conformance/engine-crash.ts";
 import { engineOnDisk, temporaryDirectory } from "#src/conformance/engine-on-disk.ts";
@@ -242,4 +244,42 @@ test("lmdb engine: a range reports a corrupt row under its whole key", async () 
     keys.map((key) => ({ key, row: DAMAGED })),
   );
   await closed(second);
+});
+
+test("lmdb engine: a range over the chunks of a long key reads few other rows", async (t) => {
+  const instance = await harness(temporaryDirectory());
+  const { engine } = instance;
+  // The database keys of these chunks end before, within and after the ID.
+  const keys = [1_930, 1_935, 1_936, 1_950, 3_000]
+    .flatMap((length) => ["x", "y"].map((end) => keyOf("b", end.padStart(length, "k"))))
+    .flatMap((key) => Array.from({ length: 40 }, (_, at) => rowKeyOf(key, 240 + at)));
+  engine.write(
+    keys.map((key) => ({ partition: 1, key, row: new Uint8Array(1) })),
+    1,
+  );
+  await instance.settle();
+  const entries = Reflect.get(LmdbDatabase.prototype, "entries");
+  let read = 0;
+  t.mock.method(
+    LmdbDatabase.prototype,
+    "entries",
+    function* (this: LmdbDatabase, ...args: Parameters<typeof entries>) {
+      for (const entry of entries.apply(this, args)) {
+        read++;
+        yield entry;
+      }
+    },
+  );
+  const { from, to } = prefixBounds("b#/");
+  for (let at = 3; at < keys.length; at += 7) {
+    read = 0;
+    const after = engine.range(1, keys[at]!, to, false, 3);
+    const before = engine.range(1, from, keys[at]!, true, 3).toReversed();
+    assert.deepEqual(
+      [...before, ...after].map(({ key }) => key),
+      keys.slice(at - 3, at + 3),
+    );
+    assert.ok(read < 36, `${read} rows were read for the ranges at ${at}`);
+  }
+  await closed(instance);
 });

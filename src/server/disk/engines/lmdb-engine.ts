@@ -11,7 +11,13 @@
  */
 import { assert } from "../../../core/base/assert.ts";
 import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
-import { boundAfter, isOrdered, type Key, prefixBounds } from "../../../core/model/ring/key.ts";
+import {
+  boundAfter,
+  isOrdered,
+  type Key,
+  type KeyBounds,
+  prefixBounds,
+} from "../../../core/model/ring/key.ts";
 import {
   DAMAGED,
   type EngineStats,
@@ -39,6 +45,7 @@ import {
   storedKey,
   longKeyPrefix,
   nextSlot,
+  runOf,
   storedRow,
   shortDbKey,
   slotDbKey,
@@ -170,8 +177,8 @@ export class LmdbEngine implements NativeEngine {
   }
 
   /**
-   * Merges the cursor with the uncommitted writes. The chunks of a collection whose key has about
-   * 1,900 bytes or more are not in order in the database, so each range reads all of them.
+   * Merges the cursor with the uncommitted writes. Runs of long chunks with the same prefix are in
+   * the order of their digests, so up to `limit` rows are read from each of them.
    */
   range(
     partition: number,
@@ -194,12 +201,33 @@ export class LmdbEngine implements NativeEngine {
         if (key >= from && key < to) rows.set(key, { key, row });
       }
     };
-    let last = "";
-    for (const [dbKey, stored] of from < to ? this.#entries(low, high, isReverse) : []) {
-      if (rows.size >= limit && sortedPrefix(dbKey) !== last) break;
-      last = sortedPrefix(dbKey);
+    const addCommitted = (dbKey: string, stored: Uint8Array): void => {
       if (this.#committer.uncommittedAt(dbKey) === undefined) add(dbKey, stored);
-    }
+    };
+    let last = "";
+    /** Reads up to the end of the next run, and returns the bounds that remain. */
+    const read = (rest: KeyBounds): KeyBounds | undefined => {
+      for (const [dbKey, stored] of this.#entries(rest.from, rest.to, isReverse)) {
+        if (rows.size >= limit && sortedPrefix(dbKey) !== last) break;
+        last = sortedPrefix(dbKey);
+        const isInRun = isLongDbKey(dbKey) && isOrdered(dbKey.slice(prefix.length));
+        const key = isInRun ? verifiedKey(dbKey, stored, this.#digest) : undefined;
+        if (key === undefined) {
+          addCommitted(dbKey, stored);
+          continue;
+        }
+        const { whole, part } = runOf(dbKey, key, { from, to });
+        const sizeMax = rows.size + limit;
+        for (const entry of this.#entries(part.from, part.to, isReverse)) {
+          addCommitted(...entry);
+          if (rows.size >= sizeMax) break;
+        }
+        return isReverse ? { ...rest, to: whole.from } : { ...rest, from: whole.to };
+      }
+      return undefined;
+    };
+    let rest: KeyBounds | undefined = from < to ? { from: low, to: high } : undefined;
+    while (rest !== undefined) rest = read(rest);
     for (const dbKey of this.#committer.uncommitted(low.slice(0, -1), high)) {
       if (dbKey >= low) add(dbKey, this.#committer.uncommittedAt(dbKey)!);
     }
@@ -300,7 +328,7 @@ export class LmdbEngine implements NativeEngine {
   /** A failed iteration stops the node, because it must not pass for an empty partition. */
   *#entries(from: string, to: string, isReverse: boolean): Generator<[string, Uint8Array], void> {
     try {
-      yield* this.#db.entries(from, to, isReverse);
+      if (from < to) yield* this.#db.entries(from, to, isReverse);
     } catch (error) {
       this.#committer.fail(`the rows could not be scanned: ${String(error)}`);
     }

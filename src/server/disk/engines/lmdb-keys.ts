@@ -5,6 +5,10 @@
  *     short key   [partition u16 | key]                              up to 1977 bytes
  *     long key    [partition u16 | key prefix | SHA-256 | slot u8]   always 1978 bytes
  *
+ * The digest of a chunk keeps the chunks of one collection adjacent and in order, as a run:
+ *
+ *     digest      [15 bytes of the collection's SHA-256 | ID padded to 16 bytes | ID length u8]
+ *
  * The length distinguishes the two forms. The database key holds only part of a long key, so the
  * value includes the full key:
  *
@@ -17,7 +21,14 @@
  */
 import { hash } from "node:crypto";
 import { decodeBinaryString } from "../../../core/base/bytes.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
+import {
+  CHUNK_ID_BYTES_MAX,
+  type Key,
+  type KeyBounds,
+  isOrdered,
+  prefixBounds,
+  sortKeyStart,
+} from "../../../core/model/ring/key.ts";
 import { DAMAGED, type RowEntry } from "../../../core/storage/engine.ts";
 import { partitionPrefix } from "./partition-prefix.ts";
 import { CHECKSUM_BYTES, verifyChecksum } from "./row-checksum.ts";
@@ -28,17 +39,37 @@ const PARTITION_BYTES = 2;
 const DIGEST_BYTES = 32;
 const KEY_PREFIX_BYTES = DB_KEY_BYTES_MAX - PARTITION_BYTES - DIGEST_BYTES - 1;
 const LENGTH_BYTES = 2;
+const RUN_DIGEST_BYTES = DIGEST_BYTES - CHUNK_ID_BYTES_MAX - 1;
 
-/** Returns the SHA-256 of a long key as a binary string. Tests replace it to force collisions. */
+/** Returns the digest of a long key as a binary string. Tests replace it to force collisions. */
 export type KeyDigest = (key: Key) => string;
 
 export const digestOf: KeyDigest = (key) => {
-  const digest = hash("sha256", Buffer.from(key, "latin1"), "buffer");
-  return digest.toString("latin1");
+  if (!isOrdered(key)) return sha256(key);
+  const at = sortKeyStart(key);
+  const run = sha256(key.slice(0, at)).slice(0, RUN_DIGEST_BYTES);
+  return run + paddedId(key.slice(at)) + String.fromCharCode(key.length - at);
 };
 
+/** A chunk is long as soon as `sortedPrefix` would cut it. Tuple keys are always shorter. */
 export function isLong(key: Key): boolean {
-  return PARTITION_BYTES + key.length >= DB_KEY_BYTES_MAX;
+  if (key.length <= KEY_PREFIX_BYTES) return false;
+  return PARTITION_BYTES + key.length >= DB_KEY_BYTES_MAX || isOrdered(key);
+}
+
+/** Returns the bounds of the run of a long chunk, and of its part that may have the wanted keys. */
+export function runOf(
+  dbKey: string,
+  key: Key,
+  wanted: KeyBounds,
+): { readonly whole: KeyBounds; readonly part: KeyBounds } {
+  const whole = prefixBounds(dbKey.slice(0, PARTITION_BYTES + KEY_PREFIX_BYTES + RUN_DIGEST_BYTES));
+  const collection = key.slice(0, sortKeyStart(key));
+  const boundOf = (bound: string, suffix: string): string => {
+    if (!bound.startsWith(collection)) return bound < collection ? whole.from : whole.to;
+    return whole.from + paddedId(bound.slice(collection.length)) + suffix;
+  };
+  return { whole, part: { from: boundOf(wanted.from, ""), to: boundOf(wanted.to, "\xff") } };
 }
 
 export function shortDbKey(partition: number, key: Key): string {
@@ -125,4 +156,12 @@ export function storedRow(stored: Uint8Array): Uint8Array {
 
 function rowStart(stored: Uint8Array): number {
   return LENGTH_BYTES + stored[0]! * 0x100 + stored[1]!;
+}
+
+function sha256(text: string): string {
+  return hash("sha256", Buffer.from(text, "latin1"), "buffer").toString("latin1");
+}
+
+function paddedId(id: string): string {
+  return id.slice(0, CHUNK_ID_BYTES_MAX).padEnd(CHUNK_ID_BYTES_MAX, "\0");
 }
