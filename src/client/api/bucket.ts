@@ -221,19 +221,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * ```
    */
   get(key: UserKey, options?: GetOptions): Promise<V | undefined> {
-    return new Promise((resolve, reject) => {
-      const checked = checkOptions("get", options);
-      const request = keyRequest(
-        this.#scope,
-        this.mode,
-        "get",
-        toFullKey(this.name, key),
-        EMPTY_BYTES,
-        checked,
-      );
-      const caller = { read: this.#readValue, resolve, reject };
-      new Call(this.#scope, request, checked, caller).start();
-    });
+    return this.#get(key, options, this.#readValue);
   }
 
   /**
@@ -247,19 +235,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * ```
    */
   getSiblings(key: UserKey, options?: GetOptions): Promise<Siblings<V>> {
-    return new Promise((resolve, reject) => {
-      const checked = checkOptions("get", options);
-      const request = keyRequest(
-        this.#scope,
-        this.mode,
-        "get",
-        toFullKey(this.name, key),
-        EMPTY_BYTES,
-        checked,
-      );
-      const caller = { read: this.#readSiblings, resolve, reject };
-      new Call(this.#scope, request, checked, caller).start();
-    });
+    return this.#get(key, options, this.#readSiblings);
   }
 
   /**
@@ -682,6 +658,19 @@ export class Bucket<V> implements SingleKeyOps<V> {
     };
     const isCas = this.mode === "cas";
     return new Scan({ pages, bucket: this.name, isCas, withTypes, read, assertOpen }, options);
+  }
+
+  #get<T>(
+    key: UserKey,
+    options: GetOptions | undefined,
+    read: (done: SuccessOutcome, request: ClientRequest) => T,
+  ): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const checked = checkOptions("get", options);
+      const at = toFullKey(this.name, key);
+      const request = keyRequest(this.#scope, this.mode, "get", at, EMPTY_BYTES, checked);
+      new Call(this.#scope, request, checked, { read, resolve, reject }).start();
+    });
   }
 
   #valueOf(key: Key, options: GetOptions): Promise<V | typeof GONE> {
