@@ -10,7 +10,8 @@ import { readRange } from "../../../../client/api/collections/read-pages.ts";
 import { GrammeError } from "../../../../client/request/gramme-error.ts";
 import { BTree } from "../../../../core/base/b-tree.ts";
 import { PAGE_PARTS_MAX } from "../../../../core/model/crdt/answer-query.ts";
-import type { DataType } from "../../../../core/model/crdt/data-type.ts";
+import { type DataType, partPath } from "../../../../core/model/crdt/data-type.ts";
+import type { MutationStep } from "../../../../core/model/crdt/mutation.ts";
 import type { PartRange, Selection } from "../../../../core/model/crdt/selection.ts";
 import type { Key } from "../../../../core/model/ring/key.ts";
 import { clientRequest } from "../../../../core/protocol/requests.ts";
@@ -86,24 +87,38 @@ export class PartPages {
   /**
    * Removes and yields up to `count` parts. It yields no page if the collection is empty, and stops
    * early if a later page fails or might not fit in the reply.
+   *
+   * An error reply would lose the parts of earlier pages. Later pages are therefore read before
+   * they are removed, so that they can be returned even if the outcome of the removal is unknown.
    */
   async *pop(from: "first" | "last" | "random", count: number): Pages {
     const reverse = from === "last";
     let bytes = 0;
+    let size = 0;
     for (let left = count; ; await nextTurn()) {
       const range: PartRange = { by: "rank", start: 0, stop: -1, reverse, limit: left };
       const select: Selection = from === "random" ? sampleOf(left) : { kind: "range", range };
-      const request = mutationRequest(this.#key, this.#dataType, [{ kind: "pop", select }]);
+      const isFirst = left === count;
+      let selected: readonly Part[] = [];
       let before: KeySnapshot;
       try {
-        before = new KeySnapshot(await this.#keyspace.send(request));
+        if (!isFirst) selected = (await this.select(select)).ordered(this.#dataType, range);
+        if (!isFirst && selected.length === 0) return;
+        before = await this.#mutate(
+          isFirst
+            ? [{ kind: "pop", select }]
+            : selected.map(([name]) => ({ kind: "remove", path: partPath(this.#dataType, name) })),
+        );
       } catch (error) {
-        // An error reply would lose the parts that earlier pages have removed.
-        if (left < count && GrammeError.is(error)) return;
-        throw error;
+        if (isFirst || !GrammeError.is(error)) throw error;
+        if (error.code === "OUTCOME_UNKNOWN") yield selected;
+        return;
       }
       if (before.summary.size === 0) return;
       const parts = before.ordered(this.#dataType, range);
+      // Nobody else has taken the selected parts, so a stale replica has returned them.
+      if (parts.length === 0 && before.summary.size === size) return;
+      size = before.summary.size;
       yield parts;
       left -= parts.length;
       if (left === 0 || parts.length >= before.summary.size) return;
@@ -114,6 +129,11 @@ export class PartPages {
 
   async select(selection: Selection): Promise<KeySnapshot> {
     const request = selectionRequest(this.#key, this.#dataType, selection);
+    return new KeySnapshot(await this.#keyspace.send(request));
+  }
+
+  async #mutate(steps: readonly MutationStep[]): Promise<KeySnapshot> {
+    const request = mutationRequest(this.#key, this.#dataType, steps);
     return new KeySnapshot(await this.#keyspace.send(request));
   }
 

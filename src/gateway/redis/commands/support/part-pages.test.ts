@@ -1,0 +1,51 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { GrammeError } from "../../../../client/request/gramme-error.ts";
+import { createEntry } from "../../../../core/model/causality/context.ts";
+import { encodeRecord } from "../../../../core/model/causality/record-codec.ts";
+import { CausalRecord, REGISTER } from "../../../../core/model/causality/record.ts";
+import { impliedSummary } from "../../../../core/model/crdt/summary.ts";
+import { keyOf } from "../../../../core/model/ring/key.ts";
+import type { Keyspace } from "../../session/keyspace.ts";
+import { PartPages } from "./part-pages.ts";
+
+/** Pops from a set of a constant size. A response is an error, or has one member per letter. */
+async function pop(...responses: (string | GrammeError)[]): Promise<string> {
+  const actor = { high: 1, low: 1, epoch: 1 };
+  const send = async (): Promise<unknown> => {
+    const response = responses.shift()!;
+    if (typeof response !== "string") throw response;
+    const dots = Array.from(response, (name, at) => {
+      return {
+        ...actor,
+        n: at + 1,
+        kind: REGISTER,
+        path: `m${name}`,
+        payload: new Uint8Array(8),
+      } as const;
+    });
+    const record = new CausalRecord([createEntry(actor, 9)], dots);
+    const summary = { ...impliedSummary(record), size: 99 };
+    return { kind: "parts", parts: encodeRecord(record), summary };
+  };
+  const pages = new PartPages({ send } as unknown as Keyspace, keyOf("b", "k"), "set");
+  let popped = "";
+  for await (const page of pages.pop("random", 5)) popped += page.map(([name]) => name).join("");
+  assert.deepEqual(responses, []);
+  return popped;
+}
+
+test("paged pop: a page whose removal may have been applied is returned", async () => {
+  const unknown = new GrammeError("OUTCOME_UNKNOWN", "timeout");
+  assert.equal(await pop("ab", "cd", unknown), "abcd");
+  assert.equal(await pop("ab", "cd", new GrammeError("QUORUM_NOT_MET", "down")), "ab");
+  await assert.rejects(pop(unknown), { code: "OUTCOME_UNKNOWN" });
+});
+
+test("paged pop: members that another client has taken are replaced", async () => {
+  assert.equal(await pop("ab", "cd", "d", "ef", "ef"), "abdef");
+});
+
+test("paged pop: stops if a stale replica returns only removed members", async () => {
+  assert.equal(await pop("ab", "cd", ""), "ab");
+});
