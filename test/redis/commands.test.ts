@@ -56,6 +56,19 @@ test("redis commands: SET and its variants honor conditions and expiry", async (
   `);
 });
 
+test("redis commands: string commands reject small and large hashes", async () => {
+  const fields = Array.from({ length: 100 }, (_, at) => `f${at}`);
+  await assertScenario(`
+    HSET small a 1 → :1
+    STRLEN small   → ${WRONG}
+    HSET large ${fields.join(" 1 ")} 1 → :100
+    STRLEN large   → ${WRONG}
+    HDEL large ${fields.slice(0, 32).join(" ")} → :32
+    STRLEN large   → ${WRONG}
+    LTRIM large 0 -1 → ${WRONG}
+  `);
+});
+
 test("redis commands: increments update numbers and reject other strings", async () => {
   await assertScenario(`
     INCR n                       → :1

@@ -17,8 +17,8 @@ const SUMMARY = encodeQuery({ dataType: "hash", paths: undefined, select: { kind
 
 type Fields = Pick<ClientRequest, "operation"> & Partial<ClientRequest>;
 
-function start(size: number): Simulation {
-  const sim = new Simulation({ seed: 1, nodes: 3, wire: true, config: { hintedHandoff: false } });
+function start(size: number, nodes = 3): Simulation {
+  const sim = new Simulation({ seed: 1, nodes, wire: true, config: { hintedHandoff: false } });
   sim.runFor(1_000);
   mutate(sim, puts(0, size));
   return sim;
@@ -108,6 +108,29 @@ test("large collections: a put replaces the chunks too", () => {
   expectRowCount(sim, 3);
 });
 
+test("large collections: a put that reaches another replica runs on the preferred coordinator", () => {
+  const sim = start(100, 4);
+  const first = sim.replicas(KEY)[0]!;
+  const outsider = sim.nodes.find((node) => !sim.replicas(KEY).includes(node))!;
+  sim.network.partition([outsider], [first]);
+  sim.runFor(2_000);
+  const outcome = send(sim, { operation: "put", value: Uint8Array.of(65) }, outsider);
+  assert.equal(outcome.kind === "stored" && outcome.receipt.coordinator, first);
+});
+
+test("large collections: a write through a fast clock has the same effect as on a small one", () => {
+  for (const size of [5, 2_000]) {
+    const sim = start(size);
+    const [first, second] = sim.replicas(KEY);
+    mutate(sim, [{ kind: "expire-after", ms: 40_000 }]);
+    sim.node(first!).jumpClock(60_000);
+    mutate(sim, puts(0, 1));
+    sim.node(first!).crash();
+    sim.runFor(100);
+    assert.equal(sizeOf(sim, second), 1);
+  }
+});
+
 test("large collections: an expired key is collected after a restart, but not without a replica", () => {
   const sim = start(100);
   const [first, , third] = sim.replicas(KEY);
@@ -154,6 +177,9 @@ test("large collections: a write keeps the TTL if the coordinator has only the h
     sim.contents(first!).map(({ key }) => key),
     [KEY],
   );
+  // At R = 1, this node would take the marker for a leftover.
+  const value = encodeMutation({ dataType: "hash", steps: [] });
+  assert.equal(costOf(sim, () => send(sim, { operation: "mutate", value, r: 1 })).rows, 0);
   mutate(sim, puts(100, 101));
   const outcome = send(sim, { operation: "query", value: SUMMARY });
   assert.equal(outcome.kind, "parts");

@@ -65,7 +65,7 @@ export interface ClientRequest {
   readonly wallMs: number;
   /** The time to live of the values of a put or batch. 0 means that they never expire. */
   readonly ttlMs: number;
-  /** Another node has forwarded the request, so it must not be forwarded again. */
+  /** Another node has forwarded the request, so the receiver coordinates or rejects it. */
   readonly forwarded: boolean;
   /** The W3C trace context, or an empty string if the request is not traced. */
   readonly traceparent: string;

@@ -137,6 +137,41 @@ test("collections: ranks, ranges and pages of a set that spans many responses", 
   await assert.rejects(db.collection("set").page({ min: 1 }), { code: "WRONG_TYPE" });
 });
 
+test("collections: a large one is one key for scans, watches, default TTLs and drops", async () => {
+  await using db = await open({ memory: true });
+  const bucket = db.bucket("large");
+  await bucket.configure({ ttlMs: 600_000 });
+  using watch = await bucket.watch();
+  const members = Array.from({ length: 200 }, (_, n) => `m${n}`);
+  const set = bucket.set("set");
+  await set.add(members);
+  // The header then has no parts.
+  await set.delete(members.slice(0, 32));
+  await bucket.put("z", 1);
+  assert.ok((await bucket.ttl("set"))! <= 600_000);
+  assert.equal(await bucket.count(), 2);
+  assert.deepEqual(new Set(await bucket.keys().toArray()), new Set(["set", "z"]));
+  const entries = await bucket.entries().toArray();
+  assert.deepEqual(entries.map(({ type }) => type).sort(), ["set", "value"]);
+  assert.deepEqual(
+    (await bucket.scan().toArray()).map(({ key }) => key),
+    ["z"],
+  );
+  const watched = new Set<unknown>();
+  for await (const event of watch) {
+    if (watched.add("key" in event && event.key).size === 2) break;
+  }
+  assert.deepEqual(watched, new Set(["set", "z"]));
+
+  await set.delete(members);
+  await set.add(members);
+  assert.ok((await bucket.ttl("set"))! <= 600_000, "a key that was emptied gets the TTL again");
+  assert.equal(await bucket.drop(), 2);
+  assert.deepEqual([await bucket.count(), await set.size()], [0, 0]);
+  await set.add("one");
+  assert.deepEqual(await set.members(), new Set(["one"]));
+});
+
 test("collections: expiry follows the node's clock, not the client's", async () => {
   const actor = { high: 1, low: 1, epoch: 1 };
   const value = { ...actor, n: 1, kind: REGISTER, path: "ma", payload: new Uint8Array(8) };

@@ -150,12 +150,16 @@ export function encodeMutation({ dataType, steps }: CrdtMutation): Uint8Array {
   return writer.finish();
 }
 
-/** Returns undefined for malformed input. Decoded values are views into `bytes`. */
-export function decodeMutation(bytes: Uint8Array): CrdtMutation | undefined {
+/** Returns undefined for malformed input or too many steps. Values are views into `bytes`. */
+export function decodeMutation(
+  bytes: Uint8Array,
+  stepsMax: number = Infinity,
+): CrdtMutation | undefined {
   const reader = new ByteReader(bytes);
   const dataType = readDataType(reader);
   const count = reader.varint();
   if (dataType === undefined || reader.failed || count > reader.remaining) return undefined;
+  if (count > stepsMax) return undefined;
   const steps: MutationStep[] = [];
   for (let i = 0; i < count; i++) {
     const step = readStep(reader);

@@ -16,7 +16,7 @@ import { answerQuery } from "../../model/crdt/answer-query.ts";
 import type { Collection } from "../../model/crdt/collection.ts";
 import { hasMarker } from "../../model/crdt/data-type.ts";
 import { decodeMutation } from "../../model/crdt/mutation.ts";
-import { decodeQuery } from "../../model/crdt/query.ts";
+import { type CrdtQuery, decodeQuery } from "../../model/crdt/query.ts";
 import { type Outcome, failed } from "../../protocol/outcomes.ts";
 import { CollectionWrite, checkAnswerSize, partsOutcome } from "./collection-write.ts";
 import { DeleteOperation } from "./delete.ts";
@@ -128,9 +128,14 @@ export class CollectionRead extends CoordinatorOperation {
     if (hasMarker(index.header) && isDead(index.header, env.wall.ms)) return true;
     // The header may have arrived before its chunks, so that the key only appears to be empty.
     if (hasMarker(index.header) && index.chunkParts === 0) return true;
-    // A mutation without steps reconciles the marker with the chunks.
-    const isEmpty = decodeMutation(admitted.request.value)?.steps.length === 0;
-    return isEmpty || MutationRead.isNeeded(admitted);
+    return this.#emptyMutation() !== undefined || MutationRead.isNeeded(admitted);
+  }
+
+  /** Returns the query that is equivalent to the request, if that is a mutation without steps. */
+  #emptyMutation(): CrdtQuery | undefined {
+    const { operation, value } = this.admitted.request;
+    const mutation = operation === "mutate" ? decodeMutation(value, 0) : undefined;
+    return mutation && { dataType: mutation.dataType, paths: [] };
   }
 
   #countSelf(now: Instant): void {
@@ -209,11 +214,14 @@ export class CollectionRead extends CoordinatorOperation {
 
   #run(now: Instant, index: Collection): void {
     const { env, admitted } = this;
-    if (admitted.request.operation !== "query") {
+    const { operation, value } = admitted.request;
+    // A mutation without steps repairs the marker, which is safe only for a marker check.
+    const noChange = admitted.onOutcome === undefined ? this.#emptyMutation() : undefined;
+    if (operation !== "query" && noChange === undefined) {
       this.#ready = { collection: this.#collection(now), index };
       return env.restart(now, admitted.id);
     }
-    const outcome = this.#answer(index);
+    const outcome = this.#answer(index, noChange ?? decodeQuery(value));
     if (!admitted.request.session || outcome.kind === "failed") return this.#finish(now, outcome);
     this.#result = outcome;
     this.#tracker = writeTracker(admitted);
@@ -224,8 +232,7 @@ export class CollectionRead extends CoordinatorOperation {
     this.#proceed(now);
   }
 
-  #answer(index: Collection): Outcome {
-    const query = decodeQuery(this.admitted.request.value);
+  #answer(index: Collection, query: CrdtQuery | undefined): Outcome {
     if (query === undefined) return UNDECODABLE_QUERY;
     const excess = checkAnswerSize(this.env, index, query.paths ?? []);
     if (excess !== undefined) return excess;

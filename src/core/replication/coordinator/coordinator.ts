@@ -388,9 +388,12 @@ export class Coordinator implements CoordinatorEnv {
     const before = this.#operations.get(id)!;
     before.retire(now);
     const admitted = { ...before.admitted, id: this.#operations.nextId() };
-    const { request, needsIndex } = admitted;
+    const { request, needsIndex, forwarder, replicas } = admitted;
+    // A node without the key could not know that the put needs the preferred coordinator.
+    const isUnrouted =
+      !request.forwarded || (forwarder !== undefined && !replicas.includes(forwarder));
     // With `needsIndex`, the put is back because no other replica has taken it.
-    const mayForward = request.operation === "put" && !request.forwarded && !needsIndex;
+    const mayForward = request.operation === "put" && isUnrouted && !needsIndex;
     const operation =
       mayForward && !this.#isFirstResponsive(admitted)
         ? new ForwardOperation(this, { ...admitted, needsIndex: true })
@@ -538,7 +541,7 @@ export class Coordinator implements CoordinatorEnv {
 
   /**
    * Whether this replica should forward a request to another one, for example because its own disk
-   * is degraded. A request is never forwarded twice.
+   * is degraded. Only `restartAsCollection` forwards a request a second time.
    */
   #shouldForward(now: Instant, admitted: AdmittedRequest): boolean {
     const { replicas, request } = admitted;

@@ -1,6 +1,7 @@
 /**
  * Forwards a request from a node that is not a replica of its key to a replica, and relays the
- * response. A request travels at most one hop.
+ * response. A request travels one hop, except that a put over a large collection may need a second
+ * one to reach the preferred coordinator.
  *
  *     replica seen recently ────────────▶ forward ──▶ response
  *     otherwise ──▶ ping ──▶ pong ──────▶ forward ──▶ response

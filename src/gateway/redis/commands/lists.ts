@@ -295,13 +295,6 @@ function trim(session: RedisSession, args: CommandArgs): CommandResult {
   const steps: MutationStep[] = [];
   if (start !== 0) steps.push({ kind: "remove-range", range: indexes(0, start - 1) });
   if (stop !== -1) steps.push({ kind: "remove-range", range: indexes(stop + 1, -1) });
-  if (steps.length === 0) {
-    // A mutation without steps would repair the marker, so this only checks the key's type.
-    return elements
-      .pages(session, args[1]!)
-      .select({ kind: "summary" })
-      .then(() => OK);
-  }
   return elements.mutate(session, args[1]!, steps, () => OK);
 }
 
