@@ -10,9 +10,9 @@
  * diagnostics. The exit code is 1 if a test fails, no test runs, or a test is skipped without a
  * reason.
  *
- * Unit tests next to the sources share one process per folder, because starting a process costs
- * more than most of them. Each file in test/ gets its own process. The runner lists tests from the
- * sources, so a deleted test that is still in dist/ does not run.
+ * Unit tests and scripted simulations share one process per folder, because starting a process
+ * costs more than most of them. Every other file gets its own process. The runner lists tests from
+ * the sources, so a deleted test that is still in dist/ does not run.
  */
 import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -37,7 +37,11 @@ const LONG_SUITE = [
   /^test\/redis\/(against-redis|clients|libraries|overload)\./,
 ];
 /** These take minutes. They start first so that they do not run alone at the end. */
-const SLOWEST = /^test\/(chaos|mutations|package|seeds)\//;
+const SLOWEST = /^test\/(chaos|mutations|package|scenarios|seeds)\//;
+/** The files that share one process with the rest of their folder. */
+const SHARED = /^(src|scripts|test\/cluster|test\/scenarios)\//;
+/** These put full load on real processes and limit the latency, so no other test runs meanwhile. */
+const EXCLUSIVE = /^test\/end-to-end\/cli-faults\./;
 
 const FILE_TIMEOUT_MS = 600_000;
 const SEED_TIMEOUT_MS = 2_500;
@@ -70,6 +74,15 @@ process.env["GRAMME_TEST_SEEDS"] = values.seeds;
 const entryFolder = mkdtempSync(join(tmpdir(), "gramme-tests-"));
 process.on("exit", () => rmSync(entryFolder, { recursive: true, force: true }));
 
+// The tests start thousands of processes, so the startup time of Node.js matters. New versions can
+// cache compiled code. Extra certificates are parsed at every start, and only npm needs them.
+process.env["NODE_COMPILE_CACHE"] ??= join(entryFolder, "compile-cache");
+const certificates = process.env["NODE_EXTRA_CA_CERTS"];
+if (certificates !== undefined) {
+  process.env["npm_config_cafile"] ??= certificates;
+  delete process.env["NODE_EXTRA_CA_CERTS"];
+}
+
 const jobs = createJobs(
   ["src", "scripts", "test"]
     .flatMap(listTests)
@@ -80,7 +93,8 @@ const counts = { finishedJobs: 0, passed: 0, failed: 0, skipped: 0 };
 const failures: string[] = [];
 let progressShownAt = 0;
 
-const queue = jobs.values();
+for (const job of jobs.filter(({ name }) => EXCLUSIVE.test(name))) await runJob(job);
+const queue = jobs.filter(({ name }) => !EXCLUSIVE.test(name)).values();
 await Promise.all(
   Array.from({ length: CONCURRENCY }, async () => {
     for (const job of queue) await runJob(job);
@@ -177,21 +191,19 @@ function listTests(folder: string): string[] {
     .toSorted();
 }
 
-/** Returns one job per file in test/, and one generated entry file per folder of unit tests. */
+/** Returns one job per process, in the order of `paths`. Shared ones get a generated entry file. */
 function createJobs(paths: readonly string[]): Job[] {
-  const isStandalone = (path: string): boolean => path.startsWith("test/");
-  const folders = new Map<string, string[]>();
-  for (const path of paths.filter((each) => !isStandalone(each))) {
-    const folder = path.split("/").slice(0, -1).slice(0, 4).join("/");
-    folders.set(folder, [...(folders.get(folder) ?? []), path]);
+  const groups = new Map<string, string[]>();
+  for (const path of paths) {
+    const name = SHARED.test(path) ? path.split("/").slice(0, -1).slice(0, 4).join("/") : path;
+    groups.set(name, [...(groups.get(name) ?? []), path]);
   }
-  const shared = [...folders].map(([name, members]) => {
+  return [...groups].map(([name, members]) => {
+    if (name === members[0]) return { name, file: compiled(name) };
     const file = join(entryFolder, `${name.replaceAll("/", "-")}.test.mjs`);
     writeFileSync(file, members.map(importStatement).join(""));
     return { name, file };
   });
-  const standalone = paths.filter(isStandalone).map((name) => ({ name, file: compiled(name) }));
-  return [...standalone, ...shared];
 }
 
 /** A file that fails to load counts as one failed test, and the rest of its folder still runs. */

@@ -6,6 +6,7 @@ import type { ClientOperation } from "#src/sim/index.ts";
 import { Simulation } from "#src/sim/index.ts";
 
 const CAS = { mode: "cas" } as const;
+const N4 = "n4" as NodeId;
 
 test("register GC: new owners of a partition receive its floor", () => {
   const { sim, floor } = withCollectedRegister();
@@ -85,8 +86,6 @@ test("register GC: does not starve a write on the second owner, even without a g
   done(sim, client.put("lock", "b", { ...CAS, node: second }));
   assert.equal(forwarded, 1);
 });
-
-const N4 = "n4" as NodeId;
 
 function started(): Simulation {
   const registerGc = { graceMs: 100, scanIntervalMs: 1_000 };
