@@ -98,6 +98,21 @@ test("atomic batch: the existing values are limited, even if the coordinator lac
   }
 });
 
+test("atomic batch: a replica with much larger rows than the coordinator does not load all", () => {
+  const cluster = new SmallCluster({ config: { recordBytesMax: 1024 } });
+  const keys = [ONE, TWO, keyAt(3)];
+  const large = "v".repeat(600);
+  for (const key of keys) {
+    cluster.submit("b", { operation: "put", key, value: bytesOf(large) });
+    cluster.drop({ to: "a" });
+    cluster.drop({ to: "c" });
+    cluster.run();
+  }
+  assert.equal(kindOrCode(cluster.do("a", batch(keys.map((key) => put(key, "x"))))), "parts");
+  assert.deepEqual(valuesAt(cluster, "b"), [[large], [large]]);
+  assert.deepEqual(valuesAt(cluster, "c"), [["x"], ["x"]]);
+});
+
 test("atomic batch: a fallback stores the hints of all rows", () => {
   const { hintBytesMax, hintBytesPerTargetMax } = DEFAULT_CONFIG;
   const config = { pw: 1, hintBytesMax, hintBytesPerTargetMax };

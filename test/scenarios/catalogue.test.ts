@@ -36,6 +36,21 @@ for (const mode of ["overwrite", "cas"] as const) {
   });
 }
 
+test("catalogue: the default TTL applies to each put of a batch that has none", () => {
+  const sim = new Simulation({ seed: 2, buckets: { overwrite: { ttlMs: 2_000 } } });
+  sim.runFor(3_000);
+  const client = sim.client("c1");
+  const writes = [
+    { key: '["ada",1]', value: "default" },
+    { key: '["ada",2]', value: "own", ttlMs: 60_000 },
+  ];
+  const values = (): unknown[] => writes.map(({ key }) => finish(sim, client.get(key)).returned);
+  finish(sim, client.atomicBatch(writes));
+  assert.deepEqual(values(), [["default"], ["own"]]);
+  sim.runFor(2_500);
+  assert.deepEqual(values(), [[], ["own"]]);
+});
+
 test("catalogue: settings reach a node that was down or lost its disk, and survive restarts", () => {
   const sim = new Simulation({ seed: 3, nodes: 5 });
   sim.runFor(3_000);

@@ -99,6 +99,32 @@ test("ranges: a replica that lost its disk does not count until it is refilled",
   assert.deepEqual(pagesOf(sim, ALL, { node: "n3", r: "one" }), [["v0", "v1", "v2"]]);
 });
 
+test("ranges: a replica that lost part of its log counts again once it is repaired", () => {
+  const sim = new Simulation({ seed: 1, nodes: 3, storage: "log" });
+  sim.runFor(1_000);
+  const values = Array.from({ length: 12 }, (_, index) => `v${index}`);
+  for (const [index, value] of values.entries()) {
+    sim.client("c1").put(nameOf(index), value, { w: "all" });
+  }
+  sim.runFor(1_000);
+  sim.node("n3").crash();
+  sim.node("n2").crash();
+  for (let count = 0; count < 8; count++) sim.node("n3").injectCorruption("file-lost");
+  sim.node("n3").restart();
+  sim.runFor(20_000);
+  const early = sim.client("c1").range('["ada"]', ALL, { node: "n3" });
+  sim.runFor(2_000);
+  assert.equal(early.entry.code, "QUORUM_NOT_MET");
+  sim.node("n2").restart();
+  // The node rejects writes of new keys, so the roots of its trees never match.
+  for (let index = values.length; index < 70; index++) {
+    values.push(`v${index}`);
+    sim.client("c1").put(nameOf(index), `v${index}`, { node: "n1" });
+    sim.runFor(500);
+  }
+  assert.deepEqual(pagesOf(sim, ALL, { node: "n3", r: "all" }), [values]);
+});
+
 test("ranges: chunk keys, members of tuple keys and unsupported ranges are rejected", () => {
   const sim = clusterWith(0);
   const client = sim.client("c1");

@@ -16,6 +16,7 @@ import { type BackgroundDeps, expiryCutoffMs } from "./subsystems.ts";
 export interface CollectionsDeps extends BackgroundDeps {
   readonly deadlines: DeadlineWheel;
   readonly coordinator: () => Coordinator;
+  readonly hasLostKeys: (partition: number) => boolean;
   readonly onPeerEpoch: (now: Instant, peer: NodeId, epoch: number) => void;
 }
 
@@ -39,7 +40,7 @@ export function createCollections(deps: NodeDeps, node: CollectionsDeps): Collec
           rows.range(partition, from, to, false, limit).map(({ key, row }) => {
             return { key, record: row === DAMAGED ? row : recordBytesOf(row) };
           }),
-        hasLostKeys: () => rows.hasLostKeys === true,
+        hasLostKeys: node.hasLostKeys,
         merge: (partition, key, record) => handler().repair(partition, key, record) === "merged",
       },
       send: (to, payload) => effects.send(to, { kind: "collection", payload }),

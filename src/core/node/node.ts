@@ -61,6 +61,7 @@ import {
 import { PeerEventDispatcher } from "./peer-events.ts";
 import type { CoreEvent } from "./events.ts";
 import type { Message } from "./messages.ts";
+import { LostKeys } from "./lost-keys.ts";
 import type { NodeDeps } from "./node-deps.ts";
 import { ReplicaHandler } from "./replica-handler.ts";
 
@@ -79,6 +80,7 @@ export class Node {
   readonly #tombstoneGc: TombstoneGc;
   readonly #sizeLimits: SizeLimits;
   readonly #collections: Collections;
+  readonly #lostKeys: LostKeys;
   readonly #replica: Replica;
   readonly #handoff: Handoff;
   /** The CASPaxos registers that back `cas` buckets. */
@@ -128,14 +130,16 @@ export class Node {
     this.#peers = new Reachability(this.#membership, (id) =>
       this.#load.disk.isDegraded(this.#now, id),
     );
+    this.#lostKeys = new LostKeys(deps, () => this.layout);
     this.#replica = this.#createReplica(deps);
     this.#tombstoneGc = createTombstoneGc(deps, this.#backgroundDeps());
-    this.#antiEntropy = createAntiEntropy(deps, this.#backgroundDeps());
+    this.#antiEntropy = createAntiEntropy(deps, this.#backgroundDeps(), this.#lostKeys);
     this.#sizeLimits = createSizeLimits(deps, this.#backgroundDeps(), () => this.#coordinator);
     this.#collections = createCollections(deps, {
       ...this.#backgroundDeps(),
       deadlines: this.#deadlines,
       coordinator: () => this.#coordinator,
+      hasLostKeys: (partition) => this.#lostKeys.affects(partition),
       onPeerEpoch: (now, peer, epoch) => this.#layouts.onPeerEpoch(now, peer, epoch),
     });
     this.registers = this.#createRegisters(deps);
@@ -515,6 +519,8 @@ export class Node {
         () => this.#load.disk,
       ),
       acknowledger: this,
+      recordBytesMax: deps.config.recordBytesMax,
+      hasLostKeys: (partition) => this.#lostKeys.affects(partition),
       onDamaged: (partition, key) => {
         if (this.#collections.isTracked(key)) {
           this.#collections.onRow(this.#now, partition, key, DAMAGED);

@@ -28,6 +28,7 @@ import { SizeLimits } from "../replication/size-limit/size-limits.ts";
 import type { TombstoneGcStore } from "../replication/tombstone-gc/store.ts";
 import { TombstoneGc } from "../replication/tombstone-gc/tombstone-gc.ts";
 import { DAMAGED } from "../storage/engine.ts";
+import type { LostKeys } from "./lost-keys.ts";
 import type { NodeDeps } from "./node-deps.ts";
 import type { ReplicaHandler } from "./replica-handler.ts";
 
@@ -43,12 +44,13 @@ export interface BackgroundDeps {
   readonly onGcEpoch: (now: Instant, oldest: number) => void;
 }
 
-export function createAntiEntropy(deps: NodeDeps, background: BackgroundDeps): AntiEntropy {
+export function createAntiEntropy(deps: NodeDeps, background: BackgroundDeps, lostKeys: LostKeys): AntiEntropy {
   const { keepers, layout, isUp, scheduler, gcEpoch, isGcEpochExpired } = background;
   return new AntiEntropy({
     self: deps.id,
     secret: deps.secret,
     isRefilling: background.isRefilling,
+    onCompared: (partition, peer, differing) => lostKeys.onCompared(partition, peer, differing),
     config: deps.antiEntropy,
     random: deps.random.fork("repair"),
     store: antiEntropyStore(deps, keepers),

@@ -104,7 +104,8 @@ export interface RowScanner {
    * For a damaged row, only the key is returned. If the key is unreadable too, `hasGap` is set.
    *
    * With a `keyspace`, the scan returns only its rows, and its cost does not depend on other rows.
-   * A position is valid only for the keyspace with which it was returned.
+   * A position is valid only for the keyspace with which it was returned. In an ordered keyspace,
+   * the rows are in key order, and a position is the lower bound of the remaining keys.
    */
   scan(
     partition: number,
@@ -117,7 +118,7 @@ export interface RowScanner {
 export interface RangeReader {
   /**
    * True if rows with unknown keys were lost, so that any range may be incomplete. A replica must
-   * then treat each range as damaged.
+   * then treat the ranges of a partition as damaged until it has repaired that partition.
    */
   readonly hasLostKeys?: boolean;
   /**

@@ -58,6 +58,8 @@ export interface AntiEntropyDeps {
   readonly gcEpoch: () => number;
   /** Whether messages from this GC epoch are no longer accepted. If so, the sender is notified. */
   readonly isGcEpochExpired: (from: NodeId, gcEpoch: number) => boolean;
+  /** Receives all leaves that differed from the peer's in one comparison. */
+  readonly onCompared?: (partition: number, peer: NodeId, differing: readonly number[]) => void;
 }
 
 const NEVER = Number.POSITIVE_INFINITY;
@@ -327,6 +329,7 @@ export class AntiEntropy {
       // A delay means that one of the two nodes is slower or busier than the estimates assume.
       onBatchDelay: (at: Instant, ms: number) => this.#deps.job.charge(at, ms * SLICE_ROWS),
       isLeafRecent: (at: Instant, leaf: number) => this.#trees.isLeafRecent(at, partition, leaf),
+      onCompared: (leaves: readonly number[]) => this.#deps.onCompared?.(partition, peer, leaves),
       send: (request: AntiEntropyMessage) => effects.send(peer, request),
     };
     this.#round = new AntiEntropyRound(now, deps, tree);
@@ -395,6 +398,7 @@ export class AntiEntropy {
   /** Equal hashes do not verify a partition that has unreadable rows. */
   #onInSync(now: Instant, pair: Pair, at: Instant): void {
     const { partition, peer } = pair;
+    this.#deps.onCompared?.(partition, peer, []);
     if (!this.#trees.isFullyReadable(partition)) return this.#schedule.onResult(now, pair, "stuck");
     this.#deps.effects.emit({ kind: "verified-in-sync", partition, peer });
     this.#schedule.onInSync(now, pair, at);

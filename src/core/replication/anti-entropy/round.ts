@@ -65,6 +65,8 @@ export interface AntiEntropyRoundDeps extends AntiEntropyEnv {
   isThrottled(now: Instant): boolean;
   /** Reports by how much a batch took longer than the fastest response of this round. */
   onBatchDelay(now: Instant, delayMs: number): void;
+  /** Reports all leaves that differ in the first pass. */
+  onCompared(leaves: readonly number[]): void;
   send(request: AntiEntropyRequest): void;
 }
 
@@ -234,6 +236,7 @@ export class AntiEntropyRound {
    * repaired do not starve the others.
    */
   #onFirstPass(now: Instant, all: readonly LeafDifference[]): void {
+    this.#deps.onCompared(all.map(({ leaf }) => leaf));
     const differing = all.filter(({ leaf }) => !this.#deps.isLeafRecent(now, leaf));
     if (differing.length === 0) return this.end("unstable");
     const start = ((this.id % differing.length) * ROUND_LEAVES_MAX) % differing.length;

@@ -18,7 +18,7 @@ export interface CollectionStore {
     limit: number,
   ): readonly { readonly key: Key; readonly record: RowRead }[];
   /** Whether the engine has lost rows whose keys are unknown, so that a range may omit some. */
-  hasLostKeys(): boolean;
+  hasLostKeys(partition: number): boolean;
   /** Returns false if the record is malformed, or if the row cannot be written now. */
   merge(partition: number, key: Key, record: Uint8Array): boolean;
 }

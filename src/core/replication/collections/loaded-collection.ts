@@ -74,7 +74,7 @@ export class LoadedCollection {
 
   /** Whether a row is unreadable or may be missing, so that this replica cannot count. */
   get isDamaged(): boolean {
-    return this.digests.damaged.size > 0 || this.#env.store.hasLostKeys();
+    return this.digests.damaged.size > 0 || this.#env.store.hasLostKeys(this.partition);
   }
 
   /** Empties the rows that are still unreadable. Call it only if no other replica has them. */

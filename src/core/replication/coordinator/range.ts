@@ -47,12 +47,12 @@ export class RangeOperation extends ReadOperation<RangePage> {
     this.quorumRead.startReadRepair(now, 0);
   }
 
-  /** A replica rejects a whole page if it has lost rows with unknown keys. No repair ends that. */
+  /** A replica rejects a whole page if it has lost rows with unknown keys. */
   protected override fail(now: Instant, detail: string): void {
     const remedies = this.quorumRead.damagedReplicas.map((node) => {
       return (
-        `node ${node} serves no ranges because its disk has lost records, so restart it with an ` +
-        "empty data directory to refill it (for the only copy, see gramme inspect --accept-losses)"
+        `node ${node} has lost records, and serves this range once anti-entropy has repaired it ` +
+        "from all other replicas (for the only copy, see gramme inspect --accept-losses)"
       );
     });
     super.fail(now, [detail, ...remedies].join("; "));

@@ -75,6 +75,8 @@ class Site {
     this.#leaseEnd += LEASE;
     const lease = new EpochLease({ next, end: this.#leaseEnd, bootFloor: this.#floor });
     this.replica = new Replica({
+      recordBytesMax: 100,
+      hasLostKeys: () => false,
       identity: this.identity,
       epochs: lease,
       rows: { get: () => this.row, range: () => [] },

@@ -56,6 +56,8 @@ class Fixture {
       },
     };
     this.replica = new Replica({
+      recordBytesMax: 100,
+      hasLostKeys: () => false,
       identity: SELF,
       epochs: lease,
       rows: { get: () => this.row, range: () => [] },

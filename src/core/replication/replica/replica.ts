@@ -34,7 +34,7 @@ import {
 import { type CausalRecord, deleteDelta, EMPTY_RECORD } from "../../model/causality/record.ts";
 import { withoutDeadEntries } from "../../model/causality/pruning.ts";
 import { isSimpleOverwrite } from "../../model/causality/simple-overwrite.ts";
-import type { Key } from "../../model/ring/key.ts";
+import { type Key, kindOf } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import type { EpochReason } from "../../protocol/events.ts";
@@ -75,6 +75,10 @@ export interface ReplicaDeps {
   readonly rows: RowReader & RangeReader;
   readonly effects: Effects;
   readonly acknowledger: Acknowledger;
+  /** Limits the existing records that a write of several rows loads. */
+  readonly recordBytesMax: number;
+  /** Whether the partition may lack rows with unknown keys, which its engine has lost. */
+  readonly hasLostKeys: (partition: number) => boolean;
   /** Called when a row turns out to be unreadable. */
   readonly onDamaged?: (partition: number, key: Key) => void;
   /**
@@ -126,6 +130,8 @@ export class Replica {
   readonly #rows: RowReader & RangeReader;
   readonly #effects: Effects;
   readonly #acknowledger: Acknowledger;
+  readonly #recordBytesMax: number;
+  readonly #hasLostKeys: ReplicaDeps["hasLostKeys"];
   readonly #onRow: ReplicaDeps["onRow"];
   readonly #onDamaged: ReplicaDeps["onDamaged"];
   readonly #pending: IdTable<Pending> = new IdTable();
@@ -141,6 +147,8 @@ export class Replica {
     this.#rows = deps.rows;
     this.#effects = deps.effects;
     this.#acknowledger = deps.acknowledger;
+    this.#recordBytesMax = deps.recordBytesMax;
+    this.#hasLostKeys = deps.hasLostKeys;
     this.#onRow = deps.onRow;
     this.#onDamaged = deps.onDamaged;
   }
@@ -167,11 +175,11 @@ export class Replica {
   }
 
   /**
-   * Returns the first rows of a range, whose keys start with `prefix.key`. If the engine has lost
-   * rows with unknown keys, any page could have a gap.
+   * Returns the first rows of a range, whose keys start with `prefix.key`. If the partition may
+   * lack rows with unknown keys, any page could have a gap.
    */
   page(prefix: RowId, query: RangeQuery, wallMs: number): LocalPage | typeof DAMAGED {
-    if (this.#rows.hasLostKeys === true) return DAMAGED;
+    if (this.#hasLostKeys(prefix.partition)) return DAMAGED;
     return readPage(this.#rows, prefix, query, wallMs);
   }
 
@@ -353,9 +361,15 @@ export class Replica {
     waiter: Waiter,
   ): RejectReason | undefined {
     const merged: MergedRow[] = [];
+    let loadedBytes = 0;
     for (const { key, delta, isMinted } of changes) {
+      // The coordinator of a batch checks only its own rows, which may be much smaller than these.
+      if (loadedBytes > this.#recordBytesMax) return "full";
       const row = this.load(partition, key);
       if (row === DAMAGED) return "damaged";
+      if (typeof this.#lastRow === "object" && kindOf(key) === "tuple") {
+        loadedBytes += recordBytesOf(this.#lastRow).length;
+      }
       // As in `storeLocal`, a new dot clears the reservation.
       const reserved = isMinted ? 0 : this.#reservedAfter(key, row, delta);
       if (reserved === undefined) return "epochs-exhausted";
