@@ -6,7 +6,14 @@ import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
 import { EMPTY_CONTEXT } from "#src/core/model/causality/context.ts";
 import { decodeRecord, encodeRecord } from "#src/core/model/causality/record-codec.ts";
 import { putDelta, REGISTER, type CausalRecord } from "#src/core/model/causality/record.ts";
-import { chunkKeyOf, keyOf, keyspaceOf, type Key } from "#src/core/model/ring/key.ts";
+import {
+  chunkKeyOf,
+  chunkPrefix,
+  keyOf,
+  keyspaceOf,
+  type Key,
+  userKeyOf,
+} from "#src/core/model/ring/key.ts";
 import { nodeId, type NodeId } from "#src/core/model/ring/node-id.ts";
 import {
   type BulkResponse,
@@ -14,6 +21,7 @@ import {
   type KeyRecord,
   type BulkRowsResponse,
   encodeBulk,
+  NO_TUPLES,
 } from "#src/core/wire/bulk-codec.ts";
 import { FRAME_KIND } from "#src/core/wire/frame.ts";
 import { done, get, LocalCluster, put, until } from "../support/local-cluster.ts";
@@ -186,6 +194,10 @@ test("bulk: a listing or backup of one bucket reads no other rows", async () => 
   assert.deepEqual(await read({ ...listing, prefix: "small/x" }), []);
   const firstKeys = await read({ ...listing, isFirstOnly: true, prefix: "" });
   assert.deepEqual(firstKeys.map(keyspaceOf), ["small,/", "small/", "test/"]);
+  for (const tuplesFrom of [`${userKeyOf(keys[1]!)}\0`, NO_TUPLES]) {
+    assert.deepEqual(await read({ ...listing, prefix: "small/", tuplesFrom }), [plain]);
+  }
+  assert.deepEqual(await read({ ...listing, prefix: chunkPrefix(plain) }), keys.slice(0, 1));
   assert.ok(readCount < 30, `${readCount} rows are read`);
   await client.close();
   await cluster.stop();

@@ -6,7 +6,7 @@ import { bytesToBinary, toBinary } from "../../core/base/utf8.ts";
 import type { Level } from "../../core/protocol/requests.ts";
 import type { KeyType } from "../../core/model/crdt/data-type.ts";
 import type { Key } from "../../core/model/ring/key.ts";
-import { keyspace, kindOf, userKeyOf } from "../../core/model/ring/key.ts";
+import { KEY_BYTES_MAX, keyspace, kindOf, userKeyOf } from "../../core/model/ring/key.ts";
 import type { KeyPage, KeyPages } from "../scan/key-pages.ts";
 import { ScanFailure } from "../scan/scan-failure.ts";
 import { aborted } from "../request/call.ts";
@@ -70,7 +70,7 @@ const READ_CONCURRENCY = 16;
 /** A resume position: a page cursor and, optionally, the last key consumed at that cursor. */
 interface ScanCheckpoint {
   readonly cursor: number;
-  readonly after?: Key;
+  readonly after?: Key | undefined;
 }
 
 /**
@@ -124,7 +124,8 @@ export class Scan<Item> implements AsyncIterable<Item> {
   async *[Symbol.asyncIterator](): AsyncGenerator<Item, void> {
     const { pages, read } = this.#deps;
     while (this.#checkpoint !== undefined && this.#remaining > 0) {
-      const { keys, types, next } = await this.#fetchPage(this.#checkpoint);
+      const page = await this.#fetchPage(this.#checkpoint);
+      const { keys, types } = page;
       for (let at = 0; at < keys.length; at += READ_CONCURRENCY) {
         const chunk = keys.slice(at, at + READ_CONCURRENCY);
         const items = await Promise.all(chunk.map((key, index) => read(key, types?.[at + index])));
@@ -137,7 +138,8 @@ export class Scan<Item> implements AsyncIterable<Item> {
           yield item;
         }
       }
-      this.#checkpoint = next === 0 ? undefined : { cursor: next };
+      const isLast = page.next === 0 && page.after === undefined;
+      this.#checkpoint = isLast ? undefined : { cursor: page.next, after: page.after };
     }
   }
 
@@ -160,19 +162,12 @@ export class Scan<Item> implements AsyncIterable<Item> {
       isCas,
       withTuples: true,
       cursor,
+      after,
       count,
     };
-    const fetchPage = await pages
-      .page(withTypes ? { ...request, withTypes } : request)
-      .catch((error: unknown) => {
-        throw error instanceof ScanFailure ? scanError(error) : error;
-      });
-    if (after === undefined) return fetchPage;
-    // Keys with the same hash share a cursor and are ordered by their bytes.
-    const isRemaining = (key: Key): boolean => key > after || pages.cursorAt(key) !== cursor;
-    const { keys, types, next } = fetchPage;
-    const remainingTypes = types && { types: types.filter((_, at) => isRemaining(keys[at]!)) };
-    return { keys: keys.filter(isRemaining), ...remainingTypes, next };
+    return pages.page(withTypes ? { ...request, withTypes } : request).catch((error: unknown) => {
+      throw error instanceof ScanFailure ? scanError(error) : error;
+    });
   }
 }
 
@@ -199,11 +194,12 @@ function parseCursor(text: string, bucket: string): ScanCheckpoint | undefined {
   if (text === END_CURSOR) return undefined;
   const [, number, separator, after] = /^(\d{1,16})(?:(\.\.?)([A-Za-z0-9_-]+))?$/.exec(text) ?? [];
   const cursor = Number(number);
-  if (!Number.isSafeInteger(cursor)) {
+  const userKey = Buffer.from(after ?? "", "base64url").toString("latin1");
+  if (!Number.isSafeInteger(cursor) || userKey.length >= KEY_BYTES_MAX) {
     const hint = "Pass the unmodified cursor of an earlier scan, or omit it";
     throw new GrammeError("INVALID_ARGUMENT", "cursor is not a valid scan cursor", { hint });
   }
   if (after === undefined) return { cursor };
   const start = keyspace(bucket, separator === TUPLE_SEPARATOR ? "tuple" : "plain");
-  return { cursor, after: (start + Buffer.from(after, "base64url").toString("latin1")) as Key };
+  return { cursor, after: (start + userKey) as Key };
 }

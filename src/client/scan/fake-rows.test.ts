@@ -15,9 +15,10 @@ import {
   type CausalRecord,
   REGISTER,
 } from "../../core/model/causality/record.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import { isOrdered, type Key, userKeyOf } from "../../core/model/ring/key.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeId } from "../../core/model/ring/node-id.ts";
+import { isListed } from "../../core/storage/key-selection.ts";
 import type { BulkResponse, BulkRequestBody, KeyRecord } from "../../core/wire/bulk-codec.ts";
 import type { RowBackend } from "./row-backend.ts";
 
@@ -25,7 +26,6 @@ const IDS = ["a", "b", "c", "d", "e"];
 export const OWNERS: readonly NodeId[] = IDS.slice(0, 3).map(nodeId);
 export const OTHERS: readonly NodeId[] = IDS.slice(3).map(nodeId);
 const PARTITIONS = 16;
-const SLICE_ROWS = 3;
 
 type Rows = Map<Key, CausalRecord>;
 
@@ -37,6 +37,8 @@ interface StoredHint {
 export class FakeRows implements RowBackend {
   readonly down: Set<NodeId> = new Set();
   readonly requests: BulkRequestBody[] = [];
+  listedCount = 0;
+  readonly #sliceRows: number;
   readonly #own: ReadonlyMap<NodeId, Rows> = new Map(OWNERS.map((id) => [id, new Map()]));
   readonly #hints: ReadonlyMap<NodeId, Map<Key, StoredHint>> = new Map(
     OTHERS.map((id) => [id, new Map()]),
@@ -53,7 +55,8 @@ export class FakeRows implements RowBackend {
   readonly #random: Random | undefined;
   #dots = 0;
 
-  constructor(random?: Random) {
+  constructor(random?: Random, sliceRows = 3) {
+    this.#sliceRows = sliceRows;
     this.#random = random;
   }
 
@@ -89,17 +92,20 @@ export class FakeRows implements RowBackend {
     this.requests.push(request);
     if (this.#random?.chance(0.3) === true) this.#deliverOne();
     if (this.down.has(node)) return unavailable(`${node} is down`);
-    const { isHinted, partition, prefix: keyPrefix, position } = request;
+    const { isHinted, partition, prefix: keyPrefix, position, tuplesFrom = "" } = request;
     const records: KeyRecord[] = [];
     const rows = isHinted ? this.#hints.get(node)! : this.#own.get(node)!;
     const from = position.length === 0 ? "" : new ByteReader(position).binary();
     for (const key of [...rows.keys()].sort()) {
-      const isWanted = key > from && key.startsWith(keyPrefix);
+      if (records.length > this.#sliceRows) break;
+      if (isOrdered(key) && userKeyOf(key) < tuplesFrom) continue;
+      const isWanted = key > from && isListed(key, keyPrefix);
       if (!isWanted || this.#layout.partitioner.of(key) !== partition) continue;
       const row = rows.get(key)!;
       records.push({ key, record: encodeRecord("record" in row ? row.record : row) });
     }
-    const slice = records.slice(0, SLICE_ROWS);
+    const slice = records.slice(0, this.#sliceRows);
+    this.listedCount += slice.length;
     const isLast = slice.length === records.length;
     const next = isLast ? EMPTY_BYTES : positionOf(slice.at(-1)!.key);
     return { kind: "rows-response", id: 1, next, damaged: [], records: slice };

@@ -1,8 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Key } from "../../core/model/ring/key.ts";
+import { tupleKeyOf } from "../../core/model/ring/tuple.ts";
 import { unavailable } from "../../core/retry/call-outcome.ts";
-import { KeyPages } from "./key-pages.ts";
+import { type KeyPage, KeyPages } from "./key-pages.ts";
 import { HASH_END, hashOf, KeyUnion } from "./key-union.ts";
 import { OWNERS, FakeRows } from "./fake-rows.test.ts";
 
@@ -60,6 +61,42 @@ test("key pages: returns only keys with the prefix", async () => {
   assert.deepEqual(page.keys.toSorted(), wanted.toSorted());
 });
 
+test("key pages: lists each tuple key of a large partition once per replica", async () => {
+  const rows = new FakeRows(undefined, 500);
+  const firsts = Array.from({ length: 200 }, (_, index) => `first ${index}`);
+  // The cursor of partition 0 is also the cursor that marks the end.
+  const first = firsts.find((each) => rows.layout().partitioner.of(`b/${each}` as Key) === 0)!;
+  const keys = [`b/${first}` as Key];
+  rows.put(keys[0]!, OWNERS);
+  for (let index = 0; index < 6_000; index++) {
+    const key = tupleKeyOf("b", [first, index]);
+    const record = rows.put(key, index % 2 === 0 ? OWNERS : OWNERS.slice(1));
+    if (index % 7 === 0) rows.delete(key, record, [OWNERS[index % 3]!], []);
+    else keys.push(key);
+  }
+  const query = { bucket: "b", withTuples: true };
+  for (const [one, count] of [
+    [new KeyPages(rows), 100],
+    [undefined, 3_000],
+  ] as const) {
+    rows.listedCount = 0;
+    const returned: Key[] = [];
+    let page: KeyPage = { keys: [], next: 0 };
+    do {
+      const { next: cursor, after } = page;
+      page = await (one ?? new KeyPages(rows)).page({ ...query, cursor, after, count });
+      assert.ok(page.keys.length <= count);
+      returned.push(...page.keys);
+    } while (page.next !== 0 || page.after !== undefined);
+    assert.deepEqual(returned, keys.toSorted());
+    if (one !== undefined) assert.ok(rows.listedCount <= 18_000, `${rows.listedCount} rows`);
+  }
+  assert.equal((await new KeyPages(rows).count(query)).count, keys.length);
+  rows.listedCount = 0;
+  assert.equal((await new KeyPages(rows).count({ bucket: "b" })).count, 1);
+  assert.equal(rows.listedCount, OWNERS.length);
+});
+
 test("key pages: counts keys", async () => {
   const { rows } = rowsWith(50);
   const pages = new KeyPages(rows);
@@ -106,16 +143,16 @@ test("key union: keeps the lowest hashes when full, and reports where to resume"
   let from = 0;
   for (let rounds = 1; from < HASH_END; rounds++) {
     assert.ok(rounds < 50, "the listing does not terminate");
-    const union = new KeyUnion(from, 40);
+    const union = new KeyUnion({ from }, 40);
     for (const key of keys) union.add({ records: [], damaged: [key] });
     const present = union.present();
     assert.ok(present.length <= 41);
     for (const { key, hash } of present) {
       assert.equal(hash, hashOf(key));
-      assert.ok(hash >= from && hash < union.until);
+      assert.ok(hash >= from && hash < union.next.from);
       found.push(key);
     }
-    from = union.until;
+    from = union.next.from;
   }
   assert.deepEqual(found.toSorted(), keys.toSorted());
 });

@@ -9,13 +9,16 @@
  * membership changes. Cursor 0 marks both the start and the end.
  *
  *     position = partition · 2^24 + hash          cursor = position · 2^15 + nonce
+ *
+ * The tuple keys of a partition share one position, so a listing that includes them also needs the
+ * key after which it continues.
  */
 import type { KeyType } from "../../core/model/crdt/data-type.ts";
-import { bucketOf, type Key } from "../../core/model/ring/key.ts";
+import { bucketOf, isOrdered, type Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { failed } from "../../core/protocol/outcomes.ts";
 import type { Level } from "../../core/protocol/requests.ts";
-import { KeyUnion, HASH_END, hashOf } from "./key-union.ts";
+import { KeyUnion, HASH_END, hashOf, type ListingStart } from "./key-union.ts";
 import { type KeyLister, type KeyRange, PartitionKeys } from "./partition-keys.ts";
 import { RegisterKeys } from "./register-keys.ts";
 import { RetryingCalls } from "./retrying-calls.ts";
@@ -41,7 +44,9 @@ export interface KeyQuery {
 export interface KeyPageQuery extends KeyQuery {
   /** 0, or the `next` of the previous page. */
   readonly cursor: number;
-  /** The page size. A page has a few more keys if their hashes are equal. */
+  /** Omits the keys at the cursor's position up to this one. */
+  readonly after?: Key | undefined;
+  /** The page size. A page has a few more keys if plain keys have equal hashes. */
   readonly count: number;
   /** Also returns the types of the keys, which requires decoding their metadata. */
   readonly withTypes?: boolean;
@@ -53,6 +58,8 @@ export interface KeyPage {
   readonly types?: readonly (KeyType | undefined)[];
   /** The cursor of the next page, or 0 after the last page. */
   readonly next: number;
+  /** The `after` of the next page. If it is set, this page is not the last. */
+  readonly after?: Key | undefined;
 }
 
 export interface KeyCount {
@@ -67,8 +74,7 @@ export interface BucketListing {
   readonly isComplete: boolean;
 }
 
-/** Lists the keys of a partition, starting at a hash. */
-type ListKeys = (partition: number, from: number) => Promise<KeyUnion>;
+type ListKeys = (partition: number, start: ListingStart) => Promise<KeyUnion>;
 
 const CURSOR_NONCES = 2 ** 15;
 /** A node that serves many listings at once can be slow to respond to each. */
@@ -99,12 +105,12 @@ export class KeyPages {
 
   /** Rejects with a ScanFailure if too few nodes are reachable. */
   async page(query: KeyPageQuery): Promise<KeyPage> {
-    const { cursor, count, withTypes = false, withTuples = false } = query;
+    const { cursor, after, count, withTypes = false, withTuples = false } = query;
     const listing = `${withTypes} ${withTuples} ${query.isCas === true} ${keyPrefixOf(query)}`;
     const list = this.#listing(query);
     let buffer =
-      this.#readAhead.take(listing, cursor) ??
-      emptyBufferAt(Math.floor(cursor / CURSOR_NONCES), withTypes);
+      this.#readAhead.take(nameOf(listing, cursor, after)) ??
+      emptyBufferAt(Math.floor(cursor / CURSOR_NONCES), after, withTypes);
     let concurrency = 1;
     while (buffer.keys.length - buffer.returned < count && buffer.next < this.#end) {
       buffer = await this.#readMore(
@@ -113,7 +119,8 @@ export class KeyPages {
         Math.min(concurrency, PARTITION_CONCURRENCY_MAX),
         withTuples,
       );
-      concurrency *= 2;
+      // While a partition is unfinished, the keys of later ones would be discarded.
+      concurrency = buffer.after === undefined ? 2 * concurrency : 1;
     }
     return this.#takePage(buffer, listing, count);
   }
@@ -162,13 +169,13 @@ export class KeyPages {
     let isComplete = true;
     for (const keyPrefix of prefixes) {
       const isFound = (): boolean => keyPrefix !== "" && names.has(bucketOf(keyPrefix));
-      const listOrSkip: ListKeys = (partition, from) =>
+      const listOrSkip: ListKeys = (partition, start) =>
         lister
-          .list({ partition, keyPrefix, from, r: "one", isFirstOnly: true })
+          .list({ ...start, partition, keyPrefix, withTuples: true, r: "one", isFirstOnly: true })
           .catch((error: unknown) => {
             if (!(error instanceof ScanFailure)) throw error;
             isComplete = false;
-            return new KeyUnion(from);
+            return new KeyUnion(start);
           });
       const share = await this.#sample(
         listOrSkip,
@@ -191,10 +198,10 @@ export class KeyPages {
     const { partitionCount } = this.#backend.layout();
     let read = 0;
     const readPartition = async (partition: number): Promise<void> => {
-      for (let from = 0; from < HASH_END;) {
-        const union = await list(partition, from);
+      for (let start: ListingStart = { from: 0 }; start.from < HASH_END;) {
+        const union = await list(partition, start);
         visit(union);
-        from = union.until;
+        start = union.next;
       }
     };
     while (read < partitionCount && !isEnough()) {
@@ -207,17 +214,17 @@ export class KeyPages {
   }
 
   #listing(query: KeyQuery): ListKeys {
-    const { isCoordinator, r = "default", isCas = false } = query;
+    const { isCoordinator, r = "default", isCas = false, withTuples = false } = query;
     const keyPrefix = keyPrefixOf(query);
     // The lister caches which nodes have no registers, so it must not be reused by a later query.
     const all = isCas ? new RegisterLister(this.#calls) : this.#partitions;
     const lister =
       isCoordinator === undefined ? all : new CoordinatorLister(this.#backend, isCoordinator, all);
-    return (partition, from) => lister.list({ partition, keyPrefix, from, r });
+    return (partition, start) => lister.list({ ...start, partition, keyPrefix, withTuples, r });
   }
 
   async #readMore(
-    { next, ...buffer }: ReadAhead,
+    { next, after, ...buffer }: ReadAhead,
     list: ListKeys,
     concurrency: number,
     withTuples: boolean,
@@ -225,12 +232,12 @@ export class KeyPages {
     const first = Math.floor(next / HASH_END);
     const last = Math.min(first + concurrency, this.#end / HASH_END);
     const reading = Array.from({ length: last - first }, (_, index) => {
-      return list(first + index, index === 0 ? next % HASH_END : 0);
+      return list(first + index, index === 0 ? { from: next % HASH_END, after } : { from: 0 });
     });
     const keys = buffer.keys.slice(buffer.returned);
     const positions = buffer.positions.slice(buffer.returned);
     const types = buffer.types?.slice(buffer.returned);
-    let nextPosition = next;
+    let rest = { next, after };
     for (const [index, union] of (await Promise.all(reading)).entries()) {
       const start = (first + index) * HASH_END;
       for (const { key, hash } of union.present(withTuples)) {
@@ -238,28 +245,31 @@ export class KeyPages {
         positions.push(start + hash);
         types?.push(union.typeOf(key));
       }
-      nextPosition = start + union.until;
+      rest = { next: start + union.next.from, after: union.next.after };
       // The partition was truncated, and its remaining keys must precede those of later partitions.
-      if (union.until !== HASH_END) break;
+      if (union.next.from !== HASH_END) break;
     }
-    return { keys, positions, types, returned: 0, next: nextPosition };
+    return { keys, positions, types, returned: 0, ...rest };
   }
 
   #takePage(buffer: ReadAhead, listing: string, count: number): KeyPage {
     const { keys, positions, types, returned, next } = buffer;
     let end = Math.min(returned + count, keys.length);
-    // Keys with equal hashes stay on one page, because a cursor cannot point between them.
-    while (end > returned && end < keys.length && positions[end] === positions[end - 1]) end++;
+    const isTied = (): boolean =>
+      end > returned && end < keys.length && positions[end] === positions[end - 1];
+    // Plain keys with equal hashes stay on one page, because a Redis cursor is only a number.
+    while (isTied() && !isOrdered(keys[end - 1]!)) end++;
     const page = {
       keys: keys.slice(returned, end),
       ...(types && { types: types.slice(returned, end) }),
     };
     if (end === keys.length) {
-      return { ...page, next: next < this.#end ? next * CURSOR_NONCES : 0 };
+      return { ...page, next: next < this.#end ? next * CURSOR_NONCES : 0, after: buffer.after };
     }
     const cursor = positions[end]! * CURSOR_NONCES + Math.floor(Math.random() * CURSOR_NONCES);
-    this.#readAhead.put(listing, cursor, { ...buffer, returned: end });
-    return { ...page, next: cursor };
+    const after = isTied() ? keys[end - 1] : undefined;
+    this.#readAhead.put(nameOf(listing, cursor, after), { ...buffer, returned: end });
+    return { ...page, next: cursor, after };
   }
 }
 
@@ -267,8 +277,8 @@ function keyPrefixOf({ bucket, isBucketPrefix = false, prefix = "" }: KeyQuery):
   return isBucketPrefix ? bucket : `${bucket}/${prefix}`;
 }
 
-function emptyBufferAt(next: number, withTypes: boolean): ReadAhead {
-  return { keys: [], positions: [], types: withTypes ? [] : undefined, returned: 0, next };
+function emptyBufferAt(next: number, after: Key | undefined, withTypes: boolean): ReadAhead {
+  return { keys: [], positions: [], types: withTypes ? [] : undefined, returned: 0, next, after };
 }
 
 /**
@@ -285,8 +295,9 @@ interface ReadAhead {
   readonly types: KeyPage["types"];
   /** The number of keys already returned. */
   readonly returned: number;
-  /** The position at which reading continues. */
+  /** The position at which reading continues, and the key after which it does. */
   readonly next: number;
+  readonly after: Key | undefined;
 }
 
 const ENTRIES_MAX = 64;
@@ -298,21 +309,17 @@ class ReadAheadCache {
   readonly #readAhead: Map<string, ReadAhead> = new Map();
   #keys = 0;
 
-  put(listing: string, cursor: number, buffer: ReadAhead): void {
-    this.#readAhead.set(nameOf(listing, cursor), buffer);
+  put(name: string, buffer: ReadAhead): void {
+    this.#readAhead.set(name, buffer);
     this.#keys += buffer.keys.length;
-    for (const name of this.#readAhead.keys()) {
+    for (const oldest of this.#readAhead.keys()) {
       const isFull = this.#readAhead.size > ENTRIES_MAX || this.#keys > KEYS_MAX;
       if (!isFull || this.#readAhead.size === 1) break;
-      this.#drop(name);
+      this.take(oldest);
     }
   }
 
-  take(listing: string, cursor: number): ReadAhead | undefined {
-    return this.#drop(nameOf(listing, cursor));
-  }
-
-  #drop(name: string): ReadAhead | undefined {
+  take(name: string): ReadAhead | undefined {
     const buffer = this.#readAhead.get(name);
     if (buffer === undefined) return undefined;
     this.#readAhead.delete(name);
@@ -321,8 +328,8 @@ class ReadAheadCache {
   }
 }
 
-function nameOf(listing: string, cursor: number): string {
-  return `${cursor} ${listing}`;
+function nameOf(listing: string, cursor: number, after: Key | undefined): string {
+  return JSON.stringify([listing, cursor, after]);
 }
 
 /**
@@ -348,7 +355,7 @@ class CoordinatorLister implements KeyLister {
 
   async list(range: KeyRange): Promise<KeyUnion> {
     const isCoordinator = this.#isCoordinator(this.#backend.layout().owners(range.partition));
-    return isCoordinator ? this.#lister.list(range) : new KeyUnion(range.from);
+    return isCoordinator ? this.#lister.list(range) : new KeyUnion(range);
   }
 }
 
@@ -363,13 +370,14 @@ class RegisterLister implements KeyLister {
     this.#registers = new RegisterKeys(calls);
   }
 
-  async list({ partition, keyPrefix, from }: KeyRange): Promise<KeyUnion> {
+  async list(range: KeyRange): Promise<KeyUnion> {
+    const { partition, keyPrefix } = range;
     const { keys, problem } = await this.#registers.list(partition, keyPrefix);
     if (problem !== undefined) {
       const detail = `the scan could not list all cas keys of partition ${partition}: ${problem}`;
       throw new ScanFailure(failed("QUORUM_NOT_MET", detail));
     }
-    const union = new KeyUnion(from);
+    const union = new KeyUnion(range);
     union.add({ records: [], damaged: [...keys] });
     return union;
   }

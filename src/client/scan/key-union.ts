@@ -5,12 +5,15 @@
  *     n2 ─▶ a, c         ├─▶ a, c          b was deleted, and n1 missed the delete
  *     n3 ─▶ b (deleted)  ┘
  *
- * Each node lists keys in its own order, so all keys are buffered until the last node finishes.
- * They are returned in the order of a fixed hash, so a scan can resume at any position with any
- * replicas. If the buffer overflows, the lower half of the hashes is kept and the rest is left for
- * a later listing.
+ * Each node lists plain keys in its own order, so all keys are buffered until the last node
+ * finishes. They are returned in the order of a fixed hash, so a scan can resume at any position
+ * with any replicas. If the buffer overflows, the lower half of the hashes is kept and the rest is
+ * left for a later listing.
  *
  *     hash   0 ────── from ═══════════ until ────────── 2^24
+ *
+ * One partition may hold any number of tuple keys. They all have hash 0, so they come first and in
+ * key order. Nodes list them in that order too, and a listing can therefore end at any of them.
  */
 import { bytesEqual, EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { hash32OfString } from "../../core/base/hash.ts";
@@ -35,20 +38,38 @@ interface HashedKey {
   readonly hash: number;
 }
 
+/** Where a listing starts: at a hash and, among the keys with that hash, after a key. */
+export interface ListingStart {
+  readonly from: number;
+  readonly after?: Key | undefined;
+}
+
 export class KeyUnion {
   readonly #from: number;
+  readonly #after: string;
   readonly #keysMax: number;
   readonly #metadataByKey: Map<Key, Uint8Array> = new Map();
   #until = HASH_END;
+  #lastTuple: Key | undefined = undefined;
 
-  constructor(from: number, keysMax: number = KEYS_MAX) {
+  constructor({ from, after }: ListingStart, keysMax: number = KEYS_MAX) {
     this.#from = from;
+    this.#after = after ?? "";
     this.#keysMax = keysMax;
   }
 
-  /** The exclusive upper bound of the hashes that this union covers. */
-  get until(): number {
-    return this.#until;
+  /** The start of the next listing. Its hash is `HASH_END` if the partition has no more keys. */
+  get next(): ListingStart {
+    const after = this.#lastTuple;
+    return after === undefined ? { from: this.#until } : { from: 0, after };
+  }
+
+  /** Leaves the keys after this tuple key for a later listing. */
+  endAt(tuple: Key): void {
+    if (this.#lastTuple !== undefined && this.#lastTuple <= tuple) return;
+    this.#lastTuple = tuple;
+    // The plain keys of a bucket sort after its tuple keys.
+    for (const key of this.#metadataByKey.keys()) if (key > tuple) this.#metadataByKey.delete(key);
   }
 
   add({ records, damaged }: Pick<BulkRowsResponse, "records" | "damaged">): void {
@@ -83,9 +104,9 @@ export class KeyUnion {
   }
 
   #isWithin(key: Key): boolean {
-    if (this.#from === 0 && this.#until === HASH_END) return true;
+    if (this.#lastTuple !== undefined && key > this.#lastTuple) return false;
     const hash = hashOf(key);
-    return hash >= this.#from && hash < this.#until;
+    return hash === this.#from ? key > this.#after : hash > this.#from && hash < this.#until;
   }
 
   #join(key: Key, metadata: Uint8Array): void {
@@ -112,7 +133,7 @@ export class KeyUnion {
 }
 
 export function hashOf(key: Key): number {
-  return hash32OfString(key, SEED) >>> (32 - HASH_BITS);
+  return isOrdered(key) ? 0 : hash32OfString(key, SEED) >>> (32 - HASH_BITS);
 }
 
 /** Merges the metadata of two replicas. If one cannot be decoded, the other is used. */

@@ -20,7 +20,13 @@ function keysOf(rows: FakeRows): PartitionKeys {
 
 async function listed(rows: FakeRows, key: Key, r: Level = "default"): Promise<readonly Key[]> {
   const partition = rows.layout().partitioner.of(key);
-  const union = await keysOf(rows).list({ partition, keyPrefix: "b/", from: 0, r });
+  const union = await keysOf(rows).list({
+    partition,
+    keyPrefix: "b/",
+    from: 0,
+    withTuples: true,
+    r,
+  });
   return union.present().map((placed) => placed.key);
 }
 

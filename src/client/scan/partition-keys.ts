@@ -14,10 +14,12 @@
 import { levelCount } from "../../core/replication/coordinator/quorum.ts";
 import { failed } from "../../core/protocol/outcomes.ts";
 import type { Level } from "../../core/protocol/requests.ts";
+import { boundAfter, isOrdered, userKeyOf } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { NO_TUPLES } from "../../core/wire/bulk-codec.ts";
 import { sleep } from "../request/clock.ts";
-import { KeyUnion } from "./key-union.ts";
+import { KeyUnion, type ListingStart } from "./key-union.ts";
 import { readReplica, type ReadFailure } from "./read-replica.ts";
 import type { RetryingCalls } from "./retrying-calls.ts";
 import { ScanFailure } from "./scan-failure.ts";
@@ -25,13 +27,14 @@ import { ScanFailure } from "./scan-failure.ts";
 /** Allows for nodes that are restarting, or that have recovered but were not rechecked yet. */
 const RETRY_WINDOW_MS = 3_000;
 const RETRY_DELAY_MS = 100;
+/** A listing ends once a node has returned this many tuple keys. */
+const TUPLES_MAX = 2_048;
 
-export interface KeyRange {
+export interface KeyRange extends ListingStart {
   readonly partition: number;
   /** The bucket name, a slash and the key prefix. */
   readonly keyPrefix: string;
-  /** The lowest hash to include. */
-  readonly from: number;
+  readonly withTuples: boolean;
   /** The number of replicas that suffices. The default is as many as needed to miss no key. */
   readonly r: Level;
   /** Lists only enough keys to show which buckets have any. */
@@ -60,7 +63,7 @@ export class PartitionKeys implements KeyLister {
       const layout = this.#calls.backend.layout();
       const owners = layout.owners(range.partition);
       const isAnyDown = owners.some((owner) => this.#unresponsive.has(owner));
-      const union = new KeyUnion(range.from);
+      const union = new KeyUnion(range);
       const hintFailures = isAnyDown ? await this.#readHints(layout, range, union) : [];
       const failures = await this.#read(owners, range, union);
       if (failures.length === 0) return union;
@@ -110,17 +113,32 @@ export class PartitionKeys implements KeyLister {
 
   #readOne(
     node: NodeId,
-    { partition, keyPrefix: prefix, isFirstOnly = false }: KeyRange,
+    range: KeyRange,
     union: KeyUnion,
     isHinted: boolean,
   ): Promise<ReadFailure | undefined> {
+    const { partition, keyPrefix: prefix, isFirstOnly = false } = range;
+    const query = { partition, isHinted, isFirstOnly, prefix, tuplesFrom: tuplesFromOf(range) };
+    let count = 0;
     return readReplica(this.#calls, node, {
-      nextRequest: (epoch, position) => {
-        return { kind: "keys-request", epoch, partition, isHinted, isFirstOnly, position, prefix };
-      },
+      nextRequest: (epoch, position) => ({ kind: "keys-request", epoch, position, ...query }),
       onSlice: (slice) => union.add(slice),
+      stopsAfter: ({ records, damaged }) => {
+        const last = records.at(-1)?.key ?? damaged.at(-1);
+        if (last === undefined || isFirstOnly) return false;
+        count += records.length + damaged.length;
+        if (count >= TUPLES_MAX && isOrdered(last)) union.endAt(last);
+        const { after: end } = union.next;
+        return end !== undefined && last >= end;
+      },
     });
   }
+}
+
+function tuplesFromOf({ from, after, withTuples }: KeyRange): string {
+  if (!withTuples || from > 0) return NO_TUPLES;
+  if (after === undefined) return "";
+  return isOrdered(after) ? boundAfter(userKeyOf(after)) : NO_TUPLES;
 }
 
 function neededOf(r: Exclude<Level, "default">, owners: readonly NodeId[]): number {

@@ -19,6 +19,8 @@ export interface RowReadPlan {
   readonly nextRequest: (epoch: number, position: Uint8Array) => BulkRequestBody;
   /** The next slice is requested after this resolves. Slices are repeated if the node restarts. */
   readonly onSlice: (slice: BulkRowsResponse) => void | Promise<void>;
+  /** Ends the read after a slice, although the node has more rows. */
+  readonly stopsAfter?: (slice: BulkRowsResponse) => boolean;
 }
 
 /** The reason why a node was not read completely. */
@@ -34,11 +36,11 @@ const RESTARTS_MAX = 8;
 export const MOVES_MAX = 8;
 export const MOVE_RETRY_DELAY_MS = 100;
 
-/** Returns undefined if the partition was read completely. */
+/** Returns undefined if the partition was read as far as the plan requires. */
 export async function readReplica(
   calls: RetryingCalls,
   owner: NodeId,
-  { nextRequest, onSlice }: RowReadPlan,
+  { nextRequest, onSlice, stopsAfter }: RowReadPlan,
 ): Promise<ReadFailure | undefined> {
   let position = EMPTY_BYTES;
   let moves = 0;
@@ -64,7 +66,7 @@ export async function readReplica(
     }
     await onSlice(response);
     position = response.next;
-    if (position.length === 0) return undefined;
+    if (position.length === 0 || stopsAfter?.(response) === true) return undefined;
   }
 }
 

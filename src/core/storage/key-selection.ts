@@ -2,7 +2,7 @@
  * Selects the keys of a listing or a backup, and scans only the keyspaces that can hold them. The
  * cost of reading a bucket therefore does not depend on other buckets.
  */
-import type { Key } from "../model/ring/key.ts";
+import type { Key, KeyBounds } from "../model/ring/key.ts";
 import { bucketOf, keyspace, keyspaceOf, kindOf, plainKeyOf } from "../model/ring/key.ts";
 import type { RowScanner, ScanPosition, ScanSlice } from "./engine.ts";
 
@@ -23,9 +23,12 @@ export function listedKeyspaces(prefix: string): readonly string[] {
 export class KeyspaceScanner implements RowScanner {
   readonly #rows: RowScanner;
   readonly #keyspaces: readonly string[];
+  readonly #bounds: KeyBounds | undefined;
 
-  constructor(rows: RowScanner, keyspaces: readonly string[]) {
+  /** `bounds` shorten the scan of one ordered keyspace. The last slice may go beyond them. */
+  constructor(rows: RowScanner, keyspaces: readonly string[], bounds?: KeyBounds) {
     this.#rows = rows;
+    this.#bounds = bounds;
     this.#keyspaces = keyspaces.toSorted();
   }
 
@@ -40,8 +43,11 @@ export class KeyspaceScanner implements RowScanner {
     const inner = position.startsWith(name)
       ? parsePosition(position.slice(name.length))
       : undefined;
-    const slice = this.#rows.scan(partition, inner, limit, name);
-    if (slice.next === undefined) return { ...slice, next: this.after(name) };
+    const bounds = this.#bounds?.from.startsWith(name) === true ? this.#bounds : undefined;
+    const slice = this.#rows.scan(partition, inner ?? bounds?.from, limit, name);
+    if (slice.next === undefined || (bounds && String(slice.next) >= bounds.to)) {
+      return { ...slice, next: this.after(name) };
+    }
     return { ...slice, next: `${name}${typeof slice.next === "number" ? "n" : "s"}${slice.next}` };
   }
 

@@ -68,9 +68,20 @@ export interface BulkKeysRequest {
   /** Skips the rest of a keyspace after a key that has a value, which suffices to list buckets. */
   readonly isFirstOnly: boolean;
   readonly position: Uint8Array;
-  /** A bucket name, a slash, and a prefix of the user key; or a prefix of the bucket name. */
+  /**
+   * A bucket name, a slash, and a prefix of the user key; or a prefix of the bucket name; or the
+   * `chunkPrefix` of a collection, which lists its chunks.
+   */
   readonly prefix: string;
+  /**
+   * The lower bound of the tuple keys, without their keyspace, or `NO_TUPLES`. A bucket's tuple
+   * keys are listed first, in key order.
+   */
+  readonly tuplesFrom?: string | undefined;
 }
+
+/** Sorts after all tuple keys, because they start with the length of their first part. */
+export const NO_TUPLES = "\xff";
 
 /** Like `rows-request`, but reads only one key. */
 export interface BulkRecordRequest {
@@ -192,18 +203,18 @@ export const DAMAGED_KEYS_MAX = 4096;
 export const LIST_ID_LIMIT: number = 2 ** 48;
 
 const position = maxLength(blob, POSITION_BYTES_MAX);
-const trailingBucket: WireField<string | undefined> = {
-  write: (writer, bucket) => {
-    if (bucket !== undefined) name.write(writer, bucket);
+const trailing = (field: WireField<string>): WireField<string | undefined> => ({
+  write: (writer, value) => {
+    if (value !== undefined) field.write(writer, value);
   },
-  read: (reader) => (reader.remaining > 0 ? name.read(reader) : undefined),
-};
+  read: (reader) => (reader.remaining > 0 ? field.read(reader) : undefined),
+});
 const partitionHeader = { id: u64, epoch: varint, partition: partitionIndex };
 
 const REQUESTS = new MessageTable<BulkRequest, FrameKind>({
   "rows-request": {
     code: FRAME_KIND.rowsRequest,
-    fields: { ...partitionHeader, bytesMax: varint, position, bucket: trailingBucket },
+    fields: { ...partitionHeader, bytesMax: varint, position, bucket: trailing(name) },
   },
   "keys-request": {
     code: FRAME_KIND.keysRequest,
@@ -213,6 +224,7 @@ const REQUESTS = new MessageTable<BulkRequest, FrameKind>({
       isFirstOnly: nextFlag(1),
       position,
       prefix: binary(KEY_BYTES_MAX),
+      tuplesFrom: trailing(binary(KEY_BYTES_MAX)),
     },
   },
   "record-request": {

@@ -28,7 +28,15 @@ import {
 } from "../../core/consensus/cas/messages.ts";
 import { decodeRecord } from "../../core/model/causality/record-codec.ts";
 import { hasValue, recordMetadataAt } from "../../core/model/causality/record-metadata.ts";
-import { type Key, keyspace, keyspaceOf, kindOf } from "../../core/model/ring/key.ts";
+import {
+  bucketOf,
+  type Key,
+  type KeyBounds,
+  keyspace,
+  keyspaceOf,
+  kindOf,
+  prefixBounds,
+} from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
 import { type RejectReason, write } from "../../core/protocol/messages.ts";
@@ -51,6 +59,7 @@ import {
   type RegisterKeysRequest,
   type BulkRowsResponse,
   DAMAGED_KEYS_MAX,
+  NO_TUPLES,
 } from "../../core/wire/bulk-codec.ts";
 import { FairSlots } from "../../net/auth/fair-slots.ts";
 import type { Host } from "../runtime/host.ts";
@@ -274,13 +283,22 @@ export class BulkDataService {
   #readPage(
     id: number,
     engine: EngineReader,
-    { enginePartition, keyspaces, isFirstOnly, bytesMax, msMax, matches, extractRecord }: ScanPlan,
+    {
+      enginePartition,
+      keyspaces,
+      bounds,
+      isFirstOnly,
+      bytesMax,
+      msMax,
+      matches,
+      extractRecord,
+    }: ScanPlan,
     from: ScanPosition | undefined,
   ): BulkRowsResponse | BulkRejectionReason {
     const endsAt = performance.now() + msMax;
     const records: KeyRecord[] = [];
     const damaged: Key[] = [];
-    const scanner = keyspaces && new KeyspaceScanner(engine, keyspaces);
+    const scanner = keyspaces && new KeyspaceScanner(engine, keyspaces, bounds);
     let position = from;
     let rows = 0;
     let bytes = 0;
@@ -390,6 +408,7 @@ interface ScanPlan {
   readonly enginePartition: number;
   /** The keyspaces to read, or undefined for the whole partition. */
   readonly keyspaces: readonly string[] | undefined;
+  readonly bounds?: KeyBounds;
   readonly isFirstOnly: boolean;
   /** Limit on the bytes read for one response. */
   readonly bytesMax: number;
@@ -421,20 +440,36 @@ function scanPlanFor(request: BulkRowsRequest | BulkKeysRequest, rows: EngineRea
       extractRecord: recordBytesOf,
     };
   }
-  const { isHinted, isFirstOnly, prefix } = request;
+  const { isHinted, isFirstOnly } = request;
   const enginePartition = isHinted ? HINT_PARTITIONS + partition : partition;
-  const isMatch = (name: string): boolean => name.startsWith(prefix) && kindOf(name) !== "chunk";
   return {
     enginePartition,
-    keyspaces: prefix.includes("/")
-      ? listedKeyspaces(prefix)
-      : [...rows.keyspaces(enginePartition).keys()].filter(isMatch),
+    ...selectKeys(request, () => [...rows.keyspaces(enginePartition).keys()]),
     isFirstOnly,
     bytesMax: PAGE_BYTES_MAX,
     msMax: KEYS_MS_MAX,
-    matches: (key) => isListed(key, prefix),
     extractRecord: isHinted ? hintMetadata : rowMetadata,
   };
+}
+
+function selectKeys(
+  { prefix, tuplesFrom = "" }: BulkKeysRequest,
+  storedKeyspaces: () => readonly string[],
+): Pick<ScanPlan, "keyspaces" | "bounds" | "matches"> {
+  if (kindOf(prefix) === "chunk") {
+    const matches = (key: Key): boolean => key.startsWith(prefix);
+    return { keyspaces: [keyspaceOf(prefix)], bounds: prefixBounds(prefix), matches };
+  }
+  const matches = (key: Key): boolean => isListed(key, prefix);
+  const isWanted = (name: string): boolean =>
+    kindOf(name) === "plain" || (kindOf(name) === "tuple" && tuplesFrom !== NO_TUPLES);
+  if (!prefix.includes("/")) {
+    const keyspaces = storedKeyspaces().filter((name) => name.startsWith(prefix) && isWanted(name));
+    return { keyspaces, matches };
+  }
+  const tuples = keyspace(bucketOf(prefix), "tuple");
+  const bounds = { from: tuples + tuplesFrom, to: tuples + NO_TUPLES };
+  return { keyspaces: listedKeyspaces(prefix).filter(isWanted), bounds, matches };
 }
 
 function rowMetadata(row: Uint8Array): Uint8Array {
