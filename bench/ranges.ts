@@ -15,6 +15,7 @@ export interface RangesResult {
 const SMALL_KEYS = 2_000;
 const KEYS_PER_CUSTOMER = 100;
 const CUSTOMERS_PER_WRITE = 10;
+const PATIENT = { timeoutMs: 60_000, retries: 10 };
 const RANGE_KEYS = 20;
 const RANGES_PER_ROUND = 2_000;
 const ROUNDS = 7;
@@ -49,13 +50,14 @@ export function formatRanges(results: readonly RangesResult[]): string {
 }
 
 async function fill(orders: Bucket<string>, firstCustomer: number): Promise<void> {
-  const items = Array.from({ length: CUSTOMERS_PER_WRITE * KEYS_PER_CUSTOMER }, (_, index) => {
-    const key = [`customer:${firstCustomer + (index % CUSTOMERS_PER_WRITE)}`, index];
-    return { type: "put", key, value: VALUE } as const;
+  const writes = Array.from({ length: CUSTOMERS_PER_WRITE }, (_, customer) => {
+    const items = Array.from({ length: KEYS_PER_CUSTOMER }, (_item, index) => {
+      const key = [`customer:${firstCustomer + customer}`, index];
+      return { type: "put", key, value: VALUE } as const;
+    });
+    return orders.atomicBatch(items, PATIENT);
   });
-  for (const result of await orders.batch(items, { retries: 10 })) {
-    if (!result.ok) throw result.error;
-  }
+  await Promise.all(writes);
 }
 
 /** Returns the median of several rounds, which excludes the warm-up. */
@@ -65,7 +67,9 @@ async function measure(orders: Bucket<string>, customers: number): Promise<numbe
     const before = process.cpuUsage();
     for (let count = 0; count < RANGES_PER_ROUND; count++) {
       const prefix = [`customer:${Math.floor(Math.random() * customers)}`];
-      const entries = await orders.range({ prefix, reverse: true, limit: RANGE_KEYS }).toArray();
+      const entries = await orders
+        .range({ prefix, reverse: true, limit: RANGE_KEYS, ...PATIENT })
+        .toArray();
       if (entries.length !== RANGE_KEYS) throw new Error(`a range had ${entries.length} keys`);
     }
     const { user, system } = process.cpuUsage(before);
