@@ -65,7 +65,7 @@ interface AdminApi {
   "cas-recovery.force": (params: NoParams) => CasRecoveryReport;
   "layout.status": (params: NoParams) => LayoutReport | LayoutRejection;
   "layout.change": (params: LayoutChangeRequest) => LayoutCommandResult;
-  "layout.revert": (params: NoParams) => LayoutCommandResult;
+  "layout.revert": (params: { readonly changeId?: number | undefined }) => LayoutCommandResult;
   "layout.pause": (params: NoParams) => LayoutCommandResult;
   "layout.resume": (params: NoParams) => LayoutCommandResult;
   /** Waits a bounded time for the node to adopt this epoch, and returns the node's epoch. */
@@ -276,7 +276,11 @@ const METHODS: {
     result: v.union([LAYOUT_REPORT, LAYOUT_REJECTION]),
   },
   "layout.change": { permission: "admin", params: LAYOUT_CHANGE, result: LAYOUT_RESULT },
-  "layout.revert": { permission: "admin", params: NO_PARAMS, result: LAYOUT_RESULT },
+  "layout.revert": {
+    permission: "admin",
+    params: v.strictObject({ changeId: v.optional(COUNT) }),
+    result: LAYOUT_RESULT,
+  },
   "layout.pause": { permission: "admin", params: NO_PARAMS, result: LAYOUT_RESULT },
   "layout.resume": { permission: "admin", params: NO_PARAMS, result: LAYOUT_RESULT },
   "layout.await": {

@@ -157,6 +157,7 @@ async function stubLargeCluster(page: Page): Promise<void> {
       reason: "Partitions are moving.",
       etaMs: 90_000,
       isPaused: false,
+      id: 1,
       joining: ["n99"],
       leaving: [],
       stages: { waiting: 95, transferring: 1, draining: 0, moved: 4_000 },

@@ -115,7 +115,7 @@ browserTest("data: keys and values are bytes, and never markup", async (page) =>
   assert.ok(await page.evaluate("document.documentElement.scrollWidth <= 380"));
 });
 
-browserTest("data: keys are paged and filtered, and collections are read-only", async (page) => {
+browserTest("data: keys are paged and filtered, and collections are edited", async (page) => {
   await using db = await connect(dev.addresses);
   for (let n = 0; n < 54; n++) await put(`many/user:${n}`, "");
   await db.bucket("many").sortedSet("top").set("ada", 7, { timeoutMs: 10_000 });
@@ -130,16 +130,24 @@ browserTest("data: keys are paged and filtered, and collections are read-only", 
   await page.getByLabel("Prefix").fill("to");
   await page.keyboard.press("Enter");
   const key = await openKey(page, "top");
-  await key.getByRole("row", { name: "ada 7" }).waitFor();
-  assert.deepEqual(await key.getByRole("button").allTextContents(), ["Refresh", "Delete"]);
+  await click(key.getByRole("row", { name: "ada 7" }), "Change");
   await assertAccessible(page);
+  await key.getByLabel("Score").fill("8");
+  await click(key, "Add or change");
+  await key.getByRole("row", { name: "ada 8" }).waitFor();
   const members = Array.from({ length: 101 }, (_, n) => `m${100 + n}`);
   await db.bucket("many").set("tons").add(members, { timeoutMs: 10_000 });
   await click(page, "List");
   const large = await openKey(page, "tons");
   await large.getByText("Showing 100 of 101").waitFor();
   await click(page, "Next members");
-  await large.getByRole("row", { name: "m200" }).waitFor();
+  await click(large.getByRole("row", { name: "m200" }), "Remove");
+  await click(page, "Remove member");
+  await large.getByText("Showing 100 of 100").waitFor();
+  await card(page, "Replicas")
+    .getByText(/of \d+ chunks up to date/)
+    .nth(2)
+    .waitFor();
 });
 
 browserTest(
@@ -213,6 +221,7 @@ browserTest("data: bucket settings are shown and changed", async (page) => {
   await click(page, "Save settings");
   await click(page, "Evict keys");
   await card(page, "Settings").getByText("Conflict mode: lww · Default TTL (s): 90").waitFor();
+  await card(page, "Settings").getByText("0 of 100 keys used").waitFor();
   const saved: unknown = await (await fetch(`${base}/v1/buckets/declared/settings`)).json();
   assert.deepEqual(saved, { mode: "lww", ttlMs: 90_000, maxKeys: 100, policy: "lru" });
 });

@@ -81,6 +81,9 @@ browserTest(
     await see(page, "An operator has paused the change.");
     await click(page, "Resume");
     await page.getByRole("button", { name: "Pause" }).waitFor();
+    const data = { changeId: 1 };
+    const other = await page.request.post(new URL("v1/layout/revert", page.url()).href, { data });
+    assert.match(await other.text(), /has been reverted or replaced/);
     await click(page, "Revert");
     await assertAccessible(page);
     await click(page, "Revert change");

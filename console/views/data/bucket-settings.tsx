@@ -8,6 +8,7 @@ import { Card } from "../../components/card.tsx";
 import { ConfirmDialog } from "../../components/confirm-dialog.tsx";
 import { Field } from "../../components/field.tsx";
 import { ErrorState } from "../../components/states.tsx";
+import { BucketUsage } from "./bucket-usage.tsx";
 import { changeSettings } from "./requests.ts";
 
 type Name = keyof BucketSettings;
@@ -39,7 +40,8 @@ interface SettingsProps {
 }
 
 export function SettingsCard({ bucket, settings, onChange }: SettingsProps) {
-  const { isAdmin } = useGrants();
+  const { isAdmin, canMonitor } = useGrants();
+  const isLimited = (settings.maxKeys ?? settings.maxBytes) !== undefined;
   const [isEditing, setEditing] = useState(false);
   const declared = FIELDS.filter(({ name }) => settings[name] !== undefined);
   const summary = declared.map((field) => `${field.label}: ${textOf(settings, field)}`).join(" · ");
@@ -51,6 +53,7 @@ export function SettingsCard({ bucket, settings, onChange }: SettingsProps) {
         isAdmin && !isEditing && <Button onClick={() => setEditing(true)}>Change settings</Button>
       }
     >
+      {isLimited && canMonitor && <BucketUsage bucket={bucket} settings={settings} />}
       {isEditing && (
         <SettingsForm {...{ bucket, settings, onChange }} onClose={() => setEditing(false)} />
       )}

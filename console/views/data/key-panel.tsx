@@ -100,7 +100,9 @@ function KeyCard({ target, loaded: { data: read, error }, onChange }: KeyCardPro
       )}
       {!read && !error && <Loading />}
       {read?.type === null && step !== "edit" && <EmptyState title="This key does not exist" />}
-      {read && read.memberCount > 0 && <MemberPages target={target} first={read} />}
+      {read && read.memberCount > 0 && (
+        <MemberPages target={target} first={read} onChange={canWrite ? onChange : undefined} />
+      )}
       {siblings.length === 1 && step !== "edit" && <Value shown={newest!} />}
       {siblings.length > 1 && (
         <Siblings siblings={siblings} onKeep={canWrite && step !== "edit" ? setStep : undefined} />
@@ -170,11 +172,11 @@ function Siblings({ siblings, onKeep }: SiblingsProps) {
   );
 }
 
-function summaryOf({ type, ttlMs }: KeyRead, isEditable: boolean): string {
+function summaryOf({ type, ttlMs, memberCount }: KeyRead, isEditable: boolean): string {
   if (type === null) return "";
   const expiry = ttlMs === null ? "does not expire" : `expires in ${formatDuration(ttlMs)}`;
   const limit = type === "value" ? "It is too large to edit here." : "The console cannot edit it.";
-  return `This ${type.replace("-", " ")} ${expiry}. ${isEditable ? "" : limit}`;
+  return `This ${type.replace("-", " ")} ${expiry}. ${isEditable || memberCount > 0 ? "" : limit}`;
 }
 
 /** The type prevents a browser from opening the value as a page of this origin. */

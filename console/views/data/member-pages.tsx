@@ -3,6 +3,7 @@ import { useState } from "preact/hooks";
 import type { InspectedKey } from "#src/gateway/http/key-documents.ts";
 import { Button } from "../../components/button.tsx";
 import { ErrorState, Loading } from "../../components/states.tsx";
+import { MemberEditor } from "./member-editor.tsx";
 import { type KeyTarget, readMembers } from "./requests.ts";
 import { useLoad } from "./use-load.ts";
 import { Members } from "./values.tsx";
@@ -10,9 +11,11 @@ import { Members } from "./values.tsx";
 interface MemberPagesProps {
   readonly target: KeyTarget;
   readonly first: InspectedKey;
+  /** Undefined if the token may not write the key. */
+  readonly onChange: (() => void) | undefined;
 }
 
-export function MemberPages({ target, first }: MemberPagesProps) {
+export function MemberPages({ target, first, onChange }: MemberPagesProps) {
   const [cursors, setCursors] = useState<readonly string[]>([]);
   const cursor = cursors.at(-1);
   const loaded = useLoad(
@@ -25,7 +28,8 @@ export function MemberPages({ target, first }: MemberPagesProps) {
     <>
       <ErrorState error={loaded.error} />
       {!page && !loaded.error && <Loading />}
-      {page && <Members label="Members" contents={page} />}
+      {page && !onChange && <Members label="Members" contents={page} />}
+      {page && onChange && <MemberEditor target={target} contents={page} onChange={onChange} />}
       {(cursor ?? next) !== undefined && (
         <div class="row">
           <Button isSmall disabled={!cursor} onClick={() => setCursors(cursors.slice(0, -1))}>

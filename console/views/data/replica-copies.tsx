@@ -2,7 +2,7 @@
 import type { CopyDocument } from "#src/gateway/http/key-documents.ts";
 import { Badge } from "../../components/badge.tsx";
 import { Card } from "../../components/card.tsx";
-import { formatDuration, sentence } from "../../components/format.ts";
+import { formatCount, formatDuration, plural, sentence } from "../../components/format.ts";
 import { NodeName } from "../../components/node-color.tsx";
 import { ErrorState } from "../../components/states.tsx";
 import type { Loaded } from "./use-load.ts";
@@ -24,9 +24,10 @@ const STATES = {
 export function ReplicaCopies({ data = [], error }: Loaded<readonly CopyDocument[]>) {
   const readable = data.filter(({ state }) => state !== "unavailable" && state !== "damaged");
   const differ = readable.some(({ isCurrent }) => !isCurrent);
+  const isPartial = data.some(({ chunks }) => chunks?.isPartial);
   const agreement =
     readable.length === data.length
-      ? "All replicas agree."
+      ? `All replicas agree${isPartial ? " on the first chunks. The rest was not compared" : ""}.`
       : `Only ${readable.length} of ${data.length} replicas could be read.`;
   const difference = "The replicas differed when you opened the key. Reading it may repair them.";
   return (
@@ -42,7 +43,7 @@ export function ReplicaCopies({ data = [], error }: Loaded<readonly CopyDocument
 }
 
 function Copy({ copy, readable }: CopyProps) {
-  const { node, state, isCurrent, isPending, contents, problem } = copy;
+  const { node, state, isCurrent, isPending, contents, chunks, problem } = copy;
   const lacking = (version: string | undefined) =>
     readable.filter((other) => !other.contents?.siblings.some((each) => each.version === version));
   const status = readable.includes(copy) ? "behind" : state;
@@ -52,7 +53,7 @@ function Copy({ copy, readable }: CopyProps) {
         <NodeName id={node} />
         {isPending && <Badge>pending</Badge>}
         <Badge tone={isCurrent ? "good" : status === "behind" ? "warning" : "danger"}>
-          {isCurrent ? "up to date" : status}
+          {isCurrent ? (chunks?.isPartial ? "partly compared" : "up to date") : status}
         </Badge>
       </div>
       {state !== "live" && (
@@ -68,7 +69,13 @@ function Copy({ copy, readable }: CopyProps) {
           </div>
         );
       })}
-      {contents && contents.memberCount > 0 && (
+      {chunks && (
+        <p class="muted">
+          {formatCount(chunks.compared - chunks.behind)} of {chunks.isPartial && "the first "}
+          {plural(chunks.compared, "chunk")} up to date
+        </p>
+      )}
+      {contents && !contents.hasChunks && contents.memberCount > 0 && (
         <Members label={`Members on ${node}`} contents={contents} />
       )}
       {contents?.ttlMs && <small class="muted">Expires in {formatDuration(contents.ttlMs)}</small>}

@@ -5,7 +5,7 @@ import type {
   InspectedKey,
   KeyFields,
 } from "#src/gateway/http/key-documents.ts";
-import { ApiError, getJson, request } from "../../api/client.ts";
+import { ApiError, getJson, postJson, request } from "../../api/client.ts";
 import { base64Url, type Bytes, bytesOf, isTupleName, nameOf, unescapeKey } from "./bytes.ts";
 import type { BucketSettings } from "#src/core/model/ring/catalogue.ts";
 
@@ -99,6 +99,10 @@ export async function deleteKey(target: KeyTarget, read: KeyRead): Promise<void>
     // The tombstone is written even if the coordinator's own copy had no value.
     if (error.code !== "NOT_FOUND") throw error;
   });
+}
+
+export async function changeCollection(target: KeyTarget, change: object): Promise<void> {
+  await postJson(urlOf("collections", target), change);
 }
 
 export interface BatchWrite {

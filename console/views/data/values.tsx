@@ -1,4 +1,5 @@
 /** Displays values and the members of collections, always as text. */
+import type { ComponentChildren } from "preact";
 import { useMemo } from "preact/hooks";
 import type { KeyContents, PartDocument, ValueDocument } from "#src/gateway/http/key-documents.ts";
 import { formatBytes, formatCount } from "../../components/format.ts";
@@ -20,6 +21,7 @@ interface DisplayedValue {
 interface MembersProps {
   readonly label: string;
   readonly contents: KeyContents;
+  readonly actions?: ((member: PartDocument) => ComponentChildren) | undefined;
 }
 
 const SHOWN_CHARS_MAX = 16_384;
@@ -43,7 +45,8 @@ export function Value({ shown, common }: ValueProps) {
 
 export function Members({
   label,
-  contents: { type, members, memberCount, hasChunks },
+  contents: { type, members, memberCount },
+  actions,
 }: MembersProps) {
   const column = (header: string, part: keyof PartDocument) => ({
     header,
@@ -60,6 +63,7 @@ export function Members({
   const columns = [
     ...(type === "list" ? [] : [column(type === "map" ? "Field" : "Member", "name")]),
     ...(type === "set" ? [] : [column(type === "sorted-set" ? "Score" : "Value", "value")]),
+    ...(actions ? [{ header: "Actions", cell: actions }] : []),
   ];
   return (
     <>
@@ -71,7 +75,6 @@ export function Members({
       />
       <small class="muted">
         Showing {members.length} of {formatCount(memberCount)}
-        {hasChunks && " in the key's own row. The members in its chunks are not compared."}
       </small>
     </>
   );

@@ -14,15 +14,16 @@ export function ChangeControls({ change }: { readonly change: ChangeProgress }) 
   const { refresh } = useCluster();
   const { isAdmin } = useGrants();
   const action = useAction();
-  const [isConfirming, setConfirming] = useState(false);
-  const send = (command: string) =>
-    action.run(() => postJson(`v1/layout/${command}`).then(refresh));
+  // The change may be replaced while the dialog is open, and the node then rejects this ID.
+  const [changeId, setChangeId] = useState<number>();
+  const send = (command: string, body = {}) =>
+    action.run(() => postJson(`v1/layout/${command}`, body).then(refresh));
   const controls = isAdmin && (
     <>
       <Button disabled={action.isRunning} onClick={() => send(isPaused ? "resume" : "pause")}>
         {isPaused ? "Resume" : "Pause"}
       </Button>
-      <Button variant="danger" disabled={action.isRunning} onClick={() => setConfirming(true)}>
+      <Button variant="danger" disabled={action.isRunning} onClick={() => setChangeId(change.id)}>
         Revert
       </Button>
     </>
@@ -30,12 +31,12 @@ export function ChangeControls({ change }: { readonly change: ChangeProgress }) 
   return (
     <ChangeCard title="Layout change" change={change} controls={controls}>
       <ErrorState error={action.error} />
-      {isConfirming && (
+      {changeId !== undefined && (
         <ConfirmDialog
           title="Revert the layout change?"
           confirmLabel="Revert change"
-          onConfirm={() => send("revert")}
-          onClose={() => setConfirming(false)}
+          onConfirm={() => send("revert", { changeId })}
+          onClose={() => setChangeId(undefined)}
         >
           The partitions that have moved return to their previous replicas.
         </ConfirmDialog>

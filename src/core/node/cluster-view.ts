@@ -126,6 +126,8 @@ export interface TombstonesView extends PendingWork {
 }
 
 export interface ChangeProgress extends PendingWork {
+  /** Stays the same while the change runs, and changes if it is reverted. */
+  readonly id: number;
   readonly isPaused: boolean;
   readonly joining: readonly string[];
   readonly leaving: readonly string[];

@@ -123,8 +123,9 @@ export async function applyLayout(
 export async function controlLayoutChange(
   node: ServedNode,
   action: "pause" | "resume" | "revert",
+  params: { readonly changeId?: number } = {},
 ): Promise<CommittedEpoch> {
-  return committedEpoch(await callAdmin(node, `layout.${action}`, {}));
+  return committedEpoch(await callAdmin(node, `layout.${action}`, params));
 }
 
 /**

@@ -58,10 +58,14 @@ export const ADMIN_ROUTES: readonly Route[] = [
   }),
   layoutControlRoute("pause", "Pauses the layout change in progress"),
   layoutControlRoute("resume", "Resumes a paused layout change"),
-  layoutControlRoute(
-    "revert",
-    "Reverts the layout change in progress; a second call undoes the first",
-  ),
+  route({
+    path: "/v1/layout/revert",
+    name: "revertLayout",
+    description: "Reverts the change in progress; without changeId, a second call undoes the first",
+    requestBody: v.strictObject({ changeId: v.exactOptional(COUNT) }),
+    responses: EPOCH_DESCRIPTION,
+    execute: ({ node }, params) => controlLayoutChange(node, "revert", params),
+  }),
   route({
     path: "/v1/repair",
     name: "repair",
@@ -99,7 +103,7 @@ export const ADMIN_ROUTES: readonly Route[] = [
   }),
 ];
 
-function layoutControlRoute(action: "pause" | "resume" | "revert", description: string): Route {
+function layoutControlRoute(action: "pause" | "resume", description: string): Route {
   return route({
     path: `/v1/layout/${action}`,
     name: `${action}Layout`,

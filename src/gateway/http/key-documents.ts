@@ -69,6 +69,14 @@ export interface CopyDocument {
   readonly isCurrent: boolean;
   /** Set in the state `live`. */
   readonly contents?: KeyContents;
+  /** Set for a large collection. `isCurrent` includes the chunks that were compared. */
+  readonly chunks?: {
+    readonly compared: number;
+    /** The chunks that are damaged, or that lack a write which another replica has. */
+    readonly behind: number;
+    /** Whether the collection has further chunks. */
+    readonly isPartial: boolean;
+  };
   /** Set in the state `unavailable`. */
   readonly problem?: string;
 }

@@ -1,5 +1,5 @@
 /** Reads each replica's copy of a key and compares the copies, without repairing them. */
-import { readCopy, type StoredCopy } from "../../client/scan/read-replica.ts";
+import { readCopy, readReplica, type StoredCopy } from "../../client/scan/read-replica.ts";
 import { RetryingCalls } from "../../client/scan/retrying-calls.ts";
 import type { RowBackend } from "../../client/scan/row-backend.ts";
 import { casValueExpiry, decodeCasValue } from "../../core/consensus/cas/cas-value.ts";
@@ -7,15 +7,25 @@ import { decodeAcceptorState } from "../../core/consensus/paxos/acceptor-state.t
 import { decodeEnvelope } from "../../core/consensus/paxos/envelope.ts";
 import { bytesEqual, EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { decodeRecord } from "../../core/model/causality/record-codec.ts";
-import { EMPTY_RECORD } from "../../core/model/causality/record.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import { type CausalRecord, EMPTY_RECORD } from "../../core/model/causality/record.ts";
+import { chunkPrefix, type Key } from "../../core/model/ring/key.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { isHigherBallot, NO_BALLOT } from "../../core/protocol/ballot.ts";
 import { casContents, PREVIEW_BYTES, recordContents } from "./key-contents.ts";
 import type { CopyDocument } from "./key-documents.ts";
 
 type ComparedCopy = Omit<CopyDocument, "node" | "isPending">;
 
+interface ChunkListing {
+  /** The metadata of each chunk, or undefined if it is damaged. */
+  readonly records: ReadonlyMap<Key, CausalRecord | undefined>;
+  /** The last chunk that was listed, if the replica may have more. */
+  readonly end: Key | undefined;
+  readonly problem: string | undefined;
+}
+
 const REPLICA_TIMEOUT_MS = 1_500;
+const CHUNKS_MAX = 2_000;
 
 export async function compareCopies(
   rows: RowBackend,
@@ -26,7 +36,11 @@ export async function compareCopies(
   const { owners, all } = layout.holders(layout.partitioner.of(key));
   const calls = new RetryingCalls(rows, { timeoutMs: REPLICA_TIMEOUT_MS, triesMax: 1 });
   const copies = await Promise.all(all.map((node) => readCopy(calls, node, key, isCas)));
-  const compared = isCas ? compareAcceptors(copies) : compareRecords(copies);
+  let compared = isCas ? compareAcceptors(copies) : compareRecords(copies);
+  if (compared.some(({ contents }) => contents?.hasChunks)) {
+    const listings = await Promise.all(all.map((node) => listChunks(calls, node, key)));
+    compared = compareChunks(compared, listings);
+  }
   return all.map((node, at) => ({ node, isPending: !owners.includes(node), ...compared[at]! }));
 }
 
@@ -45,6 +59,48 @@ function compareRecords(copies: readonly StoredCopy[]): readonly ComparedCopy[] 
     const contents = recordContents(record, Date.now(), PREVIEW_BYTES);
     if (contents.type === null) return { state: "expired", isCurrent };
     return { state: "live", isCurrent, contents };
+  });
+}
+
+async function listChunks(calls: RetryingCalls, node: NodeId, key: Key): Promise<ChunkListing> {
+  const partition = calls.backend.layout().partitioner.of(key);
+  const query = { partition, isHinted: false, isFirstOnly: false, prefix: chunkPrefix(key) };
+  const records = new Map<Key, CausalRecord | undefined>();
+  let end: Key | undefined;
+  const failure = await readReplica(calls, node, {
+    nextRequest: (epoch, position) => ({ kind: "keys-request", epoch, position, ...query }),
+    onSlice: (slice) => {
+      for (const chunk of slice.records) records.set(chunk.key, decodeRecord(chunk.record));
+      for (const chunk of slice.damaged) records.set(chunk, undefined);
+    },
+    stopsAfter: (slice) => {
+      if (records.size >= CHUNKS_MAX) end = slice.records.at(-1)?.key;
+      return end !== undefined;
+    },
+  });
+  return { records, end, problem: failure?.problem };
+}
+
+/** Compares the chunks up to the end of the listing that ends first. */
+function compareChunks(
+  headers: readonly ComparedCopy[],
+  listings: readonly ChunkListing[],
+): readonly ComparedCopy[] {
+  const [end] = listings.flatMap((listing) => listing.end ?? []).sort();
+  const merged = new Map<Key, CausalRecord>();
+  for (const { records } of listings) {
+    for (const [key, record = EMPTY_RECORD] of records) {
+      if (end === undefined || key <= end) merged.set(key, record.join(merged.get(key) ?? record));
+    }
+  }
+  return listings.map(({ records, problem }, at) => {
+    if (problem !== undefined) return unreadable({ kind: "unavailable", problem });
+    const behind = [...merged].filter(([key, record]) => {
+      return (records.has(key) ? records.get(key) : EMPTY_RECORD)?.absorbs(record) !== true;
+    }).length;
+    const header = headers[at]!;
+    const chunks = { compared: merged.size, behind, isPartial: end !== undefined };
+    return { ...header, isCurrent: header.isCurrent && behind === 0, chunks };
   });
 }
 

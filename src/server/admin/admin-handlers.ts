@@ -13,6 +13,7 @@ import {
   EMPTY_CAS_RECOVERY_REPORT,
 } from "../../core/consensus/cas/admin.ts";
 import { revertChange, withBucketSettings, withPause } from "../../core/model/ring/change-steps.ts";
+import { changeIdOf } from "../../core/model/ring/layout-change.ts";
 import { stepTowards } from "../../core/model/ring/desired-layout.ts";
 import { survivorsOf } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
@@ -67,7 +68,7 @@ export function createAdminHandlers(host: Host): AdminHandlers {
     "cas-recovery.force": () => counted(host.registers.executeRecoveryCommand("force")),
     "layout.status": () => truncateLayoutReport(host.layoutReport()),
     "layout.change": (request) => changeLayout(host, request),
-    "layout.revert": () => controlChange(host, "revert"),
+    "layout.revert": ({ changeId }) => controlChange(host, "revert", changeId),
     "layout.pause": () => controlChange(host, "pause"),
     "layout.resume": () => controlChange(host, "resume"),
     "layout.await": async ({ epoch }) => ({ epoch: await awaitEpoch(host, epoch) }),
@@ -181,16 +182,20 @@ function checkMinorityVote(host: Host, layout: Layout, next: Layout): string | u
   );
 }
 
-/** Repeating a pause or a resume is safe. A second revert undoes the first. */
+/** Repeating a pause or a resume is safe. Without `changeId`, a second revert undoes the first. */
 async function controlChange(
   host: Host,
   action: "revert" | "pause" | "resume",
+  changeId?: number,
 ): Promise<LayoutCommandResult> {
   const isPause = action === "pause";
   for (let retries = 0; ; retries++) {
     const layout = host.layout();
     const { change, epoch } = layout;
     if (change === undefined) return rejection(`no layout change is in progress at epoch ${epoch}`);
+    if (changeId !== undefined && changeId !== changeIdOf(change)) {
+      return rejection("the change has been reverted or replaced; review the one in progress");
+    }
     if (action !== "revert" && change.isPaused === isPause) return { kind: "agreed", epoch };
     if (action === "revert" && change.lost.length > 0) {
       const lost = change.lost.join(", ");

@@ -10,6 +10,7 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { pendingPairCount, type RepairReport } from "../../core/replication/anti-entropy/admin.ts";
 import { assessCluster, formatNames } from "../../core/node/cluster-health.ts";
+import { changeIdOf } from "../../core/model/ring/layout-change.ts";
 import type {
   ChangeProgress,
   ClusterView,
@@ -221,7 +222,8 @@ function describeChange(poll: ClusterPoll): ChangeProgress | null {
     )
     .slice(0, TRANSFERS_MAX);
   const stages = countStages(layout);
-  return { isPaused, joining, leaving, stages, transfers, ...explainChange(poll) };
+  const id = changeIdOf(layout.change);
+  return { id, isPaused, joining, leaving, stages, transfers, ...explainChange(poll) };
 }
 
 function explainChange(poll: ClusterPoll): PendingWork {

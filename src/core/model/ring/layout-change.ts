@@ -19,6 +19,7 @@
  * An operator may declare leaving members lost. Where the other old owners are not a majority, they
  * then become the only old owners, and quorums are counted among them.
  */
+import { hash32OfString } from "../../base/hash.ts";
 import type { NodeId } from "./node-id.ts";
 
 export const WAITING = 0;
@@ -42,6 +43,14 @@ export interface LayoutChange {
   /** Leaving members that the operator has declared lost, together with their data. */
   readonly lost: readonly NodeId[];
   readonly isPaused: boolean;
+}
+
+/**
+ * Identifies a change by its target. The epoch cannot, because every step of the change raises it.
+ * A revert has another target.
+ */
+export function changeIdOf({ replicas, ownerIndexes, joining, leaving }: LayoutChange): number {
+  return hash32OfString(JSON.stringify([replicas, joining, leaving, ownerIndexes.join()]), 0) >>> 0;
 }
 
 /** The nodes that currently hold a partition. */
