@@ -31,7 +31,9 @@ export class LostKeys {
   affects(partition: number): boolean {
     const { id, rows } = this.#deps;
     if (rows.hasLostKeys !== true) return false;
-    const peers = this.#layout().owners(partition).filter((owner) => owner !== id);
+    const peers = this.#layout()
+      .owners(partition)
+      .filter((owner) => owner !== id);
     const isMatched = (peer: NodeId): boolean =>
       this.#unmatched.get(`${partition} ${peer}`)?.size === 0;
     return peers.length === 0 || !peers.every(isMatched);

@@ -44,7 +44,11 @@ export interface BackgroundDeps {
   readonly onGcEpoch: (now: Instant, oldest: number) => void;
 }
 
-export function createAntiEntropy(deps: NodeDeps, background: BackgroundDeps, lostKeys: LostKeys): AntiEntropy {
+export function createAntiEntropy(
+  deps: NodeDeps,
+  background: BackgroundDeps,
+  lostKeys: LostKeys,
+): AntiEntropy {
   const { keepers, layout, isUp, scheduler, gcEpoch, isGcEpochExpired } = background;
   return new AntiEntropy({
     self: deps.id,
