@@ -54,7 +54,6 @@ export function MemberEditor({ target, contents, onChange }: MemberEditorProps) 
       </>
     );
   };
-  const isScore = type === "sorted-set";
   return (
     <>
       <Members
@@ -63,26 +62,7 @@ export function MemberEditor({ target, contents, onChange }: MemberEditorProps) 
         actions={type === "list" ? undefined : rowActions}
       />
       <form class="row bottom" onSubmit={submit}>
-        {type !== "list" && (
-          <Field label={type === "map" ? "Field" : "Member"}>
-            <input
-              required
-              spellcheck={false}
-              value={name}
-              onInput={(event) => setDraft({ name: event.currentTarget.value, value })}
-            />
-          </Field>
-        )}
-        {type !== "set" && (
-          <Field label={isScore ? "Score" : "Value"}>
-            <input
-              {...(isScore && { type: "number", step: "any", required: true })}
-              spellcheck={false}
-              value={value}
-              onInput={(event) => setDraft({ name, value: event.currentTarget.value })}
-            />
-          </Field>
-        )}
+        <MemberFields type={type} draft={{ name, value }} onInput={setDraft} />
         <Button type="submit" variant="primary" disabled={isRunning}>
           {type === "list" ? "Append" : type === "set" ? "Add" : "Add or change"}
         </Button>
@@ -99,6 +79,40 @@ export function MemberEditor({ target, contents, onChange }: MemberEditorProps) 
         >
           {removal.subject} is removed from <code>{target.name}</code>. You cannot undo it.
         </ConfirmDialog>
+      )}
+    </>
+  );
+}
+
+interface MemberFieldsProps {
+  readonly type: KeyContents["type"];
+  readonly draft: { readonly name: string; readonly value: string };
+  readonly onInput: (draft: MemberFieldsProps["draft"]) => void;
+}
+
+function MemberFields({ type, draft: { name, value }, onInput }: MemberFieldsProps) {
+  const isScore = type === "sorted-set";
+  return (
+    <>
+      {type !== "list" && (
+        <Field label={type === "map" ? "Field" : "Member"}>
+          <input
+            required
+            spellcheck={false}
+            value={name}
+            onInput={(event) => onInput({ name: event.currentTarget.value, value })}
+          />
+        </Field>
+      )}
+      {type !== "set" && (
+        <Field label={isScore ? "Score" : "Value"}>
+          <input
+            {...(isScore && { type: "number", step: "any", required: true })}
+            spellcheck={false}
+            value={value}
+            onInput={(event) => onInput({ name, value: event.currentTarget.value })}
+          />
+        </Field>
       )}
     </>
   );
