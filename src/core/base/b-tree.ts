@@ -116,9 +116,9 @@ export class BTree<V> {
     return leaf.keys[leaf.keyIndex(key)] === key;
   }
 
-  /** Adds or replaces an entry, and returns true if the key is new. */
-  set(key: string, value: V): boolean {
-    const isNew = this.#insert(this.#root, key, value);
+  /** Returns true if the key is new. Otherwise replaces its value, unless `keepsOld` is set. */
+  set(key: string, value: V, keepsOld = false): boolean {
+    const isNew = this.#insert(this.#root, key, value, keepsOld);
     if (this.#root.keys.length > this.#width) {
       this.#root = new TreeNode<V>(false, [""], [this.#root]);
       this.#root.splitChild(0);
@@ -191,11 +191,11 @@ export class BTree<V> {
     return [node, rest];
   }
 
-  #insert(node: TreeNode<V>, key: string, value: V): boolean {
+  #insert(node: TreeNode<V>, key: string, value: V, keepsOld: boolean): boolean {
     if (node.isLeaf) {
       const at = node.keyIndex(key);
       if (node.keys[at] === key) {
-        node.values[at] = value;
+        if (!keepsOld) node.values[at] = value;
         return false;
       }
       node.keys.splice(at, 0, key);
@@ -203,7 +203,7 @@ export class BTree<V> {
     } else {
       const at = node.childIndex(key);
       const child = node.children[at]!;
-      if (!this.#insert(child, key, value)) return false;
+      if (!this.#insert(child, key, value, keepsOld)) return false;
       if (child.keys.length > this.#width) node.splitChild(at);
     }
     node.size++;

@@ -21,8 +21,9 @@ import {
   type Dot,
   EMPTY_RECORD,
   KEY_TTL,
+  REGISTER,
 } from "../causality/record.ts";
-import { isExpired, keyExpiryOf, siblingsOf } from "../causality/register.ts";
+import { isExpired, keyExpiryOf, registerValue, siblingsOf } from "../causality/register.ts";
 import { DATA_TYPES, type DataType, dataTypeOfPath, isMarker, partPath } from "./data-type.ts";
 import { isClaim, isClaimed } from "./list-positions.ts";
 import { PartOrder } from "./part-order.ts";
@@ -80,6 +81,7 @@ export class Collection {
   /** The paths of list elements with a claim, whether or not it has expired. */
   readonly #claims = new Set<string>();
   #chunkParts = 0;
+  #largestRowBytes = 0;
   #memoryBytes = 0;
 
   constructor(limits: RowLimits = ROW_LIMITS) {
@@ -107,6 +109,11 @@ export class Collection {
     return this.#chunkParts;
   }
 
+  /** The size of the largest row that the index has ever had. */
+  get largestRowBytes(): number {
+    return this.#largestRowBytes;
+  }
+
   get memoryBytes(): number {
     return this.#memoryBytes;
   }
@@ -117,12 +124,18 @@ export class Collection {
     const row = this.#row(id) ?? { id, parts: 0, bytes: 0, encoded: undefined, record: undefined };
     const changed = changedParts(this.#recordOf(row), record);
     const partsBefore = row.parts;
-    for (const path of changed.keys()) this.#unindex(path, row);
+    const others: [path: string, dots: readonly Dot[]][] = [];
+    changed.forEach((dots, path) => {
+      if (this.#addNew(path, row, dots)) return;
+      this.#unindex(path, row);
+      others.push([path, dots]);
+    });
     if (id === HEADER_ROW) {
       row.record = record;
       row.bytes = this.limits === SINGLE_ROW ? 0 : recordBytes(record);
     } else this.#storeChunk(row, record, encoded);
-    for (const [path, dots] of changed) this.#index(path, row, record, dots);
+    this.#largestRowBytes = Math.max(this.#largestRowBytes, row.bytes);
+    for (const [path, dots] of others) this.#index(path, row, record, dots);
     if (id === HEADER_ROW) return;
     this.#chunkParts += row.parts - partsBefore;
     if (!record.isTombstone && this.hasRoom(row)) this.#open.set(rowKey(id), row);
@@ -267,12 +280,27 @@ export class Collection {
     this.#chunks.set(rowKey(row.id), row);
   }
 
+  /** Indexes a plain value at a path that no row has. This is nearly all the work of a load. */
+  #addNew(path: string, row: Row, dots: readonly Dot[]): boolean {
+    if (dots.length !== 1 || dots[0]!.kind !== REGISTER) return false;
+    if (!this.#paths.set(path, row.id, true)) return false;
+    row.parts++;
+    this.#onPathAdded(path);
+    if (this.#isScored(path)) this.#addScore(path, registerValue(dots[0]!));
+    return true;
+  }
+
+  #onPathAdded(path: string): void {
+    this.#memoryBytes += entryBytes(path);
+    if (isClaim(path) && dataTypeOfPath(path) === "list") this.#claims.add(path);
+  }
+
   /** Removes a row's copy of a part, and the part's score, before the row changes. */
   #unindex(path: string, row: Row): void {
     const rows = this.rowsOf(path);
     if (rows.length === 0) return;
     if (this.#isScored(path)) {
-      this.#scores!.delete(this.#scoreKeyOf(path));
+      this.#scores!.delete(scoreKey(scoreOf(this.value(path)!), path));
       this.#memoryBytes -= entryBytes(path) + SCORE_KEY_BYTES;
     }
     if (rows.includes(row.id)) row.parts--;
@@ -294,22 +322,18 @@ export class Collection {
       return;
     }
     const location = rows.length === 1 ? rows[0]! : rows.sort((left, right) => left - right);
-    if (this.#paths.set(path, location)) this.#memoryBytes += entryBytes(path);
-    if (isClaim(path) && dataTypeOfPath(path) === "list") this.#claims.add(path);
-    if (this.#isScored(path)) this.#addScore(path, location === row.id ? own : undefined);
+    if (this.#paths.set(path, location)) this.#onPathAdded(path);
+    if (!this.#isScored(path)) return;
+    this.#addScore(path, location === row.id ? valueAt(own, path)! : this.value(path)!);
   }
 
   #isScored(path: string): boolean {
     return this.#scores !== undefined && path.startsWith(SCORED_PREFIX);
   }
 
-  #addScore(path: string, part?: CausalRecord): void {
-    this.#scores!.set(this.#scoreKeyOf(path, part), undefined);
+  #addScore(path: string, value: Uint8Array): void {
+    this.#scores!.set(scoreKey(scoreOf(value), path), undefined);
     this.#memoryBytes += entryBytes(path) + SCORE_KEY_BYTES;
-  }
-
-  #scoreKeyOf(path: string, part: CausalRecord = this.parts([path])): string {
-    return scoreKey(scoreOf(valueAt(part, path)!), path);
   }
 
   #scoreTree(): BTree<undefined> {
@@ -318,7 +342,7 @@ export class Collection {
     const { context, resets } = this.header;
     for (const [path, dots] of changedParts(EMPTY_RECORD, this.header)) {
       if (!this.#isScored(path) || !this.#paths.has(path)) continue;
-      this.#addScore(path, new CausalRecord(context, dots, resets));
+      this.#addScore(path, valueAt(new CausalRecord(context, dots, resets), path)!);
     }
     return this.#scores;
   }

@@ -6,6 +6,7 @@ const INFINITY = /^[+-]?inf(?:inity)?$/i;
 const INFINITY_BYTES_MAX = 9;
 export const SCORE_KEY_BYTES = 8;
 const scratch = new DataView(new ArrayBuffer(SCORE_KEY_BYTES));
+const codes = Array.from({ length: SCORE_KEY_BYTES }, () => 0);
 
 /** Parses a decimal number or an infinity. Returns undefined for any other text. */
 export function parseScore(value: Uint8Array): number | undefined {
@@ -29,10 +30,9 @@ export function encodeScore(score: number): Uint8Array {
 export function scoreKey(score: number, suffix: string): string {
   // Adding zero turns -0 into 0.
   scratch.setFloat64(0, score + 0);
-  const codes: number[] = [];
   for (let i = 0; i < SCORE_KEY_BYTES; i++) {
-    codes.push(scratch.getUint8(i) ^ (score < 0 ? 0xff : i === 0 ? 0x80 : 0));
+    codes[i] = scratch.getUint8(i) ^ (score < 0 ? 0xff : i === 0 ? 0x80 : 0);
   }
   // Unlike `+`, `join` returns a flat string, which takes half the memory.
-  return [String.fromCharCode(...codes), suffix].join("");
+  return [String.fromCharCode.apply(null, codes), suffix].join("");
 }

@@ -63,12 +63,7 @@ export function checkAnswerSize(
   index: Collection,
   paths: readonly string[],
 ): Failed | undefined {
-  // The size of the rows is an upper bound that needs no decoding.
-  let rowBytes = 0;
-  for (const row of new Set(paths.flatMap((path) => index.rowsOf(path)))) {
-    rowBytes += index.usage(row).bytes;
-  }
-  if (rowBytes <= recordBytesMax) return undefined;
+  if (paths.length * index.largestRowBytes <= recordBytesMax) return undefined;
   let bytes = 0;
   for (const path of new Set(paths)) {
     bytes += index.value(path)?.length ?? 0;
