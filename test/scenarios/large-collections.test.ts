@@ -187,6 +187,16 @@ test("large collections: a write keeps the TTL if the coordinator has only the h
   assert.ok(Number.isFinite(outcome.summary.expiresAtMs), "the write has removed the TTL");
 });
 
+test("large collections: a replica does not load an index because the coordinator is slow", () => {
+  const sim = start(100);
+  const [first, second] = sim.replicas(KEY);
+  sim.runFor(5_000);
+  sim.node(first!).pause();
+  sim.after(300, () => sim.node(first!).resume());
+  assert.equal(sizeOf(sim, second), 100);
+  assert.equal(sim.eventCount("request-forwarded"), 1);
+});
+
 test("large collections: runs with faults pass their checkers", () => {
   for (const seed of [14, 38]) {
     const { findings, checked } = runSeed(seed, withCollections(drawRun(seed)));

@@ -123,6 +123,9 @@ export type Outcome =
   | PartsOutcome
   | Failed;
 
+/** Part of the detail of OVERLOADED for a busy collection. The Redis gateway matches on it. */
+export const COLLECTION_BUSY_DETAIL = "is loading or clearing this large collection";
+
 export function failed(
   code: FailureCode,
   detail: string,

@@ -17,7 +17,7 @@ import type { Collection } from "../../model/crdt/collection.ts";
 import { hasMarker } from "../../model/crdt/data-type.ts";
 import { decodeMutation } from "../../model/crdt/mutation.ts";
 import { type CrdtQuery, decodeQuery } from "../../model/crdt/query.ts";
-import { type Outcome, failed } from "../../protocol/outcomes.ts";
+import { COLLECTION_BUSY_DETAIL, type Outcome, failed } from "../../protocol/outcomes.ts";
 import { CollectionWrite, checkAnswerSize, partsOutcome } from "./collection-write.ts";
 import { DeleteOperation } from "./delete.ts";
 import type { CoordinatorEnv, LocalCollection } from "./env.ts";
@@ -27,8 +27,10 @@ import { type AdmittedRequest, CoordinatorOperation, writeTracker } from "./oper
 import { PutOperation, replacesCollection } from "./put.ts";
 import { QuorumTracker, bitCount } from "./quorum.ts";
 
-/** A queued request fails this early, so that a node that forwarded it learns the reason. */
+/** A queued request fails this early, so that its sender learns the reason. */
 const QUEUED_TIMEOUT_RATIO = 0.9;
+/** A forwarder that times out would replace this coordinator, and load a second index. */
+const FORWARDED_TIMEOUT_RATIO = 0.5;
 const RETRY_MS_MAX = 200;
 
 export class CollectionRead extends CoordinatorOperation {
@@ -88,9 +90,7 @@ export class CollectionRead extends CoordinatorOperation {
 
   expire(now: Instant): void {
     if (!this.#isQueued) return this.#fail(now, "too few replicas responded before the timeout");
-    const detail =
-      `node ${this.env.self} is loading or clearing this large collection; nothing was ` +
-      "changed, so retry the request";
+    const detail = `node ${this.env.self} ${COLLECTION_BUSY_DETAIL}; nothing was changed, so retry the request`;
     // `needed` keeps a forwarder from trying another replica, which would have to load it too.
     this.#finish(now, failed("OVERLOADED", detail, { needed: 1, retryAfterMs: 50 }));
   }
@@ -110,9 +110,10 @@ export class CollectionRead extends CoordinatorOperation {
   }
 
   #enqueue(now: Instant, run: (now: Instant, index: Collection) => void): void {
-    const { startedAt, deadlineAt } = this.admitted;
+    const { startedAt, deadlineAt, forwarder } = this.admitted;
     this.#isQueued = true;
-    const failAt = startedAt + (deadlineAt - startedAt) * QUEUED_TIMEOUT_RATIO;
+    const ratio = forwarder === undefined ? QUEUED_TIMEOUT_RATIO : FORWARDED_TIMEOUT_RATIO;
+    const failAt = startedAt + (deadlineAt - startedAt) * ratio;
     this.env.deadlines.set(this.deadline, failAt);
     this.#collection(now).enqueue(now, (at, index) => {
       if (!this.hasResponded) run(at, index);

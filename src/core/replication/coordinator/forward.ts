@@ -25,7 +25,7 @@ import {
   needsSingleCoordinator,
   withEnvelope,
 } from "../../protocol/requests.ts";
-import { isCollectionQuery } from "./collection-routing.ts";
+import { isCollectionQuery, isLarge } from "./collection-routing.ts";
 import { requiredReplicas, CoordinatorOperation } from "./operation.ts";
 
 /** A replica that was confirmed alive within this time is not pinged first. */
@@ -180,8 +180,11 @@ export class ForwardOperation extends CoordinatorOperation {
    * A merely slow coordinator must not be replaced, so it gets half of the remaining time.
    */
   #pongTimeoutMs(now: Instant): number {
-    const { fallbackDelayMs } = this.env.config;
-    if (!needsSingleCoordinator(this.admitted.request)) return fallbackDelayMs;
+    const { env, admitted } = this;
+    const { fallbackDelayMs } = env.config;
+    const { request, needsIndex = isCollectionQuery(request) && isLarge(now, env, admitted) } =
+      admitted;
+    if (!needsIndex && !needsSingleCoordinator(request)) return fallbackDelayMs;
     return Math.max(fallbackDelayMs, this.remainingMs(now) / 2);
   }
 
