@@ -1,8 +1,8 @@
 /**
  * Measures how the cost of Redis commands grows with the size of a collection, on three durable
- * nodes with the default settings. CPU time and bytes are summed over the nodes.
+ * nodes with a long request timeout and no hints. CPU time and bytes are summed over the nodes.
  *
- *     fill            adds the members, 500 per command
+ *     fill            adds the members, 5,000 per command
  *     each command    runs on random members, first for its cost and then for the longest turn
  *     first access    one read after all nodes have restarted
  *     stale replica   a node misses a tenth of the members, and is read with R=3 and repaired
@@ -64,11 +64,12 @@ const WORKLOADS: Readonly<Record<string, Workload>> = {
 
 export const COLLECTION_TYPES: readonly string[] = Object.keys(WORKLOADS);
 
-const FILL_BATCH = 500;
+const FILL_BATCH = 5_000;
 /** The commands take turns in short runs, so that pushes and pops keep a list near its size. */
 const RUN_LENGTH = 50;
-const RUNS = 10;
-const READ_WITHIN_MS = 60_000;
+const RUNS = 6;
+const REQUEST_TIMEOUT_MS = 20_000;
+const RETRY_WITHIN_MS = 120_000;
 const PROBE = new URL("./usage-probe.js", import.meta.url).href;
 
 export async function benchCollections(
@@ -81,6 +82,7 @@ export async function benchCollections(
     for (const members of sizes) {
       // Without hints, a stale replica can catch up only through reads and anti-entropy.
       const args = ["--redis", "127.0.0.1:0", "--set", "hints.bytesMax=0"];
+      args.push("--set", `request.timeoutMs=${REQUEST_TIMEOUT_MS}`);
       const nodes = await startNodes(join(dir, `${members}`), args, ["--import", PROBE]);
       const run = new CollectionRun(nodes, WORKLOADS[type]!, members);
       try {
@@ -173,7 +175,7 @@ class CollectionRun {
   async #staleReplica(): Promise<Usage> {
     const stale = this.#nodes.processes[2]!;
     await stale.stop();
-    await this.#fill(this.#members, Math.ceil(1.1 * this.#members));
+    await this.#fill(this.#members, this.#members + Math.ceil(this.#members / 10));
     await stale.start();
     await this.#client!.call("GRAMME.OPTIONS", "r", "all");
     return this.#usageOf(true, async () => {
@@ -195,21 +197,23 @@ class CollectionRun {
     }
   }
 
-  /** Requests fail while the coordinator loads its index or repairs a replica, so this retries. */
-  async #read(): Promise<void> {
-    const endsAt = performance.now() + READ_WITHIN_MS;
+  #read(): Promise<void> {
+    return this.#send(this.#workload.commands.at(-1)!(0));
+  }
+
+  /** Reports and retries the failures that a loaded machine can cause. */
+  async #send([name, ...args]: Command): Promise<void> {
+    const endsAt = performance.now() + RETRY_WITHIN_MS;
     for (;;) {
       try {
-        return await this.#send(this.#workload.commands.at(-1)!(0));
+        await this.#client!.call(name, "collection", ...args);
+        return;
       } catch (error) {
         const isTransient = /OVERLOADED|QUORUM_NOT_MET/.test(String(error));
         if (!isTransient || performance.now() > endsAt) throw error;
+        console.error(`retrying ${name}: ${String(error)}`);
       }
     }
-  }
-
-  async #send([name, ...args]: Command): Promise<void> {
-    await this.#client!.call(name, "collection", ...args);
   }
 
   async #usageOf(watchesTurns: boolean, run: () => Promise<void>): Promise<Usage> {
