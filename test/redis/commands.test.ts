@@ -69,6 +69,26 @@ test("redis commands: string commands reject small and large hashes", async () =
   `);
 });
 
+test("redis commands: a command with many members takes several writes", async () => {
+  const many = (format: (at: number) => string): string =>
+    Array.from({ length: 600 }, (_, at) => format(at)).join(" ");
+  const names = many((at) => `m${at}`);
+  const scores = many((at) => `${at} m${at}`);
+  await assertScenario(`
+    SADD s ${names} m0           → :600
+    SREM s ${names} m0           → :600
+    HMSET h ${scores}            → +OK
+    HSET h new 1 ${scores} new 2 → :1
+    HGET h new                   → 2
+    ZADD z ${scores} bad m0      → -ERR value is not a valid float
+    EXISTS z                     → :0
+    ZADD z CH ${scores} 7 m0     → :601
+    RPUSHX l ${names}            → :0
+    LPUSH l ${names}; LINDEX l 0 → :600 m599
+    SADD l ${names}              → ${WRONG}
+  `);
+});
+
 test("redis commands: increments update numbers and reject other strings", async () => {
   await assertScenario(`
     INCR n                       → :1
