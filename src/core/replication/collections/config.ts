@@ -22,7 +22,7 @@ export const DEFAULT_COLLECTIONS_CONFIG: CollectionsConfig = {
   rowLimits: ROW_LIMITS,
   bytesMax: 256 * 1024 * 1024,
   groupRows: 32,
-  pageRows: 16,
+  pageRows: 8,
   pageBytes: 256 * 1024,
   idleMs: 60 * 60 * 1000,
   checkDelayMs: 2_000,

@@ -26,7 +26,7 @@ import { DAMAGED_DIGEST, RowDigests, sameDigest } from "./row-digests.ts";
 type Waiter = (now: Instant) => void;
 
 /** Hashing a row is this much faster than indexing its parts. */
-const DIGEST_SPEEDUP = 16;
+const DIGEST_SPEEDUP = 8;
 const REQUESTS_PER_SLICE = 64;
 /** The memory of an empty instance. */
 const BASE_BYTES = 2_048;

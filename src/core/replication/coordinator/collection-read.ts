@@ -90,7 +90,7 @@ export class CollectionRead extends CoordinatorOperation {
 
   expire(now: Instant): void {
     if (!this.#isQueued) return this.#fail(now, "too few replicas responded before the timeout");
-    const detail = `node ${this.env.self} ${COLLECTION_BUSY_DETAIL}; nothing was changed, so retry the request`;
+    const detail = `node ${this.env.self} ${COLLECTION_BUSY_DETAIL}; nothing was changed, so retry`;
     // `needed` keeps a forwarder from trying another replica, which would have to load it too.
     this.#finish(now, failed("OVERLOADED", detail, { needed: 1, retryAfterMs: 50 }));
   }
