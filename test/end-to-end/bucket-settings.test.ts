@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { Code, createClient } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
+import { CatalogueClient } from "#src/client/api/catalogue-client.ts";
 import { Mode } from "#src/gateway/grpc/generated/gramme/v1/call_pb.ts";
 import { Catalogue } from "#src/gateway/grpc/generated/gramme/v1/catalogue_pb.ts";
 import { KV } from "#src/gateway/grpc/generated/gramme/v1/kv_pb.ts";
@@ -94,6 +95,32 @@ test("settings: a change to or from cas does not hide keys unless it is forced",
   await bucket.configure({ mode: "lww" }, { force: true });
   await bucket.configure({ mode: "cas" });
   assert.equal(await bucket.get("register"), "1");
+});
+
+test("settings: a change to or from cas is undone if a key is written meanwhile", async (t) => {
+  await using db = await connect(dev.addresses);
+  const bucket = db.bucket("raced", text);
+  const { change } = CatalogueClient.prototype;
+  const race = (): void => {
+    const racing: typeof change = function (this: CatalogueClient, name, input, hasKeys, options) {
+      let probes = 0;
+      const probe: typeof hasKeys = async (mode) => {
+        const isFound = await hasKeys(mode);
+        if (probes++ === 0) await bucket.put("k", "v");
+        return isFound;
+      };
+      return change.call(this, name, input, probe, options);
+    };
+    t.mock.method(CatalogueClient.prototype, "change", racing, { times: 1 });
+  };
+  for (const mode of ["cas", "lww"] as const) {
+    const before = bucket.settings();
+    race();
+    await assert.rejects(bucket.configure({ mode }), MISMATCH);
+    assert.deepEqual(bucket.settings(), before);
+    assert.equal(await bucket.delete("k"), true);
+    assert.deepEqual(await bucket.configure({ mode }), { mode });
+  }
 });
 
 test("settings: a client without a mode follows changes, and none of its requests fails", async () => {

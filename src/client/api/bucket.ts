@@ -31,7 +31,7 @@ import type {
 } from "../request/call-options.ts";
 import { checkNames, checkOptions, invalidOption } from "../request/call-options.ts";
 import type { Codec } from "../request/codec.ts";
-import { decodeWith, encodeWith } from "../request/codec.ts";
+import { bytes, decodeWith, encodeWith } from "../request/codec.ts";
 import { Counter } from "./collections/counter.ts";
 import { FieldMap } from "./collections/field-map.ts";
 import { MemberSet } from "./collections/member-set.ts";
@@ -205,7 +205,18 @@ export class Bucket<V> implements SingleKeyOps<V> {
       throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
     }
     const hasKeys = async (mode: "cas" | "overwrite"): Promise<boolean> => {
-      const keys = new Bucket(scope, this.name, this.#codec, { mode }).keys({ limit: 1 });
+      const probe = new Bucket(scope, this.name, bytes, { mode });
+      const declared = new Bucket(scope, this.name, bytes, {});
+      const keys = probe.#scan({ limit: 1 }, async (key) => {
+        if (mode !== "cas") return key;
+        // The listing includes deleted registers. Once the bucket has another mode, a read in that
+        // mode fails for the others.
+        const value = await probe.#valueOf(key, {}).catch(async (error: GrammeError) => {
+          if (error.code !== "MODE_MISMATCH") throw error;
+          return declared.#valueOf(key, {}).then(() => GONE, () => key);
+        });
+        return value === GONE ? GONE : key;
+      });
       return (await keys.toArray()).length > 0;
     };
     return scope.catalogue.change(this.name, change, hasKeys, options);

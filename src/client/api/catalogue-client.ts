@@ -1,15 +1,17 @@
 /**
  * Changes the settings of buckets, for the client API, the gateways and the CLI.
  *
- *     check that no key becomes unreachable ─▶ bucket.change ─▶ layout.await on every member
+ *     check that no key becomes unreachable ─▶ bucket.change ─▶ layout.await ─▶ check again
  *
- * The last step makes a change visible through every reachable node before the call returns.
+ * `layout.await` makes a change visible through every reachable node before the call returns. The
+ * second check finds keys that were written meanwhile, and then the change is undone.
  */
 import type { LayoutCommandResult } from "../../core/cluster/rebalance/admin.ts";
 import {
   type BucketSettings,
   type BucketSettingsChange,
   type DeclaredMode,
+  SETTING_NAMES,
 } from "../../core/model/ring/catalogue.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
@@ -64,21 +66,30 @@ export class CatalogueClient {
     hasKeys: KeyProbe,
     { force = false }: ConfigureOptions,
   ): Promise<BucketSettings> {
-    const backend = this.#backend;
     const checked = checkAdminParams("bucket.change", { bucket, change: input });
     if ("problem" in checked) throw invalid(checked.problem.replace(/^change\./, ""));
-    const { catalogue } = backend.layout();
+    const { catalogue } = this.#backend.layout();
     const planned = catalogue.with(bucket, checked.params.change);
     if ("problem" in planned) throw invalid(planned.problem);
-    if (!force) {
-      await assertNothingHidden(catalogue.get(bucket)?.mode, planned.get(bucket)?.mode, hasKeys);
+    const [before = {}, after = {}] = [catalogue.get(bucket), planned.get(bucket)];
+    if (!force) await assertNothingHidden(before.mode, after.mode, hasKeys);
+    const epoch = await this.#agree(checked.params);
+    try {
+      if (!force) await assertNothingHidden(before.mode, after.mode, hasKeys);
+    } catch (error) {
+      const names = SETTING_NAMES.filter((name) => before[name] !== after[name]);
+      const change = Object.fromEntries(names.map((name) => [name, before[name] ?? null]));
+      await this.#agree({ bucket, change });
+      throw error;
     }
-    const result = await backend.admin(
-      undefined,
-      "bucket.change",
-      checked.params,
-      CHANGE_TIMEOUT_MS,
-    );
+    const layout = this.#backend.layout();
+    return { ...(layout.epoch >= epoch ? layout.catalogue.get(bucket) : after) };
+  }
+
+  /** Returns the epoch of the change, once the reachable members have adopted it. */
+  async #agree(params: AdminParams<"bucket.change">): Promise<number> {
+    const backend = this.#backend;
+    const result = await backend.admin(undefined, "bucket.change", params, CHANGE_TIMEOUT_MS);
     if (result.kind !== "agreed") throw toError(result);
     const adoption = { epoch: result.epoch };
     await Promise.all(
@@ -86,8 +97,7 @@ export class CatalogueClient {
         return backend.admin(id, "layout.await", adoption, ADOPTION_TIMEOUT_MS);
       }),
     );
-    const layout = backend.layout();
-    return { ...(layout.epoch >= result.epoch ? layout.catalogue : planned).get(bucket) };
+    return result.epoch;
   }
 }
 
