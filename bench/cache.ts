@@ -49,14 +49,16 @@ const ZIPF_EXPONENT = 0.99;
 /** The distinct keys and the requests, as multiples of the limit. */
 const KEYS_PER_LIMIT = 10;
 const REQUESTS_PER_LIMIT = 20;
-const SAMPLE_MS = 20;
+const SAMPLE_MS = 50;
+/** The benchmark measures sizes, so a busy machine must not fail its requests. */
+const TIMEOUT_MS = 30_000;
 
 export async function benchCache(limit: number): Promise<CacheResult> {
   const requests = zipfRequests(limit);
   const others = [await onRedis(limit, requests), await onExactLru(limit, requests)];
   const nodes = await startNodes();
   try {
-    await using store = await connect(nodes.addresses);
+    await using store = await connect(nodes.addresses, { requestTimeoutMs: TIMEOUT_MS });
     const flooded = await flood(store, limit);
     return { limit, flood: flooded, zipf: [await onGramme(store, limit, requests), ...others] };
   } finally {
@@ -125,7 +127,7 @@ async function onRedis(limit: number, requests: readonly string[]): Promise<Zipf
     const usedBytes = async (): Promise<number> =>
       Number(/used_memory:(\d+)/.exec(await redis.info("memory"))![1]);
     const emptyBytes = await usedBytes();
-    for (let index = 0; index < limit; index++) await redis.set(keyName(-1 - index), VALUE);
+    await Promise.all(Array.from({ length: limit }, (_, at) => redis.set(keyName(-1 - at), VALUE)));
     let maxBytes = await usedBytes();
     const keyBytes = (maxBytes - emptyBytes) / limit;
     await redis.config("SET", "maxmemory-policy", "allkeys-lru");

@@ -5,7 +5,9 @@ import { type MutationStep, encodeMutation } from "#src/core/model/crdt/mutation
 import { encodeQuery } from "#src/core/model/crdt/query.ts";
 import { kindOf } from "#src/core/model/ring/key.ts";
 import { type ClientRequest, clientRequest } from "#src/core/protocol/requests.ts";
+import { Evictor } from "#src/core/replication/size-limit/evictor.ts";
 import type { CallOutcome } from "#src/core/retry/call-outcome.ts";
+import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import { Simulation } from "#src/sim/index.ts";
 import { withCollections } from "#src/sim/runner/collection-run.ts";
@@ -203,4 +205,29 @@ test("large collections: runs with faults pass their checkers", () => {
     assert.deepEqual(findings, [], `seed ${seed}`);
     assert.ok(checked.has("S50"));
   }
+});
+
+test("large collections: an eviction spares a collection that is written meanwhile", (t) => {
+  const sim = start(200);
+  const { evict } = Evictor.prototype;
+  let write: ClientOperation | undefined;
+  // The write reaches the coordinator while the eviction waits for its read quorum.
+  t.mock.method(Evictor.prototype, "evict", function (this: Evictor, ...args: Parameters<typeof evict>) {
+    if (write !== undefined) return;
+    const value = encodeMutation({ dataType: "hash", steps: puts(200, 201) });
+    const [first, ...others] = sim.replicas(KEY);
+    for (const other of others) sim.node(other).pause();
+    sim.after(100, () => others.forEach((other) => sim.node(other).resume()));
+    const request = clientRequest({ operation: "mutate", key: KEY, value });
+    sim.after(10, () => void (write = sim.client("c").send(request, first!)));
+    evict.apply(this, args);
+  });
+  const bytes = sim.contents(sim.nodes[0]!).reduce((sum, { key, row }) => sum + key.length + row.length, 0);
+  sim.changeBucket("overwrite", { maxBytes: bytes - 20, policy: "lru" }, "n1");
+  sim.runFor(3_000);
+  assert.equal(write?.outcome?.kind, "parts");
+  assert.equal(sizeOf(sim), 201);
+  t.mock.restoreAll();
+  sim.runFor(1_000);
+  assert.equal(sizeOf(sim), 0);
 });

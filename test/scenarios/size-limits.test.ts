@@ -7,6 +7,7 @@ import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { mergedRecord } from "#src/sim/checks/stored-records.ts";
 import type { OperationOptions } from "#src/sim/cluster/clients.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
+import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { withCache } from "#src/sim/runner/cache-run.ts";
 import { runSeed } from "#src/sim/runner/run.ts";
@@ -16,9 +17,9 @@ import { answered, done } from "../support/answered.ts";
 const LIMIT = 100;
 const CACHE: BucketSettings = { maxKeys: LIMIT, policy: "lru" };
 
-function cluster(settings?: BucketSettings): Simulation {
+function cluster(settings?: BucketSettings, options: Partial<SimulationOptions> = {}): Simulation {
   const buckets = settings === undefined ? {} : { overwrite: settings };
-  const sim = new Simulation({ seed: 1, nodes: 5, buckets });
+  const sim = new Simulation({ seed: 1, nodes: 5, buckets, ...options });
   sim.runFor(1_000);
   return sim;
 }
@@ -56,7 +57,7 @@ function assertAtLimit(sim: Simulation): void {
 function stalledCluster(t: TestContext): Simulation {
   t.mock.method(Evictor.prototype, "run", () => true);
   const sim = cluster();
-  write(sim, names("k", 40));
+  write(sim, names("k", 300));
   sim.changeBucket("overwrite", { maxKeys: 10, policy: "lru" }, sim.nodes[0]!);
   sim.runFor(2_000);
   return sim;
@@ -197,6 +198,53 @@ test("size limit: a batch counts with the keys that it adds and removes", () => 
   done(sim, batch(undefined, "e", "f"));
   assert.equal(liveCount(sim), 2);
 });
+
+test("size limit: a write that waits in a stall still waits after a layout change", (t) => {
+  const sim = stalledCluster(t);
+  const puts = names("new", 20).map((key) => sim.client("c").put(key, "v", { timeoutMs: 8_000 }));
+  sim.runFor(50);
+  sim.changeMembers(sim.nodes.slice(0, 4), sim.nodes[0]!, () => {});
+  for (const put of puts) sim.runUntil(() => put.isDone, { within: 10_000 });
+  assert.equal(sim.members.length, 4);
+  assert.ok(names("new", 20).every((key) => !isLive(sim, key)));
+});
+
+test("size limit: a tiny cache accepts a burst through one node of a slow network", () => {
+  const sim = cluster({ maxKeys: 5, policy: "lru" }, { nodes: 3, network: { delayMs: 20 } });
+  const puts = names("k", 400).map((key) => sim.client("c").put(key, "v", { node: "n1" }));
+  for (const put of puts) done(sim, put);
+  sim.runFor(1_000);
+  assert.ok(liveCount(sim) <= 5);
+});
+
+for (const nodes of [3, 5]) {
+  test(`size limit: the stale rows of one of ${nodes} nodes evict no live key`, () => {
+    const sim = cluster(undefined, { nodes });
+    write(sim, names("old", 3 * LIMIT));
+    sim.node("n1").crash();
+    sim.runFor(1_000);
+    sim.changeBucket("overwrite", { maxKeys: 30, policy: "lru" }, "n2");
+    sim.runFor(3_000);
+    const evicted = sim.eventCount("key-evicted");
+    sim.node("n1").restart();
+    assert.ok(sim.runUntil(() => sim.hints.length === 0, { within: 30_000 }));
+    sim.runFor(3_000);
+    assert.equal(sim.eventCount("key-evicted"), evicted);
+  });
+}
+
+for (const policy of ["lru", "reject"] as const) {
+  test(`size limit: expired keys make room under ${policy} while a member is down`, () => {
+    const sim = cluster({ maxKeys: 40, policy });
+    write(sim, names("old", 20));
+    write(sim, names("expiring", 20), { ttlMs: 1_000 });
+    sim.node("n5").crash();
+    sim.runFor(5_000);
+    write(sim, names("new", 15), { node: "n1" });
+    sim.runFor(1_000);
+    assert.ok([...names("old", 20), ...names("new", 15)].every((key) => isLive(sim, key)));
+  });
+}
 
 test("size limit: caches violate no invariant under faults", () => {
   let evictions = 0;

@@ -53,7 +53,7 @@ export function createCollections(deps: NodeDeps, node: CollectionsDeps): Collec
           r: "all",
           wallMs: asOfMs,
         });
-        node.coordinator().requestInternal(now, request, undefined, done);
+        node.coordinator().requestInternal(now, request, { context: undefined, onOutcome: done });
       },
     },
     deps.random.fork("collections"),

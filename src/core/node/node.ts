@@ -95,6 +95,7 @@ export class Node {
     replica: () => this.#replica,
     handler: () => this.#handler,
     hasHint: (partition, key) => this.#handoff.hasHint(partition, key),
+    hasHintsFor: (peer) => this.#handoff.hasHintsFor(peer),
     onVisit: (partition, key, row) => {
       if (isCollectionRow(key, row)) this.#collections.checkMarker(this.#now, partition, key);
     },
@@ -165,6 +166,7 @@ export class Node {
       isConnected: (node) => this.#peers.isConnected(node),
     });
     this.#peerEvents = new PeerEventDispatcher({
+      sizeLimits: this.#sizeLimits,
       effects: deps.effects,
       membership: this.#membership,
       peers: this.#peers,

@@ -15,6 +15,7 @@ import type { AntiEntropy } from "../replication/anti-entropy/anti-entropy.ts";
 import type { Collections } from "../replication/collections/collections.ts";
 import type { Coordinator } from "../replication/coordinator/coordinator.ts";
 import type { Handoff } from "../replication/handoff/handoff.ts";
+import type { SizeLimits } from "../replication/size-limit/size-limits.ts";
 import type { TombstoneGc } from "../replication/tombstone-gc/tombstone-gc.ts";
 import type { CoreEvent } from "./events.ts";
 import type { Message } from "./messages.ts";
@@ -28,6 +29,7 @@ export interface PeerEventListeners {
   readonly handoff: Handoff;
   readonly antiEntropy: AntiEntropy;
   readonly tombstoneGc: TombstoneGc;
+  readonly sizeLimits: SizeLimits;
   readonly layouts: ClusterLayout;
   readonly registers: Registers;
 }
@@ -67,7 +69,7 @@ export class PeerEventDispatcher {
    */
   onHello(now: Instant, from: NodeId, { generation, layoutEpoch, gcEpoch }: Hello): boolean {
     const { effects, membership, peers, handoff, antiEntropy, tombstoneGc } = this.#listeners;
-    const { layouts, registers } = this.#listeners;
+    const { layouts, registers, sizeLimits } = this.#listeners;
     if (!peers.onConnected(from, generation)) return false;
     peers.onConfirmed(from, now);
     effects.emit({ kind: "peer-connected", peer: from, generation });
@@ -77,6 +79,7 @@ export class PeerEventDispatcher {
     tombstoneGc.onPeerUp(now, gcEpoch);
     layouts.onConnected(now, from, layoutEpoch);
     registers.onPeerConnected(from);
+    sizeLimits.onConnected(now, from);
     return true;
   }
 
@@ -93,7 +96,7 @@ export class PeerEventDispatcher {
    * open.
    */
   onMemberEvent(now: Instant, event: MembershipEvent): void {
-    const { effects, peers, handoff, antiEntropy } = this.#listeners;
+    const { effects, peers, handoff, antiEntropy, sizeLimits } = this.#listeners;
     effects.emit(event);
     if (event.kind !== "member-changed") return;
     const { member, state, before } = event;
@@ -108,6 +111,7 @@ export class PeerEventDispatcher {
     if (before !== "dead" && before !== "left") return;
     handoff.onConnected(now, member);
     antiEntropy.onPeerUp(now, member);
+    sizeLimits.onConnected(now, member);
   }
 
   /**

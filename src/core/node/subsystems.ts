@@ -20,8 +20,8 @@ import type { Collectable } from "../model/causality/collectable.ts";
 import {
   collectableFromMs,
   collectableKind,
-  isDeadRow,
   recordBytesOf,
+  rowDeadFromMs,
   rowDigest,
 } from "../replication/replica/row.ts";
 import { SizeLimits } from "../replication/size-limit/size-limits.ts";
@@ -99,21 +99,24 @@ export function createSizeLimits(
     effects: deps.effects,
     layout,
     isUp,
-    // At time 0 no value has expired.
-    isTombstone: (row) => isDeadRow(row, 0),
+    hasHintsFor: keepers.hasHintsFor,
+    wallMs: keepers.wallMs,
+    deadFromMs: rowDeadFromMs,
     contextOf: (partition, key) => {
       const row = keepers.replica().load(partition, key);
       return row === DAMAGED || row.record.isTombstone ? undefined : row.record.context;
     },
     hasCapacity: (now) => coordinator().hasCapacity(now),
-    delete: (now, key, context, done) => {
+    delete: (now, key, context, isWanted, done) => {
       const mode = layout().catalogue.of(key)?.mode ?? "overwrite";
       // Eviction must keep up with writes at any level, so it needs only the local replica.
       const w = context === undefined ? "default" : "one";
       const wallMs = coordinator().wall.lastReadingMs;
       const request = clientRequest({ operation: "delete", key, mode, w, wallMs });
-      coordinator().requestInternal(now, request, context, (at, outcome) => {
-        done(at, outcome.kind === "deleted");
+      coordinator().requestInternal(now, request, {
+        context,
+        isWanted,
+        onOutcome: (at, outcome) => done(at, outcome.kind === "deleted"),
       });
     },
   });
@@ -127,6 +130,7 @@ export interface RowAccess {
   readonly replica: () => Replica;
   readonly handler: () => ReplicaHandler;
   readonly hasHint: (partition: number, key: Key) => boolean;
+  readonly hasHintsFor: (peer: NodeId) => boolean;
   /** See `TombstoneGcStore.onVisit`. */
   readonly onVisit: (partition: number, key: Key, row: Uint8Array) => void;
   /** Returns the wall-clock time. */

@@ -281,6 +281,8 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
       bucket: "c",
       isEvicting: true,
       hasKeys: true,
+      hasHints: false,
+      isBehind: false,
       oldestAgeMs: 300,
       sizes: [{ partition: 9, keys: 2, bytes: 300 }],
     }),

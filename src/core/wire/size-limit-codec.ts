@@ -25,8 +25,10 @@ const MESSAGES = new MessageTable<SizeLimitMessage>({
     code: 1,
     fields: {
       bucket: name,
-      isEvicting: firstFlag(2),
+      isEvicting: firstFlag(4),
       hasKeys: nextFlag(1),
+      hasHints: nextFlag(2),
+      isBehind: nextFlag(3),
       oldestAgeMs: varint,
       sizes: restList(size, PARTITION_COUNT_MAX),
     },

@@ -215,6 +215,9 @@ export class CollectionRead extends CoordinatorOperation {
 
   #run(now: Instant, index: Collection): void {
     const { env, admitted } = this;
+    if (admitted.isWanted?.() === false) {
+      return this.#finish(now, failed("CONFLICT", "the collection has changed"));
+    }
     const { operation, value } = admitted.request;
     // A mutation without steps repairs the marker, which is safe only for a marker check.
     const noChange = admitted.onOutcome === undefined ? this.#emptyMutation() : undefined;

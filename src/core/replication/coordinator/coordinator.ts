@@ -244,12 +244,12 @@ export class Coordinator implements CoordinatorEnv {
   requestInternal(
     now: Instant,
     request: ClientRequest,
-    context: CausalContext | undefined,
-    onOutcome: (now: Instant, outcome: Outcome) => void,
+    own: Pick<AdmittedRequest, "context" | "isWanted"> & Required<Pick<AdmittedRequest, "onOutcome">>,
   ): void {
+    const { onOutcome } = own;
     const checked = this.#admit(now, { ...request, forwarded: true }, undefined);
     if ("kind" in checked) return onOutcome(now, checked);
-    const operation = this.#operationFor(now, { ...checked, context, onOutcome });
+    const operation = this.#operationFor(now, { ...checked, ...own });
     if (operation === undefined) return onOutcome(now, this.#notOwner(checked.epoch));
     this.#start(now, operation);
   }
@@ -468,7 +468,12 @@ export class Coordinator implements CoordinatorEnv {
     if (operation === undefined) {
       return this.#fail(now, admitted, this.#notOwner(admitted.epoch));
     }
-    this.#resume(now, operation);
+    const isUnchecked =
+      (before instanceof StalledWrite || before instanceof ForwardOperation) &&
+      !(operation instanceof ForwardOperation || isReadOnly(request.operation));
+    const stall = isUnchecked ? this.#checkWrite(now, admitted, 0) : undefined;
+    if (stall !== undefined && "kind" in stall) return this.#fail(now, admitted, stall);
+    this.#resume(now, stall ?? operation);
   }
 
   #resume(now: Instant, operation: CoordinatorOperation): void {

@@ -46,6 +46,8 @@ export interface AdmittedRequest {
   readonly forwarder: NodeId | undefined;
   /** Set for a request that the node itself has made. It replaces the reply and its event. */
   readonly onOutcome?: (now: Instant, outcome: Outcome) => void;
+  /** Set for an eviction, which is canceled if its collection has changed in the meantime. */
+  readonly isWanted?: () => boolean;
   /** Set once a write has turned out to need the index of a large collection. */
   readonly needsIndex?: true;
   readonly startedAt: Instant;

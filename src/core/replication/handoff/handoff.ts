@@ -151,6 +151,10 @@ export class Handoff implements DeadlineTarget {
     return targets.reduce((sum, target) => sum + Math.abs(this.#hints.countFor(target).keys), 0);
   }
 
+  hasHintsFor(target: NodeId): boolean {
+    return this.#hints.countFor(target).keys > 0;
+  }
+
   /** Whether a hint exists for this key, for any target. */
   hasHint(partition: number, key: Key): boolean {
     return this.#hints.hasHint(partition, key);

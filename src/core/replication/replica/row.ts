@@ -99,7 +99,11 @@ export function collectableKind(
 
 /** Returns the wall-clock time from which the row is collectable, or Infinity. */
 export function collectableFromMs(row: Uint8Array, deadEntriesMin: number): number {
-  if (isPrunableRow(row, deadEntriesMin)) return 0;
+  return isPrunableRow(row, deadEntriesMin) ? 0 : rowDeadFromMs(row);
+}
+
+/** Returns `deadFromMs` of the row's record. A row that cannot be dead is not decoded. */
+export function rowDeadFromMs(row: Uint8Array): number {
   const record = mayBeDeadRow(row) ? decodeRow(row)?.record : undefined;
   return record === undefined ? Number.POSITIVE_INFINITY : deadFromMs(record);
 }

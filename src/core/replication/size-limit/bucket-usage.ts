@@ -10,6 +10,7 @@ import { SLICE_ROWS } from "../../base/background-scheduler.ts";
 import type { Instant } from "../../base/instant.ts";
 import { type Key, keyspace } from "../../model/ring/key.ts";
 import type { ScanPosition } from "../../storage/engine.ts";
+import type { Coordinators } from "./coordinators.ts";
 import type { SizeLimitDeps } from "./deps.ts";
 import type { PartitionSize } from "./messages.ts";
 import { RecencyIndex, type Size } from "./recency-index.ts";
@@ -22,44 +23,47 @@ export class BucketUsage implements Size {
   index: RecencyIndex;
   readonly #deps: SizeLimitDeps;
   readonly #bucket: string;
+  readonly #coordinators: Coordinators;
   readonly #keysIn: Float64Array;
   readonly #bytesIn: Float64Array;
-  readonly #isOwned: Uint8Array;
+  readonly #isLocal: Uint8Array;
   /** The scan visits each keyspace of each partition in turn. This counts the finished ones. */
   #scanStep = 0;
   #scanPosition: ScanPosition | undefined = undefined;
 
-  constructor(deps: SizeLimitDeps, bucket: string) {
+  constructor(deps: SizeLimitDeps, bucket: string, coordinators: Coordinators) {
     const { partitionCount } = deps.layout();
     this.#deps = deps;
     this.#bucket = bucket;
+    this.#coordinators = coordinators;
     this.index = new RecencyIndex(deps.secret);
     this.#keysIn = new Float64Array(partitionCount);
     this.#bytesIn = new Float64Array(partitionCount);
-    this.#isOwned = new Uint8Array(partitionCount);
+    this.#isLocal = new Uint8Array(partitionCount);
   }
 
   get isCounted(): boolean {
-    return this.#scanStep === this.#isOwned.length * KINDS.length;
+    return this.#scanStep === this.#isLocal.length * KINDS.length;
   }
 
   /** A partition that moves away keeps its last size until its new coordinator reports. */
   onLayout(): void {
     const layout = this.#deps.layout();
     for (let partition = 0; partition < layout.partitionCount; partition++) {
-      this.#isOwned[partition] = layout.isOwner(this.#deps.self, partition) ? 1 : 0;
+      this.#isLocal[partition] = this.#coordinators.isCountedBy(this.#deps.self, partition) ? 1 : 0;
       this.#countLocal(partition);
     }
   }
 
   onRow(now: Instant, partition: number, key: Key, row: Uint8Array | undefined): void {
-    const isLive = row !== undefined && !this.#deps.isTombstone(row);
-    this.index.setRow(now, partition, key, isLive ? key.length + row.length : 0);
+    const deadFromMs = row === undefined ? 0 : this.#deps.deadFromMs(row);
+    const bytes = deadFromMs > 0 ? key.length + row!.length : 0;
+    this.index.setRow(now, partition, key, bytes, deadFromMs);
     this.#countLocal(partition);
   }
 
   onReported(size: PartitionSize): void {
-    if (this.#isOwned[size.partition] === 0) this.#count(size.partition, size);
+    if (this.#isLocal[size.partition] === 0) this.#count(size.partition, size);
   }
 
   /** Discards the index and scans again. */
@@ -90,7 +94,7 @@ export class BucketUsage implements Size {
   }
 
   #countLocal(partition: number): void {
-    if (this.#isOwned[partition] === 1) this.#count(partition, this.index.sizeOf(partition));
+    if (this.#isLocal[partition] === 1) this.#count(partition, this.index.sizeOf(partition));
   }
 
   #count(partition: number, { keys, bytes }: Size): void {

@@ -1,15 +1,23 @@
 /**
  * The preferred coordinator of each partition, as far as size limits are concerned: its first owner
- * that is up. Nodes may briefly disagree. Then two of them evict from a partition, or neither does.
+ * that is up and not behind. Nodes may briefly disagree. Then two of them evict from a partition,
+ * or neither does.
+ *
+ * A node is behind from a reconnection until its peers have delivered their hints. It may still
+ * store rows that were deleted long ago, which must not count toward a limit.
  */
 import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { SizeLimitDeps } from "./deps.ts";
+import type { UsageReport } from "./messages.ts";
 
 const REFRESH_MS = 100;
 
 export class Coordinators {
   readonly #deps: SizeLimitDeps;
+  /** For each peer that has reconnected, whether it has reported hints for this node. */
+  readonly #hasHints: Map<NodeId, boolean> = new Map();
+  readonly #behind: Set<NodeId> = new Set();
   #own: readonly number[] = [];
   #refreshAt: Instant = Number.NEGATIVE_INFINITY;
 
@@ -17,10 +25,43 @@ export class Coordinators {
     this.#deps = deps;
   }
 
+  isBehind(node: NodeId): boolean {
+    return this.#behind.has(node);
+  }
+
+  /** If all owners that are up are behind, returns the first of them. */
   of(partition: number): NodeId | undefined {
     const { self, isUp, layout } = this.#deps;
-    for (const owner of layout().owners(partition)) if (owner === self || isUp(owner)) return owner;
-    return undefined;
+    let first: NodeId | undefined;
+    for (const owner of layout().owners(partition)) {
+      if (owner !== self && !isUp(owner)) continue;
+      if (!this.isBehind(owner)) return owner;
+      first ??= owner;
+    }
+    return first;
+  }
+
+  /** Whether the node takes the partition's size from its own rows, and not from reports. */
+  isCountedBy(node: NodeId, partition: number): boolean {
+    if (!this.#deps.layout().isOwner(node, partition)) return false;
+    return !this.isBehind(node) || this.isBehind(this.of(partition) ?? node);
+  }
+
+  onConnected(peer: NodeId): void {
+    this.#hasHints.set(peer, false);
+  }
+
+  /** Returns true if a node has fallen behind or caught up. */
+  onReport(from: NodeId, { hasHints, isBehind }: UsageReport): boolean {
+    const { self, isUp } = this.#deps;
+    if (!hasHints) this.#hasHints.delete(from);
+    else if (this.#hasHints.has(from)) this.#hasHints.set(from, true);
+    let isSelfBehind = false;
+    for (const [peer, has] of this.#hasHints) isSelfBehind ||= has && isUp(peer);
+    if (isBehind === this.isBehind(from) && isSelfBehind === this.isBehind(self)) return false;
+    this.#behind[isBehind ? "add" : "delete"](from);
+    this.#behind[isSelfBehind ? "add" : "delete"](self);
+    return true;
   }
 
   /** Returns the partitions that this node coordinates. */

@@ -20,19 +20,24 @@ export interface SizeLimitDeps {
   readonly effects: Pick<Effects<SizeLimitEnvelope, KeyEvicted>, "send" | "emit">;
   readonly layout: () => Layout;
   readonly isUp: (peer: NodeId) => boolean;
-  readonly isTombstone: (row: Uint8Array) => boolean;
+  readonly hasHintsFor: (peer: NodeId) => boolean;
+  readonly wallMs: () => number;
+  /** Returns the wall-clock time at which the row expires: 0 for a tombstone, or Infinity. */
+  readonly deadFromMs: (row: Uint8Array) => number;
   /** Returns the context of the local row, or undefined unless it is readable and live. */
   readonly contextOf: (partition: number, key: Key) => CausalContext | undefined;
   /** Whether the limit on requests in flight admits another delete. */
   readonly hasCapacity: (now: Instant) => boolean;
   /**
    * Coordinates a delete on this node. With a context, the local row changes before this returns.
-   * Without one, a quorum is read first.
+   * Without one, a quorum is read first. A large collection is deleted only if `isWanted` returns
+   * true after that read.
    */
   readonly delete: (
     now: Instant,
     key: Key,
     context: CausalContext | undefined,
+    isWanted: () => boolean,
     done: (now: Instant, isDeleted: boolean) => void,
   ) => void;
 }

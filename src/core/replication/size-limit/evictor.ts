@@ -10,7 +10,7 @@
  */
 import type { Instant } from "../../base/instant.ts";
 import type { CausalContext } from "../../model/causality/context.ts";
-import type { Key } from "../../model/ring/key.ts";
+import { type Key, kindOf, plainKeyOf } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { BucketUsage } from "./bucket-usage.ts";
 import type { Coordinators } from "./coordinators.ts";
@@ -43,6 +43,8 @@ export class Evictor {
   readonly #coordinators: Coordinators;
   readonly #peers: Map<NodeId, Peer> = new Map();
   #pending = 0;
+  /** The keys that are being evicted, and whose rows have not changed since they were chosen. */
+  readonly #unchanged: Set<Key> = new Set();
   /** The size of a collection falls only as its delete proceeds, so nothing else is evicted. */
   #isDeletingCollection = false;
   #retryAt: Instant = Number.NEGATIVE_INFINITY;
@@ -58,6 +60,11 @@ export class Evictor {
       oldestUsedAt: hasKeys ? now - oldestAgeMs : undefined,
       awaitedSince: isEvicting ? undefined : this.#peers.get(from)?.awaitedSince,
     });
+  }
+
+  onRow(key: Key): void {
+    if (this.#unchanged.size === 0) return;
+    this.#unchanged.delete(kindOf(key) === "chunk" ? plainKeyOf(key) : key);
   }
 
   /** Ends the waits that have not timed out, because the bucket is within its limit again. */
@@ -118,8 +125,11 @@ export class Evictor {
     if (hasChunks) this.#isDeletingCollection = true;
     else this.#emit(key, context);
     this.#pending++;
-    this.#deps.delete(now, key, context, (at, isDeleted) => {
+    this.#unchanged.add(key);
+    const isWanted = (): boolean => this.#unchanged.has(key);
+    this.#deps.delete(now, key, context, isWanted, (at, isDeleted) => {
       this.#pending--;
+      this.#unchanged.delete(key);
       if (isDeleted) this.evictedCount++;
       else this.#retryAt = at + RETRY_MS;
       if (!hasChunks) return;

@@ -23,6 +23,13 @@ import { type PartitionSize, sizeLimitEnvelope, type UsageReport } from "./messa
 const NEVER = Number.POSITIVE_INFINITY;
 /** Writes wait while the bucket is larger than this multiple of its limit. */
 const STALL_RATIO = 1.03;
+/**
+ * A small bucket has room for few writes per round trip between the nodes. Once a write has waited
+ * `waitMs`, the bucket may therefore exceed its limit by this much.
+ */
+const BURST = { waitMs: 200, keys: 256, bytes: 4 * 1024 * 1024 };
+/** The pause between two sweeps for expired keys. */
+const SWEEP_MS = 1_000;
 /** The time between two passes. It lets the evictions of peers arrive. */
 const PASS_MS = 2;
 /**
@@ -40,6 +47,11 @@ export interface BucketTotals {
   dueAt: Instant;
 }
 
+interface WaitingWrite {
+  readonly keys: readonly Key[];
+  readonly since: Instant;
+}
+
 export class LimitedBucket {
   readonly usage: BucketUsage;
   readonly evictor: Evictor;
@@ -52,14 +64,17 @@ export class LimitedBucket {
   #isLru = false;
   #passAt: Instant = NEVER;
   #lastPassAt: Instant = -NEVER;
+  /** The first pass waits for the reports of peers, which may show that this node is behind. */
+  #firstPassAt: Instant = NEVER;
   #reportAt: Instant = NEVER;
+  #sweepAt: Instant = NEVER;
   /** The changes since the last report, as a fraction of the limit. */
   #unreported = 0;
   #reportedEvictions = 0;
   /** False while no node can evict. Writes then go on, because waiting would not help. */
   #canEvict = true;
-  /** The function that resumes each waiting write, oldest first, and the keys of that write. */
-  readonly #waiting: Map<(now: Instant) => void, readonly Key[]> = new Map();
+  /** The function that resumes each waiting write, oldest first. */
+  readonly #waiting: Map<(now: Instant) => void, WaitingWrite> = new Map();
   /** The number of waiting writes of each key. */
   readonly #waitingByKey: Map<Key, number> = new Map();
 
@@ -68,7 +83,7 @@ export class LimitedBucket {
     this.#deps = deps;
     this.#name = name;
     this.#coordinators = coordinators;
-    this.usage = new BucketUsage(deps, name);
+    this.usage = new BucketUsage(deps, name, coordinators);
     this.evictor = new Evictor(deps, this.usage, coordinators);
   }
 
@@ -76,9 +91,9 @@ export class LimitedBucket {
     return this.#isLru;
   }
 
-  /** The time of the next pass or report. */
+  /** The time of the next pass, report or sweep. */
   get dueAt(): Instant {
-    return Math.min(this.#passAt, this.#reportAt);
+    return Math.min(this.#passAt, this.#reportAt, this.#sweepAt);
   }
 
   get isStalled(): boolean {
@@ -95,6 +110,7 @@ export class LimitedBucket {
     this.#maxKeys = maxKeys;
     this.#maxBytes = maxBytes;
     this.#isLru = policy === "lru";
+    this.#firstPassAt = Math.min(this.#firstPassAt, now + REPORT_MS.changed);
     this.usage.onLayout();
     this.#reportAt = now;
     this.#schedulePass(now);
@@ -132,7 +148,7 @@ export class LimitedBucket {
   /** Queues a stalled write. Returns a function that removes it from the queue. */
   wait(now: Instant, request: ClientRequest, resume: (now: Instant) => void): () => void {
     const keys = keysOf(request);
-    this.#waiting.set(resume, keys);
+    this.#waiting.set(resume, { keys, since: now });
     for (const key of keys) this.#waitingByKey.set(key, (this.#waitingByKey.get(key) ?? 0) + 1);
     this.#schedulePass(now);
     return () => this.#dequeue(resume);
@@ -143,6 +159,8 @@ export class LimitedBucket {
     const before = this.#fill;
     const memoryBefore = usage.index.memoryBytes;
     usage.onRow(now, partition, key, row);
+    this.evictor.onRow(key);
+    this.#scheduleSweep(now);
     this.#totals.memoryBytes += usage.index.memoryBytes - memoryBefore;
     if (this.#coordinators.of(partition) === this.#deps.self) {
       this.#onChange(now, Math.abs(this.#fill - before));
@@ -164,9 +182,11 @@ export class LimitedBucket {
   advance(now: Instant): void {
     if (!this.usage.isCounted && now >= this.#deps.job.readyAt) {
       this.usage.scanSlice(now);
+      this.#scheduleSweep(now);
       this.#onChange(now, 0);
       this.#schedulePass(now);
     }
+    if (now >= this.#sweepAt) this.#sweep(now);
     if (now >= this.#passAt) this.#runPass(now);
     if (now >= this.#reportAt) this.#report(now);
   }
@@ -191,9 +211,36 @@ export class LimitedBucket {
     return Math.max(0, keys - this.#maxKeys, forBytes);
   }
 
+  get #hasRoomForBurst(): boolean {
+    const { keys, bytes } = this.usage;
+    const excess = this.#excessKeys();
+    return excess < BURST.keys && (excess * bytes) / keys < BURST.bytes;
+  }
+
+  #scheduleSweep(now: Instant): void {
+    if (this.#sweepAt !== NEVER || !this.usage.index.hasExpiries) return;
+    this.#sweepAt = now + SWEEP_MS;
+    this.#totals.dueAt = Math.min(this.#totals.dueAt, this.#sweepAt);
+  }
+
+  /**
+   * Keeps expired keys from taking the room of live ones. A cache evicts them first, which also
+   * frees their values. A quota stops counting them, because only tombstone GC may delete them.
+   */
+  #sweep(now: Instant): void {
+    const { index } = this.usage;
+    const isDone = index.sweepSlice(this.#deps.wallMs(), (partition, key) => {
+      if (this.#isLru) index.demote(now, partition, key);
+      else this.onRow(now, partition, key, undefined);
+    });
+    this.#sweepAt = isDone ? NEVER : now + 1;
+    this.#scheduleSweep(now);
+  }
+
   #schedulePass(now: Instant, waitMs: number = PASS_MS): void {
     if (!this.#isOver && this.#waiting.size === 0) return;
-    this.#passAt = Math.min(this.#passAt, Math.max(now, this.#lastPassAt + waitMs));
+    const at = Math.max(now, this.#firstPassAt, this.#lastPassAt + waitMs);
+    this.#passAt = Math.min(this.#passAt, at);
     this.#totals.dueAt = Math.min(this.#totals.dueAt, this.#passAt);
   }
 
@@ -215,15 +262,15 @@ export class LimitedBucket {
   }
 
   #resumeWrites(now: Instant): void {
-    for (const resume of this.#waiting.keys()) {
-      if (this.#isFarOver) return;
+    for (const [resume, { since }] of this.#waiting) {
+      if (this.#isFarOver && !(now - since >= BURST.waitMs && this.#hasRoomForBurst)) return;
       this.#dequeue(resume);
       resume(now);
     }
   }
 
   #dequeue(resume: (now: Instant) => void): void {
-    for (const key of this.#waiting.get(resume) ?? []) {
+    for (const key of this.#waiting.get(resume)?.keys ?? []) {
       const count = this.#waitingByKey.get(key)! - 1;
       if (count === 0) this.#waitingByKey.delete(key);
       else this.#waitingByKey.set(key, count);
@@ -239,24 +286,25 @@ export class LimitedBucket {
   }
 
   #report(now: Instant): void {
-    const { self, effects, isUp } = this.#deps;
+    const { self, effects, isUp, hasHintsFor } = this.#deps;
     const layout = this.#deps.layout();
     const ageMs = this.evictor.oldestAgeMs(now);
     const state = {
       isEvicting: this.evictor.evictedCount > this.#reportedEvictions,
       hasKeys: ageMs >= 0,
+      isBehind: this.#coordinators.isBehind(self),
       oldestAgeMs: Math.max(0, ageMs),
     };
     for (const { id } of layout.nodes) {
       if (id === self || !isUp(id)) continue;
       const sizes: PartitionSize[] = [];
       for (const partition of this.#coordinators.own(now)) {
-        if (layout.isOwner(id, partition)) continue;
+        if (this.#coordinators.isCountedBy(id, partition)) continue;
         const { keys, bytes } = this.usage.index.sizeOf(partition);
         sizes.push({ partition, keys, bytes });
       }
-      const report = { kind: "usage-report", bucket: this.#name, ...state, sizes } as const;
-      effects.send(id, sizeLimitEnvelope(report));
+      const report = { bucket: this.#name, ...state, hasHints: hasHintsFor(id), sizes };
+      effects.send(id, sizeLimitEnvelope({ kind: "usage-report", ...report }));
     }
     // The last report of a burst is repeated soon, in case an earlier one has overtaken it.
     this.#reportAt = now + (this.#unreported > 0 ? REPORT_MS.changed : REPORT_MS.idle);

@@ -20,9 +20,13 @@ export interface UsageReport {
   /** Whether the sender has evicted a key since its previous report. */
   readonly isEvicting: boolean;
   readonly hasKeys: boolean;
+  /** Whether the sender stores hints for the receiver. */
+  readonly hasHints: boolean;
+  /** Whether the sender has reconnected and still waits for hints. */
+  readonly isBehind: boolean;
   /** The time since the last use of the key that the sender would evict next. */
   readonly oldestAgeMs: number;
-  /** Only the partitions that the receiver does not store. */
+  /** Only the partitions that the receiver does not count itself. */
   readonly sizes: readonly PartitionSize[];
 }
 

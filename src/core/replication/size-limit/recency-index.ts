@@ -5,7 +5,7 @@
  * A chunk adds its bytes to the partition, but is not in the list. It keeps the key of its
  * collection there instead, so that a collection is evicted as a whole.
  *
- * Every operation is O(1). An entry takes its key and about 40 bytes, outside the JavaScript heap.
+ * Every operation is O(1). An entry takes its key and about 50 bytes, outside the JavaScript heap.
  */
 import type { HashSecret } from "../../base/half-siphash.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -25,9 +25,15 @@ const CHUNKS = 1;
 const USED_AT = 2;
 const OLDER = 3;
 const NEWER = 4;
-const FIELDS = 5;
+/** Wall-clock seconds, rounded up, or 0 if the key does not expire or the ID is free. */
+const EXPIRES = 5;
+const PARTITION = 6;
+const FIELDS = 7;
 /** The fields, plus the hash table slot and the offset in the key table. */
-const ENTRY_BYTES = 42;
+const ENTRY_BYTES = 50;
+const SWEEP_SLICE_IDS = 1_024;
+/** The age of a demoted key, about 25 days. */
+const DEMOTED_AGE_MS = 2 ** 31;
 
 class PartitionList implements Size {
   keys = 0;
@@ -42,6 +48,12 @@ export class RecencyIndex {
   readonly #table: KeyTable;
   readonly #fields: PagedUint32Array = new PagedUint32Array();
   readonly #lists: (PartitionList | undefined)[] = [];
+  /** An exclusive upper bound of the IDs in the lists. */
+  #end = 0;
+  /** The next ID of the running sweep, or 0. */
+  #sweepId = 0;
+  /** No key that the sweep has passed expires before this second. */
+  #firstExpiry = Infinity;
 
   constructor(secret: HashSecret) {
     this.#table = new KeyTable(secret);
@@ -69,7 +81,7 @@ export class RecencyIndex {
   }
 
   /** Records the size of a row, which is 0 unless it is live. Writing a live row is a use. */
-  setRow(now: Instant, partition: number, key: Key, bytes: number): void {
+  setRow(now: Instant, partition: number, key: Key, bytes: number, expiresMs: number): void {
     let id = this.#table.find(partition, key);
     const before = id === NO_KEY_ID ? 0 : this.#get(id, BYTES);
     if (before === 0 && bytes === 0) return;
@@ -86,6 +98,9 @@ export class RecencyIndex {
     } else {
       if (id === NO_KEY_ID) id = this.#add(partition, key);
       this.#set(id, BYTES, bytes);
+      const expires = expiresMs < 2 ** 32 * 1_000 ? Math.ceil(expiresMs / 1_000) : 0;
+      this.#set(id, EXPIRES, expires);
+      if (expires > 0) this.#firstExpiry = Math.min(this.#firstExpiry, expires);
     }
     if (bytes > 0) return this.#moveToNewest(now, list, id);
     if (this.#get(id, BYTES) > 0 || this.#get(id, CHUNKS) > 0) return;
@@ -98,6 +113,41 @@ export class RecencyIndex {
   touch(now: Instant, partition: number, key: Key): void {
     const id = kindOf(key) === "chunk" ? NO_KEY_ID : this.#table.find(partition, key);
     if (id !== NO_KEY_ID) this.#moveToNewest(now, this.#lists[partition]!, id);
+  }
+
+  /** Whether a sweep is running, or may find a key at some time. */
+  get hasExpiries(): boolean {
+    return this.#sweepId > 0 || this.#firstExpiry < Infinity;
+  }
+
+  /** Visits the expired keys among the next entries. Returns true at the end of the sweep. */
+  sweepSlice(wallMs: number, visit: (partition: number, key: Key) => void): boolean {
+    if (this.#sweepId === 0) {
+      if (this.#firstExpiry * 1_000 > wallMs) return true;
+      this.#firstExpiry = Infinity;
+    }
+    const end = Math.min(this.#end, this.#sweepId + SWEEP_SLICE_IDS);
+    for (let id = this.#sweepId; id < end; id++) {
+      const expires = this.#get(id, EXPIRES);
+      if (expires === 0) continue;
+      this.#firstExpiry = Math.min(this.#firstExpiry, expires);
+      if (expires * 1_000 <= wallMs) visit(this.#get(id, PARTITION), this.#table.keyOf(id));
+    }
+    this.#sweepId = end === this.#end ? 0 : end;
+    return this.#sweepId === 0;
+  }
+
+  /** Makes a live key the next one to be evicted. */
+  demote(now: Instant, partition: number, key: Key): void {
+    const id = this.#table.find(partition, key);
+    const list = this.#lists[partition]!;
+    this.#set(id, USED_AT, Math.floor(now) - DEMOTED_AGE_MS);
+    if (list.oldest === id) return;
+    this.#unlink(list, id);
+    this.#set(id, OLDER, 0);
+    this.#set(id, NEWER, list.oldest + 1);
+    this.#set(list.oldest, OLDER, id + 1);
+    list.oldest = id;
   }
 
   /** Returns the time since the partition's oldest key was used, or -1 if it has no keys. */
@@ -117,6 +167,8 @@ export class RecencyIndex {
     const list = this.#lists[partition]!;
     this.#set(id, BYTES, 0);
     this.#set(id, CHUNKS, 0);
+    this.#set(id, PARTITION, partition);
+    this.#end = Math.max(this.#end, id + 1);
     this.#append(list, id);
     list.keys++;
     return id;

@@ -64,7 +64,7 @@ export class SizeLimits {
     return this.#buckets.size === 0 ? undefined : this.#buckets.get(bucketOf(key));
   }
 
-  /** Call this at startup and after every layout change. */
+  /** Call this at startup, and whenever partitions may have other coordinators. */
   onLayout(now: Instant): void {
     const { catalogue } = this.#deps.layout();
     this.#coordinators.onLayout();
@@ -82,6 +82,12 @@ export class SizeLimits {
       bucket.configure(now, settings);
     }
     this.#computeTotals();
+  }
+
+  /** Reports at once, so that the peer learns whether it is behind. */
+  onConnected(now: Instant, peer: NodeId): void {
+    this.#coordinators.onConnected(peer);
+    if (this.#buckets.size > 0) this.onLayout(now);
   }
 
   /** Records a client's request as a use of its key. A put counts when its row is written. */
@@ -112,6 +118,7 @@ export class SizeLimits {
 
   receive(now: Instant, from: NodeId, message: SizeLimitMessage): void {
     if (message.kind === "usage-report") {
+      if (this.#coordinators.onReport(from, message)) this.onLayout(now);
       return this.#buckets.get(message.bucket)?.onReport(now, from, message);
     }
     const { partitioner } = this.#deps.layout();
