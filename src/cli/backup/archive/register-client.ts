@@ -69,6 +69,12 @@ export class BackupRegisterClient {
     return record;
   }
 
+  /** Whether an ordinary read of the key succeeds. It fails if the key has a cas value. */
+  isOrdinary(key: Key): Promise<boolean> {
+    const read = this.#send({ operation: "get", key, mode: this.#ordinaryMode(key) });
+    return read.then(() => true).catch(() => false);
+  }
+
   /** Deletes an ordinary key. */
   async delete(key: Key): Promise<void> {
     await this.#send({ operation: "delete", key, session: true, mode: this.#ordinaryMode(key) });
