@@ -212,17 +212,23 @@ test("large collections: an eviction spares a collection that is written meanwhi
   const { evict } = Evictor.prototype;
   let write: ClientOperation | undefined;
   // The write reaches the coordinator while the eviction waits for its read quorum.
-  t.mock.method(Evictor.prototype, "evict", function (this: Evictor, ...args: Parameters<typeof evict>) {
-    if (write !== undefined) return;
-    const value = encodeMutation({ dataType: "hash", steps: puts(200, 201) });
-    const [first, ...others] = sim.replicas(KEY);
-    for (const other of others) sim.node(other).pause();
-    sim.after(100, () => others.forEach((other) => sim.node(other).resume()));
-    const request = clientRequest({ operation: "mutate", key: KEY, value });
-    sim.after(10, () => void (write = sim.client("c").send(request, first!)));
-    evict.apply(this, args);
-  });
-  const bytes = sim.contents(sim.nodes[0]!).reduce((sum, { key, row }) => sum + key.length + row.length, 0);
+  t.mock.method(
+    Evictor.prototype,
+    "evict",
+    function (this: Evictor, ...args: Parameters<typeof evict>) {
+      if (write !== undefined) return;
+      const value = encodeMutation({ dataType: "hash", steps: puts(200, 201) });
+      const [first, ...others] = sim.replicas(KEY);
+      for (const other of others) sim.node(other).pause();
+      sim.after(100, () => others.forEach((other) => sim.node(other).resume()));
+      const request = clientRequest({ operation: "mutate", key: KEY, value });
+      sim.after(10, () => void (write = sim.client("c").send(request, first!)));
+      evict.apply(this, args);
+    },
+  );
+  const bytes = sim
+    .contents(sim.nodes[0]!)
+    .reduce((sum, { key, row }) => sum + key.length + row.length, 0);
   sim.changeBucket("overwrite", { maxBytes: bytes - 20, policy: "lru" }, "n1");
   sim.runFor(3_000);
   assert.equal(write?.outcome?.kind, "parts");

@@ -213,7 +213,10 @@ export class Bucket<V> implements SingleKeyOps<V> {
         // mode fails for the others.
         const value = await probe.#valueOf(key, {}).catch(async (error: GrammeError) => {
           if (error.code !== "MODE_MISMATCH") throw error;
-          return declared.#valueOf(key, {}).then(() => GONE, () => key);
+          return declared.#valueOf(key, {}).then(
+            () => GONE,
+            () => key,
+          );
         });
         return value === GONE ? GONE : key;
       });

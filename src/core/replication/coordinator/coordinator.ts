@@ -244,7 +244,8 @@ export class Coordinator implements CoordinatorEnv {
   requestInternal(
     now: Instant,
     request: ClientRequest,
-    own: Pick<AdmittedRequest, "context" | "isWanted"> & Required<Pick<AdmittedRequest, "onOutcome">>,
+    own: Pick<AdmittedRequest, "context" | "isWanted"> &
+      Required<Pick<AdmittedRequest, "onOutcome">>,
   ): void {
     const { onOutcome } = own;
     const checked = this.#admit(now, { ...request, forwarded: true }, undefined);

@@ -29,6 +29,12 @@ export class Coordinators {
     return this.#behind.has(node);
   }
 
+  /** Whether a peer has reconnected, and has yet to report whether this node is behind. */
+  get isUndecided(): boolean {
+    for (const [peer, has] of this.#hasHints) if (!has && this.#deps.isUp(peer)) return true;
+    return false;
+  }
+
   /** If all owners that are up are behind, returns the first of them. */
   of(partition: number): NodeId | undefined {
     const { self, isUp, layout } = this.#deps;
@@ -51,14 +57,16 @@ export class Coordinators {
     this.#hasHints.set(peer, false);
   }
 
-  /** Returns true if a node has fallen behind or caught up. */
+  /** Returns true if a node has fallen behind or caught up, or is no longer undecided. */
   onReport(from: NodeId, { hasHints, isBehind }: UsageReport): boolean {
     const { self, isUp } = this.#deps;
+    const wasUndecided = this.isUndecided;
     if (!hasHints) this.#hasHints.delete(from);
     else if (this.#hasHints.has(from)) this.#hasHints.set(from, true);
     let isSelfBehind = false;
     for (const [peer, has] of this.#hasHints) isSelfBehind ||= has && isUp(peer);
-    if (isBehind === this.isBehind(from) && isSelfBehind === this.isBehind(self)) return false;
+    const isSame = isBehind === this.isBehind(from) && isSelfBehind === this.isBehind(self);
+    if (isSame) return wasUndecided && !this.isUndecided;
     this.#behind[isBehind ? "add" : "delete"](from);
     this.#behind[isSelfBehind ? "add" : "delete"](self);
     return true;

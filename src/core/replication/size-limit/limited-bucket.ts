@@ -295,10 +295,11 @@ export class LimitedBucket {
       isBehind: this.#coordinators.isBehind(self),
       oldestAgeMs: Math.max(0, ageMs),
     };
+    const partitions = this.#coordinators.isUndecided ? [] : this.#coordinators.own(now);
     for (const { id } of layout.nodes) {
       if (id === self || !isUp(id)) continue;
       const sizes: PartitionSize[] = [];
-      for (const partition of this.#coordinators.own(now)) {
+      for (const partition of partitions) {
         if (this.#coordinators.isCountedBy(id, partition)) continue;
         const { keys, bytes } = this.usage.index.sizeOf(partition);
         sizes.push({ partition, keys, bytes });
