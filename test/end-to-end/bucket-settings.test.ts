@@ -100,7 +100,7 @@ test("settings: a change to or from cas does not hide keys unless it is forced",
 test("settings: a change to or from cas is undone if a key is written meanwhile", async (t) => {
   await using db = await connect(dev.addresses);
   const bucket = db.bucket("raced", text);
-  const { change } = CatalogueClient.prototype;
+  const change = Reflect.get(CatalogueClient.prototype, "change");
   const race = (): void => {
     const racing: typeof change = function (this: CatalogueClient, name, input, hasKeys, options) {
       let probes = 0;

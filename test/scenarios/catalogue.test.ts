@@ -132,7 +132,10 @@ test("catalogue: under faults and layout changes, every acknowledged change is k
         if (agreement.kind === "agreed" && agreement.isOurs) buckets.push(`b${step}`);
       });
     };
-    const prepare = (sim: Simulation): void => void (cluster = sim).after(0, () => change(0));
+    const prepare = (sim: Simulation): void => {
+      cluster = sim;
+      sim.after(0, () => change(0));
+    };
     // A run fails unless all members end with the latest layout.
     const { findings } = runSeed(seed, { ...drawElasticRun(seed), safetyMs: 5_000 }, { prepare });
     assert.deepEqual(findings, [], `seed ${seed}`);

@@ -209,7 +209,7 @@ test("large collections: runs with faults pass their checkers", () => {
 
 test("large collections: an eviction spares a collection that is written meanwhile", (t) => {
   const sim = start(200);
-  const { evict } = Evictor.prototype;
+  const evict = Reflect.get(Evictor.prototype, "evict");
   let write: ClientOperation | undefined;
   // The write reaches the coordinator while the eviction waits for its read quorum.
   t.mock.method(
