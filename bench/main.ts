@@ -41,7 +41,7 @@ const { values, positionals } = parseArgs({
     outage: { type: "string", default: "60" },
     scale: { type: "string", default: "1" },
     "range-keys": { type: "string", default: "2000000" },
-    "cache-keys": { type: "string", default: "10000" },
+    "cache-keys": { type: "string", default: "3000" },
     races: { type: "string", default: "1000" },
     "refill-keys": { type: "string", default: "5000,1000000" },
     "expired-keys": { type: "string", default: "200000" },

@@ -120,7 +120,7 @@ test("catalogue: changes during a rebalance fail no request and are kept when it
 
 test("catalogue: under faults and layout changes, every acknowledged change is kept", () => {
   const acknowledged: number[] = [];
-  for (const seed of [1, 2]) {
+  for (const seed of [1, 3]) {
     const buckets: string[] = [];
     let cluster!: Simulation;
     const change = (step: number): void => {

@@ -329,7 +329,7 @@ class RegisterBackup {
         this.#failUnlessPartial(`cannot read cas key ${JSON.stringify(key)}: ${error.message}`);
         return NO_QUORUM;
       }
-      // A bucket that is no longer in mode cas lists its deleted registers until they are collected.
+      // A former cas bucket lists its deleted registers until they are collected.
       if (error.code === "MODE_MISMATCH" && (await this.#calls.isOrdinary(key))) return undefined;
       this.#options.onUnreadable(partition, key);
       return undefined;
