@@ -210,11 +210,13 @@ test("size limit: a write that waits in a stall still waits after a layout chang
 });
 
 test("size limit: a tiny cache accepts a burst through one node of a slow network", () => {
-  const sim = cluster({ maxKeys: 5, policy: "lru" }, { nodes: 3, network: { delayMs: 20 } });
+  const sim = cluster({ maxKeys: 20, policy: "lru" }, { nodes: 3, network: { delayMs: 20 } });
+  write(sim, names("old", 20));
+  sim.runFor(1_000);
   const puts = names("k", 400).map((key) => sim.client("c").put(key, "v", { node: "n1" }));
   for (const put of puts) done(sim, put);
   sim.runFor(1_000);
-  assert.ok(liveCount(sim) <= 5);
+  assert.ok(liveCount(sim) <= 20);
 });
 
 for (const nodes of [3, 5]) {
