@@ -1,11 +1,11 @@
 /**
- * Measures the CPU time of a range of 20 keys in a small and a large store, on one embedded node
- * with the default engine. All keys are tuple keys of the same bucket, 100 for each first part.
+ * Measures the CPU time of a range of 20 keys in a small and a large store. Each store has its own
+ * process, and they take turns, so that a change in the machine's load affects both alike.
  */
+import { type ChildProcess, fork } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { type Bucket, open, text } from "gramme";
 
 export interface RangesResult {
   readonly keys: number;
@@ -13,30 +13,30 @@ export interface RangesResult {
 }
 
 const SMALL_KEYS = 2_000;
-const KEYS_PER_CUSTOMER = 100;
-const CUSTOMERS_PER_WRITE = 10;
-const PATIENT = { timeoutMs: 60_000, retries: 10 };
-const RANGE_KEYS = 20;
-const RANGES_PER_ROUND = 2_000;
-const ROUNDS = 7;
-const VALUE = "x".repeat(100);
+const WARM_UP_ROUNDS = 4;
+const ROUNDS = 11;
 
 export async function benchRanges(largeKeys: number): Promise<readonly RangesResult[]> {
   const dir = await mkdtemp(join(tmpdir(), "gramme-ranges-"));
+  const stores = [SMALL_KEYS, largeKeys].map((keys, index) => {
+    const args = [join(dir, String(index)), String(keys)];
+    const child = fork(new URL("ranges-store.js", import.meta.url), args);
+    const exited = new Promise((resolve) => child.once("exit", resolve));
+    return { keys, child, exited, rounds: [] as number[] };
+  });
   try {
-    await using db = await open({ dataDir: dir });
-    const orders = db.bucket("orders", text);
-    const results: RangesResult[] = [];
-    let customers = 0;
-    for (const keys of [SMALL_KEYS, largeKeys]) {
-      for (; customers * KEYS_PER_CUSTOMER < keys; customers += CUSTOMERS_PER_WRITE) {
-        await fill(orders, customers);
+    for (let round = -WARM_UP_ROUNDS; round < ROUNDS; round++) {
+      for (const { child, exited, rounds } of stores) {
+        const micros = await measureRound(child, exited);
+        if (round >= 0) rounds.push(micros);
       }
-      const cpuMicrosPerRange = await measure(orders, customers);
-      results.push({ keys: customers * KEYS_PER_CUSTOMER, cpuMicrosPerRange });
     }
-    return results;
+    return stores.map(({ keys, rounds }) => {
+      return { keys, cpuMicrosPerRange: rounds.toSorted((one, other) => one - other)[ROUNDS >> 1]! };
+    });
   } finally {
+    for (const { child } of stores) child.kill();
+    await Promise.all(stores.map(({ exited }) => exited));
     await rm(dir, { recursive: true, force: true });
   }
 }
@@ -44,36 +44,14 @@ export async function benchRanges(largeKeys: number): Promise<readonly RangesRes
 export function formatRanges(results: readonly RangesResult[]): string {
   const lines = results.map(({ keys, cpuMicrosPerRange }) => {
     const ratio = (cpuMicrosPerRange / results[0]!.cpuMicrosPerRange).toFixed(2);
-    return `${keys} keys: ${cpuMicrosPerRange} µs of CPU per range of ${RANGE_KEYS} (${ratio}×)`;
+    return `${keys} keys: ${cpuMicrosPerRange} µs of CPU per range of 20 (${ratio}×)`;
   });
   return lines.join("\n");
 }
 
-async function fill(orders: Bucket<string>, firstCustomer: number): Promise<void> {
-  const writes = Array.from({ length: CUSTOMERS_PER_WRITE }, (_, customer) => {
-    const items = Array.from({ length: KEYS_PER_CUSTOMER }, (_item, index) => {
-      const key = [`customer:${firstCustomer + customer}`, index];
-      return { type: "put", key, value: VALUE } as const;
-    });
-    return orders.atomicBatch(items, PATIENT);
+function measureRound(child: ChildProcess, exited: Promise<unknown>): Promise<number> {
+  return new Promise((resolve, reject) => {
+    void exited.then(() => reject(new Error("a store of the benchmark has exited")));
+    child.once("message", resolve).send("measure");
   });
-  await Promise.all(writes);
-}
-
-/** Returns the median of several rounds, which excludes the warm-up. */
-async function measure(orders: Bucket<string>, customers: number): Promise<number> {
-  const rounds: number[] = [];
-  while (rounds.length < ROUNDS) {
-    const before = process.cpuUsage();
-    for (let count = 0; count < RANGES_PER_ROUND; count++) {
-      const prefix = [`customer:${Math.floor(Math.random() * customers)}`];
-      const entries = await orders
-        .range({ prefix, reverse: true, limit: RANGE_KEYS, ...PATIENT })
-        .toArray();
-      if (entries.length !== RANGE_KEYS) throw new Error(`a range had ${entries.length} keys`);
-    }
-    const { user, system } = process.cpuUsage(before);
-    rounds.push(Math.round((user + system) / RANGES_PER_ROUND));
-  }
-  return rounds.toSorted((one, other) => one - other)[ROUNDS >> 1]!;
 }

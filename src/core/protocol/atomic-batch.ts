@@ -37,11 +37,13 @@ export function checkBatchKeys(keys: readonly Key[]): string | undefined {
   }
   // The sort key starts with the type of the first part.
   const firstPart = first.slice(0, sortKeyStart(first) + 1);
+  const seen = new Set<Key>();
   for (const [index, key] of keys.entries()) {
     const item = `item ${index} of the atomic batch`;
     if (kindOf(key) !== "tuple") return `${item} does not have a tuple key`;
     if (!key.startsWith(firstPart)) return `${item} does not have the same first part as item 0`;
-    if (keys.indexOf(key) < index) return `${item} has the same key as an earlier item`;
+    if (seen.has(key)) return `${item} has the same key as an earlier item`;
+    seen.add(key);
   }
   return undefined;
 }
