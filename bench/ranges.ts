@@ -32,7 +32,10 @@ export async function benchRanges(largeKeys: number): Promise<readonly RangesRes
       }
     }
     return stores.map(({ keys, rounds }) => {
-      return { keys, cpuMicrosPerRange: rounds.toSorted((one, other) => one - other)[ROUNDS >> 1]! };
+      return {
+        keys,
+        cpuMicrosPerRange: rounds.toSorted((one, other) => one - other)[ROUNDS >> 1]!,
+      };
     });
   } finally {
     for (const { child } of stores) child.kill();

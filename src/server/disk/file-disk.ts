@@ -118,7 +118,10 @@ export class FileDisk implements Disk {
     const readLength = Math.min(length, file.bytes - offset);
     if (readLength <= 0) return EMPTY_BYTES;
     try {
-      return this.#readAt(this.#descriptors.use(file), offset, new Uint8Array(readLength));
+      // A small read shares a pooled buffer, which is much cheaper than a separate allocation.
+      const { buffer, byteOffset } = Buffer.allocUnsafe(readLength);
+      const bytes = new Uint8Array(buffer, byteOffset, readLength);
+      return this.#readAt(this.#descriptors.use(file), offset, bytes);
     } catch (error) {
       const code = systemErrorCode(error);
       if (code === undefined) throw error;
