@@ -2,10 +2,11 @@
  * Measures how the cost of Redis commands grows with the size of a collection, on three durable
  * nodes with a long request timeout and no hints. CPU time and bytes are summed over the nodes.
  *
- *     fill            adds the members, 5,000 per command
+ *     fill            adds the members through several connections; turns are not measured
  *     each command    runs on random members, first for its cost and then for the longest turn
  *     first access    one read after all nodes have restarted
  *     stale replica   a node misses a tenth of the members, and is read with R=3 and repaired
+ *     bulk add        one command adds 5,000 members
  */
 import { execFile } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
@@ -65,6 +66,7 @@ const WORKLOADS: Readonly<Record<string, Workload>> = {
 export const COLLECTION_TYPES: readonly string[] = Object.keys(WORKLOADS);
 
 const FILL_BATCH = 5_000;
+const FILL_CONNECTIONS = 6;
 /** The commands take turns in short runs, so that pushes and pops keep a list near its size. */
 const RUN_LENGTH = 50;
 const RUNS = 6;
@@ -109,7 +111,7 @@ export function formatCollections(cells: readonly CollectionCell[]): string {
       (cpuMs / sizes[0]!.cpuMs).toFixed(1),
       writtenBytes.toFixed(0),
       (writtenBytes / sizes[0]!.writtenBytes).toFixed(1),
-      longestTurnMs.toFixed(0),
+      longestTurnMs === 0 ? "" : longestTurnMs.toFixed(0),
     ]);
   });
   const head = ["step", "members", "CPU ms", "ratio", "bytes", "ratio", "longest turn ms"];
@@ -131,12 +133,13 @@ class CollectionRun {
   async measure(): Promise<readonly CollectionCell[]> {
     const members = this.#members;
     await this.#connect();
-    const fill = await this.#usageOf(true, () => this.#fill(0, members));
+    const fill = await this.#usageOf(false, () => this.#fill(0, members));
     const steps: (readonly [string, Usage])[] = [
       ["fill, per 1,000 members", scaled(fill, 1_000 / members)],
       ...(await this.#commands()),
       ["first access", await this.#firstAccess()],
       ["stale replica", await this.#staleReplica()],
+      ["bulk add", await this.#usageOf(true, () => this.#send(this.#adding(-FILL_BATCH, 0)))],
     ];
     return steps.map(([step, usage]) => ({ step, members, ...usage }));
   }
@@ -187,14 +190,29 @@ class CollectionRun {
 
   async #connect(): Promise<void> {
     this.#client = new Redis((await redisPortsOf(this.#nodes))[0]!);
+    await this.#client.ping();
   }
 
   async #fill(from: number, to: number): Promise<void> {
+    let next = from;
+    const work = async (client: Redis): Promise<void> => {
+      try {
+        while (next < to) {
+          const start = next;
+          next = Math.min(start + FILL_BATCH, to);
+          await this.#send(this.#adding(start, next), client);
+        }
+      } finally {
+        client.disconnect();
+      }
+    };
+    const clients = Array.from({ length: FILL_CONNECTIONS }, () => this.#client!.duplicate());
+    await Promise.all(clients.map(work));
+  }
+
+  #adding(from: number, to: number): Command {
     const { add, member } = this.#workload;
-    for (let start = from; start < to; start += FILL_BATCH) {
-      const length = Math.min(FILL_BATCH, to - start);
-      await this.#send([add, ...Array.from({ length }, (_, at) => member(start + at)).flat()]);
-    }
+    return [add, ...Array.from({ length: to - from }, (_, at) => member(from + at)).flat()];
   }
 
   #read(): Promise<void> {
@@ -202,11 +220,11 @@ class CollectionRun {
   }
 
   /** Reports and retries the failures that a loaded machine can cause. */
-  async #send([name, ...args]: Command): Promise<void> {
+  async #send([name, ...args]: Command, client: Redis = this.#client!): Promise<void> {
     const endsAt = performance.now() + RETRY_WITHIN_MS;
     for (;;) {
       try {
-        await this.#client!.call(name, "collection", ...args);
+        await client.call(name, "collection", ...args);
         return;
       } catch (error) {
         const isTransient = /OVERLOADED|QUORUM_NOT_MET/.test(String(error));
