@@ -209,12 +209,14 @@ test("size limit: a write that waits in a stall still waits after a layout chang
   assert.ok(names("new", 20).every((key) => !isLive(sim, key)));
 });
 
-test("size limit: a tiny cache accepts a burst through one node of a slow network", () => {
+test("size limit: a tiny cache rejects the part of a burst that it cannot evict in time", () => {
   const sim = cluster({ maxKeys: 20, policy: "lru" }, { nodes: 3, network: { delayMs: 20 } });
   write(sim, names("old", 20));
   sim.runFor(1_000);
   const puts = names("k", 400).map((key) => sim.client("c").put(key, "v", { node: "n1" }));
-  for (const put of puts) done(sim, put);
+  assert.ok(sim.runUntil(() => puts.every(({ isDone }) => isDone), { within: 10_000 }));
+  const results = puts.map(({ outcome }) => (outcome?.kind === "failed" ? outcome.code : "ok"));
+  assert.deepEqual([...new Set(results)], ["ok", "OVERLOADED"]);
   sim.runFor(1_000);
   assert.ok(liveCount(sim) <= 20);
 });

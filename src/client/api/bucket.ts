@@ -215,7 +215,10 @@ export class Bucket<V> implements SingleKeyOps<V> {
           if (error.code !== "MODE_MISMATCH") throw error;
           return declared.#valueOf(key, {}).then(
             () => GONE,
-            () => key,
+            (second: GrammeError) => {
+              if (second.code !== "INVALID_ARGUMENT") throw second;
+              return key;
+            },
           );
         });
         return value === GONE ? GONE : key;

@@ -74,16 +74,30 @@ export class CatalogueClient {
     const [before = {}, after = {}] = [catalogue.get(bucket), planned.get(bucket)];
     if (!force) await assertNothingHidden(before.mode, after.mode, hasKeys);
     const epoch = await this.#agree(checked.params);
-    try {
-      if (!force) await assertNothingHidden(before.mode, after.mode, hasKeys);
-    } catch (error) {
-      const names = SETTING_NAMES.filter((name) => before[name] !== after[name]);
-      const change = Object.fromEntries(names.map((name) => [name, before[name] ?? null]));
-      await this.#agree({ bucket, change });
-      throw error;
-    }
+    if (!force) await this.#undoIfHiding(bucket, before, after, hasKeys);
     const layout = this.#backend.layout();
     return { ...(layout.epoch >= epoch ? layout.catalogue.get(bucket) : after) };
+  }
+
+  /** Checks again after a change of mode, because a key may have been written meanwhile. */
+  async #undoIfHiding(
+    bucket: string,
+    before: BucketSettings,
+    after: BucketSettings,
+    hasKeys: KeyProbe,
+  ): Promise<void> {
+    try {
+      await assertNothingHidden(before.mode, after.mode, hasKeys);
+    } catch (error) {
+      const isHiding = error instanceof GrammeError && error.code === "MODE_MISMATCH";
+      if (!isHiding) throw unverified(error);
+      const names = SETTING_NAMES.filter((name) => before[name] !== after[name]);
+      const change = Object.fromEntries(names.map((name) => [name, before[name] ?? null]));
+      await this.#agree({ bucket, change }).catch((cause: unknown) => {
+        throw unverified(cause);
+      });
+      throw error;
+    }
   }
 
   /** Returns the epoch of the change, once the reachable members have adopted it. */
@@ -117,6 +131,13 @@ async function assertNothingHidden(
   throw new GrammeError("MODE_MISMATCH", problem, {
     hint: "Delete those keys first, use another bucket, or force the change",
   });
+}
+
+/** A retry would not help, because it would find the mode unchanged and check nothing. */
+function unverified(cause: unknown): GrammeError {
+  const problem = "the mode was changed, and it may hide keys that were written during the change";
+  const hint = "Stop the writers of the bucket, then change the mode back and forth to check again";
+  return new GrammeError("OUTCOME_UNKNOWN", problem, { hint, cause });
 }
 
 function toError(

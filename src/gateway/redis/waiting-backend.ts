@@ -9,8 +9,10 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import { COLLECTION_BUSY_DETAIL } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 
-/** The longest wait for a request without its own timeout, unless a collection is loading. */
+/** The longest wait for a request without its own timeout. */
 const WAIT_MS_MAX = 10_000;
+/** The same for a collection that is loading or being cleared, which takes longer as it grows. */
+const COLLECTION_WAIT_MS_MAX = 300_000;
 const DELAY_MS_MIN = 2;
 const DELAY_MS_MAX = 100;
 
@@ -33,7 +35,8 @@ export class WaitingBackend implements Backend {
       if (outcome.kind === "failed" && outcome.code === "OVERLOADED") {
         const waitedMs = performance.now() - (firstRejectedAt ??= performance.now());
         const delayMs = Math.min(DELAY_MS_MAX, DELAY_MS_MIN + Math.random() * waitedMs);
-        const waitMsMax = outcome.detail.includes(COLLECTION_BUSY_DETAIL) ? Infinity : WAIT_MS_MAX;
+        const isBusy = outcome.detail.includes(COLLECTION_BUSY_DETAIL);
+        const waitMsMax = isBusy ? COLLECTION_WAIT_MS_MAX : WAIT_MS_MAX;
         const leftMs = Math.floor((request.timeoutMs || waitMsMax) - waitedMs - delayMs);
         if (leftMs > 0) {
           const next = request.timeoutMs === 0 ? request : { ...request, timeoutMs: leftMs };

@@ -23,11 +23,6 @@ import { type PartitionSize, sizeLimitEnvelope, type UsageReport } from "./messa
 const NEVER = Number.POSITIVE_INFINITY;
 /** Writes wait while the bucket is larger than this multiple of its limit. */
 const STALL_RATIO = 1.03;
-/**
- * A small bucket has room for few writes per round trip between the nodes. Once a write has waited
- * `waitMs`, the bucket may therefore exceed its limit by this much.
- */
-const BURST = { waitMs: 200, keys: 256, bytes: 4 * 1024 * 1024 };
 /** The pause between two sweeps for expired keys. */
 const SWEEP_MS = 1_000;
 /** The time between two passes. It lets the evictions of peers arrive. */
@@ -45,11 +40,6 @@ export interface BucketTotals {
   memoryBytes: number;
   /** The earliest `dueAt`. */
   dueAt: Instant;
-}
-
-interface WaitingWrite {
-  readonly keys: readonly Key[];
-  readonly since: Instant;
 }
 
 export class LimitedBucket {
@@ -73,8 +63,8 @@ export class LimitedBucket {
   #reportedEvictions = 0;
   /** False while no node can evict. Writes then go on, because waiting would not help. */
   #canEvict = true;
-  /** The function that resumes each waiting write, oldest first. */
-  readonly #waiting: Map<(now: Instant) => void, WaitingWrite> = new Map();
+  /** The function that resumes each waiting write, oldest first, and the keys of that write. */
+  readonly #waiting: Map<(now: Instant) => void, readonly Key[]> = new Map();
   /** The number of waiting writes of each key. */
   readonly #waitingByKey: Map<Key, number> = new Map();
 
@@ -148,7 +138,7 @@ export class LimitedBucket {
   /** Queues a stalled write. Returns a function that removes it from the queue. */
   wait(now: Instant, request: ClientRequest, resume: (now: Instant) => void): () => void {
     const keys = keysOf(request);
-    this.#waiting.set(resume, { keys, since: now });
+    this.#waiting.set(resume, keys);
     for (const key of keys) this.#waitingByKey.set(key, (this.#waitingByKey.get(key) ?? 0) + 1);
     this.#schedulePass(now);
     return () => this.#dequeue(resume);
@@ -211,12 +201,6 @@ export class LimitedBucket {
     return Math.max(0, keys - this.#maxKeys, forBytes);
   }
 
-  get #hasRoomForBurst(): boolean {
-    const { keys, bytes } = this.usage;
-    const excess = this.#excessKeys();
-    return excess < BURST.keys && (excess * bytes) / keys < BURST.bytes;
-  }
-
   #scheduleSweep(now: Instant): void {
     if (this.#sweepAt !== NEVER || !this.usage.index.hasExpiries) return;
     this.#sweepAt = now + SWEEP_MS;
@@ -262,15 +246,15 @@ export class LimitedBucket {
   }
 
   #resumeWrites(now: Instant): void {
-    for (const [resume, { since }] of this.#waiting) {
-      if (this.#isFarOver && !(now - since >= BURST.waitMs && this.#hasRoomForBurst)) return;
+    for (const resume of this.#waiting.keys()) {
+      if (this.#isFarOver) return;
       this.#dequeue(resume);
       resume(now);
     }
   }
 
   #dequeue(resume: (now: Instant) => void): void {
-    for (const key of this.#waiting.get(resume)?.keys ?? []) {
+    for (const key of this.#waiting.get(resume) ?? []) {
       const count = this.#waitingByKey.get(key)! - 1;
       if (count === 0) this.#waitingByKey.delete(key);
       else this.#waitingByKey.set(key, count);
