@@ -216,7 +216,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
           return declared.#valueOf(key, {}).then(
             () => GONE,
             (second: GrammeError) => {
-              if (second.code !== "INVALID_ARGUMENT") throw second;
+              if (second.code !== "INVALID_REQUEST") throw second;
               return key;
             },
           );
