@@ -26,6 +26,8 @@ interface KnownSeed {
   readonly storage?: "model";
   /** The flag of `gramme sim` with which the seed failed. */
   readonly mode?: keyof typeof MODES;
+  /** Set if the seed failed with `--elastic`. */
+  readonly isElastic?: true;
   readonly options?: RunOptions;
 }
 
@@ -71,7 +73,9 @@ for (const known of knownSeeds()) {
   });
 }
 
-function optionsOf({ seed, storage, mode, options = drawRun(seed) }: KnownSeed): RunOptions {
+function optionsOf(known: KnownSeed): RunOptions {
+  const { seed, storage, mode, isElastic } = known;
+  const options = known.options ?? (isElastic ? drawElasticRun(seed) : drawRun(seed));
   if (mode !== undefined) return MODES[mode](options);
   return storage === "model" ? withModel(options) : options;
 }

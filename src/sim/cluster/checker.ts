@@ -22,8 +22,8 @@ import type { FaultKind } from "./faults.ts";
 import type { HistoryEntry } from "./history.ts";
 import type { Observer } from "./observer.ts";
 
-/** Faults are injected in `safety`, the cluster recovers in `liveness`, and `done` is final. */
-export type Phase = "safety" | "liveness" | "done";
+/** The phases of a run, in order. `runner/run.ts` describes them. */
+export type Phase = "safety" | "subset" | "liveness" | "done";
 
 /** A read-only view of a run for checkers. */
 export interface RunView {

@@ -269,6 +269,7 @@ class Run {
   #expectAvailableWithout(unavailableNodes: number, random: Random): void {
     const sim = this.#sim;
     if (sim.exceptions.length > 0) return;
+    sim.phase = "subset";
     const subset = new HealthySubset(sim, random, unavailableNodes);
     sim.disableFaults();
     subset.isolate();
