@@ -69,7 +69,8 @@ export function onCollectionRow(
   row: Uint8Array | undefined,
 ): void {
   if (collections.isTracked(key)) {
-    collections.onRow(now, partition, key, row && recordBytesOf(row));
+    const recordBefore = typeof before === "object" ? recordBytesOf(before) : before;
+    collections.onRow(now, partition, key, recordBefore, row && recordBytesOf(row));
   } else if (isMarked(before) || isMarked(row)) collections.checkMarker(now, partition, key);
 }
 

@@ -525,7 +525,7 @@ export class Node {
       hasLostKeys: (partition) => this.#lostKeys.affects(partition),
       onDamaged: (partition, key) => {
         if (this.#collections.isTracked(key)) {
-          this.#collections.onRow(this.#now, partition, key, DAMAGED);
+          this.#collections.onRow(this.#now, partition, key, DAMAGED, DAMAGED);
         }
       },
       onRow: (rowId, before, row) => {

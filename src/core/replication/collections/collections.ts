@@ -94,11 +94,11 @@ export class Collections implements SyncRegistry {
     return kindOf(key) === "chunk" || (this.#loaded.size > 0 && this.#loaded.has(key));
   }
 
-  onRow(now: Instant, partition: number, key: Key, record: RowRead): void {
+  onRow(now: Instant, partition: number, key: Key, before: RowRead, record: RowRead): void {
     const header = plainKeyOf(key);
     const row = header === key ? HEADER_ROW : chunkNumberOf(key);
     if (row === undefined) return;
-    this.#loaded.get(header)?.onRow(row, record);
+    this.#loaded.get(header)?.onWrite(row, before, record);
     this.#markers.schedule(now, partition, header);
   }
 

@@ -124,15 +124,18 @@ export class LoadedCollection {
   /** Returns false, and invalidates the index, if the stored row differs from the indexed one. */
   verify(row: number): boolean {
     const record = this.#env.store.record(this.partition, rowKeyOf(this.key, row));
-    const stored = typeof record === "object" ? digestOf(record) : ABSENT_DIGEST;
-    if (sameDigest(stored, this.digests.get(row))) return true;
+    if (this.#matches(row, record)) return true;
     this.invalidate();
     return false;
   }
 
-  onRow(row: number, record: RowRead): void {
-    this.#setRow(row, record, false);
-    this.#reportSize();
+  /**
+   * `before` is what the engine had. A full disk discards a write before it reports the failure, so
+   * the next write to that row can be the first sign of the rollback.
+   */
+  onWrite(row: number, before: RowRead, record: RowRead): void {
+    if (this.#hasDigests && before !== DAMAGED && !this.#matches(row, before)) this.rollbacks++;
+    this.#onRow(row, record);
   }
 
   /** Reads the first of these rows that fit in one message. */
@@ -143,7 +146,7 @@ export class LoadedCollection {
     for (const number of rows) {
       if (bytes >= config.pageBytes) break;
       const record = store.record(this.partition, rowKeyOf(this.key, number));
-      if (record === DAMAGED) this.onRow(number, record);
+      if (record === DAMAGED) this.#onRow(number, record);
       page.push({ number, record: typeof record === "object" ? record : NO_RECORD });
       bytes += page.at(-1)!.record.length;
     }
@@ -158,10 +161,20 @@ export class LoadedCollection {
     });
   }
 
+  #matches(row: number, record: RowRead): boolean {
+    const digest = typeof record === "object" ? digestOf(record) : ABSENT_DIGEST;
+    return sameDigest(digest, this.digests.get(row));
+  }
+
+  #onRow(row: number, record: RowRead): void {
+    this.#setRow(row, record, false);
+    this.#reportSize();
+  }
+
   #proceedUnlessLoading(now: Instant): void {
     // Gets and scans need the header, so a request should repair it even if the index is intact.
     if (this.#env.store.record(this.partition, this.key) === DAMAGED) {
-      this.onRow(HEADER_ROW, DAMAGED);
+      this.#onRow(HEADER_ROW, DAMAGED);
     }
     if (this.#cursor !== undefined && this.#deadline.isSet) this.#release(now);
     else this.#proceed(now);
