@@ -46,13 +46,14 @@ export type HintVisitor = (partition: number, key: Key, offset: number, length: 
 
 /**
  * Visits every entry and returns the last sequence number of the segment. Returns undefined and
- * visits nothing unless the bytes are a valid hint file for this segment number and length.
+ * visits nothing unless the bytes are a valid hint file for this segment number and length. Without
+ * `visit`, it only checks that.
  */
 export function readHints(
   bytes: Uint8Array,
   segment: number,
   segmentBytes: number,
-  visit: HintVisitor,
+  visit?: HintVisitor,
 ): number | undefined {
   const entriesEnd = bytes.length - TAIL_BYTES;
   if (entriesEnd < HEADER_BYTES) return undefined;
@@ -62,6 +63,7 @@ export function readHints(
   const reader = new ByteReader(bytes, 0, entriesEnd);
   if (reader.u32() !== MAGIC || reader.u16() !== LOG_VERSION) return undefined;
   if (reader.u32() !== segment || reader.u32() !== segmentBytes) return undefined;
+  if (visit === undefined) return lastSequence;
   while (!reader.finished && !reader.failed) {
     const partition = reader.u16();
     const offset = reader.u32();

@@ -93,7 +93,7 @@ export class Scrub {
     const { disk } = this.#deps;
     const length = disk.list().find(({ name }) => name === hintFile)?.bytes ?? 0;
     const bytes = disk.read(hintFile, 0, length);
-    return bytes !== UNREADABLE && readHints(bytes, number, end, () => {}) !== undefined;
+    return bytes !== UNREADABLE && readHints(bytes, number, end) !== undefined;
   }
 }
 
