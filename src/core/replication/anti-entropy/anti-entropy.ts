@@ -70,6 +70,8 @@ const NEVER = Number.POSITIVE_INFINITY;
 const FLUSH_DELAY_MS = 2_000;
 const FLUSH_BATCH = 256;
 const PENDING_UPDATES_MAX = 65_536;
+/** The updates of one partition are applied without interruption. */
+const PARTITION_UPDATES_MAX = 512;
 /** The cost, in rows, of handling a message and the tree hashes in it. */
 const MESSAGE_ROWS = 16;
 const ID_START_MAX: number = 2 ** 48;
@@ -136,8 +138,8 @@ export class AntiEntropy {
    */
   onRow(now: Instant, partition: number, key: Key, before: RowRead): void {
     if (this.#pendingUpdates.count === 0) this.#flushAt = now + FLUSH_DELAY_MS;
-    this.#pendingUpdates.add(partition, key, before);
-    if (this.#pendingUpdates.count > PENDING_UPDATES_MAX) this.#flushAt = now;
+    const isCrowded = this.#pendingUpdates.add(partition, key, before) > PARTITION_UPDATES_MAX;
+    if (isCrowded || this.#pendingUpdates.count > PENDING_UPDATES_MAX) this.#flushAt = now;
   }
 
   /** Call this at startup, after `restore`, and after every layout change. */

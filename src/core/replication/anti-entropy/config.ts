@@ -46,7 +46,7 @@ export const DEFAULT_ANTI_ENTROPY_CONFIG: AntiEntropyConfig = {
   retryMs: 5_000,
   respondersMax: 2,
   listingKeysMax: 16_384,
-  messageBytesMax: 256 * 1024,
+  messageBytesMax: 48 * 1024,
   sliceRows: SLICE_ROWS,
   rebuildMs: 7 * DAY_MS,
   suspectRebuildMs: 60_000,

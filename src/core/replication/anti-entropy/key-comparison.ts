@@ -21,11 +21,13 @@ import { type DigestRead, isAbsentDigest, isSameDigest } from "./store.ts";
 
 /** A peer's listing may exceed `listingKeysMax` by this factor before it is rejected. */
 const OVERSIZE_FACTOR = 4;
+const SLICE_KEYS = 256;
 
 export class KeyComparison {
   readonly partition: number;
   /** The local scan. `AntiEntropy` advances it in paced slices. */
   readonly listing: LeafListing;
+  readonly keysToSync: Key[] = [];
   comparedCount = 0;
   recentCount = 0;
   /** Keys that are unreadable on one side and have no readable copy on the other. */
@@ -34,6 +36,7 @@ export class KeyComparison {
   readonly #theirs: Map<Key, KeyState> = new Map();
   #theirCovered = 0;
   #hasAllPages = false;
+  #remaining: Iterator<Key, undefined> | undefined = undefined;
 
   constructor(node: AntiEntropyEnv, partition: number, leaves: readonly number[]) {
     const { hasher, store, config } = node;
@@ -71,25 +74,28 @@ export class KeyComparison {
     return "added";
   }
 
-  /** Returns the keys to sync. Call this once the comparison is complete. */
-  keysToSync(now: Instant): readonly Key[] {
+  /** Extends `keysToSync` by one slice. Returns true once all keys are compared. */
+  compareSlice(now: Instant): boolean {
     const { listing } = this;
     const covered = Math.min(this.#theirCovered, listing.covered);
-    const keysToSync: Key[] = [];
-    for (const [key, state] of this.#theirs) {
-      if (this.#node.partitionOf(key) !== this.partition) continue;
+    this.#remaining ??= this.#allKeys();
+    for (let count = 0; count < SLICE_KEYS; count++) {
+      const { value: key } = this.#remaining.next();
+      if (key === undefined) return true;
       if (!listing.covers(key, covered)) continue;
       this.comparedCount++;
-      const ours = listing.states.get(key);
-      if (ours !== undefined && isSameState(ours, state)) continue;
-      if (this.#needsSync(now, key, state)) keysToSync.push(key);
+      const [ours, theirs] = [listing.states.get(key), this.#theirs.get(key)];
+      if (ours !== undefined && isSameState(ours, theirs)) continue;
+      if (this.#needsSync(now, key, theirs)) this.keysToSync.push(key);
     }
-    for (const key of listing.states.keys()) {
-      if (this.#theirs.has(key) || !listing.covers(key, covered)) continue;
-      this.comparedCount++;
-      if (this.#needsSync(now, key, undefined)) keysToSync.push(key);
+    return false;
+  }
+
+  *#allKeys(): Generator<Key, undefined> {
+    for (const key of this.#theirs.keys()) {
+      if (this.#node.partitionOf(key) === this.partition) yield key;
     }
-    return keysToSync;
+    for (const key of this.listing.states.keys()) if (!this.#theirs.has(key)) yield key;
   }
 
   /** `theirs` is undefined if the peer has no record. */

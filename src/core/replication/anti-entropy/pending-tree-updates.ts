@@ -32,18 +32,19 @@ export class PendingTreeUpdates {
     return this.#count;
   }
 
-  /** Records that a row is about to replace `before`. */
-  add(partition: number, key: Key, before: RowRead): void {
+  /** Records that a row is about to replace `before`. Returns the partition's number of updates. */
+  add(partition: number, key: Key, before: RowRead): number {
     let writes = this.#byPartition[partition];
     if (writes === undefined) {
       writes = new Map();
       this.#byPartition[partition] = writes;
       this.#touched.push(partition);
     } else if (writes.has(key)) {
-      return;
+      return writes.size;
     }
     writes.set(key, this.#digestOf(before));
     this.#count++;
+    return writes.size;
   }
 
   /** Applies all pending updates of one partition. */

@@ -2,7 +2,7 @@
  * The initiator's side of one anti-entropy round. It checks whether a peer stores the same data for
  * a partition, and syncs the keys that differ.
  *
- *     roots ─▶ first ─▶ second ─▶ keys ─▶ sync-request ─▶ done
+ *     roots ─▶ first ─▶ second ─▶ keys ─▶ comparing ─▶ sync-request ─▶ done
  *       └─ equal: in sync
  *
  * Most differences between two replicas are writes in flight, and repairing those would double the
@@ -73,7 +73,7 @@ export interface AntiEntropyRoundDeps extends AntiEntropyEnv {
 /** A batch is merged without interruption, so it is smaller while clients may be waiting. */
 const SYNC_KEYS_THROTTLED = 16;
 
-type Phase = "roots" | "first" | "second" | "keys" | "sync-request";
+type Phase = "roots" | "first" | "second" | "keys" | "comparing" | "sync-request";
 
 export class AntiEntropyRound {
   readonly id: number;
@@ -179,12 +179,13 @@ export class AntiEntropyRound {
     if (this.#request !== undefined) return this.#send(now, this.#request);
     if (this.#phase === "keys") this.#keepAlive(now);
     else if (now < readyAt) this.#pauseUntil(readyAt);
+    else if (this.#keys !== undefined) this.#compare(now, this.#keys);
     else this.#syncNext(now);
   }
 
   /** Call this after the local listing has advanced. */
   onListed(now: Instant): void {
-    if (this.#keys?.isComplete === true) this.#startSync(now, this.#keys);
+    if (this.#phase === "keys" && this.#keys?.isComplete === true) this.#compare(now, this.#keys);
   }
 
   get #roundDeadline(): Instant {
@@ -276,8 +277,10 @@ export class AntiEntropyRound {
     return { kind: "leaf-keys-request", id: this.id, from: receivedCount, leaves: listing.leaves };
   }
 
-  #startSync(now: Instant, keys: KeyComparison): void {
-    this.#keysToSync = keys.keysToSync(now);
+  #compare(now: Instant, keys: KeyComparison): void {
+    this.#phase = "comparing";
+    if (!keys.compareSlice(now)) return this.#pauseUntil(now);
+    this.#keysToSync = keys.keysToSync;
     this.keysCompared = keys.comparedCount;
     this.keysRecent = keys.recentCount;
     this.keysStuck = keys.stuckCount;
