@@ -148,6 +148,23 @@ browserTest("data: keys are paged and filtered, and collections are edited", asy
     .getByText(/of \d+ chunks up to date/)
     .nth(2)
     .waitFor();
+
+  const todo = db.bucket("many").list("todo");
+  await todo.pushAll(["wash", "cook"], { timeoutMs: 10_000 });
+  await click(page, "List");
+  const list = await openKey(page, "todo");
+  await list.getByLabel("Value", { exact: true }).fill("rest");
+  await click(list, "Append");
+  await list.getByRole("row", { name: "rest" }).waitFor();
+  for (const [button, name] of [
+    ["Remove first", "wash"],
+    ["Remove last", "rest"],
+  ] as const) {
+    await click(list, button);
+    await click(page, "Remove member");
+    await list.getByRole("row", { name }).waitFor({ state: "detached" });
+  }
+  assert.deepEqual(await todo.values({}, { timeoutMs: 10_000 }), ["cook"]);
 });
 
 browserTest(
