@@ -42,6 +42,11 @@ test("paged pop: a page whose removal may have been applied is returned", async 
   await assert.rejects(pop(unknown), { code: "OUTCOME_UNKNOWN" });
 });
 
+test("paged pop: a stale page whose removal is unknown does not repeat earlier pages", async () => {
+  const unknown = new GrammeError("OUTCOME_UNKNOWN", "timeout");
+  assert.equal(await pop("ab", "bc", unknown), "abc");
+});
+
 test("paged pop: members that another client has taken are replaced", async () => {
   assert.equal(await pop("ab", "cd", "d", "ef", "ef"), "abdef");
 });

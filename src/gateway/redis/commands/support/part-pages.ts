@@ -93,6 +93,7 @@ export class PartPages {
    */
   async *pop(from: "first" | "last" | "random", count: number): Pages {
     const reverse = from === "last";
+    const popped = new BTree<undefined>();
     let bytes = 0;
     let size = 0;
     for (let left = count; ; await nextTurn()) {
@@ -111,7 +112,8 @@ export class PartPages {
         );
       } catch (error) {
         if (isFirst || !GrammeError.is(error)) throw error;
-        if (error.code === "OUTCOME_UNKNOWN") yield selected;
+        // A stale replica may have selected parts of earlier pages.
+        if (error.code === "OUTCOME_UNKNOWN") yield selected.filter(([name]) => !popped.has(name));
         return;
       }
       if (before.summary.size === 0) return;
@@ -122,7 +124,10 @@ export class PartPages {
       yield parts;
       left -= parts.length;
       if (left === 0 || parts.length >= before.summary.size) return;
-      for (const [name, value] of parts) bytes += name.length + value.length + PART_OVERHEAD_BYTES;
+      for (const [name, value] of parts) {
+        popped.set(name, undefined);
+        bytes += name.length + value.length + PART_OVERHEAD_BYTES;
+      }
       if (bytes >= POPPED_BYTES_MAX) return;
     }
   }
