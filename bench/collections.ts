@@ -6,7 +6,7 @@
  *     each command    runs on random members, first for its cost and then for the longest turn
  *     first access    one read after all nodes have restarted
  *     stale replica   a node misses a tenth of the members, and is read with R=3 and repaired
- *     bulk add        one command adds 5,000 members
+ *     bulk add        one command adds 5,000 members in one write, so its turn grows with them
  */
 import { execFile } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
@@ -65,7 +65,8 @@ const WORKLOADS: Readonly<Record<string, Workload>> = {
 
 export const COLLECTION_TYPES: readonly string[] = Object.keys(WORKLOADS);
 
-const FILL_BATCH = 5_000;
+const FILL_BATCH = 256;
+const BULK_MEMBERS = 5_000;
 const FILL_CONNECTIONS = 6;
 /** The commands take turns in short runs, so that pushes and pops keep a list near its size. */
 const RUN_LENGTH = 50;
@@ -139,7 +140,7 @@ class CollectionRun {
       ...(await this.#commands()),
       ["first access", await this.#firstAccess()],
       ["stale replica", await this.#staleReplica()],
-      ["bulk add", await this.#usageOf(true, () => this.#send(this.#adding(-FILL_BATCH, 0)))],
+      ["bulk add", await this.#usageOf(true, () => this.#send(this.#adding(-BULK_MEMBERS, 0)))],
     ];
     return steps.map(([step, usage]) => ({ step, members, ...usage }));
   }

@@ -69,7 +69,26 @@ test("redis commands: string commands reject small and large hashes", async () =
   `);
 });
 
-test("redis commands: a command with many members takes several writes", async () => {
+test("redis commands: other clients never see part of a command with many members", async () => {
+  await using node = await redisNode();
+  using writer = new RawRedisClient(node.port);
+  using reader = new RawRedisClient(node.port);
+  const names = Array.from({ length: 2_000 }, (_, at) => `m${at}`).join(" ");
+  for (const [command, size, after] of [
+    ["SADD s", "SCARD s", ":2000\r\n"],
+    ["SREM s", "SCARD s", ":0\r\n"],
+    ["RPUSH l", "LLEN l", ":2000\r\n"],
+  ] as const) {
+    const written = writer.send(`${command} ${names}`);
+    for (let seen = ""; seen !== after;) {
+      seen = await reader.send(size);
+      assert.match(seen, /^:(0|2000)\r\n$/, command);
+    }
+    assert.equal(await written, ":2000\r\n");
+  }
+});
+
+test("redis commands: a command with many members counts and validates all of them", async () => {
   const many = (format: (at: number) => string): string =>
     Array.from({ length: 600 }, (_, at) => format(at)).join(" ");
   const names = many((at) => `m${at}`);

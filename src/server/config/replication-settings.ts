@@ -42,7 +42,10 @@ export interface RequestSettings {
    * on all nodes. Default: `"one"`.
    */
   readonly pw: NodeConfig["pw"];
-  /** Timeout for requests that do not set their own. Default: 1000 (1 s). */
+  /**
+   * Timeout for requests that do not set their own; a write to a collection gets 1 s more per 1,000
+   * members. Default: 1000 (1 s).
+   */
   readonly timeoutMs: number;
   /** Longest timeout that a request may set. Default: 60000 (1 min). */
   readonly timeoutMsMax: number;
@@ -189,7 +192,8 @@ const REQUEST = section<RequestSettings>({
   timeoutMs: boundedSetting(
     "requestTimeoutMs",
     duration,
-    "Timeout for requests that do not set their own",
+    "Timeout for requests that do not set their own; " +
+      "a write to a collection gets 1 s more per 1,000 members",
   ),
   timeoutMsMax: boundedSetting(
     "requestTimeoutMsMax",

@@ -150,6 +150,14 @@ export function encodeMutation({ dataType, steps }: CrdtMutation): Uint8Array {
   return writer.finish();
 }
 
+/** Returns the number of steps that an encoded mutation announces, without decoding them. */
+export function stepCountOf(bytes: Uint8Array): number {
+  const reader = new ByteReader(bytes);
+  readDataType(reader);
+  const count = reader.varint();
+  return reader.failed || count > reader.remaining ? 0 : count;
+}
+
 /** Returns undefined for malformed input or too many steps. Values are views into `bytes`. */
 export function decodeMutation(
   bytes: Uint8Array,

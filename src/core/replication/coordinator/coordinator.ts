@@ -58,6 +58,7 @@ import type {
   LocalReplica,
   LocalSizeLimits,
 } from "./env.ts";
+import { timeoutMsOf } from "./request-timeout.ts";
 import { DeferredRead } from "./deferred-read.ts";
 import { ForwardOperation } from "./forward.ts";
 import { GetOperation } from "./get.ts";
@@ -581,7 +582,7 @@ export class Coordinator implements CoordinatorEnv {
     this.wall.observe(request.wallMs);
     const partition = this.layout().partitioner.of(key);
     const bytes = key.length + request.value.length + request.context.length;
-    const timeoutMs = request.timeoutMs === 0 ? this.config.requestTimeoutMs : request.timeoutMs;
+    const timeoutMs = timeoutMsOf(request, this.config);
     const problem = this.#checkOverload(now, bytes, timeoutMs) ?? this.#checkLimits(request);
     if (problem !== undefined) return problem;
     const replicaSet = resolveReplicaSet(this.layout(), partition, request, this.config);

@@ -8,7 +8,6 @@ import { type RedisCommand, readCommand, writeCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { firstName, nameElements, nameReply, CollectionOps } from "./support/collection-ops.ts";
 import { pagedReply, pairElements } from "./support/paged-reply.ts";
-import { pagedWrite } from "./support/paged-write.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { OK, type RespReply } from "../resp/reply.ts";
 import type { RedisSession } from "../session/session.ts";
@@ -117,22 +116,19 @@ function queryField(
   return hash.query(session, args, (parts) => read(parts.get(name)), [name]);
 }
 
-function setFields(session: RedisSession, args: CommandArgs, isOld = false): CommandResult {
+function setFields(session: RedisSession, args: CommandArgs, isOld = false): StoreCall {
   if (args.length % 2 !== 0) {
     const name = isOld ? "hmset" : "hset";
     throw new RedisError(`ERR wrong number of arguments for '${name}' command`);
   }
-  const write = (page: CommandArgs): StoreCall => {
-    const fields = new Map<string, Uint8Array>();
-    for (let at = 0; at < page.length; at += 2) {
-      fields.set(bytesToBinary(page[at]!), page[at + 1]!);
-    }
-    const steps = [...fields].map(([name, value]) => hash.put(name, value));
-    return hash.mutate(session, args[1]!, steps, (before) => {
-      return isOld ? OK : fields.size - before.size;
-    });
-  };
-  return pagedWrite(session, args, write, { width: 2, isLastReply: isOld });
+  const fields = new Map<string, Uint8Array>();
+  for (let at = 2; at < args.length; at += 2) {
+    fields.set(bytesToBinary(args[at]!), args[at + 1]!);
+  }
+  const steps = [...fields].map(([name, value]) => hash.put(name, value));
+  return hash.mutate(session, args[1]!, steps, (before) => {
+    return isOld ? OK : fields.size - before.size;
+  });
 }
 
 function setNewField(session: RedisSession, args: CommandArgs): StoreCall {

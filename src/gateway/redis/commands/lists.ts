@@ -9,12 +9,7 @@ import { claimed, positionBetween } from "../../../core/model/crdt/list-position
 import type { MutationStep } from "../../../core/model/crdt/mutation.ts";
 import type { PartRange, Selection } from "../../../core/model/crdt/selection.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
-import {
-  type CommandResult,
-  type StoreCall,
-  COUNTED_KEYS,
-  TWO_KEYS,
-} from "../session/command-spec.ts";
+import { type CommandResult, COUNTED_KEYS, TWO_KEYS } from "../session/command-spec.ts";
 import { type RedisCommand, readCommand, type CommandRunner, writeCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import {
@@ -28,7 +23,6 @@ import {
 } from "./support/read-modify-write.ts";
 import { CollectionOps, popFirst } from "./support/collection-ops.ts";
 import { pagedReply } from "./support/paged-reply.ts";
-import { pagedWrite } from "./support/paged-write.ts";
 import { firstOf, type Pages, PartPages } from "./support/part-pages.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { type EncodedList, NullArray, OK, type RespReply } from "../resp/reply.ts";
@@ -133,16 +127,13 @@ function valuesReply(session: RedisSession, pages: Pages): Promise<EncodedList> 
 }
 
 function push(end: End, when: "always" | "if-present"): CommandRunner {
-  return (session, args) => {
-    const write = (values: CommandArgs): StoreCall => {
-      const pushes = values.map((value): MutationStep => ({ kind: "push", end, value }));
-      const steps: MutationStep[] =
-        when === "always" ? pushes : [{ kind: "require", when }, ...pushes];
-      return elements.mutate(session, args[1]!, steps, (_, { dataType, size }) => {
-        return when === "always" || dataType !== undefined ? size + values.length : 0;
-      });
-    };
-    return pagedWrite(session, args, write, { isLastReply: true });
+  return (session, [, key, ...values]) => {
+    const pushes = values.map((value): MutationStep => ({ kind: "push", end, value }));
+    const steps: MutationStep[] =
+      when === "always" ? pushes : [{ kind: "require", when }, ...pushes];
+    return elements.mutate(session, key!, steps, (_, { dataType, size }) => {
+      return when === "always" || dataType !== undefined ? size + values.length : 0;
+    });
   };
 }
 

@@ -27,7 +27,6 @@ import {
   POP_OVERRIDES,
 } from "./support/read-modify-write.ts";
 import { pagedReply } from "./support/paged-reply.ts";
-import { pagedWrite } from "./support/paged-write.ts";
 import { mapPages } from "./support/part-pages.ts";
 import { combine, countMembers, type SetOperation } from "./support/set-algebra.ts";
 import { STORE_OVERRIDES } from "./support/replacement.ts";
@@ -42,11 +41,9 @@ export const SET_COMMANDS: readonly RedisCommand[] = [
     -3,
     "Adds members and returns the number of new members.",
     (session, args) => {
-      return pagedWrite(session, args, (page) => {
-        const names = uniqueNames(page, 0);
-        const steps = names.map((name) => members.put(name, EMPTY_BYTES));
-        return members.mutate(session, args[1]!, steps, (before) => names.length - before.size);
-      });
+      const names = uniqueNames(args, 2);
+      const steps = names.map((name) => members.put(name, EMPTY_BYTES));
+      return members.mutate(session, args[1]!, steps, (before) => names.length - before.size);
     },
     ADDED,
   ),

@@ -24,7 +24,6 @@ import {
   popFirst,
 } from "./support/collection-ops.ts";
 import { pagedReply, pairElements } from "./support/paged-reply.ts";
-import { pagedWrite } from "./support/paged-write.ts";
 import { firstOf, mapPages, type Pages } from "./support/part-pages.ts";
 import { parseBounds, type RangeBy } from "./support/range-bounds.ts";
 import type { Scored } from "./support/set-algebra.ts";
@@ -195,7 +194,11 @@ function add(session: RedisSession, args: CommandArgs): CommandResult {
   const options = new Set<string>();
   let at = 2;
   while (ADD_OPTIONS.includes(parseOption(args[at]))) options.add(parseOption(args[at++]));
+  const scores: Scored[] = [];
   if ((args.length - at) % 2 !== 0 || at === args.length) throw new RedisError(SYNTAX_ERROR);
+  for (; at < args.length; at += 2) {
+    scores.push([bytesToBinary(args[at + 1]!), parseDouble(args[at]!)]);
+  }
   const limits = ["NX", "GT", "LT"].filter((option) => options.has(option));
   if (options.has("NX") && options.has("XX")) {
     throw new RedisError("ERR XX and NX options at the same time are not compatible");
@@ -203,26 +206,13 @@ function add(session: RedisSession, args: CommandArgs): CommandResult {
   if (limits.length > 1) {
     throw new RedisError("ERR GT, LT, and/or NX options at the same time are not compatible");
   }
-  if (!options.has("INCR")) {
-    const write = (page: CommandArgs): StoreCall =>
-      setScores(session, args[1]!, parseScores(page), options);
-    return pagedWrite(session, args, write, { from: at, width: 2 });
-  }
-  const scores = parseScores(args.slice(at));
+  if (!options.has("INCR")) return setScores(session, args[1]!, scores, options);
   if (scores.length > 1) {
     throw new RedisError("ERR INCR option supports a single increment-element pair");
   }
   return limits.length === 0 && !options.has("XX")
     ? increase(session, args[1]!, ...scores[0]!)
     : increaseIf(session, args[1]!, scores[0]!, options);
-}
-
-function parseScores(pairs: CommandArgs): readonly Scored[] {
-  const scores: Scored[] = [];
-  for (let at = 0; at < pairs.length; at += 2) {
-    scores.push([bytesToBinary(pairs[at + 1]!), parseDouble(pairs[at]!)]);
-  }
-  return scores;
 }
 
 /** The coordinator evaluates the conditions. The reply repeats that on the previous scores. */

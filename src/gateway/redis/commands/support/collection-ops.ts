@@ -9,7 +9,7 @@ import type { MutationCondition, MutationStep } from "../../../../core/model/crd
 import { partPath, type DataType } from "../../../../core/model/crdt/data-type.ts";
 import type { Selection } from "../../../../core/model/crdt/selection.ts";
 import type { KeySummary } from "../../../../core/model/crdt/summary.ts";
-import { type CommandResult, StoreCall, countedKeys } from "../../session/command-spec.ts";
+import { StoreCall, countedKeys } from "../../session/command-spec.ts";
 import type { CommandArgs } from "../../resp/command-reader.ts";
 import { Glob } from "../../session/glob.ts";
 import { RedisError, SYNTAX_ERROR } from "../../resp/redis-error.ts";
@@ -22,7 +22,6 @@ import {
 } from "../../session/key-snapshot.ts";
 import type { RedisSession } from "../../session/session.ts";
 import { parseChoice, parseInteger, parseOption } from "../../resp/arguments.ts";
-import { pagedWrite } from "./paged-write.ts";
 import { ReplacementParts } from "./replacement-parts.ts";
 import { firstOf, type Pages, PartPages } from "./part-pages.ts";
 
@@ -109,11 +108,9 @@ export class CollectionOps {
   }
 
   /** Removes the parts named from `args[2]` on, and replies with the number that existed. */
-  removeAll(session: RedisSession, args: CommandArgs): CommandResult {
-    return pagedWrite(session, args, (page) => {
-      const steps = uniqueNames(page, 0).map((name) => this.remove(name));
-      return this.mutate(session, args[1]!, steps, (before) => before.size);
-    });
+  removeAll(session: RedisSession, args: CommandArgs): StoreCall {
+    const steps = uniqueNames(args, 2).map((name) => this.remove(name));
+    return this.mutate(session, args[1]!, steps, (before) => before.size);
   }
 
   /** Returns the page at the cursor in `args[2]`. `format` builds the elements for one part. */

@@ -11,9 +11,9 @@ import type { Key } from "../../../../core/model/ring/key.ts";
 import { type KeySnapshot, mutationRequest, type Part } from "../../session/key-snapshot.ts";
 import type { Keyspace } from "../../session/keyspace.ts";
 import { expiryStep } from "./expiry.ts";
-import { WRITE_PARTS_MAX } from "./paged-write.ts";
 import { inPages, type Pages, PartPages } from "./part-pages.ts";
 
+const WRITE_PARTS_MAX = 256;
 const WRITE_BYTES_MAX = 1024 * 1024;
 
 export class ReplacementParts {
