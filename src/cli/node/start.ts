@@ -35,6 +35,7 @@ import { waitForParentExit, waitForStopSignal } from "../shared/stop-signal.ts";
 import { listenFailure, Gateways, warnPlaintextTokens } from "./gateways.ts";
 import { NodeReporter, beginStopping, exitAfterFailure } from "./node-reporter.ts";
 import { addStartFlags, readStartConfig, type ResolvedConfig } from "./resolved-config.ts";
+import { limitYoungGeneration } from "./young-generation.ts";
 
 const WAITING_REPORT_INTERVAL_MS = 5_000;
 
@@ -63,6 +64,7 @@ export function defineStart(command: Command): void {
 async function start(config: ResolvedConfig): Promise<void> {
   const { id, tls, tokens, listen } = config.node;
   if (tokens !== undefined && (tls === undefined || tls.optional)) warnPlaintextTokens(listen);
+  limitYoungGeneration(config.resolved.maxMemory);
   const signaled = Promise.race([waitForStopSignal(), waitForParentExit()]);
   const gateways = new Gateways();
   const scaler = await createScaler(config);
