@@ -271,7 +271,9 @@ export class FileDisk implements Disk {
       const write = (): void => {
         this.#write(file, file.durableDescriptor, buffers, file.bytes, end);
       };
-      if (end <= file.allocatedBytes || this.freeBytes() < PREALLOCATE_FREE_BYTES_MIN) write();
+      // A large write gains nothing from zeros that double its cost.
+      const isDirect = end <= file.allocatedBytes || end - file.bytes >= PREALLOCATE_BYTES;
+      if (isDirect || this.freeBytes() < PREALLOCATE_FREE_BYTES_MIN) write();
       else this.#preallocate(file, end + PREALLOCATE_BYTES, write);
     });
   }
