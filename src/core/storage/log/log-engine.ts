@@ -45,6 +45,7 @@ import {
 import type { RecoveryFindings, RecoveredLog } from "./log-recovery.ts";
 import { LogWriter } from "./log-writer.ts";
 import type { ManifestFile } from "./manifest-file.ts";
+import { NearbyRecords } from "./nearby-records.ts";
 import { TailCache } from "./tail-cache.ts";
 import type { DiskReserve } from "./reserve.ts";
 import { type ScrubResult, Scrub } from "./scrub.ts";
@@ -293,9 +294,13 @@ export class LogEngine implements Engine {
     isReverse: boolean,
     limit: number,
   ): readonly RangeRow[] {
-    return this.#index.keys.keyspaces.ordered
-      .range(partition, from, to, isReverse, limit)
-      .map(([key, number]) => ({ key, row: this.#rowOf(number, partition, key) }));
+    const found = this.#index.keys.keyspaces.ordered.range(partition, from, to, isReverse, limit);
+    const numbers = found.map(([, number]) => number);
+    const records = new NearbyRecords(this.#disk, this.#index, numbers);
+    return found.map(([key, number]) => ({
+      key,
+      row: this.#rowOf(number, partition, key, records),
+    }));
   }
 
   keyspaces(partition: number): ReadonlyMap<string, EngineStats> {
@@ -355,7 +360,12 @@ export class LogEngine implements Engine {
     );
   }
 
-  #rowOf(number: number, partition: number, key: Key): Uint8Array | typeof DAMAGED {
+  #rowOf(
+    number: number,
+    partition: number,
+    key: Key,
+    records?: NearbyRecords,
+  ): Uint8Array | typeof DAMAGED {
     const length = this.#index.lengthOf(number);
     const segment = this.#index.segmentOf(number);
     const offset = this.#index.offsetOf(number);
@@ -369,7 +379,7 @@ export class LogEngine implements Engine {
     }
     this.#counts.diskReads++;
     const { file } = this.#segments.get(segment);
-    const bytes = this.#disk.read(file, offset, length);
+    const bytes = records?.read(number, file) ?? this.#disk.read(file, offset, length);
     if (bytes !== UNREADABLE && isRecordOf(bytes, segment, offset, partition, length)) {
       return bytes.subarray(RECORD_HEADER_BYTES + key.length);
     }

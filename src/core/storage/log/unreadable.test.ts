@@ -1,7 +1,7 @@
 /** Tests that transient read errors cause no data loss. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Key, keyOf } from "../../model/ring/key.ts";
+import { type Key, keyOf, orderedPrefix, prefixBounds } from "../../model/ring/key.ts";
 import { UNREADABLE } from "../disk.ts";
 import { DAMAGED } from "../engine.ts";
 import { decodeManifest } from "./manifest.ts";
@@ -15,9 +15,11 @@ const NEW_ROW = new Uint8Array(100).fill(9);
 
 /** A disk on which reads of one byte range fail. */
 class FlakyDisk extends PlainDisk {
+  reads = 0;
   unreadable: { readonly file: string; readonly from: number; readonly to: number } | undefined;
 
   override read(file: string, offset: number, length: number): Uint8Array | typeof UNREADABLE {
+    this.reads++;
     const { unreadable } = this;
     const isMet =
       unreadable?.file === file && offset < unreadable.to && offset + length > unreadable.from;
@@ -142,4 +144,27 @@ test("manifest: recovery restores two matching copies after a crash during a sav
       assert.equal(new OpenedEngine(corrupted).log.findings.lostRegions, 0);
     }
   }
+});
+
+test("read errors: a range reads neighboring rows together and reports only the damaged ones", () => {
+  const disk = new FlakyDisk();
+  const prefix = orderedPrefix("b", "tuple", "ada");
+  const first = new OpenedEngine(disk, { segmentBytes: 1 << 20 });
+  for (let i = 10; i < 30; i++) first.put(0, `${prefix}${i}` as Key, ROW);
+  first.close();
+  const { engine } = new OpenedEngine(disk, { segmentBytes: 1 << 20 });
+  const { from, to } = prefixBounds(prefix);
+  const rows = (isReverse: boolean): unknown[] =>
+    engine.range(0, from, to, isReverse, 20).map(({ row }) => row);
+  const intact: unknown[] = Array.from({ length: 20 }, () => ROW);
+  for (const isReverse of [false, true]) {
+    disk.reads = 0;
+    assert.deepEqual(rows(isReverse), intact);
+    assert.equal(disk.reads, 1);
+  }
+  const rowAt = (i: number): number => Buffer.from(disk.bytes(FIRST)).indexOf(`${prefix}${i}`) + 20;
+  disk.corrupt(FIRST, rowAt(13));
+  assert.deepEqual(rows(false), intact.with(3, DAMAGED));
+  disk.unreadable = { file: FIRST, from: rowAt(17), to: rowAt(17) + 1 };
+  assert.deepEqual(rows(false), intact.with(3, DAMAGED).with(7, DAMAGED));
 });
