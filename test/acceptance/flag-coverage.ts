@@ -205,7 +205,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/end-to-end/cluster-members",
     "members: a change can be reverted, and invalid changes are rejected with a reason",
-    ["layout apply --epoch", "layout plan|apply --force"],
+    ["layout apply --epoch", "layout revert --change", "layout plan|apply --force"],
   ],
   [
     "test/end-to-end/durable-lost-members",

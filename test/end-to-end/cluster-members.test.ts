@@ -91,7 +91,10 @@ test("members: a change can be reverted, and invalid changes are rejected with a
     const resumed = await cluster.layout(["resume", "--no-wait"]);
     assert.match(resumed.stdout, /is changing to 4 nodes/);
     await cluster.layout(["pause"]);
-    const back = await cluster.layout(["revert"]);
+    const { change } = await cluster.layoutJson(["show"]);
+    const { id } = change as { id: number };
+    await refused(["revert", "--change", `${(id + 1) >>> 0}`], 2, /has been reverted or replaced/);
+    const back = await cluster.layout(["revert", "--change", `${id}`]);
     assert.match(back.stderr, /n3 will be removed/);
     assert.equal(await watching.ended(), 3, "the requested change was not applied");
     assert.match(watching.stderr, /the change was reverted.* has members n0 n1 n2 at/);

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { ALL_CHECKERS } from "#src/sim/checks/all.ts";
+import { keyIn } from "#src/sim/cluster/clients.ts";
 import { Simulation } from "#src/sim/index.ts";
 import { drawElasticRun } from "#src/sim/runner/elastic-run.ts";
 import { runSeed } from "#src/sim/runner/run.ts";
@@ -88,6 +89,56 @@ test("catalogue: a minority cannot change settings, and keeps serving with the o
   assert.ok(sim.runUntil(() => sim.isRebalanced, { within: 20_000 }));
   assert.deepEqual(sim.layout.catalogue.get("overwrite"), { w: "all" });
 });
+
+test("catalogue: a majority confirms a change that equals a node's settings", () => {
+  const sim = new Simulation({ seed: 4, nodes: 3, buckets: { overwrite: { w: 1 } } });
+  const repeat = (node: string): string[] => {
+    const results: string[] = [];
+    for (let count = 0; count < 30; count++) {
+      sim.changeBucket("overwrite", { w: 1 }, node, (agreement) => {
+        const isOutdated = agreement.kind === "agreed" && !agreement.isOurs;
+        results.push(isOutdated ? "outdated" : agreement.kind);
+      });
+    }
+    assert.ok(sim.runUntil(() => results.length === 30, { within: 10_000 }));
+    return [...new Set(results)];
+  };
+  sim.runFor(3_000);
+  const { epoch } = sim.layout;
+  assert.deepEqual(repeat("n1"), ["agreed"]);
+  sim.runFor(1_000);
+  assert.equal(sim.layout.epoch, epoch);
+  sim.network.partition(["n1"]);
+  sim.runFor(5_000);
+  sim.changeBucket("overwrite", { w: "all" }, "n2");
+  sim.runFor(1_000);
+  assert.ok(!repeat("n1").includes("agreed"));
+});
+
+for (const [mode, next] of [
+  ["overwrite", "cas"],
+  ["cas", "lww"],
+  ["cas", null],
+] as const) {
+  test(`catalogue: a write in mode ${mode} is not acknowledged after a change to mode ${next}`, () => {
+    const sim = new Simulation({ seed: 6, nodes: 5, buckets: { [mode]: { mode } } });
+    sim.runFor(3_000);
+    const { epoch } = sim.layout;
+    const [node, ...others] = sim.replicas(keyIn(mode, "k"));
+    const proposer = sim.nodes.find((each) => each !== node && !others.includes(each))!;
+    const client = sim.client("c1", { mode, node: node! });
+    for (const other of others) sim.network.hold(node!, other);
+    const put = client.put("k", "v", {
+      timeoutMs: 5_000,
+      ...(mode !== "cas" && { w: "all", pw: "all" }),
+    });
+    sim.changeBucket(mode, { mode: next }, proposer);
+    sim.runFor(200);
+    assert.ok(sim.layout.epoch > epoch && !put.isDone);
+    for (const other of others) sim.network.release(node!, other);
+    assert.equal(finish(sim, put).code, "OUTCOME_UNKNOWN");
+  });
+}
 
 test("catalogue: changes during a rebalance fail no request and are kept when it ends", () => {
   const sim = new Simulation({ seed: 5, nodes: 5, members: 4, rebalance: { trashMs: 1_000 } });

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import type { BucketSettings } from "#src/core/model/ring/catalogue.ts";
 import { Evictor } from "#src/core/replication/size-limit/evictor.ts";
+import { SizeLimits } from "#src/core/replication/size-limit/size-limits.ts";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { mergedRecord } from "#src/sim/checks/stored-records.ts";
 import type { OperationOptions } from "#src/sim/cluster/clients.ts";
@@ -123,6 +124,16 @@ test("size limit: the limit holds while a node is down, and after all nodes rest
   assert.ok(names("a", LIMIT).every((key) => !isLive(sim, key)));
 });
 
+test("size limit: a connected node that is not a member does not delay eviction", () => {
+  const sim = cluster();
+  sim.changeMembers(sim.nodes.slice(0, 4), "n1", () => {});
+  assert.ok(sim.runUntil(() => sim.isRebalanced && sim.members.length === 4, { within: 60_000 }));
+  sim.changeBucket("overwrite", CACHE, "n1");
+  sim.runFor(1_000);
+  write(sim, names("k", 2 * LIMIT), { node: "n1" });
+  assertAtLimit(sim);
+});
+
 test("size limit: a new limit applies to the keys that the bucket already has", () => {
   const sim = cluster();
   write(sim, names("k", 4 * LIMIT));
@@ -221,9 +232,15 @@ test("size limit: a tiny cache rejects the part of a burst that it cannot evict 
   assert.ok(liveCount(sim) <= 20);
 });
 
-for (const nodes of [3, 5]) {
-  test(`size limit: the stale rows of one of ${nodes} nodes evict no live key`, () => {
-    const sim = cluster(undefined, { nodes });
+for (const [nodes, hintedHandoff] of [
+  [3, true],
+  [5, true],
+  [3, false],
+  [5, false],
+] as const) {
+  const hints = hintedHandoff ? "with hints" : "without hints";
+  test(`size limit: the stale rows of one of ${nodes} nodes evict no live key, ${hints}`, () => {
+    const sim = cluster(undefined, { nodes, config: { hintedHandoff } });
     write(sim, names("old", 3 * LIMIT));
     sim.node("n1").crash();
     sim.runFor(1_000);
@@ -231,11 +248,27 @@ for (const nodes of [3, 5]) {
     sim.runFor(3_000);
     const evicted = sim.eventCount("key-evicted");
     sim.node("n1").restart();
-    assert.ok(sim.runUntil(() => sim.hints.length === 0, { within: 30_000 }));
+    assert.ok(sim.runUntil(() => sim.hints.length === 0 && sim.converged, { within: 60_000 }));
     sim.runFor(3_000);
     assert.equal(sim.eventCount("key-evicted"), evicted);
   });
 }
+
+test("size limit: a stale node evicts no key before the reports of its peers arrive", (t) => {
+  const sim = cluster(undefined, { nodes: 3 });
+  write(sim, names("old", 3 * LIMIT));
+  sim.node("n1").crash();
+  sim.runFor(1_000);
+  sim.changeBucket("overwrite", { maxKeys: 30, policy: "lru" }, "n2");
+  sim.runFor(3_000);
+  const evicted = sim.eventCount("key-evicted");
+  t.mock.method(SizeLimits.prototype, "receive", () => {});
+  sim.node("n1").restart();
+  sim.runFor(1_000);
+  t.mock.restoreAll();
+  sim.runFor(5_000);
+  assert.equal(sim.eventCount("key-evicted"), evicted);
+});
 
 for (const policy of ["lru", "reject"] as const) {
   test(`size limit: expired keys make room under ${policy} while a member is down`, () => {

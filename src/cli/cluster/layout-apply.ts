@@ -14,6 +14,7 @@ import { nodeName } from "../../core/model/ring/node-id.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type { LayoutCommandResult } from "../../core/cluster/rebalance/admin.ts";
 import { matchesTarget, stepTowards } from "../../core/model/ring/desired-layout.ts";
+import { changeIdOf } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { CallFailure } from "../../core/retry/call-outcome.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
@@ -23,6 +24,7 @@ import { Progress } from "../shared/progress.ts";
 import { waitForStopSignal } from "../shared/stop-signal.ts";
 import {
   type ApplyFlags,
+  type RevertFlags,
   type WaitFlags,
   desiredLayoutFrom,
   addressMismatches,
@@ -39,6 +41,8 @@ const ATTEMPTS_MAX = 5;
 const RETRY_DELAY_MS = 500;
 /** Long enough for restarting nodes to return. */
 const NO_RESPONSE_TIMEOUT_MS = 10_000;
+/** IDs have 32 bits, so the node rejects this one even if a change has started meanwhile. */
+const NO_CHANGE_ID = 2 ** 32;
 
 export async function applyLayout(
   client: RemoteClient,
@@ -96,11 +100,12 @@ export async function applyLayout(
 
 export async function revertLayout(
   client: RemoteClient,
-  flags: WaitFlags,
+  flags: RevertFlags,
   timeoutMs: number,
 ): Promise<void> {
   const { change } = (await ClusterLayoutView.fetch(client, timeoutMs)).layout;
-  const epoch = await controlChange(client, "revert");
+  const changeId = flags.change ?? (change === undefined ? NO_CHANGE_ID : changeIdOf(change));
+  const epoch = await controlChange(client, "revert", { changeId });
   const joining = change?.joining.map(nodeName).join(", ") ?? "";
   if (joining !== "") printStderr(`${joining} will be removed`);
   await watchChange(client, flags, epoch, timeoutMs);
@@ -128,10 +133,12 @@ export async function resumeLayout(
 async function controlChange(
   client: RemoteClient,
   kind: "revert" | "pause" | "resume",
+  params: { readonly changeId?: number } = {},
 ): Promise<number> {
-  const response = await client.admin(undefined, `layout.${kind}`, {}, COMMAND_TIMEOUT_MS);
+  const response = await client.admin(undefined, `layout.${kind}`, params, COMMAND_TIMEOUT_MS);
   if (response.kind === "agreed") return response.epoch;
-  if (response.kind !== "outdated") throw failureOf(response);
+  const repeat = kind === "revert" ? `the command with --change ${params.changeId}` : undefined;
+  if (response.kind !== "outdated") throw failureOf(response, undefined, repeat);
   const problem = "the layout advanced before the command could be committed";
   throw new CommandError(EXIT.unavailable, problem, "nothing was changed; try again");
 }
@@ -231,10 +238,11 @@ function staleEpochError(expected: number, epoch: number): CommandError {
 function failureOf(
   response: Exclude<LayoutCommandResult, { kind: "agreed" }> | CallFailure,
   view?: ClusterLayoutView,
+  command = "the command",
 ): CommandError {
   const hint =
     "once all voters are reachable, wait 15 seconds and run gramme layout to see the result; " +
-    "repeating the command is safe";
+    `repeating ${command} is safe`;
   switch (response.kind) {
     case "rejected":
       return new CommandError(EXIT.usage, response.problem);

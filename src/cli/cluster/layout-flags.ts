@@ -17,6 +17,10 @@ export interface WaitFlags extends AdminFlags {
   readonly wait: boolean;
 }
 
+export interface RevertFlags extends WaitFlags {
+  readonly change?: number;
+}
+
 export interface ApplyFlags extends PlanFlags, WaitFlags {
   readonly epoch?: number;
   readonly acceptDataLoss?: readonly NodeId[];

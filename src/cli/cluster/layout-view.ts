@@ -20,6 +20,7 @@ import {
   isBlocking,
 } from "../../core/cluster/rebalance/change-progress.ts";
 import { balanceOf } from "../../core/model/ring/balance.ts";
+import { changeIdOf } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeName } from "../../core/model/ring/node-id.ts";
 import { resolveStrategy } from "../../core/model/ring/strategies.ts";
@@ -135,6 +136,7 @@ export class ClusterLayoutView {
     const { strategy, replicas, leaving, lost, isPaused } = change;
     const stages = countStages(this.layout);
     return {
+      id: changeIdOf(change),
       ...resolveStrategy(strategy),
       replicas,
       leaving,
@@ -184,7 +186,9 @@ export async function printLayout(
   print("");
   print(membersTable(view));
   warnUnreachable(view);
-  if (change !== undefined) printChangeProgress(view);
+  if (change === undefined) return;
+  printChangeProgress(view);
+  printStderr(`to undo this change, run gramme layout revert --change ${changeIdOf(change)}`);
 }
 
 /** The `--json` fields shared by all layout subcommands except `plan`. */

@@ -15,6 +15,7 @@ import {
   parseReplacement,
   type ApplyFlags,
   type PlanFlags,
+  type RevertFlags,
   type WaitFlags,
 } from "./layout-flags.ts";
 import { printLayout } from "./layout-view.ts";
@@ -97,9 +98,14 @@ function defineApply(command: Command): void {
 }
 
 function defineRevert(command: Command): void {
+  command.option(
+    "--change <id>",
+    "revert only the change with this ID, as shown by gramme layout",
+    integerIn(0, 2 ** 32 - 1),
+  );
   waitFlag(adminFlags(command)).addHelpText("after", WAIT_HELP);
   addExamples(command, [["gramme layout revert", ""]]);
-  command.action((flags: WaitFlags) =>
+  command.action((flags: RevertFlags) =>
     withCluster(flags, (client) => revertLayout(client, flags, flags.timeout)),
   );
 }

@@ -134,7 +134,12 @@ export class Node {
     this.#lostKeys = new LostKeys(deps, () => this.layout);
     this.#replica = this.#createReplica(deps);
     this.#tombstoneGc = createTombstoneGc(deps, this.#backgroundDeps());
-    this.#antiEntropy = createAntiEntropy(deps, this.#backgroundDeps(), this.#lostKeys);
+    this.#antiEntropy = createAntiEntropy(
+      deps,
+      this.#backgroundDeps(),
+      this.#lostKeys,
+      (partition, asOf) => this.#sizeLimits.onRepaired(partition, asOf),
+    );
     this.#sizeLimits = createSizeLimits(deps, this.#backgroundDeps(), () => this.#coordinator);
     this.#collections = createCollections(deps, {
       ...this.#backgroundDeps(),

@@ -48,6 +48,7 @@ export function createAntiEntropy(
   deps: NodeDeps,
   background: BackgroundDeps,
   lostKeys: LostKeys,
+  onRepaired: (partition: number, asOf: Instant) => void,
 ): AntiEntropy {
   const { keepers, layout, isUp, scheduler, gcEpoch, isGcEpochExpired } = background;
   return new AntiEntropy({
@@ -55,6 +56,7 @@ export function createAntiEntropy(
     secret: deps.secret,
     isRefilling: background.isRefilling,
     onCompared: (partition, peer, differing) => lostKeys.onCompared(partition, peer, differing),
+    onRepaired,
     config: deps.antiEntropy,
     random: deps.random.fork("repair"),
     store: antiEntropyStore(deps, keepers),
@@ -100,6 +102,7 @@ export function createSizeLimits(
     layout,
     isUp,
     hasHintsFor: keepers.hasHintsFor,
+    hasRows: (partition) => deps.rows.keyspaces(partition).size > 0,
     wallMs: keepers.wallMs,
     deadFromMs: rowDeadFromMs,
     contextOf: (partition, key) => {

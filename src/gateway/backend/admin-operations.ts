@@ -123,7 +123,7 @@ export async function applyLayout(
 export async function controlLayoutChange(
   node: ServedNode,
   action: "pause" | "resume" | "revert",
-  params: { readonly changeId?: number } = {},
+  params: { readonly changeId?: number | undefined } = {},
 ): Promise<CommittedEpoch> {
   return committedEpoch(await callAdmin(node, `layout.${action}`, params));
 }

@@ -5,6 +5,8 @@
 import type { JsonObject, MessageInitShape } from "@bufbuild/protobuf";
 import type { ServiceImpl } from "@connectrpc/connect";
 import { type LayoutView, layoutView } from "../../client/api/layout-view.ts";
+import { changeIdOf } from "../../core/model/ring/layout-change.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
 import type { ClusterSummary } from "../../core/node/cluster-summary.ts";
 import type { OverlayHost } from "../../overlay/overlay-host.ts";
 import {
@@ -51,7 +53,7 @@ export function admin(backend: GatewayBackend): ServiceImpl<typeof Admin> {
     applyLayout: ({ desired, epoch }) => applyLayout(backend.node, desired, epoch),
     pauseLayout: () => controlLayoutChange(backend.node, "pause"),
     resumeLayout: () => controlLayoutChange(backend.node, "resume"),
-    revertLayout: () => controlLayoutChange(backend.node, "revert"),
+    revertLayout: ({ changeId }) => controlLayoutChange(backend.node, "revert", { changeId }),
     repair: ({ partition }) => startRepair(backend.node, partition),
     deliverHints: async ({ target }) => {
       await callAdmin(backend.node, "hints.deliver", { target: target || undefined });
@@ -85,7 +87,8 @@ function toSummaryResponse(
 
 function toClusterResponse(node: ServedNode): MessageInitShape<typeof GetClusterResponseSchema> {
   const { host } = node;
-  const view = layoutView(node.layout());
+  const layout = node.layout();
+  const view = layoutView(layout);
   const { clusterId, epoch, replicas, partitionCount: partitions, strategy } = view;
   const peers = new Map(node.status().peers.map((peer) => [peer.id, peer]));
   const members = view.nodes.map(({ id, address, weight, zone, partitions: owned, preferred }) => {
@@ -93,7 +96,15 @@ function toClusterResponse(node: ServedNode): MessageInitShape<typeof GetCluster
       id === host.id ? "" : (peers.get(id)?.problem ?? "no connection has been made yet");
     return { id, address, weight, zone, owned, preferred, isConnected: problem === "", problem };
   });
-  return { clusterId, epoch, replicas, partitions, strategy, members, ...toLayoutChange(view) };
+  return {
+    clusterId,
+    epoch,
+    replicas,
+    partitions,
+    strategy,
+    members,
+    ...toLayoutChange(layout, view),
+  };
 }
 
 /** An overlay has no layout, so its members are this node and its contacts. */
@@ -109,8 +120,9 @@ function toOverlayResponse(
   return { clusterId: overlay.status().name, replicas, strategy: "kademlia", members };
 }
 
-function toLayoutChange({ change }: LayoutView): object {
+function toLayoutChange(layout: Layout, { change }: LayoutView): object {
   if (change === null) return {};
+  const id = changeIdOf(layout.change!);
   const { leaving, replicas, moved, isPaused } = change;
-  return { change: { leaving: [...leaving], replicas, moved, isPaused } };
+  return { change: { id, leaving: [...leaving], replicas, moved, isPaused } };
 }

@@ -517,3 +517,17 @@ test("grpc: shutdown completes calls in flight and rejects new connections", asy
   for (const call of calls) assert.deepEqual((await call).values, []);
   await closed;
 });
+
+// This test is the last one, because it changes the members of the shared cluster.
+test("grpc: RevertLayout reverts only the change with the given ID", async () => {
+  const admin = createClient(Admin, grpc);
+  const { epoch, members } = await admin.getCluster({});
+  const present = members.map(({ id }) => ({ id }));
+  const desired = { members: [...present, { id: "n2", address: "127.0.0.1:7999" }] };
+  await admin.applyLayout({ desired, epoch });
+  let change;
+  while (change === undefined) ({ change } = await admin.getCluster({}));
+  const other = admin.revertLayout({ changeId: (change.id + 1) >>> 0 });
+  await assert.rejects(other, /has been reverted or replaced/);
+  await admin.revertLayout({ changeId: change.id });
+});

@@ -220,7 +220,7 @@ async function changeBucket(
     const layout = host.layout();
     const next = withBucketSettings(layout, bucket, change);
     if ("problem" in next) return rejection(next.problem);
-    if (next === layout) return { kind: "agreed", epoch: layout.epoch };
+    // The voters also confirm a change without effect, because this node's layout may be outdated.
     const result = await propose(host, next);
     // The voters of a node or cluster that has just started need a moment before they can vote.
     if (result.kind === "unavailable" && performance.now() < waitsForVotersUntil) {

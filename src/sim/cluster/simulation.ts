@@ -709,15 +709,15 @@ function planLoss(start: LayoutPlan): LayoutPlan {
   };
 }
 
-/** Plans to revert the change in progress, if there is one. */
 function planBucket(bucket: string, change: BucketSettingsChange): LayoutPlan {
   return (layout) => {
     const next = withBucketSettings(layout, bucket, change);
     assert(!("problem" in next), "problem" in next ? next.problem : "");
-    return next === layout ? undefined : next;
+    return next;
   };
 }
 
+/** Plans to revert the change in progress, if there is one. */
 function planRevert(layout: Layout): Layout | undefined {
   return layout.change === undefined ? undefined : revertChange(layout);
 }

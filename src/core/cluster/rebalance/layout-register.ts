@@ -135,7 +135,11 @@ export class LayoutRegister {
     this.#requestAt = now;
   }
 
-  /** Proposes `next` as the successor of the current layout. */
+  /**
+   * Proposes `next` as the successor of the current layout. If `next` is the current layout, a
+   * majority only confirms that it has no successor. A read would not do, because it also counts
+   * voters that have lost their state.
+   */
   propose(
     now: Instant,
     next: Layout,
@@ -143,6 +147,13 @@ export class LayoutRegister {
     done: (now: Instant, agreement: LayoutAgreement) => void,
   ): void {
     const base = this.#deps.layout();
+    if (next === base) {
+      const confirm: OpenProposal["done"] = (at, agreement) => {
+        const isLatest = agreement.kind === "agreed" && agreement.layout.epoch <= base.epoch;
+        done(at, isLatest ? { kind: "agreed", layout: base, isOurs: true } : agreement);
+      };
+      return this.#start(now, () => "keep", timeoutMs, confirm);
+    }
     const change: Change = (current) => {
       const last = current === undefined ? 0 : (decodeLayoutEpoch(current) ?? NEVER);
       // Any adopted layout was chosen. If the register holds an older one, votes were lost.

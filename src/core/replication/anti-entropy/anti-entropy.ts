@@ -60,6 +60,8 @@ export interface AntiEntropyDeps {
   readonly isGcEpochExpired: (from: NodeId, gcEpoch: number) => boolean;
   /** Receives all leaves that differed from the peer's in one comparison. */
   readonly onCompared?: (partition: number, peer: NodeId, differing: readonly number[]) => void;
+  /** Called when a round finds nothing to repair among the writes from before `asOf`. */
+  readonly onRepaired?: (partition: number, asOf: Instant) => void;
 }
 
 const NEVER = Number.POSITIVE_INFINITY;
@@ -393,6 +395,11 @@ export class AntiEntropy {
       elapsedMs: now - startedAt,
     });
     this.#schedule.onMoved(round, round.keysMoved, round.keysUnchanged);
+    if (result === "unstable" || result === "stuck") {
+      // The round has skipped the writes that still counted as recent.
+      const recentMs = FLUSH_DELAY_MS + 2 * this.#deps.config.recentMs;
+      this.#deps.onRepaired?.(partition, startedAt - recentMs);
+    }
     if (result === "in-sync") this.#onInSync(now, round, startedAt);
     else this.#schedule.onResult(now, round, result);
   }
@@ -401,6 +408,7 @@ export class AntiEntropy {
   #onInSync(now: Instant, pair: Pair, at: Instant): void {
     const { partition, peer } = pair;
     this.#deps.onCompared?.(partition, peer, []);
+    this.#deps.onRepaired?.(partition, now);
     if (!this.#trees.isFullyReadable(partition)) return this.#schedule.onResult(now, pair, "stuck");
     this.#deps.effects.emit({ kind: "verified-in-sync", partition, peer });
     this.#schedule.onInSync(now, pair, at);

@@ -18,6 +18,7 @@ import type { WallTime } from "../../base/wall-time.ts";
 import type { CasEnvelope } from "../../consensus/cas/messages.ts";
 import type { CausalContext } from "../../model/causality/context.ts";
 import { openContext } from "../../model/causality/sealed-context.ts";
+import type { Catalogue } from "../../model/ring/catalogue.ts";
 import { Fallbacks } from "../../model/ring/fallbacks.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -36,7 +37,7 @@ import {
   TTL_MS_MAX,
 } from "../../protocol/requests.ts";
 import { excessValueBytes } from "../../protocol/value-size.ts";
-import { checkDeclaredMode, withBucketDefaults } from "./bucket-defaults.ts";
+import { checkDeclaredMode, isHiddenByChange, withBucketDefaults } from "./bucket-defaults.ts";
 import { BatchRead, BatchWrite } from "./batch.ts";
 import { CasOperation, checkCasRequest, hasPlainValue, modeMismatch } from "./cas.ts";
 import { CollectionRead } from "./collection-read.ts";
@@ -129,6 +130,8 @@ export class Coordinator implements CoordinatorEnv {
   /** The writes that are waiting in a write stall. */
   #stalled = 0;
   #stalledBytes = 0;
+  /** The bucket settings of the previous `onLayout`. */
+  #catalogue: Catalogue;
 
   constructor(deps: CoordinatorDeps) {
     this.self = deps.self;
@@ -145,6 +148,7 @@ export class Coordinator implements CoordinatorEnv {
     this.deadlines = deps.deadlines;
     this.hedges = new RatioBudget(deps.config.hedgeRatio, HEDGES_MAX);
     this.layout = deps.layout;
+    this.#catalogue = deps.layout().catalogue;
     this.wall = deps.wall;
     this.#gcEpoch = deps.gcEpoch;
     this.mayRepair = deps.mayRepair;
@@ -364,10 +368,15 @@ export class Coordinator implements CoordinatorEnv {
    */
   onLayout(now: Instant): void {
     const layout = this.layout();
+    const before = this.#catalogue;
+    this.#catalogue = layout.catalogue;
     for (const id of this.#operations.ids()) {
       const operation = this.#operations.get(id);
       if (operation === undefined) continue;
-      const { rowId, epoch } = operation.admitted;
+      const { rowId, epoch, request } = operation.admitted;
+      if (!request.forwarded && isHiddenByChange(request, before, layout.catalogue)) {
+        operation.admitted.isHidden = true;
+      }
       if (epoch === layout.epochOf(rowId.partition)) continue;
       if (operation.hasResponded) operation.stopWaiting(now);
       else if (operation.isOutdated) this.#reroute(now, operation);

@@ -13,7 +13,7 @@ import type { CausalContext } from "../../model/causality/context.ts";
 import { sealContext } from "../../model/causality/sealed-context.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { type RejectReason, forwardResponse } from "../../protocol/messages.ts";
-import type { Outcome, CoreReceipt } from "../../protocol/outcomes.ts";
+import { type Outcome, type CoreReceipt, failed } from "../../protocol/outcomes.ts";
 import { type ClientRequest, isReadOnly } from "../../protocol/requests.ts";
 import type { CoordinatorEnv, RowId } from "./env.ts";
 import { type QuorumSet, QuorumTracker } from "./quorum.ts";
@@ -50,12 +50,22 @@ export interface AdmittedRequest {
   readonly isWanted?: () => boolean;
   /** Set once a write has turned out to need the index of a large collection. */
   readonly needsIndex?: true;
+  /**
+   * Set if the bucket's mode changes to or from `cas` while this write is in flight. The check for
+   * hidden keys may miss the write, so it must not be acknowledged.
+   */
+  isHidden?: true;
   readonly startedAt: Instant;
   /** Later than `startedAt` for a write that waits in a write stall. */
   readonly runsAt: Instant;
   readonly deadlineAt: Instant;
   readonly bytes: number;
 }
+
+const HIDDEN_WRITE = failed(
+  "OUTCOME_UNKNOWN",
+  "the bucket's mode changed to or from cas during the write, so its value may not be readable",
+);
 
 /** Creates the tracker of the write quorum. */
 export function writeTracker({
@@ -158,13 +168,14 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
     return remainingMs(this.admitted, now);
   }
 
-  protected respond(now: Instant, outcome: Outcome): void {
+  protected respond(now: Instant, result: Outcome): void {
     assert(!this.#hasResponded, "request {} responded twice", this.admitted.id);
     this.#hasResponded = true;
-    const { forwarder, request, startedAt, replicas, onOutcome } = this.admitted;
+    const { forwarder, request, startedAt, replicas, onOutcome, isHidden } = this.admitted;
     const { effects } = this.env;
     this.env.onResponded(now, this.admitted);
-    if (onOutcome !== undefined) return onOutcome(now, outcome);
+    if (onOutcome !== undefined) return onOutcome(now, result);
+    const outcome = isHidden && result.kind !== "failed" ? HIDDEN_WRITE : result;
     effects.emit({
       kind: "request-finished",
       operation: request.operation,

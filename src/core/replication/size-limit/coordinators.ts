@@ -4,7 +4,8 @@
  * or neither does.
  *
  * A node is behind from a reconnection until its peers have delivered their hints. It may still
- * store rows that were deleted long ago, which must not count toward a limit.
+ * store rows that were deleted long ago, which must not count toward a limit. Hints can be missing,
+ * so a node that had no connection at all is also behind until anti-entropy has repaired its rows.
  */
 import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -18,6 +19,9 @@ export class Coordinators {
   /** For each peer that has reconnected, whether it has reported hints for this node. */
   readonly #hasHints: Map<NodeId, boolean> = new Map();
   readonly #behind: Set<NodeId> = new Set();
+  /** The partitions that have not been repaired since this node had no connection. */
+  readonly #unrepaired: Set<number> = new Set();
+  #isolatedUntil: Instant = Number.NEGATIVE_INFINITY;
   #own: readonly number[] = [];
   #refreshAt: Instant = Number.NEGATIVE_INFINITY;
 
@@ -31,7 +35,7 @@ export class Coordinators {
 
   /** Whether a peer has reconnected, and has yet to report whether this node is behind. */
   get isUndecided(): boolean {
-    for (const [peer, has] of this.#hasHints) if (!has && this.#deps.isUp(peer)) return true;
+    for (const [peer, has] of this.#hasHints) if (!has && this.#sendsReports(peer)) return true;
     return false;
   }
 
@@ -53,18 +57,31 @@ export class Coordinators {
     return !this.isBehind(node) || this.isBehind(this.of(partition) ?? node);
   }
 
-  onConnected(peer: NodeId): void {
+  onConnected(now: Instant, peer: NodeId): void {
+    const { self, layout, isUp, hasHintsFor, hasRows } = this.#deps;
     this.#hasHints.set(peer, false);
+    // A node with hints for its only peer has served writes, so that peer is the one that was away.
+    if (hasHintsFor(peer)) return;
+    if (layout().nodes.some(({ id }) => id !== self && id !== peer && isUp(id))) return;
+    this.#isolatedUntil = now;
+    for (let partition = 0; partition < layout().partitionCount; partition++) {
+      if (this.#isShared(partition) && hasRows(partition)) this.#unrepaired.add(partition);
+    }
+  }
+
+  /** Takes effect with the next report of a peer. */
+  onRepaired(partition: number, asOf: Instant): void {
+    if (asOf >= this.#isolatedUntil) this.#unrepaired.delete(partition);
   }
 
   /** Returns true if a node has fallen behind or caught up, or is no longer undecided. */
   onReport(from: NodeId, { hasHints, isBehind }: UsageReport): boolean {
-    const { self, isUp } = this.#deps;
+    const { self } = this.#deps;
     const wasUndecided = this.isUndecided;
     if (!hasHints) this.#hasHints.delete(from);
     else if (this.#hasHints.has(from)) this.#hasHints.set(from, true);
-    let isSelfBehind = false;
-    for (const [peer, has] of this.#hasHints) isSelfBehind ||= has && isUp(peer);
+    let isSelfBehind = this.#unrepaired.size > 0;
+    for (const [peer, has] of this.#hasHints) isSelfBehind ||= has && this.#sendsReports(peer);
     const isSame = isBehind === this.isBehind(from) && isSelfBehind === this.isBehind(self);
     if (isSame) return wasUndecided && !this.isUndecided;
     this.#behind[isBehind ? "add" : "delete"](from);
@@ -86,5 +103,19 @@ export class Coordinators {
 
   onLayout(): void {
     this.#refreshAt = Number.NEGATIVE_INFINITY;
+    for (const partition of this.#unrepaired) {
+      if (!this.#isShared(partition)) this.#unrepaired.delete(partition);
+    }
+  }
+
+  /** A node that has been removed, or has yet to join, can be connected without ever reporting. */
+  #sendsReports(peer: NodeId): boolean {
+    return this.#deps.isUp(peer) && this.#deps.layout().node(peer) !== undefined;
+  }
+
+  /** Whether this node and another one own the partition. */
+  #isShared(partition: number): boolean {
+    const layout = this.#deps.layout();
+    return layout.isOwner(this.#deps.self, partition) && layout.owners(partition).length > 1;
   }
 }

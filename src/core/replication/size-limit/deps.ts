@@ -21,6 +21,7 @@ export interface SizeLimitDeps {
   readonly layout: () => Layout;
   readonly isUp: (peer: NodeId) => boolean;
   readonly hasHintsFor: (peer: NodeId) => boolean;
+  readonly hasRows: (partition: number) => boolean;
   readonly wallMs: () => number;
   /** Returns the wall-clock time at which the row expires: 0 for a tombstone, or Infinity. */
   readonly deadFromMs: (row: Uint8Array) => number;

@@ -54,7 +54,7 @@ export class LimitedBucket {
   #isLru = false;
   #passAt: Instant = NEVER;
   #lastPassAt: Instant = -NEVER;
-  /** The first pass waits for the reports of peers, which may show that this node is behind. */
+  /** The first pass waits for peers to connect, because they may show that this node is behind. */
   #firstPassAt: Instant = NEVER;
   #reportAt: Instant = NEVER;
   #sweepAt: Instant = NEVER;
@@ -232,11 +232,13 @@ export class LimitedBucket {
     const { evictor } = this;
     this.#lastPassAt = now;
     this.#passAt = NEVER;
+    // The reports of peers may show that this node is behind, and that its count is too high.
+    const mayEvict = !this.#coordinators.isUndecided;
     // A small bucket has room for few writes at a time, so evictions and writes alternate.
     let waiting: number;
     do {
       waiting = this.#waiting.size;
-      this.#canEvict = !this.#isOver || evictor.run(now, () => this.#excessKeys());
+      this.#canEvict = !this.#isOver || (mayEvict && evictor.run(now, () => this.#excessKeys()));
       if (this.#isOver) this.#onChange(now, 0);
       else evictor.onWithinLimit(now);
       this.#resumeWrites(now);

@@ -86,8 +86,13 @@ export class SizeLimits {
 
   /** Reports at once, so that the peer learns whether it is behind. */
   onConnected(now: Instant, peer: NodeId): void {
-    this.#coordinators.onConnected(peer);
+    this.#coordinators.onConnected(now, peer);
     if (this.#buckets.size > 0) this.onLayout(now);
+  }
+
+  /** Call this when anti-entropy has repaired the partition's writes from before `asOf`. */
+  onRepaired(partition: number, asOf: Instant): void {
+    this.#coordinators.onRepaired(partition, asOf);
   }
 
   /** Records a client's request as a use of its key. A put counts when its row is written. */
