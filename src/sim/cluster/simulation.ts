@@ -38,7 +38,7 @@ import type { Message } from "../../core/node/messages.ts";
 import { isHigherBallot } from "../../core/protocol/ballot.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
-import { isDeadRow, isPrunableRow, recordBytesOf } from "../../core/replication/replica/row.ts";
+import { isDeadRow, isMarkedRow, isPrunableRow, recordBytesOf } from "../../core/replication/replica/row.ts";
 import { type RowEntry, type RowRead, DAMAGED } from "../../core/storage/engine.ts";
 import type { StorageKind } from "../storage/simulated-storage.ts";
 import type { CollectionEntry } from "./collection-history.ts";
@@ -425,7 +425,9 @@ export class Simulation implements RunView {
   #tombstones(marginMs: number): readonly NodeKey[] {
     const wallMs = Math.min(...this.nodes.map((node) => this.wallMs(node)));
     const members = this.members.map((node) => this.node(node));
-    const rows = deadRows(members, Math.max(0, wallMs - marginMs));
+    const clockMs = Math.min(...this.nodes.map((node) => this.#host(node).wall.read(this.now)));
+    const cutoff = (ms: number): number => Math.max(0, Math.min(ms, wallMs) - marginMs);
+    const rows = deadRows(members, cutoff(wallMs), cutoff(clockMs));
     return [...rows, ...deletedRegisters(members, wallMs)];
   }
 
@@ -633,10 +635,14 @@ interface NodeKey {
 /** The documented time between the expiry of a value and its collection. */
 const EXPIRY_MARGIN_MS = 1_000;
 
-function deadRows(nodes: readonly NodeHandle[], wallMs: number): readonly NodeKey[] {
+/**
+ * `wallMs` is the latest time that all nodes have seen, and `clockMs` their earliest current clock.
+ * A large collection is cleared only once it has expired by the current clocks.
+ */
+function deadRows(nodes: readonly NodeHandle[], wallMs: number, clockMs: number): readonly NodeKey[] {
   return nodes.flatMap((node) =>
     node.rows
-      .filter(({ row }) => isDeadRow(row, wallMs))
+      .filter(({ row }) => isDeadRow(row, isMarkedRow(row) ? clockMs : wallMs))
       .map(({ key }) => ({ node: node.id, key })),
   );
 }
