@@ -17,7 +17,7 @@ import {
 } from "../../core/model/crdt/mutation.ts";
 import { encodeQuery, orderedParts } from "../../core/model/crdt/query.ts";
 import type { Selection } from "../../core/model/crdt/selection.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import { type Key , plainKeyOf } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { type ClientRequest, clientRequest } from "../../core/protocol/requests.ts";
 import { findUnsettled } from "../checks/collections.ts";
@@ -102,8 +102,11 @@ export class CollectionWorkload {
   /** Like `readAll`, to repair the collections that are not settled. */
   readDivergent(): void {
     const sim = this.#sim;
+    // A hint waits for a read if its target has a damaged chunk that no other replica stores.
+    const hinted = new Set(sim.hints.map(({ key }) => plainKeyOf(key)));
     for (const key of this.#types.keys()) {
-      if (!sim.isConverged(key) || findUnsettled(sim, key) !== undefined) this.#read(key);
+      const isSettled = sim.isConverged(key) && findUnsettled(sim, key) === undefined;
+      if (!isSettled || hinted.has(key)) this.#read(key);
     }
   }
 
