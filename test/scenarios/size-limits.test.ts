@@ -270,6 +270,17 @@ test("size limit: a stale node evicts no key before the reports of its peers arr
   assert.equal(sim.eventCount("key-evicted"), evicted);
 });
 
+test("size limit: peers that never report delay eviction only for a while", (t) => {
+  const sim = cluster(undefined, { nodes: 3 });
+  t.mock.method(SizeLimits.prototype, "receive", () => {});
+  for (const node of sim.nodes) sim.node(node).crash();
+  for (const node of sim.nodes) sim.node(node).restart();
+  sim.runFor(1_000);
+  write(sim, names("k", 2 * LIMIT));
+  assert.equal(sim.eventCount("key-evicted"), 0);
+  assert.ok(sim.runUntil(() => sim.eventCount("key-evicted") > 0, { within: 15_000 }));
+});
+
 for (const policy of ["lru", "reject"] as const) {
   test(`size limit: expired keys make room under ${policy} while a member is down`, () => {
     const sim = cluster({ maxKeys: 40, policy });

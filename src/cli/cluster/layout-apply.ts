@@ -137,7 +137,8 @@ async function controlChange(
 ): Promise<number> {
   const response = await client.admin(undefined, `layout.${kind}`, params, COMMAND_TIMEOUT_MS);
   if (response.kind === "agreed") return response.epoch;
-  const repeat = kind === "revert" ? `the command with --change ${params.changeId}` : undefined;
+  const hasId = params.changeId !== undefined && params.changeId !== NO_CHANGE_ID;
+  const repeat = hasId ? `the command with --change ${params.changeId}` : undefined;
   if (response.kind !== "outdated") throw failureOf(response, undefined, repeat);
   const problem = "the layout advanced before the command could be committed";
   throw new CommandError(EXIT.unavailable, problem, "nothing was changed; try again");

@@ -188,6 +188,7 @@ export async function printLayout(
   warnUnreachable(view);
   if (change === undefined) return;
   printChangeProgress(view);
+  if (change.lost.length > 0) return;
   printStderr(`to undo this change, run gramme layout revert --change ${changeIdOf(change)}`);
 }
 

@@ -38,7 +38,12 @@ import type { Message } from "../../core/node/messages.ts";
 import { isHigherBallot } from "../../core/protocol/ballot.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
-import { isDeadRow, isMarkedRow, isPrunableRow, recordBytesOf } from "../../core/replication/replica/row.ts";
+import {
+  isDeadRow,
+  isMarkedRow,
+  isPrunableRow,
+  recordBytesOf,
+} from "../../core/replication/replica/row.ts";
 import { type RowEntry, type RowRead, DAMAGED } from "../../core/storage/engine.ts";
 import type { StorageKind } from "../storage/simulated-storage.ts";
 import type { CollectionEntry } from "./collection-history.ts";
@@ -639,7 +644,11 @@ const EXPIRY_MARGIN_MS = 1_000;
  * `wallMs` is the latest time that all nodes have seen, and `clockMs` their earliest current clock.
  * A large collection is cleared only once it has expired by the current clocks.
  */
-function deadRows(nodes: readonly NodeHandle[], wallMs: number, clockMs: number): readonly NodeKey[] {
+function deadRows(
+  nodes: readonly NodeHandle[],
+  wallMs: number,
+  clockMs: number,
+): readonly NodeKey[] {
   return nodes.flatMap((node) =>
     node.rows
       .filter(({ row }) => isDeadRow(row, isMarkedRow(row) ? clockMs : wallMs))

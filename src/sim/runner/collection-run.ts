@@ -17,7 +17,7 @@ import {
 } from "../../core/model/crdt/mutation.ts";
 import { encodeQuery, orderedParts } from "../../core/model/crdt/query.ts";
 import type { Selection } from "../../core/model/crdt/selection.ts";
-import { type Key , plainKeyOf } from "../../core/model/ring/key.ts";
+import { type Key, plainKeyOf } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { type ClientRequest, clientRequest } from "../../core/protocol/requests.ts";
 import { findUnsettled } from "../checks/collections.ts";

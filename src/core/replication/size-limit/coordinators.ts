@@ -13,6 +13,8 @@ import type { SizeLimitDeps } from "./deps.ts";
 import type { UsageReport } from "./messages.ts";
 
 const REFRESH_MS = 100;
+/** A peer may never report, for example if its full disk cannot store the layout with the limit. */
+const REPORT_WAIT_MS = 10_000;
 
 export class Coordinators {
   readonly #deps: SizeLimitDeps;
@@ -22,6 +24,7 @@ export class Coordinators {
   /** The partitions that have not been repaired since this node had no connection. */
   readonly #unrepaired: Set<number> = new Set();
   #isolatedUntil: Instant = Number.NEGATIVE_INFINITY;
+  #reportsDueAt: Instant = Number.NEGATIVE_INFINITY;
   #own: readonly number[] = [];
   #refreshAt: Instant = Number.NEGATIVE_INFINITY;
 
@@ -34,7 +37,8 @@ export class Coordinators {
   }
 
   /** Whether a peer has reconnected, and has yet to report whether this node is behind. */
-  get isUndecided(): boolean {
+  isUndecided(now: Instant): boolean {
+    if (now >= this.#reportsDueAt) return false;
     for (const [peer, has] of this.#hasHints) if (!has && this.#sendsReports(peer)) return true;
     return false;
   }
@@ -57,9 +61,15 @@ export class Coordinators {
     return !this.isBehind(node) || this.isBehind(this.of(partition) ?? node);
   }
 
+  /** Starts the wait for the peers' reports. Call this when the first bucket gets a limit. */
+  expectReports(now: Instant): void {
+    this.#reportsDueAt = now + REPORT_WAIT_MS;
+  }
+
   onConnected(now: Instant, peer: NodeId): void {
     const { self, layout, isUp, hasHintsFor, hasRows } = this.#deps;
     this.#hasHints.set(peer, false);
+    this.expectReports(now);
     // A node with hints for its only peer has served writes, so that peer is the one that was away.
     if (hasHintsFor(peer)) return;
     if (layout().nodes.some(({ id }) => id !== self && id !== peer && isUp(id))) return;
@@ -75,15 +85,15 @@ export class Coordinators {
   }
 
   /** Returns true if a node has fallen behind or caught up, or is no longer undecided. */
-  onReport(from: NodeId, { hasHints, isBehind }: UsageReport): boolean {
+  onReport(now: Instant, from: NodeId, { hasHints, isBehind }: UsageReport): boolean {
     const { self } = this.#deps;
-    const wasUndecided = this.isUndecided;
+    const wasUndecided = this.isUndecided(now);
     if (!hasHints) this.#hasHints.delete(from);
     else if (this.#hasHints.has(from)) this.#hasHints.set(from, true);
     let isSelfBehind = this.#unrepaired.size > 0;
     for (const [peer, has] of this.#hasHints) isSelfBehind ||= has && this.#sendsReports(peer);
     const isSame = isBehind === this.isBehind(from) && isSelfBehind === this.isBehind(self);
-    if (isSame) return wasUndecided && !this.isUndecided;
+    if (isSame) return wasUndecided && !this.isUndecided(now);
     this.#behind[isBehind ? "add" : "delete"](from);
     this.#behind[isSelfBehind ? "add" : "delete"](self);
     return true;

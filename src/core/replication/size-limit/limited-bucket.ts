@@ -233,7 +233,7 @@ export class LimitedBucket {
     this.#lastPassAt = now;
     this.#passAt = NEVER;
     // The reports of peers may show that this node is behind, and that its count is too high.
-    const mayEvict = !this.#coordinators.isUndecided;
+    const mayEvict = !this.#coordinators.isUndecided(now);
     // A small bucket has room for few writes at a time, so evictions and writes alternate.
     let waiting: number;
     do {
@@ -281,7 +281,7 @@ export class LimitedBucket {
       isBehind: this.#coordinators.isBehind(self),
       oldestAgeMs: Math.max(0, ageMs),
     };
-    const partitions = this.#coordinators.isUndecided ? [] : this.#coordinators.own(now);
+    const partitions = this.#coordinators.isUndecided(now) ? [] : this.#coordinators.own(now);
     for (const { id } of layout.nodes) {
       if (id === self || !isUp(id)) continue;
       const sizes: PartitionSize[] = [];

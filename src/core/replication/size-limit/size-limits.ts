@@ -75,6 +75,7 @@ export class SizeLimits {
     }
     for (const [name, settings] of catalogue.entries) {
       if (!hasSizeLimit(settings)) continue;
+      if (this.#buckets.size === 0) this.#coordinators.expectReports(now);
       const bucket =
         this.#buckets.get(name) ??
         new LimitedBucket(this.#deps, name, this.#coordinators, this.#totals);
@@ -123,7 +124,7 @@ export class SizeLimits {
 
   receive(now: Instant, from: NodeId, message: SizeLimitMessage): void {
     if (message.kind === "usage-report") {
-      if (this.#coordinators.onReport(from, message)) this.onLayout(now);
+      if (this.#coordinators.onReport(now, from, message)) this.onLayout(now);
       return this.#buckets.get(message.bucket)?.onReport(now, from, message);
     }
     const { partitioner } = this.#deps.layout();

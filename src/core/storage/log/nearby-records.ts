@@ -18,6 +18,8 @@ export class NearbyRecords {
   #window: Uint8Array = EMPTY_BYTES;
   #segment = -1;
   #start = 0;
+  /** Every further window would read the bad sector again, which can take seconds. */
+  #hasFailed = false;
 
   /** `keyIds` are in the order in which they will be read. */
   constructor(disk: Disk, index: LogIndex, keyIds: readonly number[]) {
@@ -32,7 +34,7 @@ export class NearbyRecords {
    */
   read(keyId: number, file: string): Uint8Array | undefined {
     const record = this.#inWindow(keyId);
-    if (record !== undefined) return record;
+    if (record !== undefined || this.#hasFailed) return record;
     this.#moveWindow(keyId, file);
     return this.#inWindow(keyId);
   }
@@ -63,6 +65,7 @@ export class NearbyRecords {
     }
     if (end - start === length) return;
     const window = this.#disk.read(file, start, end - start);
+    this.#hasFailed = window === UNREADABLE;
     this.#window = window === UNREADABLE ? EMPTY_BYTES : window;
     this.#segment = segment;
     this.#start = start;
