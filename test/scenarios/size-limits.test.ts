@@ -271,7 +271,7 @@ test("size limit: a stale node evicts no key before the reports of its peers arr
 });
 
 test("size limit: peers that never report delay eviction only for a while", (t) => {
-  const sim = cluster(undefined, { nodes: 3 });
+  const sim = cluster(CACHE, { nodes: 3 });
   t.mock.method(SizeLimits.prototype, "receive", () => {});
   for (const node of sim.nodes) sim.node(node).crash();
   for (const node of sim.nodes) sim.node(node).restart();
