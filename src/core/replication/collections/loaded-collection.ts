@@ -18,6 +18,7 @@ import { EMPTY_RECORD } from "../../model/causality/record.ts";
 import { Collection, HEADER_ROW } from "../../model/crdt/collection.ts";
 import { chunkNumberOf, rowKeyOf } from "../../model/ring/collection-row.ts";
 import { type Key, chunkPrefix, prefixBounds } from "../../model/ring/key.ts";
+import type { RowChange } from "../../protocol/row-change.ts";
 import { DAMAGED, type RowRead } from "../../storage/engine.ts";
 import type { CollectionsEnv } from "./env.ts";
 import type { NumberedRecord } from "./messages.ts";
@@ -43,6 +44,8 @@ export class LoadedCollection {
   keptUntil: Instant = 0;
   /** Increases whenever rows turn out to have lost writes, because the disk was full. */
   rollbacks = 0;
+  /** The chunks that the last step of a removal has emptied, until enough replicas store that. */
+  unconfirmed: readonly RowChange[] = [];
   readonly #env: CollectionsEnv;
   readonly #onResize: (bytes: number) => void;
   readonly #deadline: Deadline = new Deadline({ onDeadline: (now) => this.#proceed(now) });

@@ -6,6 +6,10 @@
  * A mutation that removes more chunks than fit in one write takes several, and covers the header in
  * the last one. Other requests for the key wait meanwhile. Each write has its own deadline, so that
  * the mutation ends even if its client has stopped waiting. If one fails, the outcome is unknown.
+ *
+ * A replica that stored the last write without an earlier one would show the removed parts again,
+ * because they have lost their TTL. The earlier writes must therefore reach as many replicas as a
+ * read. The index no longer shows the parts of one that failed, so the next request repeats it.
  */
 import { assert } from "../../base/assert.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";
@@ -28,6 +32,7 @@ import type { CoordinatorEnv, LocalCollection } from "./env.ts";
 import { MultiRowWrite } from "./multi-row-write.ts";
 import { UNDECODABLE_MUTATION, checkRowSize } from "./mutate.ts";
 import type { AdmittedRequest, CoordinatorOperation } from "./operation.ts";
+import { bitCount } from "./quorum.ts";
 
 /** The steps of a removal, which also renews the marker and may drop the TTL. */
 const REMOVAL_STEPS: ReadonlySet<RowStep["kind"]> = new Set([
@@ -42,6 +47,8 @@ const REMOVAL_STEPS: ReadonlySet<RowStep["kind"]> = new Set([
 export interface CollectionProgress {
   readonly collection: LocalCollection;
   readonly index: Collection;
+  /** Whether the current write repeats the failed step of an earlier request. */
+  isRepeating?: boolean;
   answer?: PartsAnswer | undefined;
   /** The part of the mutation that the next write plans. */
   rest?: CrdtMutation | undefined;
@@ -79,6 +86,8 @@ export function checkAnswerSize(
 export class CollectionWrite extends MultiRowWrite {
   readonly #progress: CollectionProgress;
   #isStored = false;
+  /** The chunks that this write empties, if it is not the last one of its request. */
+  #removed: readonly RowChange[] | undefined = undefined;
 
   constructor(
     env: CoordinatorEnv,
@@ -111,6 +120,11 @@ export class CollectionWrite extends MultiRowWrite {
       const excess = checkAnswerSize(env, progress.index, paths);
       if (excess !== undefined) return excess;
     }
+    progress.isRepeating = progress.collection.unconfirmed.length > 0;
+    if (progress.isRepeating) {
+      this.#lock();
+      return progress.collection.unconfirmed;
+    }
     const header = this.loadRow(key);
     if ("kind" in header) return header;
     const expiring = progress.hasWritten ? undefined : this.checkNotExpiring(header.record);
@@ -129,8 +143,10 @@ export class CollectionWrite extends MultiRowWrite {
     progress.answer ??= plan.answer;
     progress.rest = plan.rest;
     if (plan.rest !== undefined) {
-      progress.isLocked = true;
-      progress.collection.lock(admitted.deadlineAt + 1);
+      this.#lock();
+      // A delta with a dot could not be repeated safely after tombstone GC.
+      this.#removed = changes.filter(({ isMinted }) => !isMinted);
+      progress.collection.unconfirmed = this.#removed;
     }
     if (changes.length > 0) return changes;
     assert(plan.rest === undefined, "a step of a large removal has changed nothing");
@@ -138,8 +154,17 @@ export class CollectionWrite extends MultiRowWrite {
   }
 
   protected onQuorum(now: Instant, receipt: CoreReceipt): void {
-    if (this.#progress.rest === undefined) return this.respond(now, this.#outcome(receipt));
-    this.#progress.hasWritten = true;
+    const progress = this.#progress;
+    if (progress.rest === undefined && progress.isRepeating !== true) {
+      return this.respond(now, this.#outcome(receipt));
+    }
+    if (!this.#isReadable(~this.quorumWrite.tracker.failed)) {
+      const detail = "too few replicas stored a step of the removal; repeat the request";
+      return this.respond(now, failed("OUTCOME_UNKNOWN", detail));
+    }
+    if (!this.#isReadable(receipt.stored)) return undefined;
+    progress.collection.unconfirmed = [];
+    if (progress.isRepeating !== true) progress.hasWritten = true;
     this.#isStored = true;
     this.env.renew(now, this.admitted.id);
   }
@@ -147,9 +172,25 @@ export class CollectionWrite extends MultiRowWrite {
   protected override respond(now: Instant, outcome: Outcome): void {
     const { collection, isLocked, hasWritten } = this.#progress;
     if (isLocked) collection.unlock(now);
+    // A step that was rejected before it was stored must not take effect later.
+    const isRejected = outcome.kind === "failed" && outcome.code !== "OUTCOME_UNKNOWN";
+    if (isRejected && collection.unconfirmed === this.#removed) collection.unconfirmed = [];
     if (outcome.kind !== "failed" || !hasWritten) return super.respond(now, outcome);
     const detail = `only some parts were removed, so repeat the request: ${outcome.detail}`;
     super.respond(now, failed("OUTCOME_UNKNOWN", detail, outcome));
+  }
+
+  /** Whether these replicas are R, or a majority, of each replica set that can serve reads. */
+  #isReadable(stored: number): boolean {
+    const { quorumSets, replicas, readNeeded } = this.admitted;
+    return (quorumSets ?? [{ mask: (1 << replicas.length) - 1 }]).every(({ mask }) => {
+      return bitCount(stored & mask) >= Math.min(readNeeded, (bitCount(mask) >> 1) + 1);
+    });
+  }
+
+  #lock(): void {
+    this.#progress.isLocked = true;
+    this.#progress.collection.lock(this.admitted.deadlineAt + 1);
   }
 
   #changeOf(

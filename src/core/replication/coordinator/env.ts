@@ -178,6 +178,7 @@ export interface LocalReplica {
 export interface LocalCollection {
   readonly isDamaged: boolean;
   readonly rollbacks: number;
+  unconfirmed: readonly RowChange[];
   enqueue(now: Instant, request: (now: Instant, index: Collection) => void): void;
   lock(until: Instant): void;
   unlock(now: Instant): void;

@@ -59,7 +59,10 @@ export abstract class WriteOperation extends CoordinatorOperation {
 
   /** Stores the write and starts `quorumWrite`, or returns the outcome if nothing is written. */
   protected abstract replicate(now: Instant): Outcome | undefined;
-  /** Called once W nodes have stored the write. It must respond or restart the request. */
+  /**
+   * Called once W nodes have stored the write. Unless it responds or restarts the request, it is
+   * called again for each further response, until the deadline.
+   */
   protected abstract onQuorum(now: Instant, receipt: CoreReceipt): void;
 
   start(now: Instant): void {

@@ -34,7 +34,7 @@ import {
 import { type CausalRecord, deleteDelta, EMPTY_RECORD } from "../../model/causality/record.ts";
 import { withoutDeadEntries } from "../../model/causality/pruning.ts";
 import { isSimpleOverwrite } from "../../model/causality/simple-overwrite.ts";
-import { type Key, kindOf } from "../../model/ring/key.ts";
+import { boundAfter, type Key, kindOf } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import type { EpochReason } from "../../protocol/events.ts";
@@ -57,6 +57,7 @@ import {
   decodeRow,
   encodeRow,
   hasReservation,
+  isDeadRow,
   recordBytesOf,
   rowDigest,
   UNRESERVED_HEAD_BYTES,
@@ -161,6 +162,7 @@ export class Replica {
   load(partition: number, key: Key): Row | typeof DAMAGED {
     const bytes = this.#read(partition, key);
     if (bytes === undefined) return EMPTY_ROW;
+    if (bytes === DAMAGED && this.#isNewChunk(partition, key)) return EMPTY_ROW;
     const row = bytes === DAMAGED ? undefined : decodeRow(bytes);
     if (row !== undefined) return row;
     this.#effects.emit({ kind: "row-damaged", key });
@@ -171,6 +173,7 @@ export class Replica {
   /** Returns the encoded record without decoding it, or undefined if there is no row. */
   recordBytes(partition: number, key: Key): Uint8Array | undefined | typeof DAMAGED {
     const bytes = this.#rows.get(partition, key);
+    if (bytes === DAMAGED && this.#isNewChunk(partition, key)) return undefined;
     return bytes === undefined || bytes === DAMAGED ? bytes : recordBytesOf(bytes);
   }
 
@@ -400,7 +403,11 @@ export class Replica {
     const token = this.#pending.nextId();
     this.#pending.set(token, { waiter, key: first!.key, dot: first!.dot, more });
     this.#effects.persist(
-      rows.map(({ key, row }) => ({ partition, key, row })),
+      rows.map(({ key, row }) => {
+        // A full replica that lacks a chunk must not block the delete that would free space.
+        const canUseReserve = kindOf(key) === "chunk" && isDeadRow(row, 0);
+        return canUseReserve ? { partition, key, row, canUseReserve } : { partition, key, row };
+      }),
       token,
     );
   }
@@ -420,6 +427,15 @@ export class Replica {
     if (row === DAMAGED) return false;
     if (row !== undefined && hasReservation(row)) return false;
     return isSimpleOverwrite(delta, row, UNRESERVED_HEAD_BYTES, this.#identity);
+  }
+
+  /**
+   * An engine that has lost keys reports every unknown key as damaged. A read repairs such a key,
+   * but no read names a chunk. It is absent once the partition matches all other replicas.
+   */
+  #isNewChunk(partition: number, key: Key): boolean {
+    if (kindOf(key) !== "chunk" || this.#hasLostKeys(partition)) return false;
+    return this.#rows.range(partition, key, boundAfter(key), false, 1).length === 0;
   }
 
   #read(partition: number, key: Key): RowRead {
