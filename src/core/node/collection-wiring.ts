@@ -38,7 +38,9 @@ export function createCollections(deps: NodeDeps, node: CollectionsDeps): Collec
         record: (partition, key) => replica().recordBytes(partition, key),
         range: (partition, from, to, limit) =>
           rows.range(partition, from, to, false, limit).map(({ key, row }) => {
-            return { key, record: row === DAMAGED ? row : recordBytesOf(row) };
+            if (row !== DAMAGED) return { key, record: recordBytesOf(row) };
+            replica().reportDamage(partition, key);
+            return { key, record: row };
           }),
         hasLostKeys: node.hasLostKeys,
         merge: (partition, key, record) => handler().repair(partition, key, record) === "merged",

@@ -243,7 +243,11 @@ class AtomicBatchesChecker extends BaseChecker {
   }
 
   #hasAll(node: NodeId, rows: readonly Row[]): boolean {
-    return rows.every((row) => this.#covers(recordOf(this.run.row(node, row.key)), row));
+    return rows.every((row) => {
+      const record = recordOf(this.run.row(node, row.key));
+      // A node that lacks a delete may still have seen every dot that the delete covers.
+      return this.#covers(record, row) && !record!.dots.some((dot) => isSuperseded(row.delta, dot));
+    });
   }
 
   #covers(record: CausalRecord | undefined, { key, delta }: Row): boolean {

@@ -166,8 +166,13 @@ export class Replica {
     const row = bytes === DAMAGED ? undefined : decodeRow(bytes);
     if (row !== undefined) return row;
     this.#effects.emit({ kind: "row-damaged", key });
-    this.#onDamaged?.(partition, key);
+    this.reportDamage(partition, key);
     return DAMAGED;
+  }
+
+  /** Marks a row of a loaded collection as unreadable, so that the next sync repairs it. */
+  reportDamage(partition: number, key: Key): void {
+    this.#onDamaged?.(partition, key);
   }
 
   /** Returns the encoded record without decoding it, or undefined if there is no row. */
@@ -310,6 +315,7 @@ export class Replica {
   /** Returns the key's row if it is readable and has this digest. */
   rowWithDigest({ partition, key }: RowId, digest: RecordDigest): Uint8Array | undefined {
     const row = this.#rows.get(partition, key);
+    if (row === DAMAGED && !this.#isNewChunk(partition, key)) this.reportDamage(partition, key);
     if (row === undefined || row === DAMAGED) return undefined;
     const { high, low } = rowDigest(row);
     return high === digest.high && low === digest.low ? row : undefined;
