@@ -20,7 +20,7 @@ const HEDGE_BURST = 20;
 const RETRY_RATIO = 0.1;
 const RETRY_BURST = 100;
 /** The requests that start with a quorum read. */
-const READING: ReadonlySet<string> = new Set(["get", "query", "mutate"]);
+const READING: ReadonlySet<string> = new Set(["get", "query", "mutate", "range"]);
 
 export function retryBudgets(run: RunView): Checker {
   return new RetryBudgetsChecker(run);
@@ -31,12 +31,14 @@ class RetryBudgetsChecker extends BaseChecker {
   readonly rule = "hedges and retries stay within a fraction of the requests plus a fixed burst";
   #boots: number;
   #forwarded = 0;
+  readonly #ranges: HistoryEntry[] = [];
 
   constructor(run: RunView) {
     super(run);
     this.#boots = run.nodes.length;
     this.observe({
       onRestart: () => void this.#boots++,
+      onRangeInvoke: (entry) => void this.#ranges.push(entry),
       onSend: (_from, _to, message) => {
         if (message.kind === "forward-request" && READING.has(message.request.operation)) {
           this.#forwarded++;
@@ -46,8 +48,8 @@ class RetryBudgetsChecker extends BaseChecker {
   }
 
   protected override checkFinalState(run: RunView): void {
-    const reads =
-      this.#forwarded + countAttempts([...run.history.filter(isRead), ...run.mutationHistory]);
+    const started = [...run.history.filter(isRead), ...run.mutationHistory, ...this.#ranges];
+    const reads = this.#forwarded + countAttempts(started);
     const hedges = run.eventCount("hedge-sent");
     const hedgesMax = run.config.hedgeRatio * reads + HEDGE_BURST * this.#boots;
     this.checked = hedges;
