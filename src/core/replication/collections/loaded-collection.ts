@@ -42,7 +42,7 @@ export class LoadedCollection {
   usedAt: Instant = 0;
   /** The index is not dropped before this time, so that a client that gave up can retry. */
   keptUntil: Instant = 0;
-  /** Increases whenever rows turn out to have lost writes, because the disk was full. */
+  /** Increases whenever rows turn out to have lost writes, through a full disk or damage. */
   rollbacks = 0;
   /** The chunks that the last step of a removal has emptied, until enough replicas store that. */
   unconfirmed: readonly RowChange[] = [];
@@ -170,6 +170,8 @@ export class LoadedCollection {
   }
 
   #onRow(row: number, record: RowRead): void {
+    // The index drops the row's parts, so a request that has synchronized must not answer from it.
+    if (record === DAMAGED && !this.digests.damaged.has(row)) this.rollbacks++;
     this.#setRow(row, record, false);
     this.#reportSize();
   }

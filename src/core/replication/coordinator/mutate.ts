@@ -38,7 +38,7 @@ export const UNDECODABLE_MUTATION: Failed = failed(
 export function cannotStoreRead(self: string): Failed {
   const detail =
     `node ${self} cannot store what it has read from other replicas; check whether its disk or ` +
-    "memory is full";
+    "memory is full, or its disk is damaged";
   return failed("OVERLOADED", detail, { retryAfterMs: 50 });
 }
 
