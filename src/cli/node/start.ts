@@ -117,7 +117,7 @@ async function run(
   const onEvent = (event: NodeEvent): void => {
     diagnostics.publish(event);
     gateways.onEvent(event);
-    reporter.onEvent(event);
+    if (event.kind !== "request-finished") reporter.onEvent(event);
     log(event);
   };
   const node = await startOrAbort(settings, {

@@ -511,6 +511,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   emit(event: NodeEvent): void {
+    // Only the simulator's checkers need this event, which every write emits.
+    if (event.kind === "dot-minted") return;
     if (event.kind === "request-finished") {
       this.requests.add(event);
       recordSpan(this.id, event);

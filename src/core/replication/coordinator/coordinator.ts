@@ -33,6 +33,7 @@ import { type Failed, type Outcome, failed } from "../../protocol/outcomes.ts";
 import {
   type ClientRequest,
   isReadOnly,
+  type Level,
   needsPreferredCoordinator,
   TTL_MS_MAX,
 } from "../../protocol/requests.ts";
@@ -731,12 +732,12 @@ function checkTtl({ operation, ttlMs }: ClientRequest): Failed | undefined {
 }
 
 /** Checks all four levels, even unused ones, because a forwarded request has to encode them. */
-function checkLevels(request: ClientRequest): Failed | undefined {
-  for (const name of ["r", "w", "pr", "pw"] as const) {
-    const level = request[name];
-    if (typeof level === "string" || (Number.isInteger(level) && level >= 1)) continue;
-    const detail = `${name} must be one, quorum, all, or an integer from 1, got ${level}`;
-    return failed("INVALID_REQUEST", detail);
-  }
-  return undefined;
+function checkLevels({ r, w, pr, pw }: ClientRequest): Failed | undefined {
+  return checkLevel("r", r) ?? checkLevel("w", w) ?? checkLevel("pr", pr) ?? checkLevel("pw", pw);
+}
+
+function checkLevel(name: string, level: Level): Failed | undefined {
+  if (typeof level === "string" || (Number.isInteger(level) && level >= 1)) return undefined;
+  const detail = `${name} must be one, quorum, all, or an integer from 1, got ${level}`;
+  return failed("INVALID_REQUEST", detail);
 }

@@ -185,6 +185,7 @@ export class Handoff implements DeadlineTarget {
 
   /** Returns whether the ID belongs to a hint in flight. */
   onWriteAck(now: Instant, from: NodeId, id: number): boolean {
+    if (this.#inFlight.size === 0) return false;
     const inFlight = this.#inFlight.get(id);
     inFlight?.delivery.onWriteAck(now, from, id, inFlight);
     return inFlight !== undefined;
