@@ -59,6 +59,11 @@ test("restored disk: the check does not wait for a member that was removed", asy
     const applied = await run(["layout", "apply", "--replicas", "2", "--remove", "n2"]);
     assert.equal(applied.code, 0, applied.text);
     await cluster.kill(1, 2);
+    const { peers } = await cluster.status(0);
+    assert.deepEqual(
+      peers.map(({ id }) => id),
+      ["n1"],
+    );
     rmSync(cluster.directory(1), { recursive: true });
     copyDirectory(copy, cluster.directory(1));
     await cluster.start(1, ["--restored", "--discard-restored-data"]);

@@ -387,7 +387,11 @@ export class TcpTransport
 
   peerStatuses(): readonly PeerStatus[] {
     const statuses: PeerStatus[] = [];
+    const removed = new Set(this.#host.layout().removed);
     for (const peer of this.#peers.values()) {
+      // A removed node keeps its entry until the next liveness check. The restore check of another
+      // node takes this list for the members of the layout.
+      if (removed.has(peer.id)) continue;
       const { id, address, state, problem, protocol, lastSeenMs } = peer;
       const { droppedCount, expiredCount, outboundBytes, queuedBytes } = peer;
       const counts = { droppedCount, expiredCount, outboundBytes, queuedBytes };
