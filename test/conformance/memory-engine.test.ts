@@ -2,19 +2,22 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import { keyOf } from "#src/core/model/ring/key.ts";
+import { halfSipHash } from "#src/core/base/half-siphash.ts";
+import { Random } from "#src/core/base/random.ts";
+import { type Key, keyOf, orderedPrefix } from "#src/core/model/ring/key.ts";
 import { MemoryEngine } from "#src/core/storage/memory-engine.ts";
 import { testEngine } from "#src/conformance/engine.ts";
 
+const HASH_SECRET = { high: 1, low: 2 };
 const NO_EVENTS = { completed: () => {}, failed: () => {} };
 
 testEngine("memory engine", (events) => ({
-  engine: new MemoryEngine(events),
+  engine: new MemoryEngine(events, HASH_SECRET),
   settle: () => {},
 }));
 
 test("memory engine: is empty after close", () => {
-  const engine = new MemoryEngine(NO_EVENTS);
+  const engine = new MemoryEngine(NO_EVENTS, HASH_SECRET);
   engine.write([{ partition: 0, key: keyOf("b", "k"), row: new Uint8Array(9) }], 1);
   engine.close(() => {});
   assert.deepEqual(engine.stats(), { keys: 0, bytes: 0 });
@@ -23,7 +26,7 @@ test("memory engine: is empty after close", () => {
 });
 
 test("memory engine: a few live rows do not pin the memory of overwritten ones", () => {
-  const engine = new MemoryEngine(NO_EVENTS);
+  const engine = new MemoryEngine(NO_EVENTS, HASH_SECRET);
   let token = 0;
   const write = (text: string): void => {
     const row = new Uint8Array(1024);
@@ -40,7 +43,7 @@ test("memory engine: a few live rows do not pin the memory of overwritten ones",
 });
 
 test("memory engine: releases the memory of removed rows", () => {
-  const engine = new MemoryEngine(NO_EVENTS);
+  const engine = new MemoryEngine(NO_EVENTS, HASH_SECRET);
   const write = (text: string, row: Uint8Array | undefined): void =>
     engine.write([{ partition: 0, key: keyOf("b", text), row }], 0);
   for (let i = 0; i < 20_000; i++) write(`key ${i}`, new Uint8Array(1024).fill(i));
@@ -71,7 +74,7 @@ test("memory engine: memory stays bounded during overwrites while one slab stays
       await new Promise((resolve) => setTimeout(resolve, 20));
     }
   };
-  const engine = new MemoryEngine(NO_EVENTS);
+  const engine = new MemoryEngine(NO_EVENTS, HASH_SECRET);
   const write = (text: string, size: number): void => {
     engine.write([{ partition: 0, key: keyOf("b", text), row: new Uint8Array(size) }], 0);
   };
@@ -87,4 +90,50 @@ test("memory engine: memory stays bounded during overwrites while one slab stays
   await collect();
   const grown = process.memoryUsage().arrayBuffers - before;
   assert.ok(grown < 16 * 1024 * 1024, `memory grew by ${grown} bytes after 60 MB of overwrites`);
+});
+
+test("memory engine: matches a Map while rows of all sizes are replaced, moved and removed", () => {
+  const engine = new MemoryEngine(NO_EVENTS, HASH_SECRET, 0);
+  const random = new Random("memory engine");
+  const prefixes = ["", "a/", "a-longer-bucket/", orderedPrefix("a", "tuple", "p")];
+  const sizes = [0, 100, 103, 130, 512, 513, 2_000, 16_383, 16_384];
+  const model = new Map<Key, Uint8Array>();
+  const kept: (readonly [read: unknown, written: unknown])[] = [];
+  for (let step = 0; step < 40_000; step++) {
+    // Keys with high numbers are rarely written, so compaction has to move their rows.
+    const key = `${random.pick(prefixes)}${random.integer(1 + random.integer(300))}` as Key;
+    assert.equal(engine.rowLength(1, key), model.get(key)?.length ?? 0);
+    if (step % 10 === 0) kept.push([engine.get(1, key), model.get(key)]);
+    const row = random.chance(0.2) ? undefined : new Uint8Array(random.pick(sizes)).fill(step);
+    engine.write([{ partition: 1, key, row }], 0);
+    if (row === undefined) model.delete(key);
+    else model.set(key, row);
+    assert.deepEqual(engine.get(1, key), row);
+  }
+  for (const [read, written] of kept) assert.deepEqual(read, written, "a row changed after a read");
+  const { entries } = engine.scan(1, undefined, Infinity);
+  assert.equal(entries.length, model.size);
+  for (const { key, row } of entries) assert.deepEqual(row, model.get(key));
+  for (const key of model.keys()) engine.write([{ partition: 1, key, row: undefined }], 0);
+  assert.deepEqual([engine.stats(), engine.memoryBytes], [{ keys: 0, bytes: 0 }, 0]);
+});
+
+test("memory engine: distinguishes keys with the same hash", () => {
+  const keyByHash = new Map<number, Key>();
+  let keys: Key[] = [];
+  for (let i = 0; keys.length === 0; i++) {
+    const hash = halfSipHash(HASH_SECRET, `${i}`);
+    const other = keyByHash.get(hash);
+    if (other === undefined) keyByHash.set(hash, keyOf("b", `${i}`));
+    else keys = [other, keyOf("b", `${i}`)];
+  }
+  const engine = new MemoryEngine(NO_EVENTS, HASH_SECRET);
+  const rows = (): unknown => keys.map((key) => engine.get(0, key));
+  engine.write(
+    keys.map((key, index) => ({ partition: 0, key, row: Uint8Array.of(index) })),
+    0,
+  );
+  assert.deepEqual(rows(), [Uint8Array.of(0), Uint8Array.of(1)]);
+  engine.write([{ partition: 0, key: keys[0]!, row: undefined }], 0);
+  assert.deepEqual(rows(), [undefined, Uint8Array.of(1)]);
 });

@@ -81,7 +81,7 @@ class Member {
   constructor(cluster: SmallCluster, name: string, layout: Layout, options: ClusterOptions) {
     this.name = name;
     this.#cluster = cluster;
-    this.#engine = new MemoryEngine({ completed: () => {}, failed: () => {} });
+    this.#engine = new MemoryEngine({ completed: () => {}, failed: () => {} }, { high: 1, low: 2 });
     const config = { ...DEFAULT_CONFIG, ...OWNERS_ONLY, ...options.config };
     this.node = new Node({
       id: nodeId(name),

@@ -49,6 +49,7 @@ test("half-siphash: matches the reference implementation with one and three roun
     const bytes = Array.from({ length }, () => random.integer(256));
     const text = String.fromCharCode(...bytes);
     assert.equal(halfSipHash(secret, text), plainHash(secret, bytes, 1, 3), `length ${length}`);
+    assert.equal(halfSipHash(secret, `abc${text}`, 3), halfSipHash(secret, text));
   }
 });
 

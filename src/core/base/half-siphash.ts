@@ -16,15 +16,18 @@ export interface HashSecret {
 
 const FINAL_ROUNDS = 3;
 
-export function halfSipHash(secret: HashSecret, text: string): number {
+/** Hashes the text from `start` to its end. */
+export function halfSipHash(secret: HashSecret, text: string, start = 0): number {
   let v0 = secret.low;
   let v1 = secret.high;
   let v2 = secret.low ^ 0x6c796765;
   let v3 = secret.high ^ 0x74656462;
-  const wholeEnd = text.length & ~3;
+  const length = text.length - start;
+  const wholeEnd = start + (length & ~3);
   // All rounds run in one loop, so that the state stays in registers.
-  for (let at = 0; at <= wholeEnd + 4 * FINAL_ROUNDS; at += 4) {
-    const word = at < wholeEnd ? wordAt(text, at) : at === wholeEnd ? lastWord(text, at) : 0;
+  for (let at = start; at <= wholeEnd + 4 * FINAL_ROUNDS; at += 4) {
+    const word =
+      at < wholeEnd ? wordAt(text, at) : at === wholeEnd ? lastWord(text, at, length) : 0;
     if (at === wholeEnd + 4) v2 ^= 0xff;
     v3 ^= word;
     v0 = (v0 + v1) | 0;
@@ -51,8 +54,8 @@ function wordAt(text: string, at: number): number {
   );
 }
 
-function lastWord(text: string, at: number): number {
-  let word = text.length << 24;
+function lastWord(text: string, at: number, length: number): number {
+  let word = length << 24;
   for (let i = at; i < text.length; i++) word |= text.charCodeAt(i) << (8 * (i - at));
   return word;
 }

@@ -3,8 +3,9 @@ import { test } from "node:test";
 import { Random } from "../base/random.ts";
 import type { Key } from "../model/ring/key.ts";
 import { keyOf } from "../model/ring/key.ts";
+import { NO_POSITION } from "./hash-slots.ts";
 import { KeyArena } from "./key-arena.ts";
-import { FIRST_POSITION, KeyTable, NO_KEY_ID, NO_POSITION } from "./key-table.ts";
+import { FIRST_POSITION, KeyTable, NO_KEY_ID } from "./key-table.ts";
 
 function keysOf(table: KeyTable, partition: number, limit: number): Key[] {
   const visited: Key[] = [];

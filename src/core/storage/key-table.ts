@@ -4,16 +4,12 @@
  * A store may hold a hundred million keys. The garbage collector would repeatedly visit each of
  * them if they were strings in a Map, so keys and hash tables are stored in typed arrays:
  *
- *     partition table   [hash | ID + 1] …       open addressing, at most three quarters full
+ *     partition table   hash → ID               see `HashSlots`
  *     starts            ID → arena offset       for a free ID, the next free ID
  *     arena             [length u16 | key] …    in chunks of 1 MiB
  *
  * Each partition has its own table, so tables stay small and resize quickly. Clients choose the
  * keys, so the hash is keyed (HalfSipHash-1-3) to prevent collision attacks.
- *
- * The leading bits of a hash select its ideal slot, so slot order is close to hash order. `walk`
- * iterates in hash order. The hash of a key does not change when other keys are added or removed or
- * when the table is resized, so each key is visited once.
  *
  * Ordered keys are found through `KeyspaceIndex` instead of the hash tables, because one partition
  * may hold millions of them. A walk visits them last.
@@ -23,6 +19,7 @@ import type { HashSecret } from "../base/half-siphash.ts";
 import { halfSipHash } from "../base/half-siphash.ts";
 import { isOrdered, type Key } from "../model/ring/key.ts";
 import type { ScanPosition } from "./engine.ts";
+import { HashSlots, NO_POSITION, NO_SLOT } from "./hash-slots.ts";
 import { KeyArena } from "./key-arena.ts";
 import { KeyspaceIndex } from "./keyspace-index.ts";
 import { KEYS_END } from "./ordered-keys.ts";
@@ -30,109 +27,11 @@ import { KEYS_END } from "./ordered-keys.ts";
 export const NO_KEY_ID = -1;
 /** The position at which every walk of a partition starts. */
 export const FIRST_POSITION: ScanPosition = 0;
-/** The position returned at the end of a walk. */
-export const NO_POSITION = -1;
-
-const NO_SLOT = -1;
-const FIRST_SLOTS_LOG2 = 3;
-const HASH_BITS = 32;
-/** A table is halved when less than 1 / 2^SPARSE_LOG2 of it is in use. */
-const SPARSE_LOG2 = 3;
-/** Scratch space for the current walk. Walks are never nested. */
-const SLOT_BUFFER: number[] = [];
-
-class PartitionTable {
-  /** Pairs of a hash and a key ID + 1. A zero in the second element marks an empty slot. */
-  slots: Int32Array = new Int32Array(2 << FIRST_SLOTS_LOG2);
-  mask: number = (1 << FIRST_SLOTS_LOG2) - 1;
-  /** The right shift that turns a hash into its ideal slot. */
-  shift: number = HASH_BITS - FIRST_SLOTS_LOG2;
-  count = 0;
-
-  add(hash: number, keyId: number): void {
-    if (++this.count * 4 > (this.mask + 1) * 3) this.#resize(this.shift - 1);
-    this.#insert(hash, keyId + 1);
-  }
-
-  /**
-   * Backward-shift deletion: the entries up to the next empty slot move into the gap, unless that
-   * would place them before their ideal slot.
-   */
-  removeAt(removed: number): void {
-    const { slots, mask, shift } = this;
-    let gap = removed;
-    for (let slot = (gap + 1) & mask; slots[2 * slot + 1] !== 0; slot = (slot + 1) & mask) {
-      const idealSlot = slots[2 * slot]! >>> shift;
-      if (((slot - idealSlot) & mask) < ((slot - gap) & mask)) continue;
-      slots[2 * gap] = slots[2 * slot]!;
-      slots[2 * gap + 1] = slots[2 * slot + 1]!;
-      gap = slot;
-    }
-    slots[2 * gap + 1] = 0;
-    this.count--;
-    const isLarge = shift < HASH_BITS - FIRST_SLOTS_LOG2;
-    if (isLarge && this.count << SPARSE_LOG2 < mask) this.#resize(shift + 1);
-  }
-
-  /** See `KeyTable.walk`. */
-  walk(from: number, limit: number, keyIds: number[]): number {
-    const { slots } = this;
-    let last = NO_POSITION;
-    for (let idealSlot = from >>> this.shift; idealSlot <= this.mask; idealSlot++) {
-      const count = this.#collectSlots(idealSlot, from);
-      for (let i = 0; i < count; i++) {
-        const at = 2 * SLOT_BUFFER[i]!;
-        const hash = slots[at]! >>> 0;
-        // A position is a hash, so keys with equal hashes must be returned in the same slice.
-        if (keyIds.length >= limit && hash !== last) return hash;
-        keyIds.push(slots[at + 1]! - 1);
-        last = hash;
-      }
-    }
-    return NO_POSITION;
-  }
-
-  /**
-   * Fills `SLOT_BUFFER`, in hash order, with the slots whose hash has this ideal slot and is at
-   * least `from`. Returns their count.
-   */
-  #collectSlots(idealSlot: number, from: number): number {
-    const { slots, mask, shift } = this;
-    let count = 0;
-    for (let slot = idealSlot; slots[2 * slot + 1] !== 0; slot = (slot + 1) & mask) {
-      const hash = slots[2 * slot]! >>> 0;
-      if (hash >>> shift !== idealSlot || hash < from) continue;
-      let at = count++;
-      for (; at > 0 && slots[2 * SLOT_BUFFER[at - 1]!]! >>> 0 > hash; at--) {
-        SLOT_BUFFER[at] = SLOT_BUFFER[at - 1]!;
-      }
-      SLOT_BUFFER[at] = slot;
-    }
-    return count;
-  }
-
-  #resize(shift: number): void {
-    const { slots } = this;
-    this.shift = shift;
-    this.mask = (1 << (HASH_BITS - shift)) - 1;
-    this.slots = new Int32Array(2 * (this.mask + 1));
-    for (let at = 0; at < slots.length; at += 2) {
-      if (slots[at + 1] !== 0) this.#insert(slots[at]!, slots[at + 1]!);
-    }
-  }
-
-  #insert(hash: number, entry: number): void {
-    let slot = hash >>> this.shift;
-    while (this.slots[2 * slot + 1] !== 0) slot = (slot + 1) & this.mask;
-    this.slots[2 * slot] = hash;
-    this.slots[2 * slot + 1] = entry;
-  }
-}
 
 export class KeyTable {
   readonly keyspaces: KeyspaceIndex = new KeyspaceIndex();
   readonly #secret: HashSecret;
-  readonly #partitions: (PartitionTable | undefined)[] = [];
+  readonly #partitions: (HashSlots | undefined)[] = [];
   readonly #starts: PagedUint32Array = new PagedUint32Array();
   readonly #arena: KeyArena = new KeyArena();
   #count = 0;
@@ -160,7 +59,7 @@ export class KeyTable {
   find(partition: number, key: Key): number {
     const table = this.#partitions[partition];
     const slot = table === undefined ? NO_SLOT : this.#slotOf(table, key);
-    if (slot !== NO_SLOT) return table!.slots[2 * slot + 1]! - 1;
+    if (slot !== NO_SLOT) return table!.valueAt(slot);
     return this.keyspaces.ordered.get(partition, key) ?? NO_KEY_ID;
   }
 
@@ -169,7 +68,7 @@ export class KeyTable {
     const keyId = this.#allocateId();
     this.#starts.set(keyId, this.#arena.add(key));
     if (!isOrdered(key)) {
-      const table = (this.#partitions[partition] ??= new PartitionTable());
+      const table = (this.#partitions[partition] ??= new HashSlots());
       table.add(halfSipHash(this.#secret, key), keyId);
     }
     this.keyspaces.add(partition, key, keyId);
@@ -213,13 +112,12 @@ export class KeyTable {
     return NO_POSITION;
   }
 
-  #slotOf({ slots, mask, shift }: PartitionTable, key: Key): number {
+  #slotOf(table: HashSlots, key: Key): number {
     const hash = halfSipHash(this.#secret, key);
-    for (let slot = hash >>> shift; ; slot = (slot + 1) & mask) {
-      const keyId = slots[2 * slot + 1]! - 1;
-      if (keyId === NO_KEY_ID) return NO_SLOT;
-      if (slots[2 * slot] === hash && this.#arena.isAt(this.#starts.get(keyId), key)) return slot;
+    for (let slot = table.first(hash); slot !== NO_SLOT; slot = table.next(hash, slot)) {
+      if (this.#arena.isAt(this.#starts.get(table.valueAt(slot)), key)) return slot;
     }
+    return NO_SLOT;
   }
 
   #allocateId(): number {

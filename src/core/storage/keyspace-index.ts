@@ -1,6 +1,6 @@
 /**
- * Groups the key IDs of the memory and log engines by partition and keyspace, so that reading one
- * bucket does not visit the others.
+ * Groups the key IDs of a `KeyTable` by partition and keyspace, so that reading one bucket does
+ * not visit the others.
  *
  *     plain keyspace     position → key ID      a typed array; free positions form a list
  *     ordered keyspace   key → key ID           `OrderedKeys`

@@ -11,7 +11,7 @@ export interface KeyspaceTotal {
 
 interface PartitionTotals<Total> {
   readonly byName: Map<string, Total>;
-  /** The most recently used entry, which spares most writes a substring and a lookup. */
+  /** The most recently used entry, which spares most calls a substring and a lookup. */
   last: Total | undefined;
 }
 
@@ -36,11 +36,18 @@ export class KeyspaceTotals<Total extends KeyspaceTotal> {
     return this.#partitions[partition]?.byName.get(keyspace);
   }
 
+  /** Returns the totals of a key's keyspace, if it has keys in the partition. */
+  find(partition: number, key: string): Total | undefined {
+    const totals = this.#partitions[partition];
+    if (totals === undefined) return undefined;
+    if (totals.last !== undefined && isIn(totals.last.name, key)) return totals.last;
+    return (totals.last = totals.byName.get(keyspaceOf(key)));
+  }
+
   /** Adjusts and returns the totals of a key's keyspace. They are dropped with its last key. */
   add(partition: number, key: string, keys: number, bytes: number): Total {
     const totals = (this.#partitions[partition] ??= { byName: new Map(), last: undefined });
-    const { last } = totals;
-    const total = last !== undefined && isIn(last.name, key) ? last : this.#find(partition, key);
+    const total = this.find(partition, key) ?? this.#insert(partition, key);
     totals.last = total;
     total.keys += keys;
     total.bytes += bytes;
@@ -56,9 +63,7 @@ export class KeyspaceTotals<Total extends KeyspaceTotal> {
     for (const totals of this.#partitions) if (totals !== undefined) yield* totals.byName.values();
   }
 
-  #find(partition: number, key: string): Total {
-    const known = this.get(partition, keyspaceOf(key));
-    if (known !== undefined) return known;
+  #insert(partition: number, key: string): Total {
     const total = this.#create(partition, keyspaceOf(key));
     this.#partitions[partition]!.byName.set(total.name, total);
     this.size++;

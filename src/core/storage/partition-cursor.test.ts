@@ -5,11 +5,18 @@ import { MemoryEngine } from "./memory-engine.ts";
 import { PartitionCursor } from "./partition-cursor.ts";
 
 /** Partitions 0, 2 and 3 have three rows each, and partition 1 is empty. */
+/** An ordered keyspace has a predictable scan order. */
+const KEYSPACE = "b,/";
+
 function createEngine(): MemoryEngine {
-  const engine = new MemoryEngine({ completed() {}, failed() {} });
+  const engine = new MemoryEngine({ completed() {}, failed() {} }, { high: 1, low: 2 });
   const row = new Uint8Array(1);
   const writes = [0, 2, 3].flatMap((partition) =>
-    ["a", "b", "c"].map((name) => ({ partition, key: `${partition}${name}` as Key, row })),
+    ["a", "b", "c"].map((name) => ({
+      partition,
+      key: `${KEYSPACE}${partition}${name}` as Key,
+      row,
+    })),
   );
   engine.write(writes, 1);
   return engine;
@@ -19,7 +26,7 @@ function readSlices(cursor: PartitionCursor): readonly string[] {
   const slices: string[] = [];
   while (!cursor.isDone) {
     const { entries } = cursor.read(2);
-    slices.push(entries.map(({ key }) => key).join());
+    slices.push(entries.map(({ key }) => key.slice(KEYSPACE.length)).join());
   }
   return slices;
 }

@@ -18,6 +18,7 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { DEFAULT_ANTI_ENTROPY_CONFIG } from "../../core/replication/anti-entropy/config.ts";
 import { DEFAULT_TOMBSTONE_GC_CONFIG } from "../../core/replication/tombstone-gc/config.ts";
+import type { EngineEvents } from "../../core/storage/engine.ts";
 import { MemoryEngine } from "../../core/storage/memory-engine.ts";
 import { OLDER_BOOT } from "../../core/wire/rejection.ts";
 import { type Address, formatAddress } from "../../net/tcp/address.ts";
@@ -174,14 +175,19 @@ export function createHost(
     epochs: storage?.epochs ?? EpochLease.forProcess(),
     secret: secretKey(settings),
     random: new Random(randomBytes(32).toString("hex")),
-    engine: (events, job) =>
-      storage?.engine(events, job) ?? new MemoryEngine(events, rowBytesMaxOf(settings.maxMemory)),
+    engine: (events, job) => storage?.engine(events, job) ?? memoryEngine(events, settings),
     identityStore: storage,
     tick,
     drainMs: limits.drainMs,
     maxMemory: settings.maxMemory,
   });
   return { host, advertise };
+}
+
+function memoryEngine(events: EngineEvents, { maxMemory }: ResolvedSettings): MemoryEngine {
+  const random = randomBytes(8);
+  const secret = { high: random.readInt32BE(0), low: random.readInt32BE(4) };
+  return new MemoryEngine(events, secret, rowBytesMaxOf(maxMemory));
 }
 
 /**

@@ -24,6 +24,7 @@ import { resolveSettings, initialLayout } from "../config/node-settings.ts";
 import type { NodeEvent } from "./events.ts";
 import { type HostDeps, type Transport, Host } from "./host.ts";
 
+const HASH_SECRET = { high: 1, low: 2 };
 const N2 = nodeId("n2");
 const KEY = keyOf("test", "a");
 const VALUE = new Uint8Array([1, 2, 3]);
@@ -63,7 +64,7 @@ type EngineFactory = (events: EngineEvents) => Engine;
 
 function hostOf(
   members: number,
-  engine: EngineFactory = (events) => new MemoryEngine(events),
+  engine: EngineFactory = (events) => new MemoryEngine(events, HASH_SECRET),
   identityStore?: HostDeps["identityStore"],
 ): { readonly host: Host; readonly transport: RecordingTransport; readonly events: NodeEvent[] } {
   const peers = [{ id: "n2", address: "127.0.0.1:2" }].slice(0, members - 1);
@@ -200,10 +201,13 @@ test("host: fires the node's deadlines without further input", async () => {
 test("host: waits for a late engine completion and handles it at the end of the tick", async () => {
   const waiting: (() => void)[] = [];
   const { host } = hostOf(1, (events) => {
-    return new MemoryEngine({
-      completed: (token, reply) => waiting.push(() => events.completed(token, reply)),
-      failed: (problem) => events.failed(problem),
-    });
+    return new MemoryEngine(
+      {
+        completed: (token, reply) => waiting.push(() => events.completed(token, reply)),
+        failed: (problem) => events.failed(problem),
+      },
+      HASH_SECRET,
+    );
   });
   const outcomes: Outcome[] = [];
   host.submit(put, (outcome) => outcomes.push(outcome));
@@ -219,7 +223,7 @@ test("host: waits for a late engine completion and handles it at the end of the 
 
 test("host: an exception inside the node stops the host and is reported", async () => {
   const { host, transport } = hostOf(1, (events) => {
-    const engine = new MemoryEngine(events);
+    const engine = new MemoryEngine(events, HASH_SECRET);
     engine.write = () => coreAssert(false, "the disk lied");
     return engine;
   });
@@ -321,7 +325,7 @@ test("host: delivers events until the listener is removed", async () => {
 
 test("host: a write rejected for lack of memory counts as failed, and has no latency", async () => {
   const { host, events } = hostOf(1, (sink) =>
-    Object.defineProperty(new MemoryEngine(sink), "memoryBytes", { value: Infinity }),
+    Object.defineProperty(new MemoryEngine(sink, HASH_SECRET), "memoryBytes", { value: Infinity }),
   );
   await settled(host, put);
   await settled(host, get);

@@ -12,6 +12,7 @@ import type { RowWrite } from "../../core/storage/engine.ts";
 import { MemoryEngine } from "../../core/storage/memory-engine.ts";
 import { MemoryBudget } from "./memory-budget.ts";
 
+const HASH_SECRET = { high: 1, low: 2 };
 const MIB = 1024 * 1024;
 const EVENTS = { completed: (): void => {}, failed: (): void => assert.fail() };
 
@@ -21,7 +22,7 @@ function writeOf(key: string, bytes: number | undefined): RowWrite {
 }
 
 test("memory budget: a full replica rejects only writes that add data", () => {
-  const engine = new MemoryEngine(EVENTS);
+  const engine = new MemoryEngine(EVENTS, HASH_SECRET);
   const budget = new MemoryBudget(2 * MIB, MIB, engine);
   assert.ok(budget.allows([writeOf("b/a", MIB)]));
   engine.write([writeOf("b/a", MIB)], 0);
@@ -34,7 +35,7 @@ test("memory budget: a full replica rejects only writes that add data", () => {
 });
 
 test("memory budget: rows survive the compaction that keeps slabs within their limit", () => {
-  const engine = new MemoryEngine(EVENTS, MIB);
+  const engine = new MemoryEngine(EVENTS, HASH_SECRET, MIB);
   const keys = Array.from({ length: 4_000 }, (_, index) => `b/${index}`);
   for (const key of keys) engine.write([writeOf(key, 1_000)], 0);
   for (const key of keys.filter((_, index) => index % 2 === 0)) {
@@ -47,7 +48,7 @@ test("memory budget: rows survive the compaction that keeps slabs within their l
 });
 
 test("memory budget: a full node rejects the write of an update", () => {
-  const engine = new MemoryEngine(EVENTS);
+  const engine = new MemoryEngine(EVENTS, HASH_SECRET);
   const budget = new MemoryBudget(2 * MIB, MIB, engine);
   engine.write([writeOf("b/a", MIB)], 0);
   const { steps } = updateWrite(EMPTY_RECORD, new Uint8Array(10), undefined)!;
@@ -66,7 +67,7 @@ test("memory budget: a full replica rejects new cas values, but votes on reads a
     });
     return { partition: ACCEPTOR_PARTITION_BASE, key: key as Key, row };
   };
-  const engine = new MemoryEngine(EVENTS);
+  const engine = new MemoryEngine(EVENTS, HASH_SECRET);
   const budget = new MemoryBudget(2 * MIB, MIB, engine);
   engine.write([registerOf("b/a", MIB, 1)], 0);
   assert.ok(!budget.allows([registerOf("b/b", 10, 1)]));

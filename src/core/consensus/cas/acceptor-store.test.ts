@@ -8,6 +8,7 @@ import { DAMAGED } from "../../storage/engine.ts";
 import { MemoryEngine } from "../../storage/memory-engine.ts";
 import { AcceptorStore } from "./acceptor-store.ts";
 
+const HASH_SECRET = { high: 1, low: 2 };
 const KEYS = ["locks/a", "locks/b", "locks/c"] as Key[];
 const STATE: StoredRegister = {
   vote: { promise: { counter: 7, proposer: 1 }, accepted: NO_BALLOT, value: EMPTY_BYTES },
@@ -15,7 +16,7 @@ const STATE: StoredRegister = {
 };
 
 test("acceptor store: a partition counts as erased once the last erasure is durable", () => {
-  const engine = new MemoryEngine({ completed() {}, failed() {} });
+  const engine = new MemoryEngine({ completed() {}, failed() {} }, HASH_SECRET);
   const tokens: number[] = [];
   const rows = new AcceptorStore(engine, (writes, token) => {
     engine.write(writes, token);
@@ -36,7 +37,7 @@ test("acceptor store: a partition counts as erased once the last erasure is dura
 });
 
 test("acceptor store: a promise stored after a full disk survives a restart", () => {
-  const engine = new MemoryEngine({ completed() {}, failed() {} });
+  const engine = new MemoryEngine({ completed() {}, failed() {} }, HASH_SECRET);
   const tokens: number[] = [];
   let isFull = true;
   const rows = new AcceptorStore(engine, (writes, token) => {
@@ -55,7 +56,7 @@ test("acceptor store: a promise stored after a full disk survives a restart", ()
 });
 
 test("acceptor store: a removal stores the highest floor in the same write", () => {
-  const engine = new MemoryEngine({ completed() {}, failed() {} });
+  const engine = new MemoryEngine({ completed() {}, failed() {} }, HASH_SECRET);
   const counts: number[] = [];
   const rows = new AcceptorStore(engine, (writes, token) => {
     engine.write(writes, token);
@@ -77,7 +78,7 @@ test("acceptor store: a removal stores the highest floor in the same write", () 
 });
 
 test("acceptor store: an unreadable floor makes the whole partition read as damaged", () => {
-  const engine = new MemoryEngine({ completed() {}, failed() {} });
+  const engine = new MemoryEngine({ completed() {}, failed() {} }, HASH_SECRET);
   const rows = new AcceptorStore(
     {
       get: (partition, key) => (key === "floor-0" ? DAMAGED : engine.get(partition, key)),

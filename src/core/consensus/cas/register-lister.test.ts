@@ -63,7 +63,7 @@ type PageFetcher = (id: number, page: number) => readonly Key[] | undefined;
 function createLargeLister(): { readonly lister: RegisterLister; readonly fetchPage: PageFetcher } {
   assert.ok(LAYOUT instanceof Layout);
   const layout = LAYOUT;
-  const engine = new MemoryEngine({ completed() {}, failed() {} });
+  const engine = new MemoryEngine({ completed() {}, failed() {} }, { high: 1, low: 2 });
   const rows = new AcceptorStore(engine, () => {});
   const row = new Uint8Array(1);
   engine.write(

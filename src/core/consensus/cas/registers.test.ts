@@ -19,7 +19,10 @@ const SELF = nodeId("a");
 const KEY = "locks/door" as Key;
 
 function startRegisters(
-  rows: Pick<Engine, "get" | "scan"> = new MemoryEngine({ completed() {}, failed() {} }),
+  rows: Pick<Engine, "get" | "scan"> = new MemoryEngine(
+    { completed() {}, failed() {} },
+    { high: 1, low: 2 },
+  ),
 ): {
   readonly registers: Registers;
   readonly deadlines: DeadlineWheel;

@@ -27,7 +27,7 @@ function layoutOf(countOfA: number): Layout {
 }
 
 test("tombstone scanner: skips the rest of a partition that moves away during the scan", () => {
-  const engine = new MemoryEngine({ completed() {}, failed() {} });
+  const engine = new MemoryEngine({ completed() {}, failed() {} }, { high: 1, low: 2 });
   const promise = { counter: 7, proposer: 1 };
   const row = encodeAcceptorState({ promise, accepted: NO_BALLOT, value: EMPTY_BYTES });
   const writes = Array.from({ length: 8 }, (_, number) => {

@@ -9,7 +9,7 @@ const IDENTITY = { high: 5, low: 6 };
 
 /** Returns a function that boots on the same disk each time. Every write becomes durable. */
 function disk(): (identity?: typeof IDENTITY) => VoterState {
-  const engine = new MemoryEngine({ completed() {}, failed() {} });
+  const engine = new MemoryEngine({ completed() {}, failed() {} }, { high: 1, low: 2 });
   return (identity = IDENTITY) => {
     const rows: AcceptorStore = new AcceptorStore(engine, (writes, token) => {
       engine.write(writes, token);

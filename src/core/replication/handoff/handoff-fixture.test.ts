@@ -63,7 +63,8 @@ export class HandoffFixture {
   #lastId = 0;
 
   constructor({ owners = ["a", "b", "c"], config = {}, engine }: FixtureOptions = {}) {
-    this.engine = engine ?? new MemoryEngine({ completed: () => {}, failed: () => {} });
+    this.engine =
+      engine ?? new MemoryEngine({ completed: () => {}, failed: () => {} }, { high: 1, low: 2 });
     this.layout = layoutOf(1, owners);
     this.scheduler = new BackgroundScheduler((config.backgroundPercentMax ?? 100) / 100);
     this.handoff = new Handoff({

@@ -229,7 +229,10 @@ interface World {
 }
 
 function smallHints(
-  engine: MemoryEngine = new MemoryEngine({ completed: () => {}, failed: () => {} }),
+  engine: MemoryEngine = new MemoryEngine(
+    { completed: () => {}, failed: () => {} },
+    { high: 1, low: 2 },
+  ),
 ): { readonly hints: HintStore; readonly engine: MemoryEngine; readonly world: World } {
   const world: World = { disk: "durable", completions: [] };
   const hints = new HintStore({

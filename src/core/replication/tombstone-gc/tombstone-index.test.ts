@@ -10,7 +10,10 @@ const PARTITION = 3;
 const LIVE = 255;
 
 class Fixture {
-  readonly rows = new MemoryEngine({ completed: () => {}, failed: assert.fail });
+  readonly rows = new MemoryEngine(
+    { completed: () => {}, failed: assert.fail },
+    { high: 1, low: 2 },
+  );
   readonly index: TombstoneIndex;
   now = 0;
   scannedRows = 0;

@@ -8,7 +8,8 @@
  */
 import type { Key } from "../../model/ring/key.ts";
 import { type Disk, UNREADABLE } from "../disk.ts";
-import { FIRST_POSITION, NO_POSITION } from "../key-table.ts";
+import { NO_POSITION } from "../hash-slots.ts";
+import { FIRST_POSITION } from "../key-table.ts";
 import type { LogIndex } from "./log-index.ts";
 import {
   isRowIntact,

@@ -27,7 +27,8 @@ import {
   type ScanSlice,
   DAMAGED,
 } from "../engine.ts";
-import { FIRST_POSITION, NO_KEY_ID, NO_POSITION } from "../key-table.ts";
+import { NO_POSITION } from "../hash-slots.ts";
+import { FIRST_POSITION, NO_KEY_ID } from "../key-table.ts";
 import { scanOrdered } from "../ordered-keys.ts";
 import type { StoreMark } from "../store-mark.ts";
 import { compactionDebt, compactionJob, movedBytes, pickCompactionTarget } from "./compaction.ts";
