@@ -14,6 +14,7 @@ import { parseArgs } from "node:util";
 import { benchChanges, formatChanges } from "./changes.ts";
 import { benchCluster, formatCells } from "./cluster.ts";
 import { benchCollections, COLLECTION_TYPES, formatCollections } from "./collections.ts";
+import { benchMemory, formatMemory } from "./memory.ts";
 import { benchMicro } from "./micro.ts";
 import { benchDrain, formatDrain } from "./drain.ts";
 import { benchDurable, formatDurable } from "./durable.ts";
@@ -41,6 +42,7 @@ const { values, positionals } = parseArgs({
     outage: { type: "string", default: "60" },
     scale: { type: "string", default: "1" },
     "range-keys": { type: "string", default: "2000000" },
+    "memory-keys": { type: "string", default: "2000000" },
     "cache-keys": { type: "string", default: "3000" },
     races: { type: "string", default: "1000" },
     "refill-keys": { type: "string", default: "5000,1000000" },
@@ -104,6 +106,9 @@ switch (name) {
   case "ranges":
     await ranges();
     break;
+  case "memory":
+    await memory();
+    break;
   case "cache":
     await cache();
     break;
@@ -116,7 +121,7 @@ switch (name) {
   default:
     console.error(
       `unknown benchmark ${name}; use cluster, drain, durable, failures, changes, storage, ` +
-        "attacks, cache, collections, ranges, " +
+        "attacks, cache, collections, memory, ranges, " +
         "updates, refill, console, expiry, redis, gateways, package, micro or simulation",
     );
     process.exitCode = 2;
@@ -175,6 +180,12 @@ async function ranges(): Promise<void> {
   const results = await benchRanges(positive("range-keys", values["range-keys"], 1e8));
   console.log(formatRanges(results));
   record("ranges", results);
+}
+
+async function memory(): Promise<void> {
+  const results = await benchMemory(Math.ceil(positive("memory-keys", values["memory-keys"], 1e8)));
+  console.log(formatMemory(results));
+  record("memory", results);
 }
 
 async function cache(): Promise<void> {

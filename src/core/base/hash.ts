@@ -2,7 +2,7 @@
  * MurmurHash3 (x86, 32-bit), a fast, well-mixed hash for tables, tokens and fingerprints.
  *
  * It is not collision resistant. Use SipHash with a secret key if the input is untrusted and
- * collisions would cause harm. For 64 bits, call it twice with different seeds.
+ * collisions would cause harm. For 64 bits, use `hash64`.
  *
  * A `Uint8Array` range and a binary string (one character per byte) with the same bytes have the
  * same hash, which matches other implementations of the algorithm.
@@ -34,18 +34,39 @@ export function hash32(bytes: Uint8Array, start: number, end: number, seed: numb
   const wholeEnd = start + (length & ~3);
   let hash = seed | 0;
   for (let position = start; position < wholeEnd; position += 4) {
-    const word =
-      bytes[position]! |
-      (bytes[position + 1]! << 8) |
-      (bytes[position + 2]! << 16) |
-      (bytes[position + 3]! << 24);
-    hash = absorb(hash, word);
+    hash = absorb(hash, wordAt(bytes, position));
   }
+  return finish(hash, tailOf(bytes, wholeEnd, end), length);
+}
+
+/** Returns `hash32` for two seeds, in one pass over the bytes. */
+export function hash64(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  seeds: { readonly high: number; readonly low: number },
+): { readonly high: number; readonly low: number } {
+  const length = end - start;
+  const wholeEnd = start + (length & ~3);
+  let high = seeds.high | 0;
+  let low = seeds.low | 0;
+  for (let position = start; position < wholeEnd; position += 4) {
+    const word = wordAt(bytes, position);
+    high = absorb(high, word);
+    low = absorb(low, word);
+  }
+  const tail = tailOf(bytes, wholeEnd, end);
+  return { high: finish(high, tail, length), low: finish(low, tail, length) };
+}
+
+function wordAt(bytes: Uint8Array, at: number): number {
+  return bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16) | (bytes[at + 3]! << 24);
+}
+
+function tailOf(bytes: Uint8Array, start: number, end: number): number {
   let tail = 0;
-  for (let position = end - 1; position >= wholeEnd; position--) {
-    tail = (tail << 8) | bytes[position]!;
-  }
-  return finish(hash, tail, length);
+  for (let position = end - 1; position >= start; position--) tail = (tail << 8) | bytes[position]!;
+  return tail;
 }
 
 function absorb(hash: number, word: number): number {

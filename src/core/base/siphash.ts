@@ -1,8 +1,7 @@
 /**
  * SipHash-2-4, a keyed 64-bit hash that is unpredictable without the key.
  *
- * Merkle tree hashes and sealed contexts use it, because an attacker able to create collisions
- * could hide a difference between replicas or forge a token. The state is four 64-bit words.
+ * Sealed contexts use it, so that a client cannot forge one. The state is four 64-bit words.
  * JavaScript has no fast 64-bit integers, so each word is two 32-bit halves, and an addition
  * carries when the low sum is smaller than a summand.
  *

@@ -536,10 +536,11 @@ export class Node {
       onRow: (rowId, before, row) => {
         const { partition, key } = rowId;
         onCollectionRow(this.#collections, this.#now, rowId, before, row);
-        this.#antiEntropy.onRow(this.#now, partition, key, before);
         this.#tombstoneGc.onRow(this.#now, partition, key, before, row);
         this.#sizeLimits.of(key)?.onRow(this.#now, partition, key, row);
       },
+      onWritten: (partition, key, before) =>
+        this.#antiEntropy.onWritten(this.#now, partition, key, before),
     });
   }
 

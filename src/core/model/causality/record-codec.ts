@@ -27,7 +27,7 @@
  * returns `undefined` for a malformed record.
  */
 import { ByteReader, ByteWriter, allocTransient, varintBytes } from "../../base/bytes.ts";
-import { hash32 } from "../../base/hash.ts";
+import { hash64 } from "../../base/hash.ts";
 import { EPOCH_MAX, compareActors } from "./actor.ts";
 import type { CausalContext, ContextEntry } from "./context.ts";
 import { contains, createEntry } from "./context.ts";
@@ -72,8 +72,7 @@ export const ABSENT_DIGEST: RecordDigest = { high: 0, low: 0 };
  * a version of the record and is unrelated to a node's identity.
  */
 const EMPTY_IDENTITY_BYTES = 2;
-const DIGEST_SEED_HIGH = 0x6772616d;
-const DIGEST_SEED_LOW = 0x6d652d31;
+const DIGEST_SEEDS: RecordDigest = { high: 0x6772616d, low: 0x6d652d31 };
 
 export function encodeRecord(record: CausalRecord): Uint8Array {
   const writer = new ByteWriter(allocTransient(recordBytes(record)));
@@ -193,10 +192,7 @@ export function digestOf(bytes: Uint8Array, start = 0, end: number = bytes.lengt
   const identityStart = reader.offset;
   if (identityBytes === EMPTY_IDENTITY_BYTES) return ABSENT_DIGEST;
   const identityEnd = Math.min(identityStart + identityBytes, end);
-  return {
-    high: hash32(bytes, identityStart, identityEnd, DIGEST_SEED_HIGH),
-    low: hash32(bytes, identityStart, identityEnd, DIGEST_SEED_LOW),
-  };
+  return hash64(bytes, identityStart, identityEnd, DIGEST_SEEDS);
 }
 
 /**

@@ -18,6 +18,7 @@ import { type BackgroundJob, RECORD_ROWS, SLICE_ROWS } from "../../base/backgrou
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
 import type { SipKey } from "../../base/siphash.ts";
+import { ABSENT_DIGEST } from "../../model/causality/record-codec.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -35,7 +36,6 @@ import type { AntiEntropyConfig } from "./config.ts";
 import type { AntiEntropyStore } from "./store.ts";
 import { AntiEntropyResponder } from "./responder.ts";
 import { type Pair, type RepairProgress, RepairSchedule } from "./schedule.ts";
-import { type ApplyTreeUpdate, PendingTreeUpdates } from "./pending-tree-updates.ts";
 
 export interface AntiEntropyEffects {
   send(to: NodeId, message: AntiEntropyMessage): void;
@@ -65,15 +65,6 @@ export interface AntiEntropyDeps {
 }
 
 const NEVER = Number.POSITIVE_INFINITY;
-/**
- * Writes are applied to the trees after this delay, in batches of `FLUSH_BATCH`. Above
- * `PENDING_UPDATES_MAX` pending updates, the delay ends and the excess is applied at once.
- */
-const FLUSH_DELAY_MS = 2_000;
-const FLUSH_BATCH = 256;
-const PENDING_UPDATES_MAX = 65_536;
-/** The updates of one partition are applied without interruption. */
-const PARTITION_UPDATES_MAX = 512;
 /** The cost, in rows, of handling a message and the tree hashes in it. */
 const MESSAGE_ROWS = 16;
 const ID_START_MAX: number = 2 ** 48;
@@ -88,10 +79,6 @@ export class AntiEntropy {
   #nextId: number;
   /** The round-robin position among the active scans. */
   #scanCursor = 0;
-  readonly #pendingUpdates: PendingTreeUpdates;
-  #flushAt: Instant = 0;
-  /** The time of the input being processed. */
-  #now: Instant = 0;
 
   constructor(deps: AntiEntropyDeps) {
     const { config, random, store, effects } = deps;
@@ -109,16 +96,12 @@ export class AntiEntropy {
       recentMs: config.recentMs,
       emit: (event) => effects.emit(event),
     });
-    this.#pendingUpdates = new PendingTreeUpdates(store);
     this.#node = {
       hasher,
       store,
       config,
       tree: (partition) => (deps.isRefilling(partition) ? undefined : this.tree(partition)),
-      isRecent: (now, key) => {
-        this.#pendingUpdates.flushPartition(deps.layout().partitioner.of(key), this.#applyUpdate);
-        return this.#trees.isRecent(now, key);
-      },
+      isRecent: (now, key) => this.#trees.isRecent(now, key),
       partitionOf: (key) => deps.layout().partitioner.of(key),
     };
     this.#responder = new AntiEntropyResponder({
@@ -135,13 +118,13 @@ export class AntiEntropy {
   }
 
   /**
-   * Call this just before a row is replaced or removed. It must not apply updates, because they
-   * read the rows, and this row and the others of its write are not stored yet.
+   * Call this right after each write of a row. It reads the row again instead of taking the written
+   * one, because a full disk may have rejected the write.
    */
-  onRow(now: Instant, partition: number, key: Key, before: RowRead): void {
-    if (this.#pendingUpdates.count === 0) this.#flushAt = now + FLUSH_DELAY_MS;
-    const isCrowded = this.#pendingUpdates.add(partition, key, before) > PARTITION_UPDATES_MAX;
-    if (isCrowded || this.#pendingUpdates.count > PENDING_UPDATES_MAX) this.#flushAt = now;
+  onWritten(now: Instant, partition: number, key: Key, before: RowRead): void {
+    const { store } = this.#deps;
+    const old = typeof before === "object" ? store.rowDigest(before) : (before ?? ABSENT_DIGEST);
+    this.#trees.onWrite(now, partition, key, old, store.digest(partition, key));
   }
 
   /** Call this at startup, after `restore`, and after every layout change. */
@@ -190,7 +173,6 @@ export class AntiEntropy {
   }
 
   receive(now: Instant, from: NodeId, message: AntiEntropyMessage): void {
-    this.#now = now;
     this.#chargeFor(now, message);
     switch (message.kind) {
       case "root-request":
@@ -213,8 +195,6 @@ export class AntiEntropy {
   }
 
   advance(now: Instant): void {
-    this.#now = now;
-    if (now >= this.#nextFlush) this.#flushSome(now);
     this.#responder.advance(now);
     const { readyAt } = this.#deps.job;
     this.#round?.advance(now, readyAt);
@@ -228,7 +208,7 @@ export class AntiEntropy {
   get nextDeadline(): Instant | undefined {
     const { readyAt } = this.#deps.job;
     const own = this.#round?.nextDeadline ?? Math.max(this.#schedule.nextDue, readyAt);
-    const background = Math.min(Math.max(this.#nextSlice, readyAt), this.#nextFlush);
+    const background = Math.max(this.#nextSlice, readyAt);
     const at = Math.min(own, this.#responder.nextDeadline, background);
     return at === NEVER ? undefined : at;
   }
@@ -258,7 +238,6 @@ export class AntiEntropy {
   }
 
   tree(partition: number): MerkleTree | undefined {
-    this.#pendingUpdates.flushPartition(partition, this.#applyUpdate);
     return this.#trees.get(partition);
   }
 
@@ -269,7 +248,6 @@ export class AntiEntropy {
 
   /** Serializes the trees for a clean shutdown. Returns undefined if there are none. */
   snapshot(): Uint8Array | undefined {
-    this.#pendingUpdates.flushSome(Infinity, this.#applyUpdate);
     return this.#trees.snapshot();
   }
 
@@ -277,22 +255,6 @@ export class AntiEntropy {
   restore(snapshot: Uint8Array): boolean {
     return this.#trees.restore(snapshot);
   }
-
-  get #nextFlush(): Instant {
-    return this.#pendingUpdates.count === 0 ? NEVER : this.#flushAt;
-  }
-
-  /** This is a deferred part of each write, so it does not wait for the scheduler. */
-  #flushSome(now: Instant): void {
-    this.#now = now;
-    const excess = this.#pendingUpdates.count - PENDING_UPDATES_MAX;
-    this.#pendingUpdates.flushSome(Math.max(FLUSH_BATCH, excess), this.#applyUpdate);
-  }
-
-  readonly #applyUpdate: ApplyTreeUpdate = (partition, key, before) => {
-    const after = this.#deps.store.digest(partition, key);
-    this.#trees.onWrite(this.#now, partition, key, before, after);
-  };
 
   get #nextSlice(): Instant {
     const isListing = this.#listings().length > 0;
@@ -347,9 +309,6 @@ export class AntiEntropy {
     const index = this.#scanCursor++ % (listings.length + (isBuilding ? 1 : 0));
     const listing = listings[index];
     if (listing === undefined) {
-      // Flush first: a tree build counts a key when it first sees it, so earlier writes must reach
-      // the build before its scan does.
-      this.#pendingUpdates.flushSome(Infinity, this.#applyUpdate);
       const built = this.#trees.work(now);
       if (built !== undefined) this.#schedule.onTree(now, built);
       return;
@@ -397,7 +356,7 @@ export class AntiEntropy {
     this.#schedule.onMoved(round, round.keysMoved, round.keysUnchanged);
     if (result === "unstable" || result === "stuck") {
       // The round has skipped the writes that still counted as recent.
-      const recentMs = FLUSH_DELAY_MS + 2 * this.#deps.config.recentMs;
+      const recentMs = 2 * this.#deps.config.recentMs;
       this.#deps.onRepaired?.(partition, startedAt - recentMs);
     }
     if (result === "in-sync") this.#onInSync(now, round, startedAt);

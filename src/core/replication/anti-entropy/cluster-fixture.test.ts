@@ -192,12 +192,13 @@ export class TestReplica implements AntiEntropyStore {
   }
 
   merge(partition: number, key: Key, record: Uint8Array): void {
-    if (this.rejected.has(key)) return;
     const isAbsent = this.digest(partition, key) === ABSENT_DIGEST;
-    this.repair.onRow(this.#cluster.now, partition, key, isAbsent ? undefined : this.rows.get(key));
+    const before = isAbsent ? undefined : this.rows.get(key);
     const joined = this.get(key).join(decodeRecord(record)!);
     // A record with an empty context is equivalent to no record.
-    if (joined.context.length > 0) this.rows.set(key, encodeRecord(joined));
+    const isStored = joined.context.length > 0 && !this.rejected.has(key);
+    if (isStored) this.rows.set(key, encodeRecord(joined));
+    this.repair.onWritten(this.#cluster.now, partition, key, before);
   }
 
   scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice {

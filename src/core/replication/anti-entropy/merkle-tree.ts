@@ -18,6 +18,7 @@
  */
 import { assert } from "../../base/assert.ts";
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
+import type { ChaskeyHash } from "../../base/chaskey.ts";
 import type { SipHash } from "../../base/siphash.ts";
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import type { Key } from "../../model/ring/key.ts";
@@ -45,15 +46,15 @@ export class MerkleTree {
   }
 
   /** Like `update`, for a caller that has already hashed the key. */
-  updateHashed(key: SipHash, before: RecordDigest, after: RecordDigest): void {
+  updateHashed(key: ChaskeyHash, before: RecordDigest, after: RecordDigest): void {
     const leaf = leafOfHash(key);
     if (!isAbsent(before)) {
       const entry = this.#hasher.entry(key, before);
-      this.#leaves.subtract(leaf, entry.hi, entry.lo);
+      this.#leaves.subtract(leaf, entry.first, entry.second);
     }
     if (!isAbsent(after)) {
       const entry = this.#hasher.entry(key, after);
-      this.#leaves.add(leaf, entry.hi, entry.lo);
+      this.#leaves.add(leaf, entry.first, entry.second);
     }
   }
 
@@ -164,6 +165,11 @@ function isAbsent({ high, low }: RecordDigest): boolean {
   return high === 0 && low === 0;
 }
 
+/** Returns the carry of a 32-bit addition. A branch would be mispredicted half of the time. */
+function carryOf(left: number, right: number): number {
+  return ((left & right) | ((left | right) & ~(left + right))) >>> 31;
+}
+
 const SLOT_WORDS = 3;
 const SLOTS_MIN = 8;
 const SLOTS_MAX = 1024;
@@ -189,12 +195,13 @@ export class LeafHashes {
   #slots = 0;
   #used = 0;
   #isFull = false;
+  /** The halves of the total are signed, so that V8 does not box them. */
   #totalHigh = 0;
   #totalLow = 0;
 
   /** The sum of all leaves. It is updated incrementally, so comparing two equal trees is O(1). */
   get total(): SipHash {
-    return { hi: this.#totalHigh, lo: this.#totalLow };
+    return { hi: this.#totalHigh >>> 0, lo: this.#totalLow >>> 0 };
   }
 
   get bytes(): number {
@@ -211,25 +218,18 @@ export class LeafHashes {
     return at === NO_SLOT ? 0 : this.#words[at + 1]!;
   }
 
+  /** The halves may be signed or unsigned. */
   add(leaf: number, high: number, low: number): void {
     const at = this.#index(leaf);
-    const sum = (this.#words[at + 1]! + low) >>> 0;
-    const carry = sum < low >>> 0 ? 1 : 0;
-    this.#words[at] = this.#words[at]! + high + carry;
-    this.#words[at + 1] = sum;
-    this.#totalLow = (this.#totalLow + low) >>> 0;
-    const totalCarry = this.#totalLow < low >>> 0 ? 1 : 0;
-    this.#totalHigh = (this.#totalHigh + high + totalCarry) >>> 0;
+    const words = this.#words;
+    words[at] = words[at]! + high + carryOf(words[at + 1]!, low);
+    words[at + 1] = words[at + 1]! + low;
+    this.#totalHigh = (this.#totalHigh + high + carryOf(this.#totalLow, low)) | 0;
+    this.#totalLow = (this.#totalLow + low) | 0;
   }
 
   subtract(leaf: number, high: number, low: number): void {
-    const at = this.#index(leaf);
-    const borrow = this.#words[at + 1]! < low >>> 0 ? 1 : 0;
-    this.#words[at] = this.#words[at]! - high - borrow;
-    this.#words[at + 1] = this.#words[at + 1]! - low;
-    const totalBorrow = this.#totalLow < low >>> 0 ? 1 : 0;
-    this.#totalHigh = (this.#totalHigh - high - totalBorrow) >>> 0;
-    this.#totalLow = (this.#totalLow - low) >>> 0;
+    this.add(leaf, (~high + (low === 0 ? 1 : 0)) | 0, -low | 0);
   }
 
   clear(leaf: number): void {

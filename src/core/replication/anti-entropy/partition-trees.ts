@@ -55,7 +55,7 @@ const SNAPSHOT_BYTES_MAX: number = 64 * 1024 * 1024;
 
 export class PartitionTrees {
   readonly #deps: PartitionTreesDeps;
-  /** Indexed by the low half of the key hash, because the high half selects the leaf. */
+  /** Indexed by the second word of the key hash, because the first selects the leaf. */
   readonly #recent: RecentWrites;
   readonly #recentLeaves: RecentWrites;
   readonly #known: Map<number, CountedTree> = new Map();
@@ -83,7 +83,7 @@ export class PartitionTrees {
   }
 
   isRecent(now: Instant, key: Key): boolean {
-    return this.#recent.has(now, this.#deps.hasher.of(key).lo);
+    return this.#recent.has(now, this.#deps.hasher.of(key).second);
   }
 
   isLeafRecent(now: Instant, partition: number, leaf: number): boolean {
@@ -100,7 +100,7 @@ export class PartitionTrees {
     const building = this.#building?.build;
     if (building?.partition === partition) building.onWrite(key, hash, before, after);
     if (isSameDigest(before, after)) return;
-    this.#recent.onWrite(now, hash.lo);
+    this.#recent.onWrite(now, hash.second);
     this.#recentLeaves.onWrite(now, partition * LEAVES + leafOfHash(hash));
     const known = this.#known.get(partition);
     if (known === undefined) return;
@@ -291,7 +291,8 @@ class RecentWrites {
     if (elapsedMs < this.#windowMs) return;
     const filled = this.#filling;
     this.#filling = this.#before.fill(0);
-    this.#before = elapsedMs < this.#windowMs * 2 ? filled : filled.fill(0);
-    this.#startedAt = now;
+    const isNextWindow = elapsedMs < this.#windowMs * 2;
+    this.#before = isNextWindow ? filled : filled.fill(0);
+    this.#startedAt = isNextWindow ? this.#startedAt + this.#windowMs : now;
   }
 }

@@ -21,7 +21,7 @@
  * Every scan thus completes at least one leaf at any write rate, and a partition of n keys takes
  * one to two times n / seenMax scans. `seenMax` is exceeded only if a single leaf has more keys.
  */
-import type { SipHash } from "../../base/siphash.ts";
+import type { ChaskeyHash } from "../../base/chaskey.ts";
 import { ABSENT_DIGEST } from "../../model/causality/record-codec.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { DAMAGED } from "../../storage/engine.ts";
@@ -82,7 +82,7 @@ export class TreeBuild {
     }
   }
 
-  onWrite(key: Key, hash: SipHash, before: DigestRead, after: DigestRead): void {
+  onWrite(key: Key, hash: ChaskeyHash, before: DigestRead, after: DigestRead): void {
     const leaf = leafOfHash(hash);
     if (leaf >= this.#to) return;
     if (leaf < this.#from || this.#seen.has(key)) {
@@ -104,7 +104,7 @@ export class TreeBuild {
     this.#see(key, hash, state);
   }
 
-  #see(key: Key, hash: SipHash, state: DigestRead): void {
+  #see(key: Key, hash: ChaskeyHash, state: DigestRead): void {
     this.#seen.add(key);
     this.counted.count(key, hash, state);
     while (this.#seen.size > this.#limits.seenMax && this.#to - this.#from > 1) {
@@ -146,14 +146,14 @@ export class CountedTree {
   }
 
   /** Adds a key that was not counted before. */
-  count(key: Key, hash: SipHash, state: DigestRead): void {
+  count(key: Key, hash: ChaskeyHash, state: DigestRead): void {
     if (state === DAMAGED) this.#remember(key);
     else this.tree.updateHashed(hash, ABSENT_DIGEST, state);
   }
 
   /** Updates a key that was counted as `before`. */
-  recount(key: Key, hash: SipHash, before: DigestRead, after: DigestRead): void {
-    const wasDamaged = this.damaged.delete(key);
+  recount(key: Key, hash: ChaskeyHash, before: DigestRead, after: DigestRead): void {
+    const wasDamaged = this.damaged.size > 0 && this.damaged.delete(key);
     if (before === DAMAGED && !wasDamaged) this.isSuspect = true;
     const counted = before === DAMAGED || wasDamaged ? ABSENT_DIGEST : before;
     if (after === DAMAGED) this.#remember(key);

@@ -82,6 +82,7 @@ class Site {
       rows: { get: () => this.row, range: () => [] },
       acknowledger: { onStored: () => {} },
       onRow: () => {},
+      onWritten: () => {},
       effects: {
         send: () => {},
         reply: () => {},

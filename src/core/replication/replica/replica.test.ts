@@ -63,6 +63,7 @@ class Fixture {
       rows: { get: () => this.row, range: () => [] },
       effects,
       onRow: () => {},
+      onWritten: () => {},
       acknowledger: { onStored: (_now, to, id, result) => void this.acks.push([to, id, result]) },
     });
   }

@@ -87,6 +87,8 @@ export interface ReplicaDeps {
    * each of them before any is stored.
    */
   readonly onRow: (rowId: RowId, before: RowRead, row: Uint8Array | undefined) => void;
+  /** Called right after the write of each row, even if a full disk has rejected it. */
+  readonly onWritten: (partition: number, key: Key, before: RowRead) => void;
 }
 
 interface RowId {
@@ -134,6 +136,7 @@ export class Replica {
   readonly #recordBytesMax: number;
   readonly #hasLostKeys: ReplicaDeps["hasLostKeys"];
   readonly #onRow: ReplicaDeps["onRow"];
+  readonly #onWritten: ReplicaDeps["onWritten"];
   readonly #onDamaged: ReplicaDeps["onDamaged"];
   readonly #pending: IdTable<Pending> = new IdTable();
   readonly #unpersisted: UnpersistedDots;
@@ -151,6 +154,7 @@ export class Replica {
     this.#recordBytesMax = deps.recordBytesMax;
     this.#hasLostKeys = deps.hasLostKeys;
     this.#onRow = deps.onRow;
+    this.#onWritten = deps.onWritten;
     this.#onDamaged = deps.onDamaged;
   }
 
@@ -416,6 +420,7 @@ export class Replica {
       }),
       token,
     );
+    for (const { key, before } of rows) this.#onWritten(partition, key, before);
   }
 
   #prune(rowId: RowId, { reservedEpoch, record }: Row): void {
@@ -464,6 +469,7 @@ export class Replica {
     const token = isAwaited ? this.#pending.nextId() : NO_TOKEN;
     if (isAwaited) this.#pending.set(token, { waiter, key, dot, more: undefined });
     this.#effects.persist([{ partition, key, row }], token);
+    this.#onWritten(partition, key, before);
   }
 
   /** If the merged record is the incoming one, its bytes are copied instead of encoded again. */
