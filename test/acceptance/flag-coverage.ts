@@ -493,6 +493,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   ],
   ["test/end-to-end/cas", "cas: the simulator checks registers", ["sim --cas"]],
   ["test/end-to-end/cli-sim", "cli: sim --cache evicts keys", ["sim --cache"]],
+  ["test/end-to-end/cli-sim", "cli: sim --batched combines requests", ["sim --batched"]],
   [
     "test/end-to-end/large-collections",
     "large collections: the simulator checks them",

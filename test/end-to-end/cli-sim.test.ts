@@ -72,6 +72,15 @@ test("cli: sim --cache evicts keys", async () => {
   assert.match(stdout, /key-evicted/);
 });
 
+test("cli: sim --batched combines requests", async () => {
+  const run = async (...flags: string[]): Promise<string | undefined> => {
+    const { code, stdout, stderr } = await gramme(["sim", "--seed", "2", ...flags, ...QUICK]);
+    assert.equal(code, 0, stderr);
+    return /^trace .*/m.exec(stdout)?.[0];
+  };
+  assert.notEqual(await run("--batched"), await run());
+});
+
 test("cli: sim detects, names and shrinks an injected bug", async () => {
   const args = ["sim", "--inject-bug", "newest-only", "--seeds", "1..2", "--shrink", ...QUICK];
   const { code, stdout, stderr } = await gramme(args, { withinMs: 120_000 });

@@ -9,6 +9,7 @@ import assert from "node:assert/strict";
 import { randomInt } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
+import { withBatching } from "#src/sim/runner/batched-run.ts";
 import { withCache } from "#src/sim/runner/cache-run.ts";
 import { withCollections } from "#src/sim/runner/collection-run.ts";
 import { differencesBetween } from "#src/sim/runner/determinism.ts";
@@ -36,6 +37,7 @@ const SEED_MAX = 2 ** 31 - 1;
 /** One in this many seeds runs twice to check that the traces match. */
 const TWICE_EVERY = 20;
 const ELASTIC_SEEDS = 20;
+const BATCHED_SEEDS = 10;
 const count = Number(process.env["GRAMME_TEST_SEEDS"] ?? 200);
 const first = Number(process.env["GRAMME_TEST_FIRST_SEED"] ?? randomInt(SEED_MAX - count));
 
@@ -62,6 +64,14 @@ test(`${ELASTIC_SEEDS} fresh elastic seeds starting at ${first} violate no invar
   const violations: string[] = [];
   for (let seed = first; seed < first + ELASTIC_SEEDS; seed++) {
     violations.push(...violationsOf(runSeed(seed, drawElasticRun(seed)), " --elastic"));
+  }
+  assert.deepEqual(violations, []);
+});
+
+test(`${BATCHED_SEEDS} fresh batched seeds starting at ${first} violate no invariant`, () => {
+  const violations: string[] = [];
+  for (let seed = first; seed < first + BATCHED_SEEDS; seed++) {
+    violations.push(...violationsOf(runSeed(seed, withBatching(drawRun(seed))), " --batched"));
   }
   assert.deepEqual(violations, []);
 });

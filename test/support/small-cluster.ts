@@ -150,9 +150,16 @@ class Member {
     const completions = this.#completions;
     this.#completions = [];
     for (const [token, result] of completions) {
-      this.node.completed(this.#cluster.now, token, result);
+      this.node.completed(this.#cluster.now, [token], [result]);
     }
     return completions.length > 0;
+  }
+
+  /** Like `complete`, with a single input. */
+  completeTogether(): void {
+    const completions = this.#completions.splice(0);
+    const tokens = completions.map(([token]) => token);
+    this.node.completed(this.#cluster.now, tokens, completions.map(([, result]) => result));
   }
 
   #effects(): Effects<Message, CoreEvent> {
@@ -233,12 +240,19 @@ export class SmallCluster {
 
   /** Submits a request to a node and returns its ID. No messages are delivered yet. */
   submit(at: string, options: Partial<ClientRequest> & Pick<ClientRequest, "operation">): number {
-    const id = ++this.#lastRequest;
-    this.at(at).node.request(
-      this.now,
-      clientRequest({ key: KEY, wallMs: this.now, ...options, id }),
+    return this.submitAll(at, [options])[0]!;
+  }
+
+  /** Like `submit`, for requests that arrive together. */
+  submitAll(
+    at: string,
+    all: readonly (Partial<ClientRequest> & Pick<ClientRequest, "operation">)[],
+  ): number[] {
+    const requests = all.map((options) =>
+      clientRequest({ key: KEY, wallMs: this.now, ...options, id: ++this.#lastRequest }),
     );
-    return id;
+    this.at(at).node.request(this.now, requests);
+    return requests.map(({ id }) => id);
   }
 
   /** Submits a request, runs until idle and returns the outcome. */

@@ -7,6 +7,7 @@ import { withCollections } from "../../sim/runner/collection-run.ts";
 import { differencesBetween } from "../../sim/runner/determinism.ts";
 import { INJECTED_BUGS } from "../../sim/mutations/index.ts";
 import { runSeed, type Finding, type RunHooks, type RunResult } from "../../sim/runner/run.ts";
+import { withBatching } from "../../sim/runner/batched-run.ts";
 import { withCache } from "../../sim/runner/cache-run.ts";
 import { withRegisters } from "../../sim/runner/cas-run.ts";
 import { drawElasticRun } from "../../sim/runner/elastic-run.ts";
@@ -32,12 +33,15 @@ export interface SimPlan {
   readonly twice: boolean;
   /** Adds clients that change large collections (`collection-run.ts`). */
   readonly collections?: boolean;
+  /** Gives nodes their requests in batches (`batched-run.ts`). */
+  readonly batched?: boolean;
 }
 
 export function optionsOf(
   seed: number,
-  { full, elastic, cas, cache, ordered, nodes, durationMs, injected, collections }: SimPlan,
+  plan: SimPlan,
 ): RunOptions {
+  const { full, elastic, cas, cache, ordered, nodes, durationMs, injected, collections } = plan;
   const draw = elastic ? drawElasticRun : full ? drawFullRun : drawRun;
   const base = ordered === true ? withOrderedKeys(draw(seed)) : draw(seed);
   const drawn = cas ? withRegisters(base) : base;
@@ -46,6 +50,7 @@ export function optionsOf(
   if (faults !== undefined) options = faults(options);
   if (nodes !== undefined) options = withNodes(options, nodes);
   if (collections === true) options = withCollections(options);
+  if (plan.batched === true) options = withBatching(options);
   if (durationMs === undefined) return options;
   return { ...options, safetyMs: durationMs };
 }

@@ -7,6 +7,7 @@
  *     --elastic            like --full, while members join, leave and are replaced
  *     --ordered            use tuple keys and ranges; combines with any of the above
  *     --cas                use only `cas` buckets; combines with any of the above
+ *     --batched            give nodes their requests in batches, as under load
  *     --cache              give every bucket a size limit with eviction
  *     --shrink             minimize the first failing run
  *     --collections        add clients that change large collections
@@ -41,6 +42,7 @@ interface SimFlags {
   readonly cas?: true;
   readonly ordered?: true;
   readonly cache?: true;
+  readonly batched?: true;
   readonly nodes?: number;
   readonly duration?: number;
   readonly injectBug?: string;
@@ -91,6 +93,7 @@ export function defineSim(command: Command): void {
         "ordered",
       ]),
     )
+    .option("--batched", "give nodes their requests in batches, as under load")
     .option("--nodes <count>", "cluster size (default: chosen by the seed)", integerIn(2, 100))
     .addOption(
       new Option("--collections", "also check large collections").conflicts([
@@ -142,6 +145,7 @@ async function simulate(flags: SimFlags): Promise<void> {
     cas: flags.cas === true,
     ordered: flags.ordered === true,
     cache: flags.cache === true,
+    batched: flags.batched === true,
     nodes: flags.nodes,
     durationMs: flags.duration,
     injected: flags.injectBug,
@@ -226,6 +230,7 @@ function replayCommand(plan: SimPlan): string {
   if (plan.ordered === true) args.push("--ordered");
   if (cas) args.push("--cas");
   if (cache) args.push("--cache");
+  if (plan.batched === true) args.push("--batched");
   if (nodes !== undefined) args.push(`--nodes ${nodes}`);
   if (durationMs !== undefined) args.push(`--duration ${durationMs / 1_000}s`);
   if (plan.collections === true) args.push("--collections");

@@ -342,6 +342,19 @@ export function decodeBinaryString(bytes: Uint8Array, start: number, end: number
   return text;
 }
 
+/** Returns `head + separator + bytes` as a binary string, in one piece if it is short. */
+export function joinBinaryString(head: string, separator: number, bytes: Uint8Array): string {
+  const chunk = CHUNK_BUFFERS[head.length + 1 + bytes.length];
+  if (chunk === undefined) {
+    return head + String.fromCharCode(separator) + decodeBinaryString(bytes, 0, bytes.length);
+  }
+  let at = 0;
+  for (; at < head.length; at++) chunk[at] = head.charCodeAt(at);
+  chunk[at++] = separator;
+  for (let i = 0; i < bytes.length; i++) chunk[at + i] = bytes[i]!;
+  return String.fromCharCode.apply(null, chunk);
+}
+
 /** Returns the number of bytes that `ByteWriter.varint` writes for this value. */
 export function varintBytes(value: number): number {
   let count = 1;

@@ -30,6 +30,11 @@ export class RatioBudget {
     return this.#depositUnits === 0;
   }
 
+  /** The number of times that `take` would succeed. */
+  get available(): number {
+    return Math.floor(this.#balance / TOKEN_UNITS);
+  }
+
   /** Records one normal request. */
   deposit(): void {
     this.#balance = Math.min(this.#max, this.#balance + this.#depositUnits);

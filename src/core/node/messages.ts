@@ -6,7 +6,7 @@ import type {
   LayoutResponse,
 } from "../cluster/rebalance/messages.ts";
 import type { CasEnvelope } from "../consensus/cas/messages.ts";
-import type { ReplicationMessage } from "../protocol/messages.ts";
+import { digestMatch, type ReplicationMessage, writeAck } from "../protocol/messages.ts";
 import type { AntiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
 import type { SizeLimitEnvelope } from "../replication/size-limit/messages.ts";
 import type { CollectionEnvelope } from "../replication/collections/messages.ts";
@@ -23,3 +23,10 @@ export type Message =
   | CasEnvelope
   | LayoutRequest
   | LayoutResponse;
+
+/** Returns the messages that a batch stands for, or any other message alone. */
+export function unbatched(message: Message): readonly Message[] {
+  if (message.kind === "request-batch") return message.requests;
+  if (message.kind !== "ack-batch") return [message];
+  return [...message.written.map(writeAck), ...message.matched.map(digestMatch)];
+}

@@ -2,10 +2,10 @@
  * One cluster member as a deterministic state machine without I/O. It has four kinds of input, and
  * its only outputs are the calls in `protocol/effects.ts`.
  *
- *     request, abandon   a client request starts or is canceled ┐
- *     receive            a peer message arrives                 ├─▶ subsystems ─▶ effects
- *     completed          a disk write finishes                  │
- *     advance            time passes                            ┘
+ *     request, abandon   client requests start or are canceled ┐
+ *     receive            a peer message arrives                ├─▶ subsystems ─▶ effects
+ *     completed          disk writes finish                    │
+ *     advance            time passes                           ┘
  *
  * This file wires the subsystems together and routes inputs to them. It makes no protocol
  * decisions. Each input runs to completion. Time is an argument, the random generator is seeded,
@@ -29,7 +29,7 @@ import type { Layout } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { Effects } from "../protocol/effects.ts";
 import type { DropReason } from "../protocol/events.ts";
-import { type RejectReason, pong, rejected, writeAck } from "../protocol/messages.ts";
+import { type RejectReason, type RequestBatch, pong, rejected, writeAck } from "../protocol/messages.ts";
 import type { ClientRequest } from "../protocol/requests.ts";
 import { BackgroundScheduler } from "../base/background-scheduler.ts";
 import {
@@ -63,6 +63,7 @@ import type { CoreEvent } from "./events.ts";
 import type { Message } from "./messages.ts";
 import { LostKeys } from "./lost-keys.ts";
 import type { NodeDeps } from "./node-deps.ts";
+import { Outbox } from "./outbox.ts";
 import { ReplicaHandler } from "./replica-handler.ts";
 
 const NEVER = Number.POSITIVE_INFINITY;
@@ -73,6 +74,7 @@ export class Node {
   /** Schedules all background work, including that of the host. */
   readonly background: BackgroundScheduler;
   readonly #effects: Effects<Message, CoreEvent>;
+  readonly #outbox: Outbox;
   readonly #deadlines: DeadlineWheel = new DeadlineWheel();
   readonly #membership: Membership;
   readonly #peers: Reachability;
@@ -108,7 +110,8 @@ export class Node {
   constructor(deps: NodeDeps) {
     this.id = deps.id;
     this.generation = deps.generation;
-    this.#effects = deps.effects;
+    this.#outbox = new Outbox(deps.effects);
+    this.#effects = this.#outbox.effects;
     this.background = new BackgroundScheduler(deps.config.backgroundPercentMax / 100);
     this.#layouts = this.#createLayouts(deps);
     this.background.setMemberCount(this.layout.nodes.length);
@@ -152,7 +155,7 @@ export class Node {
     this.#handoff = this.#createHandoff(deps);
     this.#handler = new ReplicaHandler({
       self: deps.id,
-      effects: deps.effects,
+      effects: this.#effects,
       replica: this.#replica,
       handoff: this.#handoff,
       layout: () => this.layout,
@@ -223,11 +226,18 @@ export class Node {
     this.#peerEvents.leave(now);
   }
 
-  request(now: Instant, request: ClientRequest): void {
+  /** Starts the requests that arrived in one turn of the event loop, in order. */
+  request(now: Instant, requests: readonly ClientRequest[]): void {
     this.#now = now;
-    this.background.onClientOperation(now);
-    this.#sizeLimits.onRequest(now, request);
-    this.#coordinator.request(now, request, undefined);
+    for (const request of requests) {
+      this.background.onClientOperation(now);
+      this.#sizeLimits.onRequest(now, request);
+    }
+    // A single request has nothing to share.
+    if (requests.length === 1) return this.#coordinator.request(now, requests[0]!, undefined);
+    this.#outbox.open();
+    this.#coordinator.requestBatch(now, requests);
+    this.#outbox.close();
   }
 
   /** Cancels requests whose client has disconnected. Work that is no longer needed is skipped. */
@@ -248,6 +258,12 @@ export class Node {
       case "read":
         this.background.onClientOperation(now);
         return this.#handler.onRead(from, message);
+      case "request-batch":
+        return this.#onRequestBatch(now, from, message);
+      case "ack-batch":
+        for (const id of message.written) this.#onWriteAck(now, from, id);
+        for (const id of message.matched) this.#coordinator.onDigestMatch(now, from, id);
+        return undefined;
       case "range-read":
         this.background.onClientOperation(now);
         return this.#handler.onRangeRead(from, message);
@@ -310,8 +326,15 @@ export class Node {
     }
   }
 
-  completed(now: Instant, token: number, answer: DiskWriteResult): void {
+  /** Handles the disk writes that finished in one turn of the event loop, in order. */
+  completed(now: Instant, tokens: readonly number[], results: readonly DiskWriteResult[]): void {
     this.#now = now;
+    if (tokens.length > 1) this.#outbox.open();
+    for (let i = 0; i < tokens.length; i++) this.#onCompleted(now, tokens[i]!, results[i]!);
+    this.#outbox.close();
+  }
+
+  #onCompleted(now: Instant, token: number, answer: DiskWriteResult): void {
     // Each subsystem numbers its disk writes in its own token range. Hints use negative tokens.
     if (token < 0) this.#handoff.completed(now, token, answer);
     else if (token > CAS_TOKENS_MIN) this.registers.completed(now, token, answer);
@@ -477,9 +500,9 @@ export class Node {
     return this.#coordinator.openCount + this.#peerEvents.leaveUnackedCount;
   }
 
-  /** Whether the coordinator is at its limit of requests in flight. */
-  get isSaturated(): boolean {
-    return this.#coordinator.isSaturated;
+  /** The number of further requests that fit the coordinator's limit of requests in flight. */
+  get freeCapacity(): number {
+    return this.#coordinator.freeCapacity;
   }
 
   /**
@@ -600,7 +623,7 @@ export class Node {
       config: deps.config,
       secret: deps.secret,
       random: deps.random,
-      effects: deps.effects,
+      effects: this.#effects,
       liveness: this.#peers,
       localReplica: this.#replica,
       hints: this.#handoff,
@@ -616,6 +639,16 @@ export class Node {
       isRefilling: (partition) => this.isRefilling(partition),
       mayBeBehind: (now) => this.#layouts.mayBeBehind(now),
     });
+  }
+
+  #onRequestBatch(now: Instant, from: NodeId, { requests }: RequestBatch): void {
+    this.#outbox.open();
+    for (const request of requests) {
+      this.background.onClientOperation(now);
+      if (request.kind === "write") this.#handler.onWrite(from, request);
+      else this.#handler.onRead(from, request);
+    }
+    this.#outbox.close();
   }
 
   #onWriteAck(now: Instant, from: NodeId, id: number): void {

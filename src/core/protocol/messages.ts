@@ -9,6 +9,8 @@
  *        │◀──── digest-match │ read-response ─│  returns the record only if it differs
  *        │── range-read (digest) ────────────▶│  like read, for a page of rows
  *        │── read-repair (record) ───────────▶│  merges it; there is no response
+ *        │── request-batch ──────────────────▶│  several writes and reads
+ *        │◀─────────────────────── ack-batch ─│  several write-acks and digest-matches
  *        │                                 fallback
  *        │── hint (delta, target) ───────────▶│  stores it for the target; returns write-ack
  *        │── hint-read (target) ─────────────▶│  returns read-response if it has a hint
@@ -124,6 +126,24 @@ export interface ReadResponse {
   readonly record: Uint8Array;
 }
 
+/** The limit on the entries of a `request-batch` or an `ack-batch`. */
+export const BATCH_ENTRIES_MAX = 1_024;
+/** A larger value gains nothing from being batched. */
+export const BATCHED_BYTES_MAX: number = 16 * 1024;
+
+/** The replica handles each entry like a message of its own. A write has a single row. */
+export interface RequestBatch {
+  readonly kind: "request-batch";
+  readonly requests: readonly (WriteMessage | ReadMessage)[];
+}
+
+/** Stands for a `write-ack` or `digest-match` for each ID. Other responses are sent separately. */
+export interface AckBatch {
+  readonly kind: "ack-batch";
+  readonly written: readonly number[];
+  readonly matched: readonly number[];
+}
+
 /** The index of an entry is its wire encoding, so only append to this list. */
 export const REJECT_REASONS = [
   "not-owner",
@@ -213,6 +233,8 @@ export type ReplicationMessage =
   | RangeReadMessage
   | DigestMatch
   | ReadResponse
+  | RequestBatch
+  | AckBatch
   | RejectedMessage
   | ReadRepairMessage
   | HintMessage
@@ -262,6 +284,14 @@ export function read(
 
 export function digestMatch(id: number): DigestMatch {
   return { kind: "digest-match", id };
+}
+
+export function requestBatch(requests: RequestBatch["requests"]): RequestBatch {
+  return { kind: "request-batch", requests };
+}
+
+export function ackBatch(written: readonly number[], matched: readonly number[]): AckBatch {
+  return { kind: "ack-batch", written, matched };
 }
 
 export function readResponse(id: number, record: Uint8Array): ReadResponse {

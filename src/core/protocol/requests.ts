@@ -69,6 +69,11 @@ export interface ClientRequest {
   readonly forwarded: boolean;
   /** The W3C trace context, or an empty string if the request is not traced. */
   readonly traceparent: string;
+  /**
+   * The caller ignores the context of a successful get or put, so the node need not seal it. This
+   * is not sent on the wire.
+   */
+  readonly ignoresContext: boolean;
 }
 
 /**
@@ -111,6 +116,7 @@ export function clientRequest(init: ClientRequestInit): ClientRequest {
     ttlMs: init.ttlMs ?? 0,
     forwarded: init.forwarded ?? false,
     traceparent: init.traceparent ?? "",
+    ignoresContext: init.ignoresContext ?? false,
   };
 }
 
@@ -138,5 +144,6 @@ export function withEnvelope(
     ttlMs: request.ttlMs,
     forwarded: envelope.forwarded,
     traceparent: request.traceparent,
+    ignoresContext: request.ignoresContext,
   };
 }

@@ -57,6 +57,8 @@ export const FRAME_KIND = {
   clientRequest: 32,
   clientResponse: 33,
   rangeRead: 34,
+  requestBatch: 35,
+  ackBatch: 36,
 
   membershipEnvelope: 40,
   antiEntropyEnvelope: 41,

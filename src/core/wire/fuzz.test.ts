@@ -122,6 +122,8 @@ const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
   rejected: messageReencoder(FRAME_KIND.rejected),
   repair: messageReencoder(FRAME_KIND.repair),
   hint: messageReencoder(FRAME_KIND.hint),
+  requestBatch: messageReencoder(FRAME_KIND.requestBatch),
+  ackBatch: messageReencoder(FRAME_KIND.ackBatch),
   rangeRead: messageReencoder(FRAME_KIND.rangeRead),
   hintReadRequest: messageReencoder(FRAME_KIND.hintReadRequest),
   writeInGcEpoch: messageReencoder(FRAME_KIND.writeInGcEpoch),

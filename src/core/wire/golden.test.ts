@@ -117,6 +117,14 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
       query: { from: "\x01", to: "\xff", reverse: true, limit: 20 },
     },
   ],
+  [
+    "request-batch",
+    messages.requestBatch([
+      messages.write(9, 300, 7, 987, keyOf("b", "k"), BYTES),
+      messages.read(7, 1, 0, keyOf("b", "k"), { high: 0x8123_4567, low: 1 }),
+    ]),
+  ],
+  ["ack-batch", messages.ackBatch([7, 8, 9, 12], [10])],
   ["hinted-ask", messages.hintRead(7, 1, 0, nodeId("n1"), KEY)],
   ["ping", messages.ping(7)],
   ["pong", messages.pong(ID)],
@@ -774,6 +782,6 @@ test("golden bytes: every frame kind has a fixture", () => {
 
 test("golden bytes: a new frame kind needs a new protocol version", () => {
   // An older node closes the connection when it receives a frame of an unknown kind.
-  const kindsByVersion = new Map([[1, 56]]);
+  const kindsByVersion = new Map([[1, 58]]);
   assert.equal(Object.keys(FRAME_KIND).length, kindsByVersion.get(PROTOCOL_MAX));
 });

@@ -45,6 +45,8 @@ import { readBytes, readName, readRest } from "../protocol/field-codec.ts";
 import { readKey, writeKey } from "../protocol/key-codec.ts";
 import { readLayout, writeLayout } from "../protocol/layout-codec.ts";
 import {
+  type AckBatch,
+  type RequestBatch,
   type ForwardResponse,
   type ForwardRequest,
   type DiskHealthMessage,
@@ -74,6 +76,7 @@ import { type SizeLimitEnvelope, sizeLimitEnvelope } from "../replication/size-l
 import type { CollectionEnvelope } from "../replication/collections/messages.ts";
 import type { GcEnvelope } from "../replication/tombstone-gc/messages.ts";
 import { readAntiEntropy, writeAntiEntropy } from "./anti-entropy-codec.ts";
+import { readAckBatch, readRequestBatch, writeAckBatch, writeRequestBatch } from "./batch-codec.ts";
 import { readCas, writeCas } from "./cas-codec.ts";
 import { readCollectionMessage, writeCollectionMessage } from "./collection-codec.ts";
 import { FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
@@ -97,6 +100,9 @@ export function encodeMessage(writer: ByteWriter, message: Message): void {
       return encodeId(writer, FRAME_KIND.digestMatch, message.id);
     case "read-response":
       return encodeReadResponse(writer, message);
+    case "request-batch":
+    case "ack-batch":
+      return encodeBatch(writer, message);
     case "rejected":
       return encodeRejected(writer, message);
     case "read-repair":
@@ -170,6 +176,10 @@ export function decodeMessage(
       return decodeDigestMatch(reader);
     case FRAME_KIND.readResponse:
       return decodeReadResponse(reader);
+    case FRAME_KIND.requestBatch:
+      return readRequestBatch(reader);
+    case FRAME_KIND.ackBatch:
+      return readAckBatch(reader);
     case FRAME_KIND.rejected:
       return decodeRejected(reader);
     case FRAME_KIND.repair:
@@ -258,6 +268,14 @@ function decodeWrite(reader: ByteReader, gcEpoch: number): WriteMessage | undefi
   return reader.finished
     ? { kind: "write", id, epoch, gcEpoch, remainingMs, key, delta, more: NO_ROWS }
     : undefined;
+}
+
+function encodeBatch(writer: ByteWriter, message: RequestBatch | AckBatch): void {
+  const isAck = message.kind === "ack-batch";
+  const frame = beginFrame(writer, isAck ? FRAME_KIND.ackBatch : FRAME_KIND.requestBatch);
+  if (isAck) writeAckBatch(writer, message);
+  else writeRequestBatch(writer, message);
+  endFrame(writer, frame);
 }
 
 /** Encodes a message that consists only of a request id. */

@@ -102,6 +102,7 @@ export function readRequest(reader: ByteReader): ClientRequest | undefined {
     ttlMs,
     forwarded: (flags & FORWARDED) !== 0,
     traceparent,
+    ignoresContext: false,
   };
 }
 

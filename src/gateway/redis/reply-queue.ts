@@ -23,6 +23,8 @@ export interface ReplySink {
   writeReply(reply: RespReply): void;
   /** Called after replies have left the queue. */
   onDequeued(): void;
+  /** Calls `flush` at the end of the tick, when other replies may be ready too. */
+  flushLater(): void;
   /** Called when a reply is ready but cannot be written yet. */
   onHeld(): void;
 }
@@ -54,6 +56,10 @@ class ReplySlot implements ResultHandler<RespReply> {
     this.startedAt = startedAt;
     this.isSuppressed = isSuppressed;
     this.#call = call;
+  }
+
+  get isStoreCall(): boolean {
+    return this.#call !== undefined;
   }
 
   read(done: SuccessOutcome, request: ClientRequest): RespReply {
@@ -111,7 +117,8 @@ export class ReplyQueue {
     if (ready.startedAt !== undefined) {
       this.session.server.concurrencyLimit.onCompleted(ready.startedAt);
     }
-    if (ready === this.#first) this.flush();
+    if (ready.isStoreCall) this.#sink.flushLater();
+    else if (ready === this.#first) this.flush();
     else this.#sink.onHeld();
   }
 

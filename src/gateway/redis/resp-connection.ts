@@ -18,6 +18,7 @@ import {
   type SocketHandler,
   BatchingSocket,
 } from "../../net/tcp/batching-socket.ts";
+import type { TickTask } from "../../net/tcp/tick.ts";
 import type { ServerLimits } from "../../server/config/server-limits.ts";
 import type { RedisCommand } from "./commands/command.ts";
 import { type ReplySink, ReplyQueue } from "./reply-queue.ts";
@@ -93,7 +94,7 @@ export interface RespConnectionDeps {
   readonly onClosed: (session: RedisSession) => void;
 }
 
-export class RespConnection implements CommandHandler, ReplySink {
+export class RespConnection implements CommandHandler, ReplySink, TickTask {
   readonly #session: RedisSession;
   readonly #deps: RespConnectionDeps;
   readonly #socket: CommandSocket;
@@ -109,6 +110,9 @@ export class RespConnection implements CommandHandler, ReplySink {
   #isAdmitted = false;
   #isServing = false;
   #isPaused = false;
+  #isFlushDue = false;
+  /** The clock is read once for all commands that start together. */
+  #servedAt: number | undefined = undefined;
 
   constructor(socket: Socket, session: RedisSession, deps: RespConnectionDeps) {
     this.#session = session;
@@ -142,6 +146,17 @@ export class RespConnection implements CommandHandler, ReplySink {
 
   writeReply(reply: RespReply): void {
     if (this.#socket.isOpen) writeReply(this.#socket.writer, reply, this.#session.protocol);
+  }
+
+  flushLater(): void {
+    if (this.#isFlushDue) return;
+    this.#isFlushDue = true;
+    this.#deps.socketEnv.tick.add(this);
+  }
+
+  onTickEnd(): void {
+    this.#isFlushDue = false;
+    this.#replies.flush();
   }
 
   onDequeued(): void {
@@ -206,6 +221,7 @@ export class RespConnection implements CommandHandler, ReplySink {
     this.#isServing = true;
     while (this.#startNext()) continue;
     this.#isServing = false;
+    this.#servedAt = undefined;
     this.#updateAccount();
     this.#endWhenDone();
     const isWaiting = this.#socket.reader.waitingBytes >= WAITING_BYTES_MAX;
@@ -273,7 +289,7 @@ export class RespConnection implements CommandHandler, ReplySink {
     const session = this.#session;
     session.server.commandCount++;
     session.lastCommand = invocation.command.name;
-    session.lastCommandAt = performance.now();
+    session.lastCommandAt = this.#servedAt ??= performance.now();
     try {
       this.#enqueueReply(this.#run(invocation), invocation.command.flags.includes("blocking"));
     } catch (error) {

@@ -65,7 +65,6 @@ export class RespServer implements RespServerState {
   readonly #limits: CommandLimits;
   readonly #connections: Map<Subscriber, RespConnection> = new Map();
   readonly #server: Server;
-  readonly #backend: WaitingBackend;
   readonly #admitted: FairSlots<Socket>;
   #lastId = 0;
 
@@ -94,9 +93,8 @@ export class RespServer implements RespServerState {
     this.settings = node.settings;
     this.#rows = new MemberRows(node);
     this.slots = isCluster ? new SlotMap(node, this.#rows, published) : undefined;
-    this.#backend = new WaitingBackend(backend, ({ key }) => node.host.rowLength(key));
     // `isClosed` stays false, because the backend itself rejects requests once it is closed.
-    this.scope = { backend: this.#backend, retryBudget: retryBudget(), isClosed: false };
+    this.scope = { backend: new WaitingBackend(backend), retryBudget: retryBudget(), isClosed: false };
     const { clientConnectionsMax } = node.settings.limits;
     this.#admitted = new FairSlots(clientConnectionsMax, (socket) => socket.destroy());
     this.#changeFeed = new ChangeFeedClient(this.#rows);
@@ -206,7 +204,7 @@ export class RespServer implements RespServerState {
       limits,
       commandLimits: this.#limits,
       buffers: this.#node.host.memory.buffers,
-      loadedBytes: () => this.#backend.loadedBytes,
+      loadedBytes: () => this.#node.host.loadedBytes,
       admit,
       onClosed,
     };

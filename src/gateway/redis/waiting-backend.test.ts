@@ -15,7 +15,7 @@ test("waiting backend: waits for a loading collection, but not for lasting overl
     queueMicrotask(() => settle(failed("OVERLOADED", details.shift()!)));
     return 1;
   };
-  const backend = new WaitingBackend({ submit } as Backend, () => 0);
+  const backend = new WaitingBackend({ submit } as Backend);
   const request = clientRequest({ operation: "query", key: keyOf("b", "k") });
   const outcome = await new Promise((resolve) => {
     backend.submit(request, resolve);

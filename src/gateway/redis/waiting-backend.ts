@@ -17,16 +17,12 @@ const DELAY_MS_MIN = 2;
 const DELAY_MS_MAX = 100;
 
 export class WaitingBackend implements Backend {
-  /** The total size of the stored rows that the submitted requests load. */
-  loadedBytes = 0;
   readonly #backend: Backend;
-  readonly #rowLength: (request: ClientRequest) => number;
   /** Cancels a request that was rejected at least once, by the id of its first attempt. */
   readonly #cancelers: Map<number, () => void> = new Map();
 
-  constructor(backend: Backend, rowLength: (request: ClientRequest) => number) {
+  constructor(backend: Backend) {
     this.#backend = backend;
-    this.#rowLength = rowLength;
   }
 
   submit(request: ClientRequest, settle: OutcomeCallback): number {
@@ -47,7 +43,6 @@ export class WaitingBackend implements Backend {
       settle(outcome);
     };
     const id = this.#backend.submit(request, onOutcome);
-    this.loadedBytes += this.#rowLength(request);
     return id;
   }
 

@@ -38,7 +38,7 @@ import {
   prefixBounds,
 } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import type { Message } from "../../core/node/messages.ts";
+import { type Message, unbatched } from "../../core/node/messages.ts";
 import { type RejectReason, write } from "../../core/protocol/messages.ts";
 import { SLICE_ROWS } from "../../core/base/background-scheduler.ts";
 import { decodeHintRow } from "../../core/replication/handoff/hint-row.ts";
@@ -152,6 +152,9 @@ export class BulkDataService {
   onReply(message: Message): void {
     if (message.kind === "cas" && message.payload.kind === "list-registers-response") {
       this.#registersResponse = message.payload;
+    }
+    if (message.kind === "ack-batch") {
+      for (const ack of unbatched(message)) this.onReply(ack);
     }
     if (message.kind !== "write-ack" && message.kind !== "rejected") return;
     const record = this.#records.take(message.id);

@@ -44,7 +44,7 @@ const HEARTBEAT_MS = 1_000;
 const IDLE_HEARTBEATS_MAX = 30;
 
 export class ChangeFeed {
-  readonly #host: Pick<Host, "layout" | "onEvent">;
+  readonly #host: Pick<Host, "layout" | "onEveryEvent">;
   #items: ChangeFeedItem[] = [];
   #bytes = 0;
   /**
@@ -60,7 +60,7 @@ export class ChangeFeed {
   /** Stops the recording. Undefined while the feed is inactive. */
   #stop: (() => void) | undefined = undefined;
 
-  constructor(host: Pick<Host, "layout" | "onEvent">) {
+  constructor(host: Pick<Host, "layout" | "onEveryEvent">) {
     this.#host = host;
   }
 
@@ -88,7 +88,7 @@ export class ChangeFeed {
 
   #start(): () => void {
     this.#firstSequence = randomInt(1, 2 ** 48);
-    const stopListening = this.#host.onEvent((event) => this.#onEvent(event));
+    const stopListening = this.#host.onEveryEvent((event) => this.#onEvent(event));
     const heartbeat = setInterval(() => this.#onHeartbeat(), HEARTBEAT_MS).unref();
     return () => {
       stopListening();

@@ -47,7 +47,7 @@ export function createNode(
   layout?: Layout,
 ): CreatedNode {
   const { host, advertise } = createHost(settings, tick, port, storage, layout);
-  if (onEvent !== undefined) host.onEvent(onEvent);
+  if (onEvent !== undefined) host.onEveryEvent(onEvent);
   if (storage !== undefined) watchBoot(host, storage);
   return { host, advertise, storage };
 }

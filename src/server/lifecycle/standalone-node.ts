@@ -66,7 +66,7 @@ export async function startStandaloneNode({
   // No restore check is needed, because no other member could have collected tombstones.
   if (opened?.isVerified === false) await opened.markVerified();
   host.start();
-  if (onEvent !== undefined) host.onEvent(onEvent);
+  if (onEvent !== undefined) host.onEveryEvent(onEvent);
   if (opened !== undefined) emitStorageOpened(host, opened);
   const status = (): NodeStatus => buildNodeStatus(host, ADDRESS, [], opened);
   return {

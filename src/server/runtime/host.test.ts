@@ -94,7 +94,7 @@ function hostOf(
   const transport = new RecordingTransport();
   host.attach(transport);
   const events: NodeEvent[] = [];
-  host.onEvent((event) => events.push(event));
+  host.onEveryEvent((event) => events.push(event));
   return { host, transport, events };
 }
 

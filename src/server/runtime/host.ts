@@ -5,7 +5,7 @@
  *     chunk ─▶ frames ─▶ node ─▶ send      into the peer's buffer
  *                                persist   to the engine, immediately
  *                                reply     into the client's buffer, or the callback queue
- *     end of tick ─▶ all completions ─▶ one timer ─▶ callbacks ─▶ one write per socket
+ *     end of tick ─▶ all requests ─▶ all completions ─▶ one timer ─▶ callbacks ─▶ socket writes
  *
  * The node is never re-entered. Completions that the engine reports inside `write`, and callbacks
  * that might submit another request, are deferred to the end of the tick. If the node throws, its
@@ -111,6 +111,8 @@ interface IdentityStore {
   close(isClean: boolean, trees: Uint8Array | undefined): Promise<void>;
 }
 
+/** A longer batch would leave the CPU's cache before it starts. Its frames still share a write. */
+const BATCH_REQUESTS_MAX = 64;
 /** Keeps request ids in the range of small integers, which V8 does not box. */
 const REQUEST_ID_END = 2 ** 30;
 
@@ -162,6 +164,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   readonly memory: MemoryBudget;
   /** Grows with each admin command, so that cached reports can be discarded. */
   adminCommandCount = 0;
+  /** The approximate total size of the stored rows that all requests so far have loaded. */
+  loadedBytes = 0;
   readonly #gate: RequestGate;
   readonly #requestTimeoutMs: number;
   readonly #node: Node;
@@ -172,9 +176,13 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   readonly #alarm: DeadlineTimer;
   readonly #open: IdTable<OpenRequest> = new IdTable(0, REQUEST_ID_END);
   readonly #eventListeners: Set<(event: NodeEvent) => void> = new Set();
+  readonly #requestListeners: Set<(event: NodeEvent) => void> = new Set();
   readonly #fatalListeners: Set<(error: unknown) => void> = new Set();
-  readonly #completedTokens: number[] = [];
-  readonly #completedResults: DiskWriteResult[] = [];
+  /** The requests that the node receives at the end of this tick. */
+  #batch: ClientRequest[] = [];
+  #batchWallMs = 0;
+  #completedTokens: number[] = [];
+  #completedResults: DiskWriteResult[] = [];
   readonly #callbacks: CallbackQueue<Outcome> = new CallbackQueue();
   readonly #drain: Drain = new Drain();
   /**
@@ -209,7 +217,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     );
     this.#requestTimeoutMs = deps.config.requestTimeoutMs;
     this.#gate = new RequestGate({
-      isSaturated: () => this.#node.isSaturated,
+      isSaturated: () => this.#batch.length >= this.#node.freeCapacity,
       start: (id, request, timeoutMs) => this.#start(id, request, timeoutMs),
       reject: (id, failure) => {
         const open = this.#take(id);
@@ -254,6 +262,16 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     return () => this.#eventListeners.delete(listener);
   }
 
+  /** Like `onEvent`, and includes `request-finished`, which most listeners would only discard. */
+  onEveryEvent(listener: (event: NodeEvent) => void): () => void {
+    this.#requestListeners.add(listener);
+    const remove = this.onEvent(listener);
+    return () => {
+      this.#requestListeners.delete(listener);
+      remove();
+    };
+  }
+
   /**
    * Adds a listener for fatal errors and returns a function that removes it. It is called after the
    * host has stopped. Without a listener, the error becomes an uncaught exception.
@@ -294,7 +312,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   /** Returns about the size of a key's local row without reading it, or 0 if it is not known. */
-  rowLength(key: Key): number {
+  #rowLength(key: Key): number {
     if (this.#stopped !== undefined) return 0;
     return this.#engine.rowLength?.(this.#node.layout.partitioner.of(key), key) ?? 0;
   }
@@ -511,11 +529,14 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   emit(event: NodeEvent): void {
+    const { kind } = event;
     // Only the simulator's checkers need this event, which every write emits.
-    if (event.kind === "dot-minted") return;
-    if (event.kind === "request-finished") {
+    if (kind === "dot-minted") return;
+    if (kind === "request-finished") {
       this.requests.add(event);
       recordSpan(this.id, event);
+      for (const listener of this.#requestListeners) listener(event);
+      return;
     }
     this.recentEvents.onEvent(event);
     for (const listener of this.#eventListeners) listener(event);
@@ -526,6 +547,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   onTickEnd(): void {
     this.#drainCompletions();
     if (this.#gate.onTickEnd()) this.#tick.schedule();
+    this.#startBatch();
+    this.#drainCompletions();
     this.#engine.flush();
     this.#identityStore?.renewLease();
     if (this.#stopped === undefined) {
@@ -542,7 +565,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   get #isIdle(): boolean {
-    return this.#node.openRequests === 0 && this.#gate.isEmpty;
+    return this.#node.openRequests === 0 && this.#gate.isEmpty && this.#batch.length === 0;
   }
 
   #run(
@@ -552,7 +575,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     callback: OutcomeHandler | undefined,
   ): number {
     const id = this.#open.nextId();
-    const rowBytes = this.rowLength(request.key);
+    const rowBytes = this.#rowLength(request.key);
+    this.loadedBytes += rowBytes;
     const isRemote = requester !== undefined;
     const open: OpenRequest = {
       id,
@@ -579,9 +603,18 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   #start(id: number, request: ClientRequest, timeoutMs: number): void {
-    const envelope = { id, timeoutMs, wallMs: Date.now(), forwarded: false };
+    if (this.#batch.length === 0) this.#batchWallMs = Date.now();
+    const envelope = { id, timeoutMs, wallMs: this.#batchWallMs, forwarded: false };
+    if (this.#batch.push(withEnvelope(request, envelope)) === BATCH_REQUESTS_MAX) this.#startBatch();
+  }
+
+  #startBatch(): void {
+    const batch = this.#batch;
+    if (batch.length === 0) return;
+    this.#batch = [];
+    if (this.#stopped !== undefined) return;
     try {
-      this.#node.request(performance.now(), withEnvelope(request, envelope));
+      this.#node.request(performance.now(), batch);
     } catch (error) {
       this.#crash(error);
     }
@@ -610,6 +643,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
 
   #abandon(ids: readonly number[]): void {
     for (const id of ids) this.#take(id);
+    // A write takes effect even if its client disconnects right after sending it.
+    this.#startBatch();
     if (this.#stopped !== undefined) return;
     try {
       this.#node.abandon(performance.now(), new Set(ids));
@@ -649,18 +684,19 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   #drainCompletions(): void {
-    const tokens = this.#completedTokens;
-    const results = this.#completedResults;
     // Handling a completion may complete further writes. The loop drains those too.
-    for (let i = 0; i < tokens.length && this.#stopped === undefined; i++) {
+    while (this.#completedTokens.length > 0) {
+      const tokens = this.#completedTokens;
+      const results = this.#completedResults;
+      this.#completedTokens = [];
+      this.#completedResults = [];
+      if (this.#stopped !== undefined) return;
       try {
-        this.#node.completed(performance.now(), tokens[i]!, results[i]!);
+        this.#node.completed(performance.now(), tokens, results);
       } catch (error) {
         this.#crash(error);
       }
     }
-    tokens.length = 0;
-    results.length = 0;
   }
 
   #onAlarm(): void {
@@ -675,6 +711,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
 
   async #close(): Promise<void> {
     this.#transport?.stopAccepting();
+    this.#startBatch();
     if (this.#stopped === undefined && !this.#isSuspended) this.#node.leave(performance.now());
     if (this.#stopped === undefined && !this.#isIdle) {
       await this.#drain.wait(this.#drainMs);

@@ -78,7 +78,7 @@ function requests(registry: MetricRegistry): Handlers {
   );
   const replicas = registry.histogram(
     "gramme_replica_request_duration_seconds",
-    "Time until another replica responded to a read or acknowledged a write",
+    "Time until another replica responded to a read or acknowledged a write, once per frame",
     "peer",
     "phase",
   );

@@ -10,7 +10,7 @@ import type { RestoreVerdict } from "../../core/cluster/identity/restore-check.t
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
-import type { Message } from "../../core/node/messages.ts";
+import { type Message, unbatched } from "../../core/node/messages.ts";
 import { decodeRangeResult } from "../../core/protocol/range.ts";
 import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import type { RowRead, RowWrite } from "../../core/storage/engine.ts";
@@ -160,11 +160,15 @@ export class Recorder {
   }
 
   send(from: NodeId, to: NodeId, message: Message): void {
-    for (const hook of this.#hooks.onSend) hook(from, to, message, this.#clock.now);
+    for (const each of unbatched(message)) {
+      for (const hook of this.#hooks.onSend) hook(from, to, each, this.#clock.now);
+    }
   }
 
   receive(from: NodeId, to: NodeId, message: Message): void {
-    for (const hook of this.#hooks.onReceive) hook(from, to, message, this.#clock.now);
+    for (const each of unbatched(message)) {
+      for (const hook of this.#hooks.onReceive) hook(from, to, each, this.#clock.now);
+    }
   }
 
   crash(node: NodeId): void {

@@ -81,6 +81,11 @@ export interface SimulationSettings {
   readonly leaseBlock: number;
   /** Whether messages pass through the wire codec. */
   readonly wire: boolean;
+  /**
+   * The longest turn of a node's event loop. The requests and disk completions of a turn are one
+   * input. With 0, each is an input of its own.
+   */
+  readonly turnMsMax: number;
   /** Whether an exception in a node is rethrown or recorded in `Simulation.exceptions`. */
   readonly onBug: "throw" | "keep";
 }
@@ -157,6 +162,7 @@ export function resolveSettings(options: SimulationOptions): SimulationSettings 
     wall: { offsetMsMax: 0, driftPpmMax: 0, ...options.wall },
     leaseBlock: options.leaseBlock ?? LEASE_BLOCK,
     wire: options.wire ?? false,
+    turnMsMax: options.turnMsMax ?? 0,
     onBug: options.onBug ?? "throw",
   };
 }

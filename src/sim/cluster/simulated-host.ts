@@ -86,6 +86,8 @@ interface SimulatedHostDeps {
   readonly wall: WallClock;
   /** Passes messages and outcomes as bytes, and overwrites each frame after it is read. */
   readonly wire: boolean;
+  /** See `SimulationSettings.turnMsMax`. */
+  readonly turnMsMax: number;
   readonly delegate: SimulatedHostDelegate;
 }
 
@@ -136,6 +138,9 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   #wallMs = 0;
   #wakeAt: Instant = Infinity;
   #inbox: Input[] = [];
+  /** The requests and disk completions that the node receives when the current turn ends. */
+  #turn: Turn | undefined = undefined;
+  readonly #turnRandom: Random;
   #isPaused = false;
   #slowdown = 1;
   #busyUntil: Instant = 0;
@@ -150,6 +155,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     this.index = deps.index;
     this.id = deps.nodes[deps.index]!;
     this.wall = deps.wall;
+    this.#turnRandom = deps.random.fork("turns");
     this.#scheduler = deps.scheduler;
     this.#recorder = deps.recorder;
     this.#delegate = deps.delegate;
@@ -286,6 +292,8 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
    * boot must not continue from the stored row.
    */
   stop(): void {
+    const turn = this.#turn;
+    if (turn !== undefined) this.#runStore(() => this.#endTurn(turn));
     this.#drainStorageInputs();
     // A queued disk failure may have stopped the node.
     if (!this.isUp) return;
@@ -446,12 +454,38 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     request: ClientRequest | undefined,
   ): void {
     if (this.#node === undefined) return;
+    if (this.#deps.turnMsMax > 0 && kind !== DELIVER && kind !== WAKE) {
+      const turn = (this.#turn ??= this.#beginTurn());
+      if (request !== undefined) return void turn.requests.push(request);
+      turn.tokens.push(token);
+      turn.results.push(kind === COMPLETE ? "durable" : "full");
+      return;
+    }
     if (!this.#isPaused && this.#slowdown === 1 && this.#inbox.length === 0) {
       this.#run(kind, source, token, message, request);
       return;
     }
     this.#inbox.push({ kind, source, token, message, request, store: undefined });
     this.#scheduleWork();
+  }
+
+  #beginTurn(): Turn {
+    const turn: Turn = { requests: [], tokens: [], results: [] };
+    const lengthMs = onGrid((this.#turnRandom.next() / 2 ** 32) * this.#deps.turnMsMax);
+    this.#scheduler.schedule(lengthMs, () => this.#storageInput(() => this.#endTurn(turn)));
+    return turn;
+  }
+
+  #endTurn(turn: Turn): void {
+    // The process may have ended during the turn.
+    if (turn !== this.#turn) return;
+    this.#turn = undefined;
+    const node = this.#node!;
+    const now = this.#scheduler.now + this.#originMs;
+    const requests = turn.requests.map((request) => this.#stamped(request));
+    node.completed(now, turn.tokens, turn.results);
+    if (requests.length > 0) node.request(now, requests);
+    this.#scheduleWake(node);
   }
 
   /** Like `#input`, for storage callbacks. These also run while there is no node. */
@@ -503,9 +537,9 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     const now = this.#scheduler.now + this.#originMs;
     try {
       if (kind === DELIVER) this.#deliver(node, now, source, message!);
-      else if (kind === COMPLETE) node.completed(now, token, "durable");
-      else if (kind === DISK_FULL) node.completed(now, token, "full");
-      else if (kind === REQUEST) node.request(now, this.#stamped(request!));
+      else if (kind === COMPLETE) node.completed(now, [token], ["durable"]);
+      else if (kind === DISK_FULL) node.completed(now, [token], ["full"]);
+      else if (kind === REQUEST) node.request(now, [this.#stamped(request!)]);
       else node.advance(now, this.#readWall());
       this.#scheduleWake(node);
       this.storage.endInput();
@@ -572,6 +606,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     this.#bootId++;
     this.#wakeAt = Infinity;
     this.#inbox = [];
+    this.#turn = undefined;
     this.#isPaused = false;
     this.#busyUntil = 0;
     this.#isWorkDue = false;
@@ -611,6 +646,12 @@ interface Input {
   readonly message: Message | undefined;
   readonly request: ClientRequest | undefined;
   readonly store: (() => void) | undefined;
+}
+
+interface Turn {
+  readonly requests: ClientRequest[];
+  readonly tokens: number[];
+  readonly results: DiskWriteResult[];
 }
 
 function describeInput(

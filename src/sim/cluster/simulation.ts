@@ -552,7 +552,7 @@ export class Simulation implements RunView {
 
   #createHost(index: number, random: Random): SimulatedHost {
     const { config, tombstoneGc, registerGc, rebalance, storage, disk, log } = this.settings;
-    const { leaseBlock, wire, wall } = this.settings;
+    const { leaseBlock, wire, wall, turnMsMax } = this.settings;
     const drawn = random.fork("wall");
     const host: SimulatedHost = new SimulatedHost({
       index,
@@ -572,6 +572,7 @@ export class Simulation implements RunView {
       log,
       leaseBlock,
       wire,
+      turnMsMax,
       wall: new WallClock({
         offsetMs: drawn.between(-wall.offsetMsMax, wall.offsetMsMax),
         driftPpm: drawn.between(-wall.driftPpmMax, wall.driftPpmMax),

@@ -7,7 +7,7 @@
  * arithmetic.
  */
 import { hash32, hash32OfString } from "../../core/base/hash.ts";
-import type { Message } from "../../core/node/messages.ts";
+import { type Message, unbatched } from "../../core/node/messages.ts";
 import type { WrittenRows } from "../../core/protocol/messages.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
@@ -76,6 +76,9 @@ export function messageDigest(message: Message): number {
       return mix(mix(mix(34, message.id), textDigest(message.key)), message.digestLow);
     case "digest-match":
       return mix(6, message.id);
+    case "request-batch":
+    case "ack-batch":
+      return unbatched(message).reduce((digest, each) => mix(digest, messageDigest(each)), 35);
     case "read-response":
       return mix(mix(7, message.id), bytesDigest(message.record));
     case "rejected":

@@ -10,6 +10,7 @@ import { COLLECTION_BUGS } from "./collection-bugs.ts";
 import { REBALANCE_BUGS } from "./rebalance-bugs.ts";
 import { CLUSTER_BUGS } from "./cluster-bugs.ts";
 import { EVICTION_BUGS } from "./eviction-bugs.ts";
+import { FAST_PATH_BUGS } from "./fast-path-bugs.ts";
 import { HANDOFF_BUGS } from "./handoff-bugs.ts";
 import { IDENTITY_BUGS } from "./identity-bugs.ts";
 import { MERGE_BUGS } from "./merge-bugs.ts";
@@ -33,6 +34,7 @@ export const INJECTED_BUGS: ReadonlyMap<string, InjectedBug> = new Map([
   ...TOMBSTONE_GC_BUGS,
   ...MERGE_BUGS,
   ...QUORUM_BUGS,
+  ...FAST_PATH_BUGS,
   ...UPDATE_BUGS,
   ...RANGE_BUGS,
   ...BATCH_BUGS,

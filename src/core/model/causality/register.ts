@@ -99,6 +99,12 @@ export function registerValue({ kind, payload }: Dot): Uint8Array {
   return payload.subarray(kind === EXPIRING ? EXPIRING_HEAD_BYTES : TIME_BYTES, end);
 }
 
+/** Reads a `REGISTER` payload that ends with `bytes`. Returns undefined for a distinct value. */
+export function plainValueAt(bytes: Uint8Array, at: number): Sibling | undefined {
+  if (at + TIME_BYTES > bytes.length || (bytes[at + TICK_AT]! & DISTINCT) !== 0) return undefined;
+  return { value: bytes.subarray(at + TIME_BYTES), writtenMs: millisecondsAt(bytes, at) };
+}
+
 /** Returns the `REGISTER` payload for the same write as an `EXPIRING` payload. */
 export function withoutExpiry(expiring: Uint8Array): Uint8Array {
   const payload = registerPayload(TIME_ZERO, expiring.subarray(EXPIRING_HEAD_BYTES));

@@ -9,12 +9,15 @@
  * and joining two records only to get one of them back costs as much as the rest of the write. This
  * code instead scans both encodings in step without allocating. For any other case (gaps in a
  * context, several dots, malformed bytes) it returns false, and the caller does the full join.
+ *
+ * A get of such a record likewise finds its value without decoding it.
  */
 import { ByteReader } from "../../base/bytes.ts";
 import type { Actor, ActorId } from "./actor.ts";
 import { compareActors, EPOCH_MAX, sameIdentity } from "./actor.ts";
 import { encodeRecord, ENTRIES_MAX, RECORD_VERSION } from "./record-codec.ts";
-import { EMPTY_RECORD } from "./record.ts";
+import { EMPTY_RECORD, REGISTER } from "./record.ts";
+import { plainValueAt, type Sibling } from "./register.ts";
 
 // The encoded empty record. It is a copy, because the encoder returns transient bytes (see
 // `allocTransient`).
@@ -46,6 +49,18 @@ export function isSimpleOverwrite(
   return DELTA_CURSOR.isPlain && STORED_CURSOR.isPlain && !hasStoredEntry;
 }
 
+/**
+ * Returns the value of a record that has one plain value without an expiry and nothing else, which
+ * is what `siblingsOf` would return. Returns undefined for any other input.
+ */
+export function onlyValueOf(record: Uint8Array): Sibling | undefined {
+  if (!findOnlyDot(record) || DOT.kind !== REGISTER || DOT.pathBytes !== 0) return undefined;
+  DELTA_CURSOR.reset(record, 0);
+  for (let index = 0; index <= DOT.entry; index++) DELTA_CURSOR.next();
+  if (DOT.n > DELTA_CURSOR.n) return undefined;
+  return plainValueAt(record, DOT.payloadAt);
+}
+
 /** Stores the only dot of a gap-free record in `DOT`. Returns false for any other input. */
 function findOnlyDot(delta: Uint8Array): boolean {
   DELTA_CURSOR.reset(delta, 0);
@@ -55,10 +70,13 @@ function findOnlyDot(delta: Uint8Array): boolean {
   if (reader.varint() !== 1) return false;
   DOT.entry = reader.varint();
   DOT.n = reader.varint();
-  reader.u8();
-  reader.skip(reader.varint());
+  DOT.kind = reader.u8();
+  DOT.pathBytes = reader.varint();
+  reader.skip(DOT.pathBytes);
   if (reader.offset !== identityEnd || DOT.n === 0 || DOT.entry >= count) return false;
-  reader.skip(reader.varint());
+  const payloadBytes = reader.varint();
+  DOT.payloadAt = reader.offset;
+  reader.skip(payloadBytes);
   return reader.finished;
 }
 
@@ -114,4 +132,4 @@ function isBefore(high: number, low: number, epoch: number, actor: Actor): boole
 const DELTA_CURSOR = new EntryCursor();
 const STORED_CURSOR = new EntryCursor();
 /** `entry` is the index of the context entry for the dot's actor. */
-const DOT = { entry: 0, n: 0 };
+const DOT = { entry: 0, n: 0, kind: 0, pathBytes: 0, payloadAt: 0 };

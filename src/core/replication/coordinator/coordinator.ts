@@ -62,6 +62,7 @@ import type {
 } from "./env.ts";
 import { timeoutMsOf } from "./request-timeout.ts";
 import { DeferredRead } from "./deferred-read.ts";
+import { FastPath, Slot } from "./fast-path.ts";
 import { ForwardOperation } from "./forward.ts";
 import { GetOperation } from "./get.ts";
 import { InFlightLimit } from "./in-flight-limit.ts";
@@ -119,7 +120,8 @@ export class Coordinator implements CoordinatorEnv {
   readonly mayRepair: (now: Instant) => boolean;
   readonly mayBeBehind: (now: Instant) => boolean;
   readonly isRefilling: (partition: number) => boolean;
-  readonly #operations: IdTable<CoordinatorOperation>;
+  readonly #operations: IdTable<CoordinatorOperation | Slot>;
+  readonly #fastPath: FastPath;
   readonly #limit: InFlightLimit;
   readonly #scheduler: BackgroundScheduler;
   #inFlight = 0;
@@ -159,6 +161,18 @@ export class Coordinator implements CoordinatorEnv {
     this.#limit = new InFlightLimit(deps.config.inFlightMax);
     // Responses may arrive after a restart. A random 48-bit start keeps the IDs of two boots apart.
     this.#operations = new IdTable(deps.random.next() * 0x1_0000 + deps.random.integer(0x1_0000));
+    this.#fastPath = new FastPath(this, {
+      admit: (now, request, bytes, timeoutMs) => this.#admitSlot(now, request, bytes, timeoutMs),
+      add: (slot) => {
+        this.#count(slot);
+        this.#operations.set(slot.id, slot);
+      },
+      replace: (operation) => {
+        this.#operations.take(operation.admitted.id);
+        this.#operations.set(operation.admitted.id, operation);
+      },
+      gcEpoch: deps.gcEpoch,
+    });
   }
 
   /** The number of requests that have no response yet. */
@@ -181,8 +195,9 @@ export class Coordinator implements CoordinatorEnv {
     return this.#limit.admits(now, this.#inFlight, this.config.requestTimeoutMs);
   }
 
-  get isSaturated(): boolean {
-    return this.#inFlight >= this.#limit.value;
+  /** The number of further requests that fit the limit on requests in flight. */
+  get freeCapacity(): number {
+    return this.#limit.value - this.#inFlight;
   }
 
   /** The recent mean request latency. */
@@ -201,6 +216,11 @@ export class Coordinator implements CoordinatorEnv {
   get hasTooManyOpen(): boolean {
     const { inFlightMax, inFlightBytesMax } = this.config;
     return this.#operations.size > inFlightMax * 2 || this.#openBytes > inFlightBytesMax;
+  }
+
+  /** Starts requests that arrived together. Plain gets and puts take the fast path. */
+  requestBatch(now: Instant, requests: readonly ClientRequest[]): void {
+    this.#fastPath.start(now, requests, (request) => this.request(now, request, undefined));
   }
 
   request(now: Instant, request: ClientRequest, forwarder: NodeId | undefined): void {
@@ -262,19 +282,40 @@ export class Coordinator implements CoordinatorEnv {
   }
 
   #start(now: Instant, operation: CoordinatorOperation): void {
-    const { admitted } = operation;
-    this.#limit.onAdmitted(++this.#inFlight);
-    this.#inFlightBytes += admitted.bytes;
-    this.#openBytes += admitted.bytes;
+    this.#count(operation.admitted);
     this.#open(now, operation);
+  }
+
+  #count({ bytes }: RequestSpan): void {
+    this.#limit.onAdmitted(++this.#inFlight);
+    this.#inFlightBytes += bytes;
+    this.#openBytes += bytes;
+  }
+
+  #admitSlot(
+    now: Instant,
+    request: ClientRequest,
+    bytes: number,
+    timeoutMs: number,
+  ): number | undefined {
+    if (this.#checkLimits(request) !== undefined || this.hasTooManyOpen) return undefined;
+    if (!this.#limit.admits(now, this.#inFlight, timeoutMs)) return undefined;
+    if (this.#inFlightBytes + bytes > this.config.inFlightBytesMax) return undefined;
+    if (request.operation === "put" && this.#scheduler.isStallingWrites(now)) return undefined;
+    return this.#operations.nextId();
+  }
+
+  /** Returns the operation with this ID. A request in the fast path is promoted to one. */
+  #operation(now: Instant, id: number): CoordinatorOperation | undefined {
+    const open = this.#operations.get(id);
+    return open instanceof Slot ? this.#fastPath.promote(now, open) : open;
   }
 
   /** The reads of batches can exceed the limit. Completed requests then make room for them. */
   #open(now: Instant, operation: CoordinatorOperation): void {
     if (this.#operations.size >= this.config.inFlightMax * 3) {
       for (const id of this.#operations.ids()) {
-        const other = this.#operations.get(id);
-        if (other?.hasResponded === true) other.stopWaiting(now);
+        if (this.#operations.get(id)?.hasResponded) this.#operation(now, id)!.stopWaiting(now);
       }
     }
     this.#operations.set(operation.admitted.id, operation);
@@ -287,7 +328,8 @@ export class Coordinator implements CoordinatorEnv {
   abandon(now: Instant, requests: ReadonlySet<number>): void {
     for (const id of this.#operations.ids()) {
       const operation = this.#operations.get(id);
-      if (operation === undefined || operation.hasResponded) continue;
+      // A slot has sent all of its messages, so there is no work to skip.
+      if (operation === undefined || operation instanceof Slot || operation.hasResponded) continue;
       const { forwarder, request, onOutcome } = operation.admitted;
       if (onOutcome !== undefined) continue;
       if (forwarder === undefined && requests.has(request.id)) operation.abandon(now);
@@ -295,7 +337,9 @@ export class Coordinator implements CoordinatorEnv {
   }
 
   onWriteAck(now: Instant, from: NodeId, id: number): void {
-    const operation = this.#operationOf(from, id);
+    const open = this.#operations.get(id);
+    if (open instanceof Slot && open.isWrite) return this.#fastPath.onAck(now, from, open);
+    const operation = this.#operationOf(now, from, id);
     if (operation === undefined) return;
     const replica = operation.admitted.writeReplicas.indexOf(from);
     if (replica >= 0) operation.onWriteAck(now, replica);
@@ -303,13 +347,15 @@ export class Coordinator implements CoordinatorEnv {
   }
 
   onDigestMatch(now: Instant, from: NodeId, id: number): void {
-    const operation = this.#operationOf(from, id);
+    const open = this.#operations.get(id);
+    if (open instanceof Slot && !open.isWrite) return this.#fastPath.onAck(now, from, open);
+    const operation = this.#operationOf(now, from, id);
     const replica = operation?.admitted.replicas.indexOf(from) ?? -1;
     if (replica >= 0) operation?.onDigestMatch(now, replica);
   }
 
   onReadResponse(now: Instant, from: NodeId, id: number, record: Uint8Array): void {
-    const operation = this.#operationOf(from, id);
+    const operation = this.#operationOf(now, from, id);
     if (operation === undefined) return;
     const replica = operation.admitted.replicas.indexOf(from);
     if (replica >= 0) operation.onReadResponse(now, replica, record);
@@ -317,7 +363,7 @@ export class Coordinator implements CoordinatorEnv {
   }
 
   onRejected(now: Instant, from: NodeId, id: number, reason: RejectReason): void {
-    const operation = this.#operationOf(from, id);
+    const operation = this.#operationOf(now, from, id);
     if (operation === undefined) return;
     const replica = operation.admitted.writeReplicas.indexOf(from);
     if (replica >= 0) operation.onRejected(now, replica, reason);
@@ -325,31 +371,32 @@ export class Coordinator implements CoordinatorEnv {
   }
 
   onPong(now: Instant, from: NodeId, id: number): void {
-    const operation = this.#operationOf(from, id);
+    const operation = this.#operationOf(now, from, id);
     const replica = operation?.admitted.replicas.indexOf(from) ?? -1;
     if (replica >= 0) operation?.onPong(now, replica);
   }
 
   onForwardResponse(now: Instant, from: NodeId, id: number, outcome: Outcome): void {
-    const operation = this.#operations.get(id);
+    const operation = this.#operation(now, id);
     if (operation === undefined) return this.#dropLateReply(from);
     operation.onForwardResponse(now, from, outcome);
   }
 
   /** Whether this node is still waiting for a request that it forwarded to the peer. */
   isForwardedTo(peer: NodeId, id: number): boolean {
-    return this.#operations.get(id)?.isForwardedTo(peer) ?? false;
+    const open = this.#operations.get(id);
+    return open !== undefined && !(open instanceof Slot) && open.isForwardedTo(peer);
   }
 
   onPendingCheck(now: Instant, from: NodeId, id: number, isWanted: boolean): void {
-    const operation = this.#operations.get(id);
+    const operation = this.#operation(now, id);
     if (operation?.admitted.forwarder === from) operation.onPendingCheck(now, isWanted);
   }
 
   /** Notifies all open operations that this peer will not respond. */
   onPeerLost(now: Instant, peer: NodeId): void {
     // One operation may close another, so look each one up again.
-    for (const id of this.#operations.ids()) this.#operations.get(id)?.onPeerLost(now, peer);
+    for (const id of this.#operations.ids()) this.#operation(now, id)?.onPeerLost(now, peer);
   }
 
   /**
@@ -357,7 +404,7 @@ export class Coordinator implements CoordinatorEnv {
    */
   abortBefore(now: Instant, gcEpoch: number): void {
     for (const id of this.#operations.ids()) {
-      const operation = this.#operations.get(id);
+      const operation = this.#operation(now, id);
       if (operation !== undefined && operation.admitted.gcEpoch < gcEpoch) operation.expire(now);
     }
   }
@@ -372,7 +419,7 @@ export class Coordinator implements CoordinatorEnv {
     const before = this.#catalogue;
     this.#catalogue = layout.catalogue;
     for (const id of this.#operations.ids()) {
-      const operation = this.#operations.get(id);
+      const operation = this.#operation(now, id);
       if (operation === undefined) continue;
       const { rowId, epoch, request } = operation.admitted;
       if (!request.forwarded && isHiddenByChange(request, before, layout.catalogue)) {
@@ -385,11 +432,11 @@ export class Coordinator implements CoordinatorEnv {
   }
 
   restart(now: Instant, id: number): void {
-    this.#reroute(now, this.#operations.get(id)!);
+    this.#reroute(now, this.#operation(now, id)!);
   }
 
   renew(now: Instant, id: number): void {
-    const before = this.#operations.get(id)!;
+    const before = this.#operation(now, id)!;
     const { startedAt, deadlineAt } = before.admitted;
     const timeoutMs = Math.max(deadlineAt - startedAt, this.config.requestTimeoutMs);
     const times = { startedAt: now, runsAt: now, deadlineAt: now + timeoutMs };
@@ -397,7 +444,7 @@ export class Coordinator implements CoordinatorEnv {
   }
 
   restartAsCollection(now: Instant, id: number): void {
-    const before = this.#operations.get(id)!;
+    const before = this.#operation(now, id)!;
     before.retire(now);
     const admitted = { ...before.admitted, id: this.#operations.nextId() };
     const { request, needsIndex, forwarder, replicas } = admitted;
@@ -414,7 +461,7 @@ export class Coordinator implements CoordinatorEnv {
   }
 
   takeOver(now: Instant, id: number): Failed | undefined {
-    const { admitted } = this.#operations.get(id)!;
+    const { admitted } = this.#operation(now, id)!;
     const isWrite = !isReadOnly(admitted.request.operation);
     const stall = isWrite ? this.#checkWrite(now, admitted, 0) : undefined;
     if (stall === undefined) {
@@ -429,7 +476,8 @@ export class Coordinator implements CoordinatorEnv {
   }
 
   runLocally(now: Instant, id: number): void {
-    const { admitted } = this.#take(id)!;
+    const { admitted } = this.#operation(now, id)!;
+    this.#take(id);
     const operation = this.#localOperationFor(now, admitted);
     this.#operations.set(id, operation);
     operation.start(now);
@@ -438,7 +486,7 @@ export class Coordinator implements CoordinatorEnv {
   close(id: number): void {
     const operation = this.#take(id);
     assert(operation !== undefined, "operation {} was closed twice", id);
-    this.#openBytes -= operation.admitted.bytes;
+    this.#openBytes -= operation instanceof Slot ? operation.bytes : operation.admitted.bytes;
   }
 
   onResponded(now: Instant, { runsAt, deadlineAt, bytes }: RequestSpan): void {
@@ -456,7 +504,7 @@ export class Coordinator implements CoordinatorEnv {
     return requests * 2 > this.#limit.value || bytes * 2 > this.config.inFlightBytesMax;
   }
 
-  #take(id: number): CoordinatorOperation | undefined {
+  #take(id: number): CoordinatorOperation | Slot | undefined {
     const operation = this.#operations.take(id);
     if (operation instanceof StalledWrite) {
       this.#stalled--;
@@ -701,8 +749,8 @@ export class Coordinator implements CoordinatorEnv {
   }
 
   /** Returns the operation for a response. Drops the response if its ID or sender is unexpected. */
-  #operationOf(from: NodeId, id: number): CoordinatorOperation | undefined {
-    const operation = this.#operations.get(id);
+  #operationOf(now: Instant, from: NodeId, id: number): CoordinatorOperation | undefined {
+    const operation = this.#operation(now, id);
     if (operation !== undefined) {
       const { writeReplicas } = operation.admitted;
       if (writeReplicas.includes(from) || operation.hasFallback(from)) return operation;

@@ -8,12 +8,13 @@ import { clientContextOf } from "../../model/crdt/client-context.ts";
 import { Collection } from "../../model/crdt/collection.ts";
 import { decodeQuery } from "../../model/crdt/query.ts";
 import { checkDataType, hasMarker } from "../../model/crdt/data-type.ts";
-import { type Failed, type Outcome, failed } from "../../protocol/outcomes.ts";
+import { type CoreReceipt, type Failed, type Outcome, failed } from "../../protocol/outcomes.ts";
+import type { ClientRequest } from "../../protocol/requests.ts";
 import { isCollectionQuery } from "./collection-routing.ts";
 import type { CoordinatorEnv } from "./env.ts";
-import type { AdmittedRequest } from "./operation.ts";
+import { type AdmittedRequest, contextFor } from "./operation.ts";
 import { ReadOperation } from "./read-operation.ts";
-import { RecordRead } from "./record-read.ts";
+import { RecordRead, type StartedRead } from "./record-read.ts";
 
 export const UNDECODABLE_QUERY: Failed = failed(
   "INVALID_REQUEST",
@@ -22,8 +23,18 @@ export const UNDECODABLE_QUERY: Failed = failed(
 );
 
 export class GetOperation extends ReadOperation<CausalRecord> {
+  readonly #read: RecordRead;
+
   constructor(env: CoordinatorEnv, admitted: AdmittedRequest) {
-    super(env, admitted, new RecordRead(env, admitted));
+    const read = new RecordRead(env, admitted);
+    super(env, admitted, read);
+    this.#read = read;
+  }
+
+  /** Continues a get that the fast path has started. */
+  resume(now: Instant, started: StartedRead): void {
+    this.#read.resume(started);
+    this.awaitReplicas(now, this.admitted.startedAt);
   }
 
   /** `stored` is a bitmask of the replicas that store exactly this record. */
@@ -34,10 +45,11 @@ export class GetOperation extends ReadOperation<CausalRecord> {
       return env.restartAsCollection(now, admitted.id);
     }
     const isQuery = admitted.request.operation === "query";
-    this.respond(
-      now,
-      isQuery ? this.#partsOutcome(record, stored) : this.#valueOutcome(record, stored),
-    );
+    const { tracker } = this.quorumRead;
+    const outcome = isQuery
+      ? this.#partsOutcome(record, stored)
+      : valueOutcome(env, admitted.request, record, this.receipt(tracker, stored, 1));
+    this.respond(now, outcome);
     this.quorumRead.startReadRepair(now, 0);
   }
 
@@ -59,20 +71,24 @@ export class GetOperation extends ReadOperation<CausalRecord> {
     const { summary } = answer;
     return { kind: "parts", parts, summary, context: this.seal(clientContextOf(record)), receipt };
   }
+}
 
-  #valueOutcome(record: CausalRecord, stored: number): Outcome {
-    const all = siblingsOf(record, this.env.wall.ms);
-    const problem = all.length === 0 ? checkDataType(record, "text", this.env.wall.ms) : undefined;
-    if (problem !== undefined) return failed("WRONG_TYPE", problem);
-    const siblings = this.admitted.request.mode === "lww" ? all.slice(0, 1) : all;
-    const context = this.seal(clientContextOf(record));
-    const receipt = this.receipt(this.quorumRead.tracker, stored, siblings.length);
-    if (siblings.length > 1) {
-      const { key } = this.admitted.rowId;
-      this.env.effects.emit({ kind: "siblings-seen", key, count: siblings.length });
-    }
-    return siblings.length === 0
-      ? { kind: "not-found", context, receipt }
-      : { kind: "found", siblings, context, receipt };
-  }
+/** Returns the result of a get. It sets the number of siblings in the receipt. */
+export function valueOutcome(
+  env: CoordinatorEnv,
+  request: ClientRequest,
+  record: CausalRecord,
+  counts: CoreReceipt,
+): Outcome {
+  const all = siblingsOf(record, env.wall.ms);
+  const problem = all.length === 0 ? checkDataType(record, "text", env.wall.ms) : undefined;
+  if (problem !== undefined) return failed("WRONG_TYPE", problem);
+  const siblings = request.mode === "lww" && all.length > 1 ? all.slice(0, 1) : all;
+  const context = contextFor(env, request, clientContextOf(record));
+  const count = siblings.length;
+  const receipt = count === counts.siblings ? counts : { ...counts, siblings: count };
+  if (count > 1) env.effects.emit({ kind: "siblings-seen", key: request.key, count });
+  return count === 0
+    ? { kind: "not-found", context, receipt }
+    : { kind: "found", siblings, context, receipt };
 }

@@ -7,6 +7,7 @@
  * responses still feed read repair and the latency estimates.
  */
 import { assert } from "../../base/assert.ts";
+import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { Deadline, type DeadlineTarget } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { CausalContext } from "../../model/causality/context.ts";
@@ -75,6 +76,15 @@ export function writeTracker({
   quorumSets,
 }: AdmittedRequest): QuorumTracker {
   return new QuorumTracker(writeReplicas.length, writeNeeded, writePrimaries, quorumSets);
+}
+
+/** Seals a context for the response, unless the caller ignores it. */
+export function contextFor(
+  { secret }: CoordinatorEnv,
+  { key, ignoresContext }: ClientRequest,
+  context: CausalContext,
+): Uint8Array {
+  return ignoresContext ? EMPTY_BYTES : sealContext(secret, key, context);
 }
 
 /** Returns R for a read and W for a write. */
@@ -154,6 +164,11 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
 
   get hasResponded(): boolean {
     return this.#hasResponded;
+  }
+
+  /** Records that the fast path has already sent the response. */
+  protected markResponded(): void {
+    this.#hasResponded = true;
   }
 
   protected get isForwarded(): boolean {

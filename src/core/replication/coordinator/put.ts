@@ -9,7 +9,7 @@ import { withExpired } from "../../model/causality/register.ts";
 import { hasMarker } from "../../model/crdt/data-type.ts";
 import type { Failed, Outcome, CoreReceipt } from "../../protocol/outcomes.ts";
 import type { CoordinatorEnv, EncodedRecord, LocalRow } from "./env.ts";
-import type { CoordinatorOperation, AdmittedRequest } from "./operation.ts";
+import { type AdmittedRequest, contextFor, type CoordinatorOperation } from "./operation.ts";
 import { type NewDot, WriteOperation, coveredBy } from "./write.ts";
 
 /** Whether a put would cover the marker of a large collection, and so must clear its chunks. */
@@ -28,7 +28,7 @@ export class PutOperation extends WriteOperation {
    */
   #delta: EncodedRecord | undefined;
 
-  /** `delta` is set when continuing a put that started under an earlier layout. */
+  /** `delta` is set when continuing a put that started in the fast path or under an earlier layout. */
   constructor(env: CoordinatorEnv, admitted: AdmittedRequest, delta?: EncodedRecord) {
     super(env, admitted);
     this.#delta = delta;
@@ -38,6 +38,13 @@ export class PutOperation extends WriteOperation {
     return this.#delta === undefined
       ? this.#mintAndReplicate(now)
       : this.#resumeWrite(now, this.#delta);
+  }
+
+  /** Continues a put that the fast path has stored and sent to all replicas. */
+  resume(now: Instant, acked: number, hasResponded: boolean): void {
+    if (hasResponded) this.markResponded();
+    this.quorumWrite.resume(this.#delta!.bytes, acked);
+    this.awaitReplicas(now, this.admitted.startedAt);
   }
 
   override successor(admitted: AdmittedRequest): CoordinatorOperation | undefined {
@@ -86,7 +93,8 @@ export class PutOperation extends WriteOperation {
   }
 
   protected onQuorum(now: Instant, receipt: CoreReceipt): void {
-    this.respondStored(now, this.seal(this.#delta!.record.context), receipt);
+    const context = contextFor(this.env, this.admitted.request, this.#delta!.record.context);
+    this.respondStored(now, context, receipt);
   }
 
   protected respondStored(now: Instant, context: Uint8Array, receipt: CoreReceipt): void {

@@ -110,6 +110,19 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
     this.#queryMissing(now);
   }
 
+  /** Like `start`, for a read whose queries were already sent. The last two are bitmasks. */
+  protected resumeWith(local: T, acked: number, awaited: number): void {
+    const { replicas } = this.admitted;
+    this.#local = local;
+    this.#queried = (acked | awaited) & ~(1 << this.#self);
+    for (let replica = 0; replica < replicas.length; replica++) {
+      if ((acked & (1 << replica)) !== 0) this.tracker.accept(replica);
+      else if (this.#canQuery(replica) && !this.env.liveness.isConnected(replicas[replica]!)) {
+        this.tracker.reject(replica);
+      }
+    }
+  }
+
   /** Whether a replica may still count once it is refilled. Call `speculate` again to retry it. */
   get isWaitingForRefill(): boolean {
     return (this.#refilling & ~(this.tracker.acked | this.tracker.failed)) !== 0;

@@ -104,6 +104,16 @@ export class QuorumWrite {
     }
   }
 
+  /** Like `start`, for a delta that was already sent to all replicas. `acked` is a bitmask. */
+  resume(delta: Uint8Array, acked: number): void {
+    const { writeReplicas } = this.#admitted;
+    this.#delta = delta;
+    for (let replica = 0; replica < writeReplicas.length; replica++) {
+      if (writeReplicas[replica] !== this.#env.self) this.#sent |= 1 << replica;
+      if ((acked & (1 << replica)) !== 0) this.tracker.accept(replica);
+    }
+  }
+
   /**
    * Merges the delta into the local row, if this node is a write replica. It does not use
    * `LocalReplica.storeLocal`, because no dot is minted here and the context may contain dots of

@@ -32,13 +32,9 @@ export abstract class ReadOperation<T extends Mergeable<T>> extends CoordinatorO
   }
 
   start(now: Instant): void {
-    const { env, admitted } = this;
-    env.hedges.deposit();
+    this.env.hedges.deposit();
     this.quorumRead.start(now);
-    env.deadlines.set(
-      this.deadline,
-      Math.min(now + this.#firstSpeculationMs(), admitted.deadlineAt),
-    );
+    this.awaitReplicas(now, now);
     this.proceed(now);
   }
 
@@ -152,14 +148,16 @@ export abstract class ReadOperation<T extends Mergeable<T>> extends CoordinatorO
     this.respond(now, failed("QUORUM_NOT_MET", detail, this.quorumRead.tracker.readFailureCounts));
   }
 
-  /** Returns the delay before the first hedge or speculative read. */
-  #firstSpeculationMs(): number {
-    const { env } = this;
-    const { speculativeReadDelayMs } = env.config;
-    if (env.hedges.isDisabled) return speculativeReadDelayMs;
-    return Math.min(
-      Math.max(this.quorumRead.pendingP95Ms(), HEDGE_DELAY_MS_MIN),
-      speculativeReadDelayMs,
-    );
+  /** Sets the time of the first hedge or speculative read for the queries sent at `sentAt`. */
+  protected awaitReplicas(now: Instant, sentAt: Instant): void {
+    const hedgeAt = sentAt + hedgeDelayMs(this.env, this.quorumRead.pendingP95Ms());
+    const at = Math.min(hedgeAt, this.admitted.deadlineAt);
+    this.env.deadlines.set(this.deadline, Math.max(now, at));
   }
+}
+
+/** Returns the delay before the first hedge or speculative read. */
+export function hedgeDelayMs({ config, hedges }: CoordinatorEnv, p95Ms: number): number {
+  if (hedges.isDisabled) return config.speculativeReadDelayMs;
+  return Math.min(Math.max(p95Ms, HEDGE_DELAY_MS_MIN), config.speculativeReadDelayMs);
 }

@@ -15,11 +15,25 @@ import type { CoordinatorEnv } from "./env.ts";
 import { type AdmittedRequest, remainingMs } from "./operation.ts";
 import { QuorumRead } from "./quorum-read.ts";
 
+/** The state of a read that the fast path has started. `acked` and `awaited` are bitmasks. */
+export interface StartedRead {
+  readonly record: CausalRecord;
+  readonly digest: RecordDigest;
+  readonly acked: number;
+  readonly awaited: number;
+}
+
 export class RecordRead extends QuorumRead<CausalRecord> {
   #digest: RecordDigest = ABSENT_DIGEST;
 
   constructor(env: CoordinatorEnv, admitted: AdmittedRequest) {
     super(env, admitted, EMPTY_RECORD);
+  }
+
+  /** The local row is not read again, because pending digest matches refer to `record`. */
+  resume({ record, digest, acked, awaited }: StartedRead): void {
+    this.#digest = digest;
+    this.resumeWith(record, acked, awaited);
   }
 
   protected readLocal(): CausalRecord | typeof DAMAGED {

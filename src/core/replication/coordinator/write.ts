@@ -21,7 +21,7 @@ import {
 } from "../../model/causality/context.ts";
 import { resetsForOtherActors } from "../../model/causality/counter.ts";
 import type { HybridTime } from "../../model/causality/hybrid-time.ts";
-import { type CausalRecord, EXPIRING, putDelta, REGISTER } from "../../model/causality/record.ts";
+import { type CausalRecord, COUNT, EXPIRING, putDelta, REGISTER } from "../../model/causality/record.ts";
 import {
   expiringPayload,
   isDead,
@@ -72,10 +72,14 @@ export abstract class WriteOperation extends CoordinatorOperation {
       this.respond(now, rejection);
       return this.close(now);
     }
-    const { deadlineAt } = this.admitted;
-    const fallbackAt = now + this.#fallbackDelayMs(now);
-    this.env.deadlines.set(this.deadline, Math.min(fallbackAt, deadlineAt));
+    this.awaitReplicas(now, now);
     this.#proceed(now);
+  }
+
+  /** Sets the time at which replicas that have not responded since `sentAt` get fallbacks. */
+  protected awaitReplicas(now: Instant, sentAt: Instant): void {
+    const fallbackAt = Math.min(sentAt + this.#fallbackDelayMs(sentAt), this.admitted.deadlineAt);
+    this.env.deadlines.set(this.deadline, Math.max(now, fallbackAt));
   }
 
   override onWriteAck(now: Instant, replica: number): void {
@@ -215,22 +219,11 @@ export abstract class WriteOperation extends CoordinatorOperation {
     time: HybridTime = nextTime(row.record, this.admitted.request.wallMs),
   ): CausalRecord | Failed {
     const { mode, wallMs } = this.admitted.request;
-    const { key, value, ttlMs } = put;
     const covered = withExpired(coveredBy(mode, row.record, context), row.record, this.wallMs);
     const next =
-      this.#checkSiblingLimits(put, row.record, covered) ?? this.nextDotOf(key, row, context);
+      this.#checkSiblingLimits(put, row.record, covered) ?? this.nextDotOf(put.key, row, context);
     if ("kind" in next) return next;
-    const replaced = row.record.dots.filter((dot) => contains(covered, dot, dot.n));
-    // Copied field by field, because a spread took a tenth of the coordinator's CPU time.
-    const { high, low, epoch, n } = next;
-    const kind = ttlMs === 0 ? REGISTER : EXPIRING;
-    const payload =
-      ttlMs === 0 ? registerPayload(time, value) : expiringPayload(time, wallMs + ttlMs, value);
-    return putDelta(
-      covered,
-      { high, low, epoch, n, kind, path: "", payload },
-      resetsForOtherActors(row.record, replaced, next),
-    );
+    return valueDelta(put, wallMs, row.record, covered, next, time);
   }
 
   /**
@@ -271,6 +264,26 @@ export abstract class WriteOperation extends CoordinatorOperation {
     const { needed, got } = this.quorumWrite.tracker;
     this.respond(now, failed("OUTCOME_UNKNOWN", detail, { needed, got }));
   }
+}
+
+/** Returns the delta that replaces the covered dots of `current` with a value under a new dot. */
+export function valueDelta(
+  { value, ttlMs }: Put,
+  wallMs: number,
+  current: CausalRecord,
+  covered: CausalContext,
+  next: NewDot,
+  time: HybridTime,
+): CausalRecord {
+  // Copied field by field, because a spread took a tenth of the coordinator's CPU time.
+  const { high, low, epoch, n } = next;
+  const kind = ttlMs === 0 ? REGISTER : EXPIRING;
+  const payload =
+    ttlMs === 0 ? registerPayload(time, value) : expiringPayload(time, wallMs + ttlMs, value);
+  const dot = { high, low, epoch, n, kind, path: "", payload };
+  if (!current.dots.some((each) => each.kind === COUNT)) return putDelta(covered, dot);
+  const replaced = current.dots.filter((each) => contains(covered, each, each.n));
+  return putDelta(covered, dot, resetsForOtherActors(current, replaced, next));
 }
 
 /** Returns the context that a put replaces, both in `current` and on other replicas. */

@@ -1,5 +1,4 @@
 /** The string commands. Increments are in `numbers.ts`, and bit operations are in `bits.ts`. */
-import { toFullKey } from "../../../client/request/user-key.ts";
 import type { SuccessOutcome } from "../../../client/request/call.ts";
 import { GrammeError } from "../../../client/request/gramme-error.ts";
 import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
@@ -14,7 +13,7 @@ import {
 } from "../session/command-spec.ts";
 import { type RedisCommand, readCommand, writeCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import type { Keyspace } from "../session/keyspace.ts";
+import { type Keyspace, redisKey } from "../session/keyspace.ts";
 import { parseFutureExpiry, isExpiryOption, expiryStep, ttlUntil } from "./support/expiry.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { OK, type RespReply } from "../resp/reply.ts";
@@ -94,16 +93,17 @@ function valueReply(done: SuccessOutcome): RespReply {
 }
 
 function getRequest({ bucket }: RedisSession, key: Uint8Array): StoreCall["request"] {
-  return clientRequest({ operation: "get", key: toFullKey(bucket, key) });
+  return clientRequest({ operation: "get", key: redisKey(bucket, key), ignoresContext: true });
 }
 
 /** Builds the write for an unconditional `SET`. An expiry in the past deletes the key instead. */
 function putCall(key: Key, value: Uint8Array, expiresAtMs = Infinity): StoreCall {
-  if (expiresAtMs <= Date.now()) {
+  if (expiresAtMs !== Infinity && expiresAtMs <= Date.now()) {
     return new StoreCall(clientRequest({ operation: "delete", key }), okReply);
   }
   const ttlMs = ttlUntil(expiresAtMs);
-  return new StoreCall(clientRequest({ operation: "put", key, value, ttlMs }), okReply);
+  const request = clientRequest({ operation: "put", key, value, ttlMs, ignoresContext: true });
+  return new StoreCall(request, okReply);
 }
 
 function okReply(): RespReply {
@@ -118,7 +118,7 @@ interface SetOptions {
 }
 
 function set(session: RedisSession, args: CommandArgs): CommandResult {
-  const key = toFullKey(session.bucket, args[1]!);
+  const key = redisKey(session.bucket, args[1]!);
   const value = args[2]!;
   if (args.length === 3) return putCall(key, value);
   const options = parseSetOptions(args);
@@ -176,27 +176,27 @@ function isAllowed(when: SetOptions["when"], { dataType }: KeySnapshot): boolean
 function setWithTtl(option: "EX" | "PX"): RedisCommand["run"] {
   const name = option === "EX" ? "setex" : "psetex";
   return ({ bucket }, args) => {
-    return putCall(toFullKey(bucket, args[1]!), args[3]!, parseFutureExpiry(option, args[2], name));
+    return putCall(redisKey(bucket, args[1]!), args[3]!, parseFutureExpiry(option, args[2], name));
   };
 }
 
 function setNew({ bucket }: RedisSession, args: CommandArgs): StoreCall {
   const steps: MutationStep[] = [{ kind: "require", when: "if-absent" }, ...textSteps(args[2]!)];
-  return new StoreCall(mutationRequest(toFullKey(bucket, args[1]!), undefined, steps), (done) => {
+  return new StoreCall(mutationRequest(redisKey(bucket, args[1]!), undefined, steps), (done) => {
     return new KeySnapshot(done).dataType === undefined ? 1 : 0;
   });
 }
 
 function getSet({ bucket }: RedisSession, args: CommandArgs): StoreCall {
-  return mutateReturningOld(toFullKey(bucket, args[1]!), textSteps(args[2]!));
+  return mutateReturningOld(redisKey(bucket, args[1]!), textSteps(args[2]!));
 }
 
 function getDelete({ bucket }: RedisSession, args: CommandArgs): StoreCall {
-  return mutateReturningOld(toFullKey(bucket, args[1]!), [{ kind: "clear" }]);
+  return mutateReturningOld(redisKey(bucket, args[1]!), [{ kind: "clear" }]);
 }
 
 function getAndExpire(session: RedisSession, args: CommandArgs): StoreCall {
-  const key = toFullKey(session.bucket, args[1]!);
+  const key = redisKey(session.bucket, args[1]!);
   if (args.length === 2) return new StoreCall(getRequest(session, args[1]!), valueReply);
   const option = parseOption(args[2]);
   if (option === "PERSIST" && args.length === 3) {
@@ -239,7 +239,7 @@ function parsePairs({ bucket }: RedisSession, args: CommandArgs, name: string): 
     throw new RedisError(`ERR wrong number of arguments for '${name}' command`);
   }
   return Array.from({ length: (args.length - 1) / 2 }, (_, index) => {
-    return { key: toFullKey(bucket, args[2 * index + 1]!), value: args[2 * index + 2]! };
+    return { key: redisKey(bucket, args[2 * index + 1]!), value: args[2 * index + 2]! };
   });
 }
 

@@ -15,6 +15,7 @@ import {
   DoubleReply,
   EncodedList,
   NullArray,
+  OK,
   PushReply,
   type RespReply,
   VerbatimReply,
@@ -31,6 +32,7 @@ const COLON = 58;
 
 export function writeReply(writer: ByteWriter, reply: RespReply, protocol: RespVersion): void {
   if (reply instanceof Uint8Array) return writeBulk(writer, reply);
+  if (reply === OK) return writeAscii(writer, "+OK\r\n");
   if (typeof reply === "number" || typeof reply === "bigint") return writeInteger(writer, reply);
   if (typeof reply === "string") return writeText(writer, reply);
   if (reply === null) return writeAscii(writer, protocol === 3 ? "_\r\n" : "$-1\r\n");

@@ -12,7 +12,7 @@ import { InFlightLimit } from "../../../core/replication/coordinator/in-flight-l
  * The limit starts low because a node is slow just after startup. It rises soon if latency is low.
  */
 const IN_FLIGHT_INITIAL = 256;
-const IN_FLIGHT_MAX = 512;
+const IN_FLIGHT_MAX = 1_024;
 /** The latency budget. Half of it counts as slow, unless that is the best latency observed. */
 const LIMIT_MS = 400;
 

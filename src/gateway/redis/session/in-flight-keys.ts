@@ -5,8 +5,8 @@
  * A client that waits for each reply never has two commands in flight. Its only cost is one stored
  * reference.
  */
-import { decodeBinaryString } from "../../../core/base/bytes.ts";
-import { type Invocation, commandKeys } from "./command-spec.ts";
+import { hash32 } from "../../../core/base/hash.ts";
+import { type Invocation, commandKeys, ONE_KEY } from "./command-spec.ts";
 
 const KEYS_MAX = 4_096;
 
@@ -14,8 +14,11 @@ export class InFlightKeys {
   /** The only in-flight command. Its keys are extracted only when a second command arrives. */
   #only: Invocation | undefined = undefined;
   #isExclusive = false;
-  /** Maps each key in use to whether an in-flight command writes it. */
-  readonly #keys: Map<string, boolean> = new Map();
+  /**
+   * Maps the hash of each key in use to whether an in-flight command writes it. A collision only
+   * makes a command wait.
+   */
+  readonly #keys: Map<number, boolean> = new Map();
 
   /** Registers a command when no other command is in flight. */
   start(invocation: Invocation): void {
@@ -36,26 +39,33 @@ export class InFlightKeys {
   tryAdd(invocation: Invocation): boolean {
     if (this.#isExclusive || invocation.command.isExclusive === true) return false;
     if (this.#only !== undefined) {
-      this.#add(this.#only);
+      this.#add(hashesOf(this.#only), isWrite(this.#only));
       this.#only = undefined;
     }
     if (this.#keys.size > KEYS_MAX) return false;
     const isWriting = isWrite(invocation);
-    for (const key of commandKeys(invocation)) {
-      const isWritten = this.#keys.get(decodeBinaryString(key, 0, key.length));
+    const hashes = hashesOf(invocation);
+    for (const hash of hashes) {
+      const isWritten = this.#keys.get(hash);
       if (isWritten === true || (isWritten === false && isWriting)) return false;
     }
-    this.#add(invocation);
+    this.#add(hashes, isWriting);
     return true;
   }
 
-  #add(invocation: Invocation): void {
-    const isWriting = isWrite(invocation);
-    for (const key of commandKeys(invocation)) {
-      const binary = decodeBinaryString(key, 0, key.length);
-      if (isWriting || !this.#keys.has(binary)) this.#keys.set(binary, isWriting);
-    }
+  #add(hashes: readonly number[], isWriting: boolean): void {
+    for (const hash of hashes) this.#keys.set(hash, isWriting);
   }
+}
+
+function hashesOf(invocation: Invocation): readonly number[] {
+  if (invocation.command.keys === ONE_KEY) return [hashOf(invocation.args[1]!)];
+  return commandKeys(invocation).map(hashOf);
+}
+
+/** Has 30 bits, so that V8 does not box it. */
+function hashOf(key: Uint8Array): number {
+  return hash32(key, 0, key.length, 0) >>> 2;
 }
 
 function isWrite({ command }: Invocation): boolean {

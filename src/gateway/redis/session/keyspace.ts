@@ -18,7 +18,9 @@ import {
 import type { AnyOptions } from "../../../client/request/call-options.ts";
 import type { KeyQueue } from "../../../client/api/key-queue.ts";
 import { type ClientRequest, isReadOnly } from "../../../core/protocol/requests.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
+import { type Key, USER_KEY_BYTES_MAX } from "../../../core/model/ring/key.ts";
+import { toFullKey } from "../../../client/request/user-key.ts";
+import { joinBinaryString } from "../../../core/base/bytes.ts";
 import { type CommandResult, StoreCall } from "./command-spec.ts";
 import type { RespReply } from "../resp/reply.ts";
 import type { Receipts } from "./receipts.ts";
@@ -26,6 +28,7 @@ import { executeOnRegister } from "./cas-strings.ts";
 import { type SessionOptions, DEFAULT_SESSION_OPTIONS } from "./session-options.ts";
 
 export const DATABASES = 16;
+const SLASH = 0x2f;
 
 export const BUCKETS: readonly string[] = Array.from({ length: DATABASES }, (_, database) =>
   database === 0 ? BUCKET_DEFAULT : `db${database}`,
@@ -39,6 +42,12 @@ const RETRY_OPTIONS: AnyOptions = { retries: 4 };
 
 export function bucketOf(database: number): string {
   return BUCKETS[database]!;
+}
+
+/** Like `toFullKey`, for one of `BUCKETS`. It skips the checks that bytes cannot fail. */
+export function redisKey(bucket: string, key: Uint8Array): Key {
+  const isValid = key.length > 0 && key.length <= USER_KEY_BYTES_MAX;
+  return isValid ? (joinBinaryString(bucket, SLASH, key) as Key) : toFullKey(bucket, key);
 }
 
 /** The part of a session that a keyspace uses. */

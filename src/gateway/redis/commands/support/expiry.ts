@@ -41,6 +41,7 @@ export function parseFutureExpiry(
 
 /** Converts an expiry time to a TTL in milliseconds. Returns 0 (no expiry) beyond a century. */
 export function ttlUntil(expiresAtMs: number): number {
+  if (expiresAtMs === Infinity) return 0;
   const ttlMs = expiresAtMs - Date.now();
   return ttlMs > TTL_MS_MAX ? 0 : Math.max(1, ttlMs);
 }

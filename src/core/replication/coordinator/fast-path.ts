@@ -1,0 +1,431 @@
+/**
+ * Runs the plain gets and puts of a batch of requests without an operation for each of them.
+ *
+ *     request ──▶ slot ──enough acknowledgments──▶ responded ──the last one──▶ closed
+ *                   └── anything else ──▶ promoted: a `GetOperation` or `PutOperation` continues
+ *
+ * A slot can only count acknowledgments. The slots of a batch share one deadline and one view of
+ * the peers. A slot is promoted if a replica rejects it, returns a different record or is slow, or
+ * if a peer or the layout changes. The operation takes over its ID and its progress, so nothing is
+ * sent twice. See docs/internals/decisions/0053-batched-requests.md.
+ */
+import { Deadline, type DeadlineTarget } from "../../base/deadlines.ts";
+import { EMPTY_BYTES } from "../../base/bytes.ts";
+import type { Instant } from "../../base/instant.ts";
+import {
+  ABSENT_DIGEST,
+  decodeRecord,
+  digestOf,
+  type RecordDigest,
+} from "../../model/causality/record-codec.ts";
+import { type CausalRecord, EMPTY_RECORD } from "../../model/causality/record.ts";
+import { nextTime, type Sibling } from "../../model/causality/register.ts";
+import { onlyValueOf } from "../../model/causality/simple-overwrite.ts";
+import { hasMarker } from "../../model/crdt/data-type.ts";
+import type { Key } from "../../model/ring/key.ts";
+import type { Layout } from "../../model/ring/layout.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
+import { BATCHED_BYTES_MAX, read, write } from "../../protocol/messages.ts";
+import type { CoreReceipt, Outcome } from "../../protocol/outcomes.ts";
+import { type ClientRequest, clientRequest } from "../../protocol/requests.ts";
+import { DAMAGED } from "../../storage/engine.ts";
+import { checkDeclaredMode, withBucketDefaults } from "./bucket-defaults.ts";
+import type { CoordinatorEnv, RequestSpan } from "./env.ts";
+import { GetOperation, valueOutcome } from "./get.ts";
+import { type AdmittedRequest, contextFor, type CoordinatorOperation } from "./operation.ts";
+import { PutOperation } from "./put.ts";
+import { bitCount } from "./quorum.ts";
+import { hedgeDelayMs } from "./read-operation.ts";
+import { type ReplicaSet, resolveReplicaSet } from "./replica-set.ts";
+import { valueDelta } from "./write.ts";
+
+/** The coordinator's table of open requests, which holds slots and operations alike. */
+export interface OpenRequests {
+  /** Returns an ID for a valid request, or undefined if the node has no capacity for it. */
+  admit(now: Instant, request: ClientRequest, bytes: number, timeoutMs: number): number | undefined;
+  add(slot: Slot): void;
+  replace(operation: CoordinatorOperation): void;
+  gcEpoch(): number;
+}
+
+/** The replicas of a partition that is not moving, with the node's default quorums. */
+interface Route extends ReplicaSet {
+  readonly partition: number;
+  /** The position of this node among the replicas. */
+  readonly self: number;
+}
+
+/** A get or put in the fast path. In its bitmasks, bit i stands for replica i. */
+export class Slot implements RequestSpan {
+  readonly id: number;
+  readonly request: ClientRequest;
+  readonly route: Route;
+  readonly batch: Batch;
+  readonly isWrite: boolean;
+  readonly runsAt: Instant;
+  readonly deadlineAt: Instant;
+  readonly bytes: number;
+  /** The local record of a get, or the delta of a put. It is not decoded if `value` is set. */
+  record: CausalRecord = EMPTY_RECORD;
+  encoded: Uint8Array = EMPTY_BYTES;
+  /** The result of a get that needs nothing else from its record. */
+  value: Sibling | undefined = undefined;
+  digest: RecordDigest = ABSENT_DIGEST;
+  awaited = 0;
+  acked = 0;
+  hasResponded = false;
+  isOpen = true;
+
+  constructor(id: number, request: ClientRequest, route: Route, batch: Batch, timeoutMs: number) {
+    this.id = id;
+    this.request = request;
+    this.route = route;
+    this.batch = batch;
+    this.isWrite = request.operation === "put";
+    this.runsAt = batch.startedAt;
+    this.deadlineAt = batch.startedAt + timeoutMs;
+    this.bytes = request.key.length + request.value.length;
+  }
+
+  get needed(): number {
+    return this.isWrite ? this.route.writeNeeded : this.route.readNeeded;
+  }
+}
+
+/** The slots that started in the same input. */
+class Batch implements DeadlineTarget {
+  readonly startedAt: Instant;
+  readonly gcEpoch: number;
+  readonly slots: Slot[] = [];
+  readonly deadline: Deadline = new Deadline(this);
+  /** The cost of each peer when the batch first needed it. It is Infinity if it is unreachable. */
+  readonly costs: Map<NodeId, number> = new Map();
+  openCount = 0;
+  readonly #path: FastPath;
+
+  constructor(path: FastPath, startedAt: Instant, gcEpoch: number) {
+    this.#path = path;
+    this.startedAt = startedAt;
+    this.gcEpoch = gcEpoch;
+  }
+
+  onDeadline(now: Instant): void {
+    this.#path.promoteSlow(now, this);
+  }
+}
+
+const DEFAULT_PUT = clientRequest({ operation: "put", key: "" as Key });
+
+export class FastPath {
+  readonly #env: CoordinatorEnv;
+  readonly #open: OpenRequests;
+  #layout: Layout | undefined = undefined;
+  /** By partition. Null if this node is no replica, or the partition is moving. */
+  #routes: (Route | null | undefined)[] = [];
+  /** The last response that was timed. Others from the same frame would only repeat the sample. */
+  #sampledPeer: NodeId | undefined = undefined;
+  #sampledAt: Instant = 0;
+
+  constructor(env: CoordinatorEnv, open: OpenRequests) {
+    this.#env = env;
+    this.#open = open;
+  }
+
+  /** Starts the requests in order, and passes those that do not qualify to `startOperation`. */
+  start(
+    now: Instant,
+    requests: readonly ClientRequest[],
+    startOperation: (request: ClientRequest) => void,
+  ): void {
+    const env = this.#env;
+    if (env.liveness.isDegraded(env.self)) return requests.forEach(startOperation);
+    const batch = new Batch(this, now, this.#open.gcEpoch());
+    for (const request of requests) if (!this.#tryStart(batch, request)) startOperation(request);
+    if (batch.openCount === 0) return;
+    let delayMs = env.config.fallbackDelayMs;
+    if (batch.slots.some((slot) => slot.isOpen && !slot.isWrite)) {
+      let p95Ms = 0;
+      for (const peer of batch.costs.keys()) {
+        const peerMs = env.liveness.p95Ms(peer);
+        if (peerMs !== Infinity) p95Ms = Math.max(p95Ms, peerMs);
+      }
+      delayMs = Math.min(delayMs, hedgeDelayMs(env, p95Ms || Infinity));
+    }
+    env.deadlines.set(batch.deadline, now + delayMs);
+  }
+
+  /** Counts a replica that has stored the put, or whose record has the digest of the get. */
+  onAck(now: Instant, from: NodeId, slot: Slot): void {
+    const replica = slot.route.replicas.indexOf(from);
+    if (replica < 0 || (slot.awaited & (1 << replica)) === 0) return;
+    slot.awaited &= ~(1 << replica);
+    slot.acked |= 1 << replica;
+    if (replica !== slot.route.self) this.#onResponse(now, from, slot);
+    this.#proceed(now, slot);
+  }
+
+  /** Replaces the slot with an operation in the same state. */
+  promote(now: Instant, slot: Slot): CoordinatorOperation {
+    const { record, acked, awaited } = slot;
+    const admitted = admittedOf(slot);
+    this.#leaveBatch(slot);
+    if (slot.isWrite) {
+      const put = new PutOperation(this.#env, admitted, { record, bytes: slot.encoded });
+      this.#open.replace(put);
+      put.resume(now, acked, slot.hasResponded);
+      return put;
+    }
+    const get = new GetOperation(this.#env, admitted);
+    this.#open.replace(get);
+    const local = slot.value === undefined ? record : decodeRecord(slot.encoded)!;
+    get.resume(now, { record: local, digest: slot.digest, acked, awaited });
+    return get;
+  }
+
+  /** Promotes the slots whose operation would now hedge, speculate or use a fallback. */
+  promoteSlow(now: Instant, batch: Batch): void {
+    const { config, hedges, isBusy, deadlines } = this.#env;
+    const readsDueAt = batch.startedAt + config.speculativeReadDelayMs;
+    const writesDueAt = batch.startedAt + config.fallbackDelayMs;
+    let hedgesLeft = isBusy ? 0 : hedges.available;
+    let nextAt = Infinity;
+    for (const slot of batch.slots) {
+      if (!slot.isOpen) continue;
+      const dueAt = slot.isWrite ? writesDueAt : readsDueAt;
+      if (now >= dueAt || (!slot.isWrite && hedgesLeft-- > 0)) this.promote(now, slot);
+      else nextAt = Math.min(nextAt, dueAt);
+    }
+    if (nextAt !== Infinity) deadlines.set(batch.deadline, nextAt);
+  }
+
+  /** Returns false, without any effect, if the request needs an operation. */
+  #tryStart(batch: Batch, received: ClientRequest): boolean {
+    const env = this.#env;
+    const { key, operation } = received;
+    if (operation !== "get" && operation !== "put") return false;
+    const layout = env.layout();
+    const settings = layout.catalogue.of(key);
+    if (settings !== undefined && checkDeclaredMode(received, settings)) return false;
+    const request = settings === undefined ? received : withBucketDefaults(received, settings);
+    if (!isPlain(request)) return false;
+    const route = this.#routeOf(layout, layout.partitioner.of(key));
+    if (route === null || env.isRefilling(route.partition)) return false;
+    if (env.registers.hasValue(route.partition, key)) return false;
+    const { config } = env;
+    const timeoutMs = request.timeoutMs === 0 ? config.requestTimeoutMs : request.timeoutMs;
+    const isWrite = operation === "put";
+    // The batch promotes its slots only after these delays.
+    if (timeoutMs < (isWrite ? config.fallbackDelayMs : config.speculativeReadDelayMs)) {
+      return false;
+    }
+    const bytes = key.length + request.value.length;
+    const id = this.#open.admit(batch.startedAt, request, bytes, timeoutMs);
+    if (id === undefined) return false;
+    env.wall.observe(request.wallMs);
+    const slot = new Slot(id, request, route, batch, timeoutMs);
+    const remainingMs = Math.ceil(timeoutMs);
+    return isWrite ? this.#tryPut(slot, remainingMs) : this.#tryGet(slot, remainingMs);
+  }
+
+  #tryGet(slot: Slot, remainingMs: number): boolean {
+    const env = this.#env;
+    const { id, route, batch, request } = slot;
+    if (route.readNeeded === 1 && env.mayBeBehind(batch.startedAt)) return false;
+    for (let missing = route.readNeeded - 1; missing > 0; missing--) {
+      const replica = this.#cheapest(slot);
+      if (replica < 0) return false;
+      slot.awaited |= 1 << replica;
+    }
+    const bytes = env.localReplica.recordBytes(route.partition, request.key);
+    if (bytes === DAMAGED) return false;
+    if (bytes !== undefined) {
+      slot.value = request.ignoresContext ? onlyValueOf(bytes) : undefined;
+      const record = slot.value === undefined ? decodeRecord(bytes) : EMPTY_RECORD;
+      if (record === undefined) return false;
+      slot.record = record;
+      slot.encoded = bytes;
+      if (slot.awaited !== 0) slot.digest = digestOf(bytes);
+    }
+    slot.acked = 1 << route.self;
+    env.hedges.deposit();
+    this.#add(slot);
+    this.#send(slot, read(id, route.epoch, remainingMs, request.key, slot.digest));
+    this.#proceed(batch.startedAt, slot);
+    return true;
+  }
+
+  #tryPut(slot: Slot, remainingMs: number): boolean {
+    const { localReplica, identity, effects, self, sizeLimits } = this.#env;
+    const { id, route, batch, request } = slot;
+    const { key, mode } = request;
+    if ((mode !== "overwrite" && mode !== "lww") || sizeLimits.of(key) !== undefined) return false;
+    for (let replica = 0; replica < route.replicas.length; replica++) {
+      if (replica === route.self) continue;
+      if (this.#costOf(batch, route.replicas[replica]!) === Infinity) return false;
+    }
+    const rowId = { partition: route.partition, key };
+    const row = localReplica.load(rowId.partition, key);
+    if (row === DAMAGED || hasMarker(row.record)) return false;
+    const next = localReplica.nextDot(key, row, undefined);
+    if (next === undefined) return false;
+    const { high, low } = identity;
+    const { epoch, n } = next;
+    const { record } = row;
+    const time = nextTime(record, request.wallMs);
+    const dot = { high, low, epoch, n };
+    slot.record = valueDelta(request, request.wallMs, record, record.context, dot, time);
+    slot.awaited = (1 << route.replicas.length) - 1;
+    this.#add(slot);
+    effects.emit({ kind: "dot-minted", key, high, low, epoch, n });
+    slot.encoded = localReplica.storeLocal(rowId, row, slot.record, { to: self, id });
+    this.#send(slot, write(id, route.epoch, batch.gcEpoch, remainingMs, key, slot.encoded));
+    return true;
+  }
+
+  #add(slot: Slot): void {
+    slot.batch.slots.push(slot);
+    slot.batch.openCount++;
+    this.#open.add(slot);
+  }
+
+  #send({ route, awaited }: Slot, message: ReturnType<typeof read | typeof write>): void {
+    const { effects, liveness } = this.#env;
+    for (let replica = 0; replica < route.replicas.length; replica++) {
+      if (replica === route.self || (awaited & (1 << replica)) === 0) continue;
+      const peer = route.replicas[replica]!;
+      liveness.onRequestSent(peer);
+      effects.send(peer, message);
+    }
+  }
+
+  #proceed(now: Instant, slot: Slot): void {
+    if (!slot.hasResponded && bitCount(slot.acked) >= slot.needed) this.#respond(now, slot);
+    if (slot.awaited !== 0) return;
+    this.#leaveBatch(slot);
+    this.#env.close(slot.id);
+  }
+
+  #respond(now: Instant, slot: Slot): void {
+    const env = this.#env;
+    const { request, route, needed, acked } = slot;
+    slot.hasResponded = true;
+    const receipt = {
+      coordinator: env.self,
+      epoch: route.epoch,
+      needed,
+      answered: acked,
+      stored: acked,
+      hinted: 0,
+      siblings: 1,
+    };
+    const outcome = outcomeOf(env, slot, receipt);
+    env.onResponded(now, slot);
+    env.effects.emit({
+      kind: "request-finished",
+      operation: request.operation,
+      key: request.key,
+      outcome: outcome.kind === "failed" ? outcome.code : outcome.kind,
+      elapsedMs: now - slot.runsAt,
+      needed,
+      replicaCount: route.replicas.length,
+      isForwarded: false,
+      traceparent: request.traceparent,
+    });
+    env.effects.reply(request.id, outcome);
+  }
+
+  #onResponse(now: Instant, peer: NodeId, { isWrite, runsAt }: Slot): void {
+    const { liveness, effects } = this.#env;
+    const elapsedMs = now - runsAt;
+    const isSample = now !== this.#sampledAt || peer !== this.#sampledPeer;
+    if (isSample && !isWrite) liveness.onRead(peer, elapsedMs);
+    else liveness.onResponse(peer, elapsedMs);
+    if (!isSample) return;
+    this.#sampledAt = now;
+    this.#sampledPeer = peer;
+    effects.emit({ kind: "replica-responded", peer, phase: isWrite ? "write" : "read", elapsedMs });
+  }
+
+  #leaveBatch(slot: Slot): void {
+    slot.isOpen = false;
+    if (--slot.batch.openCount === 0) this.#env.deadlines.cancel(slot.batch.deadline);
+  }
+
+  /** Returns the cheapest reachable replica that the slot has not chosen yet, or -1. */
+  #cheapest({ route, batch, awaited }: Slot): number {
+    let best = -1;
+    let bestCost = Infinity;
+    for (let replica = 0; replica < route.replicas.length; replica++) {
+      if (replica === route.self || (awaited & (1 << replica)) !== 0) continue;
+      const cost = this.#costOf(batch, route.replicas[replica]!);
+      if (cost >= bestCost) continue;
+      best = replica;
+      bestCost = cost;
+    }
+    return best;
+  }
+
+  /** The cost stays fixed for the batch, so that its reads go to as few peers as possible. */
+  #costOf({ costs }: Batch, peer: NodeId): number {
+    let cost = costs.get(peer);
+    if (cost === undefined) {
+      const { liveness } = this.#env;
+      cost = liveness.isConnected(peer) ? liveness.cost(peer) : Infinity;
+      costs.set(peer, cost);
+    }
+    return cost;
+  }
+
+  #routeOf(layout: Layout, partition: number): Route | null {
+    if (layout !== this.#layout) {
+      this.#layout = layout;
+      this.#routes = new Array<undefined>(layout.partitionCount).fill(undefined);
+    }
+    const known = this.#routes[partition];
+    if (known !== undefined) return known;
+    const set = resolveReplicaSet(layout, partition, DEFAULT_PUT, this.#env.config);
+    const isStable = !("kind" in set) && set.writeReplicas.length === set.replicas.length;
+    const self = isStable && set.quorumSets === undefined ? set.replicas.indexOf(this.#env.self) : -1;
+    return (this.#routes[partition] = isStable && self >= 0 ? { ...set, partition, self } : null);
+  }
+}
+
+function outcomeOf(env: CoordinatorEnv, slot: Slot, receipt: CoreReceipt): Outcome {
+  const { request, record, value } = slot;
+  if (value !== undefined) {
+    return { kind: "found", siblings: [value], context: EMPTY_BYTES, receipt };
+  }
+  if (!slot.isWrite) return valueOutcome(env, request, record, receipt);
+  return { kind: "stored", context: contextFor(env, request, record.context), receipt };
+}
+
+/** Whether the request is small and has no options that a slot cannot handle. */
+function isPlain(request: ClientRequest): boolean {
+  const { r, w, pr, pw, mode, session, forwarded, context, value } = request;
+  if (r !== "default" || w !== "default" || pr !== "default" || pw !== "default") return false;
+  if (mode === "cas" || session || forwarded) return false;
+  return context.length === 0 && value.length <= BATCHED_BYTES_MAX;
+}
+
+function admittedOf({ id, request, route, batch, deadlineAt, bytes }: Slot): AdmittedRequest {
+  return {
+    id,
+    request,
+    rowId: { partition: route.partition, key: request.key },
+    replicas: route.replicas,
+    writeReplicas: route.writeReplicas,
+    quorumSets: route.quorumSets,
+    epoch: route.epoch,
+    readNeeded: route.readNeeded,
+    writeNeeded: route.writeNeeded,
+    readPrimaries: route.readPrimaries,
+    writePrimaries: route.writePrimaries,
+    gcEpoch: batch.gcEpoch,
+    context: undefined,
+    forwarder: undefined,
+    startedAt: batch.startedAt,
+    runsAt: batch.startedAt,
+    deadlineAt,
+    bytes,
+  };
+}

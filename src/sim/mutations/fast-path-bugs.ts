@@ -1,0 +1,61 @@
+/** Injected bugs in batched requests: the cumulative acknowledgment, and the promotion of slots. */
+import { Node } from "../../core/node/node.ts";
+import { ackBatch } from "../../core/protocol/messages.ts";
+import { FastPath } from "../../core/replication/coordinator/fast-path.ts";
+import { withBatching } from "../runner/batched-run.ts";
+import type { InjectedBug } from "./injected-bug.ts";
+import { patchMethod, type Undo } from "./patch.ts";
+
+export const FAST_PATH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, InjectedBug>([
+  [
+    "ack-covers-earlier-ids",
+    {
+      description: "a batched acknowledgment also covers the writes before its first ID",
+      checker: "S6",
+      apply: coverEarlierIds,
+      provoke: withBatching,
+    },
+  ],
+  [
+    "promoted-put-counts-sent",
+    {
+      description: "a put that leaves the fast path counts the replicas that it still awaits",
+      checker: "S6",
+      apply: () => countAwaited(true),
+      provoke: withBatching,
+    },
+  ],
+  [
+    "promoted-get-counts-sent",
+    {
+      description: "a get that leaves the fast path counts the replicas that it still awaits",
+      checker: "S8",
+      apply: () => countAwaited(false),
+      provoke: withBatching,
+    },
+  ],
+]);
+
+const EARLIER_IDS = 8;
+
+function coverEarlierIds(): Undo {
+  return patchMethod(Node.prototype, "receive", (original) => {
+    return function (this: Node, now, from, message) {
+      if (message.kind !== "ack-batch" || message.written.length === 0) {
+        return original.call(this, now, from, message);
+      }
+      const { written, matched } = message;
+      const earlier = Array.from({ length: EARLIER_IDS }, (_, index) => written[0]! - index - 1);
+      return original.call(this, now, from, ackBatch([...earlier, ...written], matched));
+    };
+  });
+}
+
+function countAwaited(isWrite: boolean): Undo {
+  return patchMethod(FastPath.prototype, "promote", (original) => {
+    return function (this: FastPath, now, slot) {
+      if (slot.isWrite === isWrite) slot.acked |= slot.awaited;
+      return original.call(this, now, slot);
+    };
+  });
+}
