@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Key, keyOf } from "#src/core/model/ring/key.ts";
+import { DEFAULT_CONFIG } from "#src/core/protocol/config.ts";
 import type { ClientRequest } from "#src/core/protocol/requests.ts";
 import { bytesOf, kindOrCode, SmallCluster, valuesOf } from "../support/small-cluster.ts";
 
@@ -94,13 +95,14 @@ test("fast path: gets move to another replica if theirs is slow or lost", () => 
 
 test("fast path: a replica that misses puts gets hints, even after the response", () => {
   for (const fault of ["lost", "silent", "full"]) {
-    const cluster = new SmallCluster();
+    const { hintBytesMax, hintBytesPerTargetMax } = DEFAULT_CONFIG;
+    const cluster = new SmallCluster({ config: { hintBytesMax, hintBytesPerTargetMax } });
     if (fault === "full") cluster.at("c").disk = "full";
     const ids = cluster.submitAll("a", [put(X, "1"), put(Y, "2")]);
     cluster.run(fault === "full" ? undefined : "c");
     assert.deepEqual(kindsOf(cluster, ids), ["stored", "stored"]);
     if (fault === "lost") cluster.disconnect("a", "c");
-    if (fault === "silent") cluster.runFor(10_000, "c");
+    cluster.runFor(fault === "silent" ? 10_000 : 1, "c");
     const hints = cluster.at("a").eventsOf("hint-stored");
     assert.deepEqual(hints.map(({ key, target }) => `${target} ${key}`).toSorted(), [
       `c ${X}`,

@@ -219,7 +219,7 @@ test("untrusted input: responses beyond the outbound limit are replaced by OVERL
   await put(cluster.nodes[0]!.host, "large", new Uint8Array(256 * 1024));
   // A replica knows the size of the row and stops reading requests in time. Another node does not.
   const { host, address } = cluster.nodes.find(
-    (node) => node.host.rowLength(keyOf("test", "large")) === 0,
+    (node) => node.host.row(keyOf("test", "large")) === undefined,
   )!;
   const raw = new RawConnection(address);
   t.after(() => raw.close());

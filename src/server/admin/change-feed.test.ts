@@ -5,7 +5,7 @@ import { resolveSettings, initialLayout } from "../config/node-settings.ts";
 import { ChangeFeed } from "./change-feed.ts";
 
 const LAYOUT = initialLayout(resolveSettings({ id: "n0", listen: "127.0.0.1:1", partitions: 16 }));
-const HOST = { layout: () => LAYOUT, onEvent: () => () => {} };
+const HOST = { layout: () => LAYOUT, onEveryEvent: () => () => {} };
 
 function request(feed: ChangeFeed, from: number): Promise<ChangeFeedResponse> {
   return new Promise((respond) =>
