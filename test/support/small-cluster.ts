@@ -159,7 +159,11 @@ class Member {
   completeTogether(): void {
     const completions = this.#completions.splice(0);
     const tokens = completions.map(([token]) => token);
-    this.node.completed(this.#cluster.now, tokens, completions.map(([, result]) => result));
+    this.node.completed(
+      this.#cluster.now,
+      tokens,
+      completions.map(([, result]) => result),
+    );
   }
 
   #effects(): Effects<Message, CoreEvent> {

@@ -37,10 +37,7 @@ export interface SimPlan {
   readonly batched?: boolean;
 }
 
-export function optionsOf(
-  seed: number,
-  plan: SimPlan,
-): RunOptions {
+export function optionsOf(seed: number, plan: SimPlan): RunOptions {
   const { full, elastic, cas, cache, ordered, nodes, durationMs, injected, collections } = plan;
   const draw = elastic ? drawElasticRun : full ? drawFullRun : drawRun;
   const base = ordered === true ? withOrderedKeys(draw(seed)) : draw(seed);

@@ -29,7 +29,13 @@ import type { Layout } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { Effects } from "../protocol/effects.ts";
 import type { DropReason } from "../protocol/events.ts";
-import { type RejectReason, type RequestBatch, pong, rejected, writeAck } from "../protocol/messages.ts";
+import {
+  type RejectReason,
+  type RequestBatch,
+  pong,
+  rejected,
+  writeAck,
+} from "../protocol/messages.ts";
 import type { ClientRequest } from "../protocol/requests.ts";
 import { BackgroundScheduler } from "../base/background-scheduler.ts";
 import {

@@ -94,7 +94,11 @@ export class RespServer implements RespServerState {
     this.#rows = new MemberRows(node);
     this.slots = isCluster ? new SlotMap(node, this.#rows, published) : undefined;
     // `isClosed` stays false, because the backend itself rejects requests once it is closed.
-    this.scope = { backend: new WaitingBackend(backend), retryBudget: retryBudget(), isClosed: false };
+    this.scope = {
+      backend: new WaitingBackend(backend),
+      retryBudget: retryBudget(),
+      isClosed: false,
+    };
     const { clientConnectionsMax } = node.settings.limits;
     this.#admitted = new FairSlots(clientConnectionsMax, (socket) => socket.destroy());
     this.#changeFeed = new ChangeFeedClient(this.#rows);

@@ -29,7 +29,7 @@ import type { Message } from "../../core/node/messages.ts";
 import type { NodeDeps } from "../../core/node/node-deps.ts";
 import { Node } from "../../core/node/node.ts";
 import type { Effects } from "../../core/protocol/effects.ts";
-import { located } from "../../core/protocol/messages.ts";
+import { BATCHED_BYTES_MAX, located } from "../../core/protocol/messages.ts";
 import { type Failed, type Outcome, failed } from "../../core/protocol/outcomes.ts";
 import {
   type ClientRequest,
@@ -179,8 +179,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   readonly #requestListeners: Set<(event: NodeEvent) => void> = new Set();
   readonly #fatalListeners: Set<(error: unknown) => void> = new Set();
   /** The requests that the node receives at the end of this tick. */
-  #batch: ClientRequest[] = [];
-  #batchWallMs = 0;
+  #batch: Pick<GatedRequest, "id" | "request" | "timeoutMs">[] = [];
   #completedTokens: number[] = [];
   #completedResults: DiskWriteResult[] = [];
   readonly #callbacks: CallbackQueue<Outcome> = new CallbackQueue();
@@ -603,9 +602,10 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   #start(id: number, request: ClientRequest, timeoutMs: number): void {
-    if (this.#batch.length === 0) this.#batchWallMs = Date.now();
-    const envelope = { id, timeoutMs, wallMs: this.#batchWallMs, forwarded: false };
-    if (this.#batch.push(withEnvelope(request, envelope)) === BATCH_REQUESTS_MAX) this.#startBatch();
+    const count = this.#batch.push({ id, request, timeoutMs });
+    // The memory budget and the gate must see a large row before they admit the next request.
+    const isLarge = request.value.length > BATCHED_BYTES_MAX;
+    if (count === BATCH_REQUESTS_MAX || isLarge) this.#startBatch();
   }
 
   #startBatch(): void {
@@ -613,8 +613,15 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     if (batch.length === 0) return;
     this.#batch = [];
     if (this.#stopped !== undefined) return;
+    // A timestamp from before a request arrived could order it before a write that preceded it.
+    const wallMs = Date.now();
+    const requests = batch.map(({ id, request, timeoutMs }) =>
+      withEnvelope(request, { id, timeoutMs, wallMs, forwarded: false }),
+    );
+    // Requests that complete at once make room for those that wait at the gate.
+    if (!this.#gate.isEmpty) this.#tick.schedule();
     try {
-      this.#node.request(performance.now(), batch);
+      this.#node.request(performance.now(), requests);
     } catch (error) {
       this.#crash(error);
     }

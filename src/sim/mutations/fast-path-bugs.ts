@@ -1,7 +1,7 @@
 /** Injected bugs in batched requests: the cumulative acknowledgment, and the promotion of slots. */
 import { Node } from "../../core/node/node.ts";
 import { ackBatch } from "../../core/protocol/messages.ts";
-import { FastPath } from "../../core/replication/coordinator/fast-path.ts";
+import { CoordinatorFastPath } from "../../core/replication/coordinator/fast-path.ts";
 import { withBatching } from "../runner/batched-run.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { patchMethod, type Undo } from "./patch.ts";
@@ -52,8 +52,8 @@ function coverEarlierIds(): Undo {
 }
 
 function countAwaited(isWrite: boolean): Undo {
-  return patchMethod(FastPath.prototype, "promote", (original) => {
-    return function (this: FastPath, now, slot) {
+  return patchMethod(CoordinatorFastPath.prototype, "promote", (original) => {
+    return function (this: CoordinatorFastPath, now, slot) {
       if (slot.isWrite === isWrite) slot.acked |= slot.awaited;
       return original.call(this, now, slot);
     };

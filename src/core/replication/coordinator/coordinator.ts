@@ -62,7 +62,7 @@ import type {
 } from "./env.ts";
 import { timeoutMsOf } from "./request-timeout.ts";
 import { DeferredRead } from "./deferred-read.ts";
-import { FastPath, Slot } from "./fast-path.ts";
+import { CoordinatorFastPath, Slot } from "./fast-path.ts";
 import { ForwardOperation } from "./forward.ts";
 import { GetOperation } from "./get.ts";
 import { InFlightLimit } from "./in-flight-limit.ts";
@@ -121,7 +121,7 @@ export class Coordinator implements CoordinatorEnv {
   readonly mayBeBehind: (now: Instant) => boolean;
   readonly isRefilling: (partition: number) => boolean;
   readonly #operations: IdTable<CoordinatorOperation | Slot>;
-  readonly #fastPath: FastPath;
+  readonly #fastPath: CoordinatorFastPath;
   readonly #limit: InFlightLimit;
   readonly #scheduler: BackgroundScheduler;
   #inFlight = 0;
@@ -161,7 +161,7 @@ export class Coordinator implements CoordinatorEnv {
     this.#limit = new InFlightLimit(deps.config.inFlightMax);
     // Responses may arrive after a restart. A random 48-bit start keeps the IDs of two boots apart.
     this.#operations = new IdTable(deps.random.next() * 0x1_0000 + deps.random.integer(0x1_0000));
-    this.#fastPath = new FastPath(this, {
+    this.#fastPath = new CoordinatorFastPath(this, {
       admit: (now, request, bytes, timeoutMs) => this.#admitSlot(now, request, bytes, timeoutMs),
       add: (slot) => {
         this.#count(slot);

@@ -101,9 +101,9 @@ class Batch implements DeadlineTarget {
   /** The cost of each peer when the batch first needed it. It is Infinity if it is unreachable. */
   readonly costs: Map<NodeId, number> = new Map();
   openCount = 0;
-  readonly #path: FastPath;
+  readonly #path: CoordinatorFastPath;
 
-  constructor(path: FastPath, startedAt: Instant, gcEpoch: number) {
+  constructor(path: CoordinatorFastPath, startedAt: Instant, gcEpoch: number) {
     this.#path = path;
     this.startedAt = startedAt;
     this.gcEpoch = gcEpoch;
@@ -116,7 +116,7 @@ class Batch implements DeadlineTarget {
 
 const DEFAULT_PUT = clientRequest({ operation: "put", key: "" as Key });
 
-export class FastPath {
+export class CoordinatorFastPath {
   readonly #env: CoordinatorEnv;
   readonly #open: OpenRequests;
   #layout: Layout | undefined = undefined;
@@ -198,7 +198,7 @@ export class FastPath {
     if (nextAt !== Infinity) deadlines.set(batch.deadline, nextAt);
   }
 
-  /** Returns false, without any effect, if the request needs an operation. */
+  /** Returns false if the request needs an operation. Nothing is stored or sent in that case. */
   #tryStart(batch: Batch, received: ClientRequest): boolean {
     const env = this.#env;
     const { key, operation } = received;
@@ -255,10 +255,11 @@ export class FastPath {
   }
 
   #tryPut(slot: Slot, remainingMs: number): boolean {
-    const { localReplica, identity, effects, self, sizeLimits } = this.#env;
+    const { localReplica, identity, effects, self, sizeLimits, config } = this.#env;
     const { id, route, batch, request } = slot;
     const { key, mode } = request;
     if ((mode !== "overwrite" && mode !== "lww") || sizeLimits.of(key) !== undefined) return false;
+    if (request.value.length > config.recordBytesMax) return false;
     for (let replica = 0; replica < route.replicas.length; replica++) {
       if (replica === route.self) continue;
       if (this.#costOf(batch, route.replicas[replica]!) === Infinity) return false;
@@ -385,7 +386,8 @@ export class FastPath {
     if (known !== undefined) return known;
     const set = resolveReplicaSet(layout, partition, DEFAULT_PUT, this.#env.config);
     const isStable = !("kind" in set) && set.writeReplicas.length === set.replicas.length;
-    const self = isStable && set.quorumSets === undefined ? set.replicas.indexOf(this.#env.self) : -1;
+    const self =
+      isStable && set.quorumSets === undefined ? set.replicas.indexOf(this.#env.self) : -1;
     return (this.#routes[partition] = isStable && self >= 0 ? { ...set, partition, self } : null);
   }
 }

@@ -28,7 +28,7 @@ export class PutOperation extends WriteOperation {
    */
   #delta: EncodedRecord | undefined;
 
-  /** `delta` is set when continuing a put that started in the fast path or under an earlier layout. */
+  /** `delta` is set if the put started in the fast path or under an earlier layout. */
   constructor(env: CoordinatorEnv, admitted: AdmittedRequest, delta?: EncodedRecord) {
     super(env, admitted);
     this.#delta = delta;

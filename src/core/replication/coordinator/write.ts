@@ -21,7 +21,13 @@ import {
 } from "../../model/causality/context.ts";
 import { resetsForOtherActors } from "../../model/causality/counter.ts";
 import type { HybridTime } from "../../model/causality/hybrid-time.ts";
-import { type CausalRecord, COUNT, EXPIRING, putDelta, REGISTER } from "../../model/causality/record.ts";
+import {
+  type CausalRecord,
+  COUNT,
+  EXPIRING,
+  putDelta,
+  REGISTER,
+} from "../../model/causality/record.ts";
 import {
   expiringPayload,
   isDead,
