@@ -111,12 +111,12 @@ function withCollectedRegister(): { readonly sim: Simulation; readonly floor: nu
 function floorsReported(sim: Simulation): readonly number[] {
   const floors = new Map<NodeId, number>();
   sim.observe({
-    onSend: (from, _to, message) => {
+    onSend: (from, to, message) => {
       if (message.kind !== "cas" || message.payload.kind !== "promised") return;
-      floors.set(from, message.payload.floor.counter);
+      if (to === sim.members[0]) floors.set(from, message.payload.floor.counter);
     },
   });
-  done(sim, sim.client("reader").get("lock", { ...CAS, node: sim.members[0]! }));
+  done(sim, sim.client("writer").put("lock", "b", { ...CAS, node: sim.members[0]! }));
   sim.runFor(1_000);
   return [...floors.values()];
 }

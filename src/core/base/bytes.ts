@@ -35,6 +35,13 @@ export function allocTransient(count: number): Uint8Array {
   return new Uint8Array(slab, start, count);
 }
 
+/** Copies bytes that must outlive their buffer, but only until a request ends. */
+export function copyTransient(source: Uint8Array): Uint8Array {
+  const copy = allocTransient(source.length);
+  copy.set(source);
+  return copy;
+}
+
 /** From this size on, bytes that never change are passed on by reference instead of copied. */
 export const UNCOPIED_BYTES_MIN: number = 1024 * 1024;
 
@@ -56,6 +63,11 @@ export class ByteWriter {
   /** Returns a copy of the written bytes. */
   finish(): Uint8Array {
     return this.bytes.slice(0, this.length);
+  }
+
+  /** Returns the written bytes without copying them. */
+  view(): Uint8Array {
+    return this.bytes.subarray(0, this.length);
   }
 
   /** Returns the underlying array without copying, and asserts that it is exactly full. */

@@ -176,9 +176,10 @@ export class AcceptorStore {
 
   /** Adds the `used` marker, without which the next boot would ignore acceptor state and floors. */
   #writeUsed(writes: readonly RowWrite[], { key, done }: PendingWrite): void {
-    const used = { partition: VOTER_REGISTRY_PARTITION, key: USED_KEY, row: new Uint8Array(1) };
     this.#isUsed = true;
-    this.#write(this.#isUsedPersisted ? writes : [...writes, used], {
+    if (this.#isUsedPersisted) return this.#write(writes, { key, done });
+    const used = { partition: VOTER_REGISTRY_PARTITION, key: USED_KEY, row: new Uint8Array(1) };
+    this.#write([...writes, used], {
       key,
       done: (now) => {
         this.#isUsedPersisted = true;

@@ -11,6 +11,7 @@
  * operation per key at a time, and admission control bounds the number that are queued.
  */
 import type { DeadlineWheel } from "../../base/deadlines.ts";
+import { IdTable } from "../../base/id-table.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
 import type { ActorId } from "../../model/causality/actor.ts";
@@ -27,9 +28,9 @@ import type { ExpiryCheck } from "../paxos/operation.ts";
 import { Proposal, DEFAULT_REGISTER_CONFIG } from "../paxos/proposal.ts";
 import { Proposer } from "../paxos/proposer.ts";
 import type { AcceptorSet } from "../paxos/round.ts";
-import { promiseOf } from "../paxos/acceptor-state.ts";
 import type { CasRecoveryCommand, CasRecoveryReport } from "./admin.ts";
 import { casValueExpiry, garbageFromMs } from "./cas-value.ts";
+import { ReadSpares } from "./read-spares.ts";
 import { RegisterMigration } from "./register-migration.ts";
 import type { BackgroundScheduler } from "../../base/background-scheduler.ts";
 import { RegisterGc, type RegisterGcConfig } from "./register-gc.ts";
@@ -80,8 +81,8 @@ export interface ForwardedRequests {
 }
 
 const ID_MAX: number = 2 ** 48;
-/** The memory budget for prepared ballots and their values. */
-const PREPARED_BYTES_MAX: number = 4 * 1024 * 1024;
+/** Prepared ballots are recorded for this many recent changes, in 4 MiB. */
+const PREPARED_MAX: number = 1024 * 1024;
 
 export class Registers {
   readonly #deps: RegistersDeps;
@@ -95,7 +96,9 @@ export class Registers {
   readonly #gc: RegisterGc;
   readonly #acceptor: Acceptor = new Acceptor();
   readonly #proposer: Proposer;
-  readonly #tasks: Map<number, RunningTask> = new Map();
+  readonly #spares: ReadSpares;
+  /** This table also issues the IDs of sweeps, recoveries and removals. */
+  readonly #tasks: IdTable<RunningTask>;
   /** For each key, the running task followed by the waiting ones. */
   readonly #queues: Map<Key, RunningTask[]> = new Map();
   /**
@@ -103,22 +106,27 @@ export class Registers {
    * release the next.
    */
   readonly #ready: RunningTask[] = [];
-  #lastId: number;
   /** Messages to this node itself, handled after the current input. */
   readonly #loopback: CasMessage[] = [];
   #isDraining = false;
   readonly #isExpired: ExpiryCheck = (value) => casValueExpiry(value) <= this.#deps.wallMs();
+  readonly #send = (to: NodeId, message: CasMessage): void => {
+    const { id: self, effects } = this.#deps;
+    if (to === self) this.#loopback.push(message);
+    else effects.send(to, casEnvelope(message));
+  };
 
   constructor(deps: RegistersDeps) {
     const { id: self, actor: identity, random, layout, deadlines } = deps;
     const isUp = (peer: NodeId): boolean => peer === self || deps.isUp(peer);
-    const send = (to: NodeId, message: CasMessage): void => this.#send(to, message);
+    const send = this.#send;
     this.#deps = { ...deps, isUp };
     this.#rows = new AcceptorStore(deps.rows, (writes, token) =>
       deps.effects.persist(writes, token),
     );
-    this.#proposer = new Proposer(random.integer(PROPOSER_ID_LIMIT), PREPARED_BYTES_MAX);
-    this.#lastId = random.integer(ID_MAX);
+    this.#proposer = new Proposer(random.integer(PROPOSER_ID_LIMIT), PREPARED_MAX);
+    this.#tasks = new IdTable(random.integer(ID_MAX));
+    this.#spares = new ReadSpares(self);
     this.#cleanup = new AcceptorStateCleanup(self, this.#rows, deadlines, layout);
     const members = (): readonly NodeId[] => layout().nodes.map(({ id }) => id);
     const rows = this.#rows;
@@ -131,7 +139,7 @@ export class Registers {
       isUp,
       send,
     }));
-    const nextId = (): number => ++this.#lastId;
+    const nextId = (): number => this.#tasks.nextId();
     const sweep = (this.#sweep = new RegisterSweep({
       deadlines,
       layout,
@@ -230,7 +238,7 @@ export class Registers {
   }
 
   onLayout(now: Instant): void {
-    for (const task of [...this.#tasks.values()]) {
+    for (const task of this.#openTasks()) {
       task.proposal?.onAcceptorSet(now, this.#acceptorSetOf(task.spec.partition));
       this.#checkOutcome(now, task);
     }
@@ -246,7 +254,7 @@ export class Registers {
   }
 
   onPeerLost(now: Instant, peer: NodeId): void {
-    for (const task of [...this.#tasks.values()]) {
+    for (const task of this.#openTasks()) {
       task.proposal?.onDisconnected(now, peer);
       this.#checkOutcome(now, task);
     }
@@ -264,8 +272,14 @@ export class Registers {
     this.#drainLoopback(now);
   }
 
+  /** Returns the running and waiting tasks, oldest first. */
+  #openTasks(): readonly RunningTask[] {
+    const ids = this.#tasks.ids().sort((one, other) => one - other);
+    return ids.map((id) => this.#tasks.get(id)!);
+  }
+
   #enqueue(now: Instant, spec: RegisterTask): void {
-    const task = new RunningTask(++this.#lastId, spec, (at, due) => this.#onDue(at, due));
+    const task = new RunningTask(this.#tasks.nextId(), spec, (at, due) => this.#onDue(at, due));
     this.#tasks.set(task.id, task);
     const queue = this.#queues.get(spec.key);
     if (queue === undefined) {
@@ -279,17 +293,25 @@ export class Registers {
   #startTask(now: Instant, task: RunningTask): void {
     const { random, isUp } = this.#deps;
     const { partition, key, deadlineAt, operation } = task.spec;
-    const baseDeps = { config: DEFAULT_REGISTER_CONFIG, proposer: this.#proposer, random, isUp };
-    const send = (to: NodeId, request: PaxosRequest): void => {
-      task.recordRequest(request);
-      this.#send(to, request);
-    };
     const proposal = new Proposal(
-      { ...baseDeps, id: task.id, key, deadlineAt, operation, send, isExpired: this.#isExpired },
+      {
+        id: task.id,
+        key,
+        deadlineAt,
+        operation,
+        config: DEFAULT_REGISTER_CONFIG,
+        proposer: this.#proposer,
+        random,
+        isUp,
+        send: this.#send,
+        isExpired: this.#isExpired,
+        spares: this.#spares,
+      },
       this.#acceptorSetOf(partition),
     );
     task.proposal = proposal;
-    proposal.start(now);
+    const local = operation === undefined ? undefined : this.#rows.read(partition, key);
+    proposal.start(now, local === DAMAGED ? undefined : local?.vote);
     this.#checkOutcome(now, task);
   }
 
@@ -310,7 +332,7 @@ export class Registers {
 
   #checkOutcome(now: Instant, task: RunningTask): void {
     const { proposal } = task;
-    if (proposal === undefined || !this.#tasks.has(task.id)) return;
+    if (proposal === undefined || this.#tasks.get(task.id) === undefined) return;
     const { outcome } = proposal;
     if (outcome === undefined) return this.#deps.deadlines.set(task.deadline, proposal.dueAt);
     this.#removeTask(task);
@@ -319,7 +341,7 @@ export class Registers {
 
   #removeTask(task: RunningTask): void {
     const { key } = task.spec;
-    this.#tasks.delete(task.id);
+    this.#tasks.take(task.id);
     this.#deps.deadlines.cancel(task.deadline);
     const queue = this.#queues.get(key)!;
     const wasFirst = queue[0] === task;
@@ -394,7 +416,6 @@ export class Registers {
     const task = this.#tasks.get(response.id);
     const proposal = task?.proposal;
     if (task === undefined || proposal === undefined) return;
-    task.recordResponse(from, response);
     if (response.kind === "promised") proposal.onPromised(now, from, response);
     else if (response.kind === "accepted") proposal.onAccepted(now, from, response);
     else {
@@ -431,7 +452,6 @@ export class Registers {
     this.#rows.store(partition, key, stored, () => {
       if (response !== undefined) this.#send(from, response);
     });
-    this.#proposer.onPromised(key, promiseOf(stored));
     this.#gc.onStored(now, partition, request, stored.vote);
   }
 
@@ -439,11 +459,5 @@ export class Registers {
   #reject(to: NodeId, request: PaxosRequest, reason: VoteRejectionReason, epoch?: number): void {
     if (request.kind === "remove") return;
     this.#send(to, rejection(request, reason, epoch === undefined ? {} : { epoch }));
-  }
-
-  #send(to: NodeId, message: CasMessage): void {
-    const { id: self, effects } = this.#deps;
-    if (to === self) this.#loopback.push(message);
-    else effects.send(to, casEnvelope(message));
   }
 }

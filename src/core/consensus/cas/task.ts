@@ -1,16 +1,11 @@
 /**
  * One register operation on this node. It waits in its key's queue and then runs as a proposal.
- *
- * The task records the acceptors that acknowledged the last round, so that the result can name
- * them.
  */
 import { Deadline, type DeadlineTarget } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import { type Ballot, isHigherBallot, isSameBallot, NO_BALLOT } from "../../protocol/ballot.ts";
-import { decodeEnvelope, type RegisterEnvelope } from "../paxos/envelope.ts";
-import type { PaxosResponse, PaxosRequest } from "../paxos/messages.ts";
+import type { RegisterEnvelope } from "../paxos/envelope.ts";
 import type { RegisterOperation, RegisterOutcome } from "../paxos/operation.ts";
 import type { Proposal } from "../paxos/proposal.ts";
 
@@ -41,11 +36,6 @@ export class RunningTask implements DeadlineTarget {
   readonly deadline: Deadline = new Deadline(this);
   proposal: Proposal | undefined = undefined;
   readonly #onDue: (now: Instant, task: RunningTask) => void;
-  #ballot: Ballot = NO_BALLOT;
-  /** The ballot under which at least one acceptor accepted the envelope. */
-  #accepted: Ballot = NO_BALLOT;
-  #envelope: Uint8Array | undefined = undefined;
-  #voters: NodeId[] = [];
 
   constructor(id: number, spec: RegisterTask, onDue: (now: Instant, task: RunningTask) => void) {
     this.id = id;
@@ -57,28 +47,10 @@ export class RunningTask implements DeadlineTarget {
     this.#onDue(now, this);
   }
 
-  recordResponse(from: NodeId, response: PaxosResponse): void {
-    if (response.kind === "vote-rejected") return;
-    const { ballot } = response;
-    if (response.kind === "promised" && isHigherBallot(response.accepted, this.#accepted)) {
-      this.#accepted = response.accepted;
-      this.#envelope = response.value.slice();
-    }
-    if (!isSameBallot(ballot, this.#ballot)) this.#voters = [];
-    this.#ballot = ballot;
-    if (!this.#voters.includes(from)) this.#voters.push(from);
-  }
-
-  recordRequest(request: PaxosRequest): void {
-    if (request.kind !== "accept") return;
-    this.#accepted = request.ballot;
-    this.#envelope = request.value;
-  }
-
   finish(now: Instant, outcome: RegisterOutcome): void {
-    const envelope = this.#envelope === undefined ? undefined : decodeEnvelope(this.#envelope);
+    const envelope = this.proposal?.envelope;
     const counter = envelope === undefined ? 0 : this.#counterIn(envelope);
-    this.spec.done(now, { outcome, counter, voters: this.#voters });
+    this.spec.done(now, { outcome, counter, voters: this.proposal?.acks ?? [] });
   }
 
   #counterIn({ operations, evictedCounter }: RegisterEnvelope): number {

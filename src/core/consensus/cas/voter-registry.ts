@@ -109,10 +109,10 @@ export class VoterRegistry {
     const { self } = this.#deps;
     this.retryEnrollment(now);
     const isKnown = voters.every((set) => {
-      if (!set.includes(self)) return true;
-      const others = set.filter((voter) => voter !== self);
-      const count = others.filter((voter) => this.#isKnownBy(voter)).length;
-      return others.length === 0 || count > others.length >> 1;
+      if (set.length === 1 || !set.includes(self)) return true;
+      let count = 0;
+      for (const voter of set) if (voter !== self && this.#isKnownBy(voter)) count++;
+      return count > (set.length - 1) >> 1;
     });
     if (!isKnown) this.enroll(now);
     return isKnown && !this.#isLost;

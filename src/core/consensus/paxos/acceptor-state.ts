@@ -10,7 +10,7 @@
  * A partition's floor is the highest ballot of a removed tombstone. A register without a row counts
  * as having promised that ballot.
  */
-import { ByteReader, ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
+import { allocTransient, ByteReader, ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Ballot } from "../../protocol/ballot.ts";
 import { isHigherBallot, readBallot, writeBallot } from "../../protocol/ballot.ts";
 import { isTombstone } from "./envelope.ts";
@@ -45,12 +45,12 @@ export function isEmpty({ value }: AcceptorState): boolean {
 }
 
 export function encodeAcceptorState({ promise, accepted, value }: AcceptorState): Uint8Array {
-  const writer = new ByteWriter(HEADER_BYTES + value.length);
+  const writer = new ByteWriter(allocTransient(HEADER_BYTES + value.length));
   writer.u8(VERSION);
   writeBallot(writer, promise);
   writeBallot(writer, accepted);
   writer.raw(value);
-  return writer.finish();
+  return writer.view();
 }
 
 /** Returns undefined for malformed bytes. The value is a view of the input. */

@@ -22,7 +22,7 @@
  * A partition's floor is the highest ballot of a removed tombstone.
  */
 import { assert } from "../../base/assert.ts";
-import { ByteReader, ByteWriter } from "../../base/bytes.ts";
+import { allocTransient, ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { COUNTER_MAX } from "../../protocol/ballot.ts";
 
 const VERSION = 1;
@@ -78,7 +78,9 @@ export function encodeEnvelope({
     operations.length,
   );
   const valueBytes = value?.length ?? 0;
-  const writer = new ByteWriter(HEADER_BYTES + operations.length * OPERATION_BYTES + valueBytes);
+  const writer = new ByteWriter(
+    allocTransient(HEADER_BYTES + operations.length * OPERATION_BYTES + valueBytes),
+  );
   writer.u8(VERSION);
   writer.u8(value === undefined ? 0 : 1);
   writer.varint(evictedCounter);
@@ -88,7 +90,7 @@ export function encodeEnvelope({
     writer.varint(isNoOp ? counter + NO_OP_OFFSET : counter);
   }
   if (value !== undefined) writer.raw(value);
-  return writer.finish();
+  return writer.view();
 }
 
 /** Returns undefined for malformed bytes. The value is a view of the input. */

@@ -24,54 +24,79 @@ export type QuorumSize = (set: readonly NodeId[]) => number;
 
 const MAJORITY: QuorumSize = (set) => (set.length >> 1) + 1;
 
+/** Each set has this many bits in a mask of votes. */
+const SET_SIZE_MAX = 16;
+
 export class JointQuorum {
   readonly #voters: VoterSets;
   readonly #needed: QuorumSize;
-  readonly #votes: Map<NodeId, boolean> = new Map();
+  /** One bit for each position in each set. */
+  #yes = 0;
+  #no = 0;
 
   constructor(voters: VoterSets, needed: QuorumSize = MAJORITY) {
-    assert(voters.length > 0, "a quorum needs at least one voter set");
+    assert(voters.length === 1 || voters.length === 2, "a quorum needs one or two voter sets");
+    for (const set of voters) assert(set.length <= SET_SIZE_MAX, "too many voters: {}", set.length);
     this.#voters = voters;
     this.#needed = needed;
   }
 
   accept(acceptor: NodeId): void {
-    this.#votes.set(acceptor, true);
+    this.#yes |= this.#bitsOf(acceptor);
   }
 
   reject(acceptor: NodeId): void {
-    if (this.#votes.get(acceptor) !== true) this.#votes.set(acceptor, false);
+    this.#no |= this.#bitsOf(acceptor);
+  }
+
+  hasAccepted(acceptor: NodeId): boolean {
+    return (this.#yes & this.#bitsOf(acceptor)) !== 0;
+  }
+
+  get hasRejection(): boolean {
+    return this.#no !== 0;
   }
 
   get isMet(): boolean {
-    return this.#voters.every((set) => this.#count(set, true) >= this.#needed(set));
+    return this.#voters.every((set, index) => countIn(this.#yes, index) >= this.#needed(set));
   }
 
   get isImpossible(): boolean {
-    return this.#voters.some((set) => set.length - this.#count(set, false) < this.#needed(set));
+    const no = this.#no & ~this.#yes;
+    return this.#voters.some((set, index) => set.length - countIn(no, index) < this.#needed(set));
   }
 
   /** Whether every acceptor has voted. */
   get isComplete(): boolean {
-    return this.#voters.every((set) => set.every((acceptor) => this.#votes.has(acceptor)));
+    return this.#voters.every((set, index) => countIn(this.#yes | this.#no, index) === set.length);
   }
 
   /** The counts for the set that is furthest from its quorum. */
   get shortfall(): QuorumShortfall {
-    const shortfalls = this.#voters.map((set) => ({
+    const shortfalls = this.#voters.map((set, index) => ({
       needed: this.#needed(set),
-      got: this.#count(set, true),
+      got: countIn(this.#yes, index),
     }));
     return shortfalls.reduce((worst, shortfall) =>
       shortfall.needed - shortfall.got > worst.needed - worst.got ? shortfall : worst,
     );
   }
 
-  #count(set: readonly NodeId[], votes: boolean): number {
-    let count = 0;
-    for (const acceptor of set) if (this.#votes.get(acceptor) === votes) count++;
-    return count;
+  #bitsOf(acceptor: NodeId): number {
+    let bits = 0;
+    for (let index = 0; index < this.#voters.length; index++) {
+      const position = this.#voters[index]!.indexOf(acceptor);
+      if (position >= 0) bits |= 1 << (index * SET_SIZE_MAX + position);
+    }
+    return bits;
   }
+}
+
+function countIn(votes: number, setIndex: number): number {
+  let count = 0;
+  let bits = (votes >>> (setIndex * SET_SIZE_MAX)) & ((1 << SET_SIZE_MAX) - 1);
+  for (; bits !== 0; bits &= bits - 1) count++;
+  return count;
 }
 
 /** Returns the union of the sets. */

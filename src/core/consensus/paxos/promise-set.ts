@@ -13,6 +13,7 @@
  *
  * A partition's floor is the highest ballot of a removed tombstone.
  */
+import { copyTransient } from "../../base/bytes.ts";
 import type { Ballot } from "../../protocol/ballot.ts";
 import { higherBallot, isHigherBallot, isSameBallot, NO_BALLOT } from "../../protocol/ballot.ts";
 import type { Promised } from "./messages.ts";
@@ -28,7 +29,9 @@ const EMPTY_ENVELOPE: RegisterEnvelope = { value: undefined, operations: [], evi
 export class PromiseSet {
   readonly #voters: VoterSets;
   readonly #isExpired: ExpiryCheck | undefined;
-  readonly #accepted: Map<NodeId, Ballot> = new Map();
+  /** The acceptors that responded, and the accepted ballot of each. */
+  readonly #acceptors: NodeId[] = [];
+  readonly #accepted: Ballot[] = [];
   #highest: Ballot = NO_BALLOT;
   #envelope: RegisterEnvelope | undefined = undefined;
   #floor: Ballot = NO_BALLOT;
@@ -43,13 +46,14 @@ export class PromiseSet {
   add(from: NodeId, { accepted, floor, value }: Promised): boolean {
     if (isHigherBallot(accepted, this.#highest)) {
       // Copy the value, because it outlives the message, whose bytes are a view.
-      const envelope = decodeEnvelope(value.slice());
+      const envelope = decodeEnvelope(copyTransient(value));
       if (envelope === undefined) return false;
       this.#hasExpired = envelope.value !== undefined && this.#isExpired?.(envelope.value) === true;
       this.#envelope = this.#hasExpired ? { ...envelope, value: undefined } : envelope;
       this.#highest = accepted;
     }
-    this.#accepted.set(from, accepted);
+    if (!this.#acceptors.includes(from)) this.#acceptors.push(from);
+    this.#accepted[this.#acceptors.indexOf(from)] = accepted;
     this.#floor = higherBallot(this.#floor, floor);
     return true;
   }
@@ -80,7 +84,7 @@ export class PromiseSet {
 
   /** Whether all acceptors that responded hold the highest accepted ballot. */
   get isUnanimous(): boolean {
-    return [...this.#accepted.values()].every((accepted) => isSameBallot(accepted, this.#highest));
+    return this.#accepted.every((accepted) => isSameBallot(accepted, this.#highest));
   }
 
   /** Whether the value could still prove chosen, if the remaining acceptors hold it too. */
@@ -90,8 +94,9 @@ export class PromiseSet {
 
   #agreement(): JointQuorum {
     const agreement = new JointQuorum(this.#voters);
-    for (const [acceptor, accepted] of this.#accepted) {
-      if (isSameBallot(accepted, this.#highest)) agreement.accept(acceptor);
+    for (let i = 0; i < this.#acceptors.length; i++) {
+      const acceptor = this.#acceptors[i]!;
+      if (isSameBallot(this.#accepted[i]!, this.#highest)) agreement.accept(acceptor);
       else agreement.reject(acceptor);
     }
     return agreement;

@@ -25,6 +25,8 @@ class Harness {
   readonly stored: Map<NodeId, StoredRegister> = new Map();
   readonly down: Set<NodeId> = new Set();
   readonly sent: { readonly to: NodeId; readonly request: PaxosRequest }[] = [];
+  readonly slow: NodeId[] = [];
+  spares: readonly NodeId[] = [];
   now = 0;
   #nextId = 1;
 
@@ -40,6 +42,7 @@ class Harness {
         deadlineAt: this.now + TIMEOUT_MS,
         operation,
         config: CONFIG,
+        spares: { select: () => this.spares, onSlow: (acceptor) => void this.slow.push(acceptor) },
         proposer,
         random: new Random(1),
         isUp: (acceptor) => !this.down.has(acceptor),
@@ -47,7 +50,7 @@ class Harness {
       },
       { epoch: 1, voters },
     );
-    proposal.start(this.now);
+    proposal.start(this.now, this.stored.get(B)?.vote);
     return proposal;
   }
 
@@ -132,6 +135,36 @@ test("proposal: a prepared ballot is used only once, regardless of the result", 
   assert.deepEqual(harness.deliver(second, [A]), ["accept"]);
   const third = harness.propose(proposer, { id: 3, change: to(3) });
   assert.deepEqual(harness.deliver(third), ["prepare"]);
+});
+
+test("proposal: a read asks a spare only if the others are slow, down or disagree", () => {
+  const harness = new Harness();
+  const proposer = new Proposer(1, 0);
+  const asked = (): readonly NodeId[] => harness.sent.map((sent) => sent.to);
+  harness.spares = [C];
+  harness.finish(harness.propose(proposer, { id: 1, change: to(1) }));
+  const agreed = harness.propose(proposer);
+  assert.deepEqual(asked(), [A, B]);
+  harness.deliver(agreed);
+  assert.deepEqual([agreed.outcome, asked()], [unchanged(1), []]);
+
+  const slow = harness.propose(proposer);
+  harness.deliver(slow, [A]);
+  slow.onDeadline(slow.dueAt);
+  assert.deepEqual([harness.slow, asked()], [[B], [C]]);
+  harness.deliver(slow);
+  assert.deepEqual(slow.outcome, unchanged(1));
+
+  harness.finish(harness.propose(proposer, { id: 2, change: to(2) }), [A, C]);
+  const disagreed = harness.propose(proposer);
+  harness.deliver(disagreed);
+  assert.deepEqual(asked(), [C]);
+  harness.deliver(disagreed);
+  assert.deepEqual(disagreed.outcome, unchanged(2));
+
+  harness.down.add(B);
+  harness.propose(proposer);
+  assert.deepEqual(asked(), [A, C]);
 });
 
 test("proposal: a read of a chosen value takes one round and stores nothing", () => {

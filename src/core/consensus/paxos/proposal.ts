@@ -10,16 +10,19 @@
  * The result of the change function is proposed to all voters. If it keeps the value, that value is
  * accepted again before it is returned, unless a majority already holds it (see `promise-set.ts`).
  * A read starts with a round that makes no promises and writes nothing, and proposes only if the
- * acceptors disagree.
+ * acceptors disagree. It may ask only a majority at first. The others, its spares, get the same
+ * request after a short delay, or as soon as that majority fails or disagrees.
  *
  * The caller passes in every response, disconnect and deadline, and checks `outcome` and `dueAt`
  * after each.
  */
+import { copyTransient } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { type Ballot, isSameBallot, NO_BALLOT } from "../../protocol/ballot.ts";
+import type { AcceptorState } from "./acceptor-state.ts";
 import {
   type RegisterEnvelope,
   applyOperation,
@@ -28,7 +31,8 @@ import {
   highestCounter,
   encodeEnvelope,
 } from "./envelope.ts";
-import type { Accepted, Promised, VoteRejected } from "./messages.ts";
+import { allVoters, type VoterSets } from "./joint-quorum.ts";
+import type { Accepted, Prepare, Promised, VoteRejected } from "./messages.ts";
 import type { ExpiryCheck, RegisterOperation, RegisterOutcome } from "./operation.ts";
 import type { Proposer } from "./proposer.ts";
 import { type AcceptorSet, type PaxosTransport, PaxosRound } from "./round.ts";
@@ -50,6 +54,13 @@ export const DEFAULT_REGISTER_CONFIG: RegisterConfig = {
   backoffMsMax: 500,
 };
 
+export interface SpareSelector {
+  /** Returns the acceptors that a read skips at first. */
+  select(voters: VoterSets): readonly NodeId[];
+  /** Reports an acceptor that had not responded when the spares were due. */
+  onSlow(acceptor: NodeId): void;
+}
+
 export interface ProposalDeps extends PaxosTransport {
   /** Must be unique among this node's proposals. Every response echoes it. */
   readonly id: number;
@@ -59,6 +70,8 @@ export interface ProposalDeps extends PaxosTransport {
   readonly operation: RegisterOperation | undefined;
   /** Omitted if values never expire. */
   readonly isExpired?: ExpiryCheck;
+  /** Omitted if a read asks all acceptors at once. */
+  readonly spares?: SpareSelector;
   readonly config: RegisterConfig;
   readonly proposer: Proposer;
   readonly random: Random;
@@ -66,7 +79,7 @@ export interface ProposalDeps extends PaxosTransport {
 
 /** The envelope in the accept phase, and the operation's outcome if it is accepted. */
 interface Intent {
-  readonly value: Uint8Array;
+  readonly envelope: RegisterEnvelope;
   readonly outcome: RegisterOutcome;
   /** The next ballot, which the acceptors promise along with the value. */
   readonly next: Ballot | undefined;
@@ -79,6 +92,8 @@ const NEVER = Number.POSITIVE_INFINITY;
  * Once a majority has responded, a read waits for the rest for the round timeout divided by this.
  */
 const READ_WAIT_DIVISOR = 8;
+const SPARES_DELAY_MS = 10;
+const NO_SPARES: readonly NodeId[] = [];
 
 export class Proposal {
   readonly #deps: ProposalDeps;
@@ -87,6 +102,8 @@ export class Proposal {
   #round: PaxosRound;
   #promises: PromiseSet;
   #intent: Intent | undefined = undefined;
+  /** The acceptors that the current round has not asked yet. */
+  #spares: readonly NodeId[] = NO_SPARES;
   /** The counter of the first accept that carried the change. From then on it may take effect. */
   #since: number | undefined;
   #wakeAt: Instant = NEVER;
@@ -113,14 +130,26 @@ export class Proposal {
     return this.#phase === "done" ? NEVER : Math.min(this.#wakeAt, this.#deps.deadlineAt);
   }
 
-  start(now: Instant): void {
-    const { key, operation, proposer, isExpired } = this.#deps;
+  /** The envelope on which the outcome is based, or undefined if the acceptors have none. */
+  get envelope(): RegisterEnvelope | undefined {
+    if (this.#intent !== undefined) return this.#intent.envelope;
+    return this.#promises.accepted.counter === 0 ? undefined : this.#promises.envelope;
+  }
+
+  /** The acceptors that acknowledged the last round. */
+  get acks(): readonly NodeId[] {
+    return this.#round.acks;
+  }
+
+  /** `local` is the state of this node's own acceptor, which may hold a prepared ballot. */
+  start(now: Instant, local?: AcceptorState): void {
+    const { operation, proposer, isExpired } = this.#deps;
     if (operation === undefined) return this.#sendPrepare(now, "reading", NO_BALLOT);
-    const prepared = proposer.takePrepared(key, this.#acceptorSet.epoch);
-    const envelope = prepared === undefined ? undefined : decodeEnvelope(prepared.value);
-    if (prepared === undefined || envelope === undefined) return this.#prepare(now);
+    const isPrepared = local !== undefined && proposer.takePrepared(local, this.#acceptorSet.epoch);
+    const envelope = isPrepared ? decodeEnvelope(copyTransient(local.value)) : undefined;
+    if (envelope === undefined) return this.#prepare(now);
     if (envelope.value !== undefined && isExpired?.(envelope.value)) return this.#prepare(now);
-    this.#decide(now, prepared.ballot, envelope, false);
+    this.#decide(now, local!.promise, envelope, false);
   }
 
   onPromised(now: Instant, from: NodeId, promised: Promised): void {
@@ -166,6 +195,13 @@ export class Proposal {
     if (this.#phase === "done") return;
     if (now >= this.#deps.deadlineAt) return this.#fail();
     if (now < this.#wakeAt) return;
+    if (this.#isInRound && this.#spares.length > 0) {
+      const { acks } = this.#round;
+      for (const acceptor of this.#asked) {
+        if (!acks.includes(acceptor)) this.#deps.spares!.onSlow(acceptor);
+      }
+      return this.#askSpares(now);
+    }
     if (this.#isInRound) this.#roundTimeoutMs *= 2;
     this.#prepare(now);
   }
@@ -174,7 +210,20 @@ export class Proposal {
     return this.#phase !== "backoff" && this.#phase !== "done";
   }
 
+  get #asked(): readonly NodeId[] {
+    return allVoters(this.#acceptorSet.voters).filter((voter) => !this.#spares.includes(voter));
+  }
+
+  #askSpares(now: Instant): void {
+    const spares = this.#spares;
+    this.#spares = NO_SPARES;
+    this.#wakeAt = now + this.#roundTimeoutMs;
+    this.#round.broadcast(this.#deps, this.#prepareRequest(), spares);
+    this.#onResponse(now);
+  }
+
   #onResponse(now: Instant): void {
+    if (this.#spares.length > 0 && this.#round.hasNack) return this.#askSpares(now);
     const { ballot, isMet, isImpossible, isComplete } = this.#round;
     const { envelope } = this.#promises;
     if (isImpossible) return this.#onNoMajority(now);
@@ -184,6 +233,7 @@ export class Proposal {
     if (this.#phase === "preparing") this.#decide(now, ballot, envelope, isChosen);
     else if (isChosen) this.#finish({ kind: "kept", value: envelope.value });
     else if (isComplete || !this.#promises.mayBeChosen) this.#prepare(now);
+    else if (this.#spares.length > 0) this.#askSpares(now);
     // The remaining acceptors may hold the value too, or may be down, so wait only briefly.
     else {
       this.#wakeAt = Math.min(
@@ -200,12 +250,19 @@ export class Proposal {
   }
 
   #sendPrepare(now: Instant, phase: "reading" | "preparing", ballot: Ballot): void {
-    const { id, key } = this.#deps;
-    const { epoch, voters } = this.#acceptorSet;
+    const { voters } = this.#acceptorSet;
+    this.#intent = undefined;
     this.#promises = new PromiseSet(voters, this.#deps.isExpired);
     this.#startRound(now, phase, ballot);
-    this.#round.broadcast(this.#deps, { kind: "prepare", id, epoch, key, ballot });
-    if (this.#round.isImpossible) this.#onNoMajority(now);
+    if (phase === "reading") this.#spares = this.#deps.spares?.select(voters) ?? NO_SPARES;
+    if (this.#spares.length > 0) this.#wakeAt = now + SPARES_DELAY_MS;
+    this.#round.broadcast(this.#deps, this.#prepareRequest(), this.#asked);
+    this.#onResponse(now);
+  }
+
+  #prepareRequest(): Prepare {
+    const { id, key } = this.#deps;
+    return { kind: "prepare", id, epoch: this.#acceptorSet.epoch, key, ballot: this.#round.ballot };
   }
 
   /**
@@ -238,11 +295,7 @@ export class Proposal {
       const unchanged = recordsNoOp
         ? applyOperation(envelope, { id: operation.id, counter, isNoOp: true }, value)
         : envelope;
-      return this.#accept(now, ballot, {
-        value: encodeEnvelope(unchanged),
-        outcome,
-        next: undefined,
-      });
+      return this.#accept(now, ballot, { envelope: unchanged, outcome, next: undefined });
     }
     // Two proposers may use the same counter, but the counters of changes must strictly increase.
     const highest = highestCounter(envelope);
@@ -253,7 +306,7 @@ export class Proposal {
     this.#since ??= counter;
     const updated = applyOperation(envelope, { id: operation!.id, counter }, changed);
     const outcome = { kind: "changed", value: changed, isDuplicate } as const;
-    this.#accept(now, ballot, { value: encodeEnvelope(updated), outcome, next: proposer.next() });
+    this.#accept(now, ballot, { envelope: updated, outcome, next: proposer.next() });
   }
 
   #accept(now: Instant, ballot: Ballot, intent: Intent): void {
@@ -262,22 +315,21 @@ export class Proposal {
     const next = intent.next?.counter ?? ballot.counter;
     this.#intent = intent;
     this.#startRound(now, "accepting", ballot);
-    const { value } = intent;
+    const value = encodeEnvelope(intent.envelope);
     this.#round.broadcast(this.#deps, { kind: "accept", id, epoch, key, ballot, next, value });
     if (this.#round.isImpossible) this.#onNoMajority(now);
   }
 
   #startRound(now: Instant, phase: Phase, ballot: Ballot): void {
     this.#phase = phase;
+    this.#spares = NO_SPARES;
     this.#round = new PaxosRound(ballot, this.#acceptorSet.voters);
     this.#wakeAt = now + this.#roundTimeoutMs;
   }
 
   #onMajority(): void {
-    const { key, proposer } = this.#deps;
-    const { value, outcome, next } = this.#intent!;
-    const { epoch } = this.#acceptorSet;
-    if (next !== undefined) proposer.storePrepared(key, { epoch, ballot: next, value });
+    const { outcome, next } = this.#intent!;
+    if (next !== undefined) this.#deps.proposer.storePrepared(next, this.#acceptorSet.epoch);
     this.#finish(outcome);
   }
 

@@ -1,14 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { COUNTER_MAX } from "../../protocol/ballot.ts";
-import { keyOf } from "../../model/ring/key.ts";
-import type { PreparedBallot } from "./proposer.ts";
+import type { AcceptorState } from "./acceptor-state.ts";
 import { Proposer } from "./proposer.ts";
 
-const keys = ["x", "y", "z"].map((name) => keyOf("b", name));
-
-function prepared(counter: number, bytes = 100): PreparedBallot {
-  return { epoch: 1, ballot: { counter, proposer: 1 }, value: new Uint8Array(bytes) };
+/** The state after an accept that promised the next ballot. */
+function promised(counter: number, proposer = 1): AcceptorState {
+  const accepted = { counter: counter - 1, proposer };
+  return { promise: { counter, proposer }, accepted, value: new Uint8Array(1) };
 }
 
 test("proposer: ballots exceed all seen ballots until the counter is exhausted", () => {
@@ -23,32 +22,26 @@ test("proposer: ballots exceed all seen ballots until the counter is exhausted",
 
 test("proposer: a prepared ballot is taken once, and only in its epoch", () => {
   const proposer = new Proposer(1, 1_000);
-  proposer.storePrepared(keys[0]!, prepared(5));
-  proposer.storePrepared(keys[0]!, prepared(4));
-  assert.equal(proposer.takePrepared(keys[0]!, 1)?.ballot.counter, 5);
-  assert.equal(proposer.takePrepared(keys[0]!, 1), undefined);
-  proposer.storePrepared(keys[0]!, prepared(6));
-  assert.equal(proposer.takePrepared(keys[0]!, 2), undefined);
-  assert.equal(proposer.takePrepared(keys[0]!, 1), undefined);
+  assert.equal(proposer.takePrepared(promised(5), 0), false);
+  proposer.storePrepared(promised(5).promise, 0);
+  assert.equal(proposer.takePrepared(promised(5), 1), false);
+  assert.equal(proposer.takePrepared(promised(5), 0), true);
+  assert.equal(proposer.takePrepared(promised(5), 0), false);
 });
 
-test("proposer: prepared ballots are limited by size, and the oldest are evicted", () => {
-  const proposer = new Proposer(1, 450);
-  for (const [at, key] of keys.entries()) proposer.storePrepared(key, prepared(at + 1));
-  proposer.storePrepared(keys[2]!, prepared(9, 10_000));
+test("proposer: only the latest prepared ballots are recorded", () => {
+  const proposer = new Proposer(1, 2_048);
+  const states = [5, 2_000, 4_000].map((counter) => promised(counter));
+  for (const { promise } of states) proposer.storePrepared(promise, 1);
   assert.deepEqual(
-    keys.map((key) => proposer.takePrepared(key, 1)?.ballot.counter),
-    [undefined, 2, undefined],
+    states.map((state) => proposer.takePrepared(state, 1)),
+    [false, true, true],
   );
 });
 
-test("proposer: a prepared ballot is dropped when an acceptor promises a higher one", () => {
+test("proposer: a ballot is not prepared if the acceptor has promised another", () => {
   const proposer = new Proposer(1, 1_000);
-  const [key] = keys;
-  proposer.storePrepared(key!, prepared(5));
-  proposer.onPromised(key!, { counter: 5, proposer: 1 });
-  assert.equal(proposer.takePrepared(key!, 1)?.ballot.counter, 5);
-  proposer.storePrepared(key!, prepared(5));
-  proposer.onPromised(key!, { counter: 5, proposer: 2 });
-  assert.equal(proposer.takePrepared(key!, 1), undefined);
+  proposer.storePrepared(promised(5).promise, 1);
+  assert.equal(proposer.takePrepared(promised(5, 2), 1), false);
+  assert.equal(proposer.takePrepared(promised(6), 1), false);
 });

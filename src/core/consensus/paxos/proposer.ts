@@ -1,46 +1,41 @@
 /**
  * Issues the ballots for one boot of a node, and never uses a ballot twice.
  *
- * It also caches prepared ballots. An accept carries a promise for the proposer's next ballot, and
- * the proposer knows the stored value, so its next change of that register takes one round, not
- * two.
+ * It also records prepared ballots. An accept carries a promise for the proposer's next ballot, so
+ * its next change of that register takes one round, not two.
  *
- *     accept 5, next 6 ─ majority ─▶ 6 cached ─ taken ─▶ accept 6, next 7 ─ majority ─▶ 7 cached …
+ *     accept 5, next 6 ─ majority ─▶ 6 usable ─ taken ─▶ accept 6, next 7 ─ majority ─▶ 7 usable …
  *                                                   └─ no majority: dropped, prepare again
  *
  * A prepared ballot is valid for a single accept. If it were kept after a failed round, it could be
  * used for a different value, and two values under one ballot can lose an acknowledged write.
+ *
+ * The node's own acceptor state holds the promised ballot and the value. The proposer only records
+ * that a majority made the same promise, which takes four bytes and no key.
  */
 import { assert } from "../../base/assert.ts";
 import type { Ballot } from "../../protocol/ballot.ts";
 import { COUNTER_MAX, isHigherBallot, PROPOSER_ID_LIMIT } from "../../protocol/ballot.ts";
-import type { Key } from "../../model/ring/key.ts";
+import type { AcceptorState } from "./acceptor-state.ts";
 
-export interface PreparedBallot {
-  /** The epoch in which the acceptors promised the ballot. */
-  readonly epoch: number;
-  readonly ballot: Ballot;
-  /** The encoded envelope that the acceptors hold. */
-  readonly value: Uint8Array;
-}
-
-const PREPARED_OVERHEAD_BYTES = 100;
+/** The number of consecutive counters that share an array. */
+const BLOCK_COUNTERS = 1_024;
 
 export class Proposer {
   readonly #id: number;
-  readonly #preparedBytesMax: number;
-  readonly #prepared: Map<Key, PreparedBallot> = new Map();
-  #preparedBytes = 0;
+  readonly #blocksMax: number;
+  /** For each counter, one more than the epoch in which it is prepared, or 0 if it is not. */
+  readonly #blocks: Map<number, Uint32Array> = new Map();
   #counter = 0;
 
   /**
-   * `id` is drawn at random below `PROPOSER_ID_LIMIT` at every boot. A `preparedBytesMax` of zero
-   * disables the cache.
+   * `id` is drawn at random below `PROPOSER_ID_LIMIT` at every boot. Prepared ballots are recorded
+   * for about the last `preparedMax` counters.
    */
-  constructor(id: number, preparedBytesMax: number) {
+  constructor(id: number, preparedMax: number) {
     assert(id >= 0 && id < PROPOSER_ID_LIMIT, "proposer {}", id);
     this.#id = id;
-    this.#preparedBytesMax = preparedBytesMax;
+    this.#blocksMax = Math.ceil(preparedMax / BLOCK_COUNTERS);
   }
 
   /**
@@ -56,44 +51,26 @@ export class Proposer {
     this.#counter = Math.max(this.#counter, ballot.counter);
   }
 
-  storePrepared(key: Key, prepared: PreparedBallot): void {
-    const before = this.#prepared.get(key);
-    if (before !== undefined && isHigherBallot(before.ballot, prepared.ballot)) return;
-    this.#drop(key);
-    const bytes = sizeOf(key, prepared);
-    if (bytes > this.#preparedBytesMax) return;
-    this.#prepared.set(key, prepared);
-    this.#preparedBytes += bytes;
-    // Evict the oldest entries first. The new entry fits on its own.
-    for (const oldest of this.#prepared.keys()) {
-      if (this.#preparedBytes <= this.#preparedBytesMax) return;
-      this.#drop(oldest);
-    }
-  }
-
-  takePrepared(key: Key, epoch: number): PreparedBallot | undefined {
-    const prepared = this.#prepared.get(key);
-    this.#drop(key);
-    return prepared?.epoch === epoch ? prepared : undefined;
+  /** Records that a majority promised this ballot in this epoch, along with an accepted value. */
+  storePrepared({ counter }: Ballot, epoch: number): void {
+    const index = Math.floor(counter / BLOCK_COUNTERS);
+    let block = this.#blocks.get(index);
+    if (block === undefined) this.#blocks.set(index, (block = new Uint32Array(BLOCK_COUNTERS)));
+    block[counter % BLOCK_COUNTERS] = epoch + 1;
+    if (this.#blocks.size <= this.#blocksMax) return;
+    const [oldest] = this.#blocks.keys();
+    this.#blocks.delete(oldest!);
   }
 
   /**
-   * Drops a prepared ballot below an acceptor's promise. It would be rejected, and its low counter
-   * could make the change appear older than the evicted history, with an unknown outcome.
+   * Returns whether the promise in an acceptor's state is a prepared ballot, and uses it up. Only
+   * one accept ever carried that promise, so the state holds the value that a majority accepted.
    */
-  onPromised(key: Key, promise: Ballot): void {
-    const prepared = this.#prepared.get(key);
-    if (prepared !== undefined && isHigherBallot(promise, prepared.ballot)) this.#drop(key);
+  takePrepared({ promise, accepted }: AcceptorState, epoch: number): boolean {
+    if (promise.proposer !== this.#id || !isHigherBallot(promise, accepted)) return false;
+    const block = this.#blocks.get(Math.floor(promise.counter / BLOCK_COUNTERS));
+    if (block?.[promise.counter % BLOCK_COUNTERS] !== epoch + 1) return false;
+    block[promise.counter % BLOCK_COUNTERS] = 0;
+    return true;
   }
-
-  #drop(key: Key): void {
-    const prepared = this.#prepared.get(key);
-    if (prepared === undefined) return;
-    this.#prepared.delete(key);
-    this.#preparedBytes -= sizeOf(key, prepared);
-  }
-}
-
-function sizeOf(key: Key, { value }: PreparedBallot): number {
-  return PREPARED_OVERHEAD_BYTES + key.length + value.length;
 }

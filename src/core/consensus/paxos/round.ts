@@ -36,8 +36,12 @@ export class PaxosRound {
     this.#available = new JointQuorum(voters, needed);
   }
 
-  broadcast({ isUp, send }: PaxosTransport, request: PaxosRequest): void {
-    for (const acceptor of allVoters(this.#voters)) {
+  broadcast(
+    { isUp, send }: PaxosTransport,
+    request: PaxosRequest,
+    to: readonly NodeId[] = allVoters(this.#voters),
+  ): void {
+    for (const acceptor of to) {
       if (isUp(acceptor)) send(acceptor, request);
       else this.onUnavailable(acceptor);
     }
@@ -54,6 +58,15 @@ export class PaxosRound {
   onUnavailable(acceptor: NodeId): void {
     this.#quorum.reject(acceptor);
     this.#available.reject(acceptor);
+  }
+
+  /** The acceptors that have acknowledged the request. */
+  get acks(): readonly NodeId[] {
+    return allVoters(this.#voters).filter((acceptor) => this.#quorum.hasAccepted(acceptor));
+  }
+
+  get hasNack(): boolean {
+    return this.#quorum.hasRejection;
   }
 
   get isMet(): boolean {

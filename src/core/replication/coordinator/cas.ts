@@ -16,7 +16,7 @@
  * A key that holds an ordinary value is rejected, and vice versa. See
  * `docs/internals/cas-buckets.md`.
  */
-import { EMPTY_BYTES } from "../../base/bytes.ts";
+import { copyTransient, EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import { decodeCasValue, encodeCasValue } from "../../consensus/cas/cas-value.ts";
 import { casEnvelope } from "../../consensus/cas/messages.ts";
@@ -51,11 +51,11 @@ export class CasOperation extends CoordinatorOperation {
     if (hasPlainValue(this.env, rowId) && !registers.hasValue(rowId.partition, rowId.key)) {
       return this.#finish(now, modeMismatch(request, "a value that was not written in cas mode"));
     }
+    if (request.operation === "get") return this.#propose(now);
     this.#options =
       options.operation === 0 ? { ...options, operation: registers.newOperationId() } : options;
-    this.#value = request.value.slice();
-    const isRead = request.operation === "get";
-    if (forwarder === undefined || isRead || options.since > 0) return this.#propose(now);
+    this.#value = copyTransient(request.value);
+    if (forwarder === undefined || options.since > 0) return this.#propose(now);
     this.env.effects.send(
       forwarder,
       casEnvelope({ kind: "pending-check-request", request: request.id, id: own }),
@@ -76,9 +76,10 @@ export class CasOperation extends CoordinatorOperation {
     deadlines.cancel(this.deadline);
     const { operation: id, since } = this.#options;
     const change: ChangeFunction = (current, counter) => this.#change(current, counter);
-    const operation = { id, change, ...(since === 0 ? {} : { since }) };
+    const operation = since === 0 ? { id, change } : { id, change, since };
     registers.submit(now, {
-      ...rowId,
+      partition: rowId.partition,
+      key: rowId.key,
       deadlineAt,
       operation: request.operation === "get" ? undefined : operation,
       done: (at, result) => this.#finish(at, this.#outcomeOf(result)),
@@ -172,14 +173,14 @@ export class CasOperation extends CoordinatorOperation {
   #receipt({ outcome, voters }: RegisterTaskResult): CoreReceipt {
     const { writeReplicas, replicas, epoch } = this.admitted;
     let stored = 0;
-    for (const [index, holder] of writeReplicas.entries()) {
-      if (voters.includes(holder)) stored |= 1 << index;
+    for (let index = 0; index < writeReplicas.length; index++) {
+      if (voters.includes(writeReplicas[index]!)) stored |= 1 << index;
     }
     const isDecided = outcome.kind !== "unavailable" && outcome.kind !== "unknown";
     const siblings = isDecided && outcome.value !== undefined ? 1 : 0;
     const needed = (replicas.length >> 1) + 1;
-    const counts = { needed, answered: stored, stored, hinted: 0, siblings };
-    return { coordinator: this.env.self, epoch, ...counts };
+    const coordinator = this.env.self;
+    return { coordinator, epoch, needed, answered: stored, stored, hinted: 0, siblings };
   }
 
   #finish(now: Instant, outcome: Outcome): void {
@@ -193,7 +194,7 @@ export class CasOperation extends CoordinatorOperation {
  */
 export function checkCasRequest(request: ClientRequest): Failed | undefined {
   const { r, w, pr, pw, session } = request;
-  const hasLevel = [r, w, pr, pw].some((level) => level !== "default");
+  const hasLevel = r !== "default" || w !== "default" || pr !== "default" || pw !== "default";
   if (hasLevel || session) {
     return failed(
       "INVALID_REQUEST",

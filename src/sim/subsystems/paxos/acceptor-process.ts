@@ -66,6 +66,10 @@ export class AcceptorProcess {
     return this.#durable.isVoting;
   }
 
+  get vote(): StoredRegister["vote"] {
+    return this.#disk.stored.vote;
+  }
+
   receive(request: PaxosRequest, reply: (response: PaxosResponse) => void): void {
     if (!this.#isUp) return;
     this.#beginEpoch(request.epoch);

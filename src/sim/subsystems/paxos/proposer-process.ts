@@ -22,7 +22,7 @@ import { REGISTER_KEY, type RegisterWorld } from "./register-world.ts";
 
 const TIMEOUT_MS = 200;
 const CONFIG = { roundTimeoutMs: 30, backoffMs: 4, backoffMsMax: 60 };
-const PREPARED_BYTES_MAX = 10_000;
+const PREPARED_MAX = 10_000;
 
 interface PendingProposal {
   readonly proposal: Proposal;
@@ -37,6 +37,8 @@ export class ProposerProcess {
   readonly #removals: Map<number, RegisterRemoval> = new Map();
   #proposer: Proposer;
   #nextId = 1;
+  /** Selects the acceptor whose state a proposal takes as that of its own node. */
+  #proposedCount = 0;
   /** The latest epoch that this node knows. */
   epoch = 0;
   removedCount = 0;
@@ -72,7 +74,8 @@ export class ProposerProcess {
       this.#checkOutcome(id);
     });
     this.#proposals.set(id, { proposal, done, timer });
-    proposal.start(now);
+    const acceptors = [...this.#acceptors.values()];
+    proposal.start(now, acceptors[this.#proposedCount++ % acceptors.length]!.vote);
     this.#checkOutcome(id);
   }
 
@@ -108,7 +111,7 @@ export class ProposerProcess {
     const { countersMax, usesPreparedBallots } = options;
     const proposer = new Proposer(
       random.integer(PROPOSER_ID_LIMIT),
-      usesPreparedBallots ? PREPARED_BYTES_MAX : 0,
+      usesPreparedBallots ? PREPARED_MAX : 0,
     );
     proposer.onSeen({ counter: random.integer(countersMax), proposer: 0 });
     return proposer;

@@ -218,10 +218,10 @@ function preparedBallotsReused(): Undo {
     Proposer.prototype,
     "takePrepared",
     (original) =>
-      function (this: Proposer, key, epoch) {
-        const prepared = original.call(this, key, epoch);
-        if (prepared !== undefined) this.storePrepared(key, prepared);
-        return prepared;
+      function (this: Proposer, state, epoch) {
+        const isPrepared = original.call(this, state, epoch);
+        if (isPrepared) this.storePrepared(state.promise, epoch);
+        return isPrepared;
       },
   );
 }
