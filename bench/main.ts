@@ -1,9 +1,9 @@
 /**
- * Entry point of `npm run bench`. By default it compares a cluster with its ceiling. The first
+ * Entry point of `npm run bench`. By default it compares Gramme with other stores. The first
  * argument selects another benchmark; bench/README.md describes them all.
  *
- *     npm run bench -- --rounds 5 --seconds 3      longer run, for numbers that you publish
- *     npm run bench -- --no-record                 do not append to bench/results.jsonl
+ *     npm run bench -- stores durable cas          only these cases of the comparison
+ *     npm run bench -- --no-record                 only print the results
  *     npm run bench -- failures --outage 600       full-length outage
  *     npm run bench -- failures --load 30          30 % of peak throughput instead of 70 %
  *     npm run bench -- failures killed durable     only this failure and engine
@@ -12,17 +12,14 @@ import { spawnSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import { benchChanges, formatChanges } from "./changes.ts";
-import { benchCluster, formatCells } from "./cluster.ts";
 import { benchCollections, COLLECTION_TYPES, formatCollections } from "./collections.ts";
 import { benchMemory, formatMemory } from "./memory.ts";
 import { benchMicro } from "./micro.ts";
 import { benchDrain, formatDrain } from "./drain.ts";
-import { benchDurable, formatDurable } from "./durable.ts";
 import { benchExpiry, formatExpiry } from "./expiry.ts";
 import { benchFailures, type FailureEngine, type FailureName } from "./failures.ts";
 import { benchPackage, formatPackage } from "./package.ts";
 import { columns, recordResults } from "./record.ts";
-import { benchRedis, formatRedis } from "./redis.ts";
 import { benchRefill, formatRefill, type RefillResult } from "./refill.ts";
 import { benchStorage, formatStorage } from "./storage.ts";
 import { benchRanges, formatRanges } from "./ranges.ts";
@@ -31,13 +28,16 @@ import { benchUpdates, formatUpdates } from "./updates.ts";
 import { benchGateways, formatGateways } from "./gateways.ts";
 import { benchConsole, type ConsoleResult, formatConsole } from "./console.ts";
 import { benchAttacks, formatAttacks } from "./attacks.ts";
+import { type CaseResult, CASES, runCase } from "./stores/comparison.ts";
+import { detailTable, headlineTable, publish } from "./stores/report.ts";
 
 const SIMULATION_TIMEOUT_MS = 120_000;
 
 const { values, positionals } = parseArgs({
   options: {
-    rounds: { type: "string", default: "2" },
+    rounds: { type: "string", default: "3" },
     seconds: { type: "string", default: "1" },
+    keys: { type: "string", default: "100000" },
     load: { type: "string", default: "70" },
     outage: { type: "string", default: "60" },
     scale: { type: "string", default: "1" },
@@ -55,11 +55,11 @@ const { values, positionals } = parseArgs({
   },
   allowPositionals: true,
 });
-const [name = "cluster"] = positionals;
+const [name = "stores"] = positionals;
 
 switch (name) {
-  case "cluster":
-    await cluster();
+  case "stores":
+    await stores(positionals.slice(1));
     break;
   case "micro":
     micro();
@@ -76,9 +76,6 @@ switch (name) {
   case "drain":
     await drain();
     break;
-  case "durable":
-    await durable();
-    break;
   case "failures":
     await failures(positionals.slice(1));
     break;
@@ -93,9 +90,6 @@ switch (name) {
     break;
   case "expiry":
     await expiry();
-    break;
-  case "redis":
-    await redis();
     break;
   case "gateways":
     await gateways();
@@ -120,18 +114,34 @@ switch (name) {
     break;
   default:
     console.error(
-      `unknown benchmark ${name}; use cluster, drain, durable, failures, changes, storage, ` +
+      `unknown benchmark ${name}; use stores, drain, failures, changes, storage, ` +
         "attacks, cache, collections, memory, ranges, " +
-        "updates, refill, console, expiry, redis, gateways, package, micro or simulation",
+        "updates, refill, console, expiry, gateways, package, micro or simulation",
     );
     process.exitCode = 2;
 }
 
-async function cluster(): Promise<void> {
-  const plan = rounds();
-  const cells = await benchCluster(plan);
-  console.log(formatCells(cells));
-  record("cluster", cells);
+async function stores(chosen: readonly string[]): Promise<void> {
+  const all = Object.keys(CASES);
+  const unknown = chosen.find((one) => !all.includes(one));
+  if (unknown !== undefined) {
+    console.error(`unknown case ${unknown}; use ${all.join(", ")}`);
+    process.exit(2);
+  }
+  // Exiting, unlike the default action of a signal, stops the servers of the other stores.
+  for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => process.exit(1));
+  const plan = { ...rounds(), keys: Math.ceil(positive("keys", values.keys, 1e8)) };
+  const cases: CaseResult[] = [];
+  for (const one of chosen.length === 0 ? all : chosen) {
+    const result = await runCase(CASES[one]!, plan);
+    console.log(`\n${result.title}\n\n${detailTable(result)}\n`);
+    cases.push(result);
+  }
+  console.log(headlineTable(cases));
+  record("stores", cases);
+  if (chosen.length === 0 && !values["no-record"]) {
+    console.error(`updated README.md and ${publish(cases)}`);
+  }
 }
 
 async function collections(types: readonly string[]): Promise<void> {
@@ -148,12 +158,6 @@ async function drain(): Promise<void> {
   const results = await benchDrain(Math.ceil(positive("backlog", values.backlog) * 1_000));
   console.log(formatDrain(results));
   record("drain", results);
-}
-
-async function durable(): Promise<void> {
-  const cells = await benchDurable(rounds());
-  console.log(formatDurable(cells));
-  record("durable", cells);
 }
 
 async function failures(args: readonly string[]): Promise<void> {
@@ -229,12 +233,6 @@ async function expiry(): Promise<void> {
   });
   console.log(formatExpiry(result));
   record("expiry", [result]);
-}
-
-async function redis(): Promise<void> {
-  const cells = await benchRedis(rounds());
-  console.log(formatRedis(cells));
-  record("redis", cells);
 }
 
 async function gateways(): Promise<void> {

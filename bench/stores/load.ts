@@ -1,0 +1,134 @@
+/**
+ * The load generator for all compared stores. Each slot sends a request for a random key, waits for
+ * the response, and sends the next. A failed request ends the run, except after a kill
+ * and while a store is filled.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { cpuMicroseconds } from "./processes.ts";
+import {
+  type Client,
+  eventually,
+  NODE_COUNT,
+  type Operation,
+  type Store,
+  within,
+} from "./store.ts";
+
+export interface Load {
+  readonly operation: Operation;
+  readonly slots: number;
+  /** The number of commands in each request. Without it, requests are not pipelined. */
+  readonly pipeline?: number;
+}
+
+export interface Round {
+  readonly perSecond: number;
+  readonly p99Ms: number;
+  /** CPU time per operation. */
+  readonly serverMicroseconds: number;
+  readonly clientMicroseconds: number;
+}
+
+const PRELOAD_SLOTS = 64;
+/** Work that a store defers for this long counts toward its round, not toward the next store's. */
+const SETTLE_MS = 200;
+const STALLED_AFTER_MS = 60_000;
+/** Not a multiple of the node count, so that adding it to a slot selects another node. */
+const WRITERS = 16;
+const ATTEMPT_TIMEOUT_MS = 250;
+const RETRY_MS = 5;
+const BEFORE_KILL_MS = 500;
+const AFTER_KILL_MS_MIN = 2_000;
+
+export async function preload(store: Store, keys: number): Promise<void> {
+  for (let slot = 0; slot < NODE_COUNT; slot++) {
+    await eventually(async () => (await store.client(slot)).put(keyOf(0)));
+  }
+  let next = 0;
+  const fill = async (client: Client): Promise<void> => {
+    while (next < keys) {
+      const key = keyOf(next++);
+      await eventually(() => client.put(key));
+    }
+  };
+  await Promise.all((await clientsOf(store, PRELOAD_SLOTS)).map(fill));
+}
+
+export async function runRound(
+  store: Store,
+  { operation, slots, pipeline }: Load,
+  keys: number,
+  seconds: number,
+): Promise<Round> {
+  const clients = await clientsOf(store, slots);
+  const randomKey = (): string => keyOf(Math.floor(Math.random() * keys));
+  const latencies: number[] = [];
+  const serverBefore = cpuMicroseconds(store.pids);
+  const clientBefore = process.cpuUsage();
+  const startedAt = performance.now();
+  const endAt = startedAt + seconds * 1_000;
+  const drive = async (client: Client): Promise<void> => {
+    for (let sentAt = performance.now(); sentAt < endAt;) {
+      if (pipeline === undefined) await client[operation](randomKey());
+      else await client.pipeline!(operation, Array.from({ length: pipeline }, randomKey));
+      const now = performance.now();
+      latencies.push(now - sentAt);
+      sentAt = now;
+    }
+  };
+  await within(seconds * 1_000 + STALLED_AFTER_MS, Promise.all(clients.map(drive)));
+  const elapsedMs = performance.now() - startedAt;
+  const { user, system } = process.cpuUsage(clientBefore);
+  await sleep(SETTLE_MS);
+  const count = latencies.length * (pipeline ?? 1);
+  return {
+    perSecond: (count * 1_000) / elapsedMs,
+    p99Ms: Float64Array.from(latencies).sort()[Math.floor(latencies.length * 0.99)]!,
+    serverMicroseconds: (cpuMicroseconds(store.pids) - serverBefore) / count,
+    clientMicroseconds: (user + system) / count,
+  };
+}
+
+/**
+ * Kills the leader during writes. Returns the longest time in milliseconds that any writer waited
+ * between two acknowledgements. After an error or a timeout, a writer retries through another node.
+ */
+export async function gapAfterKill(store: Store, keys: number): Promise<number> {
+  const leader = await store.leader();
+  let killedAt = Infinity;
+  let longestMs = 0;
+  const write = async (_: unknown, firstSlot: number): Promise<void> => {
+    let slot = firstSlot;
+    let client = await store.client(slot);
+    for (let ackedAt = performance.now(); ackedAt < killedAt + AFTER_KILL_MS_MIN;) {
+      const key = keyOf(Math.floor(Math.random() * keys));
+      try {
+        await within(ATTEMPT_TIMEOUT_MS, client.put(key));
+      } catch (error) {
+        if (performance.now() > ackedAt + STALLED_AFTER_MS) throw error;
+        await sleep(RETRY_MS);
+        slot += WRITERS;
+        client = await store.client(slot);
+        continue;
+      }
+      const now = performance.now();
+      if (now > killedAt) longestMs = Math.max(longestMs, now - ackedAt);
+      ackedAt = now;
+    }
+  };
+  const kill = async (): Promise<void> => {
+    await sleep(BEFORE_KILL_MS);
+    killedAt = performance.now();
+    process.kill(leader, "SIGKILL");
+  };
+  await Promise.all([...Array.from({ length: WRITERS }, write), kill()]);
+  return longestMs;
+}
+
+function clientsOf(store: Store, slots: number): Promise<Client[]> {
+  return Promise.all(Array.from({ length: slots }, (_, slot) => store.client(slot)));
+}
+
+function keyOf(index: number): string {
+  return `key${100_000_000 + index}`;
+}

@@ -1,0 +1,122 @@
+/** Formats the comparison as Markdown, and writes it to the benchmarks page and the README. */
+import { readFileSync, writeFileSync } from "node:fs";
+import { cpus } from "node:os";
+import { type Measured, measuredOf } from "../record.ts";
+import { type Bar, barChart } from "./bar-chart.ts";
+import type { CaseResult, StoreResult } from "./comparison.ts";
+
+const PAGE = "docs/reference/benchmarks.md";
+const RESULTS = /(<!-- Written by npm run bench. -->\n)[^]*?(<!-- End of the results. -->)/;
+
+/** The summary that the README shows. */
+export function headlineTable(cases: readonly CaseResult[]): string {
+  const rows = cases.flatMap(({ title, stores }) =>
+    stores.map(({ name, loads: { put, get }, residentMiB, gapMs }, index) => [
+      index === 0 ? title : "",
+      name,
+      rate(put!.perSecond.median),
+      duration(put!.p99Ms.median),
+      rate(get!.perSecond.median),
+      `${residentMiB.toFixed(0)} MiB`,
+      gapMs === undefined ? "" : duration(gapMs),
+    ]),
+  );
+  const head = ["Case", "Store", "Puts/s", "Put p99", "Gets/s", "RSS", "Gap after `kill -9`"];
+  return [table(head, rows), ...cases.flatMap(({ missing }) => missing)].join("\n\n");
+}
+
+export function detailTable({ stores }: CaseResult): string {
+  const rows = loadsOf(stores).flatMap(([load, measured]) =>
+    measured.map(({ name, loads }, index) => {
+      const { perSecond, p99Ms, serverMicroseconds, clientMicroseconds } = loads[load]!;
+      return [
+        index === 0 ? load : "",
+        name,
+        rate(perSecond.median),
+        `${((100 * (perSecond.highest - perSecond.lowest)) / perSecond.median).toFixed(0)} %`,
+        duration(p99Ms.median),
+        `${rounded(serverMicroseconds.median)} µs`,
+        `${rounded(clientMicroseconds.median)} µs`,
+      ];
+    }),
+  );
+  return table(
+    ["Load", "Store", "Operations/s", "Spread", "p99", "Server CPU", "Client CPU"],
+    rows,
+  );
+}
+
+/** Replaces the results in both files, writes the plots, and returns the path of the page. */
+export function publish(cases: readonly CaseResult[]): string {
+  const sections = cases.flatMap((one) => {
+    const groups = loadsOf(one.stores).map(([load, measured]) => ({
+      title: `${load} (operations per second)`,
+      bars: measured.map((store) => barOf(store, store.loads[load]!.perSecond, rate)),
+    }));
+    return [`### ${one.title}`, plot(one.title, barChart(one.title, groups)), detailTable(one)];
+  });
+  const bars = cases
+    .flatMap(({ stores }) => stores.filter(({ gapMs }) => gapMs !== undefined))
+    .map((store) => barOf(store, measuredOf([store.gapMs!]), duration));
+  const gaps = barChart("Failover", [{ title: "longest gap after kill -9", bars }]);
+  const summary = [headlineTable(cases), conditions(cases)];
+  replaceResults(PAGE, [...summary, ...sections, "### Failover", plot("Failover", gaps)]);
+  replaceResults("README.md", summary);
+  return PAGE;
+}
+
+function conditions(cases: readonly CaseResult[]): string {
+  const { keys, rounds, seconds } = cases[0]!;
+  const others = cases
+    .flatMap(({ stores }) => stores.filter(({ version }) => version !== undefined))
+    .map(({ name, version }) => `${/\w+/.exec(name)![0]} ${version}`);
+  const versions = [`Node.js ${process.versions.node}`, ...new Set(others)].join(", ");
+  return [
+    `Measured on ${new Date().toISOString().slice(0, 10)} with ${rate(keys)} keys, as the median ` +
+      `of ${rounds} rounds of ${seconds} s.`,
+    `All processes shared ${cpus().length} cores (${cpus()[0]?.model}).`,
+    `The versions were ${versions}.`,
+  ].join("\n");
+}
+
+/** Returns each load with the stores that ran it. */
+function loadsOf(stores: readonly StoreResult[]): [string, StoreResult[]][] {
+  const names = Object.keys(stores[0]!.loads);
+  return names.map((name) => [name, stores.filter(({ loads }) => name in loads)]);
+}
+
+function barOf(store: StoreResult, value: Measured, format: (value: number) => string): Bar {
+  const isHighlighted = store.version === undefined;
+  return { label: store.name, value, text: format(value.median), isHighlighted };
+}
+
+/** Writes the image and returns its Markdown. */
+function plot(title: string, svg: string): string {
+  const path = `images/benchmark-${title.toLowerCase().replaceAll(" ", "-")}.svg`;
+  writeFileSync(`docs/${path}`, svg);
+  return `![${title}: a bar chart of the figures in the tables](../${path})`;
+}
+
+function replaceResults(path: string, blocks: readonly string[]): void {
+  const text = readFileSync(path, "utf8");
+  if (!RESULTS.test(text)) throw new Error(`${path} lacks the comments that enclose the results`);
+  writeFileSync(path, text.replace(RESULTS, `$1\n${blocks.join("\n\n")}\n\n$2`));
+}
+
+/** The first two columns are text, and the others are numbers. */
+function table(head: readonly string[], rows: readonly (readonly string[])[]): string {
+  const rule = head.map((_, column) => (column < 2 ? "---" : "--:"));
+  return [head, rule, ...rows].map((cells) => `| ${cells.join(" | ")} |`).join("\n");
+}
+
+function rate(value: number): string {
+  return value.toLocaleString("en-US", { maximumSignificantDigits: 3 });
+}
+
+function duration(ms: number): string {
+  return ms < 1_000 ? `${rounded(ms)} ms` : `${rounded(ms / 1_000)} s`;
+}
+
+function rounded(value: number): string {
+  return value.toFixed(value < 10 ? 1 : 0);
+}
