@@ -1,6 +1,8 @@
 /** Collected registers leave only a floor per partition, which every replica must know. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { ReadSpares } from "#src/core/consensus/cas/read-spares.ts";
+import { patchMethod } from "#src/sim/mutations/patch.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import type { ClientOperation } from "#src/sim/index.ts";
 import { Simulation } from "#src/sim/index.ts";
@@ -111,12 +113,15 @@ function withCollectedRegister(): { readonly sim: Simulation; readonly floor: nu
 function floorsReported(sim: Simulation): readonly number[] {
   const floors = new Map<NodeId, number>();
   sim.observe({
-    onSend: (from, to, message) => {
+    onSend: (from, _to, message) => {
       if (message.kind !== "cas" || message.payload.kind !== "promised") return;
-      if (to === sim.members[0]) floors.set(from, message.payload.floor.counter);
+      floors.set(from, message.payload.floor.counter);
     },
   });
-  done(sim, sim.client("writer").put("lock", "b", { ...CAS, node: sim.members[0]! }));
+  // Without spares, the read asks all replicas.
+  const undo = patchMethod(ReadSpares.prototype, "select", () => () => []);
+  done(sim, sim.client("reader").get("lock", { ...CAS, node: sim.members[0]! }));
+  undo();
   sim.runFor(1_000);
   return [...floors.values()];
 }
