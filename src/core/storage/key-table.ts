@@ -38,6 +38,10 @@ export class KeyTable {
   /** An exclusive upper bound of all IDs assigned so far. */
   #end = 0;
   #firstFree = NO_KEY_ID;
+  /** The last lookup. A request looks up its key several times in a row. */
+  #lastKey: Key | undefined = undefined;
+  #lastPartition = 0;
+  #lastKeyId = NO_KEY_ID;
 
   constructor(secret: HashSecret) {
     this.#secret = secret;
@@ -57,10 +61,8 @@ export class KeyTable {
   }
 
   find(partition: number, key: Key): number {
-    const table = this.#partitions[partition];
-    const slot = table === undefined ? NO_SLOT : this.#slotOf(table, key);
-    if (slot !== NO_SLOT) return table!.valueAt(slot);
-    return this.keyspaces.ordered.get(partition, key) ?? NO_KEY_ID;
+    if (key === this.#lastKey && partition === this.#lastPartition) return this.#lastKeyId;
+    return this.#remember(partition, key, this.#lookUp(partition, key));
   }
 
   /** Adds a key that is not in the table, and returns its ID. */
@@ -73,7 +75,7 @@ export class KeyTable {
     }
     this.keyspaces.add(partition, key, keyId);
     this.#count++;
-    return keyId;
+    return this.#remember(partition, key, keyId);
   }
 
   /** Returns the ID that the key had, or `NO_KEY_ID`. */
@@ -87,6 +89,7 @@ export class KeyTable {
     this.#starts.set(keyId, this.#firstFree + 1);
     this.#firstFree = keyId;
     this.#count--;
+    this.#remember(partition, key, NO_KEY_ID);
     return keyId;
   }
 
@@ -110,6 +113,20 @@ export class KeyTable {
       keyIds.push(keyId);
     }
     return NO_POSITION;
+  }
+
+  #remember(partition: number, key: Key, keyId: number): number {
+    this.#lastKey = key;
+    this.#lastPartition = partition;
+    this.#lastKeyId = keyId;
+    return keyId;
+  }
+
+  #lookUp(partition: number, key: Key): number {
+    const table = this.#partitions[partition];
+    const slot = table === undefined ? NO_SLOT : this.#slotOf(table, key);
+    if (slot !== NO_SLOT) return table!.valueAt(slot);
+    return this.keyspaces.ordered.get(partition, key) ?? NO_KEY_ID;
   }
 
   #slotOf(table: HashSlots, key: Key): number {

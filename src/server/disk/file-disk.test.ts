@@ -211,8 +211,8 @@ test("file disk: combines an append and a sync into one durable write to preallo
     assert.equal(await appended, "done");
   };
   await both(numbered(3));
-  const room = 1024 * 1024;
-  const first = ["open", "open durable", `write ${3 + room} at 0`, "sync", "write 3 at 0"];
+  const room = 128 * 1024;
+  const first = ["open", "open durable", `write ${3 + room} at 0`];
   assert.deepEqual(made.splice(0), [...first, "sync names"]);
   await both(numbered(4), numbered(5));
   assert.deepEqual(made.splice(0), ["write 9 at 3"]);
@@ -232,6 +232,25 @@ test("file disk: combines an append and a sync into one durable write to preallo
     16,
     "a clean shutdown truncates the preallocated zeros",
   );
+});
+
+test("file disk: a durable append succeeds without preallocation if the zeros do not fit", async (t) => {
+  for (const isShortWrite of [false, true]) {
+    const real = calls({});
+    const narrow = calls({
+      writev: (descriptor, buffers, position, callback) => {
+        const all = Buffer.concat(buffers);
+        if (all.length > 9 && !isShortWrite) setImmediate(callback, failure("EDQUOT"), 0);
+        else real.writev(descriptor, [all.subarray(0, 9)], position, callback);
+      },
+    });
+    const disk = open(t, { calls: narrow });
+    for (const value of [1, 2]) {
+      const results = await Promise.all([append(disk, "log", bytes(value)), sync(disk, "log")]);
+      assert.deepEqual(results, ["done", "done"]);
+    }
+    assert.deepEqual(fs.readFileSync(join(disk.path, "log")), Buffer.of(1, 2));
+  }
 });
 
 test("file disk: inline appends report a full disk and I/O errors", async (t) => {
@@ -326,6 +345,8 @@ test("file disk: after the first failure, operations return the same error witho
       return [name, counted];
     });
     const disk = open(t, { calls: Object.fromEntries(watched) as FileSyscalls });
+    // An append that is combined with a sync needs no fdatasync.
+    if (replaced.fdatasync !== undefined) await append(disk, "log", bytes(0));
     const answers = Promise.all([append(disk, "log", bytes(1)), sync(disk, "log")]);
     const problem = (await answers)[1] as DiskError;
     assert.match(problem.problem, expected);

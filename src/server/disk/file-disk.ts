@@ -52,10 +52,15 @@ const DESCRIPTORS_MAX = 128;
 const CORRUPTION_CODES: ReadonlySet<string> = new Set(["EIO", "EUCLEAN", "EBADMSG", "EREMOTEIO"]);
 /** Appends up to this size are cheaper inline than on the thread pool. */
 const INLINE_WRITE_BYTES_MAX = 64 * 1024;
-/** The space that is preallocated for durable appends. */
-const PREALLOCATE_BYTES = 1024 * 1024;
+/**
+ * The space that a durable append preallocates. That append waits for the zeros, so a larger step
+ * would save no time and would add to the tail latency.
+ */
+const ZEROS = new Uint8Array(128 * 1024);
+/** For a larger append, the zeros cost more than they save. */
+const PREALLOCATING_BYTES_MAX = 32 * 1024;
 /** With less free space, even a brief preallocation could make writes to other files fail. */
-const PREALLOCATE_FREE_BYTES_MIN = 16 * PREALLOCATE_BYTES;
+const PREALLOCATE_FREE_BYTES_MIN = 16 * 1024 * 1024;
 
 type Append = Extract<FileOperation, { kind: "append" }>;
 
@@ -271,29 +276,31 @@ export class FileDisk implements Disk {
       const write = (): void => {
         this.#write(file, file.durableDescriptor, buffers, file.bytes, end);
       };
-      // A large write gains nothing from zeros that double its cost.
-      const isDirect = end <= file.allocatedBytes || end - file.bytes >= PREALLOCATE_BYTES;
+      const isDirect = end <= file.allocatedBytes || end - file.bytes > PREALLOCATING_BYTES_MAX;
       if (isDirect || this.freeBytes() < PREALLOCATE_FREE_BYTES_MIN) write();
-      else this.#preallocate(file, end + PREALLOCATE_BYTES, write);
+      else this.#writeAndPreallocate(file, buffers, end, write);
     });
   }
 
-  /**
-   * Fills the file with durable zeros up to `end`. If they do not fit, the write is still
-   * attempted.
-   */
-  #preallocate(file: FileState, end: number, then: () => void): void {
-    const zeros = new Uint8Array(end - file.allocatedBytes);
-    this.#calls.writev(file.descriptor, [zeros], file.allocatedBytes, (error, written) => {
+  /** Writes the buffers and zeros in one call. If they do not all fit, it calls `writePlain`. */
+  #writeAndPreallocate(
+    file: FileState,
+    buffers: readonly Uint8Array[],
+    end: number,
+    writePlain: () => void,
+  ): void {
+    const allocatedBytes = end + ZEROS.length;
+    const padded = [...buffers, ZEROS];
+    this.#calls.writev(file.durableDescriptor, padded, file.bytes, (error, written) => {
       if (error && !isDiskFull(error)) {
         return this.#complete(file, this.#fail("write", file.path, error));
       }
-      if (error || written < zeros.length) return this.#releasePreallocation(file, then);
-      this.#calls.fdatasync(file.descriptor, (failure) => {
-        if (failure) return this.#complete(file, this.#fail("sync", file.path, failure));
-        file.allocatedBytes = end;
-        then();
-      });
+      if (error || file.bytes + written < allocatedBytes) {
+        return this.#releasePreallocation(file, writePlain);
+      }
+      file.bytes = end;
+      file.allocatedBytes = allocatedBytes;
+      this.#complete(file, "done");
     });
   }
 

@@ -6,7 +6,7 @@ import { type BackgroundJob, SLICE_ROWS } from "../../core/base/background-sched
 import type { LogEngine } from "../../core/storage/log/log-engine.ts";
 
 /** Compacting this many bytes of small rows takes about 1 ms. */
-const WORK_BYTES = 64 * 1024;
+const WORK_BYTES = 32 * 1024;
 /** The intervals between checks for new work, and for the end of a disk operation. */
 const POLL_MS = { idle: 250, disk: 1 };
 

@@ -32,7 +32,7 @@ import { SegmentReader } from "./segment-reader.ts";
 import type { Segment } from "./segment.ts";
 import type { Segments } from "./segments.ts";
 
-const SLICE_BYTES = 64 * 1024;
+const SLICE_BYTES = 32 * 1024;
 /**
  * Compaction runs when more than this share of the bytes in sealed (no longer appended to) segments
  * is dead, that is, not part of a current record. The threshold is lower on a full disk.

@@ -12,10 +12,14 @@ const MAGIC = 0x47524d48;
 const HEADER_BYTES = 14;
 const TAIL_BYTES = 10;
 const FIRST_BYTES = 64 * 1024;
+const CHECKSUM_STEP_BYTES = 16 * 1024;
 
 /** Builds a hint file while its segment is being read. */
 export class HintWriter {
   readonly #writer = new ByteWriter(FIRST_BYTES);
+  /** The checksum grows with the file, because that of a whole file takes several milliseconds. */
+  #checksum = 0;
+  #checkedBytes = 0;
 
   constructor(segment: number, segmentBytes: number) {
     const writer = this.#writer;
@@ -31,13 +35,21 @@ export class HintWriter {
     writer.u32(offset);
     writer.u32(length);
     writer.binary(key);
+    if (writer.length - this.#checkedBytes >= CHECKSUM_STEP_BYTES) this.#extendChecksum();
   }
 
   finish(lastSequence: number): Uint8Array {
     const writer = this.#writer;
     writer.u48(lastSequence);
-    writer.u32(crc32c(writer.bytes, 0, writer.length, 0));
-    return writer.finish();
+    this.#extendChecksum();
+    writer.u32(this.#checksum);
+    return writer.bytes.subarray(0, writer.length);
+  }
+
+  #extendChecksum(): void {
+    const { bytes, length } = this.#writer;
+    this.#checksum = crc32c(bytes, this.#checkedBytes, length, this.#checksum);
+    this.#checkedBytes = length;
   }
 }
 

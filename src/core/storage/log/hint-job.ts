@@ -21,7 +21,7 @@ import { SegmentReader } from "./segment-reader.ts";
 import type { Segment } from "./segment.ts";
 import type { Segments } from "./segments.ts";
 
-const SLICE_BYTES = 64 * 1024;
+const SLICE_BYTES = 32 * 1024;
 
 export interface HintDeps {
   readonly disk: Disk;

@@ -21,12 +21,16 @@ export const DAMAGED_LENGTH = 0;
 /** The length that marks a removal in hint files and during recovery. No record is this short. */
 export const REMOVED_LENGTH = 1;
 
+const SEGMENT = 0;
+const OFFSET = 1;
+const LENGTH = 2;
+const FIELDS = 3;
+
 export class LogIndex {
   readonly keys: KeyTable;
   readonly #segments: Segments;
-  readonly #segmentNumbers: PagedUint32Array = new PagedUint32Array();
-  readonly #offsets: PagedUint32Array = new PagedUint32Array();
-  readonly #lengths: PagedUint32Array = new PagedUint32Array();
+  /** The fields of a key are adjacent, so that reading them takes one cache miss. */
+  readonly #entries: PagedUint32Array = new PagedUint32Array();
   /** The keys removed after the last loss, by partition. Empty if nothing was lost. */
   readonly #removed: Map<number, Set<Key>> = new Map();
   #rowBytes = 0;
@@ -42,23 +46,23 @@ export class LogIndex {
   }
 
   segmentOf(keyId: number): number {
-    return this.#segmentNumbers.get(keyId);
+    return this.#entries.get(keyId * FIELDS + SEGMENT);
   }
 
   offsetOf(keyId: number): number {
-    return this.#offsets.get(keyId);
+    return this.#entries.get(keyId * FIELDS + OFFSET);
   }
 
   lengthOf(keyId: number): number {
-    return this.#lengths.get(keyId);
+    return this.#entries.get(keyId * FIELDS + LENGTH);
   }
 
   /** Returns whether the current record of the key is at this position. */
   isAt(keyId: number, segment: number, offset: number): boolean {
     return (
       keyId !== NO_KEY_ID &&
-      this.#segmentNumbers.get(keyId) === segment &&
-      this.#offsets.get(keyId) === offset
+      this.segmentOf(keyId) === segment &&
+      this.offsetOf(keyId) === offset
     );
   }
 
@@ -68,9 +72,9 @@ export class LogIndex {
     let before = 0;
     if (keyId === NO_KEY_ID) keyId = this.#add(partition, key);
     else before = this.#release(keyId, key);
-    this.#segmentNumbers.set(keyId, segment);
-    this.#offsets.set(keyId, offset);
-    this.#lengths.set(keyId, length);
+    this.#entries.set(keyId * FIELDS + SEGMENT, segment);
+    this.#entries.set(keyId * FIELDS + OFFSET, offset);
+    this.#entries.set(keyId * FIELDS + LENGTH, length);
     this.#segments.get(segment).liveBytes += liveBytesOf(length, key);
     this.#addBytes(partition, key, rowBytesOf(length) - before);
   }
@@ -104,7 +108,7 @@ export class LogIndex {
   markDamaged(partition: number, keyId: number): void {
     const key = this.keys.keyOf(keyId);
     this.#addBytes(partition, key, -this.#release(keyId, key));
-    this.#lengths.set(keyId, DAMAGED_LENGTH);
+    this.#entries.set(keyId * FIELDS + LENGTH, DAMAGED_LENGTH);
     this.#segments.get(this.segmentOf(keyId)).liveBytes += liveBytesOf(DAMAGED_LENGTH, key);
   }
 
@@ -115,8 +119,8 @@ export class LogIndex {
 
   /** Returns the bytes of the row and its key. */
   #release(keyId: number, key: Key): number {
-    const length = this.#lengths.get(keyId);
-    this.#segments.get(this.#segmentNumbers.get(keyId)).liveBytes -= liveBytesOf(length, key);
+    const length = this.lengthOf(keyId);
+    this.#segments.get(this.segmentOf(keyId)).liveBytes -= liveBytesOf(length, key);
     return rowBytesOf(length);
   }
 

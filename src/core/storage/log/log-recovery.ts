@@ -253,7 +253,8 @@ class LogRecovery {
     let found = reader.next();
     while (found !== "end") {
       const isBad = found === "bad" || header.sequence <= this.#sequence;
-      if (!segment.isSealed && (isBad || !reader.isIntact)) {
+      const isIntact = !isBad && reader.isIntact;
+      if (!segment.isSealed && !isIntact) {
         // One look-ahead from the first invalid record is enough: it covers all later records, and
         // a record's durable offset never exceeds its own offset.
         const start = open[0]?.offset ?? reader.offset;
@@ -269,7 +270,7 @@ class LogRecovery {
         continue;
       }
       this.#sequence = header.sequence;
-      const length = lengthOf(header, reader.isIntact);
+      const length = lengthOf(header, isIntact);
       if (length === DAMAGED_LENGTH) this.#findings.damagedRows++;
       open.push({ partition: header.partition, key: reader.key(), offset: reader.offset, length });
       if (!header.hasMore) {

@@ -29,7 +29,6 @@ export class SegmentReader {
   readonly header: RecordHeader = new RecordHeader();
   /** The offset of the current record, or of the invalid bytes. */
   offset: number;
-  isIntact = false;
   /** The end of the last range that caused a read error, or 0 if there was none. */
   unreadableEnd = 0;
   /** The bytes read so far, for pacing. */
@@ -73,6 +72,12 @@ export class SegmentReader {
     return false;
   }
 
+  /** Verifies the row of the current record. Jobs skip this for superseded records. */
+  get isIntact(): boolean {
+    const at = this.offset - this.#windowStart;
+    return isRowIntact(this.header, this.#window, at, this.#window.length);
+  }
+
   /** Returns the key of the current record. */
   key(): Key {
     const at = this.offset - this.#windowStart + RECORD_HEADER_BYTES;
@@ -110,8 +115,6 @@ export class SegmentReader {
     if (!this.#isBuffered(offset, header.length)) {
       this.#load(offset, Math.max(WINDOW_BYTES, header.length));
     }
-    const at = offset - this.#windowStart;
-    this.isIntact = isRowIntact(header, this.#window, at, this.#window.length);
     this.#next = Math.min(offset + header.length, this.#end);
     return true;
   }
