@@ -22,6 +22,7 @@ import { benchPackage, formatPackage } from "./package.ts";
 import { columns, recordResults } from "./record.ts";
 import { benchRefill, formatRefill, type RefillResult } from "./refill.ts";
 import { benchStorage, formatStorage } from "./storage.ts";
+import { benchPauses, formatPauses } from "./pauses.ts";
 import { benchRanges, formatRanges } from "./ranges.ts";
 import { benchCache, formatCache } from "./cache.ts";
 import { benchUpdates, formatUpdates } from "./updates.ts";
@@ -46,6 +47,7 @@ const { values, positionals } = parseArgs({
     "cache-keys": { type: "string", default: "3000" },
     races: { type: "string", default: "1000" },
     "refill-keys": { type: "string", default: "5000,1000000" },
+    "pause-keys": { type: "string", default: "300000" },
     "expired-keys": { type: "string", default: "200000" },
     "console-nodes": { type: "string", default: "3,100" },
     members: { type: "string", default: "100,10000,1000000" },
@@ -97,6 +99,9 @@ switch (name) {
   case "attacks":
     await attacks(positionals.slice(1));
     break;
+  case "pauses":
+    await pauses();
+    break;
   case "ranges":
     await ranges();
     break;
@@ -115,7 +120,7 @@ switch (name) {
   default:
     console.error(
       `unknown benchmark ${name}; use stores, drain, failures, changes, storage, ` +
-        "attacks, cache, collections, memory, ranges, " +
+        "attacks, cache, collections, memory, pauses, ranges, " +
         "updates, refill, console, expiry, gateways, package, micro or simulation",
     );
     process.exitCode = 2;
@@ -178,6 +183,13 @@ async function changes(): Promise<void> {
   const result = await benchChanges({ loadShare: positive("load", values.load) / 100 });
   console.log(formatChanges(result));
   record("changes", [result]);
+}
+
+async function pauses(): Promise<void> {
+  const keys = Math.ceil(positive("pause-keys", values["pause-keys"], 1e8));
+  const results = [...(await benchPauses("memory", keys)), ...(await benchPauses("log", keys))];
+  console.log(formatPauses(results));
+  record("pauses", results);
 }
 
 async function ranges(): Promise<void> {

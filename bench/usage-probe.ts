@@ -3,8 +3,7 @@
  * It reads `/proc`, so it requires Linux.
  *
  * A turn of the event loop is measured in CPU time of the main thread, between two calls of a timer
- * that is always due. Other load on the machine therefore does not lengthen it. The kernel updates
- * that time once per scheduler tick, so it can be off by a few milliseconds.
+ * that is always due. Other load on the machine therefore does not lengthen it.
  */
 import { openSync, readFileSync, readSync } from "node:fs";
 
@@ -22,20 +21,27 @@ export interface Usage {
   readonly longestTurnMs: number;
 }
 
+export interface TurnUsage extends Usage {
+  /** The CPU time of each turn since the previous query. */
+  readonly turnsMs: readonly number[];
+}
+
 const schedstat = openSync("/proc/thread-self/schedstat", "r");
 const line = Buffer.alloc(64);
 let timer: NodeJS.Timeout | undefined = undefined;
 let turnStartMs = 0;
-let longestTurnMs = 0;
+let turnsMs: number[] = [];
 
 function threadCpuMs(): number {
+  // This call makes the kernel update the time, which it otherwise does once per scheduler tick.
+  process.cpuUsage();
   const length = readSync(schedstat, line, 0, line.length, 0);
   return Number.parseInt(line.toString("latin1", 0, length), 10) / 1e6;
 }
 
 function endTurn(): void {
   const nowMs = threadCpuMs();
-  longestTurnMs = Math.max(longestTurnMs, nowMs - turnStartMs);
+  turnsMs.push(nowMs - turnStartMs);
   turnStartMs = nowMs;
 }
 
@@ -44,9 +50,11 @@ process.on("message", ({ watchesTurns }: UsageQuery) => {
   clearInterval(timer);
   const { user, system } = process.cpuUsage();
   const writtenBytes = Number(/wchar: (\d+)/.exec(readFileSync("/proc/self/io", "latin1"))![1]);
-  process.send!({ cpuMs: (user + system) / 1_000, writtenBytes, longestTurnMs } satisfies Usage);
+  const longestTurnMs = turnsMs.reduce((longest, ms) => Math.max(longest, ms), 0);
+  const cpuMs = (user + system) / 1_000;
+  process.send!({ cpuMs, writtenBytes, longestTurnMs, turnsMs } satisfies TurnUsage);
   timer = watchesTurns ? setInterval(endTurn, 1).unref() : undefined;
   turnStartMs = threadCpuMs();
-  longestTurnMs = 0;
+  turnsMs = [];
 });
 process.channel?.unref();

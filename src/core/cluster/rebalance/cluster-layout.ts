@@ -39,6 +39,7 @@ import {
   type LayoutMessage,
   type StaleRowsOffer,
   type TransferPageRequest,
+  type TransferPageResponse,
   type ProgressMessage,
 } from "./messages.ts";
 import type { RebalanceWait } from "./next-step.ts";
@@ -109,7 +110,8 @@ export class ClusterLayout {
   readonly #persisted: PersistedLayout;
   readonly #freshness: LayoutFreshness;
   readonly #sender: TransferSender;
-  readonly #pages: PageQueue;
+  readonly #pageRequests: PageQueue<TransferPageRequest>;
+  readonly #pages: PageQueue<TransferPageResponse>;
   readonly #receiver: TransferReceiver;
   readonly #refill: Refill;
   readonly #cleanup: PartitionCleanup;
@@ -142,9 +144,17 @@ export class ClusterLayout {
       this.isRefilling(partition),
     );
     const { isGcEpochStale, job, migrateRegisters, onRefilled } = deps;
-    this.#pages = new PageQueue({
+    this.#pageRequests = new PageQueue({
       job,
-      sendPage: (now, to, request) => this.#sendPage(now, to, request),
+      handle: (now, to, request) => this.#sendPage(now, to, request),
+    });
+    this.#pages = new PageQueue({
+      // The request for a page has already waited for the scheduler.
+      job: { readyAt: 0 },
+      handle: (now, from, page) => {
+        this.#receiver.onRows(now, from, page);
+        return page.rows.length;
+      },
     });
     const onTransferred = (now: Instant): void => this.#progressReporter.scheduleNow(now);
     const firstId = random.integer(ID_START_MAX);
@@ -313,8 +323,9 @@ export class ClusterLayout {
     this.#register.advance(now);
     this.#refill.advance(now);
     this.#reportBacklog(now);
-    this.#receiver.advance(now);
     this.#pages.advance(now);
+    this.#receiver.advance(now);
+    this.#pageRequests.advance(now);
     this.#cleanup.advance(now);
     this.#leader.advance(now);
     if (now >= this.#progressReporter.nextAt) this.#reportProgress(now);
@@ -327,6 +338,7 @@ export class ClusterLayout {
       this.#refill.nextDeadline,
       this.#receiver.nextDeadline,
       this.#pages.nextDeadline,
+      this.#pageRequests.nextDeadline,
       this.#cleanup.nextDeadline,
       this.#leader.nextDeadline,
       this.#progressReporter.nextAt,
@@ -362,7 +374,7 @@ export class ClusterLayout {
         return this.#onPageRequest(now, from, message);
       case "rows-response":
       case "metadata-response":
-        return this.#receiver.onRows(now, from, message);
+        return this.#pages.enqueue(now, from, message);
       case "rows-rejected":
         return this.#receiver.onRejected(now, from, message);
       case "refill-request":
@@ -400,10 +412,10 @@ export class ClusterLayout {
 
   #onPageRequest(now: Instant, from: NodeId, request: TransferPageRequest): void {
     this.onPeerEpoch(now, from, request.epoch);
-    this.#pages.enqueue(now, from, request);
+    this.#pageRequests.enqueue(now, from, request);
   }
 
-  #sendPage(now: Instant, to: NodeId, request: TransferPageRequest): void {
+  #sendPage(now: Instant, to: NodeId, request: TransferPageRequest): number {
     const { config, job } = this.#deps;
     const isRefill = this.#isRefillRequest(to, request);
     if (isRefill) this.#servesRefillUntil = now + config.repeatMs;
@@ -413,6 +425,7 @@ export class ClusterLayout {
     const rows = this.#sender.lastRows(to, request);
     const bytes = rows.reduce((sum, { record }) => sum + record.length, 0);
     job.charge(now, pageCost(rows.length, request.kind === "metadata-request"), bytes);
+    return rows.length;
   }
 
   /** An owner reads a partition that is not moving from another owner only to refill it. */

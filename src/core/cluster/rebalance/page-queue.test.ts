@@ -3,6 +3,7 @@ import { test } from "node:test";
 import type { TransferPageRequest } from "./messages.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
 import { PageQueue } from "./page-queue.ts";
+import { PAGE_ROWS_MAX } from "./transfer-sender.ts";
 
 const A = nodeId("a");
 const B = nodeId("b");
@@ -15,11 +16,12 @@ test("page queue: sends one page at a time, when the scheduler allows it", () =>
   let pauseMs = 2;
   const job = { readyAt: 0 };
   const sent: string[] = [];
-  const sendPage = (now: number, to: string, { id, page }: TransferPageRequest): void => {
+  const handle = (now: number, to: string, { id, page }: TransferPageRequest): number => {
     sent.push(`${to}${id}/${page}`);
     job.readyAt = now + pauseMs;
+    return 1;
   };
-  const queue = new PageQueue({ job, sendPage });
+  const queue = new PageQueue({ job, handle });
   queue.enqueue(100, A, request(1));
   queue.enqueue(100, A, request(2));
   queue.enqueue(100, B, request(1));
@@ -33,5 +35,24 @@ test("page queue: sends one page at a time, when the scheduler allows it", () =>
   queue.enqueue(110, B, request(1));
   queue.advance(118);
   assert.deepEqual(sent, ["a1/0", "a2/0", "b1/0"]);
+  assert.equal(queue.nextDeadline, Number.POSITIVE_INFINITY);
+});
+
+test("page queue: after a full page, handles one page per call of advance", () => {
+  const handled: number[] = [];
+  const handle = (_now: number, _from: string, { id }: TransferPageRequest): number => {
+    handled.push(id);
+    return id <= 2 ? PAGE_ROWS_MAX / 2 : PAGE_ROWS_MAX;
+  };
+  const queue = new PageQueue({ job: { readyAt: 0 }, handle });
+  for (const id of [1, 2, 3, 4]) queue.enqueue(100, A, request(id));
+  assert.deepEqual(handled, [1, 2]);
+  assert.ok(queue.nextDeadline <= 100);
+  queue.advance(100);
+  queue.enqueue(100, A, request(5));
+  assert.deepEqual(handled, [1, 2, 3]);
+  queue.advance(100);
+  queue.advance(100);
+  assert.deepEqual(handled, [1, 2, 3, 4, 5]);
   assert.equal(queue.nextDeadline, Number.POSITIVE_INFINITY);
 });

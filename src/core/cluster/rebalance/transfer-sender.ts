@@ -25,6 +25,8 @@ interface SenderScan {
   isDamaged: boolean;
 }
 
+/** Sending or merging this many small rows takes about 1 ms. */
+export const PAGE_ROWS_MAX = 64;
 const SLICE_ROWS = 16;
 /** The minimum size that a row counts as, because a smaller row costs both sides as much work. */
 const ROW_BYTES_MIN = 1024;
@@ -143,12 +145,13 @@ export class TransferSender {
     const gcEpoch = this.#gcEpoch();
     if (scan.gcEpoch !== gcEpoch) this.#refresh(partition, scan);
     let bytes = 0;
-    while (bytes < pageBytes) {
+    const isFull = (): boolean => bytes >= pageBytes || rows.length === PAGE_ROWS_MAX;
+    while (!isFull()) {
       if (scan.buffered.length === 0 && cursor.isDone) break;
       if (scan.buffered.length === 0) this.#readSlice(cursor, scan);
       let taken = 0;
       for (const { key, row } of scan.buffered) {
-        if (bytes >= pageBytes) break;
+        if (isFull()) break;
         if (row === DAMAGED) scan.isDamaged = true;
         const record = row === DAMAGED ? EMPTY_BYTES : this.#rows.recordIn(row);
         rows.push({ key, record });
