@@ -60,9 +60,7 @@ export class LogIndex {
   /** Returns whether the current record of the key is at this position. */
   isAt(keyId: number, segment: number, offset: number): boolean {
     return (
-      keyId !== NO_KEY_ID &&
-      this.segmentOf(keyId) === segment &&
-      this.offsetOf(keyId) === offset
+      keyId !== NO_KEY_ID && this.segmentOf(keyId) === segment && this.offsetOf(keyId) === offset
     );
   }
 
