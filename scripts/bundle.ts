@@ -164,6 +164,8 @@ const bundle = await rolldown({
   treeshake: { moduleSideEffects: "no-external" },
   logLevel: "warn",
   checks: { pluginTimings: false },
+  // By default, a comment with its path precedes each module.
+  experimental: { attachDebugInfo: "none" },
   plugins: [
     loadSourceMaps,
     findClientModules,
