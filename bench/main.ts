@@ -26,6 +26,7 @@ import { benchPauses, formatPauses } from "./pauses.ts";
 import { benchRanges, formatRanges } from "./ranges.ts";
 import { benchCache, formatCache } from "./cache.ts";
 import { benchUpdates, formatUpdates } from "./updates.ts";
+import { benchWorkers, formatWorkers } from "./workers.ts";
 import { benchGateways, formatGateways } from "./gateways.ts";
 import { benchConsole, type ConsoleResult, formatConsole } from "./console.ts";
 import { benchAttacks, formatAttacks } from "./attacks.ts";
@@ -111,6 +112,9 @@ switch (name) {
   case "cache":
     await cache();
     break;
+  case "workers":
+    await workers();
+    break;
   case "updates":
     await updates();
     break;
@@ -120,7 +124,7 @@ switch (name) {
   default:
     console.error(
       `unknown benchmark ${name}; use stores, drain, failures, changes, storage, ` +
-        "attacks, cache, collections, memory, pauses, ranges, " +
+        "attacks, cache, collections, memory, pauses, ranges, workers, " +
         "updates, refill, console, expiry, gateways, package, micro or simulation",
     );
     process.exitCode = 2;
@@ -208,6 +212,12 @@ async function cache(): Promise<void> {
   const result = await benchCache(positive("cache-keys", values["cache-keys"], 1e6));
   console.log(formatCache(result));
   record("cache", [result]);
+}
+
+async function workers(): Promise<void> {
+  const cells = await benchWorkers(rounds());
+  console.log(formatWorkers(cells));
+  record("workers", cells);
 }
 
 async function updates(): Promise<void> {

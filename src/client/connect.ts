@@ -4,7 +4,7 @@ import { UNAUTHENTICATED } from "../core/wire/auth-codec.ts";
 import { loadTelemetry } from "../net/telemetry.ts";
 import { Store } from "./api/store.ts";
 import { ConnectError } from "./remote/connect-error.ts";
-import { queryAllNodes } from "./remote/query-all-nodes.ts";
+import { queryStatuses } from "./remote/query-all-nodes.ts";
 import { RemoteClient } from "./remote/remote-client.ts";
 import { checkRemoteOptions, type RemoteOptions } from "./remote/remote-options.ts";
 import { GrammeError } from "./request/gramme-error.ts";
@@ -71,7 +71,7 @@ function connectFailure(cause: ConnectError): GrammeError {
 
 /** Returns the status of each member that responds. The others appear in their peers' status. */
 async function statuses(client: RemoteClient): Promise<readonly NodeStatus[]> {
-  const replies = await queryAllNodes(client.layout().nodes, (id) => client.status(id));
+  const replies = await queryStatuses(client.layout(), (id) => client.status(id));
   const known = replies.flatMap(({ report }) => report ?? []);
   if (known.length > 0) return known;
   const reasons = replies.map(({ reason }) => reason).join("; ");

@@ -26,6 +26,7 @@ import { LAYOUT_NODES_MAX, REPLICAS_MAX } from "../core/model/ring/layout.ts";
 import { checkNodeId, type NodeId } from "../core/model/ring/node-id.ts";
 import { PARTITION_COUNT_MAX } from "../core/model/ring/slot.ts";
 import { STRATEGIES } from "../core/model/ring/strategies.ts";
+import { WORKERS_MAX } from "../core/model/ring/workers.ts";
 import type { EventEntry } from "../core/node/cluster-view.ts";
 import type { WorkReport } from "../core/node/status.ts";
 import { ADDRESS_BYTES_MAX } from "../core/protocol/layout-codec.ts";
@@ -127,6 +128,7 @@ const LAYOUT_CHANGE = v.strictObject({
         address: v.pipe(v.string(), v.maxBytes(ADDRESS_BYTES_MAX)),
         weight: COUNT,
         zone: v.pipe(v.string(), v.regex(/^[\w.-]{0,64}$/)),
+        workers: v.optional(v.pipe(COUNT, v.minValue(1), v.maxValue(WORKERS_MAX))),
       }),
       LAYOUT_NODES_MAX,
     ),

@@ -190,6 +190,11 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     ["start --bootstrap-expect"],
   ],
   [
+    "test/end-to-end/cluster-workers",
+    "workers: a node with several workers is served",
+    ["start --workers"],
+  ],
+  [
     "test/end-to-end/cli-overlay",
     "cli: a cluster member publishes its address to an overlay",
     ["start --overlay"],

@@ -14,7 +14,7 @@ import type {
   HintState,
 } from "../../core/replication/handoff/admin.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { type NodeId, nodeName } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeName, nodeOf } from "../../core/model/ring/node-id.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { printStderr } from "../shared/output.ts";
 
@@ -85,12 +85,12 @@ export class HintsView {
 
   /** Returns the nodes whose hints are unknown, excluding the target itself. */
   unreachable(target: NodeId | undefined): readonly NodeHintsDocument[] {
-    return this.nodes.filter(({ id, state }) => state === "down" && id !== target);
+    return this.nodes.filter(({ id, state }) => state === "down" && nodeOf(id) !== target);
   }
 
   forTarget(target: NodeId | undefined): readonly HintBacklog[] {
     if (target === undefined) return this.backlogs;
-    return this.backlogs.filter((backlog) => backlog.target === target);
+    return this.backlogs.filter((each) => each.target === target || nodeOf(each.target) === target);
   }
 
   /** Returns the backlogs that can drain now: the target is reachable or no longer a member. */
@@ -105,7 +105,9 @@ export class HintsView {
     let removed = 0;
     for (const backlog of earlier.forTarget(target)) {
       if (this.nodes.find(({ id }) => id === backlog.holder)?.state !== "up") continue;
-      const now = this.forTarget(backlog.target).find(({ holder }) => holder === backlog.holder);
+      const now = this.backlogs.find(
+        (each) => each.target === backlog.target && each.holder === backlog.holder,
+      );
       removed += Math.max(0, backlog.keys - (now?.keys ?? 0));
     }
     return removed;
@@ -142,7 +144,7 @@ function findTarget({ layout, backlogs }: HintTargets, name: string): NodeId | u
 /** Returns the name of a target, or its id if `--target` would not select it by that name. */
 export function formatTarget(view: HintTargets, target: NodeId): string {
   const name = nodeName(target);
-  return findTarget(view, name) === target ? name : target;
+  return findTarget(view, name) === nodeOf(target) ? name : target;
 }
 
 /** Validates `--target`, which must be a member or a node that still has hints stored for it. */
@@ -150,7 +152,7 @@ export function resolveTarget(view: HintsView, name: string): NodeId {
   const { layout } = view;
   const id = findTarget(view, name);
   if (id !== undefined) return id;
-  const members = layout.nodes.map((node) => nodeName(node.id)).join(" ");
+  const members = [...layout.workers.keys()].map(nodeName).join(" ");
   throw new CommandError(
     EXIT.usage,
     `--target: cluster ${layout.clusterId} has no node or hint target ${JSON.stringify(name)}`,

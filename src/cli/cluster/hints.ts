@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
-import { type NodeId, nodeName } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeName, nodeOf } from "../../core/model/ring/node-id.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { EXIT, CommandError } from "../shared/exit-codes.ts";
 import { adminFlags, addExamples, type AdminFlags } from "../shared/flags.ts";
@@ -96,7 +96,7 @@ function defineDrop(command: Command): void {
 function printHints(view: HintsView): void {
   const { clusterId, epoch } = view.layout;
   const { keys, bytes } = totalsOf(view.backlogs);
-  const targets = new Set(view.backlogs.map(({ target }) => target)).size;
+  const targets = new Set(view.backlogs.map(({ target }) => nodeOf(target))).size;
   const summary =
     keys === 0
       ? "no hints"
@@ -288,7 +288,8 @@ async function targetOf(
 function pendingByTarget(view: HintsView, target: NodeId | undefined): ReadonlyMap<NodeId, number> {
   const waiting = new Map<NodeId, number>();
   for (const each of view.forTarget(target)) {
-    waiting.set(each.target, (waiting.get(each.target) ?? 0) + each.keys);
+    const node = nodeOf(each.target);
+    waiting.set(node, (waiting.get(node) ?? 0) + each.keys);
   }
   return waiting;
 }

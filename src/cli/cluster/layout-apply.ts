@@ -16,6 +16,7 @@ import type { LayoutCommandResult } from "../../core/cluster/rebalance/admin.ts"
 import { matchesTarget, stepTowards } from "../../core/model/ring/desired-layout.ts";
 import { changeIdOf } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
+import { nodeLayoutOf } from "../../core/model/ring/node-layout.ts";
 import type { CallFailure } from "../../core/retry/call-outcome.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import type { AdminFlags } from "../shared/flags.ts";
@@ -103,7 +104,7 @@ export async function revertLayout(
   flags: RevertFlags,
   timeoutMs: number,
 ): Promise<void> {
-  const { change } = (await ClusterLayoutView.fetch(client, timeoutMs)).layout;
+  const { change } = (await ClusterLayoutView.fetch(client, timeoutMs)).nodeLayout;
   const changeId = flags.change ?? (change === undefined ? NO_CHANGE_ID : changeIdOf(change));
   const epoch = await controlChange(client, "revert", { changeId });
   const joining = change?.joining.map(nodeName).join(", ") ?? "";
@@ -192,7 +193,7 @@ async function watchChange(
   progress.end();
   const elapsedMs = Math.round(performance.now() - startedAt);
   const { layout } = view;
-  const names = layout.nodes.map(({ id }) => nodeName(id)).join(" ");
+  const names = [...layout.workers.keys()].map(nodeName).join(" ");
   if (layout.change === undefined && layout.epoch >= epoch && !isApplied(layout)) {
     const problem = "the change was reverted or superseded by another change";
     const now = `cluster ${layout.clusterId} has members ${names} at epoch ${layout.epoch}`;
@@ -213,7 +214,7 @@ async function watchChange(
 
 /** Describes the writes that are lost in the step from `before` to `after`. */
 function formatLoss(before: Layout, after: Layout): string {
-  const lost = after.change!.lost.map(nodeName).join(", ");
+  const lost = nodeLayoutOf(after).change!.lost.map(nodeName).join(", ");
   const affected = before.epochs.filter((_, partition) => {
     return after.owners(partition).length < before.owners(partition).length;
   }).length;

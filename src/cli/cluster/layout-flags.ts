@@ -4,9 +4,11 @@
  */
 import { InvalidArgumentError } from "commander";
 import { targetLayoutOf, type TargetLayout } from "../../core/model/ring/desired-layout.ts";
-import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeName } from "../../core/model/ring/node-id.ts";
+import type { NodeSpec } from "../../core/model/ring/node-layout.ts";
 import type { StrategyName } from "../../core/model/ring/strategies.ts";
+import { WORKERS_MAX } from "../../core/model/ring/workers.ts";
 import { type MemberSettings, parseMember } from "../../server/config/member-settings.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { type AdminFlags, assertDialable } from "../shared/flags.ts";
@@ -66,7 +68,7 @@ export function desiredLayoutFrom(layout: Layout, named: DesiredLayoutFlags): Ta
     ...layout.removed,
     ...(layout.change?.leaving ?? []),
   ]);
-  const lookUp = (flag: string, id: string): LayoutNode | undefined => {
+  const lookUp = (flag: string, id: string): NodeSpec | undefined => {
     const node = nodes.get(id);
     if (node !== undefined || removedIds.has(id)) return node;
     const problem = `--${flag}: cluster ${layout.clusterId} has no node ${JSON.stringify(id)}`;
@@ -170,6 +172,10 @@ export function addressMismatches(
 function parseMembers(text: string): readonly MemberSettings[] {
   return text.split(",").map((item) => {
     const member = parseMember(item);
+    const { workers = 1 } = member ?? {};
+    if (workers < 1 || workers > WORKERS_MAX) {
+      throw new InvalidArgumentError(`A node has 1 to ${WORKERS_MAX} workers.`);
+    }
     if (member !== undefined) return member;
     throw new InvalidArgumentError(`Expected id or id=host:port, got ${JSON.stringify(item)}.`);
   });
@@ -215,13 +221,13 @@ export function nodeValueParser(
   };
 }
 
-function memberOf(input: MemberSettings, known: LayoutNode | undefined): LayoutNode {
+function memberOf(input: MemberSettings, known: NodeSpec | undefined): NodeSpec {
   const { id, address = known?.address ?? "" } = input;
-  const { weight = known?.weight ?? 1, zone = known?.zone ?? "" } = input;
-  return { id: id as NodeId, address, weight, zone };
+  const { weight = known?.weight ?? 1, zone = known?.zone ?? "", workers = known?.workers } = input;
+  return { id: id as NodeId, address, weight, zone, ...(workers !== undefined && { workers }) };
 }
 
-function requireMember(node: LayoutNode | undefined, id: string): LayoutNode {
+function requireMember(node: NodeSpec | undefined, id: string): NodeSpec {
   if (node !== undefined) return node;
   throw new CommandError(
     EXIT.usage,

@@ -2,7 +2,7 @@
  * `gramme layout plan`: previews a change to the current layout without applying it. It runs the
  * same planner that a node runs on `apply`.
  */
-import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
+import { queryStatuses } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import {
   matchesTarget,
@@ -70,10 +70,10 @@ export function planOrThrow(
 
 async function fetchStatuses(
   client: RemoteClient,
-  { nodes }: Layout,
+  layout: Layout,
 ): Promise<ReadonlyMap<NodeId, NodeStatus>> {
   const statuses = new Map<NodeId, NodeStatus>();
-  for (const { node, report } of await queryAllNodes(nodes, (id) => client.status(id))) {
+  for (const { node, report } of await queryStatuses(layout, (id) => client.status(id))) {
     if (report !== undefined) statuses.set(node.id, report);
     else printStderr(`${node.id} is unreachable, so its data is not counted`);
   }

@@ -22,7 +22,8 @@ import {
 import { balanceOf } from "../../core/model/ring/balance.ts";
 import { changeIdOf } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { type NodeId, nodeName } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeName, nodeOf } from "../../core/model/ring/node-id.ts";
+import { nodeLayoutOf } from "../../core/model/ring/node-layout.ts";
 import { resolveStrategy } from "../../core/model/ring/strategies.ts";
 import { unavailable } from "../../core/retry/call-outcome.ts";
 import {
@@ -40,6 +41,8 @@ const PAUSED = "no data moves until you run gramme layout resume or gramme layou
 
 export class ClusterLayoutView {
   readonly layout: Layout;
+  /** The same layout with whole nodes in place of their workers, for display. */
+  readonly nodeLayout: Layout;
   /** The reports of the nodes that responded. */
   readonly reports: ReadonlyMap<NodeId, LayoutReport>;
   /** The reason why each other node did not respond. */
@@ -51,6 +54,7 @@ export class ClusterLayoutView {
     problems: ReadonlyMap<NodeId, string>,
   ) {
     this.layout = layout;
+    this.nodeLayout = nodeLayoutOf(layout);
     this.reports = reports;
     this.problems = problems;
   }
@@ -63,7 +67,7 @@ export class ClusterLayoutView {
       return "problem" in response ? unavailable(response.problem) : response;
     });
     for (const { node, report, reason } of replies) {
-      if (report === undefined) problems.set(node.id, reason);
+      if (report === undefined) problems.set(nodeOf(node.id), reason);
       else reports.set(node.id, report);
     }
     const epoch = Math.max(0, ...[...reports.values()].map((report) => report.epoch));
@@ -90,7 +94,7 @@ export class ClusterLayoutView {
   /** Explains how to continue without the members that did not respond. */
   get lastCopyHint(): string {
     const joining = this.layout.change?.joining ?? [];
-    const down = this.layout.nodes
+    const down = this.nodeLayout.nodes
       .map(({ id }) => id)
       .filter((id) => this.problems.has(id) && !joining.includes(id))
       .map(nodeName);
@@ -131,7 +135,7 @@ export class ClusterLayoutView {
   }
 
   get changeDocument(): object | null {
-    const { change } = this.layout;
+    const { change } = this.nodeLayout;
     if (change === undefined) return null;
     const { strategy, replicas, leaving, lost, isPaused } = change;
     const stages = countStages(this.layout);
@@ -156,7 +160,7 @@ function remainingPartitions(layout: Layout): number {
 
 /** Describes the progress of a change, as a clause that can follow "cluster X is". */
 export function formatChange(layout: Layout): string {
-  const { change, partitionCount, nodes } = layout;
+  const { change, partitionCount, nodes } = nodeLayoutOf(layout);
   const leaving = change?.leaving ?? [];
   const members = nodes.length - leaving.length;
   const phase = change?.isPaused === true ? "paused while changing" : "changing";
@@ -176,8 +180,7 @@ export async function printLayout(
 ): Promise<void> {
   const view = await ClusterLayoutView.fetch(client, timeoutMs);
   if (isJson) return printJson(layoutDocument(view));
-  const { layout } = view;
-  const { clusterId, epoch, replicas, partitionCount, strategy, nodes, change } = layout;
+  const { clusterId, epoch, replicas, partitionCount, strategy, nodes, change } = view.nodeLayout;
   print(
     `cluster ${colorize("bold", clusterId)}, epoch ${epoch}: ` +
       `${formatCount(nodes.length, "node")}, ${formatCount(replicas, "replica")}, ` +
@@ -194,7 +197,7 @@ export async function printLayout(
 
 /** The `--json` fields shared by all layout subcommands except `plan`. */
 export function layoutDocument(view: ClusterLayoutView): object {
-  const { layout, problems } = view;
+  const { nodeLayout: layout, problems } = view;
   const { clusterId, epoch, replicas, strategy, partitionCount, voters, removed } = layout;
   const { perNode, maxOverMean } = balanceOf(layout);
   const leaving = layout.change?.leaving ?? [];
@@ -217,7 +220,11 @@ export function printChangeProgress(view: ClusterLayoutView): void {
   for (const reason of view.waitReasons) printStderr(reason);
 }
 
-function membersTable({ layout, problems }: ClusterLayoutView): string {
+function membersTable({
+  nodeLayout: layout,
+  layout: { workers },
+  problems,
+}: ClusterLayoutView): string {
   const { nodes, voters, change } = layout;
   const { perNode } = balanceOf(layout);
   const isVoter = new Set(voters.flat());
@@ -230,7 +237,8 @@ function membersTable({ layout, problems }: ClusterLayoutView): string {
     const up = isLeaving ? colorize("yellow", "leaving") : colorize("green", "up");
     const state = problems.has(id) ? colorize("red", "down") : up;
     const votes = isVoter.has(id) ? "yes" : "-";
-    return [id, address, zone || "-", `${weight}`, owns, `${coordinated}`, votes, state];
+    const at = workers.get(id) === 1 ? address : `${address}/${workers.get(id)}`;
+    return [id, at, zone || "-", `${weight}`, owns, `${coordinated}`, votes, state];
   });
   return formatTable({ head, right: ["WEIGHT", "OWNS", "COORDINATES"], rows });
 }

@@ -5,7 +5,7 @@
  * as after replacing a disk or before removing a node.
  */
 import type { Command } from "commander";
-import { nodeName } from "../../core/model/ring/node-id.ts";
+import { nodeName, nodeOf } from "../../core/model/ring/node-id.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type { PairState } from "../../core/replication/anti-entropy/admin.ts";
 import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
@@ -96,14 +96,17 @@ function nodesOf(layout: Layout, { partition, replica }: RepairFlags): readonly 
   }
   if (replica !== undefined) {
     const node = layout.nodeNamed(replica);
-    if (node !== undefined && partition !== undefined && !layout.isOwner(node.id, partition)) {
+    const workers = nodes.filter(({ id }) => {
+      return nodeOf(id) === node?.id && (partition === undefined || layout.isOwner(id, partition));
+    });
+    if (node !== undefined && partition !== undefined && workers.length === 0) {
       const problem = `--replica: ${replica} is not a replica of partition ${partition}`;
       const replicas = layout.owners(partition).map(nodeName).join(" or ");
       throw new CommandError(EXIT.usage, problem, `use ${replicas}`);
     }
-    if (node !== undefined) return [node];
+    if (workers.length > 0) return workers;
     const problem = `--replica: cluster ${clusterId} has no node ${JSON.stringify(replica)}`;
-    const names = nodes.map(({ id }) => nodeName(id)).join(" ");
+    const names = [...layout.workers.keys()].map(nodeName).join(" ");
     throw new CommandError(EXIT.usage, problem, `the members are ${names}`);
   }
   if (partition === undefined) return nodes;

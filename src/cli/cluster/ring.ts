@@ -11,6 +11,7 @@ import { balanceOf } from "../../core/model/ring/balance.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
 import type { NodeLoad } from "../../core/model/ring/balance.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
+import { nodeLayoutOf } from "../../core/model/ring/node-layout.ts";
 import { resolveStrategy } from "../../core/model/ring/strategies.ts";
 import { slotOf } from "../../core/model/ring/slot.ts";
 import { withCluster } from "../shared/cluster.ts";
@@ -42,7 +43,7 @@ export function defineRing(command: Command): void {
   ]);
   command.action(async (flags: RingFlags) => {
     await withCluster(flags, async (client) => {
-      const layout = client.layout();
+      const layout = nodeLayoutOf(client.layout());
       const location = flags.key === undefined ? undefined : locateKey(layout, flags.key);
       if (flags.json) return printJson(ringDocument(layout, location));
       printRing(layout, location);

@@ -57,7 +57,7 @@ async function check(client: RemoteClient, name: string): Promise<StopVerdict> {
   const layout = client.layout();
   const id = layout.nodeNamed(name)?.id;
   if (id === undefined) {
-    const names = layout.nodes.map((node) => nodeName(node.id)).join(", ");
+    const names = [...layout.workers.keys()].map(nodeName).join(", ");
     throw new CommandError(EXIT.usage, `${name} is not a member`, `use one of ${names}`);
   }
   const replies = await queryAllNodes(layout.nodes, (node) => client.status(node));

@@ -6,9 +6,10 @@
  */
 import type { Command } from "commander";
 import { nodeName } from "../../core/model/ring/node-id.ts";
-import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
+import { queryStatuses } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
+import { nodeLayoutOf } from "../../core/model/ring/node-layout.ts";
 import { resolveStrategy } from "../../core/model/ring/strategies.ts";
 import { summarizeCluster } from "../../core/node/cluster-summary.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
@@ -46,7 +47,7 @@ export function defineStatus(command: Command): void {
         : undefined;
       const change = view?.changeDocument ?? null;
       const responses = nodes.filter((node) => node.state !== "down");
-      const summary = summarizeCluster(layout, responses, new Date().toISOString());
+      const summary = summarizeCluster(nodeLayoutOf(layout), responses, new Date().toISOString());
       if (flags.json) {
         return printJson({ ...clusterDocument(layout, nodes, pairs), summary, change });
       }
@@ -59,7 +60,7 @@ export function defineStatus(command: Command): void {
 }
 
 async function fetchEntries(client: RemoteClient, layout: Layout): Promise<readonly NodeEntry[]> {
-  const replies = await queryAllNodes(layout.nodes, (id) => client.status(id));
+  const replies = await queryStatuses(layout, (id) => client.status(id));
   return replies.map(
     ({ node: { id, address }, report, reason }) => report ?? { id, address, state: "down", reason },
   );

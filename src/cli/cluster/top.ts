@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
-import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
+import { queryStatuses } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
 import { FIRST_BUCKET_MS } from "../../server/runtime/request-stats.ts";
@@ -91,7 +91,7 @@ async function fetchStatuses(
 ): Promise<Map<string, NodeStatus | undefined>> {
   // This request makes the client learn about new members.
   await client.admin(undefined, "layout.status", {}, timeoutMs);
-  const replies = await queryAllNodes(client.layout().nodes, (id) => client.status(id));
+  const replies = await queryStatuses(client.layout(), (id) => client.status(id));
   return new Map(replies.map(({ node, report }) => [node.id, report]));
 }
 

@@ -3,12 +3,14 @@
  * directory so that no node can start meanwhile. It writes only with `--accept-losses --yes`, after
  * explaining the consequences.
  */
+import { join } from "node:path";
 import type { Command } from "commander";
 import type { AppendResult } from "../../core/storage/disk.ts";
 import { acceptLosses } from "../../core/storage/log/accept-losses.ts";
 import type { LogPosition } from "../../core/storage/log/segment.ts";
 import type { DataDirectory } from "../../server/disk/data-directory.ts";
 import { DirectoryError } from "../../server/disk/directory-error.ts";
+import { readWorkerMarker } from "../../server/disk/worker-marker.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { addExamples, integerIn, jsonFlag } from "../shared/flags.ts";
 import { rejectFlags } from "../shared/ignored-input.ts";
@@ -77,6 +79,10 @@ export function defineInspect(command: Command): void {
       await withDirectory(dir, (directory) => accept(directory, flags));
     }
     const store = await withDirectory(dir, (directory) => inspect(directory, flags));
+    const workers = readWorkerMarker(dir);
+    if (workers !== undefined) {
+      printStderr(`this covers worker 0 of ${workers}; also inspect each ${join(dir, "worker-N")}`);
+    }
     if (store.verdict === "damaged") process.exitCode = EXIT.damaged;
   });
 }

@@ -1,6 +1,6 @@
 /** `gramme get --replica`: prints one replica's copy of a key, without a quorum or a repair. */
 import type { Command } from "commander";
-import { nodeName } from "../../core/model/ring/node-id.ts";
+import { nodeName, nodeOf } from "../../core/model/ring/node-id.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
 import { readCopy } from "../../client/scan/read-replica.ts";
@@ -75,7 +75,7 @@ async function fetchCopy(
   const { replica, timeout: timeoutMs = TIMEOUT_MS } = flags;
   const layout = client.layout();
   const { owners } = layout.holders(layout.partitioner.of(key));
-  const node = owners.find((id) => id === layout.nodeNamed(replica)?.id);
+  const node = owners.find((id) => nodeOf(id) === layout.nodeNamed(replica)?.id);
   if (node === undefined) {
     const problem = `--replica: ${replica} is not a replica of this key`;
     throw new CommandError(EXIT.usage, problem, `choose one of ${owners.map(nodeName).join(", ")}`);

@@ -41,6 +41,12 @@ interface GatewayAccess {
 
 type AllGateways = GatewayAccess & Pick<ProcessSettings, "http" | "grpc" | "redis">;
 
+/** Replaces the metrics of this process as a cluster node. */
+interface MetricsSource {
+  readonly overlayMetrics?: OverlayMetrics | undefined;
+  readonly groupMetrics?: (() => Promise<string>) | undefined;
+}
+
 export interface HttpPortFlags {
   readonly nodes: number;
   readonly basePort: number;
@@ -53,7 +59,7 @@ async function openHttp(
   id: string,
   all: AllGateways,
   valueBytesMax: number,
-  overlayMetrics: OverlayMetrics | undefined,
+  metrics: MetricsSource,
 ): Promise<HttpGateway | undefined> {
   const { listen, allowAnonymous } = all.http;
   if (listen === undefined) return undefined;
@@ -62,7 +68,7 @@ async function openHttp(
     const settings = gatewaySettings(listen, allowAnonymous, all);
     const gateway = await Gateway.listen(settings, {
       limits: { bodyBytesMax: HTTP_LIMITS.bodyBytesMax + extraBodyBytes(valueBytesMax) },
-      overlayMetrics,
+      ...metrics,
       onBug: onHttpBug,
       onTokenReloadError: onTokenFileError,
     });
@@ -172,12 +178,17 @@ export class Gateways {
     id: string,
     all: AllGateways,
     valueBytesMax: number,
-    overlayMetrics?: OverlayMetrics,
+    metrics: MetricsSource = {},
   ): Promise<void> {
     this.#redisSettings = redisSettingsOf(all);
     this.#shutdownDelayMs = all.http.shutdownDelayMs;
-    this.#http = await openHttp(id, all, valueBytesMax, overlayMetrics);
+    this.#http = await openHttp(id, all, valueBytesMax, metrics);
     this.#grpc = await openGrpc(id, all.grpc, all, valueBytesMax);
+  }
+
+  /** Returns the metrics of this process, or none without an HTTP gateway. */
+  metrics(): string {
+    return this.#http?.metrics() ?? "";
   }
 
   onEvent(event: NodeEvent): void {

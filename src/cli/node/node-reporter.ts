@@ -3,7 +3,7 @@
  * warnings. It also notifies systemd.
  */
 import { execFile } from "node:child_process";
-import { nodeName } from "../../core/model/ring/node-id.ts";
+import { nodeName, workerOf } from "../../core/model/ring/node-id.ts";
 import type { BootReason } from "../../core/cluster/identity/boot.ts";
 import { bucketOf } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
@@ -15,6 +15,14 @@ import { printStderr, printError, formatDuration, print } from "../shared/output
 
 /** Maximum number of rejection messages remembered for deduplication. */
 const REJECTIONS_MAX = 256;
+
+/** Every worker has these events, and has those of a peer once for each worker of that peer. */
+const NODE_EVENTS: ReadonlySet<NodeEvent["kind"]> = new Set([
+  "members-updated",
+  "peer-connected",
+  "peer-lost",
+  "seed-probed",
+] as const);
 
 const BOOT_MESSAGES: Readonly<Record<BootReason, string>> = {
   first: "",
@@ -54,6 +62,7 @@ export class NodeReporter {
   /** Resolves when the node has been removed from the cluster. */
   readonly removed: Promise<void>;
   readonly #id: string;
+  readonly #isFirst: boolean;
   readonly #connected: Set<string> = new Set();
   readonly #lost: Set<string> = new Set();
   /** Rejections already printed. A rejected node retries forever and would repeat the message. */
@@ -63,8 +72,10 @@ export class NodeReporter {
   #address = "";
   #onRemoved: () => void = () => {};
 
-  constructor(id: string) {
+  /** Worker 0 reports the events that concern the whole node. */
+  constructor(id: string, worker = 0) {
     this.#id = id;
+    this.#isFirst = worker === 0;
     this.removed = new Promise((resolve) => {
       this.#onRemoved = resolve;
     });
@@ -102,6 +113,8 @@ export class NodeReporter {
       return printStderr(`warning: ${event.problem}. The previous tokens remain in use`);
     }
     if (this.isStopping) return;
+    const isForNode = this.#isFirst && !("peer" in event && workerOf(event.peer) > 0);
+    if (!isForNode && NODE_EVENTS.has(event.kind)) return;
     if (event.kind === "members-updated") return this.#onMembers(event.layout);
     if (event.kind === "removed") return this.#onNodeRemoved(event);
     if (event.kind === "peer-connected") return this.#onConnected(nodeName(event.peer));
@@ -119,7 +132,7 @@ export class NodeReporter {
 
   /** Prints the `ready` line once the node is ready. Call this when all gateways are serving. */
   async reportReady({ readiness }: RunningNode, stopping: AbortSignal): Promise<void> {
-    if (!(await readiness.wait(Infinity, stopping))) return;
+    if (!this.#isFirst || !(await readiness.wait(Infinity, stopping))) return;
     const peers = [...(this.#peers ?? [])];
     const connected = peers.filter((peer) => this.#connected.has(peer)).length;
     const connections = `connected to ${connected} of ${peers.length} peers`;
@@ -128,7 +141,7 @@ export class NodeReporter {
   }
 
   reportWaiting(reasons: readonly string[]): void {
-    if (reasons.length > 0) printStderr(`not ready, ${reasons.join("; ")}`);
+    if (this.#isFirst && reasons.length > 0) printStderr(`not ready, ${reasons.join("; ")}`);
   }
 
   #onMembers({ nodes }: Layout): void {
@@ -148,11 +161,12 @@ export class NodeReporter {
   }
 
   #onNodeRemoved({ clusterId, epoch }: Extract<NodeEvent, { kind: "removed" }>): void {
+    this.#onRemoved();
+    if (!this.#isFirst) return;
     print(`removed ${this.#id} from cluster ${clusterId} at epoch ${epoch}`);
     printStderr(
       "its data is now on the other nodes; if it is started again, it joins as a new member",
     );
-    this.#onRemoved();
   }
 
   #onSeedQueried({ seed, found: met, problem }: Extract<NodeEvent, { kind: "seed-probed" }>): void {

@@ -2,7 +2,7 @@
  * Collects the settings of a node and records the source of each. A flag overrides an environment
  * variable, which overrides the file named by `--config`, which overrides the default.
  */
-import { readFileSync } from "node:fs";
+import { readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { requireLoopback } from "../../gateway/backend/gateway-settings.ts";
@@ -33,6 +33,7 @@ import {
 } from "../../server/config/setting.ts";
 import { SettingsError } from "../../server/config/settings-error.ts";
 import { parseSettings, SettingsFileError } from "../../server/config/settings-file.ts";
+import { checkWorkers } from "../../server/config/worker-settings.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { rejectFlags } from "../shared/ignored-input.ts";
 import { printStderr } from "../shared/output.ts";
@@ -80,6 +81,15 @@ export function addStartFlags(
 /** Resolves the flags of `addStartFlags`. The node is durable unless it has `--memory`. */
 export async function readStartConfig(command: Command): Promise<ResolvedConfig> {
   const { configured, isMemory } = await readStartSettings(command, SETTINGS);
+  const file = command.getOptionValue("config") as string | undefined;
+  if (
+    Number(configured.get("workers")?.value) > 1 &&
+    file !== undefined &&
+    !statSync(file).isFile()
+  ) {
+    const problem = `--config ${file}: every worker reads it, so it must be a regular file`;
+    throw new CommandError(EXIT.usage, problem);
+  }
   const isSingle = !MEMBERSHIP_SETTINGS.some((name) => configured.has(name));
   const id = configured.get("id")?.value ?? (isSingle ? SINGLE_NODE_ID : undefined);
   if (typeof id !== "string") return checkSettings(configured);
@@ -146,7 +156,8 @@ export function checkSettings(
       ...toObject(configured, nodeSettings),
       ...extra,
     } as NodeSettings;
-    const resolved = resolveSettings(node);
+    const resolved = resolveSettings(node, processSettings.workers);
+    checkWorkers(processSettings, resolved);
     rejectInsecureListen(node);
     rejectExposedGateways(processSettings);
     checkStatefulSet(processSettings, resolved);

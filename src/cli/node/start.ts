@@ -11,13 +11,18 @@
  * and the exit code is 0. After an error that leaves its state unknown, it exits immediately (fail
  * stop).
  *
+ * With `--workers`, this process supervises one copy of itself per worker (see `supervisor.ts`).
+ *
  * With `--statefulset`, a pod that is removed by a scale-down hands over its data first, and a
  * pod that restarts waits until the cluster can do without it.
  */
 import { channel } from "node:diagnostics_channel";
 import type { Command } from "commander";
+import { workerId } from "../../core/model/ring/node-id.ts";
+import { workerAddress } from "../../core/model/ring/node-layout.ts";
 import { AnnouncedMember } from "../../overlay/announced-member.ts";
 import type { NodeSettings } from "../../server/config/node-settings.ts";
+import type { ProcessSettings } from "../../server/config/process-settings.ts";
 import { drainHints } from "../../server/lifecycle/drain-hints.ts";
 import {
   startNode,
@@ -35,6 +40,7 @@ import { waitForParentExit, waitForStopSignal } from "../shared/stop-signal.ts";
 import { listenFailure, Gateways, warnPlaintextTokens } from "./gateways.ts";
 import { NodeReporter, beginStopping, exitAfterFailure } from "./node-reporter.ts";
 import { addStartFlags, readStartConfig, type ResolvedConfig } from "./resolved-config.ts";
+import type { WorkerGroup } from "./worker-group.ts";
 import { limitYoungGeneration } from "./young-generation.ts";
 
 const WAITING_REPORT_INTERVAL_MS = 5_000;
@@ -44,6 +50,7 @@ export function defineStart(command: Command): void {
   addExamples(command, [
     ["gramme start", "one durable node at 127.0.0.1:7400"],
     ["gramme start --data-dir /var/lib/gramme", "choose its data directory"],
+    ["gramme start --workers 4", "use four cores, and ports 7400 to 7403"],
     ["gramme start --memory", "write no data to disk"],
     ["gramme start --id n0 --listen 0.0.0.0:7400 --allow-insecure --advertise db0:7400 \\", ""],
     ["  --peers n0=db0:7400,n1=db1:7400,n2=db2:7400", "one of three, on a trusted network"],
@@ -58,40 +65,72 @@ export function defineStart(command: Command): void {
     ["gramme start … --set request.timeoutMs=500", "a setting that has no flag"],
     ["gramme start --config gramme.yaml", "read the settings from a file"],
   ]);
-  command.action(async () => start(await readStartConfig(command)));
+  command.action(async () => {
+    try {
+      await start(await readStartConfig(command));
+    } finally {
+      await closeParentChannel();
+    }
+  });
+}
+
+/** Listening for the end of the IPC channel keeps the process alive. */
+async function closeParentChannel(): Promise<void> {
+  if (!process.connected) return;
+  // In a worker, `process.disconnect` would exit at once, with code 0.
+  const { default: cluster } = await import("node:cluster");
+  (cluster.worker ?? process).disconnect();
 }
 
 async function start(config: ResolvedConfig): Promise<void> {
   const { id, tls, tokens, listen } = config.node;
-  if (tokens !== undefined && (tls === undefined || tls.optional)) warnPlaintextTokens(listen);
-  limitYoungGeneration(config.resolved.maxMemory);
-  const signaled = Promise.race([waitForStopSignal(), waitForParentExit()]);
+  const { workers, maxMemory, storage } = config.resolved;
   const gateways = new Gateways();
+  let group: WorkerGroup | undefined;
+  if (workers > 1) {
+    const { default: cluster } = await import("node:cluster");
+    if (cluster.isPrimary) {
+      await createEventLog(config, 0);
+      return (await import("./supervisor.ts")).superviseWorkers(config);
+    }
+    const { WorkerGroup: Group } = await import("./worker-group.ts");
+    group = new Group(workers, () => gateways.metrics());
+  }
+  const worker = group?.index ?? 0;
+  if (tokens !== undefined && (tls === undefined || tls.optional)) warnPlaintextTokens(listen);
+  limitYoungGeneration(maxMemory / workers);
+  const signaled = Promise.race([waitForStopSignal(), group?.stopped ?? waitForParentExit()]);
   const scaler = await createScaler(config);
   // The shutdown timeout does not apply to a handover or to the wait for a safe restart.
   const stop = signaled.then(() => scaler?.prepareToStop());
   void stop.then(() => beginStopping(id, config.process.shutdownTimeoutMs));
-  const log = await createEventLog(config);
-  const { storage } = config.resolved;
-  if (storage !== undefined && !config.configured.has("dataDir")) {
+  const log = await createEventLog(config, worker);
+  if (storage !== undefined && worker === 0 && !config.configured.has("dataDir")) {
     printStderr(`storing data in ${storage.dir}; choose another directory with --data-dir`);
   }
   try {
     scaler?.start();
-    await gateways.open(id, { ...config.process, tls }, config.resolved.config.valueBytesMax);
-    await run(config.node, config.process.overlay, gateways, { stop, log, scaler });
+    const all = { ...config.process, tls, redis: redisOfWorker(config.process, worker) };
+    const groupMetrics = group?.metrics.bind(group);
+    await gateways.open(id, all, config.resolved.config.valueBytesMax, { groupMetrics });
+    await run(config.node, config.process.overlay, gateways, { stop, log, scaler, group });
   } finally {
     scaler?.stop();
     await gateways.close();
-    // Listening for the end of the IPC channel keeps the process alive.
-    if (process.connected) process.disconnect();
   }
+}
+
+/** Cluster clients route by key, so each worker has its own port, unless one is published. */
+function redisOfWorker({ redis }: ProcessSettings, worker: number): ProcessSettings["redis"] {
+  if (redis.cluster === undefined || redis.clusterPublished !== undefined) return redis;
+  return { ...redis, cluster: workerAddress(redis.cluster, worker) };
 }
 
 interface RunDeps {
   readonly stop: Promise<void>;
   readonly log: (event: NodeEvent) => void;
   readonly scaler: StatefulSetScaler | undefined;
+  readonly group: WorkerGroup | undefined;
 }
 
 /** The code is loaded only if it is enabled. */
@@ -107,9 +146,11 @@ async function run(
   settings: NodeSettings,
   overlay: readonly string[] | undefined,
   gateways: Gateways,
-  { stop, log, scaler }: RunDeps,
+  { stop, log, scaler, group }: RunDeps,
 ): Promise<void> {
-  const reporter = new NodeReporter(settings.id);
+  const reporter = new NodeReporter(settings.id, group?.index);
+  // The supervisor prints this line when all workers have stopped.
+  const reportStopped = (): void => void (group === undefined && print(`stopped ${settings.id}`));
   const startup = new AbortController();
   void stop.then(() => startup.abort());
   // Unlike the log, this channel gives preloaded modules every event, complete and synchronously.
@@ -123,9 +164,10 @@ async function run(
   const node = await startOrAbort(settings, {
     onEvent,
     signal: startup.signal,
+    worker: group,
     ...(scaler && { joinBlocker: () => scaler.joinBlocker }),
   });
-  if (node === undefined) return print(`stopped ${settings.id}`);
+  if (node === undefined) return reportStopped();
   try {
     await gateways.serve(node);
   } catch (error) {
@@ -133,6 +175,7 @@ async function run(
     throw error;
   }
   scaler?.attach(node, () => void gateways.leave());
+  group?.shareReadiness(() => node.readiness.ownReasons);
   void reporter.reportReady(node, startup.signal);
   const waiting = setInterval(
     () => reporter.reportWaiting(node.readiness.reasons),
@@ -144,12 +187,13 @@ async function run(
   clearInterval(waiting);
   await gateways.close();
   reporter.isStopping = true;
+  await group?.drain();
   const undelivered = await drainHints(node.host, node.settings.limits.drainMs);
   if (undelivered > 0) {
     printStderr(`stopping with ${undelivered} undelivered hints`);
   }
   await (announced?.close() ?? node.stop());
-  print(`stopped ${settings.id}`);
+  reportStopped();
   const layout = node.host.layout();
   if (layout.node(node.host.id) === undefined && layout.nodeNamed(settings.id) !== undefined) {
     throw new CommandError(
@@ -172,16 +216,20 @@ async function startOrAbort(
     if (error instanceof DiskFailureError) {
       throw new CommandError(EXIT.storage, `${settings.id} has stopped: ${error.message}`);
     }
-    throw listenFailure(error, "--listen", settings.listen);
+    const listen = workerAddress(settings.listen, options.worker?.index ?? 0);
+    throw listenFailure(error, "--listen", listen);
   }
 }
 
 /** Returns the event listener that writes the JSON log. The logger is loaded only if enabled. */
-async function createEventLog(config: ResolvedConfig): Promise<(event: NodeEvent) => void> {
+async function createEventLog(
+  config: ResolvedConfig,
+  worker: number,
+): Promise<(event: NodeEvent) => void> {
   const { level, slowMs } = config.process.log;
   if (level === undefined && !config.configured.has("log.slowMs")) return () => {};
   const { EventLog, stderrLogger } = await import("../../server/telemetry/event-log.ts");
-  const logger = stderrLogger(config.node.id, level ?? "info");
+  const logger = stderrLogger(workerId(config.node.id, worker), level ?? "info");
   redirectStderrTo(logger);
   const events = new EventLog(logger, slowMs);
   return (event) => events.onEvent(event);

@@ -50,7 +50,7 @@ async function run({ configured, node, process: settings }: OverlayStartConfig):
   };
   const onFatal = (error: unknown): void => exitAfterFailure(LABEL, error);
   try {
-    await gateways.open(LABEL, settings, OVERLAY_RECORD_BYTES_MAX, metrics);
+    await gateways.open(LABEL, settings, OVERLAY_RECORD_BYTES_MAX, { overlayMetrics: metrics });
     const host = await startOverlay(node, onEvent, onFatal).catch((error: unknown) => {
       throw listenFailure(error, "--listen", node.listen);
     });

@@ -2,6 +2,7 @@
 import { balanceOf } from "../../core/model/ring/balance.ts";
 import { MOVED } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
+import { nodeLayoutOf } from "../../core/model/ring/node-layout.ts";
 import { resolveStrategy } from "../../core/model/ring/strategies.ts";
 
 /** The cluster's members and the assignment of partitions to them, as JSON-serializable data. */
@@ -70,7 +71,8 @@ export interface NodeView {
   readonly share: number;
 }
 
-export function layoutView(layout: Layout): LayoutView {
+export function layoutView(members: Layout): LayoutView {
+  const layout = nodeLayoutOf(members);
   const { clusterId, epoch, strategy, replicas, partitionCount } = layout;
   const balance = balanceOf(layout);
   const nodes = layout.nodes.map(({ id, address, weight, zone }) => {
@@ -80,7 +82,7 @@ export function layoutView(layout: Layout): LayoutView {
   return {
     clusterId,
     epoch,
-    fingerprint: layout.fingerprint(),
+    fingerprint: members.fingerprint(),
     ...resolveStrategy(strategy),
     replicas,
     partitionCount,

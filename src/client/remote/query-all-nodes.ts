@@ -1,6 +1,9 @@
 /** Sends the same query to several nodes concurrently. */
-import type { LayoutNode } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
+import { type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
+import { nodesOf } from "../../core/model/ring/node-layout.ts";
+import { nodeStatuses } from "../../core/node/node-statuses.ts";
+import type { NodeStatus } from "../../core/node/status.ts";
 import type { CallFailure } from "../../core/retry/call-outcome.ts";
 
 export interface NodeReply<Report> {
@@ -23,6 +26,27 @@ export function queryAllNodes<Report extends object>(
       return { node, report: response, reason: "" };
     }),
   );
+}
+
+/** Queries the status of every worker, and returns one reply per node. */
+export async function queryStatuses(
+  layout: Layout,
+  query: (node: NodeId) => Promise<NodeStatus | CallFailure>,
+): Promise<readonly NodeReply<NodeStatus>[]> {
+  const replies = await queryAllNodes(layout.nodes, query);
+  if (layout.workers.size === layout.nodes.length) return replies;
+  const statuses = nodeStatuses(
+    layout,
+    replies.flatMap(({ report }) => report ?? []),
+  );
+  return nodesOf(layout.nodes).map((node) => {
+    const failed = replies.find((each) => !each.report && nodeOf(each.node.id) === node.id);
+    return {
+      node,
+      report: statuses.find(({ id }) => id === node.id),
+      reason: failed?.reason ?? "",
+    };
+  });
 }
 
 function isFailure(response: object): response is CallFailure {

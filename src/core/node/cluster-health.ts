@@ -92,8 +92,9 @@ export function assessCluster(
 
 /** Lists the first few nodes by name, as in "n0, n1 and n2". */
 export function formatNames(ids: readonly string[]): string {
-  const names = ids.slice(0, NAMES_MAX).map(nodeName);
-  const last = ids.length > NAMES_MAX ? `${ids.length - NAMES_MAX} more` : (names.pop() ?? "");
+  const all = [...new Set(ids.map(nodeName))];
+  const names = all.slice(0, NAMES_MAX);
+  const last = all.length > NAMES_MAX ? `${all.length - NAMES_MAX} more` : (names.pop() ?? "");
   return names.length === 0 ? last : `${names.join(", ")} and ${last}`;
 }
 

@@ -197,6 +197,7 @@ export interface DesiredMemberInput {
   readonly address?: string;
   readonly weight?: number;
   readonly zone?: string | undefined;
+  readonly workers?: number;
 }
 
 /** The response of `POST /v1/layout/plan`. Sizes and times are estimates. */

@@ -2,6 +2,7 @@
 import { Fallbacks } from "../model/ring/fallbacks.ts";
 import type { Key } from "../model/ring/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
+import { nodeOf } from "../model/ring/node-id.ts";
 import { SLOT_COUNT, slotOf } from "../model/ring/slot.ts";
 import type { KeyLocation } from "./cluster-view.ts";
 
@@ -13,8 +14,11 @@ export function locateKey(layout: Layout, key: Key): KeyLocation {
     slot,
     partition,
     position: slot / SLOT_COUNT,
-    replicas,
-    pending: layout.nextOwners(partition).filter((id) => !replicas.includes(id)),
-    fallbacks: new Fallbacks().of(layout, partition).slice(0, replicas.length),
+    replicas: replicas.map(nodeOf),
+    pending: layout
+      .nextOwners(partition)
+      .filter((id) => !replicas.includes(id))
+      .map(nodeOf),
+    fallbacks: new Fallbacks().of(layout, partition).slice(0, replicas.length).map(nodeOf),
   };
 }

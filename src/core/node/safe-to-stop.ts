@@ -1,5 +1,5 @@
 /** Decides from the status of all members whether one of them can be stopped now. */
-import { nodeName } from "../model/ring/node-id.ts";
+import { nodeName, nodeOf } from "../model/ring/node-id.ts";
 import { allVoters } from "../consensus/paxos/joint-quorum.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import type { NodeStatus } from "./status.ts";
@@ -23,10 +23,12 @@ export interface StopVerdict {
 /** `members` holds the members that responded. All others count as down. */
 export function checkSafeToStop(
   layout: Layout,
-  node: string,
+  member: string,
   members: readonly MemberHealth[],
 ): StopVerdict {
-  const byId = new Map(members.map((member) => [member.id, member]));
+  // All workers of a node stop together.
+  const node: string = nodeOf(member);
+  const byId = new Map(members.map((each) => [each.id, each]));
   const reasons = partitionReasons(layout, node, byId);
   const voters: readonly string[] = allVoters(layout.voters);
   const voting = voters.filter((id) => {
@@ -37,10 +39,11 @@ export function checkSafeToStop(
     reasons.push(`only ${voting.length} of ${voters.length} layout voters would remain`);
   }
   if (layout.change !== undefined) reasons.push("a layout change is in progress");
-  const own = byId.get(node);
-  if (own?.storage === null && own.hints > 0) {
+  const volatile = members.filter(({ id, storage }) => nodeOf(id) === node && storage === null);
+  const hints = volatile.reduce((sum, each) => sum + each.hints, 0);
+  if (hints > 0) {
     reasons.push(
-      `${nodeName(node)} would lose ${own.hints} undelivered hints, which are only in memory`,
+      `${nodeName(node)} would lose ${hints} undelivered hints, which are only in memory`,
     );
   }
   return { safe: reasons.length === 0, reasons };
@@ -57,8 +60,8 @@ function partitionReasons(
   let withoutQuorum = 0;
   for (let partition = 0; partition < layout.partitionCount; partition++) {
     const owners: readonly string[] = layout.owners(partition);
-    if (!owners.includes(node)) continue;
-    const others = owners.filter((owner) => owner !== node);
+    const others = owners.filter((owner) => nodeOf(owner) !== node);
+    if (others.length === owners.length) continue;
     const remaining = others.filter((id) => problemOf(members.get(id)) === undefined).length;
     // Keys in `cas` buckets need a majority, however low R and W are.
     const isShort = remaining < Math.max(quorum, (owners.length >> 1) + 1);

@@ -29,6 +29,7 @@ import type { LayoutChange } from "../model/ring/layout-change.ts";
 import type { Layout, LayoutData, LayoutHeader, LayoutNode } from "../model/ring/layout.ts";
 import { LAYOUT_NODES_MAX, layoutFrom } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
+import { workerCounts } from "../model/ring/workers.ts";
 import { readCatalogue, writeCatalogue } from "./catalogue-codec.ts";
 import { readName, readNameOrNone, readText, writeText } from "./field-codec.ts";
 
@@ -104,7 +105,7 @@ export function readLayout(reader: ByteReader): Layout | undefined {
   const partitionCount = reader.u16();
   const nodes = readNodes(reader);
   if (nodes === undefined) return undefined;
-  const width = Math.min(replicas, nodes.length);
+  const width = Math.min(replicas, workerCounts(nodes).size);
   const history = isPlain
     ? { ownerIndexes: readTable(reader, partitionCount * width) }
     : readHistory(reader, epoch, partitionCount);

@@ -10,7 +10,9 @@ import {
   type TargetLayout as Goal,
   planChange,
 } from "../../core/model/ring/desired-layout.ts";
-import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
+import { nodeOf } from "../../core/model/ring/node-id.ts";
+import type { NodeSpec } from "../../core/model/ring/node-layout.ts";
 import { planReport } from "../../core/model/ring/plan-report.ts";
 import type {
   ClusterCommandResult,
@@ -30,7 +32,7 @@ import {
 } from "../../net/admin-methods.ts";
 import { validateMember } from "../../server/config/member-settings.ts";
 import { SettingsError } from "../../server/config/settings-error.ts";
-import type { ClusterMonitor } from "./cluster-monitor.ts";
+import { type ClusterMonitor, hasWorkers } from "./cluster-monitor.ts";
 import type { ServedNode } from "./gateway-backend.ts";
 
 /** The epoch at which the change was committed. Data may still be moving. */
@@ -40,10 +42,15 @@ interface CommittedEpoch {
 
 /** Validates the parameters and runs an admin method on the gateway's node. */
 export async function callAdmin<Method extends AdminMethod>(
-  { admin }: ServedNode,
+  { admin, host }: ServedNode,
   method: Method,
   params: object,
 ): Promise<AdminResult<Method>> {
+  if (/^(hints|repair)\./.test(method) && hasWorkers(host)) {
+    throw new GrammeError("INVALID_REQUEST", "this call would reach only one worker of the node", {
+      hint: "Use gramme hints or gramme repair, or set allNodes in an HTTP command",
+    });
+  }
   return admin[method](validParams(method, params));
 }
 
@@ -56,17 +63,17 @@ export async function callAllNodes(
   const valid = validParams(method, params);
   const target = "target" in valid ? valid.target : undefined;
   let remaining = 0;
-  const unreachable: string[] = [];
+  const unreachable = new Set<string>();
   for (const { node, report } of await monitor.commandAll(method, valid)) {
-    if (report === undefined) unreachable.push(node.id);
+    if (report === undefined) unreachable.add(nodeOf(node.id));
     else if ("pending" in report) remaining += pendingPairCount(report);
     else remaining += countHints(report, target);
   }
-  return { remaining, unreachable };
+  return { remaining, unreachable: [...unreachable] };
 }
 
 function countHints({ targets }: HintReport, target: string | undefined): number {
-  const counted = targets.filter((each) => target === undefined || each.target === target);
+  const counted = targets.filter((each) => target === undefined || nodeOf(each.target) === target);
   return counted.reduce((sum, { keys }) => sum + keys, 0);
 }
 
@@ -183,7 +190,7 @@ function toTargetLayout(layout: Layout, desired: DesiredLayoutInput | undefined)
     throw invalidRequest("desired.members must list every member of the new layout");
   }
   const before = targetLayoutOf(layout);
-  const known = new Map<string, LayoutNode>(before.nodes.map((node) => [node.id, node]));
+  const known = new Map<string, NodeSpec>(before.nodes.map((node) => [node.id, node]));
   try {
     const nodes = desired.members.map((member, index) => {
       return toLayoutNode(`members[${index}].`, member, known.get(member.id));
@@ -204,10 +211,10 @@ function toTargetLayout(layout: Layout, desired: DesiredLayoutInput | undefined)
 function toLayoutNode(
   path: string,
   member: DesiredMemberInput,
-  known: LayoutNode | undefined,
-): LayoutNode {
-  const { id, weight, zone = known?.zone ?? "" } = member;
-  const desired = { id, weight: weight || (known?.weight ?? 1), zone };
+  known: NodeSpec | undefined,
+): NodeSpec {
+  const { id, weight, zone = known?.zone ?? "", workers = known?.workers ?? 1 } = member;
+  const desired = { id, weight: weight || (known?.weight ?? 1), zone, workers };
   if (known !== undefined) return { ...validateMember(path, desired), address: known.address };
   return validateMember(path, { ...desired, address: member.address ?? "" });
 }

@@ -8,10 +8,13 @@
  */
 import { type LocalNodeRows, MemberRows } from "../../client/remote/member-rows.ts";
 import { type NodeReply, queryAllNodes } from "../../client/remote/query-all-nodes.ts";
+import { GrammeError } from "../../client/request/gramme-error.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
+import { nodeLayoutOf } from "../../core/model/ring/node-layout.ts";
 import { type ClusterSummary, summarizeCluster } from "../../core/node/cluster-summary.ts";
 import type { ClusterView, EventEntry } from "../../core/node/cluster-view.ts";
+import { nodeStatuses } from "../../core/node/node-statuses.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
 import {
   type AdminMethod,
@@ -62,9 +65,20 @@ export class ClusterMonitor {
     return (await this.#poll()).statuses;
   }
 
+  /** Returns the status of this node. With several workers, it comes from a recent poll. */
+  async ownStatus(): Promise<NodeStatus> {
+    const { host } = this.#node;
+    if (!hasWorkers(host)) return this.#node.status();
+    const status = (await this.statuses()).find(({ id }) => id === nodeOf(host.id));
+    if (status !== undefined) return status;
+    throw new GrammeError("UNAVAILABLE", "a worker of this node did not respond", {
+      retryable: true,
+    });
+  }
+
   async summary(): Promise<ClusterSummary> {
     const { layout, statuses, time } = await this.#poll();
-    return summarizeCluster(layout, statuses, new Date(time).toISOString());
+    return summarizeCluster(nodeLayoutOf(layout), statuses, new Date(time).toISOString());
   }
 
   async view(): Promise<ClusterView> {
@@ -125,8 +139,9 @@ export class ClusterMonitor {
     const work = new Map(
       reports.flatMap(({ node: { id }, report }) => (report ? [[id, report] as const] : [])),
     );
-    const responses = { layout, time, statuses };
-    return { ...responses, view: describeCluster({ ...responses, servedBy: node.host.id, work }) };
+    const responses = { layout, time, statuses: nodeStatuses(layout, statuses) };
+    const servedBy = nodeOf(node.host.id);
+    return { ...responses, view: describeCluster({ ...responses, servedBy, work }) };
   }
 
   async #fetchEvents(): Promise<readonly EventEntry[]> {
@@ -152,6 +167,10 @@ export class ClusterMonitor {
       return entry.result;
     };
   }
+}
+
+export function hasWorkers(host: Host): boolean {
+  return (host.layout().workers.get(nodeOf(host.id)) ?? 1) > 1;
 }
 
 /** Merges logs, with the newest first. An event that several nodes recorded is kept once. */

@@ -7,6 +7,7 @@ import type { ServiceImpl } from "@connectrpc/connect";
 import { type LayoutView, layoutView } from "../../client/api/layout-view.ts";
 import { changeIdOf } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
+import { nodeOf } from "../../core/model/ring/node-id.ts";
 import type { ClusterSummary } from "../../core/node/cluster-summary.ts";
 import type { OverlayHost } from "../../overlay/overlay-host.ts";
 import {
@@ -28,12 +29,13 @@ export function admin(backend: GatewayBackend): ServiceImpl<typeof Admin> {
   return {
     getHealth: () => {
       const { reasons } = backend.readiness;
-      const { id: node, version, uptimeMs } = (backend.runningOverlay ?? backend.node).status();
+      const { id, version, uptimeMs } = (backend.runningOverlay ?? backend.node).status();
+      const node = nodeOf(id);
       const isReady = reasons.length === 0;
       return { isReady, reasons: [...reasons], node, version, uptimeMs: roundToBigInt(uptimeMs) };
     },
-    getStats: () => {
-      const status = (backend.runningOverlay ?? backend.node).status();
+    getStats: async () => {
+      const status = backend.runningOverlay?.status() ?? (await backend.monitor.ownStatus());
       const { bytes, openRequests } = status;
       const { keys, hints } = "keys" in status ? status : { keys: status.records, hints: 0 };
       return {
@@ -93,7 +95,7 @@ function toClusterResponse(node: ServedNode): MessageInitShape<typeof GetCluster
   const peers = new Map(node.status().peers.map((peer) => [peer.id, peer]));
   const members = view.nodes.map(({ id, address, weight, zone, partitions: owned, preferred }) => {
     const problem =
-      id === host.id ? "" : (peers.get(id)?.problem ?? "no connection has been made yet");
+      id === nodeOf(host.id) ? "" : (peers.get(id)?.problem ?? "no connection has been made yet");
     return { id, address, weight, zone, owned, preferred, isConnected: problem === "", problem };
   });
   return {

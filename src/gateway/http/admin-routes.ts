@@ -28,6 +28,7 @@ const MEMBER = v.strictObject({
   address: v.exactOptional(v.string()),
   weight: v.exactOptional(COUNT),
   zone: v.exactOptional(v.string()),
+  workers: v.exactOptional(COUNT),
 });
 const DESIRED_LAYOUT = v.strictObject({
   members: v.array(MEMBER),

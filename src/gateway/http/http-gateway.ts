@@ -52,9 +52,11 @@ import { ROUTES } from "./routes.ts";
 interface HttpOptions extends GatewayOptions<HttpLimits> {
   /** For an overlay node: the metrics to export in place of those of a cluster node. */
   readonly overlayMetrics?: OverlayMetrics | undefined;
+  /** For a node with several workers: returns the metrics of all of them. */
+  readonly groupMetrics?: (() => Promise<string>) | undefined;
 }
 
-interface HttpGatewayDeps extends Required<Pick<HttpOptions, "onBug">> {
+interface HttpGatewayDeps extends Required<Pick<HttpOptions, "onBug" | "groupMetrics">> {
   readonly server: Server;
   readonly config: GatewayConfig;
   readonly limits: HttpLimits;
@@ -77,6 +79,7 @@ export class HttpGateway {
   readonly #isLocal: boolean;
   readonly #onBug: (error: unknown) => void;
   readonly #metrics: NodeMetrics | OverlayMetrics;
+  readonly #scrape: () => string | Promise<string>;
   readonly #httpMetrics: HttpMetrics;
   readonly #backend: GatewayBackend = new GatewayBackend();
   readonly #router: Router = new Router(ROUTES);
@@ -87,7 +90,8 @@ export class HttpGateway {
   #knownHost = "";
   #closing: Promise<void> | undefined = undefined;
 
-  private constructor({ server, config, limits, metrics, onBug }: HttpGatewayDeps) {
+  private constructor({ server, config, limits, metrics, onBug, groupMetrics }: HttpGatewayDeps) {
+    this.#scrape = groupMetrics ?? (() => this.metrics());
     this.#metrics = metrics;
     this.#httpMetrics = new HttpMetrics(metrics.registry);
     this.#server = server;
@@ -126,10 +130,10 @@ export class HttpGateway {
     };
     const server = credentials ? createTlsServer(credentials, deps) : createServer(deps);
     server.setTimeout(limits.idleMs);
-    const { onBug = () => {} } = options;
+    const { onBug = () => {}, groupMetrics } = options;
     const found = { ...config, address: await listenAt(server, address) };
     const metrics = options.overlayMetrics ?? new NodeMetrics();
-    return new HttpGateway({ server, config: found, limits, metrics, onBug });
+    return new HttpGateway({ server, config: found, limits, metrics, onBug, groupMetrics });
   }
 
   /**
@@ -139,6 +143,18 @@ export class HttpGateway {
   onEvent(event: NodeEvent): void {
     if (this.#metrics instanceof NodeMetrics) this.#metrics.onEvent(event);
     this.#backend.readiness.onEvent(event);
+  }
+
+  /** Returns the metrics of this process in the Prometheus text format. */
+  metrics(): string {
+    if (!(this.#metrics instanceof NodeMetrics)) {
+      return this.#metrics.text(this.#backend.runningOverlay?.status());
+    }
+    const node = this.#backend.running;
+    if (node === undefined) return this.#metrics.text(undefined);
+    const hints = node.host.hints({ kind: "list" });
+    const layout = node.host.layout();
+    return this.#metrics.text({ status: node.status(), layout, hints, traffic: node.traffic });
   }
 
   /** Starts sending requests to a running node. */
@@ -241,7 +257,7 @@ export class HttpGateway {
       const ended = (): AbortSignal => createCloseSignal(response);
       const guard = this.#authenticator.authenticate(request.headers.authorization, route.auth);
       const caller = { authenticator: this.#authenticator, header: request.headers.authorization };
-      const ctx = new RouteContext(this.#backend, this.#metrics, guard, caller);
+      const ctx = new RouteContext(this.#backend, this.#scrape, guard, caller);
       return await route.handle({ pathParams, query, header, body, closeSignal: ended }, ctx);
     } catch (error) {
       const result = errorResponse(error);

@@ -3,6 +3,7 @@ import { layoutView } from "../../client/api/layout-view.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
 import { locateKey } from "../../core/node/locate-key.ts";
 import { METRICS_CONTENT_TYPE } from "../../server/telemetry/registry.ts";
+import { callAdmin } from "../backend/admin-operations.ts";
 import { bucketParam, keyParam, KEY_PARAMETERS } from "./request-options.ts";
 import { jsonResponse, JSON_TYPE } from "./response.ts";
 import type { BodySpec, Route } from "./route.ts";
@@ -16,7 +17,7 @@ export const NODE_ROUTES: readonly Route[] = [
     name: "getStatus",
     description: "Returns this node's status, in the per-node format of gramme status --json",
     responses: { 200: document("The status; docs/reference/cli.md describes its fields") },
-    handle: (_request, ctx) => jsonResponse(ctx.status()),
+    handle: async (_request, ctx) => jsonResponse(await ctx.status()),
   }),
   getRoute({
     path: "/v1/summary",
@@ -81,7 +82,7 @@ export const NODE_ROUTES: readonly Route[] = [
     name: "getHints",
     description: "Lists the hints that this node stores for unreachable replicas",
     responses: { 200: document("The size and delivery state of the hints, by target") },
-    handle: (_request, { node }) => jsonResponse(node.host.hints({ kind: "list" })),
+    handle: async (_request, { node }) => jsonResponse(await callAdmin(node, "hints.list", {})),
   }),
   getRoute({
     path: "/v1/safe-to-stop",
@@ -127,8 +128,8 @@ export const NODE_ROUTES: readonly Route[] = [
     name: "getMetrics",
     description: "Returns all metrics in the Prometheus text format",
     responses: { 200: { type: "text/plain", description: "See docs/reference/metrics.md" } },
-    handle: (_request, ctx) => {
-      return { status: 200, type: METRICS_CONTENT_TYPE, body: ctx.metrics() };
+    handle: async (_request, ctx) => {
+      return { status: 200, type: METRICS_CONTENT_TYPE, body: await ctx.metrics() };
     },
   }),
 ];

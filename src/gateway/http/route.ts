@@ -10,8 +10,6 @@ import type { GrantsView } from "../../core/node/cluster-view.ts";
 import { type NodeStatus, withoutKeys } from "../../core/node/status.ts";
 import type { TokenAccess } from "../../net/auth/token-access.ts";
 import type { OverlayStatus } from "../../overlay/overlay-host.ts";
-import type { OverlayMetrics } from "../../overlay/overlay-metrics.ts";
-import { NodeMetrics } from "../../server/telemetry/node-metrics.ts";
 import type { Authenticator, ScopeGuard, AuthRequirement } from "../auth/authenticator.ts";
 import type { ClusterMonitor } from "../backend/cluster-monitor.ts";
 import type { GatewayBackend, ServedNode, WireMode } from "../backend/gateway-backend.ts";
@@ -85,19 +83,19 @@ interface CallerCredential {
 /** Gives a handler access to the node and its metrics. Buckets enforce the caller's grants. */
 
 export class RouteContext {
+  readonly metrics: () => string | Promise<string>;
   readonly #backend: GatewayBackend;
-  readonly #metrics: NodeMetrics | OverlayMetrics;
   readonly #guard: ScopeGuard;
   readonly #caller: CallerCredential;
 
   constructor(
     backend: GatewayBackend,
-    metrics: NodeMetrics | OverlayMetrics,
+    metrics: () => string | Promise<string>,
     guard: ScopeGuard,
     caller: CallerCredential,
   ) {
     this.#backend = backend;
-    this.#metrics = metrics;
+    this.metrics = metrics;
     this.#guard = guard;
     this.#caller = caller;
   }
@@ -142,21 +140,11 @@ export class RouteContext {
     return this.#backend.bucket(name, mode, this.#guard);
   }
 
-  status(): NodeStatus | OverlayStatus {
+  async status(): Promise<NodeStatus | OverlayStatus> {
     const overlay = this.#backend.runningOverlay;
     if (overlay !== undefined) return overlay.status();
     const isAdmin = this.grants().grants.includes("admin");
-    return isAdmin ? this.node.status() : withoutKeys(this.node.status());
-  }
-
-  metrics(): string {
-    if (!(this.#metrics instanceof NodeMetrics)) {
-      return this.#metrics.text(this.#backend.runningOverlay?.status());
-    }
-    const node = this.#backend.running;
-    if (node === undefined) return this.#metrics.text(undefined);
-    const hints = node.host.hints({ kind: "list" });
-    const layout = node.host.layout();
-    return this.#metrics.text({ status: node.status(), layout, hints, traffic: node.traffic });
+    const status = await this.monitor.ownStatus();
+    return isAdmin ? status : withoutKeys(status);
   }
 }

@@ -17,7 +17,7 @@ import { changeIdOf } from "../../core/model/ring/layout-change.ts";
 import { stepTowards } from "../../core/model/ring/desired-layout.ts";
 import { survivorsOf } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { nodeName } from "../../core/model/ring/node-id.ts";
+import { nodeName, type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
 import { emptyRepairReport, type RepairReport } from "../../core/replication/anti-entropy/admin.ts";
 import type { HintReport } from "../../core/replication/handoff/admin.ts";
 import { FORMAT_MAX } from "../../core/wire/format-version.ts";
@@ -57,9 +57,8 @@ export function createAdminHandlers(host: Host): AdminHandlers {
     }),
     "events.list": ({ limit = EVENTS_MAX }) => ({ events: host.recentEvents.list(limit) }),
     "hints.list": () => truncateHints(host.hints({ kind: "list" })),
-    "hints.deliver": ({ target }) =>
-      counted(truncateHints(host.hints({ kind: "deliver", target }))),
-    "hints.drop": ({ target }) => counted(truncateHints(host.hints({ kind: "drop", target }))),
+    "hints.deliver": ({ target }) => counted(commandHints(host, "deliver", target)),
+    "hints.drop": ({ target }) => counted(commandHints(host, "drop", target)),
     "repair.status": ({ partition }) => host.repair({ kind: "status", partition, from: 0 }),
     "repair.compare": ({ partition }) =>
       counted(host.repair({ kind: "compare", partition, from: 0 })),
@@ -108,6 +107,16 @@ export function createSuspendedAdminHandlers(generation: number, problem: string
     "bucket.change": layout,
     "upgrade.finalize": layout,
   };
+}
+
+/** A command for a node applies to the hints for each of its workers. */
+function commandHints(host: Host, kind: "deliver" | "drop", node: NodeId | undefined): HintReport {
+  if (node === undefined) return truncateHints(host.hints({ kind: "deliver", target: undefined }));
+  const stored = host.hints({ kind: "list" }).targets.map(({ target }) => target);
+  for (const target of new Set([...stored, ...host.layout().nodes.map(({ id }) => id)])) {
+    if (target !== node && nodeOf(target) === node) host.hints({ kind, target });
+  }
+  return truncateHints(host.hints({ kind, target: node }));
 }
 
 /** Keeps the targets with the most keys. */

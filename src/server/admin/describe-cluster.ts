@@ -7,7 +7,8 @@ import {
 } from "../../core/cluster/rebalance/change-progress.ts";
 import { DRAINING } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
+import { nodeLayoutOf } from "../../core/model/ring/node-layout.ts";
 import { pendingPairCount, type RepairReport } from "../../core/replication/anti-entropy/admin.ts";
 import { assessCluster, formatNames } from "../../core/node/cluster-health.ts";
 import { changeIdOf } from "../../core/model/ring/layout-change.ts";
@@ -29,6 +30,7 @@ export interface ClusterPoll {
   readonly layout: Layout;
   readonly servedBy: string;
   readonly time: number;
+  /** One status per node. `layout` and `work` have an entry for each worker. */
   readonly statuses: readonly NodeStatus[];
   readonly work: ReadonlyMap<string, WorkReport>;
 }
@@ -38,7 +40,8 @@ const TRANSFERS_MAX = 256;
 const WAITS_MAX = 5;
 
 export function describeCluster(poll: ClusterPoll): ClusterView {
-  const { layout, servedBy, time, statuses } = poll;
+  const { servedBy, time, statuses } = poll;
+  const layout = nodeLayoutOf(poll.layout);
   const { clusterId, epoch, replicas, partitionCount } = layout;
   const { members, linksDown, ...health } = assessCluster(
     layout,
@@ -123,7 +126,9 @@ function describeRefill({ waitsFor, damagedAt, etaMs }: NodeStatus["refill"]): P
 
 function describeHints({ work }: ClusterPoll): readonly TargetBacklog[] {
   const all = [...work].flatMap(([holder, { hints }]) =>
-    hints.targets.filter(({ keys }) => keys > 0).map((each) => ({ ...each, holder })),
+    hints.targets
+      .filter(({ keys }) => keys > 0)
+      .map((each) => ({ ...each, target: nodeOf(each.target), holder: nodeOf(holder) })),
   );
   return [...new Set(all.map(({ target }) => target))].sort().map((target) => {
     const held = all.filter((each) => each.target === target);
@@ -140,7 +145,7 @@ function describeHints({ work }: ClusterPoll): readonly TargetBacklog[] {
     const etaMs = slowest(held.map(({ keys, rowsPerSecond }) => etaAtRate(keys, rowsPerSecond)));
     return {
       target,
-      holders: held.map(({ holder }) => holder),
+      holders: [...new Set(held.map(({ holder }) => holder))],
       keys: sum(held, ({ keys }) => keys),
       bytes: sum(held, ({ bytes }) => bytes),
       state,
@@ -211,13 +216,13 @@ function describeTombstones(statuses: readonly NodeStatus[]): TombstonesView {
 function describeChange(poll: ClusterPoll): ChangeProgress | null {
   const { layout, work } = poll;
   if (layout.change === undefined) return null;
-  const { isPaused, joining, leaving } = layout.change;
+  const { isPaused, joining, leaving } = nodeLayoutOf(layout).change!;
   const transfers = [...work]
     .flatMap(([to, report]) =>
       report.layout.transfers.map(({ waitsFor, ...rest }) => ({
         ...rest,
-        from: waitsFor ?? null,
-        to,
+        from: waitsFor === undefined ? null : nodeOf(waitsFor),
+        to: nodeOf(to),
       })),
     )
     .slice(0, TRANSFERS_MAX);

@@ -3,8 +3,10 @@
  * either a unique address or seeds through which it can be discovered.
  */
 import * as v from "valibot";
-import { type LayoutNode, WEIGHT_MAX } from "../../core/model/ring/layout.ts";
+import { WEIGHT_MAX } from "../../core/model/ring/layout.ts";
 import { checkNodeName, type NodeId } from "../../core/model/ring/node-id.ts";
+import { membersOf, type NodeSpec } from "../../core/model/ring/node-layout.ts";
+import { WORKERS_MAX } from "../../core/model/ring/workers.ts";
 import { type Address, formatAddress, parseAddress } from "../../net/tcp/address.ts";
 import { section, validate } from "./setting.ts";
 import { SettingsError } from "./settings-error.ts";
@@ -27,6 +29,8 @@ export interface MemberSettings {
   readonly weight?: number;
   /** Failure domain, such as a rack or an availability zone. Default: none. */
   readonly zone?: string;
+  /** The member's `--workers`. Default: the same number as this node. */
+  readonly workers?: number;
 }
 
 export const NODE_ID: SettingSchema<string> = checkedText(
@@ -34,6 +38,7 @@ export const NODE_ID: SettingSchema<string> = checkedText(
   checkNodeName,
 );
 export const WEIGHT: SettingSchema<number> = integer(1, WEIGHT_MAX);
+export const WORKERS: SettingSchema<number> = integer(1, WORKERS_MAX);
 export const ZONE: SettingSchema<string> = text(
   "a name like rack-4, with up to 64 characters of A-Z a-z 0-9 . _ -",
   /^[A-Za-z0-9._-]{0,64}$/,
@@ -44,6 +49,7 @@ const MEMBER_OBJECT = section<MemberSettings>({
   address: v.optional(REMOTE_ADDRESS),
   weight: v.optional(WEIGHT),
   zone: v.optional(ZONE),
+  workers: v.optional(WORKERS),
 });
 
 /** A member as an object, or in the short form that `parseMember` reads. */
@@ -72,12 +78,22 @@ export function validateMembers(
   self: MemberSettings,
   peers: readonly MemberSettings[],
   seeds: readonly string[],
-): readonly LayoutNode[] {
-  const members = new Map<string, LayoutNode>([[self.id, toLayoutNode(self)]]);
+): readonly NodeSpec[] {
+  const members = new Map<string, NodeSpec>([[self.id, toLayoutNode(self)]]);
   for (const [index, peer] of peers.entries()) {
-    if (peer.id === self.id) continue;
     const path = `peers[${index}].`;
-    const member = toLayoutNode(peer);
+    const { workers = 1 } = self;
+    if (peer.id === self.id) {
+      if ((peer.workers ?? workers) === workers) continue;
+      const problem = `this node has --workers ${workers}`;
+      throw new SettingsError(
+        `${path}workers`,
+        peer.workers,
+        problem,
+        "use the same number in both",
+      );
+    }
+    const member = toLayoutNode({ workers, ...peer });
     if (member.address === "" && seeds.length === 0) {
       const problem = `there are no seeds through which to discover ${member.id}`;
       throw new SettingsError(`${path}address`, "", problem, "set its address, or set seeds");
@@ -90,8 +106,9 @@ export function validateMembers(
         "give each member its own id",
       );
     }
-    for (const { id, address } of members.values()) {
-      if (address === "" || address !== member.address) continue;
+    const addresses = membersOf(member).map(({ address }) => address);
+    for (const { id, address } of [...members.values()].flatMap(membersOf)) {
+      if (address === "" || !addresses.includes(address)) continue;
       const problem = `${id} has the same address`;
       throw new SettingsError(
         `${path}address`,
@@ -153,32 +170,36 @@ export function validateAddress(field: string, input: string): Address {
 }
 
 /** `path` is the prefix of the keys in errors, for example `members[0].`. */
-export function validateMember(path: string, member: MemberSettings): LayoutNode {
+export function validateMember(path: string, member: MemberSettings): NodeSpec {
   return toLayoutNode(validate(MEMBER_OBJECT, member, path.replace(/\.$/, "")));
 }
 
 /**
- * Parses `n1=10.0.0.1:7400@rack-a*2`: an id, then an optional address, zone and weight. Returns
- * undefined if the text has another form.
+ * Parses `n1=10.0.0.1:7400/4@rack-a*2`: an id, then an optional address, number of workers, zone
+ * and weight. Returns undefined if the text has another form.
  */
 export function parseMember(word: string): MemberSettings | undefined {
-  const match = /^([^=@*:]+)(?:=([^@*]+))?(?:@([^*]+))?(?:\*(-?[0-9]+))?$/.exec(word.trim());
+  const match = /^([^=@*:]+?)(?:=([^@*]+?))?(?:\/([0-9]+))?(?:@([^*]+))?(?:\*(-?[0-9]+))?$/.exec(
+    word.trim(),
+  );
   if (match === null) return undefined;
-  const [, id = "", address, zone, weight] = match;
+  const [, id = "", address, workers, zone, weight] = match;
   return {
     id,
     ...(address !== undefined && { address }),
+    ...(workers !== undefined && { workers: Number(workers) }),
     ...(zone !== undefined && { zone }),
     ...(weight !== undefined && { weight: Number(weight) }),
   };
 }
 
-export function formatMember({ id, address, zone, weight }: MemberSettings): string {
-  const at = address === undefined ? "" : `=${address}`;
+export function formatMember({ id, address, zone, weight, workers }: MemberSettings): string {
+  const at = (address === undefined ? "" : `=${address}`) + (workers ? `/${workers}` : "");
   return `${id}${at}${zone ? `@${zone}` : ""}${weight === undefined ? "" : `*${weight}`}`;
 }
 
-function toLayoutNode({ id, address, weight = 1, zone = "" }: MemberSettings): LayoutNode {
+function toLayoutNode(member: MemberSettings): NodeSpec {
+  const { id, address, weight = 1, zone = "", workers = 1 } = member;
   const canonical = address === undefined ? "" : formatAddress(parseAddress(address) as Address);
-  return { id: id as NodeId, address: canonical, weight, zone };
+  return { id: id as NodeId, address: canonical, weight, zone, ...(workers > 1 && { workers }) };
 }

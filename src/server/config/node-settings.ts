@@ -7,13 +7,9 @@
  * settings reject each other.
  */
 import * as v from "valibot";
-import {
-  type Layout,
-  LAYOUT_NODES_MAX,
-  type LayoutNode,
-  REPLICAS_MAX,
-} from "../../core/model/ring/layout.ts";
+import { type Layout, LAYOUT_NODES_MAX, REPLICAS_MAX } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeSpec } from "../../core/model/ring/node-layout.ts";
 import { planLayout } from "../../core/model/ring/placement.ts";
 import {
   PARTITION_COUNT_DEFAULT,
@@ -206,7 +202,9 @@ export interface ResolvedSettings {
   readonly id: NodeId;
   readonly listen: Address;
   readonly advertise: Address;
-  readonly members: readonly LayoutNode[];
+  readonly members: readonly NodeSpec[];
+  /** The number of workers of this node. See `settingsOfWorker`. */
+  readonly workers: number;
   readonly seeds: readonly string[];
   /** The seeds to poll for a layout. Empty if `members` defines the initial layout. */
   readonly join: readonly string[];
@@ -401,7 +399,7 @@ const NODE = section<LocalSettings & SharedSettings & Pick<NodeSettings, "secret
 });
 
 /** Throws a SettingsError for the first invalid setting. */
-export function resolveSettings(input: NodeSettings): ResolvedSettings {
+export function resolveSettings(input: NodeSettings, workers = 1): ResolvedSettings {
   const values = validate(NODE, withoutCustomEngine(input));
   const { peers = [], clusterId, secret, partitions, placement, virtualNodes, limits } = values;
   const id = values.id as NodeId;
@@ -411,13 +409,14 @@ export function resolveSettings(input: NodeSettings): ResolvedSettings {
   if (!isBootstrap) checkJoin(input, join);
   const seeds = normalizeSeeds([...(values.seeds ?? []), ...join]);
   const advertise = advertisedAddress({ ...values, peers, seeds });
-  const members = validateMembers(ownMember(input, peers, advertise), peers, seeds);
+  const members = validateMembers({ ...ownMember(input, peers, advertise), workers }, peers, seeds);
   const replicas = resolveReplicas(values.replicas, initialMembers.length || members.length);
   const config = toNodeConfig(values);
   if (join.length === 0 || isBootstrap) checkConsistencyLevels(config, replicas);
   checkLimits(limits, config);
   const { tokens, tls } = values;
-  if (members.length > 1 || seeds.length > 0) requirePeerAuthentication({ tokens, secret, tls });
+  const hasPeers = members.length > 1 || seeds.length > 0 || workers > 1;
+  if (hasPeers) requirePeerAuthentication({ tokens, secret, tls });
   if (input.virtualNodes !== undefined && placement === "balanced") {
     const problem = "applies only to the placements ring and xor";
     throw new SettingsError(
@@ -432,6 +431,7 @@ export function resolveSettings(input: NodeSettings): ResolvedSettings {
     listen: validateAddress("listen", values.listen),
     advertise,
     members,
+    workers,
     seeds,
     join,
     autoJoin: values.autoJoin === true || isBootstrap,

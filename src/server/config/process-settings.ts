@@ -4,6 +4,7 @@
  */
 import * as v from "valibot";
 import { LOG_LEVELS, type LogLevel } from "./log-level.ts";
+import { WORKERS } from "./member-settings.ts";
 import { LOCAL_ENTRIES, type ResolvedSettings, SHARED_ENTRIES } from "./node-settings.ts";
 import {
   configCommandOf,
@@ -32,6 +33,7 @@ export interface ListenerSettings {
 }
 
 export interface ProcessSettings {
+  readonly workers: number;
   readonly secretFile?: string;
   readonly overlay?: readonly string[];
   readonly tokens?: string;
@@ -108,6 +110,15 @@ const LOG = section<ProcessSettings["log"]>({
 });
 
 export const PROCESS: SettingSchema<ProcessSettings> = section<ProcessSettings>({
+  workers: setting(
+    WORKERS,
+    1,
+    "Number of processes that share the work of this node, one per core",
+    {
+      flag: "--workers <count>",
+      howToChange: "replace the node with `gramme layout apply --replace`",
+    },
+  ),
   secretFile: SECRET_FILE,
   overlay: setting(
     listOf(REMOTE_ADDRESS, "db1:7500, db2:7500"),

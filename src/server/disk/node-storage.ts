@@ -10,6 +10,7 @@
  *     DIR/place-0, place-1           the boot marker, which detects copies and restores
  *     DIR/format-2 …                 the format version, once an upgrade has been finalized
  *     DIR/handed-over-ID             a removed member's rows may be deleted (`handover-marker.ts`)
+ *     DIR/workers-4, worker-1/ …     only with several workers (`worker-marker.ts`)
  *     DIR/layout                     the initial layout
  *     DIR/addresses-0, addresses-1   the last known addresses of other members
  *     DIR/trees                      Merkle trees, from a clean shutdown until the next boot
@@ -36,7 +37,7 @@ import { PersistedLayout } from "../../core/cluster/rebalance/persisted-layout.t
 import { SystemRows } from "../../core/cluster/rebalance/system-rows.ts";
 import type { EpochLease } from "../../core/model/causality/epoch-lease.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
-import { type NodeId, nodeName } from "../../core/model/ring/node-id.ts";
+import { memberName, type NodeId } from "../../core/model/ring/node-id.ts";
 import type { AppendResult, DiskError } from "../../core/storage/disk.ts";
 import type { Engine, DiskWriteResult, EngineEvents } from "../../core/storage/engine.ts";
 import type { LogActivity } from "../../core/storage/log/log-engine.ts";
@@ -67,6 +68,7 @@ import { BootMarker } from "./boot-marker.ts";
 import { storedEngines } from "./stored-engines.ts";
 import { engineKindOf, type StorageSettings } from "./storage-settings.ts";
 import { deleteTrees, saveTrees, loadTrees } from "./merkle-snapshot-file.ts";
+import { claimForWorkers } from "./worker-marker.ts";
 
 export interface StorageOwner {
   /** If undefined, the stored cluster ID is used, or a random one for a new directory. */
@@ -75,6 +77,8 @@ export interface StorageOwner {
   readonly nodeId: string;
   /** The parameters that determine key placement, as one line. See `layout-file.ts`. */
   readonly layout: string;
+  /** The number of workers whose data is in this directory. Default: 1. */
+  readonly workers?: number;
 }
 
 interface NodeStorageParts {
@@ -172,9 +176,10 @@ export class NodeStorage {
         const hint = "use another directory, or gramme overlay start";
         throw new DirectoryError(directory.path, "it belongs to a Kademlia overlay node", hint);
       }
+      claimForWorkers(directory.path, named.workers ?? 1);
       const { stored } = directory.identityFile;
       const storedId = stored.kind === "found" ? stored.identity.nodeId : "";
-      const isOwn = nodeName(storedId) === named.nodeId;
+      const isOwn = memberName(storedId) === named.nodeId;
       const owner = isOwn ? { ...named, nodeId: storedId } : named;
       rejectOtherEngines(directory.path, settings);
       const mark = new BootMarker(directory);

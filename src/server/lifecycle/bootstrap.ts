@@ -15,11 +15,14 @@
  * poll the nodes that have polled them, and the endpoints that those nodes have found.
  */
 import { isIP } from "node:net";
-import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
+import * as v from "valibot";
+import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeSpec } from "../../core/model/ring/node-layout.ts";
 import { planLayout } from "../../core/model/ring/placement.ts";
 import { createStrategy } from "../../core/model/ring/strategies.ts";
 import { parseAddress } from "../../net/tcp/address.ts";
+import { WORKERS } from "../config/member-settings.ts";
 import type { ResolvedSettings } from "../config/node-settings.ts";
 import { parseSeed } from "../config/seed.ts";
 
@@ -29,6 +32,7 @@ interface BootstrapStatus {
   readonly address: string;
   readonly weight: number;
   readonly zone: string;
+  readonly workers?: number | undefined;
   /** A summary of the cluster settings. It must be identical on all initial members. */
   readonly shape: string;
   /** True once the node has found a layout that includes it and is about to start. */
@@ -59,12 +63,12 @@ export class Bootstrap {
 
   constructor(settings: ResolvedSettings, address: string) {
     const { id, members, replicas, partitions, placement, virtualNodes, initialMembers } = settings;
-    const { weight, zone } = members.find((member) => member.id === id)!;
+    const { weight, zone, workers } = members.find((member) => member.id === id)!;
     const { name } = createStrategy(placement, virtualNodes);
     const shape = `${replicas} replicas of ${partitions} partitions, placed ${name}`;
     const fullShape = `${initialMembers.length} initial members, ${shape}`;
     this.#settings = settings;
-    this.#own = { id, address, weight, zone, shape: fullShape, isBeginning: false };
+    this.#own = { id, address, weight, zone, workers, shape: fullShape, isBeginning: false };
   }
 
   /** Returns the JSON response to a status request. */
@@ -158,8 +162,8 @@ export class Bootstrap {
 
   #initialLayout(initialMembers: readonly BootstrapStatus[]): Layout | string {
     const { clusterId, partitions, replicas, placement, virtualNodes } = this.#settings;
-    const nodes = initialMembers.map(({ id, address, weight, zone }): LayoutNode => {
-      return { id: id as NodeId, address, weight, zone };
+    const nodes = initialMembers.map(({ id, address, weight, zone, workers }): NodeSpec => {
+      return { id: id as NodeId, address, weight, zone, workers };
     });
     const head = { epoch: FIRST_EPOCH, clusterId, replicas, partitionCount: partitions, nodes };
     const layout = planLayout(createStrategy(placement, virtualNodes), head);
@@ -172,6 +176,7 @@ function parseBootstrapStatus(json: string): BootstrapStatus | undefined {
   try {
     const { waiting } = (JSON.parse(json) ?? {}) as { readonly waiting?: Partial<BootstrapStatus> };
     const { id, address, weight, zone, shape, isBeginning } = waiting ?? {};
+    if (!v.is(WORKERS, waiting?.workers ?? 1)) return undefined;
     const texts = [id, address, zone, shape];
     if (!texts.every((text) => typeof text === "string") || typeof weight !== "number") {
       return undefined;

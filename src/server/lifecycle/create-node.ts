@@ -15,7 +15,7 @@ import { DEFAULT_LAYOUT_CONFIG } from "../../core/cluster/rebalance/layout-confi
 import { DEFAULT_REGISTER_GC_CONFIG } from "../../core/consensus/cas/register-gc.ts";
 import { EpochLease } from "../../core/model/causality/epoch-lease.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { type NodeId, workerOf } from "../../core/model/ring/node-id.ts";
 import { DEFAULT_ANTI_ENTROPY_CONFIG } from "../../core/replication/anti-entropy/config.ts";
 import { DEFAULT_TOMBSTONE_GC_CONFIG } from "../../core/replication/tombstone-gc/config.ts";
 import type { EngineEvents } from "../../core/storage/engine.ts";
@@ -59,7 +59,8 @@ export function openStorage(
 ): Promise<NodeStorage | undefined> {
   const { storage, clusterId, id } = settings;
   if (storage === undefined) return Promise.resolve(undefined);
-  const owner = { clusterId, nodeId: id, layout: describeLayout(settings) };
+  const workers = workerOf(id) === 0 ? settings.workers : 1;
+  const owner = { clusterId, nodeId: id, layout: describeLayout(settings), workers };
   return NodeStorage.open(storage, owner, memberId);
 }
 
@@ -70,8 +71,9 @@ export function openStorage(
 export function describeLayout(settings: ResolvedSettings): string {
   if (settings.join.length > 0) return "as its cluster had it when it joined";
   const { members, replicas, partitions, placement: strategy, virtualNodes } = settings;
-  const names = members.map(({ id, weight, zone }) => {
-    return `${id}${zone === "" ? "" : `@${zone}`}${weight === 1 ? "" : `*${weight}`}`;
+  const names = members.map(({ id, weight, zone, workers }) => {
+    const node = workers === undefined ? id : `${id}/${workers}`;
+    return `${node}${zone === "" ? "" : `@${zone}`}${weight === 1 ? "" : `*${weight}`}`;
   });
   const placement = strategy === "balanced" ? strategy : `${strategy} with ${virtualNodes} points`;
   const shape = `${replicas} replicas of ${partitions} partitions`;

@@ -12,7 +12,14 @@ import type { LayoutCommandResult } from "../../core/cluster/rebalance/admin.ts"
 import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
 import { Layout as Layouts } from "../../core/model/ring/layout.ts";
 import { targetLayoutOf } from "../../core/model/ring/desired-layout.ts";
-import { type NodeId, nodeName } from "../../core/model/ring/node-id.ts";
+import {
+  type NodeId,
+  nodeName,
+  memberName,
+  nodeOf,
+  workerOf,
+} from "../../core/model/ring/node-id.ts";
+import type { NodeSpec } from "../../core/model/ring/node-layout.ts";
 import { type Address, formatAddress, parseAddress } from "../../net/tcp/address.ts";
 import { SettingsError } from "../config/settings-error.ts";
 import { adminQuery, LAYOUT_QUERY, STATUS_QUERY } from "../transport/one-shot-request.ts";
@@ -20,6 +27,7 @@ import { pollMembers, queryNode } from "../transport/poll-members.ts";
 import { Bootstrap } from "./bootstrap.ts";
 import { type StartupContext, waitForNextPoll } from "./startup-context.ts";
 import { StartupListener } from "./startup-listener.ts";
+import { assertWorkerCount } from "./worker-count.ts";
 
 const POLL_INTERVAL_MS = 500;
 /** Longer than the five seconds that the voters have to agree on a layout. */
@@ -35,7 +43,7 @@ export interface StoredMember {
 
 /** Whether the cluster has removed a member with this name, so that the node cannot be initial. */
 export function isReturning({ id, layout }: StoredMember): boolean {
-  return id !== nodeName(id) || layout?.removed.includes(id) === true;
+  return id !== memberName(id) || layout?.removed.includes(id) === true;
 }
 
 /**
@@ -46,7 +54,9 @@ export function isReturning({ id, layout }: StoredMember): boolean {
 export async function joinCluster(context: StartupContext, stored: StoredMember): Promise<Layout> {
   const { settings, signal, onEvent } = context;
   const { id, clusterId } = settings;
-  const mayBootstrap = settings.initialMembers.length > 0 && !isReturning(stored);
+  // Worker 0 acts for its node. The other workers only wait for the result.
+  const isFirst = workerOf(id) === 0;
+  const mayBootstrap = isFirst && settings.initialMembers.length > 0 && !isReturning(stored);
   const bootstrap = mayBootstrap ? startBootstrap(context) : undefined;
   const seeds = joinSeeds(context, stored);
   const startedAt = performance.now();
@@ -60,6 +70,7 @@ export async function joinCluster(context: StartupContext, stored: StoredMember)
     if (known !== undefined) {
       bootstrap?.markStarting();
       await rejectDuplicateId(context, known);
+      assertWorkerCount(layout!, known.id, settings);
       return layout!;
     }
     if (layout === undefined && result.isWrongCluster) {
@@ -73,8 +84,9 @@ export async function joinCluster(context: StartupContext, stored: StoredMember)
     }
     const decision = result.isBootstrapped ? undefined : bootstrap?.decide(result.problem);
     if (decision instanceof Layouts) return decision;
-    const reason =
-      layout === undefined
+    const reason = !isFirst
+      ? ""
+      : layout === undefined
         ? (decision ?? `cannot fetch the layout from any member: ${result.problem}`)
         : isOutdated
           ? `the members that responded have an older layout than this node; if cluster ` +
@@ -147,9 +159,9 @@ async function rejectDuplicateId(
 export function placeholderLayout(joined: Layout, self: NodeId): Layout {
   const { clusterId, strategy, partitionCount, epoch } = joined;
   if (epoch === 1) return joined;
-  const other = joined.nodes.find(({ id }) => id !== self);
+  const other = joined.nodes.find(({ id }) => id !== self && workerOf(id) === 0);
   const nodes = [
-    other ?? { id: `not-${self}`.slice(0, 64) as NodeId, address: "", weight: 1, zone: "" },
+    other ?? { id: `not-${nodeOf(self)}`.slice(0, 64) as NodeId, address: "", weight: 1, zone: "" },
   ];
   const head = { epoch: 1, clusterId, strategy, replicas: 1, partitionCount, nodes };
   return new Layouts({ ...head, ownerIndexes: new Uint16Array(partitionCount) });
@@ -261,12 +273,12 @@ function formatProblem(response: LayoutCommandResult): string {
   }
 }
 
-function localMember({ settings, address }: StartupContext): LayoutNode {
-  const { id, weight, zone } = settings.members.find((member) => member.id === settings.id)!;
-  return { id, address, weight, zone };
+function localMember({ settings, address }: StartupContext): NodeSpec {
+  return { ...settings.members.find(({ id }) => id === settings.id)!, address };
 }
 
 /** Formats a member in the syntax of `--add` and `--peers`. */
-function formatMemberArgument({ id, address, weight, zone }: LayoutNode): string {
-  return `${id}=${address}${zone === "" ? "" : `@${zone}`}${weight === 1 ? "" : `*${weight}`}`;
+function formatMemberArgument({ id, address, weight, zone, workers }: NodeSpec): string {
+  const node = `${id}=${address}${workers === undefined ? "" : `/${workers}`}`;
+  return `${node}${zone === "" ? "" : `@${zone}`}${weight === 1 ? "" : `*${weight}`}`;
 }

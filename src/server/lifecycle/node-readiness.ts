@@ -23,6 +23,8 @@ export interface NodeReadinessDeps {
   readonly config: Pick<NodeConfig, "r" | "w">;
   readonly peers: () => readonly Pick<PeerStatus, "id" | "state" | "problem">[];
   readonly now: () => number;
+  /** Set if the node has several workers. It is ready when all of them are. */
+  readonly worker?: { readonly index: number; notReady(): readonly string[] } | undefined;
 }
 
 const GRACE_MS = 3_000;
@@ -51,6 +53,14 @@ export class NodeReadiness {
 
   /** The reasons that the node is not ready. Empty when it is ready. */
   get reasons(): readonly string[] {
+    const { worker } = this.#deps;
+    if (worker === undefined) return this.ownReasons;
+    const own = this.ownReasons.map((reason) => `worker ${worker.index}: ${reason}`);
+    return [...own, ...worker.notReady()];
+  }
+
+  /** The reasons that apply to this process, without those of the other workers. */
+  get ownReasons(): readonly string[] {
     const waitReason = this.#hasWaited ? undefined : this.#waitReason();
     this.#hasWaited = waitReason === undefined;
     const refill = this.#deps.host.refillReport();
@@ -90,11 +100,12 @@ export class NodeReadiness {
       const { isUsed, isIntact } = host.registers;
       return !isUsed || isIntact ? undefined : "waiting for the acceptor state of cas buckets";
     }
-    const hasQuorum = missing.length <= layout.ownersEach - this.quorum;
+    const byNode = new Map(missing.map((peer) => [nodeName(peer.id), peer.problem]));
+    const hasQuorum = byNode.size <= layout.ownersEach - this.quorum;
     this.#quorumAt = hasQuorum ? (this.#quorumAt ?? now) : undefined;
     if (this.#quorumAt !== undefined && now >= this.#quorumAt + GRACE_MS) return undefined;
-    const names = missing.map(({ id, problem }) =>
-      problem === "" ? nodeName(id) : `${nodeName(id)} (${problem})`,
+    const names = [...byNode].map(([name, problem]) =>
+      problem === "" ? name : `${name} (${problem})`,
     );
     return `waiting for ${names.join(", ")}`;
   }

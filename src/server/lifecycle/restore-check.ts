@@ -12,7 +12,7 @@
 import type { GcEpochReport, RestoreVerdict } from "../../core/cluster/identity/restore-check.ts";
 import { RestoreCheck } from "../../core/cluster/identity/restore-check.ts";
 import type { LayoutNode } from "../../core/model/ring/layout.ts";
-import { type NodeId, nodeName } from "../../core/model/ring/node-id.ts";
+import { memberName, type NodeId } from "../../core/model/ring/node-id.ts";
 import type { PeerStatus } from "../../core/node/status.ts";
 import type { NodeStorage } from "../disk/node-storage.ts";
 import type { Host } from "../runtime/host.ts";
@@ -79,7 +79,7 @@ function candidateAddresses(
   const { seeds, id } = settings;
   const known = [...members, ...settings.members];
   const addresses = known
-    .filter((member) => nodeName(member.id) !== id)
+    .filter((member) => memberName(member.id) !== id)
     .map(({ address }) => address);
   return [
     ...addresses.filter((address) => address !== ""),

@@ -28,6 +28,7 @@ import {
   resolveSettings,
   initialLayout,
 } from "../config/node-settings.ts";
+import { settingsOfWorker } from "../config/worker-settings.ts";
 import type { NodeStorage } from "../disk/node-storage.ts";
 import type { NodeEvent } from "../runtime/events.ts";
 import type { Host } from "../runtime/host.ts";
@@ -47,6 +48,7 @@ import { NodeReadiness } from "./node-readiness.ts";
 import { RestartGate } from "./restart-gate.ts";
 import { runRestoreCheck } from "./restore-check.ts";
 import type { StartupContext } from "./startup-context.ts";
+import { assertWorkerCount, watchWorkerCount } from "./worker-count.ts";
 
 export interface RunningNode {
   /** Accepts requests from this process. It matches the client's `Backend` interface. */
@@ -90,6 +92,15 @@ export interface StartOptions {
    * Without this function, a node whose data belongs to a removed member never adds itself.
    */
   readonly joinBlocker?: () => string | undefined;
+  /** Set if this process is one of several workers of the node. */
+  readonly worker?: WorkerPlace | undefined;
+}
+
+export interface WorkerPlace {
+  readonly index: number;
+  readonly count: number;
+  /** Returns the reasons that the other workers of the node are not ready. */
+  notReady(): readonly string[];
 }
 
 /** The node was stopped while it waited for other nodes. Its data is unchanged. */
@@ -108,11 +119,11 @@ export async function startNode(
   options: StartOptions = {},
 ): Promise<RunningNode> {
   // 1. Validate the settings, including the placement, before anything is opened.
-  const settings = resolveSettings(input);
+  const { worker, onEvent } = options;
+  const settings = settingsOfWorker(resolveSettings(input, worker?.count), worker?.index ?? 0);
   rejectInsecureListen(input);
   initialLayout(settings);
   await loadTelemetry();
-  const { onEvent } = options;
   const socketEnv = createSocketEnv(settings, options);
   const listener = new NodeListener(socketEnv, settings.limits.handshakeTimeoutMs);
 
@@ -127,7 +138,7 @@ export async function startNode(
   try {
     const persisted = storage?.persistedLayout;
     let id = (storage?.identity.nodeId ?? settings.id) as NodeId;
-    if ((persisted?.nodes.length ?? 0) > 1) requirePeerAuthentication(settings);
+    if (persisted !== undefined) checkStoredLayout(persisted, id, settings);
 
     // 3. Bind the port. Connections are dropped until a later step serves them.
     const bound = await listener.listen(settings.listen);
@@ -190,7 +201,7 @@ export async function startNode(
     // 7. Start the host, connect to the peers and serve clients. The format comes first, because a
     // joining node stores the layout before it has any peer.
     node.host.raiseFormat(clusterFormat);
-    return await serve(context, node, bound, joined);
+    return await serve(context, node, bound, joined, worker);
   } catch (error) {
     resolver.cancel?.();
     // Once there is a host, it owns the storage.
@@ -225,6 +236,11 @@ async function checkRestoredData(
   return empty;
 }
 
+function checkStoredLayout(layout: Layout, id: NodeId, settings: ResolvedSettings): void {
+  if (layout.nodes.length > 1) requirePeerAuthentication(settings);
+  assertWorkerCount(layout, id, settings);
+}
+
 function createSocketEnv(settings: ResolvedSettings, options: StartOptions): SocketEnv {
   const emit = (event: NodeEvent): void => options.onEvent?.(event);
   const [security, auth] = [createSecurity(settings, emit), createAuth(settings, emit)];
@@ -257,12 +273,14 @@ async function serve(
   { host, advertise, storage }: CreatedNode,
   bound: Address,
   joined: Layout | undefined,
+  worker: WorkerPlace | undefined,
 ): Promise<RunningNode> {
   const { settings, socketEnv, listener, resolver, address } = context;
   const readiness: NodeReadiness = new NodeReadiness({
     host,
     config: settings.config,
     peers: () => transport.peerStatuses(),
+    worker,
     now: () => performance.now(),
   });
   const fetchMembers = async (): Promise<[NodeStatus, ...MemberStatus[]]> => {
@@ -303,10 +321,9 @@ async function serve(
       JSON.stringify(isAdmin ? statusOf(peers) : withoutKeys(statusOf(peers))),
   });
   host.attach(transport);
+  watchWorkerCount(host, settings);
   if (storage !== undefined) storeRemovals(host, storage, joined ?? host.layout());
-  const trees = storage?.takeTrees();
-  if (trees !== undefined) host.restoreTrees(trees);
-  host.start();
+  startHost(host, storage);
   if (joined !== undefined) await adoptLayout(host, joined);
   transport.start([...context.endpoints], storage?.endpoints ?? []);
   host.emit({ kind: "listening", address: formatAddress(bound) });
@@ -329,6 +346,12 @@ async function serve(
     restartGate,
     stop: () => host.close(),
   };
+}
+
+function startHost(host: Host, storage: NodeStorage | undefined): void {
+  const trees = storage?.takeTrees();
+  if (trees !== undefined) host.restoreTrees(trees);
+  host.start();
 }
 
 /** Updates the data directory when a member is removed, including this one. */

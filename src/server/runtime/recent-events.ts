@@ -6,7 +6,7 @@ import { formatCount } from "../../core/base/format-count.ts";
 import { formatNames } from "../../core/node/cluster-health.ts";
 import type { EventEntry } from "../../core/node/cluster-view.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { nodeName } from "../../core/model/ring/node-id.ts";
+import { nodeName, isOtherNode } from "../../core/model/ring/node-id.ts";
 import { EVENTS_MAX } from "../../net/admin-methods.ts";
 import type { NodeEvent } from "./events.ts";
 
@@ -50,6 +50,8 @@ export class RecentEvents {
     if (kind === "members-updated") return this.#recordLayout(event.layout);
     const self = nodeName(this.#node);
     const change = describeStateChange(event, self);
+    // Another node connects and disconnects once per worker.
+    if (change !== undefined && "peer" in event && !isOtherNode(event.peer, this.#node)) return;
     if (change !== undefined) return void this.#add(kind, change[0], () => change[1]);
     const work = describeWork(event, self);
     if (work === undefined) return;
@@ -98,9 +100,9 @@ const NOTABLE: ReadonlySet<NodeEvent["kind"]> = new Set([
   "key-lost",
 ] as const);
 
-function describeLayout({ change, nodes, replicas }: Layout): string {
+function describeLayout({ change, workers, replicas }: Layout): string {
   if (change === undefined) {
-    const shape = `${formatCount(nodes.length, "node")} and ${formatCount(replicas, "replica")}`;
+    const shape = `${formatCount(workers.size, "node")} and ${formatCount(replicas, "replica")}`;
     return `The layout change is complete. The cluster has ${shape} of each key.`;
   }
   if (change.isPaused) return "The layout change was paused.";

@@ -1,5 +1,6 @@
 /** Loads the credentials of a node: its certificate, its cluster key and the tokens of clients. */
 import { scryptSync } from "node:crypto";
+import { nodeName } from "../../core/model/ring/node-id.ts";
 import type { ConnectionAuth, TransportSecurity } from "../../net/tcp/security.ts";
 import { identitiesOf, identityUri } from "../../net/tls/certificate-identity.ts";
 import { CredentialsError, type CredentialsListener } from "../../net/tls/credentials.ts";
@@ -50,7 +51,7 @@ export function createSecurity(
     }
   };
   const credentials = loadCredentials({ cert, key, ca }, onChange);
-  const needed = identityUri({ cluster: clusterId, role: "node", name: id });
+  const needed = identityUri({ cluster: clusterId, role: "node", name: nodeName(id) });
   const { certificate } = credentials.current;
   const holders = certificate === undefined ? [] : identitiesOf(certificate).map(identityUri);
   if (!holders.includes(needed)) {

@@ -11,6 +11,7 @@ import * as v from "valibot";
 import { crc32c } from "../../../core/base/crc32c.ts";
 import { fromBinary, toBinary, utf8Decode, utf8Encode } from "../../../core/base/utf8.ts";
 import { bucketOf, isOrdered, type Key, userKeyOf } from "../../../core/model/ring/key.ts";
+import { nodeOf } from "../../../core/model/ring/node-id.ts";
 import { checkPartitionCount } from "../../../core/model/ring/slot.ts";
 import {
   type CatalogueEntry,
@@ -264,7 +265,8 @@ function checksumOf(document: string): string {
 
 /** Returns the number of replicas that overlaps every write acknowledged by a quorum. */
 export function readQuorum({ cluster }: Manifest): number {
-  return Math.floor(Math.min(cluster.replicas, cluster.nodes.length) / 2) + 1;
+  const { size } = new Set(cluster.nodes.map(({ id }) => nodeOf(id)));
+  return Math.floor(Math.min(cluster.replicas, size) / 2) + 1;
 }
 
 /** Returns the partitions that were read, but from fewer replicas than the backup requested. */

@@ -271,7 +271,7 @@ export class ClusterLayout {
   onPeerEpoch(now: Instant, peer: NodeId, epoch: number): void {
     // A voter also sends progress reports to itself.
     if (peer === this.#deps.self) return;
-    if (this.#freshness.observeEpoch(now, epoch)) this.#progressReporter.scheduleNow(now);
+    if (this.#freshness.observeEpoch(now, peer, epoch)) this.#progressReporter.scheduleNow(now);
     if (this.#persisted.shouldRequest(now, epoch)) this.#deps.effects.send(peer, LAYOUT_REQUEST);
   }
 

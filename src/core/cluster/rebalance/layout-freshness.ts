@@ -16,7 +16,7 @@ import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import { allVoters } from "../../consensus/paxos/joint-quorum.ts";
 import type { Layout } from "../../model/ring/layout.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import { type NodeId, nodeOf } from "../../model/ring/node-id.ts";
 import type { SystemRows, StampedRowName } from "./system-rows.ts";
 
 /** An empty stamped row that records that this actor has seen another member. */
@@ -51,7 +51,7 @@ export class LayoutFreshness {
 
   mayBeBehind(now: Instant): boolean {
     if (this.#latest > 0) return this.isBehind;
-    if (this.#layout().nodes.length === 1) return false;
+    if (this.#layout().workers.size === 1) return false;
     return !this.#hasSeenPeer || now < this.#startedAt + PEER_CONTACT_GRACE_MS;
   }
 
@@ -67,8 +67,11 @@ export class LayoutFreshness {
   }
 
   /** Returns true if the epoch is higher than any seen before. */
-  observeEpoch(now: Instant, epoch: number): boolean {
+  observeEpoch(now: Instant, peer: NodeId, epoch: number): boolean {
     if (epoch <= this.#latest) return false;
+    // Another worker of this node shares its disk, so it cannot confirm that the layout is current.
+    const { epoch: own, workers } = this.#layout();
+    if (workers.size > 1 && epoch <= own && nodeOf(peer) === nodeOf(this.#self)) return false;
     if (this.#latest === 0 && !this.#hasSeenPeer) {
       this.#stampAt = this.#votesWithOthers ? now + VOTES_WITHIN_MS : now;
     }

@@ -16,7 +16,7 @@ import type { Instant } from "../../base/instant.ts";
 import { fromBinary } from "../../base/utf8.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import { type NodeId, nodeOf } from "../../model/ring/node-id.ts";
 import type { RefillRequest, RefillResponse } from "./messages.ts";
 import type { RebalanceDeps } from "./rebalance-deps.ts";
 import { RefillState } from "./refill-state.ts";
@@ -318,7 +318,9 @@ export class Refill {
     if (now < this.#startedAt + CONNECT_GRACE_MS) return false;
     if (this.#deps.isTrusted) return true;
     const peers = [...this.#inventories.values()];
-    const isHalf = peers.length > 0 && 2 * (peers.length + 1) >= this.#deps.layout().nodes.length;
+    // The workers of a node lose their disk together, so they count as one.
+    const { size } = new Set([this.#deps.self, ...this.#inventories.keys()].map(nodeOf));
+    const isHalf = size > 1 && 2 * size >= this.#deps.layout().workers.size;
     return isHalf && this.#mayBeNewCluster && peers.every(({ isNewCluster }) => isNewCluster);
   }
 

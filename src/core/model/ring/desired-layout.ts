@@ -8,8 +8,9 @@
  * `change-steps.ts` turns the plan into the first step of a change.
  */
 import { changeFrom, startChange, withLost } from "./change-steps.ts";
-import { type Layout, layoutFrom, type LayoutNode } from "./layout.ts";
-import { type NodeId, nodeName } from "./node-id.ts";
+import { type Layout, layoutFrom } from "./layout.ts";
+import { type NodeId, nodeName, nodeOf } from "./node-id.ts";
+import { type NodeSpec, nodesOf } from "./node-layout.ts";
 import { planLayout } from "./placement.ts";
 import { parseStrategy, type StrategyName, createStrategy, tokenCountOf } from "./strategies.ts";
 import { checkZoneCrowding } from "./zones.ts";
@@ -21,7 +22,7 @@ export interface TargetLayout {
   /** Tokens per node for token-based strategies, or undefined for the default. */
   readonly virtualNodes: number | undefined;
   /** In any order. */
-  readonly nodes: readonly LayoutNode[];
+  readonly nodes: readonly NodeSpec[];
   /**
    * Accepts the layout even if keys get fewer replicas than configured, or too many in one zone.
    */
@@ -50,6 +51,11 @@ export function planChange(
     if (id === expected) continue;
     const problem = removed.includes(id) ? "was removed" : "is not a valid member id";
     return { problem: `${id} ${problem}: the node ${nodeName(id)} has the id ${expected}` };
+  }
+  for (const { id, workers = 1 } of nodes) {
+    const current = from.workers.get(id) ?? workers;
+    if (workers === current) continue;
+    return { problem: `the number of workers of ${id} is fixed at ${current}: replace the node` };
   }
   const unsafe = target.isForced || nodes.length === 0 ? undefined : checkSafety(target);
   if (unsafe !== undefined) return { problem: unsafe };
@@ -82,13 +88,14 @@ export function stepTowards(
   if (staying !== undefined) {
     return { problem: `${staying} cannot be declared lost: the change must remove or replace it` };
   }
-  const unknown = newlyLost.find((id) => from.node(id) === undefined);
+  const unknown = newlyLost.find((id) => !from.workers.has(id));
   if (unknown !== undefined) return { problem: `${unknown} is not a member of the cluster` };
-  if (matchesTarget(from, target)) return newlyLost.length === 0 ? from : withLost(from, newlyLost);
+  const members = from.nodes.map(({ id }) => id).filter((id) => newlyLost.includes(nodeOf(id)));
+  if (matchesTarget(from, target)) return newlyLost.length === 0 ? from : withLost(from, members);
   const planned = planChange(from, target);
   if ("problem" in planned) return planned;
   const started = startChange(from, planned);
-  return newlyLost.length === 0 ? started : withLost(from, newlyLost, started);
+  return newlyLost.length === 0 ? started : withLost(from, members, started);
 }
 
 /** Returns the reason why a valid target is unsafe, or undefined if it is safe. */
@@ -113,7 +120,7 @@ export function targetLayoutOf(layout: Layout): TargetLayout {
   return {
     replicas,
     ...parseStrategy(strategy),
-    nodes: nodes.filter(({ id }) => !leaving.includes(id)),
+    nodes: nodesOf(nodes).filter(({ id }) => !leaving.includes(id)),
     isForced: false,
   };
 }
@@ -125,6 +132,8 @@ export function matchesTarget(layout: Layout, target: TargetLayout): boolean {
 
 /** Excludes addresses, because a node's address can change without a layout change. */
 function canonicalForm({ replicas, strategy, virtualNodes, nodes }: TargetLayout): string {
-  const names = nodes.map(({ id, weight, zone }) => `${id} ${weight} ${zone}`).sort();
+  const names = nodes
+    .map(({ id, weight, zone, workers = 1 }) => [id, weight, zone, workers].join(" "))
+    .sort();
   return [replicas, strategy, tokenCountOf(strategy, virtualNodes), ...names].join("\n");
 }

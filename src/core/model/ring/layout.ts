@@ -29,9 +29,10 @@ import {
   survivorsOf,
   WAITING,
 } from "./layout-change.ts";
-import { checkNodeId, type NodeId, nodeName, unusedNodeId } from "./node-id.ts";
+import { checkNodeId, memberName, type NodeId, nodeOf, unusedNodeId, workerOf } from "./node-id.ts";
 import { checkVoters, type LayoutVoters, selectVoters } from "./voters.ts";
 import { checkPartitionCount, Partitioner } from "./slot.ts";
+import { workerCounts, workerFor } from "./workers.ts";
 
 export interface LayoutNode {
   readonly id: NodeId;
@@ -106,6 +107,8 @@ export class Layout implements LayoutData {
   /** The actual number of owners per partition, which is the row width of `ownerIndexes`. */
   readonly ownersEach: number;
   readonly partitioner: Partitioner;
+  /** The number of workers of each node. `nodes` lists every worker (see `workers.ts`). */
+  readonly workers: ReadonlyMap<NodeId, number>;
   /** Built lazily, because many layouts are only forwarded or are already known. */
   #holders: readonly PartitionHolders[] | undefined = undefined;
   readonly #nodeById: ReadonlyMap<NodeId, LayoutNode>;
@@ -132,6 +135,7 @@ export class Layout implements LayoutData {
     this.catalogue = data.catalogue ?? Catalogue.EMPTY;
     this.ownersEach = widthOf(data.ownerIndexes, data.partitionCount);
     this.partitioner = new Partitioner(data.partitionCount);
+    this.workers = workerCounts(this.nodes);
     this.#nodeById = new Map(this.nodes.map((node) => [node.id, node]));
   }
 
@@ -193,13 +197,18 @@ export class Layout implements LayoutData {
     return this.holders(partition).all.includes(node);
   }
 
+  /** Whether this member is the worker that would hold the partition on its node. */
+  isWorkerFor(id: NodeId, partition: number): boolean {
+    return workerOf(id) === workerFor(partition, this.workers.get(nodeOf(id)) ?? 1);
+  }
+
   node(id: NodeId): LayoutNode | undefined {
     return this.#nodeById.get(id);
   }
 
   /** Returns the member with this name or id. */
   nodeNamed(name: string): LayoutNode | undefined {
-    return this.nodes.find(({ id }) => id === name || nodeName(id) === name);
+    return this.nodes.find(({ id }) => id === name || memberName(id) === name);
   }
 
   /** Returns the id of the member with this name, or the id under which the name would join. */
@@ -394,7 +403,10 @@ function checkTable(
     return `${nonMember} is not a member, so it cannot be joining or leaving`;
   }
   if (members.size === 0) return "a cluster must have members before and after a change";
-  const problem = checkOwners(data, ownerIndexes, Math.min(replicas, members.size));
+  const { size: nodeCount } = new Set([...members].map(nodeOf));
+  const problem =
+    checkOwners(data, ownerIndexes, Math.min(replicas, nodeCount)) ??
+    checkWorkers(data, ownerIndexes, excluded);
   if (problem !== undefined) return problem;
   const invalidOwner = data.nodes.find(
     ({ id }, index) => !members.has(id) && ownerIndexes.includes(index),
@@ -402,6 +414,28 @@ function checkTable(
   return invalidOwner === undefined
     ? undefined
     : `${invalidOwner.id} owns a partition before joining or after leaving`;
+}
+
+/** Distinct owners that pass this check are on distinct nodes. */
+function checkWorkers(
+  { nodes, partitionCount }: LayoutData,
+  ownerIndexes: Uint16Array,
+  excluded: readonly NodeId[],
+): string | undefined {
+  const workers = nodes.map(({ id }) => workerOf(id));
+  if (workers.every((worker) => worker === 0)) return undefined;
+  const countOf = workerCounts(nodes);
+  const counts = nodes.map(({ id }) => countOf.get(nodeOf(id))!);
+  for (const [index, { id }] of nodes.entries()) {
+    const isApart = excluded.includes(id) !== excluded.includes(nodeOf(id));
+    if (isApart || workers[index]! >= counts[index]!) return `${id} lacks a worker of its node`;
+  }
+  const width = widthOf(ownerIndexes, partitionCount);
+  const wrong = ownerIndexes.findIndex((index, entry) => {
+    return workers[index] !== workerFor(Math.floor(entry / width), counts[index]!);
+  });
+  if (wrong < 0) return undefined;
+  return `partition ${Math.floor(wrong / width)} belongs to another worker of its node`;
 }
 
 function checkNodes(nodes: readonly LayoutNode[]): string | undefined {

@@ -6,11 +6,14 @@
  * a second for 100 nodes, and a few seconds for 1,000.
  *
  * A strategy must return min(replicas, nodes) distinct owners for each partition, with the
- * preferred coordinator first, and must respect the zone rule (see `zones.ts`).
+ * preferred coordinator first, and must respect the zone rule (see `zones.ts`). It sees whole nodes
+ * only. `planLayout` then replaces each owner with one of its workers (see `workers.ts`).
  */
 import { assert } from "../../base/assert.ts";
 import { checkLayoutHeader, Layout, type LayoutNode } from "./layout.ts";
-import type { NodeId } from "./node-id.ts";
+import { type NodeId, workerId, workerOf } from "./node-id.ts";
+import { nodeLayoutOf, membersOf, type NodeSpec } from "./node-layout.ts";
+import { workerFor } from "./workers.ts";
 
 export interface PlacementStrategy {
   readonly name: string;
@@ -36,7 +39,7 @@ export interface LayoutSpec {
   readonly clusterId: string;
   readonly replicas: number;
   readonly partitionCount: number;
-  readonly nodes: readonly LayoutNode[];
+  readonly nodes: readonly NodeSpec[];
   readonly previous?: Layout | undefined;
 }
 
@@ -55,12 +58,21 @@ export function planLayout(
       problem: `the partition count of a cluster is fixed at ${fixed}, got ${partitionCount}`,
     };
   }
-  const nodes = spec.nodes.toSorted((one, other) => compareIds(one.id, other.id));
+  const worker = spec.nodes.find(({ id }) => workerOf(id) > 0);
+  if (worker !== undefined) return { problem: `${worker.id} is a worker: name its node instead` };
+  const nodes = spec.nodes.toSorted(compareIds);
+  const members = nodes.flatMap(membersOf).sort(compareIds);
   const header = { epoch, clusterId, strategy: strategy.name, replicas, partitionCount, nodes };
-  const problem = checkLayoutHeader(header);
+  const problem = checkLayoutHeader({ ...header, nodes: members });
   if (problem !== undefined) return { problem };
-  const ownerIndexes = strategy.place({ nodes, partitionCount, replicas, previous });
-  return new Layout({ ...header, ownerIndexes });
+  const request = { nodes, partitionCount, replicas, previous: previous && nodeLayoutOf(previous) };
+  const indexes = new Map(members.map(({ id }, index) => [id, index]));
+  const width = Math.min(replicas, nodes.length);
+  const ownerIndexes = strategy.place(request).map((index, entry) => {
+    const { id, workers = 1 } = nodes[index]!;
+    return indexes.get(workerId(id, workerFor(Math.floor(entry / width), workers)))!;
+  });
+  return new Layout({ ...header, nodes: members, ownerIndexes });
 }
 
 export interface LayoutMovement {
@@ -93,6 +105,6 @@ export function movement(from: Layout, to: Layout): LayoutMovement {
   return { moved, minimum, ratio: moved === minimum ? 1 : moved / minimum };
 }
 
-function compareIds(one: NodeId, other: NodeId): number {
+function compareIds({ id: one }: LayoutNode, { id: other }: LayoutNode): number {
   return one < other ? -1 : one > other ? 1 : 0;
 }

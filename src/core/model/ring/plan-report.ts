@@ -10,6 +10,7 @@
 import { balanceOf } from "./balance.ts";
 import type { Layout } from "./layout.ts";
 import type { NodeId } from "./node-id.ts";
+import { nodeLayoutOf } from "./node-layout.ts";
 import { movement } from "./placement.ts";
 import { type StepRisk, stepRisks } from "./step-risks.ts";
 import { zonesOf } from "./zones.ts";
@@ -48,12 +49,14 @@ export interface PlanReport {
   readonly risks: readonly string[];
 }
 
+/** The report, `bytesOf` and `down` refer to whole nodes. */
 export function planReport(
-  from: Layout,
-  to: Layout,
+  current: Layout,
+  planned: Layout,
   bytesOf: (node: NodeId) => number | undefined,
   down?: ReadonlySet<NodeId>,
 ): PlanReport {
+  const [from, to] = [nodeLayoutOf(current), nodeLayoutOf(planned)];
   const meanBytes = bytesByPartition(from, bytesOf);
   const ids = new Set([...from.nodes, ...to.nodes].map(({ id }) => id));
   const nodes = [...ids].sort().map((id) => plannedNode(from, to, id, meanBytes));

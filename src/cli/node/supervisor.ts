@@ -1,0 +1,71 @@
+/**
+ * The parent process of `gramme start --workers`. It runs the same command once per worker, hands
+ * each connection to a shared port to the next worker, and takes no part in requests.
+ *
+ * A node runs with all of its workers or not at all. When one exits, the others shut down, and the
+ * node exits with the code of the first failure. If the supervisor is killed, `node:cluster` ends
+ * the workers at once.
+ */
+import cluster from "node:cluster";
+import { claimForWorkers } from "../../server/disk/worker-marker.ts";
+import { EXIT } from "../shared/exit-codes.ts";
+import { print, printError } from "../shared/output.ts";
+import { waitForParentExit, waitForStopSignal } from "../shared/stop-signal.ts";
+import { beginStopping } from "./node-reporter.ts";
+import type { ResolvedConfig } from "./resolved-config.ts";
+import { STARTING, type WorkerMessage, type WorkerState } from "./worker-messages.ts";
+
+/** When a node is removed, each worker needs a moment to learn and store that by itself. */
+const REMOVAL_GRACE_MS = 3_000;
+
+export async function superviseWorkers({ resolved, process: own }: ResolvedConfig): Promise<void> {
+  const { id, storage, workers: count } = resolved;
+  if (storage !== undefined) claimForWorkers(storage.dir, count);
+  cluster.schedulingPolicy = cluster.SCHED_RR;
+  const workers = Array.from({ length: count }, (_, index) => {
+    // Worker 0 prints the progress of the node.
+    cluster.setupPrimary({
+      stdio: ["ignore", index === 0 ? "inherit" : "ignore", "inherit", "ipc"],
+    });
+    return cluster.fork();
+  });
+  const states: WorkerState[] = workers.map(() => STARTING);
+  let isStopping = false;
+  let exitCode: number = EXIT.ok;
+  const send = (message: WorkerMessage, recipients = workers): void => {
+    // A worker that has just exited needs no message.
+    for (const worker of recipients) worker.send(message, () => {});
+  };
+  const publish = (): void => send({ kind: "group", workers: states, isStopping });
+  // A terminal or systemd signals every process, and a second signal would kill a worker.
+  const stop = (): void => {
+    if (!isStopping) beginStopping(id, own.shutdownTimeoutMs);
+    isStopping = true;
+    publish();
+  };
+  const stopSoon = (): void => void setTimeout(stop, REMOVAL_GRACE_MS).unref();
+  void Promise.race([waitForStopSignal(), waitForParentExit()]).then(stop);
+  const exits = workers.map(async (worker, index) => {
+    worker.on("message", (message: WorkerMessage) => {
+      if (message.kind === "scrape") return send(message);
+      if (message.kind === "metrics") return send(message, [workers[message.to]!]);
+      if (message.kind === "state") states[index] = message;
+      if (states[index]!.isDrained) stopSoon();
+      publish();
+    });
+    const status = await new Promise<number | string>((resolve) => {
+      worker.once("exit", (code: number | null, signal) => resolve(code ?? signal));
+      // `node:cluster` reports here that it could not start a worker, or could not reach it.
+      worker.on("error", (error) => worker.process.pid === undefined && resolve(error.message));
+    });
+    states[index] = { reasons: ["stopped"], isDrained: true };
+    publish();
+    if (status === EXIT.ok) return stopSoon();
+    if (typeof status === "string") printError(`worker ${index} of ${id} has failed: ${status}`);
+    exitCode ||= typeof status === "string" ? EXIT.unavailable : status;
+    stop();
+  });
+  await Promise.all(exits);
+  if (exitCode === EXIT.ok) print(`stopped ${id}`);
+  process.exitCode = exitCode;
+}

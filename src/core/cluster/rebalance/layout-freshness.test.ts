@@ -1,0 +1,22 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { balancedPlacement } from "../../model/ring/balanced-placement.ts";
+import type { Layout } from "../../model/ring/layout.ts";
+import { nodeId } from "../../model/ring/node-id.ts";
+import { planLayout } from "../../model/ring/placement.ts";
+import { LayoutFreshness } from "./layout-freshness.ts";
+import type { SystemRows } from "./system-rows.ts";
+
+test("layout freshness: on a new disk, only another node confirms the layout, not a worker", () => {
+  const nodes = ["a", "b"].map((id) => {
+    return { id: nodeId(id), address: "", weight: 1, zone: "", workers: 2 };
+  });
+  const spec = { epoch: 1, clusterId: "test", replicas: 1, partitionCount: 16, nodes };
+  const layout = planLayout(balancedPlacement, spec) as Layout;
+  const rows = { getStamped: () => undefined, putStamped: () => {} } as unknown as SystemRows;
+  const freshness = new LayoutFreshness(nodeId("a"), rows, () => layout);
+  freshness.observeEpoch(0, nodeId("a~w1"), 1);
+  assert.equal(freshness.mayBeBehind(1_000), true);
+  freshness.observeEpoch(0, nodeId("b~w1"), 1);
+  assert.equal(freshness.mayBeBehind(1_000), false);
+});

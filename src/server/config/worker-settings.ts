@@ -1,0 +1,66 @@
+/** Derives the settings of one worker from those of its node (`gramme start --workers`). */
+import { workerId } from "../../core/model/ring/node-id.ts";
+import { type Address, formatAddress, parseAddress } from "../../net/tcp/address.ts";
+import { workerDirectory } from "../disk/worker-marker.ts";
+import { MAX_MEMORY_MIN } from "./max-memory.ts";
+import type { ResolvedSettings } from "./node-settings.ts";
+import type { ProcessSettings } from "./process-settings.ts";
+import { SettingsError } from "./settings-error.ts";
+
+const PORT_MAX = 65_535;
+
+export function settingsOfWorker(node: ResolvedSettings, worker: number): ResolvedSettings {
+  const { id, listen, advertise, workers, storage, seeds, join } = node;
+  // Worker 0 is the first to know the layout, and it knows the other nodes from their seeds.
+  const first = worker === 0 ? [] : [formatAddress(advertise)];
+  return {
+    ...node,
+    id: workerId(id, worker),
+    listen: { ...listen, port: listen.port + worker },
+    advertise: { ...advertise, port: advertise.port + worker },
+    seeds: [...seeds, ...first],
+    join: join.length === 0 ? join : [...join, ...first],
+    maxMemory: Math.floor(node.maxMemory / workers),
+    storage: storage && { ...storage, dir: workerDirectory(storage.dir, worker) },
+  };
+}
+
+/** Throws a SettingsError for settings that do not work with several workers. */
+export function checkWorkers(process: ProcessSettings, node: ResolvedSettings): void {
+  const { workers, http, grpc, redis } = process;
+  if (workers === 1) return;
+  const reject = (problem: string, hint: string): never => {
+    throw new SettingsError("workers", workers, problem, hint);
+  };
+  for (const name of ["statefulset", "overlay"] as const) {
+    if (process[name] === undefined) continue;
+    reject(`cannot be combined with --${name}`, "remove one of them");
+  }
+  if (node.maxMemory < workers * MAX_MEMORY_MIN) {
+    reject("each worker needs 16 MiB of the memory budget", "raise --max-memory");
+  }
+  const isShared = redis.clusterPublished !== undefined;
+  const listeners = [
+    ["listen", formatAddress(node.listen), workers],
+    ["redis-cluster", redis.cluster, isShared ? 1 : workers],
+    ["http", http.listen, 1],
+    ["grpc", grpc.listen, 1],
+    ["redis", redis.listen, 1],
+  ] as const;
+  const flagOfPort = new Map<number, string>();
+  for (const [flag, address, count] of listeners) {
+    if (address === undefined) continue;
+    const { port: first } = parseAddress(address) as Address;
+    if (count > 1 && (first === 0 || first + count - 1 > PORT_MAX)) {
+      reject(`--${flag} needs ${count} consecutive ports`, "set it to the first of them");
+    }
+    for (let port = first; first > 0 && port < first + count; port++) {
+      const other = flagOfPort.get(port);
+      if (other !== undefined) {
+        const hint = "--listen and --redis-cluster use one port per worker; leave room after them";
+        reject(`--${other} and --${flag} both need port ${port}`, hint);
+      }
+      flagOfPort.set(port, flag);
+    }
+  }
+}

@@ -1,0 +1,36 @@
+/**
+ * Stops a node whose number of workers differs from the layout. Some of its partitions would
+ * otherwise have no process, or be looked for in the wrong one.
+ */
+import type { Layout } from "../../core/model/ring/layout.ts";
+import { type NodeId, nodeName, nodeOf } from "../../core/model/ring/node-id.ts";
+import type { ResolvedSettings } from "../config/node-settings.ts";
+import { SettingsError } from "../config/settings-error.ts";
+import type { Host } from "../runtime/host.ts";
+
+export function assertWorkerCount(layout: Layout, id: NodeId, settings: ResolvedSettings): void {
+  const error = mismatchOf(layout, id, settings);
+  if (error !== undefined) throw error;
+}
+
+/** A node without stored data may learn the layout of its cluster only after it has started. */
+export function watchWorkerCount(host: Host, settings: ResolvedSettings): void {
+  host.onEvent((event) => {
+    if (event.kind !== "members-updated") return;
+    const error = mismatchOf(event.layout, host.id, settings);
+    if (error !== undefined) host.failed(`${error.message}; ${error.hint}`);
+  });
+}
+
+function mismatchOf(
+  layout: Layout,
+  id: NodeId,
+  { workers }: ResolvedSettings,
+): SettingsError | undefined {
+  const expected = layout.workers.get(nodeOf(id)) ?? workers;
+  if (expected === workers) return undefined;
+  const name = nodeName(id);
+  const problem = `the cluster has ${name} as a member with --workers ${expected}`;
+  const hint = `use that number, or remove the node and add it as ${name}=HOST:PORT/${workers}`;
+  return new SettingsError("workers", workers, problem, hint);
+}
