@@ -22,6 +22,7 @@ type Entry = readonly [key: number, valueBytes: number];
 
 const VALUE_BYTES = 100;
 const PIPELINED = 500;
+const TIMEOUT_MS = 20_000;
 const OK = "+OK\r\n";
 
 export async function benchMemory(keys: number): Promise<readonly MemoryResult[]> {
@@ -31,7 +32,9 @@ export async function benchMemory(keys: number): Promise<readonly MemoryResult[]
     "overwritten, same size": () => [below(keys), VALUE_BYTES],
     "overwritten, 50 to 150 B": () => [below(keys), VALUE_BYTES / 2 + below(VALUE_BYTES + 1)],
   };
-  const nodes = await startNodes(undefined, ["--redis", "127.0.0.1:0"]);
+  // The long timeout lets the measurement finish on a busy machine.
+  const args = ["--redis", "127.0.0.1:0", "--set", `request.timeoutMs=${TIMEOUT_MS}`];
+  const nodes = await startNodes(undefined, args);
   try {
     const [port] = await redisPortsOf(nodes);
     const empty = await residentBytesOf(nodes);
@@ -78,7 +81,7 @@ async function write(
       replies = "";
       socket.write(Array.from({ length }, (_, i) => setCommand(entryOf(first + i))).join(""));
       do {
-        await once(socket, "data", { signal: AbortSignal.timeout(30_000) });
+        await once(socket, "data", { signal: AbortSignal.timeout(2 * TIMEOUT_MS) });
         if (!expected.startsWith(replies)) {
           throw new Error(`SET failed: ${replies.replaceAll(OK, "")}`);
         }
