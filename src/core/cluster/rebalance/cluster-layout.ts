@@ -10,6 +10,7 @@
  *       progress reports ──────────┴─▶ RebalanceLeader    decides when to take the next step
  */
 import { BACKLOG_URGENT, type BackgroundJob } from "../../base/background-scheduler.ts";
+import { copyTransient } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
 import { allVoters } from "../../consensus/paxos/joint-quorum.ts";
@@ -155,6 +156,10 @@ export class ClusterLayout {
         this.#receiver.onRows(now, from, page);
         return page.rows.length;
       },
+      copy: (page) => ({
+        ...page,
+        rows: page.rows.map(({ key, record }) => ({ key, record: copyTransient(record) })),
+      }),
     });
     const onTransferred = (now: Instant): void => this.#progressReporter.scheduleNow(now);
     const firstId = random.integer(ID_START_MAX);

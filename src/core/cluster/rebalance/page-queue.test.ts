@@ -56,3 +56,24 @@ test("page queue: after a full page, handles one page per call of advance", () =
   assert.deepEqual(handled, [1, 2, 3, 4, 5]);
   assert.equal(queue.nextDeadline, Number.POSITIVE_INFINITY);
 });
+
+test("page queue: copies only the messages that have to wait", () => {
+  const frame = Uint8Array.of(1);
+  const handled: (readonly [byte: number, isView: boolean])[] = [];
+  const queue = new PageQueue<{ readonly id: number; readonly bytes: Uint8Array }>({
+    job: { readyAt: 0 },
+    handle: (_now, _from, { bytes }) => {
+      handled.push([bytes[0]!, bytes === frame]);
+      return PAGE_ROWS_MAX;
+    },
+    copy: ({ id, bytes }) => ({ id, bytes: bytes.slice() }),
+  });
+  queue.enqueue(100, A, { id: 1, bytes: frame });
+  queue.enqueue(100, A, { id: 2, bytes: frame.fill(2) });
+  frame.fill(3);
+  queue.advance(100);
+  assert.deepEqual(handled, [
+    [1, true],
+    [2, false],
+  ]);
+});

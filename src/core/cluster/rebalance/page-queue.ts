@@ -17,6 +17,8 @@ export interface PageQueueDeps<Message> {
   readonly job: Pick<BackgroundJob, "readyAt">;
   /** Sends or merges a page, and returns the number of its rows. */
   readonly handle: (now: Instant, from: NodeId, message: Message) => number;
+  /** Copies a message that has to wait. Required if it has views of its frame, which is reused. */
+  readonly copy?: (message: Message) => Message;
 }
 
 /** Messages beyond this limit are dropped, and their transfers retry. */
@@ -41,6 +43,9 @@ export class PageQueue<Message extends { readonly id: number }> {
     if (this.#waiting.size >= WAITING_MAX && !this.#waiting.has(name)) return;
     this.#waiting.set(name, { from, message });
     if (this.#rowsSinceAdvance < PAGE_ROWS_MAX) this.#handleNext(now);
+    const { copy } = this.#deps;
+    if (copy === undefined || !this.#waiting.has(name)) return;
+    this.#waiting.set(name, { from, message: copy(message) });
   }
 
   advance(now: Instant): void {
