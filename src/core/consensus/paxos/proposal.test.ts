@@ -137,6 +137,25 @@ test("proposal: a prepared ballot is used only once, regardless of the result", 
   assert.deepEqual(harness.deliver(third), ["prepare"]);
 });
 
+test("proposal: a prepared ballot is not used unless a majority of each voter set is up", () => {
+  const cases: readonly VoterSets[] = [
+    [[A, B, C]],
+    [
+      [A, B, D],
+      [A, B, C],
+    ],
+  ];
+  for (const voters of cases) {
+    const harness = new Harness();
+    const proposer = new Proposer(1, 1_000);
+    harness.finish(harness.propose(proposer, { id: 1, change: to(1) }, voters));
+    harness.down.add(A).add(C);
+    const proposal = harness.propose(proposer, { id: 2, change: to(2) }, voters);
+    assert.equal(proposal.outcome?.kind, "unavailable");
+    assert.deepEqual(harness.deliver(proposal), ["prepare"]);
+  }
+});
+
 test("proposal: a read asks a spare only if the others are slow, down or disagree", () => {
   const harness = new Harness();
   const proposer = new Proposer(1, 0);

@@ -31,7 +31,7 @@ import {
   highestCounter,
   encodeEnvelope,
 } from "./envelope.ts";
-import { allVoters, type VoterSets } from "./joint-quorum.ts";
+import { allVoters, JointQuorum, type VoterSets } from "./joint-quorum.ts";
 import type { Accepted, Prepare, Promised, VoteRejected } from "./messages.ts";
 import type { ExpiryCheck, RegisterOperation, RegisterOutcome } from "./operation.ts";
 import type { Proposer } from "./proposer.ts";
@@ -146,10 +146,12 @@ export class Proposal {
     const { operation, proposer, isExpired } = this.#deps;
     if (operation === undefined) return this.#sendPrepare(now, "reading", NO_BALLOT);
     const isPrepared = local !== undefined && proposer.takePrepared(local, this.#acceptorSet.epoch);
-    const envelope = isPrepared ? decodeEnvelope(copyTransient(local.value)) : undefined;
+    // An accept without a majority leaves the outcome unknown, whereas a prepare fails cleanly.
+    if (!isPrepared || !this.#isMajorityUp) return this.#prepare(now);
+    const envelope = decodeEnvelope(copyTransient(local.value));
     if (envelope === undefined) return this.#prepare(now);
     if (envelope.value !== undefined && isExpired?.(envelope.value)) return this.#prepare(now);
-    this.#decide(now, local!.promise, envelope, false);
+    this.#decide(now, local.promise, envelope, false);
   }
 
   onPromised(now: Instant, from: NodeId, promised: Promised): void {
@@ -208,6 +210,13 @@ export class Proposal {
 
   get #isInRound(): boolean {
     return this.#phase !== "backoff" && this.#phase !== "done";
+  }
+
+  get #isMajorityUp(): boolean {
+    const { voters } = this.#acceptorSet;
+    const quorum = new JointQuorum(voters);
+    for (const voter of allVoters(voters)) if (this.#deps.isUp(voter)) quorum.accept(voter);
+    return quorum.isMet;
   }
 
   get #asked(): readonly NodeId[] {
