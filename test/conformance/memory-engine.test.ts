@@ -122,6 +122,7 @@ test("memory engine: distinguishes keys with the same hash", () => {
   const keyByHash = new Map<number, Key>();
   let keys: Key[] = [];
   for (let i = 0; keys.length === 0; i++) {
+    // The first keyspace of an engine uses the engine's secret unchanged.
     const hash = halfSipHash(HASH_SECRET, `${i}`);
     const other = keyByHash.get(hash);
     if (other === undefined) keyByHash.set(hash, keyOf("b", `${i}`));
@@ -136,4 +137,18 @@ test("memory engine: distinguishes keys with the same hash", () => {
   assert.deepEqual(rows(), [Uint8Array.of(0), Uint8Array.of(1)]);
   engine.write([{ partition: 0, key: keys[0]!, row: undefined }], 0);
   assert.deepEqual(rows(), [undefined, Uint8Array.of(1)]);
+});
+
+test("memory engine: the scan order of a keyspace is unrelated to that of earlier ones", () => {
+  const engine = new MemoryEngine(NO_EVENTS, HASH_SECRET);
+  const keys = Array.from({ length: 1_000 }, (_, i) => keyOf("b", `${i}`));
+  const fillAndClear = (): readonly Key[] => {
+    for (const key of keys) engine.write([{ partition: 0, key, row: Uint8Array.of(1) }], 0);
+    const { entries } = engine.scan(0, undefined, 100);
+    for (const key of keys) engine.write([{ partition: 0, key, row: undefined }], 0);
+    return entries.map(({ key }) => key);
+  };
+  const first = fillAndClear();
+  const shared = fillAndClear().filter((key) => first.includes(key));
+  assert.ok(shared.length < 30, `${shared.length} of the first 100 keys are the same`);
 });

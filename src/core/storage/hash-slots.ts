@@ -17,6 +17,10 @@ const FIRST_SLOTS_LOG2 = 3;
 const HASH_BITS = 32;
 /** A table is halved when less than 1 / 2^SPARSE_LOG2 of it is in use. */
 const SPARSE_LOG2 = 3;
+/** The number of consecutive slots over which the load is measured before a table is halved. */
+const REGION_SLOTS = 256;
+/** A region with this many entries is three quarters full after halving. */
+const REGION_ENTRIES_MAX = 96;
 /** Scratch space for the current walk. Walks are never nested. */
 const SLOT_BUFFER: number[] = [];
 
@@ -27,6 +31,8 @@ export class HashSlots {
   /** The right shift that turns a hash into its ideal slot. */
   shift: number = HASH_BITS - FIRST_SLOTS_LOG2;
   count = 0;
+  /** The count at which halving was last postponed, or 0. */
+  #postponedAt = 0;
 
   /** Returns the first slot with this hash, or `NO_SLOT`. */
   first(hash: number): number {
@@ -49,6 +55,7 @@ export class HashSlots {
   /** `value` is a signed 32-bit integer other than -1. Other entries may move to other slots. */
   add(hash: number, value: number): void {
     if (++this.count * 4 > (this.mask + 1) * 3) this.#resize(this.shift - 1);
+    if (this.count > 2 * this.#postponedAt) this.#postponedAt = 0;
     this.#insert(hash, value + 1);
   }
 
@@ -69,7 +76,7 @@ export class HashSlots {
     slots[2 * gap + 1] = 0;
     this.count--;
     const isLarge = shift < HASH_BITS - FIRST_SLOTS_LOG2;
-    if (isLarge && this.count << SPARSE_LOG2 < mask) this.#resize(shift + 1);
+    if (isLarge && this.count << SPARSE_LOG2 < mask) this.#shrink();
   }
 
   /**
@@ -118,6 +125,26 @@ export class HashSlots {
       SLOT_BUFFER[at] = slot;
     }
     return count;
+  }
+
+  /**
+   * Removing keys in hash order leaves the rest in one dense part of the table. Halving would merge
+   * them into a single probe run, so it is postponed until the count has halved again.
+   */
+  #shrink(): void {
+    if (this.#postponedAt > 0 && 2 * this.count > this.#postponedAt) return;
+    this.#postponedAt = this.#hasDenseRegion() ? this.count : 0;
+    if (this.#postponedAt === 0) this.#resize(this.shift + 1);
+  }
+
+  #hasDenseRegion(): boolean {
+    const { slots, mask } = this;
+    let entries = 0;
+    for (let slot = 0; slot <= mask; slot++) {
+      if (slot % REGION_SLOTS === 0) entries = 0;
+      if (slots[2 * slot + 1] !== 0 && ++entries > REGION_ENTRIES_MAX) return true;
+    }
+    return false;
   }
 
   #resize(shift: number): void {

@@ -10,6 +10,9 @@
  *
  * A lookup of a plain key reads one slot and one entry, and the garbage collector sees no object
  * per key. Clients choose the keys, so the hash is keyed to prevent collision attacks.
+ *
+ * Each keyspace has its own secret. With a shared one, keys inserted in the scan order of another
+ * keyspace, as in the restore of a backup, would form a single probe run.
  */
 import { assert } from "../base/assert.ts";
 import { halfSipHash, type HashSecret } from "../base/half-siphash.ts";
@@ -43,15 +46,17 @@ class Keyspace extends HashSlots implements KeyspaceTotal {
   readonly partition: number;
   readonly name: string;
   readonly isOrdered: boolean;
+  readonly secret: HashSecret;
   keys = 0;
   bytes = 0;
 
-  constructor(id: number, partition: number, name: string) {
+  constructor(id: number, partition: number, name: string, secret: HashSecret) {
     super();
     this.id = id;
     this.partition = partition;
     this.name = name;
     this.isOrdered = isOrdered(name);
+    this.secret = secret;
   }
 }
 
@@ -65,6 +70,7 @@ export class MemoryEngine implements Engine {
   #keyspaces: KeyspaceTotals<Keyspace> = this.#newKeyspaces();
   #ordered: OrderedKeys<number> = new OrderedKeys();
   #slabs: RowSlabs;
+  #keyspacesCreated = 0;
   #keys = 0;
   #bytes = 0;
   /** Caches the last lookup, because a write of a key usually follows a read of it. */
@@ -190,7 +196,7 @@ export class MemoryEngine implements Engine {
 
   #probe(keyspace: Keyspace, key: Key): number {
     const keyStart = keyspace.name.length;
-    const hash = halfSipHash(this.#secret, key, keyStart);
+    const hash = halfSipHash(keyspace.secret, key, keyStart);
     for (let slot = keyspace.first(hash); slot !== NO_SLOT; slot = keyspace.next(hash, slot)) {
       const location = keyspace.valueAt(slot);
       if (!this.#slabs.hasKey(location, key, keyStart)) continue;
@@ -217,7 +223,7 @@ export class MemoryEngine implements Engine {
     const keyStart = keyspace.name.length;
     const location = this.#slabs.add(keyspace.id, key, keyStart, row);
     if (keyspace.isOrdered) this.#ordered.add(partition, key, location);
-    else keyspace.add(halfSipHash(this.#secret, key, keyStart), location);
+    else keyspace.add(halfSipHash(keyspace.secret, key, keyStart), location);
     this.#keys++;
     this.#bytes += key.length + row.length;
     this.#lastKey = undefined;
@@ -260,7 +266,7 @@ export class MemoryEngine implements Engine {
       this.#ordered.add(keyspace.partition, (keyspace.name + userKey) as Key, to);
       return;
     }
-    const hash = halfSipHash(this.#secret, userKey);
+    const hash = halfSipHash(keyspace.secret, userKey);
     let slot = keyspace.first(hash);
     while (slot !== NO_SLOT && keyspace.valueAt(slot) !== from) slot = keyspace.next(hash, slot);
     assert(slot !== NO_SLOT, "the entry at location {} is not in the index", from);
@@ -277,7 +283,9 @@ export class MemoryEngine implements Engine {
     return new KeyspaceTotals((partition, name) => {
       const id = this.#freeIds.pop() ?? this.#keyspacesById.length;
       this.#scanners.delete(partition);
-      return (this.#keyspacesById[id] = new Keyspace(id, partition, name));
+      const { high, low } = this.#secret;
+      const secret = { high, low: low ^ this.#keyspacesCreated++ };
+      return (this.#keyspacesById[id] = new Keyspace(id, partition, name, secret));
     });
   }
 }
