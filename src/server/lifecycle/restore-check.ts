@@ -7,10 +7,14 @@
  *                                               ▲           │
  *                                               └─ 1 s later ┘
  *
- * The data is kept without a check if there are no other members or `trustRestoredData` is set.
+ * The data is kept without a check if there are no other nodes or `trustRestoredData` is set.
  */
 import type { GcEpochReport, RestoreVerdict } from "../../core/cluster/identity/restore-check.ts";
-import { RestoreCheck } from "../../core/cluster/identity/restore-check.ts";
+import {
+  otherNodes,
+  reportsByNode,
+  RestoreCheck,
+} from "../../core/cluster/identity/restore-check.ts";
 import type { LayoutNode } from "../../core/model/ring/layout.ts";
 import { memberName, type NodeId } from "../../core/model/ring/node-id.ts";
 import type { PeerStatus } from "../../core/node/status.ts";
@@ -33,11 +37,12 @@ export async function runRestoreCheck(
 ): Promise<"keep" | "discard"> {
   const { address } = context;
   const others = members.map(({ id }) => id).filter((id) => id !== host.id);
-  if (others.length === 0 || storage.settings.trustRestoredData) return "keep";
+  const nodes = otherNodes(host.id, others);
+  if (nodes.length === 0 || storage.settings.trustRestoredData) return "keep";
   const ownGcEpoch = storage.identity.hasLaterGcEpoch === true ? 0 : host.gcEpoch;
   const known = { self: host.id, others, layoutEpoch: host.layout().epoch };
   const poll = new GcEpochPoll(context, known, candidateAddresses(context, storage, members));
-  let reason = `checking the restored data with ${others.join(", ")}`;
+  let reason = `checking the restored data with ${nodes.join(", ")}`;
   const peers = disconnectedPeers(members, host.id);
   const startupListener = new StartupListener(context, {
     host,
@@ -50,7 +55,8 @@ export async function runRestoreCheck(
   const stopListening = host.onFatal(context.abort);
   try {
     for (;;) {
-      const result = await poll.poll();
+      const polled = await poll.poll();
+      const result = { ...reportsByNode(host.id, polled), problem: polled.problem };
       context.signal.throwIfAborted();
       const check = new RestoreCheck(ownGcEpoch, result.others.length);
       const found = check.verdict([...result.responses.values()]);
@@ -126,8 +132,8 @@ function formatWaitReason(
       "which moves the data aside. Otherwise restart with --trust-restored-data"
     );
   }
-  const unresponsive = others.filter((other) => !answers.has(other));
-  const unverified = answers.size - verified;
+  const unresponsive = others.filter((other) => answers.get(other)?.isPartial ?? true);
+  const unverified = others.length - unresponsive.length - verified;
   return (
     `the restored data must be checked with ${needed} of ${others.length} other ` +
     `members that have verified data, or else with all members: ${verified} verified ` +

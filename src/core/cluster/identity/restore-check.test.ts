@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { nodeId } from "../../model/ring/node-id.ts";
 import type { GcEpochReport, RestoreVerdict } from "./restore-check.ts";
-import { RestoreCheck } from "./restore-check.ts";
+import { reportsByNode, RestoreCheck } from "./restore-check.ts";
 
 /** `s7` is a verified member in GC epoch 7, and `u7` is an unverified one. */
 function reportsOf(text: string): readonly GcEpochReport[] {
@@ -52,4 +53,19 @@ for (const [others, reports, expected] of TABLE) {
 test("restore check: needs a majority of the other members, or none in a cluster of one", () => {
   const needed = [0, 1, 2, 3, 4, 5].map((others) => new RestoreCheck(0, others).needed);
   assert.deepEqual(needed, [0, 1, 2, 2, 3, 3]);
+});
+
+test("restore check: the workers of a node count once, and the node's own workers never", () => {
+  const members = ["a", "b", "b~w1", "b~w2", "c", "c~w1"].map(nodeId);
+  // The reports are those of the first members.
+  const verdictOf = (text: string): RestoreVerdict => {
+    const responses = new Map(reportsOf(text).map((report, index) => [members[index]!, report]));
+    const nodes = reportsByNode(nodeId("a~w1"), { others: members, responses });
+    return new RestoreCheck(5, nodes.others.length).verdict([...nodes.responses.values()]);
+  };
+  assert.equal(verdictOf("s5 s5 s5 s5"), "wait");
+  assert.equal(verdictOf("s5 s5 s5 s5 s5"), "wait");
+  assert.equal(verdictOf("u5 s5 s5 s5 s5 s5"), "keep");
+  assert.equal(verdictOf("u5 s5 s7 s5 s5 s5"), "discard");
+  assert.equal(verdictOf("s5 s5 s7 s5 s5 u5"), "operator");
 });

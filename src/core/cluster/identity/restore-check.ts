@@ -28,13 +28,23 @@
  *
  * Discarding the rows also requires a verified majority. That does not prove that other nodes hold
  * the same data; an operator has to know that.
+ *
+ * The workers of a node share a disk, so they count as one member (see `reportsByNode`).
  */
+import { type NodeId, nodeOf } from "../../model/ring/node-id.ts";
 
 /** The response of one other member. */
 export interface GcEpochReport {
   readonly gcEpoch: number;
   /** The member's rows were not restored, or have passed the restore check. */
   readonly isVerified: boolean;
+  /** Only some workers of the node have responded. The others may know a later GC epoch. */
+  readonly isPartial?: boolean;
+}
+
+export interface NodeReports {
+  readonly others: readonly NodeId[];
+  readonly responses: ReadonlyMap<NodeId, GcEpochReport>;
 }
 
 export type RestoreVerdict = "keep" | "discard" | "operator" | "wait";
@@ -70,7 +80,30 @@ export class RestoreCheck {
     const isRecent = reports.every(({ gcEpoch }) => gcEpoch < this.staleFromGcEpoch);
     const verified = reports.filter(({ isVerified }) => isVerified).length;
     if (verified >= this.needed) return isRecent ? "keep" : "discard";
-    if (reports.length < this.#others) return "wait";
+    if (reports.filter(({ isPartial }) => !isPartial).length < this.#others) return "wait";
     return isRecent ? "keep" : "operator";
   }
+}
+
+/** Returns the nodes of these members, except for the node of `self`. */
+export function otherNodes(self: NodeId, members: readonly NodeId[]): readonly NodeId[] {
+  return [...new Set(members.map(nodeOf))].filter((node) => node !== nodeOf(self));
+}
+
+/** Combines the reports of workers into one per node, and omits the node of `self`. */
+export function reportsByNode(self: NodeId, workers: NodeReports): NodeReports {
+  const others = otherNodes(self, workers.others);
+  const responses = new Map<NodeId, GcEpochReport>();
+  for (const node of others) {
+    const ids = workers.others.filter((id) => nodeOf(id) === node);
+    const reports = ids.flatMap((id) => workers.responses.get(id) ?? []);
+    if (reports.length === 0) continue;
+    const isPartial = reports.length < ids.length;
+    responses.set(node, {
+      gcEpoch: Math.max(...reports.map(({ gcEpoch }) => gcEpoch)),
+      isVerified: !isPartial && reports.every(({ isVerified }) => isVerified),
+      isPartial,
+    });
+  }
+  return { others, responses };
 }
