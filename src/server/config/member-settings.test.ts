@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { parseMember, formatMember } from "./member-settings.ts";
+import { parseMember, formatMember, validateMembers } from "./member-settings.ts";
 
 const MEMBERS = {
   "n0=db0:7400": { id: "n0", address: "db0:7400" },
@@ -19,4 +19,16 @@ test("member: parses and formats the short form, with optional address, zone and
   for (const wrong of ["", "n0=", "n0@", "=db0:7400", "n0=db0:7400*two", "n2:7400"]) {
     assert.equal(parseMember(wrong), undefined, wrong);
   }
+});
+
+test("member: the number of workers is listed for all peers or for none", () => {
+  const workersOf = (list: string): unknown => {
+    const peers = list.split(",").map((word) => parseMember(word)!);
+    const members = validateMembers({ id: "a", address: "a:1", workers: 4 }, peers, []);
+    return members.map(({ workers }) => workers);
+  };
+  assert.deepEqual(workersOf("a=a:1,b=b:1"), [4, 4]);
+  assert.deepEqual(workersOf("a=a:1/4,b=b:1/8"), [4, 8]);
+  assert.throws(() => workersOf("a=a:1,b=b:1/8"), /no number of workers, but b has one/);
+  assert.throws(() => workersOf("a=a:1/4,b=b:1"), /no number of workers, but a has one/);
 });

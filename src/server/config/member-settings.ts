@@ -29,7 +29,7 @@ export interface MemberSettings {
   readonly weight?: number;
   /** Failure domain, such as a rack or an availability zone. Default: none. */
   readonly zone?: string;
-  /** The member's `--workers`. Default: the same number as this node. */
+  /** The member's `--workers`. Set it on all members or none. Default: that of this node. */
   readonly workers?: number;
 }
 
@@ -79,6 +79,7 @@ export function validateMembers(
   peers: readonly MemberSettings[],
   seeds: readonly string[],
 ): readonly NodeSpec[] {
+  checkWorkersListed(peers);
   const members = new Map<string, NodeSpec>([[self.id, toLayoutNode(self)]]);
   for (const [index, peer] of peers.entries()) {
     const path = `peers[${index}].`;
@@ -120,6 +121,20 @@ export function validateMembers(
     members.set(member.id, member);
   }
   return [...members.values()].sort((one, other) => (one.id < other.id ? -1 : 1));
+}
+
+/** The default is the local number, so a partial list would give each node a different layout. */
+function checkWorkersListed(peers: readonly MemberSettings[]): void {
+  const listed = peers.find(({ workers }) => workers !== undefined);
+  const index = peers.findIndex(({ workers }) => workers === undefined);
+  if (listed === undefined || index < 0) return;
+  const peer = peers[index]!;
+  throw new SettingsError(
+    `peers[${index}]`,
+    formatMember(peer),
+    `it has no number of workers, but ${listed.id} has one`,
+    `set the number on every member, as in ${formatMember({ ...peer, workers: 1 })}`,
+  );
 }
 
 /**
