@@ -8,7 +8,7 @@
  * so a node that had no connection at all is also behind until anti-entropy has repaired its rows.
  */
 import type { Instant } from "../../base/instant.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import { type NodeId, nodeOf } from "../../model/ring/node-id.ts";
 import type { SizeLimitDeps } from "./deps.ts";
 import type { UsageReport } from "./messages.ts";
 
@@ -70,9 +70,12 @@ export class Coordinators {
     const { self, layout, isUp, hasHintsFor, hasRows } = this.#deps;
     this.#hasHints.set(peer, false);
     this.expectReports(now);
+    // The workers of a node stay connected to each other while the node is isolated.
+    const isRemote = (id: NodeId): boolean => nodeOf(id) !== nodeOf(self);
+    if (!isRemote(peer)) return;
     // A node with hints for its only peer has served writes, so that peer is the one that was away.
     if (hasHintsFor(peer)) return;
-    if (layout().nodes.some(({ id }) => id !== self && id !== peer && isUp(id))) return;
+    if (layout().nodes.some(({ id }) => id !== peer && isUp(id) && isRemote(id))) return;
     this.#isolatedUntil = now;
     for (let partition = 0; partition < layout().partitionCount; partition++) {
       if (this.#isShared(partition) && hasRows(partition)) this.#unrepaired.add(partition);
