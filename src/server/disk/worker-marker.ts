@@ -10,7 +10,7 @@
 import * as fs from "node:fs";
 import { join } from "node:path";
 import { IDENTITY_FILES } from "../../core/cluster/identity/identity-file.ts";
-import { DirectoryError } from "./directory-error.ts";
+import { DirectoryError, systemErrorCode } from "./directory-error.ts";
 import { ensureDirectory, syncDirectory } from "./ensure-directory.ts";
 import { storedEngines } from "./stored-engines.ts";
 
@@ -30,13 +30,16 @@ export function readWorkerMarker(path: string): number | undefined {
   }
 }
 
-/** Marks a new directory. Throws a DirectoryError if it was used with another number of workers. */
+/**
+ * Marks a directory in which no worker has stored anything, for example after a failed first start.
+ * Throws a DirectoryError if it was written with another number of workers.
+ */
 export function claimForWorkers(dir: string, workers: number): void {
   const path = ensureDirectory(dir);
   const marked = readWorkerMarker(path);
   if (marked === workers || (marked === undefined && workers === 1)) return;
-  const hasIdentity = IDENTITY_FILES.some((file) => fs.existsSync(join(path, file)));
-  if (marked !== undefined || hasIdentity || storedEngines(path).length > 0) {
+  const directories = Array.from({ length: marked ?? 1 }, (_, i) => workerDirectory(path, i));
+  if (directories.some(hasData)) {
     throw new DirectoryError(
       path,
       `it was written with --workers ${marked ?? 1}, but this node has ${workers}`,
@@ -44,9 +47,22 @@ export function claimForWorkers(dir: string, workers: number): void {
     );
   }
   try {
-    fs.writeFileSync(join(path, `workers-${workers}`), "", { mode: 0o600, flush: true });
+    if (marked !== undefined) fs.unlinkSync(join(path, `workers-${marked}`));
+    if (workers > 1) {
+      fs.writeFileSync(join(path, `workers-${workers}`), "", { mode: 0o600, flush: true });
+    }
     syncDirectory(path);
   } catch (error) {
     throw DirectoryError.of(path, "record the number of workers", error);
+  }
+}
+
+function hasData(path: string): boolean {
+  if (IDENTITY_FILES.some((file) => fs.existsSync(join(path, file)))) return true;
+  try {
+    return storedEngines(path).length > 0;
+  } catch (error) {
+    if (systemErrorCode(error) === "ENOENT") return false;
+    throw DirectoryError.of(path, "list it", error);
   }
 }
