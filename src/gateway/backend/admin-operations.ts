@@ -48,7 +48,10 @@ export async function callAdmin<Method extends AdminMethod>(
 ): Promise<AdminResult<Method>> {
   if (/^(hints|repair)\./.test(method) && hasWorkers(host)) {
     throw new GrammeError("INVALID_REQUEST", "this call would reach only one worker of the node", {
-      hint: "Use gramme hints or gramme repair, or set allNodes in an HTTP command",
+      hint:
+        method === "hints.list"
+          ? "Use gramme hints"
+          : "Use gramme hints or gramme repair, or set allNodes in an HTTP command",
     });
   }
   return admin[method](validParams(method, params));
