@@ -4,7 +4,7 @@ import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { type CallFailure, unavailable } from "../../core/retry/call-outcome.ts";
 import { balancedPlacement } from "../../core/model/ring/balanced-placement.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
-import { type NodeId, nodeId } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeId, nodeOf, workerOf } from "../../core/model/ring/node-id.ts";
 import { planLayout } from "../../core/model/ring/placement.ts";
 import {
   EMPTY_CAS_RECOVERY_REPORT,
@@ -15,21 +15,22 @@ import { CasRecoveryView } from "./cas-recovery-view.ts";
 const NO_RESPONSE = unavailable("it does not answer");
 const LOST: CasRecoveryReport = { ...EMPTY_CAS_RECOVERY_REPORT, isRecovering: true, partitions: 3 };
 
-/** Builds a view from the responses of n1, n2 and n3, in that order. */
+/** Builds a view from the responses of the workers of n1, n2 and n3, in that order. */
 async function viewOf(
   ...responses: readonly (CasRecoveryReport | CallFailure)[]
 ): Promise<CasRecoveryView> {
-  const ids = responses.map((_, index) => nodeId(`n${index + 1}`));
+  const ids = ["n1", "n2", "n3"].map(nodeId);
+  const workers = responses.length / ids.length;
   const layout = planLayout(balancedPlacement, {
     epoch: 1,
     clusterId: "test",
     replicas: 3,
     partitionCount: 16,
-    nodes: ids.map((id) => ({ id, address: "", weight: 1, zone: "" })),
+    nodes: ids.map((id) => ({ id, address: "", weight: 1, zone: "", workers })),
   });
   assert.ok(layout instanceof Layout);
   const admin = (id: NodeId): Promise<CasRecoveryReport | CallFailure> => {
-    return Promise.resolve(responses[ids.indexOf(id)]!);
+    return Promise.resolve(responses[ids.indexOf(nodeOf(id)) * workers + workerOf(id)]!);
   };
   return CasRecoveryView.fetch(
     { layout: () => layout, admin: admin as RemoteClient["admin"] },
@@ -60,5 +61,21 @@ test("cas recovery view: a node counts as recovered only when it reports so", as
   assert.equal(
     await hasRecovered(EMPTY_CAS_RECOVERY_REPORT, EMPTY_CAS_RECOVERY_REPORT, LOST),
     false,
+  );
+});
+
+test("cas recovery view: combines the workers of a node", async () => {
+  const waitingFor = (id: string): CasRecoveryReport => {
+    return { ...LOST, waits: [{ node: nodeId(id), reason: "down", partitions: 2 }] };
+  };
+  const idle = EMPTY_CAS_RECOVERY_REPORT;
+  const view = await viewOf(waitingFor("n3"), waitingFor("n3~w1"), idle, idle, idle, NO_RESPONSE);
+  assert.deepEqual(
+    view.nodes.map(({ id, state, partitions }) => `${id} ${state} ${partitions}`),
+    ["n1 up 6", "n2 up 0", "n3 down 0"],
+  );
+  assert.deepEqual(
+    view.recovering.map(({ waits }) => waits),
+    [[{ node: "n3", reason: "down", partitions: 4 }]],
   );
 });

@@ -1,9 +1,14 @@
 /** The cluster-wide state of `cas` recovery, collected by querying all nodes in parallel. */
-import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
+import { type NodeReply, queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { CasRecoveryCommand, CasRecoveryReport } from "../../core/consensus/cas/admin.ts";
-import { EMPTY_CAS_RECOVERY_REPORT } from "../../core/consensus/cas/admin.ts";
+import { nodeOf } from "../../core/model/ring/node-id.ts";
+import { nodesOf } from "../../core/model/ring/node-layout.ts";
+import type {
+  CasRecoveryCommand,
+  CasRecoveryReport,
+  CasRecoveryWait,
+} from "../../core/consensus/cas/admin.ts";
 
 /** One node in the `--json` output. */
 export interface CasRecoveryDocument extends CasRecoveryReport {
@@ -23,7 +28,7 @@ export class CasRecoveryView {
     this.nodes = nodes;
   }
 
-  /** Sends the command to every node in the layout and collects the responses. */
+  /** Sends the command to every worker in the layout and combines the responses by node. */
   static async fetch(
     client: Pick<RemoteClient, "layout" | "admin">,
     command: CasRecoveryCommand,
@@ -33,9 +38,9 @@ export class CasRecoveryView {
     const replies = await queryAllNodes(layout.nodes, (id) =>
       client.admin(id, `cas-recovery.${command}`, {}, timeoutMs),
     );
-    const nodes = replies.map(({ node: { id, address }, report, reason }): CasRecoveryDocument => {
-      const state = report === undefined ? "down" : "up";
-      return { id, address, state, reason, ...(report ?? EMPTY_CAS_RECOVERY_REPORT) };
+    const nodes = nodesOf(layout.nodes).map(({ id, address }) => {
+      const workers = replies.filter(({ node }) => nodeOf(node.id) === id);
+      return { id, address, ...combineWorkers(workers) };
     });
     return new CasRecoveryView(layout, nodes);
   }
@@ -66,4 +71,31 @@ export class CasRecoveryView {
     const { clusterId, epoch } = this.layout;
     return { clusterId, epoch, nodes: this.nodes };
   }
+}
+
+/** A node counts as down if any of its workers is. */
+function combineWorkers(
+  replies: readonly NodeReply<CasRecoveryReport>[],
+): Omit<CasRecoveryDocument, "id" | "address"> {
+  const failed = replies.find(({ report }) => report === undefined);
+  const reports = replies.flatMap(({ report }) => report ?? []);
+  return {
+    state: failed === undefined ? "up" : "down",
+    reason: failed?.reason ?? "",
+    isRecovering: reports.some(({ isRecovering }) => isRecovering),
+    partitions: reports.reduce((sum, { partitions }) => sum + partitions, 0),
+    forced: reports.reduce((sum, { forced }) => sum + forced, 0),
+    waits: waitsByNode(reports.flatMap(({ waits }) => waits)),
+  };
+}
+
+function waitsByNode(waits: readonly CasRecoveryWait[]): readonly CasRecoveryWait[] {
+  const combined = new Map<string, CasRecoveryWait>();
+  for (const { node: worker, reason, partitions } of waits) {
+    const node = nodeOf(worker);
+    const name = `${node} ${reason}`;
+    const earlier = combined.get(name)?.partitions ?? 0;
+    combined.set(name, { node, reason, partitions: earlier + partitions });
+  }
+  return [...combined.keys()].sort().map((name) => combined.get(name)!);
 }
