@@ -64,6 +64,7 @@ interface DroppedValues {
 }
 
 interface PendingDot {
+  readonly at: Instant;
   readonly event: DotMinted;
   readonly priorValues: readonly string[];
 }
@@ -72,8 +73,11 @@ export class WriteEvidence {
   readonly observer: Observer;
   readonly #run: RunView;
   readonly #minted: Map<string, MintedDot[]> = new Map();
-  /** Dots whose value has not been seen yet, by `placeOf` the node that minted them. */
-  readonly #pendingDots: Map<string, PendingDot> = new Map();
+  /**
+   * Dots whose value has not been seen yet, by `placeOf` the node that minted them. A batch on a
+   * full disk can have several, because its messages are sent at its end.
+   */
+  readonly #pendingDots: Map<string, readonly PendingDot[]> = new Map();
   /** The values that were live on some replica when a delete of the key ran. */
   readonly #deleted: Map<Key, Set<string>> = new Map();
   readonly #rows: Map<NodeId, Map<Key, CausalRecord>> = new Map();
@@ -93,8 +97,8 @@ export class WriteEvidence {
         if (isBlindDeletion(entry)) this.#addUndecided(entry.key, 1);
       },
       onReply: (entry) => this.#onReply(entry),
-      onEvent: (node, event) => {
-        if (event.kind === "dot-minted") this.#onMinted(node, event);
+      onEvent: (node, event, at) => {
+        if (event.kind === "dot-minted") this.#onMinted(node, event, at);
       },
       onPersist: (node, writes, _token, at) => this.#onPersist(node, writes, at),
       onSend: (from, to, message, at) => this.#onSend(from, to, message, at),
@@ -156,12 +160,12 @@ export class WriteEvidence {
   }
 
   /** The event is emitted before the put is stored, so the row still has its previous values. */
-  #onMinted(node: NodeId, event: DotMinted): void {
+  #onMinted(node: NodeId, event: DotMinted, at: Instant): void {
     const row = recordOf(this.#run.row(node, event.key));
-    this.#pendingDots.set(placeOf(node, event.key), {
-      event,
-      priorValues: row?.dots.map(valueOf) ?? [],
-    });
+    const place = placeOf(node, event.key);
+    const others = this.#pendingDots.get(place)?.filter((other) => other.at === at) ?? [];
+    const priorValues = row?.dots.map(valueOf) ?? [];
+    this.#pendingDots.set(place, [...others, { at, event, priorValues }]);
   }
 
   #onPersist(node: NodeId, writes: readonly RowWrite[], at: Instant): void {
@@ -213,12 +217,15 @@ export class WriteEvidence {
    * lacks the dot if its context already covered it or the disk was full.
    */
   #resolvePendingDot(place: string, record: CausalRecord): void {
-    const pending = this.#pendingDots.get(place);
+    const all = this.#pendingDots.get(place) ?? [];
+    const pending = all.find(({ event }) => record.dots.some((each) => sameDot(each, event)));
     if (pending === undefined) return;
     const { event, priorValues } = pending;
-    const dot = record.dots.find((candidate) => sameDot(candidate, event));
-    if (dot === undefined) return;
-    this.#pendingDots.delete(place);
+    const dot = record.dots.find((candidate) => sameDot(candidate, event))!;
+    this.#pendingDots.set(
+      place,
+      all.filter((other) => other !== pending),
+    );
     const value = valueOf(dot);
     const minted = { dot, order: ++this.#order, priorValues };
     const before = this.#minted.get(value);
