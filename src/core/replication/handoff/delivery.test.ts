@@ -1,6 +1,9 @@
 /** Tests of hint delivery: pacing, rejections, timeouts and termination. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { keyOf } from "../../model/ring/key.ts";
+import { nodeId } from "../../model/ring/node-id.ts";
+import { HINT_PARTITIONS } from "./hint-store.ts";
 import { HandoffFixture, joined, SELF, recordOf, type Sent } from "./handoff-fixture.test.ts";
 
 const RECORD = recordOf(1, 10);
@@ -185,6 +188,22 @@ test("hint delivery: a damaged row on the target delays only its own hint", () =
   assert.equal(fixture.hintsFor("a")?.state, "backing-off");
   assert.equal(fixture.serve(11_000).length, 1);
   assert.deepEqual(fixture.count("a"), [0, 0]);
+});
+
+test("hint delivery: the count of a lost hint is reset, even after a slow removal", () => {
+  const fixture = withHints(2);
+  const key = keyOf("b", "k0");
+  const partition = HINT_PARTITIONS + fixture.layout.partitioner.of(key);
+  fixture.engine.write([{ partition, key, row: undefined }], 0);
+  fixture.connect("a");
+  fixture.deliver();
+  fixture.pass(100);
+  fixture.handoff.onWriteAck(fixture.now, nodeId("a"), fixture.take()[0]!.message.id);
+  // The last pass ends before the removal of the delivered hint is durable.
+  for (let ms = 0; ms < 100; ms++) fixture.deadlines.advance(++fixture.now);
+  fixture.complete();
+  fixture.pass(11_000);
+  assert.equal(fixture.handoff.hintCount, 0);
 });
 
 test("hint delivery: a hint that changed while in flight is sent again", () => {

@@ -244,12 +244,13 @@ export class HintDelivery implements DeadlineTarget {
 
   /** Ends a pass. Returns false if it found no hints, so that delivery can stop. */
   #finishPass(now: Instant): boolean {
-    if (this.#hasDeferred) {
+    const isDone = this.#foundCount === 0;
+    const mustReset = isDone && !this.#hasSkipped && !this.#hasDeferred;
+    // A count of hints that cannot be read would keep this node from leaving the cluster.
+    if (this.#hasDeferred || (mustReset && !this.#deps.hints.resetCount(this.target))) {
       this.#backOff(now);
       return true;
     }
-    const isDone = this.#foundCount === 0;
-    if (isDone && !this.#hasSkipped) this.#deps.hints.resetCount(this.target);
     this.#restart();
     return !isDone;
   }

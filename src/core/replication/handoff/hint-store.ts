@@ -125,11 +125,12 @@ export class HintStore {
 
   /**
    * Resets a target's count after a full scan found no hints for it. If a write for the target is
-   * pending, the count is left for a later scan to reset.
+   * pending, the count is left for a later scan to reset. Returns whether the count is now zero.
    */
-  resetCount(target: NodeId): void {
+  resetCount(target: NodeId): boolean {
     // A full disk may reject the pending write, and undoing it needs the unmodified count.
     if (!this.#isPendingFor(target)) this.#usage.clear(target);
+    return this.countFor(target).keys === 0;
   }
 
   /**
