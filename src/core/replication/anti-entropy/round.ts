@@ -49,7 +49,6 @@ import {
   type SyncOffer,
   type SyncResponse,
   ROUND_LEAVES_MAX,
-  SYNC_KEYS_MAX,
 } from "./messages.ts";
 import { mergeInto } from "./store.ts";
 
@@ -71,7 +70,7 @@ export interface AntiEntropyRoundDeps extends AntiEntropyEnv {
 }
 
 /** A batch is merged without interruption, so it is smaller while clients may be waiting. */
-const SYNC_KEYS_THROTTLED = 16;
+const SYNC_KEYS = { idle: 64, throttled: 8 };
 
 type Phase = "roots" | "first" | "second" | "keys" | "comparing" | "sync-request";
 
@@ -293,7 +292,7 @@ export class AntiEntropyRound {
     const left = this.#keysToSync.length - this.#syncedCount;
     if (left === 0) return this.end(this.#finalResult());
     const { config } = this.#deps;
-    const keysMax = this.#deps.isThrottled(now) ? SYNC_KEYS_THROTTLED : SYNC_KEYS_MAX;
+    const keysMax = this.#deps.isThrottled(now) ? SYNC_KEYS.throttled : SYNC_KEYS.idle;
     const offers: SyncOffer[] = [];
     let bytes = 0;
     for (const key of this.#keysToSync.slice(this.#syncedCount, this.#syncedCount + keysMax)) {
