@@ -43,7 +43,8 @@ export function claimForWorkers(dir: string, workers: number): void {
     throw new DirectoryError(
       path,
       `it was written with --workers ${marked ?? 1}, but this node has ${workers}`,
-      `use --workers ${marked ?? 1}; to change the number, replace the node with a new one`,
+      `use --workers ${marked ?? 1}; to change the number, replace the node with a new one, ` +
+        "or empty the directory if the node has never been ready",
     );
   }
   try {
