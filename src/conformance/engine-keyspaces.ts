@@ -53,7 +53,7 @@ export function testKeyspaces(name: string, open: OpenHarness): void {
 
   void test(`${name}: a scan of a keyspace returns each stable row once`, async () => {
     const { engine, close } = await open();
-    const write = (key: Key, row: Uint8Array | undefined): void =>
+    const write = (key: Key, row: Uint8Array | undefined): boolean =>
       engine.write([{ partition: PARTITION, key, row }], 0);
     for (const at of [
       (i: number) => keyOf("a", `${i}`),

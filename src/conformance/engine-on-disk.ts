@@ -40,7 +40,7 @@ export async function engineOnDisk(
   const write = engine.write.bind(engine);
   engine.write = (writes, token) => {
     outstanding++;
-    write(writes, token);
+    return write(writes, token);
   };
   const settle = async (): Promise<void> => {
     engine.flush();

@@ -72,7 +72,7 @@ function testAbsentRemoved(name: string, open: OpenHarness): void {
   void test(`${name}: removing an absent key completes and changes nothing`, async () => {
     const harness = await open();
     const { engine, completions, close } = harness;
-    const write = (text: string, row: Uint8Array | undefined, token: number): void =>
+    const write = (text: string, row: Uint8Array | undefined, token: number): boolean =>
       engine.write([{ partition: 1, key: key(text), row }], token);
     write("never", undefined, 1);
     write("a", bytes(1), 2);

@@ -115,7 +115,7 @@ test("level engine: a full disk rejects a whole write, in write order", async ()
     { freeBytes: () => freeBytes },
     { completed },
   );
-  const write = (text: string, token: number): void =>
+  const write = (text: string, token: number): boolean =>
     instance.engine.write([{ partition: 1, key: keyOf("b", text), row: new Uint8Array(9) }], token);
   write("refused", 1);
   assert.equal(instance.engine.get(1, keyOf("b", "refused")), undefined);
@@ -151,7 +151,7 @@ test("level engine: recounts damaged totals", async () => {
 test("level engine: reuses the list indexes of removed keys", async () => {
   const directory = temporaryDirectory();
   let instance = await harness(directory, { sync: "never" });
-  const write = (text: string, row: Uint8Array | undefined): void =>
+  const write = (text: string, row: Uint8Array | undefined): boolean =>
     instance.engine.write([{ partition: 1, key: keyOf("b", text), row }], 1);
   for (let boot = 0; boot < 3; boot++) {
     write(`stays ${boot}`, new Uint8Array(3));

@@ -178,7 +178,7 @@ test("lmdb engine: a full disk rejects a whole write, in write order", async () 
     { completed },
   );
   const { engine } = instance;
-  const write = (text: string, token: number): void =>
+  const write = (text: string, token: number): boolean =>
     engine.write([{ partition: 1, key: keyOf("b", text), row: new Uint8Array(9) }], token);
   write("before", 1);
   await instance.settle();

@@ -5,6 +5,7 @@ import { runInNewContext } from "node:vm";
 import { halfSipHash } from "#src/core/base/half-siphash.ts";
 import { Random } from "#src/core/base/random.ts";
 import { type Key, keyOf, orderedPrefix } from "#src/core/model/ring/key.ts";
+import { SMALL_ROW_BYTES } from "#src/core/storage/engine.ts";
 import { MemoryEngine } from "#src/core/storage/memory-engine.ts";
 import { testEngine } from "#src/conformance/engine.ts";
 
@@ -44,7 +45,7 @@ test("memory engine: a few live rows do not pin the memory of overwritten ones",
 
 test("memory engine: releases the memory of removed rows", () => {
   const engine = new MemoryEngine(NO_EVENTS, HASH_SECRET);
-  const write = (text: string, row: Uint8Array | undefined): void =>
+  const write = (text: string, row: Uint8Array | undefined): boolean =>
     engine.write([{ partition: 0, key: keyOf("b", text), row }], 0);
   for (let i = 0; i < 20_000; i++) write(`key ${i}`, new Uint8Array(1024).fill(i));
   // One row stays live in each slab.
@@ -102,7 +103,9 @@ test("memory engine: matches a Map while rows of all sizes are replaced, moved a
   for (let step = 0; step < 40_000; step++) {
     // Keys with high numbers are rarely written, so compaction has to move their rows.
     const key = `${random.pick(prefixes)}${random.integer(1 + random.integer(300))}` as Key;
-    assert.equal(engine.rowLength(1, key), model.get(key)?.length ?? 0);
+    const length = model.get(key)?.length ?? 0;
+    const estimate = engine.rowLength(1, key);
+    assert.ok(estimate === length || (estimate > length && estimate < SMALL_ROW_BYTES));
     if (step % 10 === 0) kept.push([engine.get(1, key), model.get(key)]);
     const row = random.chance(0.2) ? undefined : new Uint8Array(random.pick(sizes)).fill(step);
     engine.write([{ partition: 1, key, row }], 0);
@@ -116,6 +119,25 @@ test("memory engine: matches a Map while rows of all sizes are replaced, moved a
   for (const { key, row } of entries) assert.deepEqual(row, model.get(key));
   for (const key of model.keys()) engine.write([{ partition: 1, key, row: undefined }], 0);
   assert.deepEqual([engine.stats(), engine.memoryBytes], [{ keys: 0, bytes: 0 }, 0]);
+});
+
+test("memory engine: a prefetch changes no result, even if its rows change before their reads", () => {
+  const engine = new MemoryEngine(NO_EVENTS, HASH_SECRET);
+  const random = new Random("prefetch");
+  const model = new Map<Key, Uint8Array | undefined>();
+  const prefixes = ["a/", "b/", orderedPrefix("a", "tuple", "p")];
+  const draw = (): Key => `${random.pick(prefixes)}${random.integer(3)}` as Key;
+  for (let round = 0; round < 2_000; round++) {
+    const rows = Array.from({ length: 8 }, () => ({ partition: 1, key: draw() }));
+    engine.prefetch(rows);
+    for (const expected of rows) {
+      const key = random.chance(0.9) ? expected.key : draw();
+      assert.deepEqual(engine.get(1, key), model.get(key));
+      // Removals are frequent, so that keyspaces are dropped and created again.
+      model.set(key, random.chance(0.7) ? undefined : new Uint8Array(round % 20).fill(round));
+      engine.write([{ partition: 1, key, row: model.get(key) }], 0);
+    }
+  }
 });
 
 test("memory engine: distinguishes keys with the same hash", () => {

@@ -136,8 +136,10 @@ test("bulk: the node reads few more rows than it returns, at any row size", asyn
     const scan = engine.scan.bind(engine);
     let readCount = 0;
     engine.scan = (...args) => {
+      // The engine scans a partition by calling this method for each keyspace.
+      const before = readCount;
       const slice = scan(...args);
-      readCount += slice.entries.length;
+      readCount = Math.max(readCount, before + slice.entries.length);
       return slice;
     };
     let responseCount = 0;

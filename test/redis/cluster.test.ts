@@ -19,7 +19,7 @@ test("redis cluster: serves an ioredis cluster client before and after a node st
   );
   await Promise.all(nodes.map((node) => waitForPeers(node, 10_000)));
   const listen = { listen: "127.0.0.1:0", isCluster: true };
-  const servers = await Promise.all(nodes.map((node) => RespServer.start(node, node.host, listen)));
+  const servers = await Promise.all(nodes.map((node) => RespServer.start(node, listen)));
   const redis = new Cluster(servers.map(({ port }) => ({ host: "127.0.0.1", port })));
   try {
     const keys = Array.from({ length: 60 }, (_, index) => `k${index}`);

@@ -15,7 +15,7 @@ interface Served extends AsyncDisposable {
 
 async function serve(settings: Partial<NodeSettings>): Promise<Served> {
   const node = await startNode({ id: "n0", listen: "127.0.0.1:0", ...settings });
-  const server = await RespServer.start(node, node.host, { listen: "127.0.0.1:0" });
+  const server = await RespServer.start(node, { listen: "127.0.0.1:0" });
   return {
     port: server.port,
     run: async (commands) => {

@@ -17,7 +17,7 @@ test("redis pipeline: runs commands on a key in order, even if another node owns
     ),
   );
   await Promise.all([waitForPeers(one!, 5_000), waitForPeers(other!, 5_000)]);
-  const server = await RespServer.start(one!, one!.host, { listen: "127.0.0.1:0" });
+  const server = await RespServer.start(one!, { listen: "127.0.0.1:0" });
   try {
     using client = new RawRedisClient(server.port);
     const rounds = Array.from({ length: 10 }, (_, index) => [
@@ -63,4 +63,22 @@ test("redis pipeline: queues commands beyond the in-flight limit instead of reje
   const received = await Promise.all(clients.map((client) => client.send(...lines)));
   for (const replies of received) assert.equal(replies, "+OK\r\n".repeat(200));
   for (const client of clients) client[Symbol.dispose]();
+});
+
+test("redis pipeline: commands that complete at once do not hold the event loop", async () => {
+  await using node = await redisNode();
+  const clients = Array.from({ length: 20 }, () => new RawRedisClient(node.port));
+  const lines = Array.from({ length: 2_000 }, (_, index) => `GET k${index}`);
+  const turns = { isWatched: true, commandsBefore: 0, commandsMax: 0 };
+  const watch = (): void => {
+    const { commandCount } = node.server;
+    turns.commandsMax = Math.max(turns.commandsMax, commandCount - turns.commandsBefore);
+    turns.commandsBefore = commandCount;
+    if (turns.isWatched) setImmediate(watch);
+  };
+  watch();
+  await Promise.all(clients.map((client) => client.send(...lines)));
+  turns.isWatched = false;
+  for (const client of clients) client[Symbol.dispose]();
+  assert.ok(turns.commandsMax < 5_000, `${turns.commandsMax} commands ran in one turn`);
 });

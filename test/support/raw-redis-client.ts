@@ -25,7 +25,7 @@ export async function redisNode(
     limits,
     request,
   });
-  const server = await RespServer.start(node, node.host, { listen: "127.0.0.1:0", ...settings });
+  const server = await RespServer.start(node, { listen: "127.0.0.1:0", ...settings });
   return {
     port: server.port,
     server,

@@ -174,9 +174,9 @@ class Member {
       contact: () => {},
       persist: (writes, token) => {
         this.#completions.push([token, this.disk]);
-        if (this.disk === "full") return;
+        if (this.disk === "full") return false;
         for (const { key } of writes) this.#damaged.delete(key);
-        this.#engine.write(writes, token);
+        return this.#engine.write(writes, token);
       },
     };
   }

@@ -131,7 +131,7 @@ function redisSettingsOf(all: AllGateways): readonly RespSettings[] {
 async function openRedis(node: RunningNode, redis: RespSettings): Promise<RespServer> {
   const { RespServer: Server } = await import("../../gateway/redis/resp-server.ts");
   try {
-    const server = await Server.start(node, node.host, redis, {
+    const server = await Server.start(node, redis, {
       onTokenReloadError: onTokenFileError,
     });
     const name = redis.isCluster === true ? "redis cluster" : "redis";

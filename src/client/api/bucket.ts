@@ -68,6 +68,7 @@ import { isTupleKey, toFullKey, toUserKey } from "../request/user-key.ts";
 import { fencingTokenOf, versionOf } from "../request/version.ts";
 import type { ChangeFeedSource } from "./change-feed.ts";
 import { Watch, type WatchOptions } from "./watch.ts";
+import { activeTraceparent } from "../../net/telemetry.ts";
 import { replacementBy } from "../../core/model/ring/catalogue.ts";
 
 /**
@@ -238,7 +239,8 @@ export class Bucket<V> implements SingleKeyOps<V> {
    * ```
    */
   get(key: UserKey, options?: GetOptions): Promise<V | undefined> {
-    return this.#get(key, options, this.#readValue);
+    const local = options === undefined ? this.#getLocal(key) : undefined;
+    return local ?? this.#get(key, options, this.#readValue);
   }
 
   /**
@@ -675,6 +677,20 @@ export class Bucket<V> implements SingleKeyOps<V> {
     };
     const isCas = this.mode === "cas";
     return new Scan({ pages, bucket: this.name, isCas, withTypes, read, assertOpen }, options);
+  }
+
+  #getLocal(key: UserKey): Promise<V | undefined> | undefined {
+    const { backend, isClosed } = this.#scope;
+    if (backend.readLocal === undefined || isClosed) return undefined;
+    if (activeTraceparent() !== undefined) return undefined;
+    try {
+      const at = toFullKey(this.name, key);
+      const value = backend.readLocal(at, this.mode);
+      if (value === undefined) return undefined;
+      return Promise.resolve(value === null ? undefined : decodeWith(this.#codec, value, at));
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
   #get<T>(

@@ -8,7 +8,9 @@
  */
 import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { ClientRequest } from "../../core/protocol/requests.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import type { LocalValue } from "../../core/protocol/outcomes.ts";
+import type { BucketMode, ClientRequest } from "../../core/protocol/requests.ts";
 import type { ClientClock } from "./clock.ts";
 
 export type OutcomeCallback = (outcome: CallOutcome) => void;
@@ -26,6 +28,11 @@ export interface RequestBackend {
    * thrown by `settle` becomes an uncaught exception.
    */
   submit(request: ClientRequest, settle: OutcomeCallback): number;
+  /**
+   * Returns the result of a get without options at once, if a node in this process can. Otherwise
+   * the get must be submitted.
+   */
+  readLocal?(key: Key, mode: BucketMode): LocalValue;
   /**
    * Drops the request's callback. A write in flight may still take effect. Unknown IDs are ignored.
    */

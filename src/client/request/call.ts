@@ -91,6 +91,11 @@ export class Call<T> {
     this.#submit(this.#request);
   }
 
+  /** Replaces `start` if the caller has made the first attempt itself, and that has failed. */
+  continueAfter(failure: CallFailure): void {
+    this.#onFailed(failure);
+  }
+
   #submit(request: ClientRequest): void {
     this.#id = this.#scope.backend.submit(request, this.#onOutcome);
   }

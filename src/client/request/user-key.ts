@@ -1,7 +1,7 @@
 /** Validates the keys that callers pass, and converts them to the core's "bucket/key" form. */
 import { binaryToBytes, bytesToBinary, fromBinary, toBinary } from "../../core/base/utf8.ts";
 import type { Key } from "../../core/model/ring/key.ts";
-import { checkKey, kindOf, userKeyOf } from "../../core/model/ring/key.ts";
+import { checkKey, kindOf, USER_KEY_BYTES_MAX, userKeyOf } from "../../core/model/ring/key.ts";
 import { checkTuple, tupleKeyOf, tupleOf } from "../../core/model/ring/tuple.ts";
 import { GrammeError } from "./gramme-error.ts";
 
@@ -22,14 +22,21 @@ export type TupleKey = readonly (string | number | Uint8Array)[];
 export type UserKey = PlainKey | TupleKey;
 
 const LONE_SURROGATE = /\p{Surrogate}/u;
+/** Spares most calls the check of the bucket's name. */
+let lastValidBucket = "default";
 
 /** Throws `INVALID_ARGUMENT` if the bucket name or the key is invalid. */
 export function toFullKey(bucket: string, userKey: UserKey): Key {
   if (isTupleKey(userKey)) return toTupleKey(bucket, userKey);
   const binary = binaryOf(userKey);
-  const problem = checkKey(bucket, binary);
-  // Both parts were just validated. `keyOf` would validate them again on every call.
-  if (problem === undefined) return `${bucket}/${binary}` as Key;
+  const isValid =
+    bucket === lastValidBucket && binary !== "" && binary.length <= USER_KEY_BYTES_MAX;
+  const problem = isValid ? undefined : checkKey(bucket, binary);
+  if (problem === undefined) {
+    lastValidBucket = bucket;
+    // Both parts were just validated. `keyOf` would validate them again on every call.
+    return `${bucket}/${binary}` as Key;
+  }
   throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Use a valid key and bucket name" });
 }
 

@@ -160,9 +160,9 @@ export class BackgroundScheduler {
   }
 
   /** Records a client request, or a replica read or write for another coordinator. */
-  onClientOperation(now: Instant): void {
+  onClientOperation(now: Instant, count = 1): void {
     if (now >= this.#windowEndsAt) this.#startWindow(now);
-    this.#operations++;
+    this.#operations += count;
   }
 
   /** Returns the fraction of the node's time that a kind may use. At 1, it never waits. */

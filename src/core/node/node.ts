@@ -36,7 +36,8 @@ import {
   rejected,
   writeAck,
 } from "../protocol/messages.ts";
-import type { ClientRequest } from "../protocol/requests.ts";
+import type { LocalValue } from "../protocol/outcomes.ts";
+import type { BucketMode, ClientRequest } from "../protocol/requests.ts";
 import { BackgroundScheduler } from "../base/background-scheduler.ts";
 import {
   type LoadReport,
@@ -54,7 +55,7 @@ import { Replica } from "../replication/replica/replica.ts";
 import type { BucketUsageReport, SizeLimits } from "../replication/size-limit/size-limits.ts";
 import type { TombstoneGc, TombstoneGcReport } from "../replication/tombstone-gc/tombstone-gc.ts";
 import { GC_TOKENS_MIN } from "../replication/tombstone-gc/participant.ts";
-import { DAMAGED, type DiskWriteResult } from "../storage/engine.ts";
+import { DAMAGED, type DiskWriteResult, type RowAddress } from "../storage/engine.ts";
 import { createCollections, isCollectionRow, onCollectionRow } from "./collection-wiring.ts";
 import {
   createTombstoneGc,
@@ -235,15 +236,21 @@ export class Node {
   /** Starts the requests that arrived in one turn of the event loop, in order. */
   request(now: Instant, requests: readonly ClientRequest[]): void {
     this.#now = now;
-    for (const request of requests) {
-      this.background.onClientOperation(now);
-      this.#sizeLimits.onRequest(now, request);
-    }
+    this.background.onClientOperation(now, requests.length);
+    for (const request of requests) this.#sizeLimits.onRequest(now, request);
     // A single request has nothing to share.
     if (requests.length === 1) return this.#coordinator.request(now, requests[0]!, undefined);
     this.#outbox.open();
     this.#coordinator.requestBatch(now, requests);
     this.#outbox.close();
+  }
+
+  /** See `CoordinatorFastPath.readLocal`. */
+  readLocal(now: Instant, row: RowAddress, mode: BucketMode): LocalValue {
+    this.#now = now;
+    const value = this.#coordinator.readLocal(now, row, mode);
+    if (value !== undefined) this.background.onClientOperation(now);
+    return value;
   }
 
   /** Cancels requests whose client has disconnected. Work that is no longer needed is skipped. */
@@ -364,7 +371,7 @@ export class Node {
   advance(now: Instant, wallMs: number): void {
     this.#now = now;
     this.#wall.observe(wallMs);
-    if (this.#isStarted) this.#load.onEventLoopLag(now, now - this.#dueAt);
+    if (this.#isStarted) this.#load.onEventLoopLag(now, now - this.#dueAt());
     this.#deadlines.advance(now);
     if (!this.#isStarted) return;
     // Membership has its own timer wheel, because it must detect a local stall before its timers
@@ -478,7 +485,7 @@ export class Node {
       this.#sizeLimits.nextDeadline,
       this.#layouts.nextDeadline,
     );
-    const at = Math.min(this.#dueAt, background);
+    const at = Math.min(this.#dueAt(), background);
     return at === NEVER ? undefined : at;
   }
 
@@ -486,7 +493,7 @@ export class Node {
    * The earliest deadline among timers that are never scheduled in the past. Event loop lag is
    * measured against it.
    */
-  get #dueAt(): Instant {
+  #dueAt(): Instant {
     return Math.min(this.#deadlines.earliest ?? NEVER, this.#membership.nextDeadline ?? NEVER);
   }
 
@@ -568,8 +575,8 @@ export class Node {
         this.#tombstoneGc.onRow(this.#now, partition, key, before, row);
         this.#sizeLimits.of(key)?.onRow(this.#now, partition, key, row);
       },
-      onWritten: (partition, key, before) =>
-        this.#antiEntropy.onWritten(this.#now, partition, key, before),
+      onWritten: ({ partition, key }, before, after) =>
+        this.#antiEntropy.onWritten(this.#now, partition, key, before, after),
     });
   }
 
@@ -649,11 +656,8 @@ export class Node {
 
   #onRequestBatch(now: Instant, from: NodeId, { requests }: RequestBatch): void {
     this.#outbox.open();
-    for (const request of requests) {
-      this.background.onClientOperation(now);
-      if (request.kind === "write") this.#handler.onWrite(from, request);
-      else this.#handler.onRead(from, request);
-    }
+    this.background.onClientOperation(now, requests.length);
+    this.#handler.onBatch(from, requests);
     this.#outbox.close();
   }
 

@@ -55,20 +55,38 @@ export interface ReplicaHandlerDeps {
 export class ReplicaHandler {
   readonly #deps: ReplicaHandlerDeps;
   readonly #early: EarlyMessages = new EarlyMessages();
+  /** Caches the partitions that this node holds in a layout. */
+  #heldIn: Layout | undefined = undefined;
+  #isHeld: Uint8Array = new Uint8Array(0);
 
   constructor(deps: ReplicaHandlerDeps) {
     this.#deps = deps;
   }
 
-  onWrite(from: NodeId, message: WriteMessage): void {
+  onBatch(from: NodeId, requests: readonly (WriteMessage | ReadMessage)[]): void {
+    const { partitioner } = this.#deps.layout();
+    const rows = requests.map(({ key }) => ({ partition: partitioner.of(key), key }));
+    this.#deps.replica.prefetch(rows);
+    for (let i = 0; i < requests.length; i++) {
+      const request = requests[i]!;
+      if (request.kind === "write") this.onWrite(from, request, rows[i]!.partition);
+      else this.onRead(from, request, rows[i]!.partition);
+    }
+  }
+
+  onWrite(
+    from: NodeId,
+    message: WriteMessage,
+    partition: number = this.#partitionOf(message.key),
+  ): void {
     const { id, epoch, gcEpoch, remainingMs, key, delta } = message;
     const { hasExpired, isGcEpochExpired, replica } = this.#deps;
     if (hasExpired(remainingMs)) return this.#drop(from, "expired");
     if (isGcEpochExpired(from, gcEpoch)) return this.#reject(from, id, "late");
-    const partition = this.#partitionOf(key);
-    if (this.#bufferIfEarly(from, partition, message)) return;
+    const misplaced = this.#placementError(partition, epoch);
+    if (misplaced !== undefined && this.#bufferIfEarly(from, partition, message)) return;
     const problem =
-      this.#placementError(partition, epoch) ??
+      misplaced ??
       (message.more.length === 0
         ? replica.receive({ partition, key }, delta, { to: from, id })
         : (this.#partitionError(partition, message) ??
@@ -77,10 +95,13 @@ export class ReplicaHandler {
     if (problem !== undefined) this.#reject(from, id, problem);
   }
 
-  onRead(from: NodeId, message: ReadMessage): void {
+  onRead(
+    from: NodeId,
+    message: ReadMessage,
+    partition: number = this.#partitionOf(message.key),
+  ): void {
     const { id, key, digestHigh, digestLow } = message;
     const { replica, effects } = this.#deps;
-    const partition = this.#partitionOf(key);
     if (!this.#admitRead(from, partition, message)) return;
     const digest = replica.digest(partition, key);
     if (digest === DAMAGED) return this.#reject(from, id, "damaged");
@@ -165,10 +186,9 @@ export class ReplicaHandler {
       this.#drop(from, "expired");
       return false;
     }
-    if (this.#bufferIfEarly(from, partition, message)) return false;
-    const problem =
-      this.#placementError(partition, message.epoch) ??
-      (this.#deps.isRefilling(partition) ? "refilling" : undefined);
+    const misplaced = this.#placementError(partition, message.epoch);
+    if (misplaced !== undefined && this.#bufferIfEarly(from, partition, message)) return false;
+    const problem = misplaced ?? (this.#deps.isRefilling(partition) ? "refilling" : undefined);
     if (problem !== undefined) this.#reject(from, message.id, problem);
     return problem === undefined;
   }
@@ -181,10 +201,14 @@ export class ReplicaHandler {
    * Returns why this node cannot serve the partition: the epochs differ, or it is not a replica.
    */
   #placementError(partition: number, epoch: number): "stale-epoch" | "not-owner" | undefined {
-    const problem = this.#epochError(partition, epoch);
-    if (problem !== undefined) return problem;
-    const { layout, self } = this.#deps;
-    return layout().isHolder(self, partition) ? undefined : "not-owner";
+    const layout = this.#deps.layout();
+    if (epoch !== layout.epochOf(partition)) return "stale-epoch";
+    if (layout !== this.#heldIn) {
+      this.#heldIn = layout;
+      this.#isHeld = new Uint8Array(layout.partitionCount);
+    }
+    this.#isHeld[partition] ||= layout.isHolder(this.#deps.self, partition) ? 1 : 0;
+    return this.#isHeld[partition] === 1 ? undefined : "not-owner";
   }
 
   #partitionError(partition: number, { more }: WrittenRows): "malformed" | undefined {

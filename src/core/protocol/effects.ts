@@ -20,9 +20,10 @@ export interface Effects<M = ReplicationMessage, E = ReplicationEvent> {
   send(to: NodeId, message: M, isLowPriority?: boolean): void;
   /**
    * Writes rows, which are visible to reads immediately. The host calls `Node.completed` with the
-   * token once all of them are durable.
+   * token once all of them are durable. Returns false if there is no space. Nothing changes in that
+   * case, and the token completes as `full`.
    */
-  persist(writes: readonly RowWrite[], token: number): void;
+  persist(writes: readonly RowWrite[], token: number): boolean;
   /** Responds to a client request. It is called exactly once per request. */
   reply(request: number, outcome: Outcome): void;
   /**

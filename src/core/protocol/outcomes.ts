@@ -101,6 +101,9 @@ export function isFailureCode(text: string): text is FailureCode {
   return FAILURES.has(text);
 }
 
+/** The result of a local read: the value, null if there is none, or undefined if it is not known. */
+export type LocalValue = Uint8Array | null | undefined;
+
 export interface Failed {
   readonly kind: "failed";
   readonly code: FailureCode;

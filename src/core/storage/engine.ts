@@ -24,9 +24,14 @@ export const DAMAGED = "damaged";
  */
 export type RowRead = Uint8Array | undefined | typeof DAMAGED;
 
-export interface RowWrite {
+export const SMALL_ROW_BYTES = 4_096;
+
+export interface RowAddress {
   readonly partition: number;
   readonly key: Key;
+}
+
+export interface RowWrite extends RowAddress {
   /**
    * The new row, or undefined to remove the key as if it had never been written. The key need not
    * exist. The caller never modifies the bytes. Fewer than `UNCOPIED_BYTES_MIN` may share a
@@ -95,6 +100,11 @@ export interface EngineEvents {
 
 export interface RowReader {
   get(partition: number, key: Key): RowRead;
+  /**
+   * Announces that these rows will be read in this order. An engine can then wait for their cache
+   * misses together. The call has no visible effect.
+   */
+  prefetch?(rows: readonly RowAddress[]): void;
 }
 
 export interface RowScanner {
@@ -147,9 +157,10 @@ export interface EngineReader extends RowReader, RowScanner, RangeReader {
 export interface Engine extends EngineReader {
   /**
    * Applies the writes atomically. `token` is a number that the caller chooses to identify them,
-   * and `EngineEvents.completed` is called once with it.
+   * and `EngineEvents.completed` is called once with it. Returns false if there is no space, in
+   * which case nothing changes. An accepted write is never rejected later.
    */
-  write(writes: readonly RowWrite[], token: number): void;
+  write(writes: readonly RowWrite[], token: number): boolean;
   /**
    * Submits the writes since the last flush to the disk as one batch. The host calls it at the end
    * of every tick, so that the writes of one tick share a sync.
@@ -160,7 +171,10 @@ export interface Engine extends EngineReader {
   readonly memoryBytes?: number;
   /** The part of `memoryBytes` that is on the JavaScript heap. */
   readonly heapBytes?: number;
-  /** Returns about the length of a row, or 0. Omitted if that requires reading the row. */
+  /**
+   * Returns about the length of a row. Any result below `SMALL_ROW_BYTES` may be an upper bound,
+   * so that most calls need no lookup. Omitted if the length requires reading the row.
+   */
   rowLength?(partition: number, key: Key): number;
   /** Completes the pending writes, and then stops accessing the disk. */
   close(onClosed: () => void): void;

@@ -44,6 +44,11 @@ export class HashSlots {
     return this.#probe(hash, (slot + 1) & this.mask);
   }
 
+  /** Reads the ideal slot of a hash into the CPU's cache. The result has no meaning. */
+  touch(hash: number): number {
+    return this.slots[2 * (hash >>> this.shift)]!;
+  }
+
   valueAt(slot: number): number {
     return (this.slots[2 * slot + 1]! - 1) | 0;
   }

@@ -23,6 +23,7 @@ import { HashSlots, NO_POSITION, NO_SLOT } from "./hash-slots.ts";
 import { KeyArena } from "./key-arena.ts";
 import { KeyspaceIndex } from "./keyspace-index.ts";
 import { KEYS_END } from "./ordered-keys.ts";
+import { PartitionTable } from "./partition-table.ts";
 
 export const NO_KEY_ID = -1;
 /** The position at which every walk of a partition starts. */
@@ -31,7 +32,7 @@ export const FIRST_POSITION: ScanPosition = 0;
 export class KeyTable {
   readonly keyspaces: KeyspaceIndex = new KeyspaceIndex();
   readonly #secret: HashSecret;
-  readonly #partitions: (HashSlots | undefined)[] = [];
+  readonly #partitions: PartitionTable<HashSlots> = new PartitionTable();
   readonly #starts: PagedUint32Array = new PagedUint32Array();
   readonly #arena: KeyArena = new KeyArena();
   #count = 0;
@@ -57,7 +58,7 @@ export class KeyTable {
 
   /** An exclusive upper bound of the partitions that have keys. */
   get partitions(): number {
-    return Math.max(this.#partitions.length, this.keyspaces.ordered.partitions);
+    return Math.max(this.#partitions.end, this.keyspaces.ordered.partitions);
   }
 
   find(partition: number, key: Key): number {
@@ -70,7 +71,8 @@ export class KeyTable {
     const keyId = this.#allocateId();
     this.#starts.set(keyId, this.#arena.add(key));
     if (!isOrdered(key)) {
-      const table = (this.#partitions[partition] ??= new HashSlots());
+      const table =
+        this.#partitions.get(partition) ?? this.#partitions.set(partition, new HashSlots());
       table.add(halfSipHash(this.#secret, key), keyId);
     }
     this.keyspaces.add(partition, key, keyId);
@@ -82,7 +84,7 @@ export class KeyTable {
   remove(partition: number, key: Key): number {
     const keyId = this.find(partition, key);
     if (keyId === NO_KEY_ID) return NO_KEY_ID;
-    const table = this.#partitions[partition];
+    const table = this.#partitions.get(partition);
     if (!isOrdered(key)) table!.removeAt(this.#slotOf(table!, key));
     this.keyspaces.remove(partition, key, keyId);
     this.#arena.remove(this.#starts.get(keyId));
@@ -103,7 +105,7 @@ export class KeyTable {
    */
   walk(partition: number, from: ScanPosition, limit: number, keyIds: number[]): ScanPosition {
     if (typeof from === "number") {
-      const next = this.#partitions[partition]?.walk(from, limit, keyIds) ?? NO_POSITION;
+      const next = this.#partitions.get(partition)?.walk(from, limit, keyIds) ?? NO_POSITION;
       if (next !== NO_POSITION) return next;
     }
     const first = typeof from === "number" ? "" : from;
@@ -123,7 +125,7 @@ export class KeyTable {
   }
 
   #lookUp(partition: number, key: Key): number {
-    const table = this.#partitions[partition];
+    const table = this.#partitions.get(partition);
     const slot = table === undefined ? NO_SLOT : this.#slotOf(table, key);
     if (slot !== NO_SLOT) return table!.valueAt(slot);
     return this.keyspaces.ordered.get(partition, key) ?? NO_KEY_ID;

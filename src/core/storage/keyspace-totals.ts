@@ -1,6 +1,7 @@
 /** Counts the keys and bytes of each keyspace in each partition. */
 import { keyspaceOf } from "../model/ring/key.ts";
 import type { EngineStats } from "./engine.ts";
+import { PartitionTable } from "./partition-table.ts";
 
 export interface KeyspaceTotal {
   readonly partition: number;
@@ -19,8 +20,9 @@ const NO_KEYSPACES: ReadonlyMap<string, EngineStats> = new Map();
 
 /** `Total` lets an engine attach its own data to each keyspace. */
 export class KeyspaceTotals<Total extends KeyspaceTotal> {
-  readonly #partitions: (PartitionTotals<Total> | undefined)[] = [];
+  readonly #partitions: PartitionTable<PartitionTotals<Total>> = new PartitionTable();
   readonly #create: (partition: number, name: string) => Total;
+  #lastName = "";
   /** The number of entries in all partitions. */
   size = 0;
 
@@ -29,16 +31,16 @@ export class KeyspaceTotals<Total extends KeyspaceTotal> {
   }
 
   of(partition: number): ReadonlyMap<string, EngineStats> {
-    return this.#partitions[partition]?.byName ?? NO_KEYSPACES;
+    return this.#partitions.get(partition)?.byName ?? NO_KEYSPACES;
   }
 
   get(partition: number, keyspace: string): Total | undefined {
-    return this.#partitions[partition]?.byName.get(keyspace);
+    return this.#partitions.get(partition)?.byName.get(keyspace);
   }
 
   /** Returns the totals of a key's keyspace, if it has keys in the partition. */
   find(partition: number, key: string): Total | undefined {
-    const totals = this.#partitions[partition];
+    const totals = this.#partitions.get(partition);
     if (totals === undefined) return undefined;
     if (totals.last !== undefined && isIn(totals.last.name, key)) return totals.last;
     return (totals.last = totals.byName.get(keyspaceOf(key)));
@@ -46,7 +48,9 @@ export class KeyspaceTotals<Total extends KeyspaceTotal> {
 
   /** Adjusts and returns the totals of a key's keyspace. They are dropped with its last key. */
   add(partition: number, key: string, keys: number, bytes: number): Total {
-    const totals = (this.#partitions[partition] ??= { byName: new Map(), last: undefined });
+    const totals =
+      this.#partitions.get(partition) ??
+      this.#partitions.set(partition, { byName: new Map(), last: undefined });
     const total = this.find(partition, key) ?? this.#insert(partition, key);
     totals.last = total;
     total.keys += keys;
@@ -60,12 +64,14 @@ export class KeyspaceTotals<Total extends KeyspaceTotal> {
   }
 
   *[Symbol.iterator](): Generator<Total, void> {
-    for (const totals of this.#partitions) if (totals !== undefined) yield* totals.byName.values();
+    for (const totals of this.#partitions) yield* totals.byName.values();
   }
 
   #insert(partition: number, key: string): Total {
-    const total = this.#create(partition, keyspaceOf(key));
-    this.#partitions[partition]!.byName.set(total.name, total);
+    // Partitions that share the string of a name also share its place in the CPU's cache.
+    if (this.#lastName !== keyspaceOf(key)) this.#lastName = keyspaceOf(key);
+    const total = this.#create(partition, this.#lastName);
+    this.#partitions.get(partition)!.byName.set(total.name, total);
     this.size++;
     return total;
   }

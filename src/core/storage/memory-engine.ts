@@ -17,36 +17,43 @@
 import { assert } from "../base/assert.ts";
 import { halfSipHash, type HashSecret } from "../base/half-siphash.ts";
 import { isOrdered, type Key } from "../model/ring/key.ts";
-import type {
-  Engine,
-  EngineEvents,
-  EngineStats,
-  RangeRow,
-  RowEntry,
-  RowRead,
-  RowWrite,
-  ScanPosition,
-  ScanSlice,
+import {
+  type Engine,
+  type EngineEvents,
+  type EngineStats,
+  type RangeRow,
+  type RowAddress,
+  type RowEntry,
+  type RowRead,
+  type RowWrite,
+  type ScanPosition,
+  type ScanSlice,
+  SMALL_ROW_BYTES,
 } from "./engine.ts";
 import { HashSlots, NO_POSITION, NO_SLOT } from "./hash-slots.ts";
 import { KeyspaceScanner } from "./key-selection.ts";
 import { type KeyspaceTotal, KeyspaceTotals } from "./keyspace-totals.ts";
 import { OrderedKeys, scanOrdered } from "./ordered-keys.ts";
+import { PartitionTable } from "./partition-table.ts";
 import { NO_LOCATION, RowSlabs } from "./row-slabs.ts";
 
 /** The average size of a key's share of a hash table. */
 const SLOT_BYTES = 16;
 /** The approximate heap size of the objects of one keyspace in one partition. */
 const KEYSPACE_BYTES = 480;
+/** More rows would leave the CPU's cache before they are used. */
+const PREFETCH_MAX = 128;
+const LOCATIONS = new Int32Array(PREFETCH_MAX);
 
 /** The slots of an ordered keyspace stay empty. */
-class Keyspace extends HashSlots implements KeyspaceTotal {
+class Keyspace extends HashSlots implements KeyspaceTotal, HashSecret {
   /** The owner of this keyspace's entries in the slabs. */
   readonly id: number;
   readonly partition: number;
   readonly name: string;
   readonly isOrdered: boolean;
-  readonly secret: HashSecret;
+  readonly high: number;
+  readonly low: number;
   keys = 0;
   bytes = 0;
 
@@ -56,7 +63,8 @@ class Keyspace extends HashSlots implements KeyspaceTotal {
     this.partition = partition;
     this.name = name;
     this.isOrdered = isOrdered(name);
-    this.secret = secret;
+    this.high = secret.high | 0;
+    this.low = secret.low | 0;
   }
 }
 
@@ -79,6 +87,14 @@ export class MemoryEngine implements Engine {
   #lastKeyspace: Keyspace | undefined = undefined;
   #lastSlot = NO_SLOT;
   #lastLocation = NO_LOCATION;
+  /** The rows of the last `prefetch`, their plain keyspaces and hashes, and the next one in use. */
+  #expected: readonly RowAddress[] = [];
+  readonly #expectedKeyspaces: (Keyspace | undefined)[] = [];
+  readonly #expectedHashes: Int32Array = new Int32Array(PREFETCH_MAX);
+  #expectedCount = 0;
+  #expectedAt = 0;
+  /** The length of the longest row that each partition has had. */
+  readonly #longest: PartitionTable<number> = new PartitionTable();
 
   /** Completions are reported from inside `write`, so the listener must not reenter the node. */
   constructor(events: EngineEvents, secret: HashSecret, slabBytesMax: number = Infinity) {
@@ -92,17 +108,42 @@ export class MemoryEngine implements Engine {
     return location === NO_LOCATION ? undefined : this.#slabs.rowAt(location);
   }
 
-  rowLength(partition: number, key: Key): number {
-    const location = this.#locate(partition, key);
-    return location === NO_LOCATION ? 0 : this.#slabs.rowLengthAt(location);
+  /**
+   * Each loop is short and its iterations are independent, so the CPU overlaps their cache misses.
+   */
+  prefetch(rows: readonly RowAddress[]): void {
+    const keyspaces = this.#expectedKeyspaces;
+    const hashes = this.#expectedHashes;
+    const count = Math.min(rows.length, PREFETCH_MAX);
+    for (let i = 0; i < count; i++) {
+      const { partition, key } = rows[i]!;
+      const keyspace = this.#keyspaces.find(partition, key);
+      keyspaces[i] = keyspace?.isOrdered === false ? keyspace : undefined;
+      if (keyspace !== undefined) hashes[i] = halfSipHash(keyspace, key, keyspace.name.length);
+    }
+    for (let i = 0; i < count; i++) LOCATIONS[i] = keyspaces[i]?.touch(hashes[i]!) ?? 0;
+    for (let i = 0; i < count; i++) {
+      const slot = keyspaces[i]?.first(hashes[i]!) ?? NO_SLOT;
+      LOCATIONS[i] = slot === NO_SLOT ? NO_LOCATION : keyspaces[i]!.valueAt(slot);
+    }
+    for (let i = 0; i < count; i++) {
+      if (LOCATIONS[i] !== NO_LOCATION) LOCATIONS[i] = this.#slabs.touch(LOCATIONS[i]!);
+    }
+    this.#expected = rows;
+    this.#expectedCount = count;
+    this.#expectedAt = 0;
   }
 
-  write(writes: readonly RowWrite[], token: number): void {
-    if (this.#slabs.isFull && writes.some((write) => this.#needsSpace(write))) {
-      return this.#events.completed(token, "full");
-    }
-    for (const write of writes) this.#put(write);
-    this.#events.completed(token, "durable");
+  rowLength(partition: number, key: Key): number {
+    const longest = this.#longest.get(partition) ?? 0;
+    return longest < SMALL_ROW_BYTES ? longest : this.#exactLength(partition, key);
+  }
+
+  write(writes: readonly RowWrite[], token: number): boolean {
+    const hasSpace = !this.#slabs.isFull || !writes.some((write) => this.#needsSpace(write));
+    if (hasSpace) for (const write of writes) this.#put(write);
+    this.#events.completed(token, hasSpace ? "durable" : "full");
+    return hasSpace;
   }
 
   flush(): void {
@@ -162,6 +203,7 @@ export class MemoryEngine implements Engine {
     this.#keys = 0;
     this.#bytes = 0;
     this.#lastKey = undefined;
+    this.#expectedCount = 0;
     onClosed();
   }
 
@@ -184,19 +226,41 @@ export class MemoryEngine implements Engine {
   /** Returns the location of a key, and leaves the details of the lookup in the cache. */
   #locate(partition: number, key: Key): number {
     if (partition === this.#lastPartition && key === this.#lastKey) return this.#lastLocation;
-    const keyspace = this.#keyspaces.find(partition, key);
+    const expected = this.#takeExpected(partition, key);
+    const keyspace = expected ?? this.#keyspaces.find(partition, key);
     let location = NO_LOCATION;
-    if (keyspace?.isOrdered === true) location = this.#ordered.get(partition, key) ?? NO_LOCATION;
-    else if (keyspace !== undefined) location = this.#probe(keyspace, key);
+    if (expected !== undefined) {
+      location = this.#probe(expected, key, this.#expectedHashes[this.#expectedAt - 1]!);
+    } else if (keyspace?.isOrdered === true) {
+      location = this.#ordered.get(partition, key) ?? NO_LOCATION;
+    } else if (keyspace !== undefined) {
+      location = this.#probe(keyspace, key, halfSipHash(keyspace, key, keyspace.name.length));
+    }
     this.#lastKey = key;
     this.#lastPartition = partition;
     this.#lastKeyspace = keyspace;
     return (this.#lastLocation = location);
   }
 
-  #probe(keyspace: Keyspace, key: Key): number {
+  /** Returns the keyspace of the next prefetched row, if that is this row and has a valid hash. */
+  #takeExpected(partition: number, key: Key): Keyspace | undefined {
+    const at = this.#expectedAt;
+    if (at >= this.#expectedCount) return undefined;
+    const row = this.#expected[at]!;
+    if (row.partition !== partition || row.key !== key) return undefined;
+    this.#expectedAt++;
+    const keyspace = this.#expectedKeyspaces[at];
+    // A keyspace that has lost its last key is replaced, with another secret.
+    return keyspace !== undefined && keyspace.keys > 0 ? keyspace : undefined;
+  }
+
+  #exactLength(partition: number, key: Key): number {
+    const location = this.#locate(partition, key);
+    return location === NO_LOCATION ? 0 : this.#slabs.rowLengthAt(location);
+  }
+
+  #probe(keyspace: Keyspace, key: Key, hash: number): number {
     const keyStart = keyspace.name.length;
-    const hash = halfSipHash(keyspace.secret, key, keyStart);
     for (let slot = keyspace.first(hash); slot !== NO_SLOT; slot = keyspace.next(hash, slot)) {
       const location = keyspace.valueAt(slot);
       if (!this.#slabs.hasKey(location, key, keyStart)) continue;
@@ -207,10 +271,12 @@ export class MemoryEngine implements Engine {
   }
 
   #needsSpace({ partition, key, row, canUseReserve }: RowWrite): boolean {
-    return canUseReserve !== true && (row?.length ?? 0) > this.rowLength(partition, key);
+    return canUseReserve !== true && (row?.length ?? 0) > this.#exactLength(partition, key);
   }
 
   #put({ partition, key, row }: RowWrite): void {
+    const length = row?.length ?? 0;
+    if (length > (this.#longest.get(partition) ?? 0)) this.#longest.set(partition, length);
     const location = this.#locate(partition, key);
     if (location === NO_LOCATION) {
       if (row !== undefined) this.#insert(partition, key, row);
@@ -223,7 +289,7 @@ export class MemoryEngine implements Engine {
     const keyStart = keyspace.name.length;
     const location = this.#slabs.add(keyspace.id, key, keyStart, row);
     if (keyspace.isOrdered) this.#ordered.add(partition, key, location);
-    else keyspace.add(halfSipHash(keyspace.secret, key, keyStart), location);
+    else keyspace.add(halfSipHash(keyspace, key, keyStart), location);
     this.#keys++;
     this.#bytes += key.length + row.length;
     this.#lastKey = undefined;
@@ -266,7 +332,7 @@ export class MemoryEngine implements Engine {
       this.#ordered.add(keyspace.partition, (keyspace.name + userKey) as Key, to);
       return;
     }
-    const hash = halfSipHash(keyspace.secret, userKey);
+    const hash = halfSipHash(keyspace, userKey);
     let slot = keyspace.first(hash);
     while (slot !== NO_SLOT && keyspace.valueAt(slot) !== from) slot = keyspace.next(hash, slot);
     assert(slot !== NO_SLOT, "the entry at location {} is not in the index", from);

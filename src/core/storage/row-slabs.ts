@@ -19,6 +19,7 @@ import { decodeBinaryString } from "../base/bytes.ts";
 export const NO_LOCATION = -1;
 
 const SLAB_BYTES = 256 * 1024;
+const WORD_MASK: number = SLAB_BYTES / 4 - 1;
 const UNIT_LOG2 = 3;
 const SLAB_UNITS_LOG2 = 15;
 const HEADER_BYTES = 8;
@@ -139,6 +140,13 @@ export class RowSlabs {
       if (bytes[start + HEADER_BYTES + i] !== key.charCodeAt(keyStart + i)) return false;
     }
     return true;
+  }
+
+  /** Reads the start of an entry into the CPU's cache. The result has no meaning. */
+  touch(location: number): number {
+    const { words } = this.#slabOf(location);
+    const at = startOf(location) >> 2;
+    return words[at]! ^ words[(at + 16) & WORD_MASK]! ^ words[(at + 32) & WORD_MASK]!;
   }
 
   keyAt(location: number): string {

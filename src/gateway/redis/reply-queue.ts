@@ -90,6 +90,12 @@ export class ReplyQueue {
   readonly #sink: ReplySink;
   #first: ReplySlot | undefined = undefined;
   #last: ReplySlot | undefined = undefined;
+  /**
+   * The completed commands that still count toward the concurrency limit, and the sum of their start
+   * times. They count until the next flush, which bounds the commands of one tick.
+   */
+  #completedCount = 0;
+  #completedStartsMs = 0;
 
   constructor(session: RedisSession, sink: ReplySink) {
     this.session = session;
@@ -115,16 +121,24 @@ export class ReplyQueue {
   onReady(ready: ReplySlot): void {
     this.#charge(ready, bytesOf(ready.reply!), 0);
     if (ready.startedAt !== undefined) {
-      this.session.server.concurrencyLimit.onCompleted(ready.startedAt);
+      this.#completedCount++;
+      this.#completedStartsMs += ready.startedAt;
     }
-    if (ready.isStoreCall) this.#sink.flushLater();
-    else if (ready === this.#first) this.flush();
-    else this.#sink.onHeld();
+    if (ready.isStoreCall) return this.#sink.flushLater();
+    if (ready === this.#first) return this.flush();
+    if (ready.startedAt !== undefined) this.#sink.flushLater();
+    this.#sink.onHeld();
   }
 
   /** Writes completed replies in order for as long as the sink is writable. */
   flush(): void {
     const { length } = this;
+    const count = this.#completedCount;
+    if (count > 0) {
+      this.session.server.concurrencyLimit.onCompleted(count, this.#completedStartsMs / count);
+      this.#completedCount = 0;
+      this.#completedStartsMs = 0;
+    }
     let slot = this.#first;
     while (slot?.reply !== undefined && this.#sink.isWritable) {
       if (!slot.isSuppressed) this.#sink.writeReply(slot.reply);

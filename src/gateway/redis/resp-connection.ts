@@ -72,6 +72,8 @@ const UNAUTHENTICATED_LIMITS: CommandLimits = {
 };
 /** Reading pauses when this many received bytes are unparsed. It is the size of one socket read. */
 const WAITING_BYTES_MAX = 64 * 1024;
+/** More input is parsed at once, so that it counts toward the budget before the next read. */
+const DEFERRED_BYTES_MAX = 1_024;
 /** The approximate memory for one subscription with a long name. */
 const SUBSCRIPTION_BYTES = 512;
 const TOO_MANY_CLIENTS = new ErrorReply("ERR max number of clients reached");
@@ -111,6 +113,7 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
   #isServing = false;
   #isPaused = false;
   #isFlushDue = false;
+  #isServeDue = false;
   /** The clock is read once for all commands that start together. */
   #servedAt: number | undefined = undefined;
 
@@ -131,9 +134,18 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     });
   }
 
+  /** Commands of all connections start together, after the system calls that read them. */
   onCommands(): void {
-    this.#serve();
+    if (this.#socket.reader.bufferedBytes > DEFERRED_BYTES_MAX) return this.#serve();
+    if (this.#isServeDue) return;
+    this.#isServeDue = true;
+    this.#deps.socketEnv.tick.addInput(this.#onInput);
   }
+
+  readonly #onInput = (): void => {
+    this.#isServeDue = false;
+    this.#serve();
+  };
 
   onWritten(): void {
     this.#replies.flush();
@@ -151,7 +163,10 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
   flushLater(): void {
     if (this.#isFlushDue) return;
     this.#isFlushDue = true;
-    this.#deps.socketEnv.tick.add(this);
+    const { tick } = this.#deps.socketEnv;
+    // A flush starts more commands. If they complete at once, the tick would otherwise never end.
+    if (tick.isRunningTasks) tick.addInput(() => tick.add(this));
+    else tick.add(this);
   }
 
   onTickEnd(): void {
@@ -233,7 +248,7 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
 
   /** Starts the next command. Returns false if none can start now. */
   #startNext(): boolean {
-    if (this.#session.isClosing || !this.#socket.isOpen || this.#isFull) return false;
+    if (this.#session.isClosing || !this.#socket.isOpen || this.#isFull()) return false;
     if (!this.#isAdmitted && this.#session.user !== undefined && !this.#admit()) return false;
     const next = this.#waiting ?? this.#readNext();
     if (next === undefined) return false;
@@ -254,7 +269,7 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     return this.#isAdmitted || this.#session.user === undefined || this.#admit();
   }
 
-  get #isFull(): boolean {
+  #isFull(): boolean {
     const { length, heldBytes, expectedBytes } = this.#replies;
     const bytes = this.#socket.outboundBytes + heldBytes + expectedBytes;
     if (bytes >= this.#account.budget.windowBytes || !this.isWritable) return true;

@@ -6,7 +6,6 @@
 import { createServer, type Server, type Socket } from "node:net";
 import { createServer as createSecureServer } from "node:tls";
 import type { TokenFile } from "../../net/auth/token-file.ts";
-import type { Backend } from "../../client/request/backend.ts";
 import { MemberRows } from "../../client/remote/member-rows.ts";
 import type { CallScope } from "../../client/request/call.ts";
 import { KeyQueue } from "../../client/api/key-queue.ts";
@@ -30,6 +29,7 @@ import { resolveRespConfig, type RespConfig, type RespSettings } from "./resp-se
 import { RedisSession, type RespServerState } from "./session/session.ts";
 import { CLUSTER_LISTENER, SlotMap } from "./session/slot-map.ts";
 import type { ResolvedSettings } from "../../server/config/node-settings.ts";
+import type { GatewayHost } from "./session/keyspace.ts";
 import { WaitingBackend } from "./waiting-backend.ts";
 import { CatalogueClient } from "../../client/api/catalogue-client.ts";
 import type { BucketUsageReport } from "../../core/replication/size-limit/size-limits.ts";
@@ -41,6 +41,7 @@ const ARGS_MAX = 1_048_576;
 const COMMAND_BYTES_MAX = 256 * 1024 * 1024;
 
 export class RespServer implements RespServerState {
+  readonly host: GatewayHost;
   readonly scope: CallScope;
   readonly keyLocks: KeyQueue = new KeyQueue();
   readonly channels: PubSub;
@@ -69,33 +70,32 @@ export class RespServer implements RespServerState {
   #lastId = 0;
 
   /**
-   * Starts a server that sends its requests to `backend`. Rejects with a `SettingsError` for
-   * invalid settings, or with the system error if it cannot listen.
+   * Rejects with a `SettingsError` for invalid settings, or with the system error if the server
+   * cannot listen.
    */
   static async start(
     node: RunningNode,
-    backend: Backend,
     settings: RespSettings,
     options: GatewayOptions<object> = {},
   ): Promise<RespServer> {
     const config = resolveRespConfig(settings, options);
-    const server = new RespServer(node, backend, config);
+    const server = new RespServer(node, config);
     await server.#listen(config.address);
     return server;
   }
 
   private constructor(
     node: RunningNode,
-    backend: Backend,
     { authenticator, credentials, isCluster, published }: RespConfig,
   ) {
     this.#node = node;
+    this.host = node.host;
     this.settings = node.settings;
     this.#rows = new MemberRows(node);
     this.slots = isCluster ? new SlotMap(node, this.#rows, published) : undefined;
     // `isClosed` stays false, because the backend itself rejects requests once it is closed.
     this.scope = {
-      backend: new WaitingBackend(backend),
+      backend: new WaitingBackend(node.host),
       retryBudget: retryBudget(),
       isClosed: false,
     };

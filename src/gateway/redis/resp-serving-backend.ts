@@ -22,7 +22,7 @@ export class RespServingBackend implements Backend {
     settings: RespSettings,
   ): Promise<RespServingBackend> {
     try {
-      return new RespServingBackend(backend, await RespServer.start(node, backend, settings));
+      return new RespServingBackend(backend, await RespServer.start(node, settings));
     } catch (error) {
       await backend.close();
       throw error;

@@ -6,7 +6,7 @@
  * runs there once. This batching is the largest single factor in the system's throughput.
  *
  *     poll    chunk → frames → node, repeatedly; outgoing frames are buffered
- *     check   the first task (completions, responses, timer), then one write per socket
+ *     check   deferred input, the first task (requests, completions, timer), one write per socket
  */
 export interface TickTask {
   onTickEnd(): void;
@@ -15,6 +15,9 @@ export interface TickTask {
 export class Tick {
   /** Runs before the socket tasks, because it produces their last frames. */
   first: TickTask | undefined = undefined;
+  /** While this is set, an added task still runs in the current tick. */
+  isRunningTasks = false;
+  #inputs: (() => void)[] = [];
   readonly #tasks: TickTask[] = [];
   #isScheduled = false;
 
@@ -31,11 +34,27 @@ export class Tick {
     this.schedule();
   }
 
+  /** Runs the function before the next run of the first task. */
+  addInput(run: () => void): void {
+    this.#inputs.push(run);
+    this.schedule();
+  }
+
   readonly #onEnd = (): void => {
-    this.#isScheduled = false;
+    const inputs = this.#inputs;
+    if (inputs.length > 0) this.#inputs = [];
+    try {
+      for (const run of inputs) run();
+    } finally {
+      // The tasks that the inputs have added run below, and need no further tick.
+      this.#isScheduled = false;
+      if (this.#inputs.length > 0) this.schedule();
+    }
     this.first?.onTickEnd();
     const tasks = this.#tasks;
+    this.isRunningTasks = true;
     for (let i = 0; i < tasks.length; i++) tasks[i]!.onTickEnd();
+    this.isRunningTasks = false;
     tasks.length = 0;
   };
 }

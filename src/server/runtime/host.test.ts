@@ -224,7 +224,9 @@ test("host: waits for a late engine completion and handles it at the end of the 
 test("host: an exception inside the node stops the host and is reported", async () => {
   const { host, transport } = hostOf(1, (events) => {
     const engine = new MemoryEngine(events, HASH_SECRET);
-    engine.write = () => coreAssert(false, "the disk lied");
+    engine.write = () => {
+      coreAssert(false, "the disk lied");
+    };
     return engine;
   });
   const fatal: unknown[] = [];

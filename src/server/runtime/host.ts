@@ -30,8 +30,14 @@ import type { NodeDeps } from "../../core/node/node-deps.ts";
 import { Node } from "../../core/node/node.ts";
 import type { Effects } from "../../core/protocol/effects.ts";
 import { BATCHED_BYTES_MAX, located } from "../../core/protocol/messages.ts";
-import { type Failed, type Outcome, failed } from "../../core/protocol/outcomes.ts";
 import {
+  type Failed,
+  type LocalValue,
+  type Outcome,
+  failed,
+} from "../../core/protocol/outcomes.ts";
+import {
+  type BucketMode,
   type ClientRequest,
   isReadOnly,
   withEnvelope,
@@ -47,14 +53,15 @@ import type { MerkleTree } from "../../core/replication/anti-entropy/merkle-tree
 import type { HintCommand, HintReport } from "../../core/replication/handoff/admin.ts";
 import type { BucketUsageReport } from "../../core/replication/size-limit/size-limits.ts";
 import type { TombstoneGcReport } from "../../core/replication/tombstone-gc/tombstone-gc.ts";
-import type {
-  DiskWriteResult,
-  Engine,
-  EngineEvents,
-  EngineStats,
-  RowRead,
-  RowWrite,
-  EngineReader,
+import {
+  type DiskWriteResult,
+  type Engine,
+  type EngineEvents,
+  type EngineReader,
+  type EngineStats,
+  type RowRead,
+  type RowWrite,
+  SMALL_ROW_BYTES,
 } from "../../core/storage/engine.ts";
 import { FORMAT_INITIAL } from "../../core/wire/format-version.ts";
 import { DeadlineTimer } from "../../net/tcp/deadline-timer.ts";
@@ -93,6 +100,9 @@ interface OpenRequest extends GatedRequest {
   readonly callback: OutcomeHandler | undefined;
 }
 
+/** The host's own copy of a request, which gets its timestamp when its batch starts. */
+type UnstampedRequest = Omit<ClientRequest, "wallMs"> & { wallMs: number };
+
 /** The part of `NodeStorage` that the host needs in order to persist the node's identity. */
 
 interface IdentityStore {
@@ -113,6 +123,8 @@ interface IdentityStore {
 
 /** A longer batch would leave the CPU's cache before it starts. Its frames still share a write. */
 const BATCH_REQUESTS_MAX = 64;
+/** After this time in one tick, gets are queued, so that a loop of them lets timers and I/O run. */
+const LOCAL_READS_MS_MAX = 1;
 /** Keeps request ids in the range of small integers, which V8 does not box. */
 const REQUEST_ID_END = 2 ** 30;
 
@@ -179,7 +191,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   readonly #requestListeners: Set<(event: NodeEvent) => void> = new Set();
   readonly #fatalListeners: Set<(error: unknown) => void> = new Set();
   /** The requests that the node receives at the end of this tick. */
-  #batch: Pick<GatedRequest, "id" | "request" | "timeoutMs">[] = [];
+  #batch: UnstampedRequest[] = [];
   #completedTokens: number[] = [];
   #completedResults: DiskWriteResult[] = [];
   readonly #callbacks: CallbackQueue<Outcome> = new CallbackQueue();
@@ -192,6 +204,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   #transport: Transport | undefined = undefined;
   #closing: Promise<void> | undefined = undefined;
   #isSuspended = false;
+  #localReadsEndAt: number | undefined = undefined;
   #stopped: { readonly reason: string } | undefined = undefined;
   #layout: Layout;
   #formatVersion: number;
@@ -464,11 +477,33 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
 
   /** Handles a request from a client connection. */
   handleRequest(request: ClientRequest, requester: Requester, requestId: number): void {
-    this.#run(request, requester, requestId, undefined);
+    this.#run(request, requester, requestId, undefined, true);
+  }
+
+  /** Like `submit`, but the requester receives the outcome at once, possibly during this call. */
+  submitFor(request: ClientRequest, requester: Requester): void {
+    this.#run(request, requester, 0, undefined, false);
   }
 
   submit(request: ClientRequest, callback: OutcomeHandler): number {
-    return this.#run(request, undefined, 0, callback);
+    return this.#run(request, undefined, 0, callback, false);
+  }
+
+  /** See `RequestBackend.readLocal`. */
+  readLocal(key: Key, mode: BucketMode): LocalValue {
+    // A get must not overtake an earlier write.
+    if (this.state !== "running" || this.#batch.length > 0 || !this.#gate.isEmpty) return undefined;
+    const now = performance.now();
+    if (now > (this.#localReadsEndAt ??= now + LOCAL_READS_MS_MAX)) return undefined;
+    this.#tick.schedule();
+    const partition = this.#node.layout.partitioner.of(key);
+    if ((this.#engine.rowLength?.(partition, key) ?? 0) >= SMALL_ROW_BYTES) return undefined;
+    try {
+      return this.#node.readLocal(now, { partition, key }, mode);
+    } catch (error) {
+      this.#crash(error);
+      return undefined;
+    }
   }
 
   cancel(id: number): void {
@@ -517,9 +552,10 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#transport?.contact(address, member);
   }
 
-  persist(writes: readonly RowWrite[], token: number): void {
-    if (this.memory.allows(writes)) this.#engine.write(writes, token);
-    else this.completed(token, "full");
+  persist(writes: readonly RowWrite[], token: number): boolean {
+    if (this.memory.allows(writes)) return this.#engine.write(writes, token);
+    this.completed(token, "full");
+    return false;
   }
 
   reply(id: number, outcome: Outcome): void {
@@ -544,6 +580,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   // End of the tick
 
   onTickEnd(): void {
+    this.#localReadsEndAt = undefined;
     this.#drainCompletions();
     if (this.#gate.onTickEnd()) this.#tick.schedule();
     this.#startBatch();
@@ -572,11 +609,11 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     requester: Requester | undefined,
     requestId: number,
     callback: OutcomeHandler | undefined,
+    isRemote: boolean,
   ): number {
     const id = this.#open.nextId();
     const rowBytes = this.#rowLength(request.key);
     this.loadedBytes += rowBytes;
-    const isRemote = requester !== undefined;
     const open: OpenRequest = {
       id,
       request,
@@ -602,7 +639,9 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   #start(id: number, request: ClientRequest, timeoutMs: number): void {
-    const count = this.#batch.push({ id, request, timeoutMs });
+    const count = this.#batch.push(
+      withEnvelope(request, { id, timeoutMs, wallMs: 0, forwarded: false }),
+    );
     // The memory budget and the gate must see a large row before they admit the next request.
     const isLarge = request.value.length > BATCHED_BYTES_MAX;
     if (count === BATCH_REQUESTS_MAX || isLarge) this.#startBatch();
@@ -615,13 +654,11 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     if (this.#stopped !== undefined) return;
     // A timestamp from before a request arrived could order it before a write that preceded it.
     const wallMs = Date.now();
-    const requests = batch.map(({ id, request, timeoutMs }) =>
-      withEnvelope(request, { id, timeoutMs, wallMs, forwarded: false }),
-    );
+    for (const request of batch) request.wallMs = wallMs;
     // Requests that complete at once make room for those that wait at the gate.
     if (!this.#gate.isEmpty) this.#tick.schedule();
     try {
-      this.#node.request(performance.now(), requests);
+      this.#node.request(performance.now(), batch);
     } catch (error) {
       this.#crash(error);
     }
@@ -759,7 +796,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       const open = this.#take(id)!;
       const isRead = isReadOnly(open.request.operation);
       // Remote clients retry an unanswered read on another node.
-      if (isRead && open.requester !== undefined) continue;
+      if (isRead && open.waitsForCapacity) continue;
       const outcome = isRead ? stoppedOutcome(reason) : failed("OUTCOME_UNKNOWN", reason);
       this.#deliver(id, open, outcome);
     }

@@ -87,7 +87,7 @@ export class MemoryBudget {
   status(): MemoryStatus {
     return {
       limitBytes: this.#limitBytes,
-      rowBytes: this.#rowBytes,
+      rowBytes: this.#rowBytes(),
       rowBytesMax: Math.floor(this.#limitBytes * CLIENT_WRITES_SHARE),
       bufferBytes: this.buffers.usedBytes,
       bufferBytesMax: this.buffers.limitBytes,
@@ -95,14 +95,16 @@ export class MemoryBudget {
     };
   }
 
-  get #rowBytes(): number {
+  #rowBytes(): number {
     return (this.#engine.memoryBytes ?? 0) + this.#indexes().indexBytes;
   }
 
   /** V8 ends the process when its heap is full, so the same share of the heap is a limit too. */
   #exceeds(share: number): boolean {
     const heapBytes = (this.#engine.heapBytes ?? 0) + this.#indexes().indexHeapBytes;
-    return this.#rowBytes >= this.#limitBytes * share || heapBytes >= this.#heapLimitBytes * share;
+    return (
+      this.#rowBytes() >= this.#limitBytes * share || heapBytes >= this.#heapLimitBytes * share
+    );
   }
 
   #isExempt({ partition, key, row, canUseReserve }: RowWrite): boolean {

@@ -348,8 +348,13 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     this.#delegate.send(this.#indexes.get(to)!, sent);
   }
 
-  persist(writes: readonly RowWrite[], token: number): void {
+  persist(writes: readonly RowWrite[], token: number): boolean {
     const isStored = this.storage.write(writes, token);
+    this.#recordWrite(writes, token, isStored);
+    return isStored;
+  }
+
+  #recordWrite(writes: readonly RowWrite[], token: number, isStored: boolean): void {
     const first = writes[0]!;
     // The partitions from here on hold the node's own metadata and its acceptor state.
     if (first.partition >= GC_EPOCH_PARTITION) return;

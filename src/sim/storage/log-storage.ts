@@ -218,11 +218,9 @@ export class LogStorage implements SimulatedStorage {
     const { engine } = this.#current!;
     const number = ++this.#lastNumber;
     this.#tokens.set(number, token);
-    engine.write(writes, number);
-    // The engine reports a rejection on flush, but the ledger needs the result before any read.
+    const isStored = engine.write(writes, number);
     if (engine.isFull) engine.flush();
-    const last = this.#completed.at(-1);
-    if (last?.number === number && last.answer === "full") return false;
+    if (!isStored) return false;
     const ledger = this.#ledgerOf(writes[0]!.partition);
     for (const each of this.#ledgers) {
       each.write(each === ledger ? writes : [], number);

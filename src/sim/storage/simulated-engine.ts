@@ -117,14 +117,16 @@ export class SimulatedEngine implements Engine {
     );
   }
 
-  write(writes: readonly RowWrite[], token: number): void {
+  write(writes: readonly RowWrite[], token: number): boolean {
     const write = ++this.#lastWrite;
-    if (this.hasSpaceFor(writes)) this.#store(writes, write, token);
+    const hasSpace = this.hasSpaceFor(writes);
+    if (hasSpace) this.#store(writes, write, token);
     else this.#rejected.set(write, token);
     const { now } = this.#queue;
     const doneAt = Math.max(now + this.syncMs(), this.#lastDoneAt);
     this.#lastDoneAt = doneAt;
     this.#queue.complete(doneAt - now, write);
+    return hasSpace;
   }
 
   /** Completes a write that is due. It is now durable, unless it was rejected. */

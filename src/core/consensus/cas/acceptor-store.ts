@@ -20,7 +20,6 @@ import { IdTable } from "../../base/id-table.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { PARTITION_COUNT_MAX } from "../../model/ring/slot.ts";
 import { type Ballot, higherBallot, NO_BALLOT } from "../../protocol/ballot.ts";
-import type { Effects } from "../../protocol/effects.ts";
 import {
   type DiskWriteResult,
   type Engine,
@@ -49,6 +48,7 @@ const ERASE_KEY = "erased" as Key;
 const PROBE_KEY = "nobody's" as Key;
 const EMPTY_STATE: StoredRegister = { vote: undefined, floor: NO_BALLOT };
 
+type Persist = (writes: readonly RowWrite[], token: number) => void;
 type Done = (now: Instant) => void;
 
 interface PendingWrite {
@@ -58,7 +58,7 @@ interface PendingWrite {
 
 export class AcceptorStore {
   readonly #rows: Pick<Engine, "get" | "scan">;
-  readonly #persist: Effects["persist"];
+  readonly #persist: Persist;
   readonly #pendingWrites: IdTable<PendingWrite> = new IdTable(CAS_TOKENS_MIN);
   /** The number of in-flight writes per key. */
   readonly #pendingCounts: Map<Key, number> = new Map();
@@ -68,7 +68,7 @@ export class AcceptorStore {
   /** Whether the `used` marker is durable. Without it, the next boot would ignore all state. */
   #isUsedPersisted: boolean;
 
-  constructor(rows: Pick<Engine, "get" | "scan">, persist: Effects["persist"]) {
+  constructor(rows: Pick<Engine, "get" | "scan">, persist: Persist) {
     this.#rows = rows;
     this.#persist = persist;
     this.#isUsed = rows.get(VOTER_REGISTRY_PARTITION, USED_KEY) !== undefined;

@@ -169,7 +169,7 @@ export class RegisterGc implements DeadlineTarget {
       if (now >= expiresAt) this.#endAttempt(id, key);
     }
     if (now >= job.readyAt) {
-      if (now >= this.#scanAt) this.#scanSlice(now);
+      if (now >= this.#scanAt()) this.#scanSlice(now);
       this.#removeDueCandidates(now);
     }
     this.#schedule(now);
@@ -182,26 +182,26 @@ export class RegisterGc implements DeadlineTarget {
   }
 
   /** Whether so many candidates wait that the oldest do not get their full grace period. */
-  get #isCrowded(): boolean {
+  #isCrowded(): boolean {
     return this.#candidates.size > this.#deps.config.candidatesMax / 2;
   }
 
-  get #isFull(): boolean {
+  #isFull(): boolean {
     return this.#candidates.size >= this.#deps.config.candidatesMax;
   }
 
-  get #scanAt(): Instant {
-    return this.#isFull ? NEVER : this.#scanner.dueAt;
+  #scanAt(): Instant {
+    return this.#isFull() ? NEVER : this.#scanner.dueAt;
   }
 
   #schedule(now: Instant): void {
     const { config, deadlines, job } = this.#deps;
     // Candidates beyond half of the limit are overdue, and all others only wait.
     job.setBacklog(this.#candidates.size / config.candidatesMax - 0.5);
-    let removeAt = this.#isCrowded ? now : this.#nextEligibleAt;
+    let removeAt = this.#isCrowded() ? now : this.#nextEligibleAt;
     if (this.#attempts.size >= config.removalsMax) removeAt = NEVER;
     const [oldest] = this.#attempts.values();
-    const workAt = Math.max(Math.min(this.#scanAt, removeAt), job.readyAt);
+    const workAt = Math.max(Math.min(this.#scanAt(), removeAt), job.readyAt);
     const at = Math.max(now, Math.min(workAt, oldest?.expiresAt ?? NEVER));
     if (!this.#deadline.isSet || at < this.#deadline.dueMs) deadlines.set(this.#deadline, at);
   }
@@ -219,7 +219,7 @@ export class RegisterGc implements DeadlineTarget {
   #addCandidate(now: Instant, partition: number, key: Key, waitMsMin = 0): void {
     if (this.#candidates.has(key)) return;
     const eligibleAt = now + Math.max(this.#deps.config.graceMs, waitMsMin);
-    if (this.#isFull) return this.#scanner.request(partition, eligibleAt);
+    if (this.#isFull()) return this.#scanner.request(partition, eligibleAt);
     this.#candidates.set(key, { partition, eligibleAt });
     this.#nextEligibleAt = Math.min(this.#nextEligibleAt, eligibleAt);
   }
@@ -237,7 +237,7 @@ export class RegisterGc implements DeadlineTarget {
     this.#nextEligibleAt = NEVER;
     for (const [key, { partition, eligibleAt }] of this.#candidates) {
       const isBusy = rows >= SLICE_ROWS || this.#attempts.size >= config.removalsMax;
-      if (isBusy || (now < eligibleAt && !this.#isCrowded)) {
+      if (isBusy || (now < eligibleAt && !this.#isCrowded())) {
         this.#nextEligibleAt = Math.min(this.#nextEligibleAt, eligibleAt);
         break;
       }

@@ -40,7 +40,7 @@ function startRegisters(
   const downPeers = new Set<string>();
   const effects: Effects<CasEnvelope> = {
     send() {},
-    persist() {},
+    persist: () => true,
     reply() {},
     contact() {},
     emit() {},

@@ -147,7 +147,7 @@ export class Proposal {
     if (operation === undefined) return this.#sendPrepare(now, "reading", NO_BALLOT);
     const isPrepared = local !== undefined && proposer.takePrepared(local, this.#acceptorSet.epoch);
     // An accept without a majority leaves the outcome unknown, whereas a prepare fails cleanly.
-    if (!isPrepared || !this.#isMajorityUp) return this.#prepare(now);
+    if (!isPrepared || !this.#isMajorityUp()) return this.#prepare(now);
     const envelope = decodeEnvelope(copyTransient(local.value));
     if (envelope === undefined) return this.#prepare(now);
     if (envelope.value !== undefined && isExpired?.(envelope.value)) return this.#prepare(now);
@@ -173,7 +173,7 @@ export class Proposal {
    */
   onRejected(now: Instant, from: NodeId, rejected: VoteRejected): void {
     this.#deps.proposer.onSeen(rejected.promise);
-    if (!this.#isInRound || !isSameBallot(rejected.ballot, this.#round.ballot)) return;
+    if (!this.#isInRound() || !isSameBallot(rejected.ballot, this.#round.ballot)) return;
     if (rejected.reason === "not-voting") this.#round.onUnavailable(from);
     else this.#round.onNack(from);
     this.#onResponse(now);
@@ -181,7 +181,7 @@ export class Proposal {
 
   /** Called when a connection closes, so that the request or its response may be lost. */
   onDisconnected(now: Instant, acceptor: NodeId): void {
-    if (!this.#isInRound) return;
+    if (!this.#isInRound()) return;
     this.#round.onUnavailable(acceptor);
     this.#onResponse(now);
   }
@@ -197,29 +197,29 @@ export class Proposal {
     if (this.#phase === "done") return;
     if (now >= this.#deps.deadlineAt) return this.#fail();
     if (now < this.#wakeAt) return;
-    if (this.#isInRound && this.#spares.length > 0) {
+    if (this.#isInRound() && this.#spares.length > 0) {
       const { acks } = this.#round;
-      for (const acceptor of this.#asked) {
+      for (const acceptor of this.#asked()) {
         if (!acks.includes(acceptor)) this.#deps.spares!.onSlow(acceptor);
       }
       return this.#askSpares(now);
     }
-    if (this.#isInRound) this.#roundTimeoutMs *= 2;
+    if (this.#isInRound()) this.#roundTimeoutMs *= 2;
     this.#prepare(now);
   }
 
-  get #isInRound(): boolean {
+  #isInRound(): boolean {
     return this.#phase !== "backoff" && this.#phase !== "done";
   }
 
-  get #isMajorityUp(): boolean {
+  #isMajorityUp(): boolean {
     const { voters } = this.#acceptorSet;
     const quorum = new JointQuorum(voters);
     for (const voter of allVoters(voters)) if (this.#deps.isUp(voter)) quorum.accept(voter);
     return quorum.isMet;
   }
 
-  get #asked(): readonly NodeId[] {
+  #asked(): readonly NodeId[] {
     return allVoters(this.#acceptorSet.voters).filter((voter) => !this.#spares.includes(voter));
   }
 
@@ -265,7 +265,7 @@ export class Proposal {
     this.#startRound(now, phase, ballot);
     if (phase === "reading") this.#spares = this.#deps.spares?.select(voters) ?? NO_SPARES;
     if (this.#spares.length > 0) this.#wakeAt = now + SPARES_DELAY_MS;
-    this.#round.broadcast(this.#deps, this.#prepareRequest(), this.#asked);
+    this.#round.broadcast(this.#deps, this.#prepareRequest(), this.#asked());
     this.#onResponse(now);
   }
 

@@ -186,10 +186,13 @@ export function decodeRecord(
  * an arbitrary digest and never throws.
  */
 export function digestOf(bytes: Uint8Array, start = 0, end: number = bytes.length): RecordDigest {
-  const reader = new ByteReader(bytes, start, end);
-  reader.u8();
-  const identityBytes = reader.varint();
-  const identityStart = reader.offset;
+  let identityBytes = bytes[start + 1] ?? 0;
+  let identityStart = Math.min(start + 2, end);
+  if (identityBytes >= 0x80) {
+    const reader = new ByteReader(bytes, start + 1, end);
+    identityBytes = reader.varint();
+    identityStart = reader.offset;
+  }
   if (identityBytes === EMPTY_IDENTITY_BYTES) return ABSENT_DIGEST;
   const identityEnd = Math.min(identityStart + identityBytes, end);
   return hash64(bytes, identityStart, identityEnd, DIGEST_SEEDS);

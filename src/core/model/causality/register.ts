@@ -49,9 +49,8 @@ const ORIGIN_BYTES = 12;
 const LOW_32 = 0x1_0000_0000;
 
 export function registerPayload(time: HybridTime, value: Uint8Array): Uint8Array {
-  const payload = allocTransient(TIME_BYTES + value.length);
-  putTime(payload, time);
-  payload.set(value, TIME_BYTES);
+  const payload = allocTransient(payloadBytes(REGISTER, value));
+  writePayload(payload, 0, time, undefined, value);
   return payload;
 }
 
@@ -60,18 +59,36 @@ export function expiringPayload(
   expiresMs: number,
   value: Uint8Array,
 ): Uint8Array {
-  const payload = allocTransient(EXPIRING_HEAD_BYTES + value.length);
-  putTime(payload, time);
-  putMilliseconds(payload, TIME_BYTES, expiresMs);
-  payload.set(value, EXPIRING_HEAD_BYTES);
+  const payload = allocTransient(payloadBytes(EXPIRING, value));
+  writePayload(payload, 0, time, expiresMs, value);
   return payload;
 }
 
-export function registerTime(payload: Uint8Array): HybridTime {
-  if (payload.length < TIME_BYTES) return TIME_ZERO;
+export function payloadBytes(kind: number, value: Uint8Array): number {
+  return (kind === EXPIRING ? EXPIRING_HEAD_BYTES : TIME_BYTES) + value.length;
+}
+
+/** Writes an `EXPIRING` payload if `expiresMs` is set, and otherwise a `REGISTER` payload. */
+export function writePayload(
+  target: Uint8Array,
+  at: number,
+  { ms, tick }: HybridTime,
+  expiresMs: number | undefined,
+  value: Uint8Array,
+): void {
+  putMilliseconds(target, at, ms);
+  target[at + TICK_AT] = tick >>> 8;
+  target[at + TICK_AT + 1] = tick;
+  if (expiresMs !== undefined) putMilliseconds(target, at + TIME_BYTES, expiresMs);
+  target.set(value, at + (expiresMs === undefined ? TIME_BYTES : EXPIRING_HEAD_BYTES));
+}
+
+/** Returns the time in the payload that starts at `at` and ends with `bytes`. */
+export function registerTime(bytes: Uint8Array, at = 0): HybridTime {
+  if (bytes.length - at < TIME_BYTES) return TIME_ZERO;
   return {
-    ms: millisecondsAt(payload, 0),
-    tick: (payload[TICK_AT]! & ~DISTINCT) * 0x100 + payload[TICK_AT + 1]!,
+    ms: millisecondsAt(bytes, at),
+    tick: (bytes[at + TICK_AT]! & ~DISTINCT) * 0x100 + bytes[at + TICK_AT + 1]!,
   };
 }
 
@@ -245,15 +262,9 @@ function newestFirst(left: Dot, right: Dot): number {
   return order !== 0 ? order : compareDots(right, left);
 }
 
-function putTime(payload: Uint8Array, { ms, tick }: HybridTime): void {
-  putMilliseconds(payload, 0, ms);
-  payload[TICK_AT] = tick >>> 8;
-  payload[TICK_AT + 1] = tick;
-}
-
 function putMilliseconds(payload: Uint8Array, at: number, ms: number): void {
-  const low = ms % LOW_32;
-  const high = (ms - low) / LOW_32;
+  const high = Math.floor(ms / LOW_32);
+  const low = ms - high * LOW_32;
   payload[at] = high >>> 8;
   payload[at + 1] = high;
   payload[at + 2] = low >>> 24;

@@ -6,10 +6,12 @@ import { Random } from "../../base/random.ts";
 import type { Actor } from "./actor.ts";
 import { sameIdentity } from "./actor.ts";
 import type { CausalContext } from "./context.ts";
-import { EMPTY_CONTEXT, createEntry, joinContexts, withDot } from "./context.ts";
+import { EMPTY_CONTEXT, createEntry, highestDotOf, joinContexts, withDot } from "./context.ts";
 import { decodeRecord, encodeRecord } from "./record-codec.ts";
-import { deleteDelta, EMPTY_RECORD, putDelta, CausalRecord, REGISTER } from "./record.ts";
-import { isSimpleOverwrite } from "./simple-overwrite.ts";
+import { deleteDelta, EMPTY_RECORD, EXPIRING, putDelta, CausalRecord, REGISTER } from "./record.ts";
+import { TICK_MAX } from "./hybrid-time.ts";
+import { expiringPayload, nextTime, registerPayload } from "./register.ts";
+import { isSimpleOverwrite, overwriteOf } from "./simple-overwrite.ts";
 
 const OWN: Actor = { high: 5, low: -5, epoch: 1 };
 const ACTORS: readonly Actor[] = [
@@ -83,13 +85,48 @@ test("simple overwrite: never accepts input that the decoder rejects", () => {
   assert.ok(taken > 1_000, `${taken} taken`);
 });
 
-test("simple overwrite: has the same entry limit as the decoder", () => {
+test("simple overwrite: rejects more entries than the decoder accepts", () => {
   const entries = Array.from({ length: 65_537 }, (_, index) =>
     createEntry({ high: 1, low: index, epoch: 1 }, 1),
   );
   const tooMany = encodeRecord(putDelta(entries, dotOf({ high: 2, low: 0, epoch: 1 }, 1)));
   assert.equal(decodeRecord(tooMany), undefined);
   assert.ok(!isSimpleOverwrite(tooMany, undefined, 0, OWN));
+});
+
+test("simple overwrite: creates the same bytes as the encoder, or none", () => {
+  const random = new Random("overwrite");
+  let created = 0;
+  for (let round = 0; round < 20_000; round++) {
+    const { context, dots } = randomRecord(random);
+    // Large counters and values change the length of their varints.
+    const grown = context.map((entry) => ({
+      ...entry,
+      n: entry.n * random.pick([1, 127, 16_383]),
+    }));
+    const time = { ms: random.between(5, 15), tick: random.pick([0, TICK_MAX]) };
+    const payload = registerPayload(time, Uint8Array.of(1));
+    const record = new CausalRecord(
+      grown.every(({ ahead }) => ahead.length === 0) ? grown : context,
+      dots.map((dot) => ({ ...dot, payload })),
+    );
+    const value = new Uint8Array(random.pick([0, 119, 120, 200])).fill(7);
+    const put = { value, ttlMs: random.pick([0, 50]), wallMs: 10 };
+    const next = overwriteOf(Uint8Array.of(0, ...encodeRecord(record)), 1, OWN, put);
+    const own = highestDotOf(record.context, OWN);
+    assert.equal(next !== undefined, own !== undefined && isPlain(record) && dots.length === 1);
+    if (next === undefined) continue;
+    const stamp = nextTime(record, put.wallMs);
+    const dot = {
+      ...dotOf({ ...OWN, epoch: own!.epoch }, own!.n + 1),
+      kind: put.ttlMs === 0 ? REGISTER : EXPIRING,
+      payload: put.ttlMs === 0 ? registerPayload(stamp, value) : expiringPayload(stamp, 60, value),
+    };
+    const bytes = Uint8Array.of(0, ...encodeRecord(putDelta(record.context, dot)));
+    assert.deepEqual(next, { bytes, epoch: dot.epoch, n: dot.n });
+    created++;
+  }
+  assert.ok(created > 2_000, `only ${created} overwrites`);
 });
 
 function dotOf(actor: Actor, n: number): CausalRecord["dots"][number] {

@@ -7,21 +7,32 @@
  *
  * Without concurrent writers, nearly every delta that a replica receives has this form. Decoding
  * and joining two records only to get one of them back costs as much as the rest of the write. This
- * code instead scans both encodings in step without allocating. For any other case (gaps in a
+ * code instead compares the two encodings without allocating. For any other case (gaps in a
  * context, several dots, malformed bytes) it returns false, and the caller does the full join.
  *
- * A get of such a record likewise finds its value without decoding it.
+ * The coordinator creates such a delta from the stored bytes, and a get finds its value in them.
  */
-import { ByteReader } from "../../base/bytes.ts";
+import {
+  allocTransient,
+  ByteReader,
+  ByteWriter,
+  EMPTY_BYTES,
+  varintBytes,
+} from "../../base/bytes.ts";
 import type { Actor, ActorId } from "./actor.ts";
 import { compareActors, EPOCH_MAX, sameIdentity } from "./actor.ts";
-import { encodeRecord, ENTRIES_MAX, RECORD_VERSION } from "./record-codec.ts";
-import { EMPTY_RECORD, REGISTER } from "./record.ts";
-import { plainValueAt, type Sibling } from "./register.ts";
+import { RECORD_VERSION } from "./record-codec.ts";
+import { timeAfter } from "./hybrid-time.ts";
+import { EXPIRING, REGISTER } from "./record.ts";
+import {
+  payloadBytes,
+  plainValueAt,
+  registerTime,
+  type Sibling,
+  writePayload,
+} from "./register.ts";
 
-// The encoded empty record. It is a copy, because the encoder returns transient bytes (see
-// `allocTransient`).
-const EMPTY_RECORD_BYTES = encodeRecord(EMPTY_RECORD).slice();
+const PLAIN_ENTRIES_MAX = 32;
 
 /**
  * Returns true if `delta` is well formed and joining it with the record at offset `start` of `row`
@@ -34,19 +45,21 @@ export function isSimpleOverwrite(
   start: number,
   own: ActorId,
 ): boolean {
-  if (!findOnlyDot(delta)) return false;
-  DELTA_CURSOR.reset(delta, 0);
-  STORED_CURSOR.reset(row ?? EMPTY_RECORD_BYTES, row === undefined ? 0 : start);
-  let hasStoredEntry = STORED_CURSOR.next();
-  for (let index = 0; DELTA_CURSOR.next(); index++) {
-    const isShared = hasStoredEntry && compareActors(STORED_CURSOR, DELTA_CURSOR) === 0;
-    const storedCounter = isShared ? STORED_CURSOR.n : 0;
-    if (DELTA_CURSOR.n < storedCounter) return false;
-    if (DELTA_CURSOR.n > storedCounter && sameIdentity(DELTA_CURSOR, own)) return false;
-    if (index === DOT.entry && (DOT.n <= storedCounter || DOT.n > DELTA_CURSOR.n)) return false;
-    if (isShared) hasStoredEntry = STORED_CURSOR.next();
+  if (!findOnlyDot(delta, 0)) return false;
+  if (row === undefined) STORED.count = 0;
+  else if (!STORED.read(row, start)) return false;
+  let storedAt = 0;
+  for (let index = 0; index < CONTEXT.count; index++) {
+    const entry = CONTEXT.entries[index]!;
+    const stored = STORED.entries[storedAt]!;
+    const isShared = storedAt < STORED.count && compareActors(stored, entry) === 0;
+    const storedCounter = isShared ? stored.n : 0;
+    if (entry.n < storedCounter) return false;
+    if (entry.n > storedCounter && sameIdentity(entry, own)) return false;
+    if (index === DOT.entry && DOT.n <= storedCounter) return false;
+    if (isShared) storedAt++;
   }
-  return DELTA_CURSOR.isPlain && STORED_CURSOR.isPlain && !hasStoredEntry;
+  return storedAt === STORED.count;
 }
 
 /**
@@ -54,19 +67,74 @@ export function isSimpleOverwrite(
  * is what `siblingsOf` would return. Returns undefined for any other input.
  */
 export function onlyValueOf(record: Uint8Array): Sibling | undefined {
-  if (!findOnlyDot(record) || DOT.kind !== REGISTER || DOT.pathBytes !== 0) return undefined;
-  DELTA_CURSOR.reset(record, 0);
-  for (let index = 0; index <= DOT.entry; index++) DELTA_CURSOR.next();
-  if (DOT.n > DELTA_CURSOR.n) return undefined;
+  if (!findOnlyDot(record, 0) || DOT.kind !== REGISTER || DOT.pathBytes !== 0) return undefined;
   return plainValueAt(record, DOT.payloadAt);
 }
 
-/** Stores the only dot of a gap-free record in `DOT`. Returns false for any other input. */
-function findOnlyDot(delta: Uint8Array): boolean {
-  DELTA_CURSOR.reset(delta, 0);
-  while (DELTA_CURSOR.next());
-  if (!DELTA_CURSOR.isPlain) return false;
-  const { reader, count, identityEnd } = DELTA_CURSOR;
+export interface ValueWrite {
+  readonly value: Uint8Array;
+  readonly ttlMs: number;
+  readonly wallMs: number;
+}
+
+/** An encoded record with one dot, and the epoch and number of that dot. */
+export interface Overwrite {
+  readonly bytes: Uint8Array;
+  readonly epoch: number;
+  readonly n: number;
+}
+
+/**
+ * Returns the record that replaces the value of the record at offset `start` of `row`, under the
+ * next dot of the latest epoch of `own`. It follows `start` zeros. Returns undefined unless the
+ * stored record has one value, no gaps, and an entry of `own`.
+ */
+export function overwriteOf(
+  row: Uint8Array,
+  start: number,
+  own: ActorId,
+  { value, ttlMs, wallMs }: ValueWrite,
+): Overwrite | undefined {
+  if (!findOnlyDot(row, start) || DOT.pathBytes !== 0) return undefined;
+  if (DOT.kind !== REGISTER && DOT.kind !== EXPIRING) return undefined;
+  const { count, entries, entriesStart, entriesEnd } = CONTEXT;
+  let entry = count - 1;
+  while (entry >= 0 && !sameIdentity(entries[entry]!, own)) entry--;
+  if (entry < 0) return undefined;
+  const { epoch, n: before, nAt } = entries[entry]!;
+  const n = before + 1;
+  const restAt = nAt + varintBytes(before);
+  const kind = ttlMs === 0 ? REGISTER : EXPIRING;
+  const entriesBytes = nAt - entriesStart + varintBytes(n) + entriesEnd - restAt;
+  const identityBytes = entriesBytes + 1 + varintBytes(entry) + varintBytes(n) + 2;
+  const length = payloadBytes(kind, value);
+  const headBytes = start + 1 + varintBytes(identityBytes) + identityBytes + varintBytes(length);
+  const bytes = allocTransient(headBytes + length);
+  const writer = new ByteWriter(bytes);
+  writer.length = start;
+  writer.u8(RECORD_VERSION);
+  writer.varint(identityBytes);
+  for (let at = entriesStart; at < nAt; at++) bytes[writer.length++] = row[at]!;
+  writer.varint(n);
+  for (let at = restAt; at < entriesEnd; at++) bytes[writer.length++] = row[at]!;
+  writer.varint(1);
+  writer.varint(entry);
+  writer.varint(n);
+  writer.u8(kind);
+  writer.varint(0);
+  writer.varint(length);
+  const time = timeAfter(wallMs, registerTime(row, DOT.payloadAt));
+  writePayload(bytes, headBytes, time, ttlMs === 0 ? undefined : wallMs + ttlMs, value);
+  return { bytes, epoch, n };
+}
+
+/**
+ * Reads a gap-free record into `CONTEXT`, and its only dot into `DOT`. Returns false for any other
+ * input.
+ */
+function findOnlyDot(bytes: Uint8Array, start: number): boolean {
+  if (!CONTEXT.read(bytes, start)) return false;
+  const { reader, count, entries, identityEnd } = CONTEXT;
   if (reader.varint() !== 1) return false;
   DOT.entry = reader.varint();
   DOT.n = reader.varint();
@@ -74,62 +142,61 @@ function findOnlyDot(delta: Uint8Array): boolean {
   DOT.pathBytes = reader.varint();
   reader.skip(DOT.pathBytes);
   if (reader.offset !== identityEnd || DOT.n === 0 || DOT.entry >= count) return false;
-  const payloadBytes = reader.varint();
+  const length = reader.varint();
   DOT.payloadAt = reader.offset;
-  reader.skip(payloadBytes);
-  return reader.finished;
+  reader.skip(length);
+  return reader.finished && DOT.n <= entries[DOT.entry]!.n;
 }
 
-/**
- * Iterates over the context entries of an encoded record. Each step overwrites the cursor's fields.
- */
-class EntryCursor implements Actor {
-  readonly reader: ByteReader = new ByteReader(EMPTY_RECORD_BYTES);
-  identityEnd = 0;
-  count = 0;
+class PlainEntry implements Actor {
   high = 0;
   low = 0;
   epoch = 0;
   n = 0;
-  /** Becomes false if the record is not version 1, is malformed, or has an entry with gaps. */
-  isPlain = false;
-  #remaining = 0;
+  /** The offset of `n` in the encoding. */
+  nAt = 0;
+}
 
-  reset(bytes: Uint8Array, start: number): void {
-    const { reader } = this;
+/** The context of an encoded record. Each call of `read` overwrites all fields. */
+class PlainContext {
+  readonly reader: ByteReader = new ByteReader(EMPTY_BYTES);
+  readonly entries: readonly PlainEntry[] = Array.from(
+    { length: PLAIN_ENTRIES_MAX + 1 },
+    () => new PlainEntry(),
+  );
+  count = 0;
+  entriesStart = 0;
+  entriesEnd = 0;
+  identityEnd = 0;
+
+  /** Returns false if the record is not version 1, is malformed, or has gaps or many entries. */
+  read(bytes: Uint8Array, start: number): boolean {
+    const { reader, entries } = this;
     reader.reset(bytes, start);
-    const version = reader.u8();
+    if (reader.u8() !== RECORD_VERSION) return false;
     const identityBytes = reader.varint();
+    this.entriesStart = reader.offset;
     this.identityEnd = reader.offset + identityBytes;
-    this.count = reader.varint();
-    this.isPlain = version === RECORD_VERSION && this.count <= ENTRIES_MAX;
-    this.#remaining = this.count;
-  }
-
-  next(): boolean {
-    if (this.#remaining === 0 || !this.isPlain) return false;
-    const isFirst = this.#remaining-- === this.count;
-    const { reader, high, low, epoch } = this;
-    this.high = reader.i32();
-    this.low = reader.i32();
-    this.epoch = reader.varint();
-    this.n = reader.varint();
-    const ranges = reader.varint();
-    const isSorted = isFirst || isBefore(high, low, epoch, this);
-    this.isPlain =
-      isSorted && ranges === 0 && this.n > 0 && this.epoch <= EPOCH_MAX && !reader.failed;
-    return this.isPlain;
+    const count = reader.varint();
+    if (count > PLAIN_ENTRIES_MAX) return false;
+    for (let i = 0; i < count; i++) {
+      const entry = entries[i]!;
+      entry.high = reader.i32();
+      entry.low = reader.i32();
+      entry.epoch = reader.varint();
+      entry.nAt = reader.offset;
+      entry.n = reader.varint();
+      if (reader.u8() !== 0 || entry.n === 0 || entry.epoch > EPOCH_MAX) return false;
+      if (i > 0 && compareActors(entries[i - 1]!, entry) >= 0) return false;
+    }
+    this.count = count;
+    this.entriesEnd = reader.offset;
+    return !reader.failed;
   }
 }
 
-function isBefore(high: number, low: number, epoch: number, actor: Actor): boolean {
-  if (high !== actor.high) return high < actor.high;
-  return low !== actor.low ? low < actor.low : epoch < actor.epoch;
-}
-
-// The cursors are shared by all calls, because `isSimpleOverwrite` runs for every write on every
-// replica and must not allocate.
-const DELTA_CURSOR = new EntryCursor();
-const STORED_CURSOR = new EntryCursor();
+// All calls share these, because they run for every request on every replica and must not allocate.
+const CONTEXT = new PlainContext();
+const STORED = new PlainContext();
 /** `entry` is the index of the context entry for the dot's actor. */
 const DOT = { entry: 0, n: 0, kind: 0, pathBytes: 0, payloadAt: 0 };

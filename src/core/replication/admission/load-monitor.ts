@@ -76,7 +76,7 @@ export function withDiskMonitoring<M, E>(
     emit: (event) => effects.emit(event),
     persist: (writes, token) => {
       disk().onSubmitted(now(), token);
-      effects.persist(writes, token);
+      return effects.persist(writes, token);
     },
   };
 }

@@ -33,7 +33,7 @@ import type { MerkleTree } from "./merkle-tree.ts";
 import type { AntiEntropyResponse, AntiEntropyMessage } from "./messages.ts";
 import { PartitionTrees } from "./partition-trees.ts";
 import type { AntiEntropyConfig } from "./config.ts";
-import type { AntiEntropyStore } from "./store.ts";
+import type { AntiEntropyStore, DigestRead } from "./store.ts";
 import { AntiEntropyResponder } from "./responder.ts";
 import { type Pair, type RepairProgress, RepairSchedule } from "./schedule.ts";
 
@@ -117,14 +117,13 @@ export class AntiEntropy {
     });
   }
 
-  /**
-   * Call this right after each write of a row. It reads the row again instead of taking the written
-   * one, because a full disk may have rejected the write.
-   */
-  onWritten(now: Instant, partition: number, key: Key, before: RowRead): void {
-    const { store } = this.#deps;
-    const old = typeof before === "object" ? store.rowDigest(before) : (before ?? ABSENT_DIGEST);
-    this.#trees.onWrite(now, partition, key, old, store.digest(partition, key));
+  /** Call this right after each write of a row, even if a full disk has rejected it. */
+  onWritten(now: Instant, partition: number, key: Key, before: RowRead, after: RowRead): void {
+    this.#trees.onWrite(now, partition, key, this.#digestOf(before), this.#digestOf(after));
+  }
+
+  #digestOf(row: RowRead): DigestRead {
+    return typeof row === "object" ? this.#deps.store.rowDigest(row) : (row ?? ABSENT_DIGEST);
   }
 
   /** Call this at startup, after `restore`, and after every layout change. */
@@ -201,14 +200,14 @@ export class AntiEntropy {
     this.#finishRound(now);
     if (now < readyAt) return;
     if (this.#round === undefined) this.#start(now);
-    if (now >= this.#nextSlice) this.#slice(now);
+    if (now >= this.#nextSlice()) this.#slice(now);
   }
 
   /** When to call `advance` next. An early call is harmless. */
   get nextDeadline(): Instant | undefined {
     const { readyAt } = this.#deps.job;
     const own = this.#round?.nextDeadline ?? Math.max(this.#schedule.nextDue, readyAt);
-    const background = Math.max(this.#nextSlice, readyAt);
+    const background = Math.max(this.#nextSlice(), readyAt);
     const at = Math.min(own, this.#responder.nextDeadline, background);
     return at === NEVER ? undefined : at;
   }
@@ -256,7 +255,7 @@ export class AntiEntropy {
     return this.#trees.restore(snapshot);
   }
 
-  get #nextSlice(): Instant {
+  #nextSlice(): Instant {
     const isListing = this.#listings().length > 0;
     return isListing ? 0 : this.#trees.nextDue;
   }

@@ -198,7 +198,8 @@ export class TestReplica implements AntiEntropyStore {
     // A record with an empty context is equivalent to no record.
     const isStored = joined.context.length > 0 && !this.rejected.has(key);
     if (isStored) this.rows.set(key, encodeRecord(joined));
-    this.repair.onWritten(this.#cluster.now, partition, key, before);
+    const after = isStored ? this.rows.get(key) : before;
+    this.repair.onWritten(this.#cluster.now, partition, key, before, after);
   }
 
   scan(partition: number, from: ScanPosition | undefined, limit: number): ScanSlice {

@@ -29,8 +29,9 @@ import {
   type RejectReason,
   forwardResponse,
 } from "../../protocol/messages.ts";
-import { type Failed, type Outcome, failed } from "../../protocol/outcomes.ts";
+import { type Failed, type LocalValue, type Outcome, failed } from "../../protocol/outcomes.ts";
 import {
+  type BucketMode,
   type ClientRequest,
   isReadOnly,
   type Level,
@@ -59,6 +60,7 @@ import type {
   LocalRegisters,
   LocalReplica,
   LocalSizeLimits,
+  RowId,
 } from "./env.ts";
 import { timeoutMsOf } from "./request-timeout.ts";
 import { DeferredRead } from "./deferred-read.ts";
@@ -221,6 +223,10 @@ export class Coordinator implements CoordinatorEnv {
   /** Starts requests that arrived together. Plain gets and puts take the fast path. */
   requestBatch(now: Instant, requests: readonly ClientRequest[]): void {
     this.#fastPath.start(now, requests, (request) => this.request(now, request, undefined));
+  }
+
+  readLocal(now: Instant, rowId: RowId, mode: BucketMode): LocalValue {
+    return this.#fastPath.readLocal(now, rowId, mode);
   }
 
   request(now: Instant, request: ClientRequest, forwarder: NodeId | undefined): void {

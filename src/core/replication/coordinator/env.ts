@@ -141,6 +141,7 @@ export interface EncodedRecord {
 
 /** This node's replica role, as implemented by `Replica`. */
 export interface LocalReplica {
+  prefetch(rows: readonly RowId[]): void;
   load(partition: number, key: Key): LocalRow | typeof DAMAGED;
   recordBytes(partition: number, key: Key): Uint8Array | undefined | typeof DAMAGED;
   page(prefix: RowId, query: RangeQuery, wallMs: number): LocalPage | typeof DAMAGED;
@@ -156,6 +157,11 @@ export interface LocalReplica {
     delta: CausalRecord,
     waiter: { readonly to: NodeId; readonly id: number },
   ): Uint8Array;
+  overwrite(
+    rowId: RowId,
+    put: ClientRequest,
+    waiter: { readonly to: NodeId; readonly id: number },
+  ): Uint8Array | undefined;
   apply(
     rowId: RowId,
     incoming: EncodedRecord,

@@ -26,11 +26,11 @@ import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { BATCHED_BYTES_MAX, read, write } from "../../protocol/messages.ts";
-import type { CoreReceipt, Outcome } from "../../protocol/outcomes.ts";
-import { type ClientRequest, clientRequest } from "../../protocol/requests.ts";
+import type { CoreReceipt, LocalValue, Outcome } from "../../protocol/outcomes.ts";
+import { type BucketMode, type ClientRequest, clientRequest } from "../../protocol/requests.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import { checkDeclaredMode, withBucketDefaults } from "./bucket-defaults.ts";
-import type { CoordinatorEnv, RequestSpan } from "./env.ts";
+import type { CoordinatorEnv, RequestSpan, RowId } from "./env.ts";
 import { GetOperation, valueOutcome } from "./get.ts";
 import { type AdmittedRequest, contextFor, type CoordinatorOperation } from "./operation.ts";
 import { PutOperation } from "./put.ts";
@@ -49,7 +49,7 @@ export interface OpenRequests {
 }
 
 /** The replicas of a partition that is not moving, with the node's default quorums. */
-interface Route extends ReplicaSet {
+interface Route extends Omit<ReplicaSet, "writeReplicas" | "quorumSets"> {
   readonly partition: number;
   /** The position of this node among the replicas. */
   readonly self: number;
@@ -62,12 +62,11 @@ export class Slot implements RequestSpan {
   readonly route: Route;
   readonly batch: Batch;
   readonly isWrite: boolean;
-  readonly runsAt: Instant;
-  readonly deadlineAt: Instant;
+  readonly timeoutMs: number;
   readonly bytes: number;
-  /** The local record of a get, or the delta of a put. It is not decoded if `value` is set. */
-  record: CausalRecord = EMPTY_RECORD;
+  /** The local record of a get, or the delta of a put. */
   encoded: Uint8Array = EMPTY_BYTES;
+  decoded: CausalRecord | undefined = undefined;
   /** The result of a get that needs nothing else from its record. */
   value: Sibling | undefined = undefined;
   digest: RecordDigest = ABSENT_DIGEST;
@@ -82,9 +81,21 @@ export class Slot implements RequestSpan {
     this.route = route;
     this.batch = batch;
     this.isWrite = request.operation === "put";
-    this.runsAt = batch.startedAt;
-    this.deadlineAt = batch.startedAt + timeoutMs;
+    this.timeoutMs = timeoutMs;
     this.bytes = request.key.length + request.value.length;
+  }
+
+  get runsAt(): Instant {
+    return this.batch.startedAt;
+  }
+
+  get deadlineAt(): Instant {
+    return this.batch.startedAt + this.timeoutMs;
+  }
+
+  get record(): CausalRecord {
+    return (this.decoded ??=
+      this.encoded.length === 0 ? EMPTY_RECORD : decodeRecord(this.encoded)!);
   }
 
   get needed(): number {
@@ -140,7 +151,12 @@ export class CoordinatorFastPath {
     const env = this.#env;
     if (env.liveness.isDegraded(env.self)) return requests.forEach(startOperation);
     const batch = new Batch(this, now, this.#open.gcEpoch());
-    for (const request of requests) if (!this.#tryStart(batch, request)) startOperation(request);
+    const layout = env.layout();
+    const rows = requests.map(({ key }) => ({ partition: layout.partitioner.of(key), key }));
+    env.localReplica.prefetch(rows);
+    for (let i = 0; i < requests.length; i++) {
+      if (!this.#tryStart(batch, layout, requests[i]!, rows[i]!)) startOperation(requests[i]!);
+    }
     if (batch.openCount === 0) return;
     let delayMs = env.config.fallbackDelayMs;
     if (batch.slots.some((slot) => slot.isOpen && !slot.isWrite)) {
@@ -152,6 +168,37 @@ export class CoordinatorFastPath {
       delayMs = Math.min(delayMs, hedgeDelayMs(env, p95Ms || Infinity));
     }
     env.deadlines.set(batch.deadline, now + delayMs);
+  }
+
+  /**
+   * Runs a get without options whose quorum is this node alone. Returns its value, null if there is
+   * no row, or undefined if the get must be submitted as a request.
+   */
+  readLocal(now: Instant, { partition, key }: RowId, mode: BucketMode): LocalValue {
+    const env = this.#env;
+    const layout = env.layout();
+    const route = this.#routeOf(layout, partition);
+    if (route === null || mode === "cas" || env.liveness.isDegraded(env.self)) return undefined;
+    const settings = layout.catalogue.of(key);
+    if ((settings?.mode ?? mode) !== mode || settings?.r !== undefined) return undefined;
+    if (route.readNeeded > 1 || env.mayBeBehind(now)) return undefined;
+    if (env.isRefilling(partition) || env.registers.hasValue(partition, key)) return undefined;
+    const bytes = env.localReplica.recordBytes(partition, key);
+    const value = typeof bytes === "object" ? onlyValueOf(bytes)?.value : undefined;
+    if (bytes !== undefined && value === undefined) return undefined;
+    env.sizeLimits.onUse(now, key);
+    env.effects.emit({
+      kind: "request-finished",
+      operation: "get",
+      key,
+      outcome: value === undefined ? "not-found" : "found",
+      elapsedMs: 0,
+      needed: 1,
+      replicaCount: route.replicas.length,
+      isForwarded: false,
+      traceparent: "",
+    });
+    return value ?? null;
   }
 
   /** Counts a replica that has stored the put, or whose record has the digest of the get. */
@@ -177,8 +224,7 @@ export class CoordinatorFastPath {
     }
     const get = new GetOperation(this.#env, admitted);
     this.#open.replace(get);
-    const local = slot.value === undefined ? record : decodeRecord(slot.encoded)!;
-    get.resume(now, { record: local, digest: slot.digest, acked, awaited });
+    get.resume(now, { record, digest: slot.digest, acked, awaited });
     return get;
   }
 
@@ -199,16 +245,15 @@ export class CoordinatorFastPath {
   }
 
   /** Returns false if the request needs an operation. Nothing is stored or sent in that case. */
-  #tryStart(batch: Batch, received: ClientRequest): boolean {
+  #tryStart(batch: Batch, layout: Layout, received: ClientRequest, rowId: RowId): boolean {
     const env = this.#env;
     const { key, operation } = received;
     if (operation !== "get" && operation !== "put") return false;
-    const layout = env.layout();
     const settings = layout.catalogue.of(key);
     if (settings !== undefined && checkDeclaredMode(received, settings)) return false;
     const request = settings === undefined ? received : withBucketDefaults(received, settings);
     if (!isPlain(request)) return false;
-    const route = this.#routeOf(layout, layout.partitioner.of(key));
+    const route = this.#routeOf(layout, rowId.partition);
     if (route === null || env.isRefilling(route.partition)) return false;
     if (env.registers.hasValue(route.partition, key)) return false;
     const { config } = env;
@@ -224,7 +269,7 @@ export class CoordinatorFastPath {
     env.wall.observe(request.wallMs);
     const slot = new Slot(id, request, route, batch, timeoutMs);
     const remainingMs = Math.ceil(timeoutMs);
-    return isWrite ? this.#tryPut(slot, remainingMs) : this.#tryGet(slot, remainingMs);
+    return isWrite ? this.#tryPut(slot, rowId, remainingMs) : this.#tryGet(slot, remainingMs);
   }
 
   #tryGet(slot: Slot, remainingMs: number): boolean {
@@ -240,9 +285,8 @@ export class CoordinatorFastPath {
     if (bytes === DAMAGED) return false;
     if (bytes !== undefined) {
       slot.value = request.ignoresContext ? onlyValueOf(bytes) : undefined;
-      const record = slot.value === undefined ? decodeRecord(bytes) : EMPTY_RECORD;
-      if (record === undefined) return false;
-      slot.record = record;
+      if (slot.value === undefined) slot.decoded = decodeRecord(bytes);
+      if (slot.value === undefined && slot.decoded === undefined) return false;
       slot.encoded = bytes;
       if (slot.awaited !== 0) slot.digest = digestOf(bytes);
     }
@@ -254,8 +298,8 @@ export class CoordinatorFastPath {
     return true;
   }
 
-  #tryPut(slot: Slot, remainingMs: number): boolean {
-    const { localReplica, identity, effects, self, sizeLimits, config } = this.#env;
+  #tryPut(slot: Slot, rowId: RowId, remainingMs: number): boolean {
+    const { localReplica, self, sizeLimits, config } = this.#env;
     const { id, route, batch, request } = slot;
     const { key, mode } = request;
     if ((mode !== "overwrite" && mode !== "lww") || sizeLimits.of(key) !== undefined) return false;
@@ -264,23 +308,33 @@ export class CoordinatorFastPath {
       if (replica === route.self) continue;
       if (this.#costOf(batch, route.replicas[replica]!) === Infinity) return false;
     }
-    const rowId = { partition: route.partition, key };
+    const delta =
+      localReplica.overwrite(rowId, request, { to: self, id }) ?? this.#storeDecoded(slot, rowId);
+    if (delta === undefined) return false;
+    slot.encoded = delta;
+    slot.awaited = (1 << route.replicas.length) - 1;
+    this.#add(slot);
+    this.#send(slot, write(id, route.epoch, batch.gcEpoch, remainingMs, key, delta));
+    return true;
+  }
+
+  /** Stores a put whose row is new or has several values, and returns its encoded delta. */
+  #storeDecoded(slot: Slot, rowId: RowId): Uint8Array | undefined {
+    const { localReplica, identity, effects, self } = this.#env;
+    const { id, request } = slot;
+    const { key, wallMs } = request;
     const row = localReplica.load(rowId.partition, key);
-    if (row === DAMAGED || hasMarker(row.record)) return false;
+    if (row === DAMAGED || hasMarker(row.record)) return undefined;
     const next = localReplica.nextDot(key, row, undefined);
-    if (next === undefined) return false;
+    if (next === undefined) return undefined;
     const { high, low } = identity;
     const { epoch, n } = next;
     const { record } = row;
-    const time = nextTime(record, request.wallMs);
     const dot = { high, low, epoch, n };
-    slot.record = valueDelta(request, request.wallMs, record, record.context, dot, time);
-    slot.awaited = (1 << route.replicas.length) - 1;
-    this.#add(slot);
+    const time = nextTime(record, wallMs);
+    slot.decoded = valueDelta(request, wallMs, record, record.context, dot, time);
     effects.emit({ kind: "dot-minted", key, high, low, epoch, n });
-    slot.encoded = localReplica.storeLocal(rowId, row, slot.record, { to: self, id });
-    this.#send(slot, write(id, route.epoch, batch.gcEpoch, remainingMs, key, slot.encoded));
-    return true;
+    return localReplica.storeLocal(rowId, row, slot.decoded, { to: self, id });
   }
 
   #add(slot: Slot): void {
@@ -388,17 +442,30 @@ export class CoordinatorFastPath {
     const isStable = !("kind" in set) && set.writeReplicas.length === set.replicas.length;
     const self =
       isStable && set.quorumSets === undefined ? set.replicas.indexOf(this.#env.self) : -1;
-    return (this.#routes[partition] = isStable && self >= 0 ? { ...set, partition, self } : null);
+    if (!isStable || self < 0) return (this.#routes[partition] = null);
+    // Copied field by field, because V8 gives each result of a spread its own hidden class.
+    const { replicas, epoch, readNeeded, writeNeeded, readPrimaries, writePrimaries } = set;
+    return (this.#routes[partition] = {
+      partition,
+      self,
+      replicas,
+      epoch,
+      readNeeded,
+      writeNeeded,
+      readPrimaries,
+      writePrimaries,
+    });
   }
 }
 
 function outcomeOf(env: CoordinatorEnv, slot: Slot, receipt: CoreReceipt): Outcome {
-  const { request, record, value } = slot;
+  const { request, value } = slot;
   if (value !== undefined) {
     return { kind: "found", siblings: [value], context: EMPTY_BYTES, receipt };
   }
-  if (!slot.isWrite) return valueOutcome(env, request, record, receipt);
-  return { kind: "stored", context: contextFor(env, request, record.context), receipt };
+  if (!slot.isWrite) return valueOutcome(env, request, slot.record, receipt);
+  if (request.ignoresContext) return { kind: "stored", context: EMPTY_BYTES, receipt };
+  return { kind: "stored", context: contextFor(env, request, slot.record.context), receipt };
 }
 
 /** Whether the request is small and has no options that a slot cannot handle. */
@@ -415,8 +482,8 @@ function admittedOf({ id, request, route, batch, deadlineAt, bytes }: Slot): Adm
     request,
     rowId: { partition: route.partition, key: request.key },
     replicas: route.replicas,
-    writeReplicas: route.writeReplicas,
-    quorumSets: route.quorumSets,
+    writeReplicas: route.replicas,
+    quorumSets: undefined,
     epoch: route.epoch,
     readNeeded: route.readNeeded,
     writeNeeded: route.writeNeeded,

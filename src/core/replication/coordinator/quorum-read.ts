@@ -100,7 +100,7 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
     const local = this.readLocal();
     if (local !== DAMAGED) this.#local = local;
     if (local === DAMAGED) this.#markDamaged(this.#self);
-    else if (this.#isSelfRefilling) this.#refilling = 1 << this.#self;
+    else if (this.#isSelfRefilling()) this.#refilling = 1 << this.#self;
     else this.tracker.accept(this.#self);
     for (let replica = 0; replica < replicas.length; replica++) {
       if (replica !== this.#self && !this.env.liveness.isConnected(replicas[replica]!)) {
@@ -352,7 +352,7 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
     this.repair(this.admitted.replicas[replica]!, this.merged(), theirs, late);
   }
 
-  get #isSelfRefilling(): boolean {
+  #isSelfRefilling(): boolean {
     return this.env.isRefilling(this.admitted.rowId.partition);
   }
 
@@ -370,7 +370,7 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
    */
   #retryLocal(): void {
     const self = this.#self;
-    if (!this.tracker.isPending(self) || this.#isSelfRefilling) return;
+    if (!this.tracker.isPending(self) || this.#isSelfRefilling()) return;
     const { rowId, replicas, epoch } = this.admitted;
     // The refill also ends if the partition moves away, and the row is then still incomplete.
     if (this.env.layout().epochOf(rowId.partition) !== epoch) return;

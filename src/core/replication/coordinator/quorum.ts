@@ -140,7 +140,7 @@ export class QuorumTracker {
 
   /** Explains why a read cannot reach its quorum. */
   formatImpossibleRead(): string {
-    return `only ${this.#availableCount} of ${this.replicaCount} replicas are available`;
+    return `only ${this.#availableCount()} of ${this.replicaCount} replicas are available`;
   }
 
   /**
@@ -149,10 +149,10 @@ export class QuorumTracker {
    */
   get readFailureCounts(): { readonly needed: number; readonly got: number } {
     const { needed } = this;
-    return { needed, got: this.#availableCount < needed ? this.#availableCount : this.got };
+    return { needed, got: this.#availableCount() < needed ? this.#availableCount() : this.got };
   }
 
-  get #availableCount(): number {
+  #availableCount(): number {
     return this.replicaCount - bitCount(this.failed & ~(this.hinted | this.awaitingFallback));
   }
 

@@ -199,9 +199,10 @@ export class HandoffFixture {
     return [hints?.keys ?? 0, hints?.bytes ?? 0];
   }
 
-  #persist(writes: readonly RowWrite[], token: number): void {
+  #persist(writes: readonly RowWrite[], token: number): boolean {
     if (this.disk === "durable") this.engine.write(writes, token);
     this.#completions.push({ token, answer: this.disk });
+    return this.disk === "durable";
   }
 }
 

@@ -247,6 +247,7 @@ function smallHints(
       persist: (writes: readonly RowWrite[], token: number) => {
         if (world.disk === "durable") engine.write(writes, token);
         world.completions.push({ token, answer: world.disk });
+        return world.disk === "durable";
       },
     },
   });

@@ -94,6 +94,7 @@ class Site {
         persist: ([write], token) => {
           this.#store(write!.row!);
           this.#lastToken = token;
+          return true;
         },
       },
     });

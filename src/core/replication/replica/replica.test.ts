@@ -32,6 +32,7 @@ class Fixture {
   row: RowRead = undefined;
   lease: EpochLease;
   replica!: Replica;
+  isFull = false;
   readonly events: CoreEvent[] = [];
   readonly tokens: number[] = [];
   readonly acks: [to: string, id: number, answer: DiskWriteResult][] = [];
@@ -51,8 +52,9 @@ class Fixture {
       persist: (writes, token) => {
         assert.equal(writes.length, 1);
         assert.equal(writes[0]!.partition, ROW_ID.partition);
-        this.row = writes[0]!.row;
+        if (!this.isFull) this.row = writes[0]!.row;
         this.tokens.push(token);
+        return !this.isFull;
       },
     };
     this.replica = new Replica({
@@ -279,10 +281,10 @@ test("replica: a repair is written only if it changes the row, and is never ackn
 test("replica: a dot that a full disk rejected and a peer returns needs no new epoch", () => {
   const fixture = new Fixture();
   fixture.put();
-  const before = fixture.row;
+  fixture.isFull = true;
   const { epoch, n } = fixture.put();
-  const rejected = fixture.stored.record;
-  fixture.row = before;
+  const rejected = putDelta(fixture.stored.record.context, ownDot(epoch, n));
+  fixture.isFull = false;
   fixture.replica.completed(0, fixture.tokens.at(-1)!, "full");
   fixture.replica.apply(ROW_ID, encoded(rejected), WAITER);
   assert.deepEqual(fixture.put(), dot(epoch, n + 1));
@@ -292,15 +294,15 @@ test("replica: a dot that a full disk rejected and a peer returns needs no new e
 test("replica: at the limit of unpersisted dots, other keys get no dot until one is durable", () => {
   const fixture = new Fixture(new EpochLease({ next: 1, end: 2 * UNPERSISTED_MAX, bootFloor: 0 }));
   const other = keyOf("b", "other");
+  fixture.isFull = true;
   for (let i = 0; i < UNPERSISTED_MAX; i++) {
-    fixture.row = undefined;
     fixture.putUnder(keyOf("b", `${i}`));
     fixture.replica.completed(0, fixture.tokens.at(-1)!, "full");
   }
   assert.equal(fixture.replica.nextDot(other, EMPTY_ROW, undefined), undefined);
   assert.ok(fixture.replica.nextDot(keyOf("b", "0"), EMPTY_ROW, undefined) !== undefined);
   const acks = fixture.acks.length;
-  fixture.row = undefined;
+  fixture.isFull = false;
   const first = encoded(putDelta(EMPTY_CONTEXT, ownDot(1, 1)));
   fixture.replica.repair({ ...ROW_ID, key: keyOf("b", "0") }, first);
   assert.equal(fixture.replica.nextDot(other, EMPTY_ROW, undefined), undefined);

@@ -33,7 +33,11 @@ import {
 } from "../../model/causality/record-codec.ts";
 import { type CausalRecord, deleteDelta, EMPTY_RECORD } from "../../model/causality/record.ts";
 import { withoutDeadEntries } from "../../model/causality/pruning.ts";
-import { isSimpleOverwrite } from "../../model/causality/simple-overwrite.ts";
+import {
+  isSimpleOverwrite,
+  overwriteOf,
+  type ValueWrite,
+} from "../../model/causality/simple-overwrite.ts";
 import { boundAfter, type Key, kindOf } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Effects } from "../../protocol/effects.ts";
@@ -87,8 +91,8 @@ export interface ReplicaDeps {
    * each of them before any is stored.
    */
   readonly onRow: (rowId: RowId, before: RowRead, row: Uint8Array | undefined) => void;
-  /** Called right after the write of each row, even if a full disk has rejected it. */
-  readonly onWritten: (partition: number, key: Key, before: RowRead) => void;
+  /** Called right after the write of each row. If a full disk has rejected it, `after` is `before`. */
+  readonly onWritten: (rowId: RowId, before: RowRead, after: RowRead) => void;
 }
 
 interface RowId {
@@ -163,6 +167,11 @@ export class Replica {
     return this.#pending.size;
   }
 
+  /** See `RowReader.prefetch`. */
+  prefetch(rows: readonly RowId[]): void {
+    this.#rows.prefetch?.(rows);
+  }
+
   load(partition: number, key: Key): Row | typeof DAMAGED {
     const bytes = this.#read(partition, key);
     if (bytes === undefined) return EMPTY_ROW;
@@ -231,11 +240,29 @@ export class Replica {
     const joined = row.record.join(delta);
     const dot = highestDotOf(delta.context, this.#identity);
     assert(dot !== undefined, "a locally coordinated write has no dot of this node");
-    this.#unpersisted.set(rowId.key, dot);
     // The new dot uses the reserved epoch or a later one, so the reservation is cleared.
     const bytes = encodeRow(0, joined);
-    this.#persist(rowId, bytes, waiter, dot);
+    this.#persistMinted(rowId, bytes, waiter, dot);
     return joined === delta ? recordBytesOf(bytes) : encodeRecord(delta);
+  }
+
+  /**
+   * Does the work of `load`, `nextDot` and `storeLocal` for a put without a context, on the encoded
+   * row. Returns undefined, and stores nothing, unless the row has one value and the node can
+   * continue in the epoch of its last dot.
+   */
+  overwrite(rowId: RowId, put: ValueWrite, waiter: Waiter): Uint8Array | undefined {
+    const { partition, key } = rowId;
+    if (this.#unpersisted.isFull || this.#unpersisted.get(key) !== undefined) return undefined;
+    const row = this.#read(partition, key);
+    if (typeof row !== "object" || hasReservation(row)) return undefined;
+    const next = overwriteOf(row, UNRESERVED_HEAD_BYTES, this.#identity, put);
+    if (next === undefined || next.epoch <= this.#epochs.bootFloor) return undefined;
+    const { bytes, epoch, n } = next;
+    const { high, low } = this.#identity;
+    this.#effects.emit({ kind: "dot-minted", key, high, low, epoch, n });
+    this.#persistMinted(rowId, bytes, waiter, { epoch, n });
+    return recordBytesOf(bytes);
   }
 
   /**
@@ -346,7 +373,8 @@ export class Replica {
     if (isTombstone !== (kind === "tombstone")) return;
     if (kind === "expired") {
       const deleted = row.record.join(deleteDelta(context, resetsFor(dots)));
-      return this.#persist(rowId, encodeRow(row.reservedEpoch, deleted), undefined, undefined);
+      this.#persist(rowId, encodeRow(row.reservedEpoch, deleted), undefined, undefined);
+      return;
     }
     this.#persist(rowId, undefined, undefined, undefined);
     this.#effects.emit({ kind: "tombstone-collected", key: rowId.key, context });
@@ -403,16 +431,13 @@ export class Replica {
   }
 
   #persistRows(partition: number, rows: readonly MergedRow[], waiter: Waiter): void {
-    for (const { key, before, row, dot } of rows) {
-      if (dot !== undefined) this.#unpersisted.set(key, dot);
-      this.#onRow({ partition, key }, before, row);
-    }
+    for (const { key, before, row } of rows) this.#onRow({ partition, key }, before, row);
     this.#lastRow = undefined;
     this.#lastKey = undefined;
     const [first, ...more] = rows.map(({ key, dot }) => ({ key, dot }));
     const token = this.#pending.nextId();
     this.#pending.set(token, { waiter, key: first!.key, dot: first!.dot, more });
-    this.#effects.persist(
+    const isStored = this.#effects.persist(
       rows.map(({ key, row }) => {
         // A full replica that lacks a chunk must not block the delete that would free space.
         const canUseReserve = kindOf(key) === "chunk" && isDeadRow(row, 0);
@@ -420,7 +445,10 @@ export class Replica {
       }),
       token,
     );
-    for (const { key, before } of rows) this.#onWritten(partition, key, before);
+    for (const { key, before, row, dot } of rows) {
+      if (dot !== undefined) this.#unpersisted.onWritten(key, dot, isStored);
+      this.#onWritten({ partition, key }, before, isStored ? row : before);
+    }
   }
 
   #prune(rowId: RowId, { reservedEpoch, record }: Row): void {
@@ -454,12 +482,17 @@ export class Replica {
     return (this.#lastRow = this.#rows.get(partition, key));
   }
 
+  #persistMinted(rowId: RowId, row: Uint8Array, waiter: Waiter, dot: LocalDot): void {
+    this.#unpersisted.onWritten(rowId.key, dot, this.#persist(rowId, row, waiter, dot));
+  }
+
+  /** Returns false if a full disk has rejected the write. */
   #persist(
     rowId: RowId,
     row: Uint8Array | undefined,
     waiter: Waiter | undefined,
     dot: LocalDot | undefined,
-  ): void {
+  ): boolean {
     const { partition, key } = rowId;
     const before = this.#lastKey === key ? this.#lastRow : this.#rows.get(partition, key);
     this.#lastRow = undefined;
@@ -468,8 +501,9 @@ export class Replica {
     const isAwaited = waiter !== undefined || dot !== undefined;
     const token = isAwaited ? this.#pending.nextId() : NO_TOKEN;
     if (isAwaited) this.#pending.set(token, { waiter, key, dot, more: undefined });
-    this.#effects.persist([{ partition, key, row }], token);
-    this.#onWritten(partition, key, before);
+    const isStored = this.#effects.persist([{ partition, key, row }], token);
+    this.#onWritten(rowId, before, isStored ? row : before);
+    return isStored;
   }
 
   /** If the merged record is the incoming one, its bytes are copied instead of encoded again. */

@@ -11,7 +11,7 @@ const KEY = keyOf("b", "k");
 test("unpersisted dots: a dot is tracked until a row that covers it is durable", () => {
   const dots = new UnpersistedDots(SELF);
   const dot = { epoch: 3, n: 4 };
-  dots.set(KEY, dot);
+  dots.onWritten(KEY, dot, false);
   assert.equal(dots.get(KEY), dot);
   assert.equal(dots.seenBy(EMPTY_RECORD, KEY), undefined);
   assert.equal(dots.seenBy(deleteDelta([createEntry({ ...SELF, epoch: 3 }, 3)]), KEY), undefined);
@@ -29,8 +29,8 @@ test("unpersisted dots: a later dot stays when an earlier one becomes durable", 
     { epoch: 1, n: 1 },
     { epoch: 1, n: 2 },
   ];
-  dots.set(KEY, first);
-  dots.set(KEY, second);
+  dots.onWritten(KEY, first, false);
+  dots.onWritten(KEY, second, false);
   dots.onDurable(KEY, first);
   assert.equal(dots.get(KEY), second);
 });
@@ -39,7 +39,7 @@ test("unpersisted dots: the number of tracked keys is bounded", () => {
   const dots = new UnpersistedDots(SELF);
   for (let i = 0; i < UNPERSISTED_MAX; i++) {
     assert.ok(!dots.isFull);
-    dots.set(keyOf("b", `${i}`), { epoch: 1, n: 1 });
+    dots.onWritten(keyOf("b", `${i}`), { epoch: 1, n: 1 }, false);
   }
   assert.ok(dots.isFull);
   dots.onDurable(keyOf("b", "0"), dots.get(keyOf("b", "0"))!);

@@ -1,12 +1,10 @@
 /**
- * Tracks the dots that this node has issued but not yet persisted.
+ * Tracks the dots that this node has issued but could not store.
  *
- *     minted ──local write durable──▶ removed
- *        └──disk full──▶ kept ──a row that covers the dot is durable──▶ removed
+ *     minted ──disk full──▶ kept ──a row that covers the dot is durable──▶ removed
  *
  * Other replicas may already store such a dot, so the key's next dot must come after it even though
- * the local row lacks it. An entry normally lasts as long as its write. After a full disk, it lasts
- * until any node writes the key again.
+ * the local row lacks it. An entry lasts until any node writes the key again.
  */
 import type { ActorId } from "../../model/causality/actor.ts";
 import { contains } from "../../model/causality/context.ts";
@@ -36,18 +34,17 @@ export class UnpersistedDots {
   }
 
   get(key: Key): LocalDot | undefined {
-    return this.#dots.get(key);
+    return this.#dots.size === 0 ? undefined : this.#dots.get(key);
   }
 
-  /** Replaces the key's entry with a later dot. */
-  set(key: Key, dot: LocalDot): void {
-    this.#dots.set(key, dot);
+  /** Records the write of the key's latest dot. A stored row needs no entry unless it has one. */
+  onWritten(key: Key, dot: LocalDot, isStored: boolean): void {
+    if (!isStored || this.get(key) !== undefined) this.#dots.set(key, dot);
   }
 
   /** Returns the key's unpersisted dot if the record covers it. */
   seenBy(record: CausalRecord, key: Key): LocalDot | undefined {
-    if (this.#dots.size === 0) return undefined;
-    const dot = this.#dots.get(key);
+    const dot = this.get(key);
     if (dot === undefined) return undefined;
     const actor = { ...this.#identity, epoch: dot.epoch };
     return contains(record.context, actor, dot.n) ? dot : undefined;
@@ -55,6 +52,6 @@ export class UnpersistedDots {
 
   /** Removes the dot once a row that covers it is durable. A later dot of the key stays. */
   onDurable(key: Key, dot: LocalDot): void {
-    if (this.#dots.get(key) === dot) this.#dots.delete(key);
+    if (this.get(key) === dot) this.#dots.delete(key);
   }
 }

@@ -143,14 +143,14 @@ export class GcLeader {
 
   /** When to resend a request, poll the members or give up. */
   get timerAt(): Instant {
-    let at = Math.min(this.#barrier.nextDeadline, this.#timeoutAt);
+    let at = Math.min(this.#barrier.nextDeadline, this.#timeoutAt());
     for (const { resendAt } of this.#requests.values()) at = Math.min(at, resendAt);
     return at;
   }
 
   /** When the next slice of work may run. This is cheap, because it is read after every input. */
   get sliceAt(): Instant {
-    return Math.max(this.#workAt, this.#deps.job.readyAt);
+    return Math.max(this.#workAt(), this.#deps.job.readyAt);
   }
 
   onLayout(now: Instant): void {
@@ -199,7 +199,7 @@ export class GcLeader {
 
   advance(now: Instant): void {
     this.#index.observeWall(now, this.#deps.wallMs());
-    if (now >= this.#timeoutAt) this.#abortAll(now, "unresponsive", this.#unresponsive(now)[0]);
+    if (now >= this.#timeoutAt()) this.#abortAll(now, "unresponsive", this.#unresponsive(now)[0]);
     for (const request of this.#requests.values()) {
       if (now >= request.resendAt) this.#send(now, request);
     }
@@ -237,21 +237,21 @@ export class GcLeader {
     return isWaiting ? "waiting-for-epochs" : "collecting";
   }
 
-  get #timeoutAt(): Instant {
+  #timeoutAt(): Instant {
     if (this.#rounds.size === 0) return NEVER;
     return this.#rounds.values().next().value!.startedAt + roundLifetimeMs(this.#deps.config);
   }
 
-  get #workAt(): Instant {
+  #workAt(): Instant {
     if (this.#finished.length > 0) return 0;
     if (this.#requests.size >= REQUESTS_MAX) return NEVER;
     if (this.#released.length > 0) return 0;
-    if (this.#watchedBytes > 0 && this.#watchedBytes >= this.#watchedBytesMax) return NEVER;
+    if (this.#watchedBytes > 0 && this.#watchedBytes >= this.#watchedBytesMax()) return NEVER;
     return Math.max(this.#batch.size > 0 ? 0 : this.#index.dueAt, this.#checkMembersAt);
   }
 
   /** This leader's share. The rest is left for its last round and for abandoned rounds. */
-  get #watchedBytesMax(): number {
+  #watchedBytesMax(): number {
     const { config, layout } = this.#deps;
     return (0.75 * config.watchedBytesMax) / layout().nodes.length;
   }

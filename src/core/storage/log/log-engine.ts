@@ -26,6 +26,7 @@ import {
   type ScanPosition,
   type ScanSlice,
   DAMAGED,
+  SMALL_ROW_BYTES,
 } from "../engine.ts";
 import { NO_POSITION } from "../hash-slots.ts";
 import { FIRST_POSITION, NO_KEY_ID } from "../key-table.ts";
@@ -194,17 +195,18 @@ export class LogEngine implements Engine {
     return this.#index.isAbsent(partition, key) ? undefined : DAMAGED;
   }
 
-  write(writes: readonly RowWrite[], token: number): void {
-    if (this.#isClosed) return;
+  write(writes: readonly RowWrite[], token: number): boolean {
+    if (this.#isClosed) return false;
     const bytes = lengthOf(writes);
     if (!(this.isFull ? this.#fitsIntoReserve(writes) : this.#hasSpaceFor(bytes))) {
       this.#isLowOnSpace = !this.isFull;
       this.#counts.writesRejected++;
       this.#rejectedTokens.push(token);
-      return;
+      return false;
     }
     this.#counts.rowsWritten += writes.length;
-    for (const [index, { partition, key, row }] of writes.entries()) {
+    for (let index = 0; index < writes.length; index++) {
+      const { partition, key, row } = writes[index]!;
       const hasMore = index < writes.length - 1;
       if (row === undefined) {
         // Removing an absent key needs no record, except in a multi-row write, where the previous
@@ -219,6 +221,7 @@ export class LogEngine implements Engine {
       this.#index.set(partition, key, this.#writer.segment.number, offset, length);
     }
     this.#writer.complete(token);
+    return true;
   }
 
   flush(): void {
@@ -318,6 +321,8 @@ export class LogEngine implements Engine {
   }
 
   rowLength(partition: number, key: Key): number {
+    const longest = this.#index.longest.get(partition) ?? 0;
+    if (longest < SMALL_ROW_BYTES) return longest;
     const number = this.#index.keys.find(partition, key);
     return number === NO_KEY_ID ? 0 : this.#index.lengthOf(number);
   }

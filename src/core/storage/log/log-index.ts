@@ -13,6 +13,7 @@ import { PagedUint32Array } from "../../base/paged-array.ts";
 import type { HashSecret } from "../../base/half-siphash.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { KeyTable, NO_KEY_ID } from "../key-table.ts";
+import { PartitionTable } from "../partition-table.ts";
 import { RECORD_HEADER_BYTES, recordLength } from "./log-record.ts";
 import type { Segments } from "./segments.ts";
 
@@ -28,6 +29,8 @@ const FIELDS = 3;
 
 export class LogIndex {
   readonly keys: KeyTable;
+  /** The length of the longest record that each partition has had. */
+  readonly longest: PartitionTable<number> = new PartitionTable();
   readonly #segments: Segments;
   /** The fields of a key are adjacent, so that reading them takes one cache miss. */
   readonly #entries: PagedUint32Array = new PagedUint32Array();
@@ -67,6 +70,7 @@ export class LogIndex {
   /** Makes the record at this position the current record of the key. */
   set(partition: number, key: Key, segment: number, offset: number, length: number): void {
     let keyId = this.keys.find(partition, key);
+    if (length > (this.longest.get(partition) ?? 0)) this.longest.set(partition, length);
     let before = 0;
     if (keyId === NO_KEY_ID) keyId = this.#add(partition, key);
     else before = this.#release(keyId, key);

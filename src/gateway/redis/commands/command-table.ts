@@ -1,5 +1,6 @@
 /** Looks up commands and subcommands by name, and checks the number of arguments. */
 import { decodeBinaryString } from "../../../core/base/bytes.ts";
+import { binaryToBytes } from "../../../core/base/utf8.ts";
 import type { RedisCommand } from "./command.ts";
 import type { CommandLookup } from "../session/session.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
@@ -8,6 +9,8 @@ import { textOf } from "../resp/arguments.ts";
 import { unsupportedError } from "./unsupported-commands.ts";
 
 const NAME_LENGTH_MAX = 64;
+const SHORT_NAME_LENGTH_MAX = 6;
+const NOT_SHORT = 0;
 const SHOWN_LENGTH_MAX = 128;
 /** A command runs without yielding, so its argument count bounds how long it delays others. */
 const ARGS_MAX = 65_538;
@@ -23,6 +26,8 @@ export class CommandTable implements CommandLookup {
   readonly groups: readonly CommandGroup[];
   /** Commands by lowercase and uppercase name, so the common spellings need no case conversion. */
   readonly #byName: Map<string, RedisCommand> = new Map();
+  /** The same by `shortName`, so that most lookups create no string. */
+  readonly #byShortName: Map<number, RedisCommand> = new Map();
   /** Commands that have subcommands, each mapped to the command that runs if none is given. */
   readonly #containers: Map<string, RedisCommand | undefined> = new Map();
 
@@ -38,6 +43,10 @@ export class CommandTable implements CommandLookup {
       if (this.#containers.has(name)) this.#containers.set(name, command);
       else this.#byName.set(name, command).set(name.toUpperCase(), command);
     }
+    for (const [name, command] of this.#byName) {
+      this.#byShortName.set(shortName(binaryToBytes(name)), command);
+    }
+    this.#byShortName.delete(NOT_SHORT);
   }
 
   /** Looks up a command by its full name, such as `client|id`, ignoring case. */
@@ -50,9 +59,7 @@ export class CommandTable implements CommandLookup {
    * Returns the command that `args` invokes, or an error if it is unknown or the arity is wrong.
    */
   find(args: CommandArgs): RedisCommand | ErrorReply {
-    const name = commandName(args[0]!);
-    const command = this.#byName.get(name) ?? this.#findSlow(name.toLowerCase(), args);
-    if (command === undefined) return unsupportedError(name.toLowerCase()) ?? unknownCommand(args);
+    const command = this.#byShortName.get(shortName(args[0]!)) ?? this.#findByName(args);
     if (command instanceof ErrorReply) return command;
     const { arity, keys, flags } = command;
     if (args.length > KEYLESS_ARGS_MAX) {
@@ -67,6 +74,12 @@ export class CommandTable implements CommandLookup {
     return new ErrorReply(`ERR wrong number of arguments for '${command.name}' command`);
   }
 
+  #findByName(args: CommandArgs): RedisCommand | ErrorReply {
+    const name = commandName(args[0]!);
+    const command = this.#byName.get(name) ?? this.#findSlow(name.toLowerCase(), args);
+    return command ?? unsupportedError(name.toLowerCase()) ?? unknownCommand(args);
+  }
+
   /** The slow path, for mixed-case names and subcommands. */
   #findSlow(name: string, args: CommandArgs): RedisCommand | ErrorReply | undefined {
     if (!this.#containers.has(name)) return this.#byName.get(name);
@@ -78,6 +91,18 @@ export class CommandTable implements CommandLookup {
     const bare = this.#containers.get(name);
     return bare ?? new ErrorReply(`ERR wrong number of arguments for '${name}' command`);
   }
+}
+
+/** Packs a name of up to six letters into an integer, ignoring case. */
+function shortName(arg: Uint8Array): number {
+  if (arg.length > SHORT_NAME_LENGTH_MAX) return NOT_SHORT;
+  let packed = 0;
+  for (let i = 0; i < arg.length; i++) {
+    const letter = (arg[i]! | 0x20) - 0x60;
+    if (letter < 1 || letter > 26) return NOT_SHORT;
+    packed = (packed << 5) | letter;
+  }
+  return packed;
 }
 
 function commandName(arg: Uint8Array): string {

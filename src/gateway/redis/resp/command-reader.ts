@@ -30,6 +30,10 @@ const PARTIAL_BYTES_MIN = 1024;
 export const ARG_OVERHEAD_BYTES = 64;
 const DIGITS_MAX = 9;
 const NOT_READY = -1;
+const NO_BUFFER: ArrayBufferLike = EMPTY_BYTES.buffer;
+const SHORT_ARGS_MAX = 8;
+const REUSED_NAME_BYTES_MAX = 16;
+const RECENT_NAMES: Uint8Array[] = Array.from({ length: 128 }, () => EMPTY_BYTES);
 
 /**
  * Detects an HTTP request. A web page could otherwise make a browser send commands in a request
@@ -48,6 +52,8 @@ export class CommandReader {
   /** The protocol error that stopped parsing, if any. */
   problem: string | undefined = undefined;
   #bytes: Uint8Array = EMPTY_BYTES;
+  /** The buffer of `#bytes`, whose own getter is slow. */
+  #buffer: ArrayBufferLike = NO_BUFFER;
   #at = 0;
   /** Chunks that arrived before the current chunk was fully parsed. */
   readonly #queuedChunks: Uint8Array[] = [];
@@ -69,12 +75,14 @@ export class CommandReader {
   push(chunk: Uint8Array): void {
     if (chunk.length === 0 || this.problem !== undefined) return;
     // Convert a possible `Buffer` to a plain view, so that all consumers see one array type.
-    const bytes = new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.length);
+    const { buffer } = chunk;
+    const bytes = new Uint8Array(buffer, chunk.byteOffset, chunk.length);
     if (this.waitingBytes > 0) {
       this.#queuedChunks.push(bytes);
       this.#queuedBytes += bytes.length;
     } else {
       this.#bytes = bytes;
+      this.#buffer = buffer;
       this.#at = 0;
     }
   }
@@ -92,7 +100,7 @@ export class CommandReader {
   /** Returns the next complete command, or undefined if more data is needed or `problem` is set. */
   next(): CommandArgs | undefined {
     while (this.problem === undefined && this.#hasBytes()) {
-      const args = this.#argsLeft > 0 ? this.#readArg() : this.#readStart();
+      const args = this.#argsLeft > 0 ? this.#readArg() : (this.#readShort() ?? this.#readStart());
       if (args !== undefined) return args;
     }
     return undefined;
@@ -103,8 +111,53 @@ export class CommandReader {
     const bytes = this.#queuedChunks.shift() ?? EMPTY_BYTES;
     this.#queuedBytes -= bytes.length;
     this.#bytes = bytes;
+    this.#buffer = bytes === EMPTY_BYTES ? NO_BUFFER : bytes.buffer;
     this.#at = 0;
     return bytes.length > 0;
+  }
+
+  /**
+   * Reads a whole command in one step, if it is valid, has few arguments and ends in this chunk.
+   * Otherwise it consumes nothing.
+   */
+  #readShort(): CommandArgs | undefined {
+    const bytes = this.#bytes;
+    const start = this.#at;
+    const { argsMax, argBytesMax, commandBytesMax } = this.limits;
+    const count = this.#shortNumber(ASTERISK);
+    if (count < 1 || count > Math.min(SHORT_ARGS_MAX, argsMax)) return this.#rewind(start);
+    const args = new Array<Uint8Array>(count);
+    for (let i = 0; i < count; i++) {
+      const length = this.#shortNumber(DOLLAR);
+      const at = this.#at;
+      const end = at + length;
+      if (length < 0 || length > argBytesMax || end + 2 > bytes.length) return this.#rewind(start);
+      if (!this.#isEnd(bytes, end)) return this.#rewind(start);
+      args[i] = i === 0 ? this.#nameAt(at, length) : this.#viewAt(at, length);
+      this.#at = end + 2;
+    }
+    const chargedBytes = this.#at - start + count * ARG_OVERHEAD_BYTES;
+    return chargedBytes <= commandBytesMax ? args : this.#rewind(start);
+  }
+
+  #rewind(at: number): undefined {
+    this.#at = at;
+  }
+
+  /** Like `subarray`, which takes almost twice as long. */
+  #viewAt(at: number, length: number): Uint8Array {
+    return new Uint8Array(this.#buffer, this.#bytes.byteOffset + at, length);
+  }
+
+  /** Reuses the array of a recent command with the same name, which is faster than a new view. */
+  #nameAt(at: number, length: number): Uint8Array {
+    if (length > REUSED_NAME_BYTES_MAX) return this.#viewAt(at, length);
+    const bytes = this.#bytes;
+    const slot = (bytes[at]! + 7 * bytes[at + (length >> 1)]! + 31 * length) % RECENT_NAMES.length;
+    const name = RECENT_NAMES[slot]!;
+    let isSame = name.length === length;
+    for (let i = 0; isSame && i < length; i++) isSame = name[i] === bytes[at + i];
+    return isSame ? name : (RECENT_NAMES[slot] = bytes.slice(at, at + length));
   }
 
   /** Reads an inline command, or the argument count of a multibulk command. */
@@ -263,6 +316,7 @@ export class CommandReader {
   #fail(problem: string): undefined {
     this.problem = problem;
     this.#bytes = EMPTY_BYTES;
+    this.#buffer = NO_BUFFER;
     this.#at = 0;
     this.#queuedChunks.length = 0;
     this.#queuedBytes = 0;

@@ -35,9 +35,10 @@ export class ConcurrencyLimit {
     this.#limit.onAdmitted(++this.#inFlight);
   }
 
-  onCompleted(startedAt: number): void {
-    this.#inFlight--;
+  /** `startedAt` is the mean start time of the commands. */
+  onCompleted(count: number, startedAt: number): void {
+    this.#inFlight -= count;
     const now = performance.now();
-    this.#limit.onCompleted(now, now - startedAt, LIMIT_MS);
+    for (let i = 0; i < count; i++) this.#limit.onCompleted(now, now - startedAt, LIMIT_MS);
   }
 }

@@ -21,6 +21,9 @@ import { type ClientRequest, isReadOnly } from "../../../core/protocol/requests.
 import { type Key, USER_KEY_BYTES_MAX } from "../../../core/model/ring/key.ts";
 import { toFullKey } from "../../../client/request/user-key.ts";
 import { joinBinaryString } from "../../../core/base/bytes.ts";
+import type { Failed, Outcome } from "../../../core/protocol/outcomes.ts";
+import type { CallOutcome } from "../../../core/retry/call-outcome.ts";
+import type { Host, Requester } from "../../../server/runtime/host.ts";
 import { type CommandResult, StoreCall } from "./command-spec.ts";
 import type { RespReply } from "../resp/reply.ts";
 import type { Receipts } from "./receipts.ts";
@@ -50,9 +53,17 @@ export function redisKey(bucket: string, key: Uint8Array): Key {
   return isValid ? (joinBinaryString(bucket, SLASH, key) as Key) : toFullKey(bucket, key);
 }
 
+export type GatewayHost = Pick<Host, "layout" | "submitFor">;
+
 /** The part of a session that a keyspace uses. */
 interface KeyspaceSession {
-  readonly server: { readonly keyLocks: KeyQueue };
+  readonly server: {
+    readonly keyLocks: KeyQueue;
+    readonly host: GatewayHost;
+    readonly scope: CallScope;
+  };
+  /** Returns a failure if the session's token does not allow the request now. */
+  checkRequest(request: ClientRequest): Failed | undefined;
   readonly scope: CallScope;
   readonly options: SessionOptions;
   readonly receipts: Receipts;
@@ -74,7 +85,7 @@ export class Keyspace {
   start<T>(request: ClientRequest, caller: ResultHandler<T>): void {
     const { operation, key } = request;
     const isFree =
-      isReadOnly(operation) || !this.#keyLocks.isLocked(key) || this.#lockedKeys.has(key);
+      isReadOnly(operation) || !this.#keyLocks().isLocked(key) || this.#lockedKeys.has(key);
     if (isFree) return this.#call(request, caller);
     const started = this.withLocks(key, async () => this.#call(request, caller));
     started.catch((error: unknown) => caller.reject(error));
@@ -113,29 +124,83 @@ export class Keyspace {
     let entered = 0;
     try {
       for (; entered < toLock.length; entered++) {
-        await this.#keyLocks.acquire(toLock[entered]!, undefined, deadlineAt);
+        await this.#keyLocks().acquire(toLock[entered]!, undefined, deadlineAt);
       }
       const lockedKeys = new Set([...this.#lockedKeys, ...toLock]);
       return await run(new Keyspace(this.#session, lockedKeys));
     } finally {
-      for (const key of toLock.slice(0, entered)) this.#keyLocks.release(key);
+      for (const key of toLock.slice(0, entered)) this.#keyLocks().release(key);
     }
   }
 
-  get #keyLocks(): KeyQueue {
+  #keyLocks(): KeyQueue {
     return this.#session.server.keyLocks;
   }
 
   #call<T>(original: ClientRequest, caller: ResultHandler<T>): void {
-    const { scope, options } = this.#session;
-    const declared = scope.backend.layout?.()?.catalogue.of(original.key)?.mode;
+    const { scope, options, server } = this.#session;
+    const declared = server.host.layout().catalogue.of(original.key)?.mode;
     const mode = options.mode === "default" ? (declared ?? "overwrite") : options.mode;
     const isUnchanged = options === DEFAULT_SESSION_OPTIONS && mode === original.mode;
     const request = isUnchanged ? original : { ...original, ...options, mode };
-    if (request.mode !== "cas") return new Call(scope, request, RETRY_OPTIONS, caller).start();
+    if (request.mode !== "cas") return this.#attempt(request, caller);
     executeOnRegister(request, (each) => sendRequest(scope, each))
       .then((done) => caller.resolve(caller.read(done, request)))
       .catch((error: unknown) => caller.reject(error));
+  }
+
+  #attempt<T>(request: ClientRequest, caller: ResultHandler<T>): void {
+    const { scope, server } = this.#session;
+    // A timeout covers all attempts, so the call must exist from the start.
+    if (request.timeoutMs > 0) return new Call(scope, request, RETRY_OPTIONS, caller).start();
+    const attempt = new FirstAttempt(scope, server.scope, request, caller);
+    const rejection = this.#session.checkRequest(request);
+    scope.retryBudget.deposit();
+    if (rejection === undefined) server.host.submitFor(request, attempt);
+    else attempt.settle(rejection);
+  }
+}
+
+/**
+ * Receives the outcome of a request directly from the node. Nearly all requests succeed at once, so
+ * only a failure creates the `Call` that retries. The node may be running when the outcome arrives,
+ * so anything that calls it again continues in a microtask.
+ */
+class FirstAttempt<T> implements Requester {
+  readonly #scope: CallScope;
+  /** Waits for capacity, and does not check the token again. */
+  readonly #serverScope: CallScope;
+  readonly #request: ClientRequest;
+  readonly #caller: ResultHandler<T>;
+
+  constructor(
+    scope: CallScope,
+    serverScope: CallScope,
+    request: ClientRequest,
+    caller: ResultHandler<T>,
+  ) {
+    this.#scope = scope;
+    this.#serverScope = serverScope;
+    this.#request = request;
+    this.#caller = caller;
+  }
+
+  onOutcome(_id: number, outcome: Outcome): void {
+    if (outcome.kind !== "failed" || outcome.code !== "OVERLOADED") return this.settle(outcome);
+    const { backend } = this.#serverScope;
+    queueMicrotask(() => backend.submit(this.#request, (last) => this.settle(last)));
+  }
+
+  settle(outcome: CallOutcome): void {
+    if (outcome.kind === "failed") {
+      const call = new Call(this.#scope, this.#request, RETRY_OPTIONS, this.#caller);
+      return queueMicrotask(() => call.continueAfter(outcome));
+    }
+    try {
+      this.#caller.resolve(this.#caller.read(outcome, this.#request));
+    } catch (error) {
+      this.#caller.reject(error);
+    }
   }
 }
 

@@ -14,7 +14,7 @@ import type { KeyPages } from "../../../client/scan/key-pages.ts";
 import type { RunnableCommand } from "./command-spec.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import type { ErrorReply, RespReply } from "../resp/reply.ts";
-import { bucketOf, Keyspace } from "./keyspace.ts";
+import { bucketOf, type GatewayHost, Keyspace } from "./keyspace.ts";
 import { RedisError } from "../resp/redis-error.ts";
 import type { ConcurrencyLimit } from "./concurrency-limit.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
@@ -29,6 +29,8 @@ import { TokenAccess } from "../../../net/auth/token-access.ts";
 import type { CatalogueClient } from "../../../client/api/catalogue-client.ts";
 import type { BucketUsageReport } from "../../../core/replication/size-limit/size-limits.ts";
 import type { MemoryStatus } from "../../../core/node/status.ts";
+import type { Failed } from "../../../core/protocol/outcomes.ts";
+import type { ClientRequest } from "../../../core/protocol/requests.ts";
 import { ReplySize } from "../resp/reply-size.ts";
 
 export const DEFAULT_USER = "default";
@@ -47,6 +49,7 @@ export interface CommandLookup {
 
 /** The server state that commands can access. */
 export interface RespServerState {
+  readonly host: GatewayHost;
   readonly scope: CallScope;
   readonly keyLocks: KeyQueue;
   readonly channels: PubSub;
@@ -140,6 +143,10 @@ export class RedisSession {
    */
   isAllowed(permission: Permission, prefix: string): boolean {
     return this.#access?.checkPermission(permission, prefix) === undefined;
+  }
+
+  checkRequest(request: ClientRequest): Failed | undefined {
+    return this.#access?.checkRequest(request);
   }
 
   /** Throws unless the permission is granted. The call counts toward the token's rate limit. */

@@ -134,10 +134,11 @@ export class KeyListEngine implements NativeEngine {
     return verifyChecksum(this.#committer.read(partitionPrefix(partition) + key));
   }
 
-  write(writes: readonly RowWrite[], token: number): void {
+  write(writes: readonly RowWrite[], token: number): boolean {
     const hasSpace = this.#committer.reserveSpace(writes);
     if (hasSpace) for (const write of writes) this.#put(write);
     this.#committer.endWrite(token, hasSpace ? "durable" : "full");
+    return hasSpace;
   }
 
   flush(): void {

@@ -131,10 +131,11 @@ export class LmdbEngine implements NativeEngine {
     return isLongDbKey(dbKey) && row instanceof Uint8Array ? storedRow(row) : row;
   }
 
-  write(writes: readonly RowWrite[], token: number): void {
+  write(writes: readonly RowWrite[], token: number): boolean {
     const hasSpace = this.#committer.reserveSpace(writes);
     if (hasSpace) for (const write of writes) this.#put(write);
     this.#committer.endWrite(token, hasSpace ? "durable" : "full");
+    return hasSpace;
   }
 
   flush(): void {
