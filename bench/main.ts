@@ -14,6 +14,7 @@ import { parseArgs } from "node:util";
 import { benchChanges, formatChanges } from "./changes.ts";
 import { benchCollections, COLLECTION_TYPES, formatCollections } from "./collections.ts";
 import { benchMemory, formatMemory } from "./memory.ts";
+import { benchEmbedded, formatEmbedded } from "./embedded.ts";
 import { benchMicro } from "./micro.ts";
 import { benchDrain, formatDrain } from "./drain.ts";
 import { benchExpiry, formatExpiry } from "./expiry.ts";
@@ -109,6 +110,9 @@ switch (name) {
   case "memory":
     await memory();
     break;
+  case "embedded":
+    await embedded();
+    break;
   case "cache":
     await cache();
     break;
@@ -124,7 +128,7 @@ switch (name) {
   default:
     console.error(
       `unknown benchmark ${name}; use stores, drain, failures, changes, storage, ` +
-        "attacks, cache, collections, memory, pauses, ranges, workers, " +
+        "attacks, cache, collections, embedded, memory, pauses, ranges, workers, " +
         "updates, refill, console, expiry, gateways, package, micro or simulation",
     );
     process.exitCode = 2;
@@ -200,6 +204,12 @@ async function ranges(): Promise<void> {
   const results = await benchRanges(positive("range-keys", values["range-keys"], 1e8));
   console.log(formatRanges(results));
   record("ranges", results);
+}
+
+async function embedded(): Promise<void> {
+  const result = await benchEmbedded(Math.ceil(positive("keys", values.keys, 1e8)));
+  console.log(formatEmbedded(result));
+  record("embedded", [result]);
 }
 
 async function memory(): Promise<void> {
