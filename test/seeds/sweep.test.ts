@@ -11,6 +11,7 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { withBatching } from "#src/sim/runner/batched-run.ts";
 import { withCache } from "#src/sim/runner/cache-run.ts";
+import { withRegisters } from "#src/sim/runner/cas-run.ts";
 import { withCollections } from "#src/sim/runner/collection-run.ts";
 import { differencesBetween } from "#src/sim/runner/determinism.ts";
 import { drawElasticRun } from "#src/sim/runner/elastic-run.ts";
@@ -32,7 +33,13 @@ interface KnownSeed {
   readonly options?: RunOptions;
 }
 
-const MODES = { ordered: withOrderedKeys, collections: withCollections, cache: withCache };
+const MODES = {
+  ordered: withOrderedKeys,
+  collections: withCollections,
+  cache: withCache,
+  cas: withRegisters,
+  batched: withBatching,
+};
 const SEED_MAX = 2 ** 31 - 1;
 /** One in this many seeds runs twice to check that the traces match. */
 const TWICE_EVERY = 20;

@@ -433,7 +433,8 @@ export class Simulation implements RunView {
     const clockMs = Math.min(...this.nodes.map((node) => this.#host(node).wall.read(this.now)));
     const cutoff = (ms: number): number => Math.max(0, Math.min(ms, wallMs) - marginMs);
     const rows = deadRows(members, cutoff(wallMs), cutoff(clockMs));
-    return [...rows, ...deletedRegisters(members, wallMs)];
+    // A register expires by the current clock, which may have jumped back.
+    return [...rows, ...deletedRegisters(members, Math.min(wallMs, clockMs))];
   }
 
   /** The live rows whose version vectors garbage collection has yet to prune. */
