@@ -1,6 +1,6 @@
 /**
- * Compares sequential gets of a standalone store on the log engine with those of the `lmdb` package.
- * Both hold the same keys, with values of 100 bytes, and take turns.
+ * Compares sequential gets of a standalone store on the log engine with those of the `lmdb`
+ * package. Both hold the same keys, with values of 100 bytes, and take turns.
  */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";

@@ -122,6 +122,16 @@ test("fast path: puts without a quorum end with an unknown outcome", () => {
   assert.deepEqual(kindsOf(cluster, ids), ["OUTCOME_UNKNOWN", "OUTCOME_UNKNOWN"]);
 });
 
+test("fast path: abandoned gets free their capacity at once", () => {
+  const cluster = new SmallCluster();
+  const [abandoned, wanted] = cluster.submitAll("a", [get(X), get(Y)]);
+  cluster.at("a").node.abandon(cluster.now, new Set([abandoned!]));
+  assert.equal(cluster.at("a").node.load(cluster.now).inFlight, 1);
+  cluster.runFor(10);
+  assert.deepEqual(kindsOf(cluster, [abandoned!, wanted!]), ["QUORUM_NOT_MET", "not-found"]);
+  cluster.finish();
+});
+
 test("fast path: other requests run in order with those around them", () => {
   const cluster = new SmallCluster();
   const large = { ...put(X, "2"), value: new Uint8Array(20_000) };

@@ -101,7 +101,7 @@ export function isFailureCode(text: string): text is FailureCode {
   return FAILURES.has(text);
 }
 
-/** The result of a local read: the value, null if there is none, or undefined if it is not known. */
+/** The result of a local read: the value, null if there is none, or undefined if unknown. */
 export type LocalValue = Uint8Array | null | undefined;
 
 export interface Failed {

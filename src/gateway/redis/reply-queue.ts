@@ -91,8 +91,8 @@ export class ReplyQueue {
   #first: ReplySlot | undefined = undefined;
   #last: ReplySlot | undefined = undefined;
   /**
-   * The completed commands that still count toward the concurrency limit, and the sum of their start
-   * times. They count until the next flush, which bounds the commands of one tick.
+   * The completed commands that still count toward the concurrency limit, and the sum of their
+   * start times. They count until the next flush, which bounds the commands of one tick.
    */
   #completedCount = 0;
   #completedStartsMs = 0;

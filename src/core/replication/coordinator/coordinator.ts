@@ -333,9 +333,10 @@ export class Coordinator implements CoordinatorEnv {
    */
   abandon(now: Instant, requests: ReadonlySet<number>): void {
     for (const id of this.#operations.ids()) {
-      const operation = this.#operations.get(id);
-      // A slot has sent all of its messages, so there is no work to skip.
-      if (operation === undefined || operation instanceof Slot || operation.hasResponded) continue;
+      const open = this.#operations.get(id);
+      if (open === undefined || open.hasResponded) continue;
+      if (open instanceof Slot && !requests.has(open.request.id)) continue;
+      const operation = this.#operation(now, id)!;
       const { forwarder, request, onOutcome } = operation.admitted;
       if (onOutcome !== undefined) continue;
       if (forwarder === undefined && requests.has(request.id)) operation.abandon(now);

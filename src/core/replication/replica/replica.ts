@@ -91,7 +91,7 @@ export interface ReplicaDeps {
    * each of them before any is stored.
    */
   readonly onRow: (rowId: RowId, before: RowRead, row: Uint8Array | undefined) => void;
-  /** Called right after the write of each row. If a full disk has rejected it, `after` is `before`. */
+  /** Called right after the write of each row. After a rejected write, `after` is `before`. */
   readonly onWritten: (rowId: RowId, before: RowRead, after: RowRead) => void;
 }
 
