@@ -127,8 +127,9 @@ export class RegisterGc implements DeadlineTarget {
     this.#scanner = new TombstoneScanner(self, rows, layout, config.scanIntervalMs);
   }
 
+  /** Starts the periodic scans, unless they are running or this node has no registers. */
   start(now: Instant): void {
-    if (this.#deps.rows.isUsed) this.#schedule(now);
+    if (!this.#deadline.isSet && this.#deps.rows.isUsed) this.#schedule(now);
   }
 
   /** Called with the state that this node has just stored for a register, if any. */

@@ -233,6 +233,8 @@ export class Registers {
 
   completed(now: Instant, token: number, result: DiskWriteResult): void {
     this.#rows.completed(now, token, result);
+    // A node with a new disk may get all of its registers from recovery, and none from a vote.
+    this.#gc.start(now);
     if (result === "full") this.#deps.layouts.onWriteRejected(now);
     this.#drainLoopback(now);
   }
