@@ -27,6 +27,8 @@ class FencingChecker extends BaseChecker {
   readonly #knownGenerations: Map<NodeId, Map<NodeId, number>> = new Map();
   /** The last hello, by receiver and then by sender. */
   readonly #lastHellos: Map<NodeId, Map<NodeId, Hello>> = new Map();
+  /** The number of boots by node and generation. A restored disk can repeat a generation. */
+  readonly #bootCounts: Map<string, number> = new Map();
   /** The last layout epoch that each node adopted. */
   readonly #adopted: Map<NodeId, number> = new Map();
   /** The fingerprint of each layout epoch and the first node that sent it. */
@@ -38,6 +40,10 @@ class FencingChecker extends BaseChecker {
     this.observe({
       onEvent: (node, event) => this.#onEvent(node, event),
       onReceive: (from, to, message) => this.#onReceive(from, to, message),
+      onBoot: (node, { generation }) => {
+        const boot = `${node} ${generation}`;
+        this.#bootCounts.set(boot, (this.#bootCounts.get(boot) ?? 0) + 1);
+      },
       onCrash: (node) => this.#onProcessEnd(node),
       onRestart: (node) => this.#onProcessEnd(node),
     });
@@ -67,6 +73,8 @@ class FencingChecker extends BaseChecker {
       lastHellos.set(from, message);
       const { generation, layoutEpoch } = message;
       if (before?.generation !== generation || layoutEpoch >= before.layoutEpoch) return;
+      // The earlier hello may have been a late one from another boot.
+      if ((this.#bootCounts.get(`${from} ${generation}`) ?? 0) > 1) return;
       const epochs = `${before.layoutEpoch}, then ${layoutEpoch}`;
       this.violations.push(`${from} sent ${to} layout epoch ${epochs}`);
     }

@@ -107,7 +107,13 @@ export class HealthySubset {
   }
 
   #majorityShortage(voters: readonly NodeId[]): string | undefined {
-    const available = voters.filter((voter) => this.members.includes(voter)).length;
+    const joining = this.#sim.layout.change?.joining ?? [];
+    const left = voters.filter((voter) => this.members.includes(voter));
+    // An owner votes only once it has enrolled with the others, which includes a joining node.
+    const lacksJoiner = voters.some((voter) => joining.includes(voter) && !left.includes(voter));
+    const available = left.filter(
+      (voter) => !lacksJoiner || this.#sim.node(voter).hasAcceptorState,
+    ).length;
     if (available > voters.length >> 1 || voters.length === 0) return undefined;
     return `${available} of ${voters.length} voters are left`;
   }
