@@ -15,6 +15,7 @@ import { benchChanges, formatChanges } from "./changes.ts";
 import { benchCollections, COLLECTION_TYPES, formatCollections } from "./collections.ts";
 import { benchMemory, formatMemory } from "./memory.ts";
 import { benchEmbedded, formatEmbedded } from "./embedded.ts";
+import { benchScaling, formatScaling } from "./scaling.ts";
 import { benchMicro } from "./micro.ts";
 import { benchDrain, formatDrain } from "./drain.ts";
 import { benchExpiry, formatExpiry } from "./expiry.ts";
@@ -113,6 +114,9 @@ switch (name) {
   case "embedded":
     await embedded();
     break;
+  case "scaling":
+    scaling();
+    break;
   case "cache":
     await cache();
     break;
@@ -129,7 +133,7 @@ switch (name) {
     console.error(
       `unknown benchmark ${name}; use stores, drain, failures, changes, storage, ` +
         "attacks, cache, collections, embedded, memory, pauses, ranges, workers, " +
-        "updates, refill, console, expiry, gateways, package, micro or simulation",
+        "updates, refill, scaling, console, expiry, gateways, package, micro or simulation",
     );
     process.exitCode = 2;
 }
@@ -210,6 +214,12 @@ async function embedded(): Promise<void> {
   const result = await benchEmbedded(Math.ceil(positive("keys", values.keys, 1e8)));
   console.log(formatEmbedded(result));
   record("embedded", [result]);
+}
+
+function scaling(): void {
+  const results = benchScaling();
+  console.log(formatScaling(results));
+  record("scaling", results);
 }
 
 async function memory(): Promise<void> {
