@@ -44,6 +44,8 @@ const SHARED = /^(src|scripts|test\/cluster|test\/scenarios)\//;
 const EXCLUSIVE = /^test\/end-to-end\/cli-faults\./;
 
 const FILE_TIMEOUT_MS = 600_000;
+/** In CI, the simulation suite has the lowest priority while the long suite runs. */
+const SIMULATION_TIMEOUT_MS = 2_400_000;
 const SEED_TIMEOUT_MS = 2_500;
 /** Tests of real processes spend about half of their time waiting, so three fit on two cores. */
 const CONCURRENCY = 3;
@@ -118,9 +120,10 @@ function suiteOf(path: string): string {
 async function runJob(job: Job): Promise<void> {
   const startedAt = performance.now();
   const failedBefore = failures.length;
+  const timeoutMs = suite === "simulation" ? SIMULATION_TIMEOUT_MS : FILE_TIMEOUT_MS;
   const stream = run({
     files: [job.file],
-    timeout: FILE_TIMEOUT_MS + Number(values.seeds) * SEED_TIMEOUT_MS,
+    timeout: timeoutMs + Number(values.seeds) * SEED_TIMEOUT_MS,
   });
   let output = "";
   stream.on("test:stdout", ({ message }) => (output += message));
