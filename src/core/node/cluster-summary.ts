@@ -1,9 +1,9 @@
 /** Computes the availability and the totals of a cluster from the status of its members. */
 import type { Layout } from "../model/ring/layout.ts";
-import type { LogActivity } from "../storage/log/log-engine.ts";
 import { assessCluster, type MemberSignals } from "./cluster-health.ts";
 import type { ClusterVerdict } from "./cluster-view.ts";
 import type { LatencyTotal, NodeStatus, RequestsStatus } from "./status.ts";
+import type { LogActivity } from "../storage/log/log-activity.ts";
 
 /** The part of a member's status that the summary depends on. */
 export type MemberActivity = MemberSignals &

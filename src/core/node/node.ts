@@ -52,7 +52,7 @@ import { Coordinator } from "../replication/coordinator/coordinator.ts";
 import type { HintCommand, HintReport } from "../replication/handoff/admin.ts";
 import { Handoff } from "../replication/handoff/handoff.ts";
 import { Replica } from "../replication/replica/replica.ts";
-import type { BucketUsageReport, SizeLimits } from "../replication/size-limit/size-limits.ts";
+import type { SizeLimits } from "../replication/size-limit/size-limits.ts";
 import type { TombstoneGc, TombstoneGcReport } from "../replication/tombstone-gc/tombstone-gc.ts";
 import { GC_TOKENS_MIN } from "../replication/tombstone-gc/participant.ts";
 import { DAMAGED, type DiskWriteResult, type RowAddress } from "../storage/engine.ts";
@@ -72,6 +72,7 @@ import { LostKeys } from "./lost-keys.ts";
 import type { NodeDeps } from "./node-deps.ts";
 import { Outbox } from "./outbox.ts";
 import { ReplicaHandler } from "./replica-handler.ts";
+import type { BucketUsageReport } from "../replication/size-limit/admin.ts";
 
 const NEVER = Number.POSITIVE_INFINITY;
 

@@ -9,11 +9,11 @@ import type { RefillReport } from "../cluster/rebalance/refill.ts";
 import type { LoadReport } from "../replication/admission/load-monitor.ts";
 import type { RepairReport } from "../replication/anti-entropy/admin.ts";
 import type { HintReport } from "../replication/handoff/admin.ts";
-import type { BucketUsageReport } from "../replication/size-limit/size-limits.ts";
 import type { TombstoneGcReport } from "../replication/tombstone-gc/tombstone-gc.ts";
 import type { EngineKind, SyncKind } from "../storage/engine.ts";
-import type { LogActivity } from "../storage/log/log-engine.ts";
 import type { ScrubResult } from "../storage/log/scrub.ts";
+import type { BucketUsageReport } from "../replication/size-limit/admin.ts";
+import type { LogActivity } from "../storage/log/log-activity.ts";
 
 /** The latencies of the requests that were admitted, summed. */
 export interface LatencyTotal {

@@ -32,9 +32,9 @@ import type { ResolvedSettings } from "../../server/config/node-settings.ts";
 import type { GatewayHost } from "./session/keyspace.ts";
 import { WaitingBackend } from "./waiting-backend.ts";
 import { CatalogueClient } from "../../client/api/catalogue-client.ts";
-import type { BucketUsageReport } from "../../core/replication/size-limit/size-limits.ts";
 import type { MemoryStatus } from "../../core/node/status.ts";
 import { UNAUTHENTICATED, type UnauthenticatedEntry } from "../../net/tcp/unauthenticated-pool.ts";
+import type { BucketUsageReport } from "../../core/replication/size-limit/admin.ts";
 
 const ARGS_MAX = 1_048_576;
 /** The size limit for a whole command with many values, such as `MSET`. */

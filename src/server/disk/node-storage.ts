@@ -40,7 +40,6 @@ import { Layout } from "../../core/model/ring/layout.ts";
 import { memberName, type NodeId } from "../../core/model/ring/node-id.ts";
 import type { AppendResult, DiskError } from "../../core/storage/disk.ts";
 import type { Engine, DiskWriteResult, EngineEvents } from "../../core/storage/engine.ts";
-import type { LogActivity } from "../../core/storage/log/log-engine.ts";
 import type { ScrubResult } from "../../core/storage/log/scrub.ts";
 import { isBehind, type StoreMark } from "../../core/storage/store-mark.ts";
 import type { StoredEndpoint } from "../../net/tcp/address.ts";
@@ -69,6 +68,7 @@ import { storedEngines } from "./stored-engines.ts";
 import { engineKindOf, type StorageSettings } from "./storage-settings.ts";
 import { deleteTrees, saveTrees, loadTrees } from "./merkle-snapshot-file.ts";
 import { claimForWorkers } from "./worker-marker.ts";
+import type { LogActivity } from "../../core/storage/log/log-activity.ts";
 
 export interface StorageOwner {
   /** If undefined, the stored cluster ID is used, or a random one for a new directory. */

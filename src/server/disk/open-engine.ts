@@ -8,7 +8,7 @@ import { join } from "node:path";
 import type { BackgroundJob } from "../../core/base/background-scheduler.ts";
 import type { DiskError } from "../../core/storage/disk.ts";
 import type { Engine, EngineEvents } from "../../core/storage/engine.ts";
-import { type LogActivity, LogEngine } from "../../core/storage/log/log-engine.ts";
+import { LogEngine } from "../../core/storage/log/log-engine.ts";
 import { type LogOptions, DEFAULT_LOG_SIZES } from "../../core/storage/log/log-options.ts";
 import {
   type RecoveryFindings,
@@ -28,6 +28,7 @@ import { FileDisk } from "./file-disk.ts";
 import { ensureDirectory } from "./ensure-directory.ts";
 import type { StorageSettings } from "./storage-settings.ts";
 import { LogWorker } from "./log-worker.ts";
+import type { LogActivity } from "../../core/storage/log/log-activity.ts";
 
 export interface OpenedEngine {
   /** A description of the problems found during recovery, or an empty string. */

@@ -51,7 +51,6 @@ import {
 } from "../../core/replication/anti-entropy/admin.ts";
 import type { MerkleTree } from "../../core/replication/anti-entropy/merkle-tree.ts";
 import type { HintCommand, HintReport } from "../../core/replication/handoff/admin.ts";
-import type { BucketUsageReport } from "../../core/replication/size-limit/size-limits.ts";
 import type { TombstoneGcReport } from "../../core/replication/tombstone-gc/tombstone-gc.ts";
 import {
   type DiskWriteResult,
@@ -75,6 +74,7 @@ import { RecentEvents } from "./recent-events.ts";
 import { RequestStats } from "./request-stats.ts";
 import { MemoryBudget } from "./memory-budget.ts";
 import { type GatedRequest, RequestGate } from "./request-gate.ts";
+import type { BucketUsageReport } from "../../core/replication/size-limit/admin.ts";
 
 /** Receives the outcome of a request that was submitted from this process. */
 

@@ -9,7 +9,7 @@ import type { NodeStatus } from "../../core/node/status.ts";
 import type { TrafficCounter, TrafficStats } from "../runtime/traffic-stats.ts";
 import type { SampledMetric } from "./metric-family.ts";
 import type { MetricRegistry } from "./registry.ts";
-import type { LogActivity } from "../../core/storage/log/log-engine.ts";
+import type { LogActivity } from "../../core/storage/log/log-activity.ts";
 
 /** The data from which the metrics are sampled. */
 export interface MetricsSnapshot {

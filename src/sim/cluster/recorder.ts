@@ -14,12 +14,12 @@ import { type Message, unbatched } from "../../core/node/messages.ts";
 import { decodeRangeResult } from "../../core/protocol/range.ts";
 import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import type { RowRead, RowWrite } from "../../core/storage/engine.ts";
-import type { LogStorageEventName } from "../storage/log-storage.ts";
 import type { RestartKind } from "../storage/model-identity.ts";
 import type { FaultKind } from "./faults.ts";
 import type { HistoryEntry } from "./history.ts";
 import type { Observer } from "./observer.ts";
 import { Trace } from "./trace.ts";
+import type { LogStorageEventName } from "../storage/simulated-storage.ts";
 
 /** A core event kind, followed by its reason or outcome if the recorder counts those separately. */
 type CoreEventName<Event extends CoreEvent = CoreEvent> = Event extends {

@@ -60,15 +60,7 @@ import { LogStorageFaults } from "./log-storage-faults.ts";
 import type { BootMode, CrashScope, SimulatedStorage, StorageEvents } from "./simulated-storage.ts";
 import { ProcessDisk } from "./process-disk.ts";
 import { RowLedger } from "./row-ledger.ts";
-
-/** The events that the log storage counts. The core does not emit them. */
-export type LogStorageEventName =
-  | `boot/${BootDecision["reason"]}`
-  | "lease-rejected"
-  | "log-full"
-  | "log-torn"
-  | "log-rows-damaged"
-  | "log-regions-lost";
+import type { LogStorageEventName } from "./simulated-storage.ts";
 
 /** The process that hosts the storage. */
 export interface LogProcess extends StorageEvents {

@@ -10,6 +10,7 @@
  * fast and models the storage contract. `LogStorage` runs the production log engine and identity
  * files on a faulty disk.
  */
+import type { BootDecision } from "../../core/cluster/identity/boot.ts";
 import type { StoredIdentity } from "../../core/cluster/identity/identity-file.ts";
 import type { ActorId } from "../../core/model/causality/actor.ts";
 import type { Key } from "../../core/model/ring/key.ts";
@@ -123,3 +124,12 @@ export interface StorageFaults {
   /** Makes the disk fast and turns off its random faults. */
   disableFaults(): void;
 }
+
+/** The events that the log storage counts. The core does not emit them. */
+export type LogStorageEventName =
+  | `boot/${BootDecision["reason"]}`
+  | "lease-rejected"
+  | "log-full"
+  | "log-torn"
+  | "log-rows-damaged"
+  | "log-regions-lost";

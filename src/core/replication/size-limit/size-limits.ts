@@ -13,18 +13,7 @@ import { Coordinators } from "./coordinators.ts";
 import type { SizeLimitDeps } from "./deps.ts";
 import { type BucketTotals, LimitedBucket } from "./limited-bucket.ts";
 import { type SizeLimitMessage, sizeLimitEnvelope, USED_KEYS_MAX } from "./messages.ts";
-
-/** The size of a bucket that has a limit, as one node sees it. */
-export interface BucketUsageReport {
-  /** The name of the bucket. */
-  readonly bucket: string;
-  /** The live keys in the whole cluster, each counted once. */
-  readonly keys: number;
-  /** The size of those keys with their values and version metadata. */
-  readonly bytes: number;
-  /** The keys that this node has evicted since it started, or since the limit was set. */
-  readonly evictedKeys: number;
-}
+import type { BucketUsageReport } from "./admin.ts";
 
 const NEVER = Number.POSITIVE_INFINITY;
 /** Reads are collected for this long before they are sent. */

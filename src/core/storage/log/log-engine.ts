@@ -53,6 +53,7 @@ import type { DiskReserve } from "./reserve.ts";
 import { type ScrubResult, Scrub } from "./scrub.ts";
 import type { Segment } from "./segment.ts";
 import type { Segments } from "./segments.ts";
+import type { LogActivity } from "./log-activity.ts";
 
 /** The approximate memory per key for its index entries and its position in the log. */
 const INDEX_ENTRY_BYTES = 58;
@@ -63,20 +64,6 @@ const INDEX_ENTRY_BYTES = 58;
  */
 const BACKOFF_ROUNDS_MIN = 8;
 const BACKOFF_ROUNDS_MAX = 256;
-
-/** Counters since the engine was opened, and its current state. */
-export interface LogActivity {
-  readonly rowsWritten: number;
-  /** Writes rejected because the disk was full. */
-  readonly writesRejected: number;
-  /** Rows read from the tail cache; `diskReads` counts those read from files. */
-  readonly memoryReads: number;
-  readonly diskReads: number;
-  readonly compactions: number;
-  readonly compactionsFailed: number;
-  readonly segments: number;
-  readonly isFull: boolean;
-}
 
 /** Compaction frees whole segments, so a debt of a few segments is normal in a small store. */
 const DEBT_SEGMENTS_MIN = 8;

@@ -27,11 +27,11 @@ import { type SessionOptions, DEFAULT_SESSION_OPTIONS } from "./session-options.
 import type { ResolvedSettings } from "../../../server/config/node-settings.ts";
 import { TokenAccess } from "../../../net/auth/token-access.ts";
 import type { CatalogueClient } from "../../../client/api/catalogue-client.ts";
-import type { BucketUsageReport } from "../../../core/replication/size-limit/size-limits.ts";
 import type { MemoryStatus } from "../../../core/node/status.ts";
 import type { Failed } from "../../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../../core/protocol/requests.ts";
 import { ReplySize } from "../resp/reply-size.ts";
+import type { BucketUsageReport } from "../../../core/replication/size-limit/admin.ts";
 
 export const DEFAULT_USER = "default";
 
