@@ -32,7 +32,8 @@ test("durable: a node that lost its directory rejoins and recovers its data", as
   try {
     const store = await cluster.connect();
     const load = new Load(store, new Random("loss"), LOAD);
-    await until("enough writes are acknowledged", () => load.ledger.counts.acknowledged > 1_000);
+    const hasEnough = (): boolean => load.ledger.counts.acknowledged > 1_000;
+    await until("enough writes are acknowledged", hasEnough, 60_000);
     // A write that has not yet reached the other replicas would be lost with this node.
     await load.pause();
     await untilKeyCountsMatch(cluster);
