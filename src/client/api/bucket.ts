@@ -683,14 +683,18 @@ export class Bucket<V> implements SingleKeyOps<V> {
     const { backend, isClosed } = this.#scope;
     if (backend.readLocal === undefined || isClosed) return undefined;
     if (activeTraceparent() !== undefined) return undefined;
+    let at: Key;
     try {
-      const at = toFullKey(this.name, key);
-      const value = backend.readLocal(at, this.mode);
-      if (value === undefined) return undefined;
-      return Promise.resolve(value === null ? undefined : decodeWith(this.#codec, value, at));
-    } catch (error) {
-      return Promise.reject(error);
+      at = toFullKey(this.name, key);
+    } catch {
+      // The request reports the invalid key.
+      return undefined;
     }
+    const value = backend.readLocal(at, this.mode);
+    if (value === undefined) return undefined;
+    return new Promise((resolve) => {
+      resolve(value === null ? undefined : decodeWith(this.#codec, value, at));
+    });
   }
 
   #get<T>(
