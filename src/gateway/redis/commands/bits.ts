@@ -7,8 +7,8 @@ import type { CommandArgs } from "../resp/command-reader.ts";
 import type { RespReply } from "../resp/reply.ts";
 import type { CommandResult } from "../session/command-spec.ts";
 import type { Part } from "../session/key-snapshot.ts";
-import type { RedisSession } from "../session/session.ts";
-import { type RedisCommand, readCommand, writeCommand } from "./command.ts";
+import type { DataSession } from "../session/data-session.ts";
+import { type DataCommand, readCommand, writeCommand } from "./command.ts";
 import { CollectionOps } from "./support/collection-ops.ts";
 import { inPages } from "./support/part-pages.ts";
 import {
@@ -23,7 +23,7 @@ const texts = new CollectionOps("text");
 const REWRITTEN = { concurrencyNote: WHOLE_VALUE_NOTE };
 const ONES = Uint8Array.from({ length: 256 }, (_, byte) => bitCount(byte));
 
-export const BIT_COMMANDS: readonly RedisCommand[] = [
+export const BIT_COMMANDS: readonly DataCommand[] = [
   readCommand("getbit", 3, "Returns the bit at an offset.", (session, args) => {
     const offset = parseBitOffset(args[2]);
     return texts.query(session, args, (parts) => bitAt(parts.get("") ?? EMPTY_BYTES, offset));
@@ -57,7 +57,7 @@ function parseBit(arg: Uint8Array | undefined): number {
   return Number(parseChoice(arg, ["0", "1"]));
 }
 
-function set(session: RedisSession, args: CommandArgs): CommandResult {
+function set(session: DataSession, args: CommandArgs): CommandResult {
   const [offset, bit] = [parseBitOffset(args[2]), parseBit(args[3])];
   return rewrite(session, args[1]!, (before = EMPTY_BYTES) => {
     const value = growValue(session, before, Math.floor(offset / 8) + 1);
@@ -81,7 +81,7 @@ function rangeOf([first, last, unit, ...more]: CommandArgs): (
   };
 }
 
-function count(session: RedisSession, args: CommandArgs): CommandResult {
+function count(session: DataSession, args: CommandArgs): CommandResult {
   if (args.length === 3) throw new RedisError(SYNTAX_ERROR);
   const range = rangeOf(args.slice(2));
   const [start = 0, end = 0] = args.slice(2, 4).map((arg) => parseInteger(arg));
@@ -99,7 +99,7 @@ function count(session: RedisSession, args: CommandArgs): CommandResult {
   });
 }
 
-function find(session: RedisSession, args: CommandArgs): CommandResult {
+function find(session: DataSession, args: CommandArgs): CommandResult {
   const [bit, range] = [parseBit(args[2]), rangeOf(args.slice(3))];
   const without = bit === 1 ? 0 : 0xff;
   return texts.query(session, args, (parts) => {
@@ -122,7 +122,7 @@ const OPERATIONS = {
 
 /** Implements `BITOP`. It reads the source values one at a time, because each may be large. */
 async function combine(
-  session: RedisSession,
+  session: DataSession,
   [, arg, into, first, ...others]: CommandArgs,
 ): Promise<RespReply> {
   const name = parseChoice(
@@ -156,7 +156,7 @@ interface FieldStep {
 }
 
 function fields(
-  session: RedisSession,
+  session: DataSession,
   args: CommandArgs,
   subcommands: readonly FieldStep["subcommand"][] = SUBCOMMANDS,
 ): CommandResult {

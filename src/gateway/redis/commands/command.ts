@@ -1,33 +1,38 @@
 /** The type of a command, and helpers that define read, write and keyless commands. */
 import { NO_KEYS, ONE_KEY, type RunnableCommand } from "../session/command-spec.ts";
+import type { DataSession } from "../session/data-session.ts";
 import type { RedisSession } from "../session/session.ts";
 
 export type RedisCommand = RunnableCommand<RedisSession>;
 export type CommandRunner = RedisCommand["run"];
 
+/** A command that needs no connection, so that scripts can call it. */
+export type DataCommand = RunnableCommand<DataSession>;
+export type DataRunner = DataCommand["run"];
+
 export type CommandOverrides = Partial<
-  Pick<RedisCommand, "keys" | "concurrencyNote" | "isExclusive">
+  Pick<RedisCommand, "keys" | "concurrencyNote" | "isExclusive" | "needsIsolation">
 >;
 
 /** Defines a read-only command. Its first argument is the key, unless `overrides.keys` is set. */
-export function readCommand(
+export function readCommand<S = DataSession>(
   name: string,
   arity: number,
   summary: string,
-  run: CommandRunner,
+  run: RunnableCommand<S>["run"],
   overrides: CommandOverrides = {},
-): RedisCommand {
+): RunnableCommand<S> {
   return { name, arity, flags: ["readonly"], keys: ONE_KEY, summary, ...overrides, run };
 }
 
 /** Defines a write command. Its first argument is the key, unless `overrides.keys` is set. */
-export function writeCommand(
+export function writeCommand<S = DataSession>(
   name: string,
   arity: number,
   summary: string,
-  run: CommandRunner,
+  run: RunnableCommand<S>["run"],
   overrides: CommandOverrides = {},
-): RedisCommand {
+): RunnableCommand<S> {
   return { name, arity, flags: ["write"], keys: ONE_KEY, summary, ...overrides, run };
 }
 

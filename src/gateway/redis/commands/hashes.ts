@@ -4,13 +4,13 @@
  */
 import { bytesToBinary } from "../../../core/base/utf8.ts";
 import type { CommandResult, StoreCall } from "../session/command-spec.ts";
-import { type RedisCommand, readCommand, writeCommand } from "./command.ts";
+import { type DataCommand, readCommand, writeCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { firstName, nameElements, nameReply, CollectionOps } from "./support/collection-ops.ts";
 import { pagedReply, pairElements } from "./support/paged-reply.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { OK, type RespReply } from "../resp/reply.ts";
-import type { RedisSession } from "../session/session.ts";
+import type { DataSession } from "../session/data-session.ts";
 import { parseDouble, parseInteger, parseOption } from "../resp/arguments.ts";
 import { ADDED, sumOf } from "./numbers.ts";
 
@@ -23,7 +23,7 @@ const SEEN = {
 };
 const MORE = { concurrencyNote: ADDED };
 
-export const HASH_COMMANDS: readonly RedisCommand[] = [
+export const HASH_COMMANDS: readonly DataCommand[] = [
   writeCommand("hset", -4, "Sets fields and returns the number of new fields.", setFields, NEWEST),
   writeCommand(
     "hmset",
@@ -108,7 +108,7 @@ export const HASH_COMMANDS: readonly RedisCommand[] = [
 ];
 
 function queryField(
-  session: RedisSession,
+  session: DataSession,
   args: CommandArgs,
   read: (value: Uint8Array | undefined) => RespReply,
 ): StoreCall {
@@ -116,7 +116,7 @@ function queryField(
   return hash.query(session, args, (parts) => read(parts.get(name)), [name]);
 }
 
-function setFields(session: RedisSession, args: CommandArgs, isOld = false): StoreCall {
+function setFields(session: DataSession, args: CommandArgs, isOld = false): StoreCall {
   if (args.length % 2 !== 0) {
     const name = isOld ? "hmset" : "hset";
     throw new RedisError(`ERR wrong number of arguments for '${name}' command`);
@@ -131,13 +131,13 @@ function setFields(session: RedisSession, args: CommandArgs, isOld = false): Sto
   });
 }
 
-function setNewField(session: RedisSession, args: CommandArgs): StoreCall {
+function setNewField(session: DataSession, args: CommandArgs): StoreCall {
   const step = hash.put(bytesToBinary(args[2]!), args[3]!, "if-absent");
   return hash.mutate(session, args[1]!, [step], (before) => (before.size === 0 ? 1 : 0));
 }
 
 function add(
-  session: RedisSession,
+  session: DataSession,
   args: CommandArgs,
   amount: number,
   isInteger: boolean,
@@ -148,7 +148,7 @@ function add(
   });
 }
 
-function randomFields(session: RedisSession, args: CommandArgs): CommandResult {
+function randomFields(session: DataSession, args: CommandArgs): CommandResult {
   const pages = hash.pages(session, args[1]!);
   if (args.length === 2) return firstName(pages.random(1));
   const count = parseInteger(args[2]);

@@ -3,14 +3,14 @@
  * a string value.
  */
 import { ALL_KEYS, type CommandResult } from "../session/command-spec.ts";
-import { type RedisCommand, readCommand, writeCommand } from "./command.ts";
+import { type DataCommand, readCommand, writeCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { HyperLogLog } from "./support/hyper-log-log.ts";
 import { readText, rewrite, STORE_OVERRIDES, WHOLE_VALUE_NOTE } from "./support/replacement.ts";
 import { OK, type RespReply } from "../resp/reply.ts";
-import type { RedisSession } from "../session/session.ts";
+import type { DataSession } from "../session/data-session.ts";
 
-export const HYPERLOGLOG_COMMANDS: readonly RedisCommand[] = [
+export const HYPERLOGLOG_COMMANDS: readonly DataCommand[] = [
   writeCommand("pfadd", -2, "Adds elements to a HyperLogLog.", add, {
     concurrencyNote: WHOLE_VALUE_NOTE,
   }),
@@ -20,7 +20,7 @@ export const HYPERLOGLOG_COMMANDS: readonly RedisCommand[] = [
   writeCommand("pfmerge", -2, "Merges HyperLogLogs into the first key.", merge, STORE_OVERRIDES),
 ];
 
-function add(session: RedisSession, [, key, ...elements]: CommandArgs): CommandResult {
+function add(session: DataSession, [, key, ...elements]: CommandArgs): CommandResult {
   return rewrite(session, key!, (before) => {
     const sketch = new HyperLogLog([before]);
     const isChanged =
@@ -29,18 +29,18 @@ function add(session: RedisSession, [, key, ...elements]: CommandArgs): CommandR
   });
 }
 
-async function count(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+async function count(session: DataSession, args: CommandArgs): Promise<RespReply> {
   return (await unionOf(session, args.slice(1))).count;
 }
 
-async function merge(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+async function merge(session: DataSession, args: CommandArgs): Promise<RespReply> {
   const { bytes } = await unionOf(session, args.slice(2));
   return rewrite(session, args[1]!, (before) => {
     return { value: new HyperLogLog([before, bytes]).bytes, reply: OK };
   });
 }
 
-async function unionOf(session: RedisSession, keys: CommandArgs): Promise<HyperLogLog> {
+async function unionOf(session: DataSession, keys: CommandArgs): Promise<HyperLogLog> {
   let union = new HyperLogLog([]);
   for (const key of keys) {
     union = new HyperLogLog([union.bytes, await readText(session, key)]);

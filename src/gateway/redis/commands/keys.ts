@@ -5,13 +5,13 @@ import type { MutationStep } from "../../../core/model/crdt/mutation.ts";
 import type { DataType } from "../../../core/model/crdt/data-type.ts";
 import { clientRequest } from "../../../core/protocol/requests.ts";
 import { ALL_KEYS, type CommandResult, StoreCall } from "../session/command-spec.ts";
-import { type RedisCommand, readCommand, writeCommand } from "./command.ts";
+import { type DataCommand, type DataRunner, readCommand, writeCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { parseExpiry, type ExpiryOption, expiryStep } from "./support/expiry.ts";
 import { RedisError } from "../resp/redis-error.ts";
 import { type RespReply, StatusReply } from "../resp/reply.ts";
 import { mutationRequest, summaryRequest, KeySnapshot } from "../session/key-snapshot.ts";
-import type { RedisSession } from "../session/session.ts";
+import type { DataSession } from "../session/data-session.ts";
 import { parseOption, textOf } from "../resp/arguments.ts";
 import { readModifyWrite } from "./support/read-modify-write.ts";
 
@@ -29,7 +29,7 @@ const SEEN = {
 const LONGEST = { concurrencyNote: "The later of two concurrently set expiry times wins." };
 const EXPIRE_CONDITIONS = ["NX", "XX", "GT", "LT"];
 
-export const KEY_COMMANDS: readonly RedisCommand[] = [
+export const KEY_COMMANDS: readonly DataCommand[] = [
   writeCommand("del", -2, "Deletes keys and returns the number deleted.", remove, {
     keys: ALL_KEYS,
     ...SEEN,
@@ -87,7 +87,7 @@ export const KEY_COMMANDS: readonly RedisCommand[] = [
   ),
 ];
 
-async function remove(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+async function remove(session: DataSession, args: CommandArgs): Promise<RespReply> {
   let count = 0;
   // A key that is listed twice is deleted and counted once.
   const keys = new Set(args.slice(1).map((arg) => toFullKey(session.bucket, arg)));
@@ -98,7 +98,7 @@ async function remove(session: RedisSession, args: CommandArgs): Promise<RespRep
   return count;
 }
 
-async function exists(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+async function exists(session: DataSession, args: CommandArgs): Promise<RespReply> {
   const found = await mapConcurrent(args.slice(1), async (arg) => {
     const key = toFullKey(session.bucket, arg);
     return new KeySnapshot(await session.keyspace.send(summaryRequest(key))).dataType !== undefined;
@@ -107,7 +107,7 @@ async function exists(session: RedisSession, args: CommandArgs): Promise<RespRep
 }
 
 function queryKey(
-  { bucket }: RedisSession,
+  { bucket }: DataSession,
   args: CommandArgs,
   read: (snapshot: KeySnapshot) => RespReply,
 ): StoreCall {
@@ -116,7 +116,7 @@ function queryKey(
   );
 }
 
-function ttlCommand(format: (expiresAtMs: number) => number): RedisCommand["run"] {
+function ttlCommand(format: (expiresAtMs: number) => number): DataRunner {
   return (session, args) =>
     queryKey(session, args, ({ dataType, expiresAtMs }) => {
       if (dataType === undefined) return -2;
@@ -124,7 +124,7 @@ function ttlCommand(format: (expiresAtMs: number) => number): RedisCommand["run"
     });
 }
 
-function expire(option: ExpiryOption): RedisCommand["run"] {
+function expire(option: ExpiryOption): DataRunner {
   return (session, args): CommandResult => {
     const expiresAtMs = parseExpiry(option, args[2], parseOption(args[0]).toLowerCase());
     const conditions = args.slice(3).map((arg) => parseOption(arg));
@@ -158,14 +158,14 @@ function allows(condition: string, nowMs: number, expiresAtMs: number): boolean 
 }
 
 /** Sets the expiry unconditionally. The reply is 1 if the key exists, and 0 otherwise. */
-function setExpiry({ bucket }: RedisSession, arg: Uint8Array, expiresAtMs: number): StoreCall {
+function setExpiry({ bucket }: DataSession, arg: Uint8Array, expiresAtMs: number): StoreCall {
   const step = expiryStep(expiresAtMs);
   return new StoreCall(mutationRequest(toFullKey(bucket, arg), undefined, [step]), (done) => {
     return new KeySnapshot(done).dataType === undefined ? 0 : 1;
   });
 }
 
-function persist({ bucket }: RedisSession, args: CommandArgs): StoreCall {
+function persist({ bucket }: DataSession, args: CommandArgs): StoreCall {
   const step: MutationStep = { kind: "expire-at", untilMs: 0 };
   return new StoreCall(mutationRequest(toFullKey(bucket, args[1]!), undefined, [step]), (done) => {
     const { dataType, expiresAtMs } = new KeySnapshot(done);

@@ -10,7 +10,7 @@ import type { MutationStep } from "../../../core/model/crdt/mutation.ts";
 import type { PartRange, Selection } from "../../../core/model/crdt/selection.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import { type CommandResult, COUNTED_KEYS, TWO_KEYS } from "../session/command-spec.ts";
-import { type RedisCommand, readCommand, type CommandRunner, writeCommand } from "./command.ts";
+import { type DataCommand, readCommand, type DataRunner, writeCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import {
   CONFLICT,
@@ -28,7 +28,7 @@ import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { type EncodedList, NullArray, OK, type RespReply } from "../resp/reply.ts";
 import { mutationRequest, KeySnapshot, type Part } from "../session/key-snapshot.ts";
 import type { Keyspace } from "../session/keyspace.ts";
-import type { RedisSession } from "../session/session.ts";
+import type { DataSession } from "../session/data-session.ts";
 import { parseChoice, parseCount, parseInteger } from "../resp/arguments.ts";
 
 const SIDES = ["LEFT", "RIGHT"] as const;
@@ -50,7 +50,7 @@ const CLAIMED = {
 };
 const DECIDED = { concurrencyNote: COORDINATOR_NOTE };
 
-export const LIST_COMMANDS: readonly RedisCommand[] = [
+export const LIST_COMMANDS: readonly DataCommand[] = [
   writeCommand("lpush", -3, "Prepends elements.", push("first", "always"), PUSHED),
   writeCommand("rpush", -3, "Appends elements.", push("last", "always"), PUSHED),
   writeCommand(
@@ -122,11 +122,11 @@ function onlyElement(snapshot: KeySnapshot): Part | undefined {
   return element;
 }
 
-function valuesReply(session: RedisSession, pages: Pages): Promise<EncodedList> {
+function valuesReply(session: DataSession, pages: Pages): Promise<EncodedList> {
   return pagedReply(session, "array", pages, ([, value]) => [value]);
 }
 
-function push(end: End, when: "always" | "if-present"): CommandRunner {
+function push(end: End, when: "always" | "if-present"): DataRunner {
   return (session, [, key, ...values]) => {
     const pushes = values.map((value): MutationStep => ({ kind: "push", end, value }));
     const steps: MutationStep[] =
@@ -139,7 +139,7 @@ function push(end: End, when: "always" | "if-present"): CommandRunner {
 
 /** Locks the list while a command searches it and then changes it. */
 function withList(
-  { keyspace, bucket }: RedisSession,
+  { keyspace, bucket }: DataSession,
   arg: Uint8Array,
   run: (pages: PartPages, locked: Keyspace, key: Key) => Promise<RespReply>,
 ): Promise<RespReply> {
@@ -147,7 +147,7 @@ function withList(
   return keyspace.withLocks(key, (locked) => run(new PartPages(locked, key, "list"), locked, key));
 }
 
-function insert(session: RedisSession, [, arg, side, pivot, value]: CommandArgs): CommandResult {
+function insert(session: DataSession, [, arg, side, pivot, value]: CommandArgs): CommandResult {
   const isAfter = parseChoice(side, ["BEFORE", "AFTER"]) === "AFTER";
   return withList(session, arg!, (pages, locked, key) =>
     retryConflicts<RespReply>(async () => {
@@ -186,7 +186,7 @@ function holds(snapshot: KeySnapshot, position: string, value: Uint8Array): bool
   return stored !== undefined && bytesEqual(stored, value);
 }
 
-function pop(end: End): CommandRunner {
+function pop(end: End): DataRunner {
   return async (session, args) => {
     if (args.length > 3) throw new RedisError(SYNTAX_ERROR);
     const count = args[2] && parseCount(args[2]);
@@ -197,7 +197,7 @@ function pop(end: End): CommandRunner {
   };
 }
 
-function popMany(session: RedisSession, args: CommandArgs): CommandResult {
+function popMany(session: DataSession, args: CommandArgs): CommandResult {
   return popFirst(args, SIDES, (key, side, count) => {
     return valuesReply(session, elements.pages(session, key).pop(ENDS[side], count));
   });
@@ -208,7 +208,7 @@ function popMany(session: RedisSession, args: CommandArgs): CommandResult {
  * for `CLAIM_MS`), copy it to the destination, and remove the claimed element. Only one client gets
  * the element, and it is not lost if the node dies between the writes.
  */
-function move(session: RedisSession, args: CommandArgs): CommandResult {
+function move(session: DataSession, args: CommandArgs): CommandResult {
   const [out = "RIGHT", into = "LEFT"] = args.slice(3).map((arg) => parseChoice(arg, SIDES));
   return withBothKeysLocked(session, args, async (locked, from, to) => {
     const select = elementAt(out === "LEFT" ? 0 : -1);
@@ -250,7 +250,7 @@ function rotate(locked: Keyspace, key: Key, select: Selection, end: End): Promis
   });
 }
 
-function set(session: RedisSession, args: CommandArgs): CommandResult {
+function set(session: DataSession, args: CommandArgs): CommandResult {
   const index = parseInteger(args[2]);
   return withList(session, args[1]!, (pages, locked, key) =>
     retryConflicts<RespReply>(async () => {
@@ -267,7 +267,7 @@ function set(session: RedisSession, args: CommandArgs): CommandResult {
   );
 }
 
-function remove(session: RedisSession, [, arg, countArg, value]: CommandArgs): CommandResult {
+function remove(session: DataSession, [, arg, countArg, value]: CommandArgs): CommandResult {
   const count = parseInteger(countArg);
   const wanted = Math.abs(count) || Infinity;
   const matching = (parts: Iterable<Part>): string[] =>
@@ -290,7 +290,7 @@ function remove(session: RedisSession, [, arg, countArg, value]: CommandArgs): C
   });
 }
 
-function trim(session: RedisSession, args: CommandArgs): CommandResult {
+function trim(session: DataSession, args: CommandArgs): CommandResult {
   const [start, stop] = [parseInteger(args[2]), parseInteger(args[3])];
   const steps: MutationStep[] = [];
   if (start !== 0) steps.push({ kind: "remove-range", range: indexes(0, start - 1) });
@@ -298,7 +298,7 @@ function trim(session: RedisSession, args: CommandArgs): CommandResult {
   return elements.mutate(session, args[1]!, steps, () => OK);
 }
 
-async function find(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+async function find(session: DataSession, args: CommandArgs): Promise<RespReply> {
   const provided: Partial<Record<"RANK" | "COUNT" | "MAXLEN", number>> = {};
   for (let at = 3; at < args.length; at += 2) {
     const option = parseChoice(args[at], ["RANK", "COUNT", "MAXLEN"]);

@@ -4,12 +4,12 @@
 import { toFullKey } from "../../../client/request/user-key.ts";
 import { parseNumber } from "../../../core/model/causality/counter.ts";
 import { StoreCall } from "../session/command-spec.ts";
-import { type RedisCommand, writeCommand } from "./command.ts";
+import { type DataCommand, writeCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import type { RespReply } from "../resp/reply.ts";
 import { floatText } from "../resp/reply-writer.ts";
 import { mutationRequest, KeySnapshot } from "../session/key-snapshot.ts";
-import type { RedisSession } from "../session/session.ts";
+import type { DataSession } from "../session/data-session.ts";
 import { parseDouble, parseInteger } from "../resp/arguments.ts";
 
 export const ADDED: string =
@@ -17,7 +17,7 @@ export const ADDED: string =
   "do not use them as IDs.";
 const MORE = { concurrencyNote: ADDED };
 
-export const NUMBER_COMMANDS: readonly RedisCommand[] = [
+export const NUMBER_COMMANDS: readonly DataCommand[] = [
   writeCommand("incr", 2, "Increments by 1.", (session, args) => add(session, args, 1), MORE),
   writeCommand("decr", 2, "Decrements by 1.", (session, args) => add(session, args, -1), MORE),
   writeCommand(
@@ -50,7 +50,7 @@ export const NUMBER_COMMANDS: readonly RedisCommand[] = [
 ];
 
 function add(
-  { bucket }: RedisSession,
+  { bucket }: DataSession,
   args: CommandArgs,
   amount: number,
   isInteger = true,

@@ -7,7 +7,7 @@ import {
   COUNTED_KEYS,
   countedKeys,
 } from "../session/command-spec.ts";
-import { type RedisCommand, readCommand, writeCommand } from "./command.ts";
+import { type DataCommand, type DataRunner, readCommand, writeCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import {
   firstName,
@@ -18,7 +18,7 @@ import {
 } from "./support/collection-ops.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import type { RespReply } from "../resp/reply.ts";
-import type { RedisSession } from "../session/session.ts";
+import type { DataSession } from "../session/data-session.ts";
 import { parseInteger, parseLimit } from "../resp/arguments.ts";
 import {
   readModifyWrite,
@@ -35,7 +35,7 @@ import { mutationRequest } from "../session/key-snapshot.ts";
 const members = new CollectionOps("set");
 const ADDED = { concurrencyNote: "An add wins over a concurrent remove." };
 
-export const SET_COMMANDS: readonly RedisCommand[] = [
+export const SET_COMMANDS: readonly DataCommand[] = [
   writeCommand(
     "sadd",
     -3,
@@ -141,7 +141,7 @@ function parseRandomCount(args: CommandArgs): number | undefined {
   return args[2] && parseInteger(args[2]);
 }
 
-function pop(session: RedisSession, args: CommandArgs): CommandResult {
+function pop(session: DataSession, args: CommandArgs): CommandResult {
   const count = parseRandomCount(args);
   if (count !== undefined && count < 0) {
     throw new RedisError("ERR value is out of range, must be positive");
@@ -150,13 +150,13 @@ function pop(session: RedisSession, args: CommandArgs): CommandResult {
   return count === undefined ? firstName(pages) : pagedReply(session, "set", pages, nameElements);
 }
 
-function show(operation: SetOperation): RedisCommand["run"] {
+function show(operation: SetOperation): DataRunner {
   return (session, [, ...keys]) => {
     return pagedReply(session, "set", combine(session, { operation, keys }), nameElements);
   };
 }
 
-function store(operation: SetOperation): RedisCommand["run"] {
+function store(operation: SetOperation): DataRunner {
   return (session, [, destination, ...keys]) => {
     const result = combine(session, { operation, keys });
     return members.replace(
@@ -167,13 +167,13 @@ function store(operation: SetOperation): RedisCommand["run"] {
   };
 }
 
-function countCommon(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+function countCommon(session: DataSession, args: CommandArgs): Promise<RespReply> {
   const keys = countedKeys(args, 1);
   const limit = parseLimit(args.slice(2 + keys.length));
   return countMembers(combine(session, { operation: "inter", keys }), limit);
 }
 
-function move(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+function move(session: DataSession, args: CommandArgs): Promise<RespReply> {
   const name = bytesToBinary(args[3]!);
   return withBothKeysLocked(session, args, (locked, from, to) => {
     return readModifyWrite(

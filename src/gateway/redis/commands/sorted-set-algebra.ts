@@ -5,7 +5,7 @@
 import { BTree } from "../../../core/base/b-tree.ts";
 import { encodeScore, scoreKey } from "../../../core/model/crdt/score.ts";
 import { COUNTED_KEYS, countedKeys, ONE_KEY } from "../session/command-spec.ts";
-import { type RedisCommand, readCommand, type CommandRunner, writeCommand } from "./command.ts";
+import { type DataCommand, readCommand, type DataRunner, writeCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { CollectionOps } from "./support/collection-ops.ts";
 import { inPages, mapPages, type Pages } from "./support/part-pages.ts";
@@ -19,7 +19,7 @@ import {
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { STORE_OVERRIDES } from "./support/replacement.ts";
 import type { RespReply } from "../resp/reply.ts";
-import type { RedisSession } from "../session/session.ts";
+import type { DataSession } from "../session/data-session.ts";
 import { parseChoice, parseDouble, parseLimit } from "../resp/arguments.ts";
 import { membersReply } from "./sorted-sets.ts";
 
@@ -33,7 +33,7 @@ const AGGREGATES = {
   MAX: Math.max,
 };
 
-export const COMBINING_COMMANDS: readonly RedisCommand[] = [
+export const COMBINING_COMMANDS: readonly DataCommand[] = [
   readCommand(
     "zunion",
     -3,
@@ -85,7 +85,7 @@ export const COMBINING_COMMANDS: readonly RedisCommand[] = [
   ),
 ];
 
-function show(operation: SetOperation): CommandRunner {
+function show(operation: SetOperation): DataRunner {
   return (session, args) => {
     const combination = parseCombination(operation, args, 1);
     return membersReply(session, byScore(combine(session, combination)), combination.hasScores);
@@ -100,7 +100,7 @@ async function* byScore(pages: Pages<Scored>): Pages<Scored> {
   yield* mapPages(inPages(sorted.range()), ([, member]) => member);
 }
 
-function store(operation: SetOperation): CommandRunner {
+function store(operation: SetOperation): DataRunner {
   return (session, args) => {
     const combination = parseCombination(operation, args, 2);
     if (combination.hasScores) throw new RedisError(SYNTAX_ERROR);
@@ -110,7 +110,7 @@ function store(operation: SetOperation): CommandRunner {
   };
 }
 
-function countCommon(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+function countCommon(session: DataSession, args: CommandArgs): Promise<RespReply> {
   const end = 2 + countedKeys(args, 1).length;
   const limit = parseLimit(args.slice(end));
   return countMembers(combine(session, parseCombination("inter", args.slice(0, end), 1)), limit);

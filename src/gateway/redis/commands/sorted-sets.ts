@@ -14,7 +14,7 @@ import {
   COUNTED_KEYS,
   TWO_KEYS,
 } from "../session/command-spec.ts";
-import { type RedisCommand, readCommand, writeCommand } from "./command.ts";
+import { type DataCommand, type DataRunner, readCommand, writeCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import {
   firstName,
@@ -31,7 +31,7 @@ import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { DoubleReply, type RespReply } from "../resp/reply.ts";
 import { floatText } from "../resp/reply-writer.ts";
 import type { KeySnapshot } from "../session/key-snapshot.ts";
-import type { RedisSession } from "../session/session.ts";
+import type { DataSession } from "../session/data-session.ts";
 import { parseCount, parseDouble, parseInteger, parseOption } from "../resp/arguments.ts";
 import { ADDED } from "./numbers.ts";
 import { POP_OVERRIDES, readModifyWrite, type WritePlan } from "./support/read-modify-write.ts";
@@ -42,7 +42,7 @@ const NEWEST = {
   concurrencyNote: "The newest score of each member wins. An add wins over a concurrent remove.",
 };
 
-export const SORTED_SET_COMMANDS: readonly RedisCommand[] = [
+export const SORTED_SET_COMMANDS: readonly DataCommand[] = [
   writeCommand(
     "zadd",
     -4,
@@ -151,7 +151,7 @@ export const SORTED_SET_COMMANDS: readonly RedisCommand[] = [
 ];
 
 export function membersReply(
-  session: RedisSession,
+  session: DataSession,
   pages: Pages<Scored>,
   hasScores: boolean,
 ): Promise<RespReply> {
@@ -173,7 +173,7 @@ function scoreReply(value: Uint8Array | undefined): RespReply {
 }
 
 function increase(
-  session: RedisSession,
+  session: DataSession,
   arg: Uint8Array,
   name: string,
   amount: number,
@@ -190,7 +190,7 @@ function increase(
 
 const ADD_OPTIONS = ["NX", "XX", "GT", "LT", "CH", "INCR"];
 
-function add(session: RedisSession, args: CommandArgs): CommandResult {
+function add(session: DataSession, args: CommandArgs): CommandResult {
   const options = new Set<string>();
   let at = 2;
   while (ADD_OPTIONS.includes(parseOption(args[at]))) options.add(parseOption(args[at++]));
@@ -217,7 +217,7 @@ function add(session: RedisSession, args: CommandArgs): CommandResult {
 
 /** The coordinator evaluates the conditions. The reply repeats that on the previous scores. */
 function setScores(
-  session: RedisSession,
+  session: DataSession,
   arg: Uint8Array,
   scores: readonly Scored[],
   options: ReadonlySet<string>,
@@ -244,7 +244,7 @@ function setScores(
 
 /** Handles an increment that depends on the old score, as a read-modify-write. */
 function increaseIf(
-  { keyspace, bucket }: RedisSession,
+  { keyspace, bucket }: DataSession,
   arg: Uint8Array,
   [name, amount]: Scored,
   options: ReadonlySet<string>,
@@ -271,21 +271,21 @@ function allowsUpdate(
   return !(options.has("GT") && after <= before) && !(options.has("LT") && after >= before);
 }
 
-function countBetween(order: RangeBy): RedisCommand["run"] {
+function countBetween(order: RangeBy): DataRunner {
   return (session, args) => {
     const range = { ...parseBounds(order, args[2]!, args[3]!), limit: 0 };
     return members.select(session, args, { kind: "range", range }, ({ summary }) => summary.count);
   };
 }
 
-function removeBetween(order: RangeBy): RedisCommand["run"] {
+function removeBetween(order: RangeBy): DataRunner {
   return (session, args) => {
     const step = { kind: "remove-range", range: parseBounds(order, args[2]!, args[3]!) } as const;
     return members.mutate(session, args[1]!, [step], (_, summary) => summary.count);
   };
 }
 
-function rank(isReverse: boolean): RedisCommand["run"] {
+function rank(isReverse: boolean): DataRunner {
   return (session, args) => {
     const hasScore = args.length === 4 && parseOption(args[3]) === "WITHSCORE";
     if (args.length > 3 && !hasScore) throw new RedisError(SYNTAX_ERROR);
@@ -310,7 +310,7 @@ interface RangeOptions {
 /**
  * Builds a range command. If `order` is omitted, the `BYSCORE`, `BYLEX` and `REV` options set it.
  */
-function listRange(order?: RangeBy, isReverse = false): RedisCommand["run"] {
+function listRange(order?: RangeBy, isReverse = false): DataRunner {
   return (session, args) => {
     const options = parseRangeOptions(args, order, isReverse);
     const pages = members.pages(session, args[1]!).range(rangeOf(args, options));
@@ -318,7 +318,7 @@ function listRange(order?: RangeBy, isReverse = false): RedisCommand["run"] {
   };
 }
 
-function storeRange(session: RedisSession, [, ...args]: CommandArgs): Promise<RespReply> {
+function storeRange(session: DataSession, [, ...args]: CommandArgs): Promise<RespReply> {
   const options = parseRangeOptions(args, undefined, false);
   if (options.hasScores) throw new RedisError(SYNTAX_ERROR);
   const pages = members.pages(session, args[1]!).range(rangeOf(args, options));
@@ -363,7 +363,7 @@ function parseRangeOptions(
   return { order: by, isReverse: isReverse || provided.has("REV"), hasScores, offset, count };
 }
 
-function pop(from: "first" | "last"): RedisCommand["run"] {
+function pop(from: "first" | "last"): DataRunner {
   return async (session, args) => {
     if (args.length > 3) throw new RedisError(SYNTAX_ERROR);
     const count = args[2] && parseCount(args[2]);
@@ -374,14 +374,14 @@ function pop(from: "first" | "last"): RedisCommand["run"] {
   };
 }
 
-function popMany(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+function popMany(session: DataSession, args: CommandArgs): Promise<RespReply> {
   return popFirst(args, ["MIN", "MAX"], (key, end, count) => {
     const pages = members.pages(session, key).pop(end === "MIN" ? "first" : "last", count);
     return pagedReply(session, "array", scored(pages), (member) => [pairOf(member)]);
   });
 }
 
-function randomMembers(session: RedisSession, args: CommandArgs): CommandResult {
+function randomMembers(session: DataSession, args: CommandArgs): CommandResult {
   const hasScores = args.length === 4 && parseOption(args[3]) === "WITHSCORES";
   if (args.length > 3 && !hasScores) throw new RedisError(SYNTAX_ERROR);
   const count = args[2] && parseInteger(args[2]);

@@ -11,14 +11,14 @@ import {
   StoreCall,
   KEYS_AND_VALUES,
 } from "../session/command-spec.ts";
-import { type RedisCommand, readCommand, writeCommand } from "./command.ts";
+import { type DataCommand, type DataRunner, readCommand, writeCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { type Keyspace, redisKey } from "../session/keyspace.ts";
 import { parseFutureExpiry, isExpiryOption, expiryStep, ttlUntil } from "./support/expiry.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { OK, type RespReply } from "../resp/reply.ts";
 import { mutationRequest, summaryRequest, KeySnapshot } from "../session/key-snapshot.ts";
-import type { RedisSession } from "../session/session.ts";
+import type { DataSession } from "../session/data-session.ts";
 import { parseInteger, parseOption } from "../resp/arguments.ts";
 import { COORDINATOR_NOTE, readModifyWrite } from "./support/read-modify-write.ts";
 import { growValue, rewrite, textSteps, WHOLE_VALUE_NOTE } from "./support/replacement.ts";
@@ -26,7 +26,7 @@ import { growValue, rewrite, textSteps, WHOLE_VALUE_NOTE } from "./support/repla
 const NEWEST = "The newest of concurrent values wins.";
 const EMPTY = new Uint8Array(0);
 
-export const STRING_COMMANDS: readonly RedisCommand[] = [
+export const STRING_COMMANDS: readonly DataCommand[] = [
   readCommand(
     "get",
     2,
@@ -92,7 +92,7 @@ function valueReply(done: SuccessOutcome): RespReply {
   return newestValue(done) ?? null;
 }
 
-function getRequest({ bucket }: RedisSession, key: Uint8Array): StoreCall["request"] {
+function getRequest({ bucket }: DataSession, key: Uint8Array): StoreCall["request"] {
   return clientRequest({ operation: "get", key: redisKey(bucket, key), ignoresContext: true });
 }
 
@@ -117,7 +117,7 @@ interface SetOptions {
   readonly expiresAtMs: number;
 }
 
-function set(session: RedisSession, args: CommandArgs): CommandResult {
+function set(session: DataSession, args: CommandArgs): CommandResult {
   const key = redisKey(session.bucket, args[1]!);
   const value = args[2]!;
   if (args.length === 3) return putCall(key, value);
@@ -173,29 +173,29 @@ function isAllowed(when: SetOptions["when"], { dataType }: KeySnapshot): boolean
   return when === "always" || (dataType === undefined) === (when === "if-absent");
 }
 
-function setWithTtl(option: "EX" | "PX"): RedisCommand["run"] {
+function setWithTtl(option: "EX" | "PX"): DataRunner {
   const name = option === "EX" ? "setex" : "psetex";
   return ({ bucket }, args) => {
     return putCall(redisKey(bucket, args[1]!), args[3]!, parseFutureExpiry(option, args[2], name));
   };
 }
 
-function setNew({ bucket }: RedisSession, args: CommandArgs): StoreCall {
+function setNew({ bucket }: DataSession, args: CommandArgs): StoreCall {
   const steps: MutationStep[] = [{ kind: "require", when: "if-absent" }, ...textSteps(args[2]!)];
   return new StoreCall(mutationRequest(redisKey(bucket, args[1]!), undefined, steps), (done) => {
     return new KeySnapshot(done).dataType === undefined ? 1 : 0;
   });
 }
 
-function getSet({ bucket }: RedisSession, args: CommandArgs): StoreCall {
+function getSet({ bucket }: DataSession, args: CommandArgs): StoreCall {
   return mutateReturningOld(redisKey(bucket, args[1]!), textSteps(args[2]!));
 }
 
-function getDelete({ bucket }: RedisSession, args: CommandArgs): StoreCall {
+function getDelete({ bucket }: DataSession, args: CommandArgs): StoreCall {
   return mutateReturningOld(redisKey(bucket, args[1]!), [{ kind: "clear" }]);
 }
 
-function getAndExpire(session: RedisSession, args: CommandArgs): StoreCall {
+function getAndExpire(session: DataSession, args: CommandArgs): StoreCall {
   const key = redisKey(session.bucket, args[1]!);
   if (args.length === 2) return new StoreCall(getRequest(session, args[1]!), valueReply);
   const option = parseOption(args[2]);
@@ -214,7 +214,7 @@ function mutateReturningOld(key: Key, steps: readonly MutationStep[]): StoreCall
   });
 }
 
-function getMany(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+function getMany(session: DataSession, args: CommandArgs): Promise<RespReply> {
   return session.buildReply((size) =>
     mapConcurrent(args.slice(1), async (key) => {
       const read = session.keyspace.send(getRequest(session, key));
@@ -234,7 +234,7 @@ interface Pair {
   readonly value: Uint8Array;
 }
 
-function parsePairs({ bucket }: RedisSession, args: CommandArgs, name: string): readonly Pair[] {
+function parsePairs({ bucket }: DataSession, args: CommandArgs, name: string): readonly Pair[] {
   if (args.length % 2 === 0) {
     throw new RedisError(`ERR wrong number of arguments for '${name}' command`);
   }
@@ -243,12 +243,12 @@ function parsePairs({ bucket }: RedisSession, args: CommandArgs, name: string): 
   });
 }
 
-async function setMany(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+async function setMany(session: DataSession, args: CommandArgs): Promise<RespReply> {
   await store(session.keyspace, parsePairs(session, args, "mset"));
   return OK;
 }
 
-async function setManyNew(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+async function setManyNew(session: DataSession, args: CommandArgs): Promise<RespReply> {
   const pairs = parsePairs(session, args, "msetnx");
   const keys = pairs.map(({ key }) => key);
   return session.keyspace.withLocks(keys, async (locked) => {
@@ -271,7 +271,7 @@ async function store(keyspace: Keyspace, pairs: readonly Pair[]): Promise<void> 
 }
 
 /** Implements `GETRANGE`. Negative offsets count from the end. */
-function getRange(session: RedisSession, args: CommandArgs): StoreCall {
+function getRange(session: DataSession, args: CommandArgs): StoreCall {
   const start = parseInteger(args[2]);
   const end = parseInteger(args[3]);
   return new StoreCall(getRequest(session, args[1]!), (done) => {
@@ -282,14 +282,14 @@ function getRange(session: RedisSession, args: CommandArgs): StoreCall {
   });
 }
 
-function append(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+function append(session: DataSession, args: CommandArgs): Promise<RespReply> {
   return rewrite(session, args[1]!, (before = EMPTY) => {
     const value = Buffer.concat([before, args[2]!]);
     return { value, reply: value.length };
   });
 }
 
-function setRange(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+function setRange(session: DataSession, args: CommandArgs): Promise<RespReply> {
   const start = parseInteger(args[2]);
   if (start < 0) throw new RedisError("ERR offset is out of range");
   const added = args[3]!;

@@ -12,8 +12,8 @@ import { parseChoice, parseCount } from "../resp/arguments.ts";
 import { StoreCall, TWO_KEYS } from "../session/command-spec.ts";
 import { bucketOf, DATABASES, type Keyspace } from "../session/keyspace.ts";
 import { mutationRequest, queryRequest, KeySnapshot } from "../session/key-snapshot.ts";
-import type { RedisSession } from "../session/session.ts";
-import { type RedisCommand, readCommand, type CommandRunner, writeCommand } from "./command.ts";
+import type { DataSession } from "../session/data-session.ts";
+import { type DataCommand, readCommand, type DataRunner, writeCommand } from "./command.ts";
 import {
   COORDINATOR_NOTE,
   readModifyWrite,
@@ -36,7 +36,7 @@ const ENCODINGS: Readonly<Record<DataType, string>> = {
   list: "quicklist",
 };
 
-export const WHOLE_KEY_COMMANDS: readonly RedisCommand[] = [
+export const WHOLE_KEY_COMMANDS: readonly DataCommand[] = [
   writeCommand(
     "rename",
     3,
@@ -81,8 +81,8 @@ function keyInfoCommand(
   arity: number,
   summary: string,
   format: (snapshot: KeySnapshot) => RespReply,
-): RedisCommand {
-  const run: CommandRunner = ({ bucket }, args) =>
+): DataCommand {
+  const run: DataRunner = ({ bucket }, args) =>
     new StoreCall(queryRequest(toFullKey(bucket, args[2]!)), (done) => {
       const snapshot = new KeySnapshot(done);
       return snapshot.dataType === undefined ? null : format(snapshot);
@@ -95,7 +95,7 @@ function keyInfoCommand(
  * before the source was read, and the source is deleted only if it has not changed since the copy.
  * Concurrent writes to either key are therefore not lost.
  */
-function rename(when: MutationCondition): CommandRunner {
+function rename(when: MutationCondition): DataRunner {
   const [done, undone] = when === "always" ? [OK, OK] : [1, 0];
   return (session, args) =>
     withBothKeysLocked(session, args, async (locked, from, to) => {
@@ -154,7 +154,7 @@ async function clearIfUnchanged(
   return write.wasApplied(new KeySnapshot(before).record);
 }
 
-async function copy({ bucket, keyspace }: RedisSession, args: CommandArgs): Promise<RespReply> {
+async function copy({ bucket, keyspace }: DataSession, args: CommandArgs): Promise<RespReply> {
   let when: MutationCondition = "if-absent";
   let into = bucket;
   for (let at = 3; at < args.length; at++) {

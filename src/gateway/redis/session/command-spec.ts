@@ -54,6 +54,11 @@ export interface CommandSpec {
    * The command waits for all earlier commands on its connection, and later commands wait for it.
    */
   readonly isExclusive?: true;
+  /**
+   * The command takes several requests that must not interleave with others. It always runs in a
+   * transaction, so its keys must share a slot.
+   */
+  readonly needsIsolation?: true;
 }
 
 /** A command with its handler, which runs on a session of type `S`. */

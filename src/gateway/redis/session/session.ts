@@ -12,6 +12,7 @@ import type { Layout } from "../../../core/model/ring/layout.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import type { KeyPages } from "../../../client/scan/key-pages.ts";
 import type { RunnableCommand } from "./command-spec.ts";
+import type { DataSession } from "./data-session.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import type { ErrorReply, RespReply } from "../resp/reply.ts";
 import { bucketOf, type GatewayHost, Keyspace } from "./keyspace.ts";
@@ -78,7 +79,7 @@ export interface RespServerState {
 /** The replies to suppress, as set by `CLIENT REPLY`. */
 export type ReplySuppression = "none" | "this" | "next" | "all";
 
-export class RedisSession {
+export class RedisSession implements DataSession {
   readonly id: number;
   readonly server: RespServerState;
   readonly remote: string;
@@ -125,6 +126,10 @@ export class RedisSession {
     this.server = server;
     this.scope = server.scope;
     this.user = server.tokens === undefined ? DEFAULT_USER : undefined;
+  }
+
+  get valueBytesMax(): number {
+    return this.server.valueBytesMax;
   }
 
   /**

@@ -20,7 +20,7 @@ import {
   selectionRequest,
   KeySnapshot,
 } from "../../session/key-snapshot.ts";
-import type { RedisSession } from "../../session/session.ts";
+import type { DataSession } from "../../session/data-session.ts";
 import { parseChoice, parseInteger, parseOption } from "../../resp/arguments.ts";
 import { ReplacementParts } from "./replacement-parts.ts";
 import { firstOf, type Pages, PartPages } from "./part-pages.ts";
@@ -39,7 +39,7 @@ export class CollectionOps {
 
   /** Reads the named parts of the key in `args[1]`. A text has one part, whose name is empty. */
   query(
-    session: RedisSession,
+    session: DataSession,
     args: CommandArgs,
     read: Read,
     names: readonly string[] = [""],
@@ -50,7 +50,7 @@ export class CollectionOps {
 
   /** Reads at most one page of the key in `args[1]`. */
   select(
-    session: RedisSession,
+    session: DataSession,
     args: CommandArgs,
     selection: Selection,
     read: (snapshot: KeySnapshot) => RespReply,
@@ -60,17 +60,17 @@ export class CollectionOps {
     return new StoreCall(request, (done) => read(new KeySnapshot(done)));
   }
 
-  size(session: RedisSession, args: CommandArgs): StoreCall {
+  size(session: DataSession, args: CommandArgs): StoreCall {
     return this.select(session, args, { kind: "summary" }, ({ summary }) => summary.size);
   }
 
-  pages(session: RedisSession, arg: Uint8Array): PartPages {
+  pages(session: DataSession, arg: Uint8Array): PartPages {
     return new PartPages(session.keyspace, toFullKey(session.bucket, arg), this.#dataType);
   }
 
   /** Applies the steps in one write. `read` builds the reply from the previous state. */
   mutate(
-    session: RedisSession,
+    session: DataSession,
     arg: Uint8Array,
     steps: readonly MutationStep[],
     read: (parts: PartMap, summary: KeySummary) => RespReply,
@@ -83,11 +83,7 @@ export class CollectionOps {
   }
 
   /** Replaces the key's contents, of any type, with the parts. Resolves to their number. */
-  async replace(
-    { keyspace, bucket }: RedisSession,
-    arg: Uint8Array,
-    parts: Pages,
-  ): Promise<number> {
+  async replace({ keyspace, bucket }: DataSession, arg: Uint8Array, parts: Pages): Promise<number> {
     const key = toFullKey(bucket, arg);
     const contents = await ReplacementParts.of(this.#dataType, parts);
     await keyspace.send(mutationRequest(key, undefined, contents.firstSteps));
@@ -108,14 +104,14 @@ export class CollectionOps {
   }
 
   /** Removes the parts named from `args[2]` on, and replies with the number that existed. */
-  removeAll(session: RedisSession, args: CommandArgs): StoreCall {
+  removeAll(session: DataSession, args: CommandArgs): StoreCall {
     const steps = uniqueNames(args, 2).map((name) => this.remove(name));
     return this.mutate(session, args[1]!, steps, (before) => before.size);
   }
 
   /** Returns the page at the cursor in `args[2]`. `format` builds the elements for one part. */
   scan(
-    session: RedisSession,
+    session: DataSession,
     args: CommandArgs,
     format: (name: string, value: Uint8Array) => readonly RespReply[],
   ): StoreCall {

@@ -2,12 +2,12 @@
 import { ByteWriter } from "../../../../core/base/bytes.ts";
 import { writeReply } from "../../resp/reply-writer.ts";
 import { EncodedList, type RespReply } from "../../resp/reply.ts";
-import type { RedisSession } from "../../session/session.ts";
+import type { DataSession } from "../../session/data-session.ts";
 import type { Pages } from "./part-pages.ts";
 
 /** `format` returns the elements for one item. Those of a map alternate between key and value. */
 export function pagedReply<Item>(
-  session: RedisSession,
+  session: DataSession,
   kind: EncodedList["kind"],
   pages: Pages<Item>,
   format: (item: Item) => readonly RespReply[],
@@ -32,7 +32,7 @@ export function pagedReply<Item>(
 
 /** RESP3 nests a name and its value in an array of their own. RESP2 uses one flat array. */
 export function pairElements(
-  session: RedisSession,
+  session: DataSession,
   pair: readonly RespReply[],
 ): readonly RespReply[] {
   return session.protocol === 3 ? [pair] : pair;

@@ -22,7 +22,7 @@ import type { Keyspace } from "../../session/keyspace.ts";
 import { RedisError } from "../../resp/redis-error.ts";
 import type { RespReply } from "../../resp/reply.ts";
 import { mutationRequest, queryRequest, KeySnapshot } from "../../session/key-snapshot.ts";
-import type { RedisSession } from "../../session/session.ts";
+import type { DataSession } from "../../session/data-session.ts";
 
 export interface WritePlan<Result = RespReply> {
   readonly steps: readonly MutationStep[];
@@ -85,7 +85,7 @@ export async function retryConflicts<Result>(
 
 /** Locks the source key (`args[1]`) and the destination key (`args[2]`) while `run` executes. */
 export function withBothKeysLocked(
-  { bucket, keyspace }: RedisSession,
+  { bucket, keyspace }: DataSession,
   args: CommandArgs,
   run: (locked: Keyspace, from: Key, to: Key) => Promise<RespReply>,
 ): Promise<RespReply> {

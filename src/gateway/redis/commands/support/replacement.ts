@@ -11,7 +11,7 @@ import { expiryStep } from "./expiry.ts";
 import { RedisError } from "../../resp/redis-error.ts";
 import type { RespReply } from "../../resp/reply.ts";
 import { KeySnapshot, queryRequest } from "../../session/key-snapshot.ts";
-import type { RedisSession } from "../../session/session.ts";
+import type { DataSession } from "../../session/data-session.ts";
 
 export const WHOLE_VALUE_NOTE =
   "Decided by the key's coordinator. After a network partition, the newer whole value wins.";
@@ -32,7 +32,7 @@ export function textSteps(
 }
 
 export async function readText(
-  { bucket, keyspace }: RedisSession,
+  { bucket, keyspace }: DataSession,
   arg: Uint8Array,
 ): Promise<Uint8Array | undefined> {
   return new KeySnapshot(await keyspace.send(queryRequest(toFullKey(bucket, arg), "text"))).text;
@@ -43,7 +43,7 @@ export async function readText(
  * `compute` returns no value.
  */
 export function rewrite(
-  { bucket, keyspace }: RedisSession,
+  { bucket, keyspace }: DataSession,
   arg: Uint8Array,
   compute: (before?: Uint8Array) => { readonly value?: Uint8Array; readonly reply: RespReply },
 ): Promise<RespReply> {
@@ -54,8 +54,12 @@ export function rewrite(
 }
 
 /** Returns a copy of `value`, zero-padded to at least `length` bytes. */
-export function growValue({ server }: RedisSession, value: Uint8Array, length: number): Uint8Array {
-  if (length > server.valueBytesMax) {
+export function growValue(
+  { valueBytesMax }: DataSession,
+  value: Uint8Array,
+  length: number,
+): Uint8Array {
+  if (length > valueBytesMax) {
     // Redis's text. Here the limit is the setting `request.valueBytesMax`.
     throw new RedisError("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
   }

@@ -14,7 +14,7 @@ import type { CommandArgs } from "../../resp/command-reader.ts";
 import { RedisError, WRONG_TYPE } from "../../resp/redis-error.ts";
 import { KeySnapshot, queryRequest, summaryRequest } from "../../session/key-snapshot.ts";
 import type { Keyspace } from "../../session/keyspace.ts";
-import type { RedisSession } from "../../session/session.ts";
+import type { DataSession } from "../../session/data-session.ts";
 import { inPages, mapPages, type Pages, PartPages } from "./part-pages.ts";
 
 export type SetOperation = "union" | "inter" | "diff";
@@ -38,7 +38,7 @@ interface Operand {
 }
 
 /** Yields each member of the result once, in no particular order. */
-export async function* combine(session: RedisSession, combination: Combination): Pages<Scored> {
+export async function* combine(session: DataSession, combination: Combination): Pages<Scored> {
   const { keyspace } = session;
   const { operation, scoring } = combination;
   const aggregate = scoring?.aggregate ?? Math.max;
@@ -70,7 +70,7 @@ export async function countMembers(pages: Pages<Scored>, limit: number): Promise
 }
 
 function operandsOf(
-  { keyspace, bucket }: RedisSession,
+  { keyspace, bucket }: DataSession,
   { keys, scoring }: Combination,
 ): Promise<readonly Operand[]> {
   return mapConcurrent([...keys.entries()], async ([index, arg]) => {
