@@ -3,18 +3,15 @@
  * `session/transaction.ts` queues and runs the commands of a transaction.
  */
 import { toFullKey } from "../../../client/request/user-key.ts";
-import { hash } from "node:crypto";
-import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
-import { bytesEqual, EMPTY_BYTES } from "../../../core/base/bytes.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
+import { bytesEqual } from "../../../core/base/bytes.ts";
 import { ALL_KEYS, NO_KEYS } from "../session/command-spec.ts";
 import type { RedisCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError } from "../resp/redis-error.ts";
 import { NullArray, OK, type RespReply } from "../resp/reply.ts";
-import { queryRequest } from "../session/key-snapshot.ts";
 import type { RedisSession } from "../session/session.ts";
 import { Transaction } from "../session/transaction.ts";
+import { watchVersions } from "./support/watch-version.ts";
 
 const WATCHED_MAX = 4_096;
 
@@ -97,7 +94,7 @@ async function execute(session: RedisSession): Promise<RespReply> {
   // Lock all keys up front, so that two transactions cannot deadlock until the lock timeout.
   const keys = [...watched.keys(), ...transaction.keys(session.bucket)];
   return keyspace.withLocks(keys, async (locked) => {
-    const now = await recordHashes(session, [...watched.keys()]);
+    const now = await watchVersions(session, [...watched.keys()]);
     const isSame = [...watched.values()].every((bytes, index) => bytesEqual(bytes, now[index]!));
     if (!isSame) return new NullArray();
     session.keyspace = locked;
@@ -119,23 +116,9 @@ async function watch(session: RedisSession, args: CommandArgs): Promise<RespRepl
       `ERR a connection can watch at most ${WATCHED_MAX} keys; run UNWATCH or watch fewer keys`,
     );
   }
-  const hashes = await recordHashes(session, keys);
+  const hashes = await watchVersions(session, keys);
   for (const [index, key] of keys.entries()) {
     if (!session.watched.has(key)) session.watched.set(key, hashes[index]!);
   }
   return OK;
-}
-
-/**
- * Hashes the keys' records to detect changes. A record has a single canonical encoding, and every
- * write changes it.
- */
-function recordHashes(
-  { keyspace }: RedisSession,
-  keys: readonly Key[],
-): Promise<readonly Uint8Array[]> {
-  return mapConcurrent(keys, async (key) => {
-    const done = await keyspace.send(queryRequest(key));
-    return hash("sha256", done.kind === "parts" ? done.parts : EMPTY_BYTES, "buffer");
-  });
 }
