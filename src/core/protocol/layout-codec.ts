@@ -20,6 +20,10 @@
  *     │ count u16 │ joining ids │ count u16 │ lost ids │
  *     then, if 0x80 was added to the state: the bucket catalogue (see `catalogue-codec.ts`)
  *
+ * A layout with regions has 0x40 added to `replicas`. Each node then ends with the name of its
+ * region. The nodes, and the `replicas` of a change, are followed by one u8 for each region, in the
+ * order of their names: its own number of replicas, or 0 if it has none.
+ *
  * `width` is the number of owners per partition, a stage is the progress of one partition's move,
  * and the voters are the members that agree on the next layout. An age is the layout's epoch minus
  * the epoch of the partition or of the voters.
@@ -29,7 +33,13 @@ import type { LayoutChange } from "../model/ring/layout-change.ts";
 import type { Layout, LayoutData, LayoutHeader, LayoutNode } from "../model/ring/layout.ts";
 import { LAYOUT_NODES_MAX, layoutFrom } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
-import { workerCounts } from "../model/ring/workers.ts";
+import {
+  ownerCount,
+  ownReplicas,
+  regionNames,
+  type RegionReplicas,
+  type Replication,
+} from "../model/ring/regions.ts";
 import { readCatalogue, writeCatalogue } from "./catalogue-codec.ts";
 import { readName, readNameOrNone, readText, writeText } from "./field-codec.ts";
 
@@ -38,6 +48,7 @@ export const ADDRESS_BYTES_MAX = 255;
 const INDEX_BYTES = 2;
 /** The flag for the extended form. It shares a byte with `replicas`, which is at most 16. */
 const EXTENDED = 0x80;
+const HAS_REGIONS = 0x40;
 const STABLE = 0;
 const CHANGING = 1;
 const PAUSED = 2;
@@ -50,9 +61,12 @@ export function writeLayout(writer: ByteWriter, layout: Layout): void {
   writer.binary(layout.clusterId);
   writer.binary(layout.strategy);
   const isPlain = hasNeverChanged(layout);
-  writer.u8(isPlain ? layout.replicas : layout.replicas + EXTENDED);
+  writer.u8(
+    layout.replicas + (isPlain ? 0 : EXTENDED) + (layout.regions.length > 0 ? HAS_REGIONS : 0),
+  );
   writer.u16(layout.partitionCount);
   writeNodes(writer, nodes);
+  writeRegionReplicas(writer, layout, layout);
   if (isPlain) for (const index of layout.ownerIndexes) writer.u16(index);
   else writeHistory(writer, layout);
   if (!layout.catalogue.isEmpty) writeCatalogue(writer, layout.catalogue);
@@ -77,11 +91,21 @@ function writeHistory(writer: ByteWriter, layout: Layout): void {
   if (change === undefined) return;
   writer.binary(change.strategy);
   writer.u8(change.replicas);
+  writeRegionReplicas(writer, layout, change);
   writeOwners(writer, change.ownerIndexes, partitionCount);
   for (const stage of change.stages) writer.u8(stage);
   writeIds(writer, change.leaving);
   writeIds(writer, change.joining);
   writeIds(writer, change.lost);
+}
+
+function writeRegionReplicas(writer: ByteWriter, { regions }: Layout, counts: Replication): void {
+  for (const region of regions) writer.u8(ownReplicas(counts, region) ?? 0);
+}
+
+function readRegionReplicas(reader: ByteReader, regions: readonly string[]): RegionReplicas {
+  const counts = regions.map((region) => [region, reader.u8()] as const);
+  return Object.fromEntries(counts.filter(([, count]) => count > 0));
 }
 
 function writeOwners(writer: ByteWriter, ownerIndexes: Uint16Array, partitions: number): void {
@@ -101,16 +125,18 @@ export function readLayout(reader: ByteReader): Layout | undefined {
   const strategy = readName(reader);
   const replicasByte = reader.u8();
   const isPlain = replicasByte < EXTENDED;
-  const replicas = isPlain ? replicasByte : replicasByte - EXTENDED;
+  const replicas = replicasByte % HAS_REGIONS;
   const partitionCount = reader.u16();
-  const nodes = readNodes(reader);
+  const nodes = readNodes(reader, (replicasByte & HAS_REGIONS) !== 0);
   if (nodes === undefined) return undefined;
-  const width = Math.min(replicas, workerCounts(nodes).size);
+  const regions = regionNames(nodes);
+  const regionReplicas = readRegionReplicas(reader, regions);
+  const width = ownerCount(nodes, { replicas, regionReplicas });
   const history = isPlain
     ? { ownerIndexes: readTable(reader, partitionCount * width) }
-    : readHistory(reader, epoch, partitionCount);
+    : readHistory(reader, epoch, partitionCount, regions);
   if (history?.ownerIndexes === undefined || !reader.finished) return undefined;
-  const head = { epoch, clusterId, strategy, replicas, partitionCount, nodes };
+  const head = { epoch, clusterId, strategy, replicas, regionReplicas, partitionCount, nodes };
   const layout = layoutFrom({ ...head, ...history, ownerIndexes: history.ownerIndexes });
   if ("problem" in layout) return undefined;
   // Each layout has exactly one valid encoding.
@@ -119,7 +145,12 @@ export function readLayout(reader: ByteReader): Layout | undefined {
 
 type History = Omit<LayoutData, keyof LayoutHeader>;
 
-function readHistory(reader: ByteReader, epoch: number, partitions: number): History | undefined {
+function readHistory(
+  reader: ByteReader,
+  epoch: number,
+  partitions: number,
+  regions: readonly string[],
+): History | undefined {
   const ownerIndexes = readOwners(reader, partitions);
   // Each age takes at least one byte, so check the length before allocating the table.
   if (ownerIndexes === undefined || reader.remaining < partitions) return undefined;
@@ -132,7 +163,8 @@ function readHistory(reader: ByteReader, epoch: number, partitions: number): His
   const stateByte = reader.u8();
   const state = stateByte % HAS_CATALOGUE;
   if (state > PAUSED || reader.failed) return undefined;
-  const change = state === STABLE ? undefined : readChange(reader, partitions, state === PAUSED);
+  const change =
+    state === STABLE ? undefined : readChange(reader, partitions, regions, state === PAUSED);
   if (state !== STABLE && change === undefined) return undefined;
   const history = { ownerIndexes, epochs, removed, voters, votersSince, change };
   if (stateByte < HAS_CATALOGUE) return history;
@@ -143,10 +175,12 @@ function readHistory(reader: ByteReader, epoch: number, partitions: number): His
 function readChange(
   reader: ByteReader,
   partitions: number,
+  regions: readonly string[],
   isPaused: boolean,
 ): LayoutChange | undefined {
   const strategy = readName(reader);
   const replicas = reader.u8();
+  const regionReplicas = readRegionReplicas(reader, regions);
   const ownerIndexes = readOwners(reader, partitions);
   if (ownerIndexes === undefined || reader.remaining < partitions) return undefined;
   const stages = new Uint8Array(partitions);
@@ -154,7 +188,17 @@ function readChange(
   const leaving = readIds(reader);
   const joining = readIds(reader);
   const lost = readIds(reader);
-  return { strategy, replicas, ownerIndexes, stages, leaving, joining, lost, isPaused };
+  return {
+    strategy,
+    replicas,
+    regionReplicas,
+    ownerIndexes,
+    stages,
+    leaving,
+    joining,
+    lost,
+    isPaused,
+  };
 }
 
 function readOwners(reader: ByteReader, partitions: number): Uint16Array | undefined {
@@ -183,10 +227,11 @@ function writeNodes(writer: ByteWriter, nodes: readonly LayoutNode[]): void {
     writeText(writer, node.address, ADDRESS_BYTES_MAX);
     writer.varint(node.weight);
     writer.binary(node.zone);
+    if (node.region !== undefined) writer.binary(node.region);
   }
 }
 
-function readNodes(reader: ByteReader): readonly LayoutNode[] | undefined {
+function readNodes(reader: ByteReader, hasRegions: boolean): readonly LayoutNode[] | undefined {
   const count = reader.u16();
   if (count > LAYOUT_NODES_MAX) return undefined;
   const nodes: LayoutNode[] = [];
@@ -195,8 +240,9 @@ function readNodes(reader: ByteReader): readonly LayoutNode[] | undefined {
     const address = readText(reader, ADDRESS_BYTES_MAX);
     const weight = reader.varint();
     const zone = readNameOrNone(reader);
+    const region = hasRegions ? readName(reader) : undefined;
     if (reader.failed) return undefined;
-    nodes.push({ id, address, weight, zone });
+    nodes.push({ id, address, weight, zone, region });
   }
   return nodes;
 }

@@ -37,7 +37,7 @@ function place(request: PlacementRequest): Uint16Array {
   const lists = ownerLists(assignment, before, order);
   const keepsCoordinator = (partition: number): boolean =>
     before[partition]!.length > 0 && lists[partition]![0] === before[partition]![0];
-  chooseCoordinators(lists, keepsCoordinator, assignment);
+  chooseCoordinators(lists, keepsCoordinator, assignment, () => ownersEach);
   return Uint16Array.from(lists.flat());
 }
 
@@ -113,12 +113,13 @@ function ownerLists(
  * Balancing coordinators balances request load. With N owners per partition, each node coordinates
  * 1/N of the partitions that it owns, up to rounding. That is always achievable, because giving
  * each owner 1/N of every partition is a fractional solution. Changing a coordinator moves no data,
- * because all owners already hold the partition.
+ * because all owners already hold the partition. `divisorOf` returns N for a node.
  */
-function chooseCoordinators(
+export function chooseCoordinators(
   rows: readonly number[][],
   keep: (partition: number) => boolean,
   assignment: Assignment,
+  divisorOf: (node: number) => number,
 ): void {
   const { counts: shares } = assignment;
   const coordinators = new CoordinatorAssignment(assignment, rows.length);
@@ -134,10 +135,9 @@ function chooseCoordinators(
       owners.reduce((best, node) => (load(node) < load(best) ? node : best)),
     );
   }
-  const ownersEach = rows[0]!.length;
   balanceCounts(coordinators, {
-    low: shares.map((share) => Math.floor(share / ownersEach)),
-    high: shares.map((share) => Math.ceil(share / ownersEach)),
+    low: shares.map((share, node) => Math.floor(share / divisorOf(node))),
+    high: shares.map((share, node) => Math.ceil(share / divisorOf(node))),
   });
   for (const [partition, owners] of rows.entries()) {
     const position = owners.indexOf(coordinators.of(partition));

@@ -49,6 +49,7 @@ export function changeFrom(from: Layout, to: Layout): LayoutData {
   const change: LayoutChange = {
     strategy: to.strategy,
     replicas: to.replicas,
+    regionReplicas: to.regionReplicas,
     ownerIndexes: reindexed(to, indexes),
     stages,
     leaving: idsNotIn(from, to),
@@ -152,17 +153,19 @@ export function revertChange(layout: Layout): Layout {
   const epochs = layout.epochs.map((each, partition) =>
     change.stages[partition] === TRANSFERRING ? epoch : each,
   );
-  const { strategy, replicas, ownerIndexes } = layout;
+  const { strategy, replicas, regionReplicas, ownerIndexes } = layout;
   return new Layout({
     ...layout.data,
     epoch,
     epochs,
     strategy: change.strategy,
     replicas: change.replicas,
+    regionReplicas: change.regionReplicas,
     ownerIndexes: change.ownerIndexes,
     change: {
       strategy,
       replicas,
+      regionReplicas,
       ownerIndexes,
       stages: change.stages.map((stage) => (stage === TRANSFERRING ? MOVED : MOVED - stage)),
       leaving: change.joining,
@@ -175,7 +178,7 @@ export function revertChange(layout: Layout): Layout {
 
 /** Ends the change once every partition has moved, and removes the leaving nodes. */
 export function completeChange(layout: Layout): Layout {
-  const { strategy, replicas, stages, leaving } = changeOf(layout);
+  const { strategy, replicas, regionReplicas, stages, leaving } = changeOf(layout);
   assert(
     stages.every((stage) => stage === MOVED),
     "all partitions must have moved before a change completes",
@@ -185,7 +188,7 @@ export function completeChange(layout: Layout): Layout {
   const ownerIndexes = reindexed(layout, indexes);
   const removed = [...layout.removed, ...leaving].sort();
   const epoch = layout.epoch + 1;
-  const head = { ...layout.data, epoch, strategy, replicas, nodes };
+  const head = { ...layout.data, epoch, strategy, replicas, regionReplicas, nodes };
   return new Layout({ ...head, ownerIndexes, removed, change: undefined });
 }
 

@@ -12,12 +12,18 @@ import { type Layout, layoutFrom } from "./layout.ts";
 import { type NodeId, nodeName, nodeOf } from "./node-id.ts";
 import { type NodeSpec, nodesOf } from "./node-layout.ts";
 import { planLayout } from "./placement.ts";
+import {
+  checkRegions,
+  formatReplication,
+  ownerCount,
+  regionsOf,
+  type Replication,
+} from "./regions.ts";
 import { parseStrategy, type StrategyName, createStrategy, tokenCountOf } from "./strategies.ts";
 import { checkZoneCrowding } from "./zones.ts";
 
 /** The complete desired state of a cluster, as opposed to a difference from the current state. */
-export interface TargetLayout {
-  readonly replicas: number;
+export interface TargetLayout extends Replication {
   readonly strategy: StrategyName;
   /** Tokens per node for token-based strategies, or undefined for the default. */
   readonly virtualNodes: number | undefined;
@@ -37,7 +43,7 @@ export function planChange(
   target: TargetLayout,
 ): Layout | { readonly problem: string } {
   const { clusterId, partitionCount, epoch, removed } = from;
-  const { nodes, replicas, strategy, virtualNodes } = target;
+  const { nodes, replicas, regionReplicas, strategy, virtualNodes } = target;
   if (from.change !== undefined) {
     return {
       problem:
@@ -57,16 +63,19 @@ export function planChange(
     if (workers === current) continue;
     return { problem: `the number of workers of ${id} is fixed at ${current}: replace the node` };
   }
-  const unsafe = target.isForced || nodes.length === 0 ? undefined : checkSafety(target);
+  const unsafe =
+    checkRegionChange(from, target) ??
+    checkRegions(nodes, target) ??
+    (target.isForced ? undefined : checkSafety(target));
   if (unsafe !== undefined) return { problem: unsafe };
   const unmet =
-    nodes.length === 0 ? undefined : from.catalogue.checkQuorums(Math.min(replicas, nodes.length));
+    nodes.length === 0 ? undefined : from.catalogue.checkQuorums(ownerCount(nodes, target));
   if (unmet !== undefined) return { problem: `${unmet}: change the bucket's settings first` };
   if (virtualNodes !== undefined && strategy === "balanced") {
     return { problem: "virtual nodes have no effect with strategy balanced: omit them" };
   }
   const placement = createStrategy(strategy, virtualNodes);
-  const spec = { epoch: epoch + 1, clusterId, replicas, partitionCount, nodes };
+  const spec = { epoch: epoch + 1, clusterId, replicas, regionReplicas, partitionCount, nodes };
   const planned = planLayout(placement, { ...spec, previous: from });
   if ("problem" in planned) return planned;
   const started = layoutFrom(changeFrom(from, planned));
@@ -98,27 +107,55 @@ export function stepTowards(
   return newlyLost.length === 0 ? started : withLost(from, members, started);
 }
 
-/** Returns the reason why a valid target is unsafe, or undefined if it is safe. */
-function checkSafety({ nodes, replicas }: TargetLayout): string | undefined {
-  if (nodes.length < replicas) {
-    const left = nodes.length === 1 ? "1 node" : `${nodes.length} nodes`;
+/**
+ * Quorums within a region rely on its replicas, so a member cannot move to another region. Only a
+ * cluster with at most one region can be relabeled, as a whole.
+ */
+function checkRegionChange(from: Layout, { nodes }: TargetLayout): string | undefined {
+  const members = nodes.filter(({ id }) => from.node(id) !== undefined);
+  const moved = members.find(({ id, region = "" }) => region !== from.regionOf(id));
+  if (from.regions.length > 1) {
     return (
-      `${left} cannot hold ${replicas} replicas of each key: keep more nodes, lower the ` +
-      "replica count, or force the change"
+      moved && `the region of ${moved.id} is fixed at ${from.regionOf(moved.id)}: replace the node`
     );
   }
-  const crowded = checkZoneCrowding(nodes, replicas);
-  if (crowded === undefined) return undefined;
-  return `${crowded}: add nodes in the other zones, lower the replica count, or force the change`;
+  if (moved === undefined) return undefined;
+  const together = members.filter(({ region }) => region === moved.region);
+  if (together.length === from.workers.size && Object.keys(from.regionReplicas).length === 0) {
+    return undefined;
+  }
+  return (
+    "the current members must all stay, in one region without its own number of replicas, while " +
+    "their region is named: add the nodes of other regions as new members"
+  );
+}
+
+/** Returns the reason why a valid target is unsafe, or undefined if it is safe. */
+function checkSafety(target: TargetLayout): string | undefined {
+  for (const { name, nodes, replicas } of regionsOf(target.nodes, target)) {
+    const where = name === "" ? "" : `in region ${name}, `;
+    if (nodes.length < replicas) {
+      const left = nodes.length === 1 ? "1 node" : `${nodes.length} nodes`;
+      return (
+        `${where}${left} cannot hold ${replicas} replicas of each key: keep more nodes, lower the ` +
+        "replica count, or force the change"
+      );
+    }
+    const crowded = checkZoneCrowding(nodes, replicas);
+    if (crowded === undefined) continue;
+    return `${where}${crowded}: add nodes in the other zones, lower the replica count, or force the change`;
+  }
+  return undefined;
 }
 
 /** Returns the state that the layout describes, or will reach when its change completes. */
 export function targetLayoutOf(layout: Layout): TargetLayout {
   const { change, nodes } = layout;
-  const { replicas, strategy } = change ?? layout;
+  const { replicas, regionReplicas = {}, strategy } = change ?? layout;
   const leaving = change?.leaving ?? [];
   return {
     replicas,
+    ...(Object.keys(regionReplicas).length > 0 && { regionReplicas }),
     ...parseStrategy(strategy),
     nodes: nodesOf(nodes).filter(({ id }) => !leaving.includes(id)),
     isForced: false,
@@ -131,9 +168,14 @@ export function matchesTarget(layout: Layout, target: TargetLayout): boolean {
 }
 
 /** Excludes addresses, because a node's address can change without a layout change. */
-function canonicalForm({ replicas, strategy, virtualNodes, nodes }: TargetLayout): string {
+function canonicalForm(target: TargetLayout): string {
+  const { strategy, virtualNodes, nodes } = target;
   const names = nodes
-    .map(({ id, weight, zone, workers = 1 }) => [id, weight, zone, workers].join(" "))
+    .map(({ id, weight, zone, region, workers = 1 }) =>
+      [id, weight, zone, region, workers].join(" "),
+    )
     .sort();
-  return [replicas, strategy, tokenCountOf(strategy, virtualNodes), ...names].join("\n");
+  return [formatReplication(target), strategy, tokenCountOf(strategy, virtualNodes), ...names].join(
+    "\n",
+  );
 }

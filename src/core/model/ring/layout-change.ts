@@ -21,6 +21,7 @@
  */
 import { hash32OfString } from "../../base/hash.ts";
 import type { NodeId } from "./node-id.ts";
+import type { Replication } from "./regions.ts";
 
 export const WAITING = 0;
 export const TRANSFERRING = 1;
@@ -28,10 +29,9 @@ export const DRAINING = 2;
 export const MOVED = 3;
 export type MoveStage = typeof WAITING | typeof TRANSFERRING | typeof DRAINING | typeof MOVED;
 
-export interface LayoutChange {
-  /** The layout's strategy and replica count after the change. */
+/** The strategy and the replica counts are those of the layout after the change. */
+export interface LayoutChange extends Replication {
   readonly strategy: string;
-  readonly replicas: number;
   /** The owner table after the change, in the format of `LayoutData.ownerIndexes`. */
   readonly ownerIndexes: Uint16Array;
   /** The `MoveStage` of each partition. */

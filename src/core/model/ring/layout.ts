@@ -30,6 +30,15 @@ import {
   WAITING,
 } from "./layout-change.ts";
 import { checkNodeId, memberName, type NodeId, nodeOf, unusedNodeId, workerOf } from "./node-id.ts";
+import {
+  checkRegions,
+  formatReplication,
+  ownerCount,
+  regionNames,
+  type RegionReplicas,
+  regionsOf,
+  type Replication,
+} from "./regions.ts";
 import { checkVoters, type LayoutVoters, selectVoters } from "./voters.ts";
 import { checkPartitionCount, Partitioner } from "./slot.ts";
 import { workerCounts, workerFor } from "./workers.ts";
@@ -42,19 +51,19 @@ export interface LayoutNode {
   readonly weight: number;
   /** The failure domain, such as a rack. Nodes without a zone share the zone "". */
   readonly zone: string;
+  /** The region, which contains the zone. It is absent in a cluster without regions. */
+  readonly region?: string | undefined;
 }
 
 /**
  * A layout without its owner table. `nodes` is sorted by id, so that equal layouts have equal
  * encodings.
  */
-export interface LayoutHeader {
+export interface LayoutHeader extends Replication {
   readonly epoch: number;
   readonly clusterId: string;
   /** The name of the placement strategy that chose the owners. */
   readonly strategy: string;
-  /** The desired number of owners per partition. A cluster with fewer nodes has fewer owners. */
-  readonly replicas: number;
   readonly partitionCount: number;
   readonly nodes: readonly LayoutNode[];
 }
@@ -62,8 +71,8 @@ export interface LayoutHeader {
 /** The complete data of a layout. `Layout` adds lookup methods. */
 export interface LayoutData extends LayoutHeader {
   /**
-   * The owner table: for each partition, min(replicas, nodes) indexes into `nodes`, with the
-   * preferred coordinator first. Joining nodes do not count toward that number.
+   * The owner table: for each partition, min(replicas, nodes) indexes into `nodes` per region, with
+   * the preferred coordinator first. Joining nodes do not count toward that number.
    */
   readonly ownerIndexes: Uint16Array;
   /** The epoch of each partition. Defaults to the layout's epoch. */
@@ -95,8 +104,11 @@ export class Layout implements LayoutData {
   readonly clusterId: string;
   readonly strategy: string;
   readonly replicas: number;
+  readonly regionReplicas: RegionReplicas;
   readonly partitionCount: number;
   readonly nodes: readonly LayoutNode[];
+  /** The sorted regions of all members, including joining and leaving ones. It may be empty. */
+  readonly regions: readonly string[];
   readonly ownerIndexes: Uint16Array;
   readonly epochs: Float64Array;
   readonly change: LayoutChange | undefined;
@@ -125,7 +137,11 @@ export class Layout implements LayoutData {
     this.strategy = data.strategy;
     this.replicas = data.replicas;
     this.partitionCount = data.partitionCount;
-    this.nodes = data.nodes.map(({ id, address, weight, zone }) => ({ id, address, weight, zone }));
+    this.regionReplicas = { ...data.regionReplicas };
+    this.nodes = data.nodes.map(({ id, address, weight, zone, region }) => {
+      return { id, address, weight, zone, ...(region !== undefined && { region }) };
+    });
+    this.regions = regionNames(this.nodes);
     this.ownerIndexes = data.ownerIndexes.slice();
     this.epochs = data.epochs?.slice() ?? new Float64Array(data.partitionCount).fill(data.epoch);
     this.change = data.change === undefined ? undefined : copyOf(data.change);
@@ -206,6 +222,11 @@ export class Layout implements LayoutData {
     return this.#nodeById.get(id);
   }
 
+  /** Returns "" in a cluster without regions, and for a node that is not a member. */
+  regionOf(id: NodeId): string {
+    return this.#nodeById.get(id)?.region ?? "";
+  }
+
   /** Returns the member with this name or id. */
   nodeNamed(name: string): LayoutNode | undefined {
     return this.nodes.find(({ id }) => id === name || memberName(id) === name);
@@ -227,9 +248,9 @@ export class Layout implements LayoutData {
 
   /** The layout's data, from which the next layout can be derived. */
   get data(): LayoutData {
-    const { epoch, clusterId, strategy, replicas, partitionCount, nodes } = this;
+    const { epoch, clusterId, strategy, replicas, regionReplicas, partitionCount, nodes } = this;
     const { ownerIndexes, epochs, change, voters, votersSince, removed, catalogue } = this;
-    const header = { epoch, clusterId, strategy, replicas, partitionCount, nodes };
+    const header = { epoch, clusterId, strategy, replicas, regionReplicas, partitionCount, nodes };
     return { ...header, ownerIndexes, epochs, change, voters, votersSince, removed, catalogue };
   }
 
@@ -259,7 +280,13 @@ export function checkLayoutHeader(header: LayoutHeader): string | undefined {
   if (!isIntegerIn(header.replicas, 1, REPLICAS_MAX)) {
     return `the number of replicas must be 1 to ${REPLICAS_MAX}, got ${header.replicas}`;
   }
-  return checkPartitionCount(header.partitionCount) ?? checkNodes(header.nodes);
+  const { partitionCount, nodes } = header;
+  return checkPartitionCount(partitionCount) ?? checkNodes(nodes) ?? checkRegions(nodes, header);
+}
+
+export function checkOwnerCount(count: number): string | undefined {
+  if (count <= REPLICAS_MAX) return undefined;
+  return `a key can have at most ${REPLICAS_MAX} replicas in all regions together, got ${count}`;
 }
 
 const NAME = /^[A-Za-z0-9._-]{1,64}$/;
@@ -275,7 +302,8 @@ function widthOf(ownerIndexes: Uint16Array, partitionCount: number): number {
 function copyOf(change: LayoutChange): LayoutChange {
   const { ownerIndexes, stages, leaving, joining, lost } = change;
   const tables = { ownerIndexes: ownerIndexes.slice(), stages: stages.slice() };
-  return { ...change, ...tables, leaving: [...leaving], joining: [...joining], lost: [...lost] };
+  const lists = { leaving: [...leaving], joining: [...joining], lost: [...lost] };
+  return { ...change, ...tables, ...lists, regionReplicas: { ...change.regionReplicas } };
 }
 
 function checkLayout(data: LayoutData): string | undefined {
@@ -394,7 +422,7 @@ function checkHolders(data: LayoutData, change: LayoutChange): string | undefine
  */
 function checkTable(
   data: LayoutData,
-  { replicas, ownerIndexes }: Pick<LayoutData, "replicas" | "ownerIndexes">,
+  table: Replication & Pick<LayoutData, "ownerIndexes">,
   excluded: readonly NodeId[],
 ): string | undefined {
   const members = new Set(data.nodes.map(({ id }) => id));
@@ -403,17 +431,33 @@ function checkTable(
     return `${nonMember} is not a member, so it cannot be joining or leaving`;
   }
   if (members.size === 0) return "a cluster must have members before and after a change";
-  const { size: nodeCount } = new Set([...members].map(nodeOf));
+  const { ownerIndexes } = table;
+  const nodes = data.nodes.filter(({ id }) => members.has(id));
+  const width = ownerCount(nodes, table);
   const problem =
-    checkOwners(data, ownerIndexes, Math.min(replicas, nodeCount)) ??
+    checkRegions(nodes, table) ??
+    checkOwnerCount(width) ??
+    checkOwners(data, ownerIndexes, width) ??
     checkWorkers(data, ownerIndexes, excluded);
   if (problem !== undefined) return problem;
   const invalidOwner = data.nodes.find(
     ({ id }, index) => !members.has(id) && ownerIndexes.includes(index),
   );
-  return invalidOwner === undefined
-    ? undefined
-    : `${invalidOwner.id} owns a partition before joining or after leaving`;
+  if (invalidOwner !== undefined) {
+    return `${invalidOwner.id} owns a partition before joining or after leaving`;
+  }
+  // The first region needs no check, because it has the owners that the others leave.
+  for (const { name, ownersEach } of regionsOf(nodes, table).slice(1)) {
+    const counts = new Uint8Array(data.partitionCount);
+    ownerIndexes.forEach((index, entry) => {
+      if (data.nodes[index]!.region === name) counts[Math.floor(entry / width)]! += 1;
+    });
+    const partition = counts.findIndex((count) => count !== ownersEach);
+    if (partition >= 0) {
+      return `partition ${partition} needs ${ownersEach} owners in region ${name}`;
+    }
+  }
+  return undefined;
 }
 
 /** Distinct owners that pass this check are on distinct nodes. */
@@ -426,9 +470,11 @@ function checkWorkers(
   if (workers.every((worker) => worker === 0)) return undefined;
   const countOf = workerCounts(nodes);
   const counts = nodes.map(({ id }) => countOf.get(nodeOf(id))!);
-  for (const [index, { id }] of nodes.entries()) {
+  const regions = new Map(nodes.map(({ id, region }) => [id, region]));
+  for (const [index, { id, region }] of nodes.entries()) {
     const isApart = excluded.includes(id) !== excluded.includes(nodeOf(id));
     if (isApart || workers[index]! >= counts[index]!) return `${id} lacks a worker of its node`;
+    if (region !== regions.get(nodeOf(id))) return `${id} is not in the region of its node`;
   }
   const width = widthOf(ownerIndexes, partitionCount);
   const wrong = ownerIndexes.findIndex((index, entry) => {
@@ -532,13 +578,15 @@ function ownerListOf(
 
 /** No field can contain a line break, so joining the fields with line breaks is unambiguous. */
 function fingerprintOf(layout: Layout): string {
-  const { epoch, clusterId, strategy, replicas, partitionCount, nodes } = layout;
-  const lines = [`${epoch}`, clusterId, strategy, `${replicas}`, `${partitionCount}`];
-  for (const { id, weight, zone } of nodes) lines.push(id, `${weight}`, zone);
+  const { epoch, clusterId, strategy, partitionCount, nodes } = layout;
+  const lines = [`${epoch}`, clusterId, strategy, formatReplication(layout), `${partitionCount}`];
+  for (const { id, weight, zone, region } of nodes) {
+    lines.push(id, `${weight}`, region === undefined ? zone : `${region}/${zone}`);
+  }
   const { epochs, change } = layout;
   if (epochs.some((each) => each !== epoch)) lines.push(epochs.join());
   if (change !== undefined) {
-    lines.push(change.strategy, `${change.replicas}`, change.stages.join());
+    lines.push(change.strategy, formatReplication(change), change.stages.join());
     lines.push(change.ownerIndexes.join());
     lines.push(change.leaving.join(), change.joining.join());
     if (change.lost.length > 0) lines.push(`lost ${change.lost.join()}`);

@@ -10,9 +10,9 @@ export interface NodeSpec extends LayoutNode {
 }
 
 /** Returns the workers of a node, which use consecutive ports. */
-export function membersOf({ id, address, weight, zone, workers = 1 }: NodeSpec): LayoutNode[] {
+export function membersOf({ id, address, workers = 1, ...place }: NodeSpec): LayoutNode[] {
   return Array.from({ length: workers }, (_, worker) => {
-    return { id: workerId(id, worker), address: workerAddress(address, worker), weight, zone };
+    return { id: workerId(id, worker), address: workerAddress(address, worker), ...place };
   });
 }
 

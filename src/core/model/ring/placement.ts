@@ -7,13 +7,18 @@
  *
  * A strategy must return min(replicas, nodes) distinct owners for each partition, with the
  * preferred coordinator first, and must respect the zone rule (see `zones.ts`). It sees whole nodes
- * only. `planLayout` then replaces each owner with one of its workers (see `workers.ts`).
+ * only, and one region at a time. `planLayout` joins the regions, and then replaces each owner with
+ * one of its workers (see `workers.ts`).
  */
 import { assert } from "../../base/assert.ts";
-import { checkLayoutHeader, Layout, type LayoutNode } from "./layout.ts";
+import { Assignment } from "./assignment.ts";
+import { chooseCoordinators } from "./balanced-placement.ts";
+import { checkLayoutHeader, checkOwnerCount, Layout, type LayoutNode } from "./layout.ts";
 import { type NodeId, workerId, workerOf } from "./node-id.ts";
 import { nodeLayoutOf, membersOf, type NodeSpec } from "./node-layout.ts";
+import { ownerCount, regionsOf, type Replication } from "./regions.ts";
 import { workerFor } from "./workers.ts";
+import { zonesOf } from "./zones.ts";
 
 export interface PlacementStrategy {
   readonly name: string;
@@ -34,10 +39,9 @@ export interface PlacementRequest {
 }
 
 /** The input for planning a layout. The nodes may be in any order. */
-export interface LayoutSpec {
+export interface LayoutSpec extends Replication {
   readonly epoch: number;
   readonly clusterId: string;
-  readonly replicas: number;
   readonly partitionCount: number;
   readonly nodes: readonly NodeSpec[];
   readonly previous?: Layout | undefined;
@@ -51,7 +55,7 @@ export function planLayout(
   strategy: PlacementStrategy,
   spec: LayoutSpec,
 ): Layout | { readonly problem: string } {
-  const { epoch, clusterId, replicas, partitionCount, previous } = spec;
+  const { epoch, clusterId, replicas, regionReplicas, partitionCount, previous } = spec;
   if (previous !== undefined && previous.partitionCount !== partitionCount) {
     const { partitionCount: fixed } = previous;
     return {
@@ -62,17 +66,75 @@ export function planLayout(
   if (worker !== undefined) return { problem: `${worker.id} is a worker: name its node instead` };
   const nodes = spec.nodes.toSorted(compareIds);
   const members = nodes.flatMap(membersOf).sort(compareIds);
-  const header = { epoch, clusterId, strategy: strategy.name, replicas, partitionCount, nodes };
-  const problem = checkLayoutHeader({ ...header, nodes: members });
+  const header = {
+    epoch,
+    clusterId,
+    strategy: strategy.name,
+    replicas,
+    regionReplicas,
+    partitionCount,
+    nodes,
+  };
+  const width = ownerCount(nodes, spec);
+  const problem = checkLayoutHeader({ ...header, nodes: members }) ?? checkOwnerCount(width);
   if (problem !== undefined) return { problem };
-  const request = { nodes, partitionCount, replicas, previous: previous && nodeLayoutOf(previous) };
+  const request = { ...header, previous: previous && nodeLayoutOf(previous) };
   const indexes = new Map(members.map(({ id }, index) => [id, index]));
-  const width = Math.min(replicas, nodes.length);
-  const ownerIndexes = strategy.place(request).map((index, entry) => {
+  const ownerIndexes = placeRegions(strategy, request).map((index, entry) => {
     const { id, workers = 1 } = nodes[index]!;
     return indexes.get(workerId(id, workerFor(Math.floor(entry / width), workers)))!;
   });
   return new Layout({ ...header, nodes: members, ownerIndexes });
+}
+
+/**
+ * Places each region on its own. The first owners of the regions are the candidates for the
+ * preferred coordinator, and each region gets the role in proportion to its total weight.
+ */
+function placeRegions(
+  strategy: PlacementStrategy,
+  request: PlacementRequest & Replication,
+): Uint16Array {
+  const { nodes, partitionCount, previous } = request;
+  const regions = regionsOf(nodes, request);
+  const tables = regions.map((region) => {
+    const indexes = region.nodes.map((node) => nodes.indexOf(node));
+    const part = { nodes: region.nodes, replicas: region.replicas, partitionCount, previous };
+    return strategy.place(part).map((index) => indexes[index]!);
+  });
+  if (tables.length === 1) return tables[0]!;
+  const candidates = new Assignment(nodes.length, partitionCount, zonesOf(nodes, 1));
+  const wasCoordinator = (partition: number, node: number): boolean =>
+    previous?.owners(partition)[0] === nodes[node]!.id;
+  const lists = Array.from({ length: partitionCount }, (_, partition) => {
+    return regions.map(({ ownersEach }, region) => {
+      return [...tables[region]!.subarray(partition * ownersEach, (partition + 1) * ownersEach)];
+    });
+  });
+  const rows = lists.map((groups, partition) => {
+    const firsts = groups.map(([first]) => first!);
+    for (const node of firsts) candidates.assign(partition, node);
+    return firsts.sort((one, other) => {
+      return Number(wasCoordinator(partition, other)) - Number(wasCoordinator(partition, one));
+    });
+  });
+  const weightOf = (some: readonly LayoutNode[]): number =>
+    some.reduce((sum, { weight }) => sum + weight, 0);
+  const divisors = new Map(
+    regions.map((each) => [each.name, weightOf(nodes) / weightOf(each.nodes)]),
+  );
+  chooseCoordinators(
+    rows,
+    (partition) => wasCoordinator(partition, rows[partition]![0]!),
+    candidates,
+    (node) => divisors.get(nodes[node]!.region!)!,
+  );
+  return Uint16Array.from(
+    lists.flatMap((groups, partition) => {
+      const leading = groups.findIndex(([first]) => first === rows[partition]![0]);
+      return [...groups.splice(leading, 1), ...groups].flat();
+    }),
+  );
 }
 
 export interface LayoutMovement {
