@@ -137,13 +137,14 @@ function checkSafety(target: TargetLayout): string | undefined {
     if (nodes.length < replicas) {
       const left = nodes.length === 1 ? "1 node" : `${nodes.length} nodes`;
       return (
-        `${where}${left} cannot hold ${replicas} replicas of each key: keep more nodes, lower the ` +
-        "replica count, or force the change"
+        `${where}${left} cannot hold ${replicas} replicas of each key: keep more nodes, ` +
+        "lower the replica count, or force the change"
       );
     }
     const crowded = checkZoneCrowding(nodes, replicas);
     if (crowded === undefined) continue;
-    return `${where}${crowded}: add nodes in the other zones, lower the replica count, or force the change`;
+    const remedy = "add nodes in the other zones, lower the replica count, or force the change";
+    return `${where}${crowded}: ${remedy}`;
   }
   return undefined;
 }

@@ -8,10 +8,14 @@
  * region "". Each region is placed on its own, so zones and weights apply within a region.
  */
 import { REPLICAS_MAX } from "./catalogue.ts";
-import type { LayoutNode } from "./layout.ts";
-import { workerOf } from "./node-id.ts";
+import { type NodeId, workerOf } from "./node-id.ts";
 
 export const REGION_PATTERN: RegExp = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
+
+interface Member {
+  readonly id: NodeId;
+  readonly region?: string | undefined;
+}
 
 export type RegionReplicas = Readonly<Record<string, number>>;
 
@@ -22,7 +26,7 @@ export interface Replication {
   readonly regionReplicas?: RegionReplicas | undefined;
 }
 
-export interface Region<Node extends LayoutNode = LayoutNode> {
+export interface Region<Node extends Member> {
   readonly name: string;
   /** Whole nodes, without their other workers. */
   readonly nodes: readonly Node[];
@@ -32,12 +36,12 @@ export interface Region<Node extends LayoutNode = LayoutNode> {
 }
 
 /** Returns the sorted names of the nodes' regions, which is empty if they have none. */
-export function regionNames(nodes: readonly LayoutNode[]): readonly string[] {
+export function regionNames(nodes: readonly Member[]): readonly string[] {
   return [...new Set(nodes.flatMap(({ region }) => region ?? []))].sort();
 }
 
 /** Groups the nodes by region, sorted by name. Nodes without a region form the region "". */
-export function regionsOf<Node extends LayoutNode>(
+export function regionsOf<Node extends Member>(
   members: readonly Node[],
   replication: Replication,
 ): readonly Region<Node>[] {
@@ -56,13 +60,13 @@ export function ownReplicas(
 }
 
 /** Returns the number of owners of each partition, in all regions together. */
-export function ownerCount(members: readonly LayoutNode[], replication: Replication): number {
+export function ownerCount(members: readonly Member[], replication: Replication): number {
   return regionsOf(members, replication).reduce((sum, { ownersEach }) => sum + ownersEach, 0);
 }
 
 /** Returns a message if only some nodes have a region, or if a replica count is invalid. */
 export function checkRegions(
-  members: readonly LayoutNode[],
+  members: readonly Member[],
   replication: Replication,
 ): string | undefined {
   const names = regionNames(members);
@@ -72,7 +76,8 @@ export function checkRegions(
   }
   const without = members.find(({ region }) => region === undefined);
   if (without !== undefined && names.length > 0) {
-    return `${without.id} has no region, but other nodes are in ${names.join(", ")}: give every node a region`;
+    const others = `other nodes are in ${names.join(", ")}`;
+    return `${without.id} has no region, but ${others}: give every node a region`;
   }
   for (const [name, count] of Object.entries(replication.regionReplicas ?? {})) {
     if (!names.includes(name)) return `region ${name} has a number of replicas, but no nodes`;
