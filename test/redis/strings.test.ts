@@ -30,8 +30,8 @@ test("redis strings: sets, gets, measures and deletes values", async () => {
     "$-1\r\n-ERR invalid expire time in 'set' command\r\n-ERR syntax error\r\n",
   );
   assert.equal(
-    await client.send('SET "" x'),
-    "-ERR a key needs 1 to 4096 bytes, got 0. Use a valid key and bucket name.\r\n",
+    await client.send("FLUSHDB", 'SET "" x', 'GET ""', "KEYS *"),
+    "+OK\r\n+OK\r\n$1\r\nx\r\n*1\r\n$0\r\n\r\n",
   );
 });
 

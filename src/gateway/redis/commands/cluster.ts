@@ -3,7 +3,7 @@
  * a cluster-aware client find the preferred coordinator of each key and send commands directly to
  * it, which saves a forwarding hop.
  */
-import { toFullKey } from "../../../client/request/user-key.ts";
+import { redisKey } from "../session/redis-key.ts";
 import { sha256 } from "../../../core/base/sha256.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
 import { SLOT_COUNT, slotOf } from "../../../core/model/ring/slot.ts";
@@ -34,7 +34,7 @@ export const CLUSTER_COMMANDS: readonly RedisCommand[] = [
     idOf(server.nodeId),
   ),
   cluster("keyslot", 3, "Returns the hash slot of a key.", (_session, args) =>
-    slotOf(toFullKey(bucketOf(0), args[2]!)),
+    slotOf(redisKey(bucketOf(0), args[2]!)),
   ),
   ...["readonly", "readwrite", "asking"].map((name): RedisCommand => ({
     name,

@@ -9,6 +9,7 @@ import { GrammeError } from "../../../client/request/gramme-error.ts";
 import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
 import { receiptOf } from "../../../client/request/receipt.ts";
 import { toFullKey } from "../../../client/request/user-key.ts";
+import { redisKey } from "../session/redis-key.ts";
 import { encodeQuery } from "../../../core/model/crdt/query.ts";
 import { clientRequest, type ClientRequest } from "../../../core/protocol/requests.ts";
 import { bitCount } from "../../../core/replication/coordinator/quorum.ts";
@@ -131,7 +132,7 @@ function receipt({ receipts: { last } }: RedisSession): RespReply {
 
 function siblings({ bucket }: RedisSession, args: CommandArgs): StoreCall {
   return new StoreCall(
-    clientRequest({ operation: "get", key: toFullKey(bucket, args[1]!) }),
+    clientRequest({ operation: "get", key: redisKey(bucket, args[1]!) }),
     (done) => {
       return [
         contextOf(done),
@@ -159,7 +160,7 @@ function parseKeyAndContext(
   { bucket }: RedisSession,
   args: CommandArgs,
 ): Pick<ClientRequest, "key" | "context"> {
-  return { key: toFullKey(bucket, args[1]!), context: Context.parse(textOf(args.at(-1)!)).bytes };
+  return { key: redisKey(bucket, args[1]!), context: Context.parse(textOf(args.at(-1)!)).bytes };
 }
 
 function contextOf({ context }: SuccessOutcome): string {

@@ -1,5 +1,5 @@
 /** Commands that apply to a key of any type: deletion, existence, type and expiry. */
-import { toFullKey } from "../../../client/request/user-key.ts";
+import { redisKey } from "../session/redis-key.ts";
 import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
 import type { MutationStep } from "../../../core/model/crdt/mutation.ts";
 import type { DataType } from "../../../core/model/crdt/data-type.ts";
@@ -90,7 +90,7 @@ export const KEY_COMMANDS: readonly DataCommand[] = [
 async function remove(session: DataSession, args: CommandArgs): Promise<RespReply> {
   let count = 0;
   // A key that is listed twice is deleted and counted once.
-  const keys = new Set(args.slice(1).map((arg) => toFullKey(session.bucket, arg)));
+  const keys = new Set(args.slice(1).map((arg) => redisKey(session.bucket, arg)));
   await mapConcurrent([...keys], async (key) => {
     const done = await session.keyspace.send(clientRequest({ operation: "delete", key }));
     if (done.kind === "deleted" && done.existed) count++;
@@ -100,7 +100,7 @@ async function remove(session: DataSession, args: CommandArgs): Promise<RespRepl
 
 async function exists(session: DataSession, args: CommandArgs): Promise<RespReply> {
   const found = await mapConcurrent(args.slice(1), async (arg) => {
-    const key = toFullKey(session.bucket, arg);
+    const key = redisKey(session.bucket, arg);
     return new KeySnapshot(await session.keyspace.send(summaryRequest(key))).dataType !== undefined;
   });
   return found.filter(Boolean).length;
@@ -111,7 +111,7 @@ function queryKey(
   args: CommandArgs,
   read: (snapshot: KeySnapshot) => RespReply,
 ): StoreCall {
-  return new StoreCall(summaryRequest(toFullKey(bucket, args[1]!)), (done) =>
+  return new StoreCall(summaryRequest(redisKey(bucket, args[1]!)), (done) =>
     read(new KeySnapshot(done)),
   );
 }
@@ -132,7 +132,7 @@ function expire(option: ExpiryOption): DataRunner {
     const unknown = conditions.findIndex((each) => !EXPIRE_CONDITIONS.includes(each));
     if (unknown >= 0) throw new RedisError(`ERR Unsupported option ${textOf(args[unknown + 3]!)}`);
     assertCompatible(conditions);
-    const key = toFullKey(session.bucket, args[1]!);
+    const key = redisKey(session.bucket, args[1]!);
     return readModifyWrite(session.keyspace, key, undefined, (snapshot) => {
       const isAllowed = conditions.every((each) => allows(each, snapshot.expiresAtMs, expiresAtMs));
       if (snapshot.dataType === undefined || !isAllowed) return { steps: [], reply: 0 };
@@ -160,14 +160,14 @@ function allows(condition: string, nowMs: number, expiresAtMs: number): boolean 
 /** Sets the expiry unconditionally. The reply is 1 if the key exists, and 0 otherwise. */
 function setExpiry({ bucket }: DataSession, arg: Uint8Array, expiresAtMs: number): StoreCall {
   const step = expiryStep(expiresAtMs);
-  return new StoreCall(mutationRequest(toFullKey(bucket, arg), undefined, [step]), (done) => {
+  return new StoreCall(mutationRequest(redisKey(bucket, arg), undefined, [step]), (done) => {
     return new KeySnapshot(done).dataType === undefined ? 0 : 1;
   });
 }
 
 function persist({ bucket }: DataSession, args: CommandArgs): StoreCall {
   const step: MutationStep = { kind: "expire-at", untilMs: 0 };
-  return new StoreCall(mutationRequest(toFullKey(bucket, args[1]!), undefined, [step]), (done) => {
+  return new StoreCall(mutationRequest(redisKey(bucket, args[1]!), undefined, [step]), (done) => {
     const { dataType, expiresAtMs } = new KeySnapshot(done);
     return dataType === undefined || expiresAtMs === Infinity ? 0 : 1;
   });

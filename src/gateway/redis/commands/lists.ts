@@ -3,7 +3,7 @@
  * position (see `core/model/crdt/list-positions.ts`).
  */
 import { randomUUID } from "node:crypto";
-import { toFullKey } from "../../../client/request/user-key.ts";
+import { redisKey } from "../session/redis-key.ts";
 import { bytesEqual, EMPTY_BYTES } from "../../../core/base/bytes.ts";
 import { claimed, positionBetween } from "../../../core/model/crdt/list-positions.ts";
 import type { MutationStep } from "../../../core/model/crdt/mutation.ts";
@@ -143,7 +143,7 @@ function withList(
   arg: Uint8Array,
   run: (pages: PartPages, locked: Keyspace, key: Key) => Promise<RespReply>,
 ): Promise<RespReply> {
-  const key = toFullKey(bucket, arg);
+  const key = redisKey(bucket, arg);
   return keyspace.withLocks(key, (locked) => run(new PartPages(locked, key, "list"), locked, key));
 }
 

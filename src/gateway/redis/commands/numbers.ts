@@ -1,7 +1,7 @@
 /**
  * The increment and decrement commands. They use CRDT counters, so concurrent increments add up.
  */
-import { toFullKey } from "../../../client/request/user-key.ts";
+import { redisKey } from "../session/redis-key.ts";
 import { parseNumber } from "../../../core/model/causality/counter.ts";
 import { StoreCall } from "../session/command-spec.ts";
 import { type DataCommand, writeCommand } from "./command.ts";
@@ -56,7 +56,7 @@ function add(
   isInteger = true,
 ): StoreCall {
   const step = { kind: "add", path: "", amount, isInteger } as const;
-  return new StoreCall(mutationRequest(toFullKey(bucket, args[1]!), "text", [step]), (done) => {
+  return new StoreCall(mutationRequest(redisKey(bucket, args[1]!), "text", [step]), (done) => {
     return sumOf(new KeySnapshot(done).text, amount, isInteger);
   });
 }

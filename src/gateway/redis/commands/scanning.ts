@@ -1,9 +1,9 @@
 /** Commands that list, count or delete all keys of a database, across the whole cluster. */
-import { toFullKey } from "../../../client/request/user-key.ts";
+import { redisKey, redisNameOf } from "../session/redis-key.ts";
 import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
 import { clientRequest } from "../../../core/protocol/requests.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
-import { bucketOf, userKeyOf } from "../../../core/model/ring/key.ts";
+import { bucketOf } from "../../../core/model/ring/key.ts";
 import { bytesToBinary } from "../../../core/base/utf8.ts";
 import type { KeyPage, KeyPageQuery } from "../../../client/scan/key-pages.ts";
 import { NO_KEYS } from "../session/command-spec.ts";
@@ -75,7 +75,7 @@ async function scan(session: RedisSession, args: CommandArgs): Promise<RespReply
   const { pages } = session.server;
   const part = await listing(session, session.bucket, glob?.prefix, cursor);
   const page = await pages.page({ ...part, cursor, count: requested });
-  const matching = page.keys.filter((key) => glob?.matches(userKeyOf(key)) !== false);
+  const matching = page.keys.filter((key) => glob?.matches(redisNameOf(key)) !== false);
   const found = type === "" ? matching : await ofType(session, matching, type);
   return [String(page.next), found.map(keyReply)];
 }
@@ -93,7 +93,7 @@ async function keys(session: RedisSession, args: CommandArgs): Promise<RespReply
   const found: Uint8Array[] = [];
   const part = await listing(session, session.bucket, glob.prefix);
   for await (const page of allPages(session, part)) {
-    for (const key of page) if (glob.matches(userKeyOf(key))) found.push(keyReply(key));
+    for (const key of page) if (glob.matches(redisNameOf(key))) found.push(keyReply(key));
   }
   return found;
 }
@@ -106,7 +106,7 @@ async function randomKey(session: RedisSession): Promise<RespReply> {
   const { pages } = session.server;
   const part = await listing(session, session.bucket);
   // Start at a random cursor, and wrap around to the beginning if no key follows it.
-  const startKey = toFullKey(session.bucket, crypto.getRandomValues(new Uint8Array(16)));
+  const startKey = redisKey(session.bucket, crypto.getRandomValues(new Uint8Array(16)));
   for (let cursor of [pages.cursorAt(startKey), 0]) {
     do {
       const page = await pages.page({ ...part, cursor, count: 1 });
@@ -191,5 +191,5 @@ async function listing(
 }
 
 function keyReply(key: Key): Uint8Array {
-  return nameReply(userKeyOf(key));
+  return nameReply(redisNameOf(key));
 }

@@ -2,7 +2,7 @@
  * The commands that operate on one sorted set. Each member is versioned separately, with its score
  * as the value.
  */
-import { toFullKey } from "../../../client/request/user-key.ts";
+import { redisKey } from "../session/redis-key.ts";
 import { partPath } from "../../../core/model/crdt/data-type.ts";
 import type { MutationStep } from "../../../core/model/crdt/mutation.ts";
 import { encodeScore, scoreOf } from "../../../core/model/crdt/score.ts";
@@ -258,7 +258,7 @@ function increaseIf(
     const steps = after === before ? [] : [members.put(name, encodeScore(after))];
     return { steps, reply: new DoubleReply(after) };
   };
-  return readModifyWrite(keyspace, toFullKey(bucket, arg), "sorted-set", compute, [name]);
+  return readModifyWrite(keyspace, redisKey(bucket, arg), "sorted-set", compute, [name]);
 }
 
 function allowsUpdate(

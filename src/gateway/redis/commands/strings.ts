@@ -13,7 +13,8 @@ import {
 } from "../session/command-spec.ts";
 import { type DataCommand, type DataRunner, readCommand, writeCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { type Keyspace, redisKey } from "../session/keyspace.ts";
+import type { Keyspace } from "../session/keyspace.ts";
+import { redisKey } from "../session/redis-key.ts";
 import { parseFutureExpiry, isExpiryOption, expiryStep, ttlUntil } from "./support/expiry.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { OK, type RespReply } from "../resp/reply.ts";

@@ -1,5 +1,5 @@
 /** Commands that rename, copy or inspect a whole key of any type. */
-import { toFullKey } from "../../../client/request/user-key.ts";
+import { redisKey } from "../session/redis-key.ts";
 import { recordBytes } from "../../../core/model/causality/record-codec.ts";
 import type { DataType } from "../../../core/model/crdt/data-type.ts";
 import type { MutationCondition } from "../../../core/model/crdt/mutation.ts";
@@ -83,7 +83,7 @@ function keyInfoCommand(
   format: (snapshot: KeySnapshot) => RespReply,
 ): DataCommand {
   const run: DataRunner = ({ bucket }, args) =>
-    new StoreCall(queryRequest(toFullKey(bucket, args[2]!)), (done) => {
+    new StoreCall(queryRequest(redisKey(bucket, args[2]!)), (done) => {
       const snapshot = new KeySnapshot(done);
       return snapshot.dataType === undefined ? null : format(snapshot);
     });
@@ -162,7 +162,7 @@ async function copy({ bucket, keyspace }: DataSession, args: CommandArgs): Promi
     else if (parseCount(args[++at]) < DATABASES) into = bucketOf(parseCount(args[at]));
     else throw new RedisError("ERR DB index is out of range");
   }
-  const [from, to] = [toFullKey(bucket, args[1]!), toFullKey(into, args[2]!)];
+  const [from, to] = [redisKey(bucket, args[1]!), redisKey(into, args[2]!)];
   if (from === to) throw new RedisError("ERR source and destination objects are the same");
   const snapshot = new KeySnapshot(await keyspace.send(queryRequest(from)));
   if (snapshot.dataType === undefined) return 0;

@@ -18,9 +18,7 @@ import {
 import type { AnyOptions } from "../../../client/request/call-options.ts";
 import type { KeyQueue } from "../../../client/api/key-queue.ts";
 import { type ClientRequest, isReadOnly } from "../../../core/protocol/requests.ts";
-import { type Key, USER_KEY_BYTES_MAX } from "../../../core/model/ring/key.ts";
-import { toFullKey } from "../../../client/request/user-key.ts";
-import { joinBinaryString } from "../../../core/base/bytes.ts";
+import type { Key } from "../../../core/model/ring/key.ts";
 import type { Failed, Outcome } from "../../../core/protocol/outcomes.ts";
 import type { CallOutcome } from "../../../core/retry/call-outcome.ts";
 import type { Host, Requester } from "../../../server/runtime/host.ts";
@@ -31,7 +29,6 @@ import { executeOnRegister } from "./cas-strings.ts";
 import { type SessionOptions, DEFAULT_SESSION_OPTIONS } from "./session-options.ts";
 
 export const DATABASES = 16;
-const SLASH = 0x2f;
 
 export const BUCKETS: readonly string[] = Array.from({ length: DATABASES }, (_, database) =>
   database === 0 ? BUCKET_DEFAULT : `db${database}`,
@@ -45,12 +42,6 @@ const RETRY_OPTIONS: AnyOptions = { retries: 4 };
 
 export function bucketOf(database: number): string {
   return BUCKETS[database]!;
-}
-
-/** Like `toFullKey`, for one of `BUCKETS`. It skips the checks that bytes cannot fail. */
-export function redisKey(bucket: string, key: Uint8Array): Key {
-  const isValid = key.length > 0 && key.length <= USER_KEY_BYTES_MAX;
-  return isValid ? (joinBinaryString(bucket, SLASH, key) as Key) : toFullKey(bucket, key);
 }
 
 export type GatewayHost = Pick<Host, "layout" | "submitFor">;

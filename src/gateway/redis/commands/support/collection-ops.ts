@@ -3,7 +3,7 @@
  * hash fields, set members or list elements. A command either queries some parts, or mutates them
  * in one write and computes its reply from their previous values.
  */
-import { toFullKey } from "../../../../client/request/user-key.ts";
+import { redisKey } from "../../session/redis-key.ts";
 import { binaryToBytes, bytesToBinary } from "../../../../core/base/utf8.ts";
 import type { MutationCondition, MutationStep } from "../../../../core/model/crdt/mutation.ts";
 import { partPath, type DataType } from "../../../../core/model/crdt/data-type.ts";
@@ -44,7 +44,7 @@ export class CollectionOps {
     read: Read,
     names: readonly string[] = [""],
   ): StoreCall {
-    const request = queryRequest(toFullKey(session.bucket, args[1]!), this.#dataType, names);
+    const request = queryRequest(redisKey(session.bucket, args[1]!), this.#dataType, names);
     return new StoreCall(request, (done) => read(new KeySnapshot(done).parts(this.#dataType)));
   }
 
@@ -55,7 +55,7 @@ export class CollectionOps {
     selection: Selection,
     read: (snapshot: KeySnapshot) => RespReply,
   ): StoreCall {
-    const key = toFullKey(session.bucket, args[1]!);
+    const key = redisKey(session.bucket, args[1]!);
     const request = selectionRequest(key, this.#dataType, selection);
     return new StoreCall(request, (done) => read(new KeySnapshot(done)));
   }
@@ -65,7 +65,7 @@ export class CollectionOps {
   }
 
   pages(session: DataSession, arg: Uint8Array): PartPages {
-    return new PartPages(session.keyspace, toFullKey(session.bucket, arg), this.#dataType);
+    return new PartPages(session.keyspace, redisKey(session.bucket, arg), this.#dataType);
   }
 
   /** Applies the steps in one write. `read` builds the reply from the previous state. */
@@ -75,7 +75,7 @@ export class CollectionOps {
     steps: readonly MutationStep[],
     read: (parts: PartMap, summary: KeySummary) => RespReply,
   ): StoreCall {
-    const request = mutationRequest(toFullKey(session.bucket, arg), this.#dataType, steps);
+    const request = mutationRequest(redisKey(session.bucket, arg), this.#dataType, steps);
     return new StoreCall(request, (done) => {
       const before = new KeySnapshot(done);
       return read(before.parts(this.#dataType), before.summary);
@@ -84,7 +84,7 @@ export class CollectionOps {
 
   /** Replaces the key's contents, of any type, with the parts. Resolves to their number. */
   async replace({ keyspace, bucket }: DataSession, arg: Uint8Array, parts: Pages): Promise<number> {
-    const key = toFullKey(bucket, arg);
+    const key = redisKey(bucket, arg);
     const contents = await ReplacementParts.of(this.#dataType, parts);
     await keyspace.send(mutationRequest(key, undefined, contents.firstSteps));
     await contents.writeRest(keyspace, key);

@@ -10,7 +10,7 @@
  * Two concurrent appends through different nodes therefore both take effect. Clients that change
  * different parts of a key do not conflict.
  */
-import { toFullKey } from "../../../../client/request/user-key.ts";
+import { redisKey } from "../../session/redis-key.ts";
 import type { MutationStep } from "../../../../core/model/crdt/mutation.ts";
 import { ConditionalWrite } from "../../../../core/model/crdt/conditional-write.ts";
 import type { DataType } from "../../../../core/model/crdt/data-type.ts";
@@ -89,6 +89,6 @@ export function withBothKeysLocked(
   args: CommandArgs,
   run: (locked: Keyspace, from: Key, to: Key) => Promise<RespReply>,
 ): Promise<RespReply> {
-  const [from, to] = [toFullKey(bucket, args[1]!), toFullKey(bucket, args[2]!)];
+  const [from, to] = [redisKey(bucket, args[1]!), redisKey(bucket, args[2]!)];
   return keyspace.withLocks([from, to], (locked) => run(locked, from, to));
 }

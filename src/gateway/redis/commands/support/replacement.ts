@@ -2,7 +2,7 @@
  * Helpers for commands that replace the entire contents of a key with a string, which may be
  * computed from the old one.
  */
-import { toFullKey } from "../../../../client/request/user-key.ts";
+import { redisKey } from "../../session/redis-key.ts";
 import type { MutationStep } from "../../../../core/model/crdt/mutation.ts";
 import { ALL_KEYS } from "../../session/command-spec.ts";
 import type { CommandOverrides } from "../command.ts";
@@ -35,7 +35,7 @@ export async function readText(
   { bucket, keyspace }: DataSession,
   arg: Uint8Array,
 ): Promise<Uint8Array | undefined> {
-  return new KeySnapshot(await keyspace.send(queryRequest(toFullKey(bucket, arg), "text"))).text;
+  return new KeySnapshot(await keyspace.send(queryRequest(redisKey(bucket, arg), "text"))).text;
 }
 
 /**
@@ -47,7 +47,7 @@ export function rewrite(
   arg: Uint8Array,
   compute: (before?: Uint8Array) => { readonly value?: Uint8Array; readonly reply: RespReply },
 ): Promise<RespReply> {
-  return readModifyWrite(keyspace, toFullKey(bucket, arg), "text", ({ text, expiresAtMs }) => {
+  return readModifyWrite(keyspace, redisKey(bucket, arg), "text", ({ text, expiresAtMs }) => {
     const { value, reply } = compute(text);
     return { steps: value === undefined ? [] : textSteps(value, expiresAtMs), reply };
   });

@@ -5,7 +5,7 @@
  * members in the other keys. Only a union reads all keys.
  */
 import { mapConcurrent } from "../../../../client/request/map-concurrent.ts";
-import { toFullKey } from "../../../../client/request/user-key.ts";
+import { redisKey } from "../../session/redis-key.ts";
 import { BTree } from "../../../../core/base/b-tree.ts";
 import type { DataType } from "../../../../core/model/crdt/data-type.ts";
 import { scoreOf } from "../../../../core/model/crdt/score.ts";
@@ -74,7 +74,7 @@ function operandsOf(
   { keys, scoring }: Combination,
 ): Promise<readonly Operand[]> {
   return mapConcurrent([...keys.entries()], async ([index, arg]) => {
-    const key = toFullKey(bucket, arg);
+    const key = redisKey(bucket, arg);
     const { summary } = new KeySnapshot(await keyspace.send(summaryRequest(key)));
     const { dataType = "set", size } = summary;
     const isAccepted = dataType === "set" || (dataType === "sorted-set" && scoring !== undefined);
