@@ -39,7 +39,7 @@ export interface PartDocument {
 /** What a key holds. */
 export interface KeyContents {
   /** Null if the key does not exist. */
-  readonly type: "value" | "counter" | "map" | "set" | "sorted-set" | "list" | null;
+  readonly type: "value" | "counter" | "map" | "set" | "sorted-set" | "list" | "stream" | null;
   /** The concurrent values of a plain value or counter, newest first. */
   readonly siblings: readonly SiblingDocument[];
   /** The first members of a collection, in the collection's order. */

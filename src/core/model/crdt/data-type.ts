@@ -6,6 +6,7 @@
  *     set           "m" + member           an empty value
  *     sorted set    "s" + member           the score
  *     list          "l" + position         an element; positions sort bytewise
+ *     stream        "x" + name             entries and groups, as the Redis gateway defines them
  *
  * The type of a key is not stored but derived from the paths of its parts. Concurrent writes can
  * leave parts of two types in one record. Every replica then shows the type that comes first in
@@ -19,11 +20,11 @@ import type { CausalRecord } from "../causality/record.ts";
 import { COUNT, KEY_TTL, MARKER } from "../causality/record.ts";
 
 /** The order defines both the wire codes and the precedence of types. Append only. */
-export const DATA_TYPES = ["text", "hash", "set", "sorted-set", "list"] as const;
+export const DATA_TYPES = ["text", "hash", "set", "sorted-set", "list", "stream"] as const;
 export type DataType = (typeof DATA_TYPES)[number];
 
 /** The types as the API names them. A counter is a text with increments. */
-export type KeyType = "value" | "counter" | "map" | "set" | "sorted-set" | "list";
+export type KeyType = "value" | "counter" | "map" | "set" | "sorted-set" | "list" | "stream";
 
 export const TYPE_NAMES: Readonly<Record<DataType, KeyType>> = {
   text: "value",
@@ -31,6 +32,7 @@ export const TYPE_NAMES: Readonly<Record<DataType, KeyType>> = {
   set: "set",
   "sorted-set": "sorted-set",
   list: "list",
+  stream: "stream",
 };
 
 const PREFIXES: Readonly<{ [Each in DataType]: string }> = {
@@ -39,6 +41,7 @@ const PREFIXES: Readonly<{ [Each in DataType]: string }> = {
   set: "m",
   "sorted-set": "s",
   list: "l",
+  stream: "x",
 };
 
 /**

@@ -2,6 +2,7 @@
 import { decodeBinaryString } from "../../../core/base/bytes.ts";
 import { binaryToBytes } from "../../../core/base/utf8.ts";
 import type { RedisCommand } from "./command.ts";
+import { hasMovableKeys } from "../session/command-spec.ts";
 import type { CommandLookup } from "../session/session.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { ErrorReply } from "../resp/reply.ts";
@@ -63,7 +64,7 @@ export class CommandTable implements CommandLookup {
     if (command instanceof ErrorReply) return command;
     const { arity, keys, flags } = command;
     if (args.length > KEYLESS_ARGS_MAX) {
-      const takesData = keys.first > 0 || keys.countAt !== undefined || flags.includes("pubsub");
+      const takesData = keys.first > 0 || hasMovableKeys(keys) || flags.includes("pubsub");
       const max = takesData ? ARGS_MAX : KEYLESS_ARGS_MAX;
       if (args.length > max) {
         const problem = `too many arguments for '${command.name}' command: the limit is ${max}`;

@@ -17,6 +17,8 @@ import { BIT_COMMANDS } from "./bits.ts";
 import { HYPERLOGLOG_COMMANDS } from "./hyperloglog.ts";
 import { COMBINING_COMMANDS } from "./sorted-set-algebra.ts";
 import { LIST_COMMANDS } from "./lists.ts";
+import { STREAM_READ_COMMANDS } from "./stream-reads.ts";
+import { STREAM_COMMANDS } from "./streams.ts";
 import { SUBSCRIPTION_COMMANDS } from "./subscriptions.ts";
 import { SCRIPT_COMMANDS } from "./scripts.ts";
 import { CONSISTENCY_COMMANDS } from "./consistency.ts";
@@ -32,6 +34,7 @@ export const COMMAND_GROUPS: readonly CommandGroup[] = [
   { name: "sets", commands: SET_COMMANDS },
   { name: "sorted sets", commands: [...SORTED_SET_COMMANDS, ...COMBINING_COMMANDS] },
   { name: "lists", commands: LIST_COMMANDS },
+  { name: "streams", commands: [...STREAM_COMMANDS, ...STREAM_READ_COMMANDS] },
   { name: "pub/sub", commands: SUBSCRIPTION_COMMANDS },
   { name: "scripts", commands: SCRIPT_COMMANDS },
   { name: "transactions", commands: TRANSACTION_COMMANDS },

@@ -22,6 +22,7 @@ export const TYPES: Readonly<Record<DataType, string>> = {
   set: "set",
   "sorted-set": "zset",
   list: "list",
+  stream: "stream",
 };
 const SEEN = {
   concurrencyNote: "Deletes the versions that it observes. A concurrent write survives.",

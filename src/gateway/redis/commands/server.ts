@@ -1,6 +1,6 @@
 /** The server introspection commands: `INFO`, `TIME`, `CONFIG` and `COMMAND`. */
 import { VERSION } from "../../../server/version.ts";
-import { commandKeys, NO_KEYS } from "../session/command-spec.ts";
+import { commandKeys, hasMovableKeys, NO_KEYS } from "../session/command-spec.ts";
 import type { RedisCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError } from "../resp/redis-error.ts";
@@ -180,8 +180,8 @@ function named(
 
 function describeCommand({ name, arity, flags, keys }: RedisCommand): RespReply {
   const args = flags.map((flag) => new StatusReply(flag));
-  const { first, last, step, countAt } = keys;
-  if (countAt !== undefined) args.push(new StatusReply("movablekeys"));
+  const { first, last, step } = keys;
+  if (hasMovableKeys(keys)) args.push(new StatusReply("movablekeys"));
   return [name, arity, new Set(args), first, last, step, new Set(), [], [], []];
 }
 

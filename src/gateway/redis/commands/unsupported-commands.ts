@@ -11,7 +11,7 @@ export const UNSUPPORTED_COMMANDS: readonly (readonly [names: string, reason: st
       "non-blocking pop",
   ],
   [
-    "xadd xread xreadgroup xrange xrevrange xlen xdel xtrim xack xgroup xinfo xpending xclaim",
+    "xreadgroup xack xgroup xinfo xpending xclaim",
     "a stream needs a total order of writes, which requires a leader",
   ],
   ["fcall fcall_ro function|load", "a function must run in isolation, which requires a leader"],

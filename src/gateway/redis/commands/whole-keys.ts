@@ -34,6 +34,7 @@ const ENCODINGS: Readonly<Record<DataType, string>> = {
   set: "hashtable",
   "sorted-set": "skiplist",
   list: "quicklist",
+  stream: "stream",
 };
 
 export const WHOLE_KEY_COMMANDS: readonly DataCommand[] = [

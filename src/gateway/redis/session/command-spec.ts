@@ -31,12 +31,15 @@ export interface KeySpec {
   readonly step: number;
   /** The position of a `numkeys` argument, which is followed by that many keys. */
   readonly countAt?: number;
+  /** The keys are the first half of the arguments after `STREAMS`. */
+  readonly followsStreams?: true;
 }
 
 export const NO_KEYS: KeySpec = { first: 0, last: 0, step: 0 };
 export const ONE_KEY: KeySpec = { first: 1, last: 1, step: 1 };
 export const TWO_KEYS: KeySpec = { first: 1, last: 2, step: 1 };
 export const COUNTED_KEYS: KeySpec = { ...NO_KEYS, countAt: 1 };
+export const STREAM_KEYS: KeySpec = { ...NO_KEYS, followsStreams: true };
 export const ALL_KEYS: KeySpec = { first: 1, last: -1, step: 1 };
 export const KEYS_AND_VALUES: KeySpec = { first: 1, last: -1, step: 2 };
 
@@ -91,8 +94,14 @@ export class StoreCall {
   }
 }
 
+/** Returns true if the positions of some keys depend on the arguments. */
+export function hasMovableKeys({ countAt, followsStreams }: KeySpec): boolean {
+  return countAt !== undefined || followsStreams === true;
+}
+
 /** Extracts the keys from a command's arguments. */
 export function commandKeys({ command: { keys }, args }: Invocation): readonly Uint8Array[] {
+  if (keys.followsStreams) return streamKeys(args);
   const { first, step, countAt } = keys;
   const counted = countAt === undefined ? [] : (keysAfterCount(args, countAt) ?? []);
   if (first === 0) return counted;
@@ -100,6 +109,15 @@ export function commandKeys({ command: { keys }, args }: Invocation): readonly U
   const found: Uint8Array[] = [];
   for (let at = first; at <= last && at < args.length; at += step) found.push(args[at]!);
   return counted.length === 0 ? found : [...found, ...counted];
+}
+
+function streamKeys(args: CommandArgs): CommandArgs {
+  let at = 1;
+  // A group or a consumer may be named "streams".
+  while (at < args.length && parseOption(args[at]) !== "STREAMS") {
+    at += parseOption(args[at]) === "GROUP" ? 3 : 1;
+  }
+  return args.slice(at + 1, (args.length + at + 1) >> 1);
 }
 
 /**

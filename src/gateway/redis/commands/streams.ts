@@ -1,0 +1,283 @@
+/** Commands that add, read and remove the entries of a stream. */
+import { ByteWriter } from "../../../core/base/bytes.ts";
+import { bytesToBinary } from "../../../core/base/utf8.ts";
+import { parseChoice, parseInteger, parseOption } from "../resp/arguments.ts";
+import type { CommandArgs } from "../resp/command-reader.ts";
+import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
+import { NullArray, OK, type RespReply } from "../resp/reply.ts";
+import type { DataSession } from "../session/data-session.ts";
+import {
+  type CommandOverrides,
+  type DataCommand,
+  type DataRunner,
+  readCommand,
+  writeCommand,
+} from "./command.ts";
+import { CollectionOps } from "./support/collection-ops.ts";
+import { pagedReply } from "./support/paged-reply.ts";
+import { COORDINATOR_NOTE } from "./support/read-modify-write.ts";
+import {
+  decodeId,
+  encodeId,
+  formatId,
+  greater,
+  ID_MAX,
+  parseId,
+  parseInterval,
+  SEQUENCES,
+} from "./support/stream-id.ts";
+import {
+  ENTRIES,
+  entryReply,
+  type Group,
+  groupPrefix,
+  idRange,
+  section,
+  Stream,
+} from "./support/stream.ts";
+
+export const ISOLATED: CommandOverrides = {
+  needsIsolation: true,
+  concurrencyNote: COORDINATOR_NOTE,
+};
+/** Trimming with `~` removes multiples of this many entries, as Redis does by default. */
+export const BLOCK_ENTRIES = 100;
+const TRIM_LIMIT_DEFAULT = 100 * BLOCK_ENTRIES;
+const SUFFIX_LENGTH = 6;
+const streams = new CollectionOps("stream");
+
+export const STREAM_COMMANDS: readonly DataCommand[] = [
+  writeCommand("xadd", -5, "Appends an entry. Supports NOMKSTREAM, MAXLEN and MINID.", add, {
+    ...ISOLATED,
+    concurrencyNote: "Two coordinators may assign the same ID. Both entries are kept.",
+  }),
+  readCommand("xlen", 2, "Returns the number of entries.", (session, args) => {
+    const range = { ...section(ENTRIES), limit: 0 };
+    return streams.select(session, args, { kind: "range", range }, ({ summary }) => summary.count);
+  }),
+  readCommand("xrange", -4, "Returns the entries in a range of IDs.", readRange(false)),
+  readCommand("xrevrange", -4, "Like XRANGE, in descending order.", readRange(true)),
+  writeCommand("xdel", -3, "Removes entries by ID.", remove, ISOLATED),
+  writeCommand("xtrim", -4, "Removes the oldest entries by MAXLEN or MINID.", trim, ISOLATED),
+  writeCommand("xsetid", -3, "Sets the last ID and the counters of a stream.", setId, ISOLATED),
+];
+
+interface AddOptions {
+  maxLength?: number;
+  minId?: bigint;
+  isApproximate?: boolean;
+  limit?: number;
+  mustExist?: true;
+  /** The position of XADD's ID. */
+  idAt: number;
+  /** Undefined for `*`. */
+  id?: bigint;
+  isSequenceOpen?: boolean;
+}
+
+function parseOptions(args: CommandArgs, isAdd: boolean): AddOptions {
+  const options: AddOptions = { idAt: args.length };
+  const isTrimming = () => (options.maxLength ?? options.minId) !== undefined;
+  for (let at = 2; at < options.idAt; at++) {
+    const option = parseOption(args[at]);
+    const left = args.length - 1 - at;
+    if ((option === "MAXLEN" || option === "MINID") && left > 0) {
+      if (isTrimming()) {
+        throw syntaxError("MAXLEN and MINID options at the same time are not compatible");
+      }
+      const sign = left > 1 ? parseOption(args[at + 1]) : "";
+      options.isApproximate = sign === "~";
+      at += sign === "~" || sign === "=" ? 2 : 1;
+      if (option === "MINID") options.minId = parseId(args[at]!);
+      else options.maxLength = parseAmount(option, args[at]);
+    } else if (option === "LIMIT" && left > 0) options.limit = parseAmount(option, args[++at]);
+    else if (!isAdd) throw new RedisError(SYNTAX_ERROR);
+    else if (option === "NOMKSTREAM") options.mustExist = true;
+    else {
+      const text = bytesToBinary(args[at]!);
+      options.idAt = at;
+      options.isSequenceOpen = text.endsWith("-*");
+      if (text !== "*") options.id = parseId(text.replace(/-\*$/, "-0"));
+    }
+  }
+  if (!isTrimming() && (options.limit ?? 0) > 0) {
+    throw syntaxError("LIMIT cannot be used without specifying a trimming strategy");
+  }
+  if (!isTrimming() && !isAdd) throw syntaxError("XTRIM must be called with a trimming strategy");
+  if (options.limit !== undefined && options.isApproximate !== true) {
+    throw syntaxError("LIMIT cannot be used without the special ~ option");
+  }
+  return options;
+}
+
+function parseAmount(option: string, arg: Uint8Array | undefined): number {
+  const amount = parseInteger(arg);
+  if (amount < 0) throw new RedisError(`ERR The ${option} argument must be >= 0.`);
+  return amount;
+}
+
+function syntaxError(problem: string): RedisError {
+  return new RedisError(`${SYNTAX_ERROR}, ${problem}`);
+}
+
+async function add(session: DataSession, args: CommandArgs): Promise<RespReply> {
+  const options = parseOptions(args, true);
+  const fields = args.slice(options.idAt + 1);
+  if (fields.length === 0 || fields.length % 2 === 1) {
+    throw new RedisError("ERR wrong number of arguments for 'xadd' command");
+  }
+  if (options.id === 0n && options.isSequenceOpen !== true) {
+    throw new RedisError("ERR The ID specified in XADD must be greater than 0-0");
+  }
+  const stream = new Stream(session, args[1]!);
+  const head = await stream.head();
+  if (!head.exists && options.mustExist) return null;
+  const id = nextId(head.lastId, options);
+  const groups = await stream.groups(head);
+  // The metadata comes first, so that it stays in the header, which every write changes anyway.
+  stream.putState({ ...head, lastId: id, entriesAdded: head.entriesAdded + 1n });
+  const excess = await excessOf(stream, options, head.length + 1, id);
+  await removeOldest(stream, groups, Math.min(excess, head.length));
+  if (excess <= head.length) {
+    let name = encodeId(id);
+    for (let i = 0; i < SUFFIX_LENGTH; i++) name += String.fromCharCode(Math.random() * 256);
+    const writer = new ByteWriter();
+    for (const field of fields) writer.blob(field);
+    stream.put(ENTRIES + name, writer.finish());
+    for (const group of groups) {
+      if (id > group.startId) stream.put(groupPrefix(group.name, "u") + name);
+    }
+  }
+  await stream.save();
+  return formatId(id);
+}
+
+function nextId(lastId: bigint, { id, isSequenceOpen }: AddOptions): bigint {
+  if (lastId === ID_MAX) {
+    throw new RedisError(
+      "ERR The stream has exhausted the last possible ID, unable to add more items",
+    );
+  }
+  const least = lastId + 1n;
+  if (id === undefined) return greater(BigInt(Date.now()) * SEQUENCES, least);
+  if (id >= least) return id;
+  if (isSequenceOpen === true && least - id < SEQUENCES) return least;
+  throw new RedisError(
+    "ERR The ID specified in XADD is equal or smaller than the target stream top item",
+  );
+}
+
+/** Returns the number of entries to trim. `length` includes the new entry `addedId`, if any. */
+async function excessOf(
+  stream: Stream,
+  { maxLength = Infinity, minId, isApproximate, limit = TRIM_LIMIT_DEFAULT }: AddOptions,
+  length: number,
+  addedId: bigint = ID_MAX,
+): Promise<number> {
+  let excess = Math.max(0, length - maxLength);
+  if (minId !== undefined) {
+    excess = addedId < minId ? length : await stream.count(idRange(ENTRIES, 0n, minId - 1n));
+  }
+  if (isApproximate !== true) return excess;
+  excess = Math.min(excess, limit || Infinity);
+  return excess === length ? excess : excess - (excess % BLOCK_ENTRIES);
+}
+
+async function removeOldest(
+  stream: Stream,
+  groups: readonly Group[],
+  count: number,
+): Promise<void> {
+  if (count === 0) return;
+  const [last] = await stream.list(ENTRIES, { offset: count - 1, limit: 1 });
+  if (last === undefined) return;
+  for (const prefix of [ENTRIES, ...groups.map(({ name }) => groupPrefix(name, "u"))]) {
+    stream.removeRange({ ...section(prefix), max: { name: prefix + last[0] } });
+  }
+}
+
+async function trim(session: DataSession, args: CommandArgs): Promise<RespReply> {
+  const options = parseOptions(args, false);
+  const stream = new Stream(session, args[1]!);
+  const head = await stream.head();
+  const excess = await excessOf(stream, options, head.length);
+  if (excess === 0) return 0;
+  stream.putState(head);
+  await removeOldest(stream, await stream.groups(head), excess);
+  await stream.save();
+  return excess;
+}
+
+async function remove(session: DataSession, args: CommandArgs): Promise<RespReply> {
+  const stream = new Stream(session, args[1]!);
+  const head = await stream.head();
+  if (!head.exists) return 0;
+  const ids = new Set(args.slice(2).map((arg) => parseId(arg)));
+  const groups = await stream.groups(head);
+  let count = 0;
+  for (const id of ids) {
+    for (const [name] of await stream.list(ENTRIES, idRange(ENTRIES, id, id))) {
+      stream.removeRange({
+        by: "name",
+        min: { name: ENTRIES + name },
+        max: { name: ENTRIES + name },
+      });
+      for (const group of groups) stream.remove(groupPrefix(group.name, "u") + name);
+      head.maxDeletedId = greater(head.maxDeletedId, id);
+      count++;
+    }
+  }
+  if (count > 0) stream.putState(head);
+  await stream.save();
+  return count;
+}
+
+function readRange(reverse: boolean): DataRunner {
+  return async (session, args) => {
+    const [from, to] = parseInterval(args[reverse ? 3 : 2]!, args[reverse ? 2 : 3]);
+    let count = Infinity;
+    for (let at = 4; at < args.length; at += 2) {
+      parseChoice(args[at + 1] && args[at], ["COUNT"]);
+      count = parseInteger(args[at + 1]);
+    }
+    const stream = new Stream(session, args[1]!);
+    if (count <= 0) return (await stream.head()).exists ? new NullArray() : [];
+    const entries = stream.byId(ENTRIES, from, to, count, reverse);
+    return pagedReply(session, "array", entries, (entry) => [entryReply(entry)]);
+  };
+}
+
+async function setId(session: DataSession, args: CommandArgs): Promise<RespReply> {
+  const lastId = parseId(args[2]!);
+  const tooSmall = (than: string, subject = "ID") => {
+    return new RedisError(`ERR The ${subject} specified in XSETID is smaller than ${than}`);
+  };
+  let entriesAdded: bigint | undefined;
+  let maxDeletedId = 0n;
+  for (let at = 3; at < args.length; at += 2) {
+    const value = args[at + 1];
+    if (parseChoice(value && args[at], ["ENTRIESADDED", "MAXDELETEDID"]) === "ENTRIESADDED") {
+      entriesAdded = BigInt(parseInteger(value));
+      if (entriesAdded < 0n) throw new RedisError("ERR entries_added must be positive");
+    } else {
+      maxDeletedId = parseId(value!);
+      if (lastId < maxDeletedId) throw tooSmall("the provided max_deleted_entry_id");
+    }
+  }
+  const stream = new Stream(session, args[1]!);
+  const head = await stream.head();
+  if (!head.exists) throw new RedisError("ERR no such key");
+  if (head.lastEntry !== undefined && lastId < decodeId(head.lastEntry[0])) {
+    throw tooSmall("the target stream top item");
+  }
+  entriesAdded ??= head.entriesAdded;
+  if (entriesAdded < head.length) throw tooSmall("the target stream length", "entries_added");
+  maxDeletedId ||= head.maxDeletedId;
+  stream.putState({ ...head, lastId, entriesAdded, maxDeletedId });
+  // A group does not return to IDs that it has passed.
+  for (const group of lastId < head.lastId ? await stream.groups(head) : []) {
+    stream.putGroup({ ...group, startId: group.lastId });
+  }
+  await stream.save();
+  return OK;
+}
