@@ -29,7 +29,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "shared",
   ],
   "src/gateway": ["http grpc redis", "backend", "auth"],
-  "src/gateway/redis": ["*", "commands", "session", "resp"],
+  "src/gateway/redis": ["*", "commands", "session", "lua", "resp"],
   "src/server": ["lifecycle", "transport telemetry", "admin", "runtime", "config", "disk", "*"],
   "src/client": ["*", "remote", "api", "scan", "request"],
   "src/net": ["tls *", "tcp fs", "auth"],

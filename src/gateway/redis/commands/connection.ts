@@ -7,9 +7,7 @@ import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { OK, type RespReply, StatusReply } from "../resp/reply.ts";
 import { DEFAULT_USER, type RedisSession } from "../session/session.ts";
 import { parseInteger, parseOption, textOf } from "../resp/arguments.ts";
-
-/** The Redis version whose commands the gateway follows. Clients use it to detect features. */
-export const REDIS_VERSION = "7.2.4";
+import { REDIS_VERSION } from "../resp/redis-version.ts";
 
 const PONG = new StatusReply("PONG");
 const RESET = new StatusReply("RESET");

@@ -8,7 +8,7 @@ import { ErrorReply, OK, type RespReply, VerbatimReply, StatusReply } from "../r
 import type { RedisSession } from "../session/session.ts";
 import { textOf } from "../resp/arguments.ts";
 import { configGet, configSet, maxmemoryOf } from "./config.ts";
-import { REDIS_VERSION } from "./connection.ts";
+import { REDIS_VERSION } from "../resp/redis-version.ts";
 
 export const SERVER_COMMANDS: readonly RedisCommand[] = [
   {

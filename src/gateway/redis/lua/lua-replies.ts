@@ -1,0 +1,163 @@
+/** Converts replies to Lua values and back, by the rules of Redis. */
+import { fromBinary, toBinary } from "../../../core/base/utf8.ts";
+import {
+  DoubleReply,
+  EncodedList,
+  ErrorReply,
+  NullArray,
+  PushReply,
+  type RespReply,
+  StatusReply,
+  VerbatimReply,
+} from "../resp/reply.ts";
+import { floatText, type RespVersion } from "../resp/reply-writer.ts";
+import { BOOLEAN, type LuaState, NIL, NUMBER, STRING, TABLE } from "./lua-state.ts";
+
+const DEPTH_MAX = 200;
+/** The memory that one element of a reply needs in addition to its content. */
+const ELEMENT_BYTES = 64;
+
+export function pushReply(lua: LuaState, reply: RespReply, protocol: RespVersion): void {
+  if (reply instanceof Uint8Array || typeof reply === "number") lua.push(reply);
+  else if (reply === null || reply instanceof NullArray) lua.push(protocol === 2 ? false : null);
+  else if (typeof reply === "string") lua.push(toBinary(reply));
+  else if (typeof reply === "bigint") lua.push(Number(reply));
+  else pushAggregate(lua, reply, protocol);
+}
+
+function pushAggregate(lua: LuaState, reply: RespReply, protocol: RespVersion): void {
+  if (Array.isArray(reply)) pushList(lua, reply as RespReply[], protocol);
+  else if (reply instanceof StatusReply) pushField(lua, "ok", toBinary(reply.text));
+  else if (reply instanceof ErrorReply) pushField(lua, "err", toBinary(reply.text));
+  else if (reply instanceof EncodedList) pushReply(lua, decodeList(reply), protocol);
+  else if (reply instanceof PushReply) pushList(lua, reply.lists, protocol);
+  else if (reply instanceof DoubleReply) {
+    if (protocol === 2) lua.push(floatText(reply.value));
+    else pushField(lua, "double", reply.value);
+  } else if (reply instanceof VerbatimReply) {
+    if (protocol === 2) return lua.push(toBinary(reply.text));
+    pushField(lua, "verbatim_string", () => {
+      pushField(lua, "string", toBinary(reply.text));
+      lua.push("format");
+      lua.push("txt");
+      lua.set();
+    });
+  } else {
+    const isMap = reply instanceof Map;
+    const entries = reply as ReadonlyMap<RespReply, RespReply>;
+    if (protocol === 2) return pushList(lua, isMap ? [...entries].flat() : [...entries], protocol);
+    pushField(lua, isMap ? "map" : "set", () => {
+      lua.pushTable(0, entries.size);
+      for (const [key, value] of entries.entries()) {
+        pushReply(lua, key, protocol);
+        if (isMap) pushReply(lua, value, protocol);
+        else lua.push(true);
+        lua.set();
+      }
+    });
+  }
+}
+
+export function pushList(lua: LuaState, list: readonly RespReply[], protocol: RespVersion): void {
+  lua.pushTable(list.length);
+  for (let index = 0; index < list.length; index++) {
+    lua.push(index + 1);
+    pushReply(lua, list[index]!, protocol);
+    lua.set();
+  }
+}
+
+/** Pushes a table with one field. `value` is its value, or a function that pushes it. */
+export function pushField(
+  lua: LuaState,
+  name: string,
+  value: string | number | (() => void),
+): void {
+  lua.pushTable(0, 1);
+  lua.push(name);
+  if (typeof value === "function") value();
+  else lua.push(value);
+  lua.set();
+}
+
+function decodeList({ kind, length, pages }: EncodedList): RespReply {
+  const bytes = Buffer.concat(pages);
+  let at = 0;
+  const aggregate = (mark: string, count: number): RespReply => {
+    const items = Array.from({ length: count }, next);
+    if (mark !== "%") return mark === "~" ? new Set(items) : items;
+    const map = new Map<RespReply, RespReply>();
+    for (let index = 0; index < count; index += 2) map.set(items[index]!, items[index + 1]!);
+    return map;
+  };
+  const next = (): RespReply => {
+    const end = bytes.indexOf(13, at);
+    const mark = String.fromCharCode(bytes[at]!);
+    const line = bytes.toString("utf8", at + 1, end);
+    const value = Number(line.replace("inf", "Infinity"));
+    at = end + 2;
+    if (mark === ":") return value;
+    if (mark === ",") return new DoubleReply(value);
+    if (mark === "+" || mark === "-") return new (mark === "+" ? StatusReply : ErrorReply)(line);
+    if (mark === "_" || value < 0) return null;
+    if (mark !== "$") return aggregate(mark, mark === "%" ? 2 * value : value);
+    at += value + 2;
+    return bytes.subarray(end + 2, at - 2);
+  };
+  return aggregate({ array: "*", set: "~", map: "%" }[kind], length);
+}
+
+/** Converts the value at an absolute index. It runs no Lua code, because it ignores metatables. */
+export function toReply(lua: LuaState, index: number, protocol: RespVersion, depth = 0): RespReply {
+  lua.spend(ELEMENT_BYTES);
+  const type = lua.type(index);
+  if (type === STRING) return lua.bytes(index);
+  if (type === NUMBER) return toInteger(lua.number(index));
+  if (type === BOOLEAN) return lua.boolean(index) ? 1 : protocol === 2 ? null : 0;
+  if (type !== TABLE) return null;
+  if (depth === DEPTH_MAX) return new ErrorReply("ERR reached lua stack limit");
+  lua.checkTime();
+  lua.reserve();
+  const top = lua.top();
+  const convert = (at: number): RespReply => toReply(lua, at, protocol, depth + 1);
+  const reply = toTagged(lua, index, convert);
+  lua.pop(lua.top() - top);
+  if (reply !== undefined) return reply;
+  const list: RespReply[] = [];
+  for (; lua.get(index, list.length + 1) !== NIL; lua.pop()) list.push(convert(top + 1));
+  lua.pop();
+  return list;
+}
+
+/** Converts a table such as `{ ok = "OK" }`. It leaves the fields that it reads on the stack. */
+function toTagged(
+  lua: LuaState,
+  table: number,
+  convert: (index: number) => RespReply,
+): RespReply | undefined {
+  const text = (): string => {
+    const binary = lua.binary(-1);
+    lua.spend(binary.length);
+    return fromBinary(binary);
+  };
+  if (lua.get(table, "err") === STRING) return new ErrorReply(text());
+  if (lua.get(table, "ok") === STRING) return new StatusReply(text());
+  if (lua.get(table, "double") === NUMBER) return new DoubleReply(lua.number(-1));
+  if (lua.get(table, "big_number") === STRING) return text();
+  if (lua.get(table, "verbatim_string") === TABLE && lua.get(lua.top(), "string") === STRING) {
+    return new VerbatimReply(text());
+  }
+  const isMap = lua.get(table, "map") === TABLE;
+  if (!isMap && lua.get(table, "set") !== TABLE) return undefined;
+  const top = lua.top();
+  const entries = new Map<RespReply, RespReply>();
+  lua.forEach(top, () => entries.set(convert(top + 1), isMap ? convert(top + 2) : null));
+  return isMap ? entries : new Set(entries.keys());
+}
+
+/** Truncates as C does on x86-64, where a value out of range becomes the smallest integer. */
+function toInteger(value: number): number | bigint {
+  const integer = Math.trunc(value) + 0;
+  if (Number.isSafeInteger(integer)) return integer;
+  return Math.abs(integer) < 2 ** 63 ? BigInt(integer) : -(2n ** 63n);
+}

@@ -1,0 +1,357 @@
+/** Runs one script at a time in its own Lua state, and provides the `redis` library. */
+import { createHash } from "node:crypto";
+import { binaryToBytes, fromBinary } from "../../../core/base/utf8.ts";
+import { RedisError } from "../resp/redis-error.ts";
+import { REDIS_VERSION } from "../resp/redis-version.ts";
+import { ErrorReply, type RespReply } from "../resp/reply.ts";
+import { floatText, type RespVersion } from "../resp/reply-writer.ts";
+import { BIT } from "./bit.ts";
+import { CJSON } from "./cjson.ts";
+import { CMSGPACK } from "./cmsgpack.ts";
+import { pushField, pushList, pushReply, toReply } from "./lua-replies.ts";
+import {
+  type LuaLibrary,
+  type LuaModules,
+  LuaState,
+  NUMBER,
+  REGISTRY,
+  STRING,
+  TABLE,
+} from "./lua-state.ts";
+import { PRELUDE } from "./prelude.ts";
+import { STRUCT } from "./struct.ts";
+
+/** What a script runs against. */
+export interface ScriptHost {
+  /** Runs a command. An exception or a rejection aborts the script, which cannot catch it. */
+  call(args: Uint8Array[], protocol: RespVersion): RespReply | Promise<RespReply>;
+  /** Answers `redis.acl_check_cmd`. */
+  isAllowed(args: Uint8Array[]): boolean;
+  /** The limit for the whole run, including the time that it waits for commands. */
+  readonly timeMsMax: number;
+}
+
+export interface LuaScript {
+  readonly sha: string;
+  /** The source without its shebang, with one character per byte. */
+  readonly code: string;
+}
+
+const CHUNK_NAME = "@user_script";
+const YIELDED = 1;
+/** The positions on the stack of the main thread. */
+const GLOBALS = 1;
+const ENVIRONMENT = 2;
+/** The offsets of fields in `lua_Debug`. */
+const SOURCE_OFFSET = 16;
+const LINE_OFFSET = 24;
+const RANDOM_MAX = 2 ** 31 - 1;
+
+const CANNOT_WAIT = new RedisError(
+  "ERR a script cannot call a command in a callback of table.sort or string.gsub, " +
+    "or in an error handler",
+);
+
+export class ScriptSandbox {
+  readonly #lua: LuaState;
+  /** The registry references of the compiled scripts. */
+  readonly #compiled = new Map<string, number>();
+  #host: ScriptHost | undefined;
+  #protocol: RespVersion = 2;
+  #random = 0n;
+  /** The command that the script waits for, and then its reply. */
+  #pending: Promise<RespReply> | undefined;
+  #reply: RespReply = null;
+  /** True while Lua code runs, and therefore after an exception has passed through it. */
+  #isInside = false;
+
+  constructor(modules: LuaModules) {
+    const lua = (this.#lua = new LuaState(modules));
+    const { c, main } = lua;
+    if (!lua.load(PRELUDE, "=sandbox")) throw new Error(lua.binary(-1));
+    for (const name of ["base", "coroutine", "math", "string", "table"] as const) {
+      c[`luaopen_${name}`](main);
+    }
+    for (const library of [this.#redis(), CJSON, CMSGPACK, STRUCT, BIT, this.#internals()]) {
+      lua.pushLibrary(library);
+    }
+    c.lua_callk(main, lua.top() - 1, 2, 0, 0);
+  }
+
+  get isReusable(): boolean {
+    return !this.#isInside && !this.#lua.hasGrown;
+  }
+
+  /** Returns the registry reference of the script's function. */
+  compile({ sha, code }: LuaScript, timeMsMax: number): number {
+    const lua = this.#lua;
+    lua.reset(timeMsMax);
+    lua.c.lua_settop(lua.main, ENVIRONMENT);
+    let reference = this.#compiled.get(sha);
+    if (reference !== undefined) return reference;
+    this.#isInside = true;
+    const isValid = lua.load(code, CHUNK_NAME);
+    this.#isInside = false;
+    if (!isValid) {
+      const problem = fromBinary(lua.binary(-1)).replace(/(near |: )(<\w+>)/g, "$1'$2'");
+      throw new RedisError(`ERR Error compiling script (new function): ${problem}`);
+    }
+    this.#compiled.set(sha, (reference = lua.c.luaL_ref(lua.main, REGISTRY)));
+    return reference;
+  }
+
+  async run(
+    script: LuaScript,
+    keys: readonly Uint8Array[],
+    args: readonly Uint8Array[],
+    host: ScriptHost,
+  ): Promise<RespReply> {
+    const lua = this.#lua;
+    const reference = this.compile(script, host.timeMsMax);
+    this.#host = host;
+    this.#protocol = 2;
+    this.#seed(0);
+    try {
+      this.#isInside = true;
+      const thread = this.#start(reference, keys, args);
+      for (;;) {
+        const status = lua.c.lua_resume(thread, 0, 0, lua.out);
+        lua.thread = thread;
+        if (this.#pending === undefined) {
+          const reply = status === 0 ? this.#result() : this.#failure(script.sha, status);
+          this.#isInside = false;
+          return reply;
+        }
+        this.#isInside = false;
+        this.#reply = await this.#pending;
+        this.#pending = undefined;
+        lua.checkTime();
+        this.#isInside = true;
+      }
+    } catch (error) {
+      if (error !== CANNOT_WAIT) throw error;
+      await this.#pending;
+      return new ErrorReply(`${CANNOT_WAIT.message} script: ${script.sha}`);
+    } finally {
+      this.#host = this.#pending = undefined;
+      this.#reply = null;
+    }
+  }
+
+  /** Returns a new coroutine that is ready to run the function. */
+  #start(reference: number, keys: readonly Uint8Array[], args: readonly Uint8Array[]): number {
+    const lua = this.#lua;
+    const { c, main } = lua;
+    lua.push("KEYS");
+    pushList(lua, keys, 2);
+    c.lua_rawset(main, GLOBALS);
+    lua.push("ARGV");
+    pushList(lua, args, 2);
+    c.lua_rawset(main, GLOBALS);
+    const thread = c.lua_newthread(main);
+    lua.get(REGISTRY, reference);
+    // The previous run may have assigned to `_ENV`, which is the function's only upvalue.
+    c.lua_pushvalue(main, ENVIRONMENT);
+    c.lua_setupvalue(main, -2, 1);
+    c.lua_xmove(main, thread, 1);
+    return thread;
+  }
+
+  #result(): RespReply {
+    return toReply(this.#lua, 1, this.#protocol);
+  }
+
+  #failure(sha: string, status: number): ErrorReply {
+    const lua = this.#lua;
+    const line = this.#line();
+    // A coroutine that has failed may have no room left on its stack.
+    if (status !== YIELDED) lua.c.lua_xmove(lua.thread, lua.main, 1);
+    lua.thread = lua.main;
+    let text = "ERR unknown error";
+    if (status === YIELDED) text = "ERR attempt to yield across metamethod/C-call boundary";
+    else if (lua.type(-1) !== TABLE) {
+      lua.c.luaL_tolstring(lua.main, -1, 0);
+      text = `ERR ${reword(lua.binary(-1))}`;
+    } else if (lua.get(lua.top(), "err") === STRING) text = lua.binary(-1);
+    return new ErrorReply(`${fromBinary(text)} script: ${sha}, on ${CHUNK_NAME}:${line}.`);
+  }
+
+  /** Returns the current line of the innermost function that belongs to the script. */
+  #line(): number {
+    const lua = this.#lua;
+    const { c, heap, thread } = lua;
+    const frame = lua.cString("Sl") + 8;
+    for (let level = 0; c.lua_getstack(thread, level, frame) !== 0; level++) {
+      c.lua_getinfo(thread, lua.out, frame);
+      const source = heap.readUInt32LE(frame + SOURCE_OFFSET);
+      const name = heap.toString("latin1", source, source + CHUNK_NAME.length);
+      if (name === CHUNK_NAME) return heap.readInt32LE(frame + LINE_OFFSET);
+    }
+    return 1;
+  }
+
+  #call(count: number, raises: boolean): number {
+    const args = commandOf(this.#lua, count);
+    if (args instanceof ErrorReply) return this.#finishCall(args, raises);
+    let reply: RespReply | Promise<RespReply>;
+    try {
+      reply = this.#host!.call(args, this.#protocol);
+    } catch (error) {
+      // Suspending the script keeps the state usable, unlike an exception.
+      reply = new Promise(() => {
+        throw error;
+      });
+    }
+    if (!(reply instanceof Promise)) return this.#finishCall(reply, raises);
+    this.#pending = reply;
+    return this.#suspend(() => this.#finishCall(this.#reply, raises));
+  }
+
+  #suspend(onResume: () => number): never {
+    const lua = this.#lua;
+    if (lua.c.lua_isyieldable(lua.thread) === 0) throw CANNOT_WAIT;
+    return lua.yield(onResume);
+  }
+
+  #finishCall(reply: RespReply, raises: boolean): number {
+    const lua = this.#lua;
+    lua.checkTime();
+    pushReply(lua, reply, this.#protocol);
+    return raises && reply instanceof ErrorReply ? lua.raise() : 1;
+  }
+
+  #seed(seed: number): void {
+    this.#random = (BigInt(seed >>> 0) << 16n) | 0x330en;
+  }
+
+  #redis(): LuaLibrary {
+    return {
+      call: (_, count) => this.#call(count, true),
+      pcall: (_, count) => this.#call(count, false),
+      acl_check_cmd: (lua, count) => {
+        const args = commandOf(lua, count);
+        if (args instanceof ErrorReply) return this.#finishCall(args, true);
+        lua.push(this.#host!.isAllowed(args));
+        return 1;
+      },
+      setresp: (lua, count) => {
+        if (count !== 1) refuse(lua, "redis.setresp() requires one argument.");
+        const protocol = lua.number(1);
+        if (protocol !== 2 && protocol !== 3) refuse(lua, "RESP version must be 2 or 3.");
+        this.#protocol = protocol;
+        return 0;
+      },
+      ...STATELESS,
+    };
+  }
+
+  /** The functions that only the prelude sees. */
+  #internals(): LuaLibrary {
+    return {
+      /** Suspends the caller and then returns true, if a command is pending. */
+      relay: (lua) => {
+        if (this.#pending === undefined) return 0;
+        return this.#suspend(() => {
+          lua.push(true);
+          return 1;
+        });
+      },
+      null: (lua) => {
+        lua.c.lua_pushlightuserdata(lua.thread, 0);
+        return 1;
+      },
+      version: (lua) => {
+        lua.push(REDIS_VERSION);
+        lua.push(REDIS_VERSION.split(".").reduce((sum, part) => sum * 256 + Number(part), 0));
+        return 2;
+      },
+      // Redis uses the generator of `lrand48`.
+      random: (lua, count) => {
+        this.#random = BigInt.asUintN(48, this.#random * 0x5_deec_e66dn + 11n);
+        const fraction = (Number(this.#random >> 17n) % RANDOM_MAX) / RANDOM_MAX;
+        const low = count === 2 ? Math.trunc(lua.numberArgument(1)) : 1;
+        const high = count === 0 ? 1 : Math.trunc(lua.numberArgument(count));
+        if (low > high) lua.failArgument(count, "interval is empty");
+        lua.push(count === 0 ? fraction : Math.floor(fraction * (high - low + 1)) + low);
+        return 1;
+      },
+      randomseed: (lua) => {
+        this.#seed(lua.numberArgument(1));
+        return 0;
+      },
+    };
+  }
+}
+
+const STATELESS: LuaLibrary = {
+  error_reply(lua, count) {
+    if (count !== 1 || lua.type(1) !== STRING) return wrongArguments(lua);
+    const text = lua.binary(1).replace(/^-/, "");
+    pushField(lua, "err", text.includes(" ") ? text : `ERR ${text}`);
+    return 1;
+  },
+  status_reply(lua, count) {
+    if (count !== 1 || lua.type(1) !== STRING) return wrongArguments(lua);
+    pushField(lua, "ok", lua.binary(1));
+    return 1;
+  },
+  sha1hex(lua, count) {
+    if (count !== 1) refuse(lua, "wrong number of arguments");
+    const input = lua.type(1) === STRING || lua.type(1) === NUMBER ? lua.view(1) : "";
+    lua.push(createHash("sha1").update(input).digest("hex"));
+    return 1;
+  },
+  // The message is dropped, because it may contain stored values.
+  log(lua, count) {
+    if (count < 2) refuse(lua, "redis.log() requires two arguments or more.");
+    return 0;
+  },
+  replicate_commands(lua) {
+    lua.push(true);
+    return 1;
+  },
+  set_repl(lua, count) {
+    if (count !== 1) refuse(lua, "redis.set_repl() requires one argument.");
+    return 0;
+  },
+};
+
+function wrongArguments(lua: LuaState): number {
+  pushField(lua, "err", "ERR wrong number or type of arguments");
+  return 1;
+}
+
+function refuse(lua: LuaState, problem: string): never {
+  pushField(lua, "err", `ERR ${problem}`);
+  return lua.raise();
+}
+
+function commandOf(lua: LuaState, count: number): Uint8Array[] | ErrorReply {
+  if (count === 0) {
+    return new ErrorReply("ERR Please specify at least one argument for this redis lib call");
+  }
+  const args: Uint8Array[] = [];
+  for (let index = 1; index <= count; index++) {
+    const type = lua.type(index);
+    if (type === STRING) args.push(lua.bytes(index));
+    else if (type === NUMBER) args.push(binaryToBytes(numberText(lua.number(index))));
+    else return new ErrorReply("ERR Lua redis lib command arguments must be strings or integers");
+  }
+  return args;
+}
+
+/** Formats an argument without the loss of precision of `tostring`. */
+function numberText(value: number): string {
+  if (Number.isSafeInteger(value)) return String(value);
+  return Number.isInteger(value) && Math.abs(value) < 2 ** 63
+    ? `${BigInt(value)}`
+    : floatText(value);
+}
+
+/** Restores the word order of Lua 5.1: "attempt to index local 'x' (a nil value)". */
+function reword(message: string): string {
+  return message.replace(
+    / (a \w+ value) \(((?:local|global|field|upvalue|method) '\w*')\)$/,
+    " $2 ($1)",
+  );
+}
