@@ -1,9 +1,10 @@
 /**
- * One cluster member as a deterministic state machine without I/O. It has four kinds of input, and
+ * One cluster member as a deterministic state machine without I/O. It has five kinds of input, and
  * its only outputs are the calls in `protocol/effects.ts`.
  *
  *     request, abandon   client requests start or are canceled ┐
  *     receive            a peer message arrives                ├─▶ subsystems ─▶ effects
+ *     step, endProgram   the program of a transaction runs     │
  *     completed          disk writes finish                    │
  *     advance            time passes                           ┘
  *
@@ -36,7 +37,8 @@ import {
   rejected,
   writeAck,
 } from "../protocol/messages.ts";
-import type { LocalValue } from "../protocol/outcomes.ts";
+import type { ProgramEnd } from "../protocol/transaction.ts";
+import type { Failed, LocalValue, Outcome } from "../protocol/outcomes.ts";
 import type { BucketMode, ClientRequest } from "../protocol/requests.ts";
 import { BackgroundScheduler } from "../base/background-scheduler.ts";
 import {
@@ -252,6 +254,21 @@ export class Node {
     const value = this.#coordinator.readLocal(now, row, mode);
     if (value !== undefined) this.background.onClientOperation(now);
     return value;
+  }
+
+  /** Runs one request of a transaction's program, and returns its outcome at once. */
+  step(now: Instant, run: number, request: ClientRequest): Outcome {
+    this.#now = now;
+    this.background.onClientOperation(now);
+    return this.#coordinator.step(now, run, request);
+  }
+
+  /** Ends the run of a program. After a failure, nothing is written. */
+  endProgram(now: Instant, run: number, end: ProgramEnd | Failed): void {
+    this.#now = now;
+    this.#outbox.open();
+    this.#coordinator.endProgram(now, run, end);
+    this.#outbox.close();
   }
 
   /** Cancels requests whose client has disconnected. Work that is no longer needed is skipped. */
@@ -572,6 +589,7 @@ export class Node {
       },
       onRow: (rowId, before, row) => {
         const { partition, key } = rowId;
+        this.#coordinator.transactions.onRow(key);
         onCollectionRow(this.#collections, this.#now, rowId, before, row);
         this.#tombstoneGc.onRow(this.#now, partition, key, before, row);
         this.#sizeLimits.of(key)?.onRow(this.#now, partition, key, row);

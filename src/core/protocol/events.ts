@@ -84,7 +84,9 @@ export type ReplicationEvent =
       readonly elapsedMs: number;
     }
   | { readonly kind: "siblings-seen"; readonly key: Key; readonly count: number }
-  /** An atomic batch has finished, and has or may have changed these keys. */
+  /** The host must run the program of a transaction. See `transaction.ts`. */
+  | { readonly kind: "program-due"; readonly run: number; readonly program: Uint8Array }
+  /** An atomic batch or a transaction has finished, and has or may have changed these keys. */
   | { readonly kind: "batch-written"; readonly keys: readonly Key[] }
   | RequestFinished;
 

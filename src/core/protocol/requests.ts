@@ -10,9 +10,10 @@ import { EMPTY_BYTES } from "../base/bytes.ts";
 /**
  * `query` reads parts of a collection and `mutate` updates them. The request's `value` encodes the
  * query or mutation; see `model/crdt/`. `range` reads tuple keys in order; see `range.ts`.
- * `batch` writes several tuple keys atomically; see `atomic-batch.ts`.
+ * `batch` writes several tuple keys atomically; see `atomic-batch.ts`. `transaction` runs a
+ * program on the keys of one slot; see `transaction.ts`.
  */
-export type OperationKind = "get" | "put" | "delete" | "query" | "mutate" | "range" | "batch";
+export type OperationKind = "get" | "put" | "delete" | "query" | "mutate" | "range" | "batch" | "transaction";
 
 /** Whether the operation has no side effects, so that it can be retried on any node. */
 export function isReadOnly(operation: OperationKind): boolean {
@@ -82,7 +83,7 @@ export interface ClientRequest {
  */
 export function needsSingleCoordinator({ mode, operation, context }: ClientRequest): boolean {
   if (mode === "cas") return false;
-  if (operation === "batch") return true;
+  if (operation === "batch" || operation === "transaction") return true;
   return operation === "mutate" || (operation === "delete" && context.length === 0);
 }
 

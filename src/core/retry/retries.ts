@@ -142,8 +142,8 @@ const NO_EFFECT_CODES: ReadonlySet<FailureCode> = new Set<FailureCode>([
  * replaces any existing value: a delete, or an overwrite without a context. A put with a context,
  * or a put into a bucket that keeps siblings, is not retried, because another client may have read
  * and then deleted or merged its value, and the retry would bring that value back. A collection
- * mutation is not retried, because it may be an increment. A `cas` register deduplicates operations
- * by their ID. An atomic batch is retried if each of its items could be.
+ * mutation or a transaction is not retried, because it may be an increment. A `cas` register
+ * deduplicates operations by their ID. An atomic batch is retried if each of its items could be.
  */
 export function isRetryable(code: FailureCode, request: ClientRequest): boolean {
   if (NO_EFFECT_CODES.has(code)) return true;
@@ -152,7 +152,7 @@ export function isRetryable(code: FailureCode, request: ClientRequest): boolean 
   if (mode === "cas") {
     return operation === "get" || (decodeCasOptions(context)?.operation ?? 0) !== 0;
   }
-  if (operation === "mutate") return false;
+  if (operation === "mutate" || operation === "transaction") return false;
   const writes = operation === "batch" ? (decodeBatch(request.value) ?? []) : [request];
   const overwrites = mode === "overwrite" || mode === "lww";
   return writes.every(

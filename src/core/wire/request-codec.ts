@@ -31,6 +31,7 @@ const OPERATIONS = [
   "mutate",
   "range",
   "batch",
+  "transaction",
 ] as const satisfies readonly OperationKind[];
 const MODES = [
   "overwrite",

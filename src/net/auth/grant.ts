@@ -32,6 +32,8 @@ const REQUIRED_PERMISSIONS: Readonly<Record<OperationKind, readonly Permission[]
   delete: ["write"],
   batch: ["write"],
   mutate: ["read", "write"],
+  // Its program carries the grants of the token, which apply to each step.
+  transaction: [],
 };
 const GRANT_PATTERN = /^(read|write) (?:\*|([A-Za-z0-9._-]{1,64}\/[^*]*)\*)$/;
 

@@ -104,7 +104,7 @@ export class ChangeFeed {
     if (event.kind !== "request-finished" || event.isForwarded || isReadOnly(event.operation)) {
       return;
     }
-    if (event.operation === "batch") return;
+    if (event.operation === "batch" || event.operation === "transaction") return;
     if (isFailureCode(event.outcome) && event.outcome !== "OUTCOME_UNKNOWN") return;
     this.publish({ topic: event.key, body: EMPTY_BYTES });
   }

@@ -22,6 +22,7 @@ const OPERATIONS: readonly OperationKind[] = [
   "mutate",
   "range",
   "batch",
+  "transaction",
 ];
 /** These outcomes are exported from 0, because `rate` misses the first sample of a series. */
 const ALERTED_OUTCOMES: readonly FailureCode[] = [

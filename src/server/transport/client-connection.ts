@@ -64,6 +64,9 @@ const RELAY_SHARE = 1 / 4;
 /** A mutation result up to this size is no larger than the failure that would replace it. */
 const SMALL_RESULT_BYTES = 256;
 
+/** A program names its own grants, so only a gateway in a node's process may send one. */
+const NO_TRANSACTIONS = failed("FORBIDDEN", "transactions are available only on the Redis port");
+
 /** The services that a client connection needs from its node. */
 export interface ClientConnectionDelegate {
   readonly limits: ServerLimits;
@@ -326,7 +329,10 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
 
   #serve(request: ClientRequest): void {
     this.#inFlightCount++;
-    const denial = this.frames.access?.checkRequest(request);
+    const denial =
+      request.operation === "transaction"
+        ? NO_TRANSACTIONS
+        : this.frames.access?.checkRequest(request);
     if (denial !== undefined) return this.onOutcome(request.id, denial, request.operation);
     this.#delegate.handleRequest(request, this, request.id);
     this.#pauseWhenFull();

@@ -109,6 +109,14 @@ export class LoadedCollection {
     this.#proceedUnlessLoading(now);
   }
 
+  /** Locks and returns the index if it is complete and not locked. */
+  acquire(now: Instant, until: Instant): Collection | undefined {
+    const isLoaded = this.#hasIndex && !this.#isStale && this.#cursor === undefined;
+    if (!isLoaded || now < this.#lockedUntil) return undefined;
+    this.lock(until);
+    return this.#index;
+  }
+
   /** The lock has an end, so that a holder that fails without unlocking blocks nothing for long. */
   lock(until: Instant): void {
     this.#lockedUntil = until;

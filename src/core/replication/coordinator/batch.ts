@@ -35,7 +35,7 @@ import { tombstoneOf } from "./delete.ts";
 import type { CoordinatorEnv, LocalRow } from "./env.ts";
 import { GetOperation } from "./get.ts";
 import { MultiRowWrite } from "./multi-row-write.ts";
-import { type AdmittedRequest, CoordinatorOperation } from "./operation.ts";
+import { type AdmittedRequest, CoordinatorOperation, emptyReceipt } from "./operation.ts";
 import { RefillRead } from "./refill-read.ts";
 
 /** The number of keys that one batch reads at the same time. */
@@ -58,7 +58,7 @@ type OnRead = (now: Instant, result: CausalRecord | Failed) => void;
  * Starts an operation that does part of another's work. It receives responses under its own ID, but
  * is not a request, so it must end with `retire`.
  */
-type StartPart = (now: Instant, create: (id: number) => CoordinatorOperation) => void;
+export type StartPart = (now: Instant, create: (id: number) => CoordinatorOperation) => void;
 
 export class BatchRead extends CoordinatorOperation {
   readonly #startPart: StartPart;
@@ -268,13 +268,11 @@ export class BatchWrite extends MultiRowWrite {
       if (delta.context.length > 0) changes.push({ key, delta, isMinted: operation === "put" });
     }
     if (changes.length > 0) return changes;
-    const zeroCounts = { needed: 0, answered: 0, stored: 0, hinted: 0, siblings: 0 };
-    return this.#outcome({ coordinator: this.env.self, epoch: this.admitted.epoch, ...zeroCounts });
+    return this.#outcome(emptyReceipt(this.env, this.admitted));
   }
 
-  /** Reports that replicas have stored the batch, or may have. */
-  emitWritten(): void {
-    this.env.effects.emit({ kind: "batch-written", keys: this.#items.map(({ key }) => key) });
+  protected get writtenKeys(): readonly Key[] {
+    return this.#items.map(({ key }) => key);
   }
 
   protected resumeWith(admitted: AdmittedRequest, rows: readonly RowDelta[]): CoordinatorOperation {
@@ -283,11 +281,6 @@ export class BatchWrite extends MultiRowWrite {
 
   protected onQuorum(now: Instant, receipt: CoreReceipt): void {
     this.respond(now, this.#outcome(receipt));
-  }
-
-  protected override respond(now: Instant, outcome: Outcome): void {
-    if (outcome.kind !== "failed" || outcome.code === "OUTCOME_UNKNOWN") this.emitWritten();
-    super.respond(now, outcome);
   }
 
   #delete(item: Item, row: LocalRow): CausalRecord {

@@ -13,7 +13,7 @@ import { decodeQuery } from "../../model/crdt/query.ts";
 import { isOrdered } from "../../model/ring/key.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
 import { DAMAGED } from "../../storage/engine.ts";
-import type { CoordinatorEnv } from "./env.ts";
+import type { CoordinatorEnv, RowId } from "./env.ts";
 import type { AdmittedRequest } from "./operation.ts";
 
 /** Whether the request is a query that needs the index if its key turns out to have chunks. */
@@ -22,8 +22,7 @@ export function isCollectionQuery({ operation, mode, value }: ClientRequest): bo
 }
 
 /** Whether the key of a query, a mutation or a delete has chunks. */
-export function isLarge(now: Instant, env: CoordinatorEnv, { rowId }: AdmittedRequest): boolean {
-  const { partition, key } = rowId;
+export function isLarge(now: Instant, env: CoordinatorEnv, { partition, key }: RowId): boolean {
   if (isOrdered(key)) return false;
   const header = env.localReplica.recordBytes(partition, key);
   if (typeof header === "object" && isMarkedRecord(header)) return true;
@@ -37,7 +36,7 @@ export function deletesCollection(
   admitted: AdmittedRequest,
 ): boolean {
   const { context, rowId } = admitted;
-  if (context === undefined) return isLarge(now, env, admitted);
+  if (context === undefined) return isLarge(now, env, admitted.rowId);
   const header = env.localReplica.recordBytes(rowId.partition, rowId.key);
   if (typeof header !== "object" || !isMarkedRecord(header)) return false;
   const row = env.localReplica.load(rowId.partition, rowId.key);

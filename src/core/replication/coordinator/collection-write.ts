@@ -18,21 +18,23 @@ import { type CausalContext, EMPTY_CONTEXT } from "../../model/causality/context
 import { resetsFor } from "../../model/causality/counter.ts";
 import { encodeRecord } from "../../model/causality/record-codec.ts";
 import { deleteDelta } from "../../model/causality/record.ts";
-import { type MutationAuthor, type RowStep, applySteps } from "../../model/crdt/apply-steps.ts";
+import { type RowStep, applySteps } from "../../model/crdt/apply-steps.ts";
 import { type Collection, HEADER_ROW } from "../../model/crdt/collection.ts";
 import { type CrdtMutation, type MutationStep, decodeMutation } from "../../model/crdt/mutation.ts";
 import { planMutation } from "../../model/crdt/plan-mutation.ts";
 import { type PartsAnswer, impliedSummary } from "../../model/crdt/summary.ts";
 import { rowKeyOf } from "../../model/ring/collection-row.ts";
+import type { Key } from "../../model/ring/key.ts";
 import type { RowDelta } from "../../protocol/messages.ts";
 import { type CoreReceipt, type Failed, type Outcome, failed } from "../../protocol/outcomes.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
-import type { CoordinatorEnv, LocalCollection } from "./env.ts";
+import type { CoordinatorEnv, LocalCollection, LocalRow } from "./env.ts";
 import { MultiRowWrite } from "./multi-row-write.ts";
 import { UNDECODABLE_MUTATION, checkRowSize } from "./mutate.ts";
-import type { AdmittedRequest, CoordinatorOperation } from "./operation.ts";
+import { type AdmittedRequest, type CoordinatorOperation, emptyReceipt } from "./operation.ts";
 import { bitCount } from "./quorum.ts";
+import { type NewDot, nextDotOf, noVersion } from "./write.ts";
 
 /** The steps of a removal, which also renews the marker and may drop the TTL. */
 const REMOVAL_STEPS: ReadonlySet<RowStep["kind"]> = new Set([
@@ -104,6 +106,10 @@ export class CollectionWrite extends MultiRowWrite {
     return new CollectionWrite(this.env, admitted, this.#progress);
   }
 
+  protected get writtenKeys(): readonly Key[] {
+    return [];
+  }
+
   protected resumeWith(admitted: AdmittedRequest, rows: readonly RowDelta[]): CoordinatorOperation {
     return new CollectionWrite(this.env, admitted, this.#progress, rows);
   }
@@ -128,14 +134,14 @@ export class CollectionWrite extends MultiRowWrite {
     const header = this.loadRow(key);
     if ("kind" in header) return header;
     const expiring = progress.hasWritten ? undefined : this.checkNotExpiring(header.record);
-    const next = expiring ?? this.nextDotOf(key, header, undefined);
+    const next = expiring ?? nextDotOf(env, key, header, undefined);
     if ("kind" in next) return next;
     const author = { ...next, wallMs, defaultTtlMs: env.layout().catalogue.of(key)?.ttlMs };
     const plan = planMutation(progress.index, mutation, author);
     if ("code" in plan) return failed(plan.code, plan.detail);
     const changes: RowChange[] = [];
     for (const { row, steps } of plan.changes) {
-      const change = this.#changeOf(row, steps, row === HEADER_ROW ? author : undefined);
+      const change = this.#changeOf(row, steps, row === HEADER_ROW ? next : undefined);
       if ("kind" in change) return change;
       if (row === HEADER_ROW) progress.headerContext = change.delta.context;
       if (change.delta.context.length > 0) changes.push(change);
@@ -150,7 +156,7 @@ export class CollectionWrite extends MultiRowWrite {
     }
     if (changes.length > 0) return changes;
     assert(plan.rest === undefined, "a step of a large removal has changed nothing");
-    return this.#outcome(this.emptyReceipt());
+    return this.#outcome(emptyReceipt(env, admitted));
   }
 
   protected onQuorum(now: Instant, receipt: CoreReceipt): void {
@@ -193,27 +199,12 @@ export class CollectionWrite extends MultiRowWrite {
     this.#progress.collection.lock(this.admitted.deadlineAt + 1);
   }
 
-  #changeOf(
-    number: number,
-    steps: readonly RowStep[],
-    headerAuthor: MutationAuthor | undefined,
-  ): RowChange | Failed {
+  #changeOf(number: number, steps: readonly RowStep[], dot: NewDot | undefined): RowChange | Failed {
     const key = rowKeyOf(this.admitted.rowId.key, number);
     const row = this.loadRow(key);
     if ("kind" in row) return row;
-    if (!this.#progress.collection.verify(number)) return this.noVersion(true);
-    if (steps.length === 1 && steps[0]!.kind === "clear") {
-      // Like a delete, this needs no dot, so clearing many chunks takes no epochs from the lease.
-      const { context, dots } = row.record;
-      return { key, delta: deleteDelta(context, resetsFor(dots)), isMinted: false };
-    }
-    const next = headerAuthor ?? this.nextDotOf(key, row, undefined);
-    if ("kind" in next) return next;
-    const delta = applySteps(row.record, steps, { ...next, wallMs: this.wallMs });
-    if ("code" in delta) return failed(delta.code, delta.detail);
-    const change = { key, delta, isMinted: true };
-    if (steps.every(({ kind }) => REMOVAL_STEPS.has(kind))) return change;
-    return checkRowSize(this.env, row.record, delta, "one row of the collection") ?? change;
+    if (!this.#progress.collection.verify(number)) return noVersion(this.env, true);
+    return rowChangeOf(this.env, key, row, steps, this.wallMs, dot);
   }
 
   #outcome(receipt: CoreReceipt): Outcome {
@@ -228,7 +219,31 @@ export class CollectionWrite extends MultiRowWrite {
   }
 }
 
-function mutationOf({ operation, value, ttlMs }: ClientRequest): CrdtMutation | undefined {
+/** Returns the change that the steps make to a row. Without `dot`, it takes the row's next one. */
+export function rowChangeOf(
+  env: CoordinatorEnv,
+  key: Key,
+  row: LocalRow,
+  steps: readonly RowStep[],
+  wallMs: number,
+  dot: NewDot | undefined,
+): RowChange | Failed {
+  if (steps.length === 1 && steps[0]!.kind === "clear") {
+    // Like a delete, this needs no dot, so clearing many chunks takes no epochs from the lease.
+    const { context, dots } = row.record;
+    return { key, delta: deleteDelta(context, resetsFor(dots)), isMinted: false };
+  }
+  const next = dot ?? nextDotOf(env, key, row, undefined);
+  if ("kind" in next) return next;
+  const delta = applySteps(row.record, steps, { ...next, wallMs });
+  if ("code" in delta) return failed(delta.code, delta.detail);
+  const change = { key, delta, isMinted: true };
+  if (steps.every(({ kind }) => REMOVAL_STEPS.has(kind))) return change;
+  return checkRowSize(env, row.record, delta, "one row of the collection") ?? change;
+}
+
+/** Returns the mutation of a request. A put is a `replace` step, and a delete a `clear` step. */
+export function mutationOf({ operation, value, ttlMs }: ClientRequest): CrdtMutation | undefined {
   if (operation === "mutate") return decodeMutation(value);
   const step: MutationStep =
     operation === "put"

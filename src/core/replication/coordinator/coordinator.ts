@@ -40,7 +40,7 @@ import {
 } from "../../protocol/requests.ts";
 import { excessValueBytes } from "../../protocol/value-size.ts";
 import { checkDeclaredMode, isHiddenByChange, withBucketDefaults } from "./bucket-defaults.ts";
-import { BatchRead, BatchWrite } from "./batch.ts";
+import { BatchRead, type StartPart } from "./batch.ts";
 import { CasOperation, checkCasRequest, hasPlainValue, modeMismatch } from "./cas.ts";
 import { CollectionRead } from "./collection-read.ts";
 import {
@@ -76,6 +76,10 @@ import { RangeOperation } from "./range.ts";
 import { RefillRead } from "./refill-read.ts";
 import { SessionGetOperation } from "./session-get.ts";
 import { StalledWrite } from "./stalled-write.ts";
+import { MultiRowWrite } from "./multi-row-write.ts";
+import { SlotQueues, TransactionOperation } from "./transaction.ts";
+import { RUN_AGAIN } from "./transaction-buffer.ts";
+import type { ProgramEnd } from "../../protocol/transaction.ts";
 
 /** The members of `CoordinatorEnv` that the coordinator does not implement itself. */
 export interface CoordinatorDeps extends Omit<
@@ -122,6 +126,10 @@ export class Coordinator implements CoordinatorEnv {
   readonly mayRepair: (now: Instant) => boolean;
   readonly mayBeBehind: (now: Instant) => boolean;
   readonly isRefilling: (partition: number) => boolean;
+  readonly transactions: SlotQueues = new SlotQueues();
+  readonly #startPart: StartPart = (now, create) => {
+    this.#open(now, create(this.#operations.nextId()));
+  };
   readonly #operations: IdTable<CoordinatorOperation | Slot>;
   readonly #fastPath: CoordinatorFastPath;
   readonly #limit: InFlightLimit;
@@ -244,6 +252,18 @@ export class Coordinator implements CoordinatorEnv {
       operation = stall ?? operation;
     }
     this.#start(now, operation);
+  }
+
+  /** Runs a step of a transaction's program. It fails if the transaction has ended. */
+  step(now: Instant, run: number, request: ClientRequest): Outcome {
+    const operation = this.#operations.get(run);
+    if (!(operation instanceof TransactionOperation)) return RUN_AGAIN;
+    return this.#checkLimits(request) ?? operation.step(now, request);
+  }
+
+  endProgram(now: Instant, run: number, end: ProgramEnd | Failed): void {
+    const operation = this.#operations.get(run);
+    if (operation instanceof TransactionOperation) operation.endProgram(now, end);
   }
 
   /** Returns the failure of a write, its stall, or undefined if it may run at once. */
@@ -526,7 +546,7 @@ export class Coordinator implements CoordinatorEnv {
     before.retire(now);
     if ("kind" in replicaSet) {
       // Replicas may have stored a write under the previous layout.
-      if (before instanceof BatchWrite) before.emitWritten();
+      if (before instanceof MultiRowWrite) before.emitWritten();
       const code = isReadOnly(request.operation) ? replicaSet.code : "OUTCOME_UNKNOWN";
       return this.#fail(now, before.admitted, { ...replicaSet, code });
     }
@@ -581,7 +601,7 @@ export class Coordinator implements CoordinatorEnv {
           return new DeferredRead(this, admitted);
         }
         if (request.operation === "range") return new RangeOperation(this, admitted);
-        if (isCollectionQuery(request) && isLarge(now, this, admitted)) {
+        if (isCollectionQuery(request) && isLarge(now, this, admitted.rowId)) {
           return new CollectionRead(this, admitted);
         }
         return request.session
@@ -590,14 +610,14 @@ export class Coordinator implements CoordinatorEnv {
       case "put":
         return this.#refillReadFor(admitted) ?? new PutOperation(this, admitted);
       case "batch":
-        return new BatchRead(this, admitted, (at, create) => {
-          this.#open(at, create(this.#operations.nextId()));
-        });
+        return new BatchRead(this, admitted, this.#startPart);
+      case "transaction":
+        return new TransactionOperation(this, admitted, this.transactions, this.#startPart);
       case "delete":
         if (deletesCollection(now, this, admitted)) return new CollectionRead(this, admitted);
         return new DeleteOperation(this, admitted);
       case "mutate":
-        if (isLarge(now, this, admitted) || mayNeedChunk(this, admitted)) {
+        if (isLarge(now, this, admitted.rowId) || mayNeedChunk(this, admitted)) {
           return new CollectionRead(this, admitted);
         }
         return MutationRead.isNeeded(admitted)
@@ -621,7 +641,7 @@ export class Coordinator implements CoordinatorEnv {
     if (request.forwarded) return false;
     // Only the preferred coordinator should hold the index of a large collection.
     const needsIndex =
-      replicas[0] !== self && isCollectionQuery(request) && isLarge(now, this, admitted);
+      replicas[0] !== self && isCollectionQuery(request) && isLarge(now, this, admitted.rowId);
     if (needsIndex || needsPreferredCoordinator(request)) return !this.#isFirstResponsive(admitted);
     if (!liveness.isDegraded(self)) return false;
     return replicas.some((replica) => {

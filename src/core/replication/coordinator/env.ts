@@ -186,6 +186,7 @@ export interface LocalCollection {
   readonly rollbacks: number;
   unconfirmed: readonly RowChange[];
   enqueue(now: Instant, request: (now: Instant, index: Collection) => void): void;
+  acquire(now: Instant, until: Instant): Collection | undefined;
   lock(until: Instant): void;
   unlock(now: Instant): void;
   verify(row: number): boolean;

@@ -79,9 +79,10 @@ export function valueOutcome(
   request: ClientRequest,
   record: CausalRecord,
   counts: CoreReceipt,
+  wallMs: number = env.wall.ms,
 ): Outcome {
-  const all = siblingsOf(record, env.wall.ms);
-  const problem = all.length === 0 ? checkDataType(record, "text", env.wall.ms) : undefined;
+  const all = siblingsOf(record, wallMs);
+  const problem = all.length === 0 ? checkDataType(record, "text", wallMs) : undefined;
   if (problem !== undefined) return failed("WRONG_TYPE", problem);
   const siblings = request.mode === "lww" && all.length > 1 ? all.slice(0, 1) : all;
   const context = contextFor(env, request, clientContextOf(record));

@@ -16,6 +16,7 @@ function problemOf({ operation, key, value, mode, session }: ClientRequest): str
   if (operation === "batch" && mode === "cas") {
     return "a cas bucket has no atomic batches; keep the data in one key, or use another mode";
   }
+  if (operation === "transaction" && mode === "cas") return "a cas bucket has no transactions";
   if (operation === "range") {
     if (kind !== "tuple") return "a range needs a tuple as its prefix";
     if (mode === "cas") return "a cas bucket has no ranges; use a bucket in another mode";

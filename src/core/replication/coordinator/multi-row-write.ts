@@ -6,12 +6,13 @@
  * move them one at a time.
  */
 import type { Instant } from "../../base/instant.ts";
+import type { Key } from "../../model/ring/key.ts";
 import type { RowDelta } from "../../protocol/messages.ts";
 import type { Outcome } from "../../protocol/outcomes.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import type { AdmittedRequest, CoordinatorOperation } from "./operation.ts";
-import { WriteOperation } from "./write.ts";
+import { damagedRow, noVersion, WriteOperation } from "./write.ts";
 
 export abstract class MultiRowWrite extends WriteOperation {
   #rows: readonly RowDelta[] | undefined;
@@ -29,6 +30,20 @@ export abstract class MultiRowWrite extends WriteOperation {
     admitted: AdmittedRequest,
     rows: readonly RowDelta[],
   ): CoordinatorOperation;
+
+  /** The keys that the request writes, if it can write others than its own. */
+  protected abstract get writtenKeys(): readonly Key[];
+
+  /** Reports that replicas have stored these keys, or may have. */
+  emitWritten(): void {
+    const keys = this.writtenKeys;
+    if (keys.length > 0) this.env.effects.emit({ kind: "batch-written", keys });
+  }
+
+  protected override respond(now: Instant, outcome: Outcome): void {
+    if (outcome.kind !== "failed" || outcome.code === "OUTCOME_UNKNOWN") this.emitWritten();
+    super.respond(now, outcome);
+  }
 
   override successor(admitted: AdmittedRequest): CoordinatorOperation | undefined {
     return this.#rows === undefined ? undefined : this.resumeWith(admitted, this.#rows);
@@ -51,6 +66,6 @@ export abstract class MultiRowWrite extends WriteOperation {
     const waiter = { to: env.self, id: admitted.id };
     const rows = env.localReplica.storeRows(admitted.rowId.partition, changes, waiter);
     if (typeof rows !== "string") return rows;
-    return rows === "damaged" ? this.damaged() : this.noVersion(false);
+    return rows === "damaged" ? damagedRow(env) : noVersion(env, false);
   }
 }

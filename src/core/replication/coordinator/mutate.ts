@@ -23,7 +23,7 @@ import {
 import { DAMAGED } from "../../storage/engine.ts";
 import type { CoordinatorEnv, EncodedRecord, LocalRow } from "./env.ts";
 import { GetOperation } from "./get.ts";
-import type { AdmittedRequest, CoordinatorOperation } from "./operation.ts";
+import { type AdmittedRequest, type CoordinatorOperation, emptyReceipt } from "./operation.ts";
 import { PutOperation } from "./put.ts";
 
 type PreviousParts = Pick<PartsOutcome, "parts" | "summary">;
@@ -98,7 +98,7 @@ export class MutateOperation extends PutOperation {
   }
 
   #unchanged({ context }: CausalRecord): Outcome {
-    const receipt = this.emptyReceipt();
+    const receipt = emptyReceipt(this.env, this.admitted);
     return { kind: "parts", ...this.#before, context: this.seal(context), receipt };
   }
 

@@ -87,6 +87,11 @@ export function contextFor(
   return ignoresContext ? EMPTY_BYTES : sealContext(secret, key, context);
 }
 
+/** The receipt of a write that changes nothing, and therefore needs no replication. */
+export function emptyReceipt({ self }: CoordinatorEnv, { epoch }: AdmittedRequest): CoreReceipt {
+  return { coordinator: self, epoch, needed: 0, answered: 0, stored: 0, hinted: 0, siblings: 0 };
+}
+
 /** Returns R for a read and W for a write. */
 export function requiredReplicas({ request, readNeeded, writeNeeded }: AdmittedRequest): number {
   return isReadOnly(request.operation) ? readNeeded : writeNeeded;

@@ -10,7 +10,7 @@ import { hasMarker } from "../../model/crdt/data-type.ts";
 import type { Failed, Outcome, CoreReceipt } from "../../protocol/outcomes.ts";
 import type { CoordinatorEnv, EncodedRecord, LocalRow } from "./env.ts";
 import { type AdmittedRequest, contextFor, type CoordinatorOperation } from "./operation.ts";
-import { type NewDot, WriteOperation, coveredBy } from "./write.ts";
+import { type NewDot, WriteOperation, coveredBy, nextDotOf } from "./write.ts";
 
 /** Whether a put would cover the marker of a large collection, and so must clear its chunks. */
 export function replacesCollection(
@@ -89,7 +89,7 @@ export class PutOperation extends WriteOperation {
   }
 
   protected nextDot(row: LocalRow): NewDot | Failed {
-    return this.nextDotOf(this.admitted.rowId.key, row, this.admitted.context);
+    return nextDotOf(this.env, this.admitted.rowId.key, row, this.admitted.context);
   }
 
   protected onQuorum(now: Instant, receipt: CoreReceipt): void {

@@ -181,40 +181,10 @@ export abstract class WriteOperation extends CoordinatorOperation {
     return failed("OVERLOADED", detail, { retryAfterMs: 1 });
   }
 
-  /** The receipt of a mutation that changes nothing, and therefore needs no replication. */
-  protected emptyReceipt(): CoreReceipt {
-    const zeroCounts = { needed: 0, answered: 0, stored: 0, hinted: 0, siblings: 0 };
-    return { coordinator: this.env.self, epoch: this.admitted.epoch, ...zeroCounts };
-  }
-
   /** Loads a row of the request's partition. */
   protected loadRow(key: Key): LocalRow | Failed {
     const row = this.env.localReplica.load(this.admitted.rowId.partition, key);
-    return row === DAMAGED ? this.damaged() : row;
-  }
-
-  protected damaged(): Failed {
-    const detail = `the copy of this key on the disk of node ${this.env.self} is corrupt`;
-    return failed("DAMAGED", detail);
-  }
-
-  protected nextDotOf(
-    key: Key,
-    row: LocalRow,
-    context: CausalContext | undefined,
-  ): NewDot | Failed {
-    const { localReplica, identity } = this.env;
-    const next = localReplica.nextDot(key, row, context);
-    if (next === undefined) return this.noVersion(localReplica.isBlockedByFullDisk(key));
-    return { high: identity.high, low: identity.low, epoch: next.epoch, n: next.n };
-  }
-
-  protected noVersion(isDiskFull: boolean): Failed {
-    const cause = isDiskFull
-      ? "its disk or memory is full; free up space on it"
-      : "it is waiting for its disk to reserve more version numbers (an epoch lease)";
-    const detail = `node ${this.env.self} cannot assign a version to the write, because ${cause}`;
-    return failed("OVERLOADED", detail, { retryAfterMs: 50 });
+    return row === DAMAGED ? damagedRow(this.env) : row;
   }
 
   /** Returns the delta that puts a value into a row under a new dot. */
@@ -227,7 +197,7 @@ export abstract class WriteOperation extends CoordinatorOperation {
     const { mode, wallMs } = this.admitted.request;
     const covered = withExpired(coveredBy(mode, row.record, context), row.record, this.wallMs);
     const next =
-      this.#checkSiblingLimits(put, row.record, covered) ?? this.nextDotOf(put.key, row, context);
+      this.#checkSiblingLimits(put, row.record, covered) ?? nextDotOf(this.env, put.key, row, context);
     if ("kind" in next) return next;
     return valueDelta(put, wallMs, row.record, covered, next, time);
   }
@@ -270,6 +240,30 @@ export abstract class WriteOperation extends CoordinatorOperation {
     const { needed, got } = this.quorumWrite.tracker;
     this.respond(now, failed("OUTCOME_UNKNOWN", detail, { needed, got }));
   }
+}
+
+export function damagedRow({ self }: CoordinatorEnv): Failed {
+  return failed("DAMAGED", `the copy of this key on the disk of node ${self} is corrupt`);
+}
+
+export function nextDotOf(
+  env: CoordinatorEnv,
+  key: Key,
+  row: LocalRow,
+  context: CausalContext | undefined,
+): NewDot | Failed {
+  const { localReplica, identity } = env;
+  const next = localReplica.nextDot(key, row, context);
+  if (next === undefined) return noVersion(env, localReplica.isBlockedByFullDisk(key));
+  return { high: identity.high, low: identity.low, epoch: next.epoch, n: next.n };
+}
+
+export function noVersion({ self }: CoordinatorEnv, isDiskFull: boolean): Failed {
+  const cause = isDiskFull
+    ? "its disk or memory is full; free up space on it"
+    : "it is waiting for its disk to reserve more version numbers (an epoch lease)";
+  const detail = `node ${self} cannot assign a version to the write, because ${cause}`;
+  return failed("OVERLOADED", detail, { retryAfterMs: 50 });
 }
 
 /** Returns the delta that replaces the covered dots of `current` with a value under a new dot. */

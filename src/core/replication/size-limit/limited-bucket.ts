@@ -93,6 +93,7 @@ export class LimitedBucket {
   /** A write that adds no data waits only to stay behind an earlier write of the same key. */
   mustWait(request: ClientRequest): boolean {
     if (!this.isStalled) return false;
+    if (request.operation === "transaction") return true;
     return addsData(request) || keysOf(request).some((key) => this.#waitingByKey.has(key));
   }
 
