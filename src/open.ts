@@ -2,6 +2,7 @@
  * Connects the client API to an embedded node, its gateways or a Kademlia overlay. `open` and
  * `openOverlay` in index.ts load this module on demand, because it imports the whole server.
  */
+import { runRedisProgram } from "./gateway/redis/lazy-program-runner.ts";
 import { Store } from "./client/api/store.ts";
 import type { RemoteOptions } from "./client/remote/remote-options.ts";
 import type { Backend } from "./client/request/backend.ts";
@@ -309,7 +310,7 @@ async function startNodeOrThrow(
   options: StartOptions,
 ): Promise<RunningNode> {
   try {
-    return await startNode(settings, options);
+    return await startNode(settings, { ...options, runProgram: runRedisProgram });
   } catch (error) {
     throw toOpenError(error);
   }

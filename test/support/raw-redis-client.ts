@@ -6,6 +6,7 @@ import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import type { NodeSettings } from "#src/server/config/node-settings.ts";
 import { startNode } from "#src/server/lifecycle/start-node.ts";
+import { runRedisProgram } from "#src/gateway/redis/lazy-program-runner.ts";
 import { RespServer } from "#src/gateway/redis/resp-server.ts";
 import type { RespSettings } from "#src/gateway/redis/resp-settings.ts";
 
@@ -24,7 +25,7 @@ export async function redisNode(
     partitions: 16,
     limits,
     request,
-  });
+  }, { runProgram: runRedisProgram });
   const server = await RespServer.start(node, { listen: "127.0.0.1:0", ...settings });
   return {
     port: server.port,

@@ -18,6 +18,7 @@
  */
 import { channel } from "node:diagnostics_channel";
 import type { Command } from "commander";
+import { runRedisProgram } from "../../gateway/redis/lazy-program-runner.ts";
 import { workerId } from "../../core/model/ring/node-id.ts";
 import { workerAddress } from "../../core/model/ring/node-layout.ts";
 import { AnnouncedMember } from "../../overlay/announced-member.ts";
@@ -210,7 +211,7 @@ async function startOrAbort(
   options: StartOptions,
 ): Promise<RunningNode | undefined> {
   try {
-    return await startNode(settings, options);
+    return await startNode(settings, { ...options, runProgram: runRedisProgram });
   } catch (error) {
     if (error instanceof StartupAbortedError) return undefined;
     if (error instanceof DiskFailureError) {

@@ -17,6 +17,14 @@ export function crc16OfString(text: string, start: number, end: number): number 
   return crc;
 }
 
+export function crc16(bytes: Uint8Array, start: number, end: number): number {
+  let crc = 0;
+  for (let position = start; position < end; position++) {
+    crc = ((crc << 8) & 0xff00) ^ TABLE[(crc >>> 8) ^ bytes[position]!]!;
+  }
+  return crc;
+}
+
 const POLYNOMIAL = 0x1021;
 const TABLE: Uint16Array = buildTable();
 

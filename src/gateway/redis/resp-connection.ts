@@ -5,7 +5,7 @@
  *     reader ─▶ known, allowed? ─▶ queued for EXEC
  *                     └──────────▶ run ─▶ slot in the reply queue ─▶ one socket write per tick
  *
- * Pipelined commands run concurrently unless they conflict on a key. Commands that cannot start yet
+ * Pipelined commands run concurrently unless they conflict on a slot. Commands that cannot start yet
  * stay in the receive buffer. When that buffer is full, the connection stops reading, and TCP
  * backpressure slows the client. All buffers count toward the node's `BufferBudget`.
  */
@@ -314,13 +314,13 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
 
   #run(invocation: Invocation<RedisCommand>): CommandResult {
     const session = this.#session;
-    const { name, flags, run } = invocation.command;
+    const { name, flags } = invocation.command;
     if (session.user === undefined && !flags.includes("no_auth")) return NO_AUTH;
     if (flags.includes("admin")) session.assertAllowed("admin", "");
     if (session.isSubscribeMode && !SUBSCRIBE_MODE_COMMANDS.test(name)) return SUBSCRIBE_MODE_ERROR;
     const { transaction } = session;
     if (transaction === undefined || flags.includes("no_multi")) {
-      return movedRedirect(session, invocation) ?? run(session, invocation.args);
+      return movedRedirect(session, invocation) ?? session.run(invocation);
     }
     transaction.enqueue(invocation);
     return QUEUED;

@@ -30,6 +30,8 @@ import { RedisSession, type RespServerState } from "./session/session.ts";
 import { CLUSTER_LISTENER, SlotMap } from "./session/slot-map.ts";
 import type { ResolvedSettings } from "../../server/config/node-settings.ts";
 import type { GatewayHost } from "./session/keyspace.ts";
+import { ScriptCache } from "./session/script-cache.ts";
+import { SlotBatches } from "./session/slot-batches.ts";
 import { WaitingBackend } from "./waiting-backend.ts";
 import { CatalogueClient } from "../../client/api/catalogue-client.ts";
 import type { MemoryStatus } from "../../core/node/status.ts";
@@ -45,6 +47,8 @@ export class RespServer implements RespServerState {
   readonly scope: CallScope;
   readonly keyLocks: KeyQueue = new KeyQueue();
   readonly channels: PubSub;
+  readonly scripts: ScriptCache = new ScriptCache();
+  readonly batches: SlotBatches;
   readonly concurrencyLimit: ConcurrencyLimit;
   readonly pages: KeyPages;
   readonly catalogue: CatalogueClient;
@@ -99,6 +103,7 @@ export class RespServer implements RespServerState {
       retryBudget: retryBudget(),
       isClosed: false,
     };
+    this.batches = new SlotBatches(this.scope);
     const { clientConnectionsMax } = node.settings.limits;
     this.#admitted = new FairSlots(clientConnectionsMax, (socket) => socket.destroy());
     this.#changeFeed = new ChangeFeedClient(this.#rows);

@@ -6,7 +6,7 @@ import { plainKeyOf } from "../../core/model/ring/key.ts";
 import { prefixSubject } from "../../core/model/ring/tuple.ts";
 import { type Failed, failed } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
-import { allows, formatGrant, type Permission, requiredPermissions } from "./grant.ts";
+import { allows, formatGrant, type Grant, type Permission, requiredPermissions } from "./grant.ts";
 import type { TokenFile } from "./token-file.ts";
 import type { Token } from "./token.ts";
 
@@ -22,6 +22,11 @@ export class TokenAccess {
 
   get tokenName(): string {
     return this.#presented.name;
+  }
+
+  /** The current grants. A token that is no longer valid has none. */
+  get grants(): readonly Grant[] {
+    return this.#file.revalidate(this.#presented)?.grants ?? [];
   }
 
   /** Checks only that the token is still valid. */

@@ -11,6 +11,7 @@ import { type NodeStatus, type PeerStatus, withoutKeys } from "../../core/node/s
 import { DEFAULT_CONFIG } from "../../core/protocol/config.ts";
 import type { BulkRequest } from "../../core/wire/bulk-codec.ts";
 import { FORMAT_INITIAL } from "../../core/wire/format-version.ts";
+import type { ProgramRunner } from "../runtime/program-runner.ts";
 import { FRAME_OVERHEAD_BYTES } from "../../core/wire/frame.ts";
 import { type Address, formatAddress } from "../../net/tcp/address.ts";
 import type { SocketEnv } from "../../net/tcp/frame-socket.ts";
@@ -92,6 +93,8 @@ export interface StartOptions {
    * Without this function, a node whose data belongs to a removed member never adds itself.
    */
   readonly joinBlocker?: () => string | undefined;
+  /** Without it, the node cannot coordinate the scripts and transactions of Redis clients. */
+  readonly runProgram?: ProgramRunner;
   /** Set if this process is one of several workers of the node. */
   readonly worker?: WorkerPlace | undefined;
 }
@@ -166,6 +169,7 @@ export async function startNode(
       const placeholder = joined === undefined ? undefined : placeholderLayout(joined, id);
       const own = { ...settings, id };
       const created = createNode(own, socketEnv.tick, bound.port, opened, onEvent, placeholder);
+      created.host.runProgram = options.runProgram;
       if (options.onFatal !== undefined) created.host.onFatal(options.onFatal);
       return created;
     };

@@ -70,6 +70,7 @@ import { throwLater } from "../../net/tcp/throw-later.ts";
 import type { Tick, TickTask } from "../../net/tcp/tick.ts";
 import { recordSpan } from "../../net/telemetry.ts";
 import type { NodeEvent } from "./events.ts";
+import type { ProgramRunner } from "./program-runner.ts";
 import { RecentEvents } from "./recent-events.ts";
 import { RequestStats } from "./request-stats.ts";
 import { MemoryBudget } from "./memory-budget.ts";
@@ -178,8 +179,11 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   adminCommandCount = 0;
   /** The approximate total size of the stored rows that all requests so far have loaded. */
   loadedBytes = 0;
+  /** Runs the programs of the transactions that this node coordinates. */
+  runProgram: ProgramRunner | undefined = undefined;
   readonly #gate: RequestGate;
   readonly #requestTimeoutMs: number;
+  readonly #valueBytesMax: number;
   readonly #node: Node;
   readonly #engine: Engine;
   readonly #identityStore: IdentityStore | undefined;
@@ -228,6 +232,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       () => this.#node,
     );
     this.#requestTimeoutMs = deps.config.requestTimeoutMs;
+    this.#valueBytesMax = deps.config.valueBytesMax;
     this.#gate = new RequestGate({
       isSaturated: () => this.#batch.length >= this.#node.freeCapacity,
       start: (id, request, timeoutMs) => this.#start(id, request, timeoutMs),
@@ -567,6 +572,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     const { kind } = event;
     // Only the simulator's checkers need this event, which every write emits.
     if (kind === "dot-minted") return;
+    if (kind === "program-due") return void setImmediate(() => void this.#runProgram(event));
     if (kind === "request-finished") {
       this.requests.add(event);
       recordSpan(this.id, event);
@@ -662,6 +668,28 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     } catch (error) {
       this.#crash(error);
     }
+  }
+
+  async #runProgram({ run, program }: { run: number; program: Uint8Array }): Promise<void> {
+    if (this.#stopped !== undefined) return;
+    const step = (request: ClientRequest): Outcome => {
+      const envelope = { id: 0, timeoutMs: 0, wallMs: Date.now(), forwarded: false };
+      const stamped = withEnvelope(request, envelope);
+      return (
+        this.memory.checkRequest(request) ??
+        this.#callNode((now) => this.#node.step(now, run, stamped)) ??
+        this.#rejection()
+      );
+    };
+    const store = { step, valueBytesMax: this.#valueBytesMax };
+    let end: Awaited<ReturnType<ProgramRunner>>;
+    try {
+      end = (await this.runProgram?.(program, store)) ?? failed("UNAVAILABLE", `node ${this.id} cannot run transactions`);
+    } catch (error) {
+      // The node's state is intact, because a program changes nothing before it ends.
+      end = failed("INVALID_REQUEST", `node ${this.id} could not run the transaction: ${String(error)}`);
+    }
+    this.#callNode((now) => this.#node.endProgram(now, run, end));
   }
 
   #take(id: number): OpenRequest | undefined {

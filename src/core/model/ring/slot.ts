@@ -15,7 +15,7 @@
  * tables and Merkle segments use separate hashes.
  */
 import { assert } from "../../base/assert.ts";
-import { crc16OfString } from "../../base/crc16.ts";
+import { crc16, crc16OfString } from "../../base/crc16.ts";
 import type { Key } from "./key.ts";
 import { isOrderedMark, PARTITION_KEY_LENGTH_BYTES, sortKeyStart } from "./key.ts";
 
@@ -25,6 +25,8 @@ export const PARTITION_COUNT_MAX: number = SLOT_COUNT;
 export const PARTITION_COUNT_DEFAULT = 256;
 
 const SLOT_BITS = 14;
+const OPEN_BRACE = 0x7b;
+const CLOSE_BRACE = 0x7d;
 
 /** Splits the slots into `count` equal, contiguous ranges. */
 export class Partitioner {
@@ -67,6 +69,15 @@ export function slotOf(key: Key): number {
     }
   }
   return crc16OfString(key, start, end) & (SLOT_COUNT - 1);
+}
+
+/** Like `slotOf`, for a plain key without its bucket. */
+export function slotOfBytes(key: Uint8Array): number {
+  let open = 0;
+  while (open < key.length && key[open] !== OPEN_BRACE) open++;
+  const close = open < key.length ? key.indexOf(CLOSE_BRACE, open + 1) : -1;
+  const crc = close > open + 1 ? crc16(key, open + 1, close) : crc16(key, 0, key.length);
+  return crc & (SLOT_COUNT - 1);
 }
 
 /** Returns an error message if the partition count is invalid, and otherwise undefined. */

@@ -11,29 +11,41 @@ export type DataCommand = RunnableCommand<DataSession>;
 export type DataRunner = DataCommand["run"];
 
 export type CommandOverrides = Partial<
-  Pick<RedisCommand, "keys" | "concurrencyNote" | "isExclusive" | "needsIsolation">
+  Pick<RedisCommand, "keys" | "concurrencyNote" | "isExclusive" | "needsIsolation" | "isScript">
 >;
 
 /** Defines a read-only command. Its first argument is the key, unless `overrides.keys` is set. */
-export function readCommand<S = DataSession>(
+export function readCommand(
   name: string,
   arity: number,
   summary: string,
-  run: RunnableCommand<S>["run"],
+  run: DataRunner,
   overrides: CommandOverrides = {},
-): RunnableCommand<S> {
-  return { name, arity, flags: ["readonly"], keys: ONE_KEY, summary, ...overrides, run };
+): DataCommand {
+  return { name, arity, flags: ["readonly"], keys: ONE_KEY, summary, isData: true, ...overrides, run };
 }
 
 /** Defines a write command. Its first argument is the key, unless `overrides.keys` is set. */
-export function writeCommand<S = DataSession>(
+export function writeCommand(
   name: string,
   arity: number,
   summary: string,
-  run: RunnableCommand<S>["run"],
+  run: DataRunner,
   overrides: CommandOverrides = {},
-): RunnableCommand<S> {
-  return { name, arity, flags: ["write"], keys: ONE_KEY, summary, ...overrides, run };
+): DataCommand {
+  return { name, arity, flags: ["write"], keys: ONE_KEY, summary, isData: true, ...overrides, run };
+}
+
+/** Defines a command that reads or writes data, but needs a connection. */
+export function sessionCommand(
+  access: "readonly" | "write",
+  name: string,
+  arity: number,
+  summary: string,
+  run: CommandRunner,
+  overrides: CommandOverrides = {},
+): RedisCommand {
+  return { name, arity, flags: [access], keys: ONE_KEY, summary, ...overrides, run };
 }
 
 /** Defines a command that takes no keys. */

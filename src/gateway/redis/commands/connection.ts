@@ -63,6 +63,7 @@ export const CONNECTION_COMMANDS: readonly RedisCommand[] = [
     flags: ["fast"],
     keys: NO_KEYS,
     summary: "Returns the given message.",
+    isData: true,
     run: (_session, args) => args[1]!,
   },
   {

@@ -22,7 +22,7 @@ import { sendRequest } from "../session/keyspace.ts";
 import type { RecentWrite } from "../session/receipts.ts";
 import { modeIn, parseSessionOption } from "../session/session-options.ts";
 import type { RedisSession } from "../session/session.ts";
-import { type RedisCommand, keylessCommand, readCommand, writeCommand } from "./command.ts";
+import { type RedisCommand, keylessCommand, sessionCommand } from "./command.ts";
 import { defaultMode } from "../../../client/request/declared-settings.ts";
 import { bucketOf } from "../../../core/model/ring/key.ts";
 
@@ -62,20 +62,20 @@ export const CONSISTENCY_COMMANDS: readonly RedisCommand[] = [
     receipt,
     EXCLUSIVE,
   ),
-  readCommand(
+  sessionCommand("readonly", 
     "gramme.siblings",
     2,
     "Returns a context and all concurrent values, newest first.",
     siblings,
   ),
-  writeCommand(
+  sessionCommand("write", 
     "gramme.put",
     4,
     "Takes a key, a value and a context, and replaces the values that the context covers.",
     put,
     SEEN,
   ),
-  writeCommand(
+  sessionCommand("write", 
     "gramme.del",
     3,
     "Takes a key and a context, and deletes the values that the context covers.",

@@ -7,7 +7,7 @@ import { bucketOf } from "../../../core/model/ring/key.ts";
 import { bytesToBinary } from "../../../core/base/utf8.ts";
 import type { KeyPage, KeyPageQuery } from "../../../client/scan/key-pages.ts";
 import { NO_KEYS } from "../session/command-spec.ts";
-import { type RedisCommand, readCommand, writeCommand } from "./command.ts";
+import { type RedisCommand, sessionCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { Glob } from "../session/glob.ts";
 import { BUCKETS, BUCKETS_PREFIX } from "../session/keyspace.ts";
@@ -40,15 +40,15 @@ const DELETED = {
 };
 
 export const SCANNING_COMMANDS: readonly RedisCommand[] = [
-  readCommand("scan", -2, "Iterates over keys. Supports MATCH, COUNT and TYPE.", scan, {
+  sessionCommand("readonly", "scan", -2, "Iterates over keys. Supports MATCH, COUNT and TYPE.", scan, {
     ...EXCLUSIVE,
     ...MEANWHILE,
   }),
-  readCommand("keys", 2, "Returns all keys that match a pattern.", keys, {
+  sessionCommand("readonly", "keys", 2, "Returns all keys that match a pattern.", keys, {
     ...EXCLUSIVE,
     ...MEANWHILE,
   }),
-  readCommand(
+  sessionCommand("readonly", 
     "dbsize",
     1,
     "Returns the number of keys, which is an estimate above about 20,000.",
@@ -58,12 +58,12 @@ export const SCANNING_COMMANDS: readonly RedisCommand[] = [
       ...MEANWHILE,
     },
   ),
-  readCommand("randomkey", 1, "Returns a random key.", randomKey, EXCLUSIVE),
-  writeCommand("flushdb", -1, "Deletes all keys in the selected database.", flush, {
+  sessionCommand("readonly", "randomkey", 1, "Returns a random key.", randomKey, EXCLUSIVE),
+  sessionCommand("write", "flushdb", -1, "Deletes all keys in the selected database.", flush, {
     ...EXCLUSIVE,
     ...DELETED,
   }),
-  writeCommand("flushall", -1, "Deletes all keys in all 16 databases.", flushAll, {
+  sessionCommand("write", "flushall", -1, "Deletes all keys in all 16 databases.", flushAll, {
     ...EXCLUSIVE,
     ...DELETED,
   }),

@@ -1,38 +1,43 @@
-/** The scripting commands. They run only the scripts in `support/known-scripts.ts`. */
-import { hash } from "node:crypto";
-import { toFullKey } from "../../../client/request/user-key.ts";
-import { keysAfterCount, NO_KEYS } from "../session/command-spec.ts";
-import { type RedisCommand, keylessCommand, writeCommand } from "./command.ts";
+/** The scripting commands. `lua/` has the interpreter, and `session/isolation.ts` runs a script. */
+import { utf8Encode } from "../../../core/base/utf8.ts";
+import { loadLuaEngine } from "../lua/lua-engine.ts";
+import { parseInteger, parseOption } from "../resp/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { COORDINATOR_NOTE, readModifyWrite } from "./support/read-modify-write.ts";
-import { KNOWN_SCRIPTS } from "./support/known-scripts.ts";
 import { RedisError } from "../resp/redis-error.ts";
-import { OK, type RespReply } from "../resp/reply.ts";
+import { ErrorReply, OK, type RespReply } from "../resp/reply.ts";
+import { type Invocation, NO_KEYS } from "../session/command-spec.ts";
+import { runIsolated, throwNoScript } from "../session/isolation.ts";
+import { digestOf } from "../session/script-cache.ts";
 import type { RedisSession } from "../session/session.ts";
-import { parseOption } from "../resp/arguments.ts";
+import { keylessCommand, type RedisCommand, sessionCommand } from "./command.ts";
 
-const RUN = { keys: { ...NO_KEYS, countAt: 2 }, concurrencyNote: COORDINATOR_NOTE };
-const UNKNOWN =
-  "ERR scripts are not supported: a leaderless store cannot run them atomically. Only " +
-  "the single-key scripts of some lock and rate-limit libraries are recognized.";
+const RUN = {
+  keys: { ...NO_KEYS, countAt: 2 },
+  isScript: true,
+  concurrencyNote: "Isolated and atomic at the slot's coordinator. See Transactions and scripts.",
+} as const;
+const EXCLUSIVE = { isExclusive: true } as const;
 
 export const SCRIPT_COMMANDS: readonly RedisCommand[] = [
-  writeCommand("eval", -3, "Runs the native implementation of a known script.", evalScript, RUN),
-  writeCommand("evalsha", -3, "Runs a known script by its SHA-1 digest.", evalSha, RUN),
+  sessionCommand("write", "eval", -3, "Runs a Lua script.", evaluate, RUN),
+  sessionCommand("write", "evalsha", -3, "Runs a script by its SHA-1 digest.", evaluate, RUN),
+  sessionCommand("readonly", "eval_ro", -3, "Like EVAL, without writes.", evaluate, RUN),
+  sessionCommand("readonly", "evalsha_ro", -3, "Like EVALSHA, without writes.", evaluate, RUN),
+  keylessCommand("script|load", 3, "Adds a script to this node's cache.", load, EXCLUSIVE),
   keylessCommand(
-    "script|load",
-    3,
-    "Returns the SHA-1 digest of a known script.",
-    (_session, args) => known(args[2]!),
+    "script|exists",
+    -3,
+    "Checks whether scripts are in this node's cache.",
+    ({ server }, args) => {
+      return args.slice(2).map((arg) => (server.scripts.get(parseOption(arg).toLowerCase()) ? 1 : 0));
+    },
   ),
-  keylessCommand("script|exists", -3, "Checks whether scripts are known.", (_session, args) => {
-    return args.slice(2).map((arg) => (KNOWN_SCRIPTS.has(nameIn(arg)) ? 1 : 0));
-  }),
+  keylessCommand("script|flush", -2, "Empties this node's cache.", flush, EXCLUSIVE),
   keylessCommand(
-    "script|flush",
-    -2,
-    "Has no effect, because the known scripts are built in.",
-    () => OK,
+    "script|kill",
+    2,
+    "Has no effect, because a script stops at its time limit.",
+    () => new ErrorReply("NOTBUSY No scripts in execution right now."),
   ),
   keylessCommand(
     "function|flush",
@@ -42,34 +47,39 @@ export const SCRIPT_COMMANDS: readonly RedisCommand[] = [
   ),
 ];
 
-function evalScript(session: RedisSession, args: CommandArgs): Promise<RespReply> {
-  return run(session, known(args[1]!), args);
+/** Validates a script command, and returns the equivalent one that names the script by digest. */
+export function byDigest({ server }: RedisSession, args: CommandArgs): Invocation {
+  const name = parseOption(args[0]);
+  const count = parseInteger(args[2]);
+  if (count > args.length - 3) {
+    throw new RedisError("ERR Number of keys can't be greater than number of args");
+  }
+  if (count < 0) throw new RedisError("ERR Number of keys can't be negative");
+  const isDigest = name.startsWith("EVALSHA");
+  const sha = isDigest ? parseOption(args[1]).toLowerCase() : server.scripts.add(args[1]!);
+  if (server.scripts.get(sha) === undefined) throwNoScript();
+  const target = name.endsWith("_RO") ? "EVALSHA_RO" : "EVALSHA";
+  return {
+    command: server.commands.named(target)!,
+    args: [utf8Encode(target), utf8Encode(sha), ...args.slice(2)],
+  };
 }
 
-function evalSha(session: RedisSession, args: CommandArgs): Promise<RespReply> {
-  return run(session, nameIn(args[1]!), args);
+async function evaluate(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+  return (await runIsolated(session, [byDigest(session, args)]))![0]!;
 }
 
-function run(
-  { bucket, keyspace }: RedisSession,
-  name: string,
-  args: CommandArgs,
-): Promise<RespReply> {
-  const script = KNOWN_SCRIPTS.get(name);
-  // Redis's text. Clients then fall back to EVAL, which reports that the script is unsupported.
-  if (script === undefined) throw new RedisError("NOSCRIPT No matching script. Please use EVAL.");
-  if (keysAfterCount(args, 2)?.length !== 1) throw new RedisError(UNKNOWN);
-  return readModifyWrite(keyspace, toFullKey(bucket, args[3]!), "text", (snapshot) =>
-    script(snapshot, args.slice(4)),
-  );
+async function load({ server }: RedisSession, [, , source]: CommandArgs): Promise<RespReply> {
+  const lua = await loadLuaEngine();
+  const sha = digestOf(source!);
+  if (!lua.has(sha)) lua.compile(sha, source!);
+  return server.scripts.add(source!);
 }
 
-function known(text: Uint8Array): string {
-  const name = hash("sha1", text);
-  if (KNOWN_SCRIPTS.has(name)) return name;
-  throw new RedisError(UNKNOWN);
-}
-
-function nameIn(arg: Uint8Array): string {
-  return parseOption(arg).toLowerCase();
+function flush({ server }: RedisSession, args: CommandArgs): RespReply {
+  if (args.length > 3 || (args.length === 3 && !/^A?SYNC$/.test(parseOption(args[2])))) {
+    throw new RedisError("ERR SCRIPT FLUSH only support SYNC|ASYNC option");
+  }
+  server.scripts.clear();
+  return OK;
 }

@@ -25,6 +25,7 @@ export const SERVER_COMMANDS: readonly RedisCommand[] = [
     flags: ["fast"],
     keys: NO_KEYS,
     summary: "Returns this node's clock in seconds and microseconds.",
+    isData: true,
     run: () => {
       const ms = Date.now();
       return [String(Math.floor(ms / 1000)), String((ms % 1000) * 1000)];

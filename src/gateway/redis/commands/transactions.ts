@@ -1,19 +1,40 @@
 /**
- * The transaction commands: `MULTI`, `EXEC`, `DISCARD`, `WATCH` and `UNWATCH`.
- * `session/transaction.ts` queues and runs the commands of a transaction.
+ * The transaction commands: `MULTI`, `EXEC`, `DISCARD`, `WATCH` and `UNWATCH`. A block whose keys
+ * share a slot runs in isolation (`session/isolation.ts`). Any other block runs in order.
  */
-import { toFullKey } from "../../../client/request/user-key.ts";
+import { GrammeError } from "../../../client/request/gramme-error.ts";
 import { bytesEqual } from "../../../core/base/bytes.ts";
-import { ALL_KEYS, NO_KEYS } from "../session/command-spec.ts";
-import type { RedisCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { RedisError } from "../resp/redis-error.ts";
-import { NullArray, OK, type RespReply } from "../resp/reply.ts";
+import { RedisError, toErrorReply } from "../resp/redis-error.ts";
+import { ErrorReply, NullArray, OK, type RespReply } from "../resp/reply.ts";
+import { ALL_KEYS, commandKeys, type Invocation, NO_KEYS, ONE_KEY } from "../session/command-spec.ts";
+import { keysInOneSlot, runIsolated } from "../session/isolation.ts";
+import { redisKey } from "../session/keyspace.ts";
+import type { Program } from "../session/program.ts";
+import { modeIn } from "../session/session-options.ts";
 import type { RedisSession } from "../session/session.ts";
 import { Transaction } from "../session/transaction.ts";
-import { watchVersions } from "./support/watch-version.ts";
+import { watchVersions } from "../session/watch-version.ts";
+import type { RedisCommand } from "./command.ts";
+import { byDigest } from "./scripts.ts";
+
+type Queued = readonly Invocation<RedisCommand>[];
+type Watched = Program["watched"];
 
 const WATCHED_MAX = 4_096;
+/** These commands use no keys. In an isolated block, they run on this node after the commit. */
+const STATELESS = new Set(["ping", "echo", "time", "publish", "spublish", "unwatch"]);
+/** As in Redis, a block continues after these errors. After others, its order would be lost. */
+const COMMAND_ERRORS: ReadonlySet<string> = new Set([
+  "WRONG_TYPE",
+  "NOT_A_NUMBER",
+  "INVALID_ARGUMENT",
+  "INVALID_REQUEST",
+  "FORBIDDEN",
+]);
+const NOT_RUN = new ErrorReply(
+  "ERR the command was not run, because the store failed an earlier command of the transaction",
+);
 
 export const TRANSACTION_COMMANDS: readonly RedisCommand[] = [
   {
@@ -37,8 +58,7 @@ export const TRANSACTION_COMMANDS: readonly RedisCommand[] = [
     keys: NO_KEYS,
     summary: "Runs the queued commands.",
     concurrencyNote:
-      "Not isolated from other clients. Earlier commands are not rolled back if a " +
-      "later one fails.",
+      "Isolated and atomic if all keys share a slot. Otherwise the commands run in order.",
     isExclusive: true,
     run: execute,
   },
@@ -62,8 +82,8 @@ export const TRANSACTION_COMMANDS: readonly RedisCommand[] = [
     keys: ALL_KEYS,
     summary: "Makes the next EXEC abort if any of the keys has changed.",
     concurrencyNote:
-      "Of two conflicting transactions, only one runs if they use the same node. On " +
-      "different nodes, both may run.",
+      "Of two conflicting transactions, only one runs if all their keys share a slot, or if they " +
+      "use the same node.",
     isExclusive: true,
     run: watch,
   },
@@ -84,33 +104,103 @@ async function execute(session: RedisSession): Promise<RespReply> {
   const { transaction } = session;
   if (transaction === undefined) throw new RedisError("ERR EXEC without MULTI");
   session.transaction = undefined;
-  const watched = new Map(session.watched);
+  const watched = [...session.watched];
   session.watched.clear();
   if (transaction.isAborted) {
     throw new RedisError("EXECABORT Transaction discarded because of previous errors.");
   }
-  if (watched.size === 0) return transaction.run(session);
-  const { keyspace } = session;
+  const { queued } = transaction;
+  const replies = await (canIsolate(session, queued, watched)
+    ? runInIsolation(session, queued, watched)
+    : runInOrder(session, queued, watched));
+  return replies ?? new NullArray();
+}
+
+function canIsolate(session: RedisSession, queued: Queued, watched: Watched): boolean {
+  const { bucket } = session;
+  const stored = queued.filter(({ command }) => !STATELESS.has(command.name));
+  // On its own, a command of one key is atomic already, and may be of any size.
+  if (stored.length === 1 && stored[0]!.command.keys === ONE_KEY && watched.length === 0) return false;
+  if (!stored.every(({ command }) => command.isData ?? command.isScript)) return false;
+  const keys = keysInOneSlot(bucket, stored, watched.map(([key]) => key)) ?? [];
+  return modeIn(session, bucket) === "cas" ? new Set(keys).size === 1 : keys.length > 0;
+}
+
+async function runInIsolation(
+  session: RedisSession,
+  queued: Queued,
+  watched: Watched,
+): Promise<RespReply[] | null> {
+  const prepared = queued.map((invocation): Invocation | ErrorReply | undefined => {
+    const { command, args } = invocation;
+    if (STATELESS.has(command.name)) return undefined;
+    try {
+      return command.isScript ? byDigest(session, args) : invocation;
+    } catch (error) {
+      return toErrorReply(error);
+    }
+  });
+  const sent = prepared.filter((each) => each !== undefined && "command" in each);
+  const stored = await runIsolated(session, sent, watched);
+  if (stored === null) return null;
+  const replies: RespReply[] = [];
+  let next = 0;
+  for (const [at, each] of prepared.entries()) {
+    if (each === undefined) replies.push(await replyOf(session, queued[at]!).catch(toErrorReply));
+    else replies.push("command" in each ? stored[next++]! : each);
+  }
+  return replies;
+}
+
+/** The locks order the blocks of this node's clients. They do not affect other nodes. */
+async function runInOrder(
+  session: RedisSession,
+  queued: Queued,
+  watched: Watched,
+): Promise<RespReply[] | null> {
+  if (watched.length === 0) return runEach(session, queued);
+  const { keyspace, bucket } = session;
+  const watchedKeys = watched.map(([key]) => key);
+  const named = queued.flatMap((each) => commandKeys(each).map((arg) => redisKey(bucket, arg)));
   // Lock all keys up front, so that two transactions cannot deadlock until the lock timeout.
-  const keys = [...watched.keys(), ...transaction.keys(session.bucket)];
-  return keyspace.withLocks(keys, async (locked) => {
-    const now = await watchVersions(session, [...watched.keys()]);
-    const isSame = [...watched.values()].every((bytes, index) => bytesEqual(bytes, now[index]!));
-    if (!isSame) return new NullArray();
+  return keyspace.withLocks([...watchedKeys, ...named], async (locked) => {
+    const versions = await watchVersions(session, watchedKeys);
+    if (!watched.every(([, version], at) => bytesEqual(version, versions[at]!))) return null;
     session.keyspace = locked;
     try {
-      return await transaction.run(session);
+      return await runEach(session, queued);
     } finally {
       session.keyspace = keyspace;
     }
   });
 }
 
+/** A command starts once the previous one is acknowledged, so readers see them in order. */
+function runEach(session: RedisSession, queued: Queued): Promise<RespReply[]> {
+  return session.buildReply(async (size) => {
+    const replies: RespReply[] = [];
+    for (const invocation of queued) {
+      try {
+        replies.push(size.add(await replyOf(session, invocation)));
+      } catch (error) {
+        replies.push(toErrorReply(error));
+        if (GrammeError.is(error) && !COMMAND_ERRORS.has(error.code)) break;
+      }
+    }
+    while (replies.length < queued.length) replies.push(NOT_RUN);
+    return replies;
+  });
+}
+
+async function replyOf(session: RedisSession, invocation: Queued[number]): Promise<RespReply> {
+  return session.keyspace.resolve(session.run(invocation));
+}
+
 async function watch(session: RedisSession, args: CommandArgs): Promise<RespReply> {
   if (session.transaction !== undefined) {
     throw new RedisError("ERR WATCH inside MULTI is not allowed");
   }
-  const keys = [...new Set(args.slice(1).map((arg) => toFullKey(session.bucket, arg)))];
+  const keys = [...new Set(args.slice(1).map((arg) => redisKey(session.bucket, arg)))];
   if (session.watched.size + keys.length > WATCHED_MAX) {
     throw new RedisError(
       `ERR a connection can watch at most ${WATCHED_MAX} keys; run UNWATCH or watch fewer keys`,

@@ -1,6 +1,6 @@
 /**
  * Runs Redis commands on a `cas` bucket, where a key is a register that holds a single string. The
- * gateway reads the register, evaluates the query or mutation on a temporary CRDT record, and
+ * gateway reads the register, evaluates the command or script on a temporary CRDT record, and
  * writes the result back if the version is unchanged. On a conflict it retries.
  *
  * This makes `SET NX`, `GETSET` and `INCR` linearizable: they fail without a majority, and never
@@ -9,15 +9,19 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { SuccessOutcome } from "../../../client/request/call.ts";
 import { Context } from "../../../client/request/context.ts";
-import { GrammeError } from "../../../client/request/gramme-error.ts";
+import { GrammeError, toGrammeError } from "../../../client/request/gramme-error.ts";
 import { requestContext } from "../../../client/request/version.ts";
 import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
 import { encodeRecord } from "../../../core/model/causality/record-codec.ts";
 import { EMPTY_RECORD, KEY_TTL, type CausalRecord } from "../../../core/model/causality/record.ts";
-import { type MutationResult, applyMutation } from "../../../core/model/crdt/apply-mutation.ts";
-import { type CrdtMutation, decodeMutation } from "../../../core/model/crdt/mutation.ts";
+import { siblingsOf } from "../../../core/model/causality/register.ts";
+import { applyMutation } from "../../../core/model/crdt/apply-mutation.ts";
+import { applySteps } from "../../../core/model/crdt/apply-steps.ts";
+import type { Key } from "../../../core/model/ring/key.ts";
+import { type CoreReceipt, failed, type Outcome } from "../../../core/protocol/outcomes.ts";
+import { mutationOf } from "../../../core/replication/coordinator/collection-write.ts";
 import { checkDataType } from "../../../core/model/crdt/data-type.ts";
-import { decodeQuery, effectiveExpiryOf, visibleText } from "../../../core/model/crdt/query.ts";
+import { decodeQuery, effectiveExpiryOf, selectParts, visibleText } from "../../../core/model/crdt/query.ts";
 import {
   type CasOptions,
   decodeCasOptions,
@@ -38,46 +42,97 @@ export async function executeOnRegister(
   request: ClientRequest,
   send: SendRequest,
 ): Promise<SuccessOutcome> {
-  const execute = (
-    operation: OperationKind,
-    value: Uint8Array,
-    version: Uint8Array,
-    { ttlMs, ...keeping }: RegisterTtl = { ttlMs: request.ttlMs },
-  ): Promise<SuccessOutcome> => {
-    const expected = version.length === 0 ? {} : { context: new Context(version) };
-    let context = requestContext("cas", operation, expected);
-    if (keeping.keepsTtl) context = encodeCasOptions({ ...decodeCasOptions(context)!, ...keeping });
-    return send({ ...request, operation, value, context, ttlMs });
-  };
   const { operation, value, context } = request;
-  if (operation !== "query" && operation !== "mutate") return execute(operation, value, context);
+  if (operation !== "query" && operation !== "mutate") {
+    return send(registerRequest(request, operation, value, context));
+  }
+  const [outcome, last] = await updateRegister(request, send, async (step) => step(request));
+  if (outcome.kind === "failed") throw toGrammeError(outcome, request);
+  return { ...outcome, context: last.context, receipt: last.receipt };
+}
+
+/**
+ * Calls `run`, whose steps work on a copy of the request's key, and stores the copy. Returns the
+ * result of `run` and the outcome of the last request.
+ */
+export async function updateRegister<T>(
+  request: ClientRequest,
+  send: SendRequest,
+  run: (step: (request: ClientRequest) => Outcome) => Promise<T>,
+): Promise<readonly [T, SuccessOutcome]> {
   for (let round = 1; ; round++) {
-    const read = await execute("get", EMPTY_BYTES, EMPTY_BYTES);
-    const record = recordFor(read);
-    if (operation === "query") {
-      const detail = checkDataType(record, decodeQuery(value)!.dataType, NO_TIME);
-      if (detail !== undefined) throw new GrammeError("WRONG_TYPE", detail);
-      return toQueryResult(record, read);
-    }
-    const change = decodeMutation(value);
-    // Redis's text. The gateway encoded the mutation, so only a non-finite amount can be invalid.
-    if (change === undefined) throw new RedisError("ERR increment would produce NaN or Infinity");
-    // Only the replicas decide that a value has expired, so it must be alive for the mutation.
-    const wallMs = Math.min(Date.now(), effectiveExpiryOf(record, NO_TIME) - 1);
-    const { delta, before } = mutate(record, change, 0, wallMs);
-    if (delta.context.length === 0) return toQueryResult(before, read);
-    const after = record.join(delta);
-    const text = textOf(after, wallMs);
-    const ttl = text === undefined ? { ttlMs: 0 } : ttlFor(record, after);
+    const read = await send(registerRequest(request, "get", EMPTY_BYTES, EMPTY_BYTES));
+    const copy = new RegisterCopy(request.key, read);
+    const { record: before, wallMs } = copy;
+    const result = await run((step) => copy.step(step));
+    if (copy.record === before) return [result, read];
+    const text = textOf(copy.record, wallMs);
+    const ttl = text === undefined ? { ttlMs: 0 } : ttlFor(before, copy.record);
+    const operation = text ? "put" : "delete";
     try {
-      return toQueryResult(
-        before,
-        await execute(text ? "put" : "delete", text ?? EMPTY_BYTES, read.context, ttl),
-      );
+      return [result, await send(registerRequest(request, operation, text ?? EMPTY_BYTES, read.context, ttl))];
     } catch (error) {
       if (!GrammeError.is(error) || error.code !== "CONFLICT" || round === ROUNDS_MAX) throw error;
       await sleep(Math.random() * round);
     }
+  }
+}
+
+function registerRequest(
+  request: ClientRequest,
+  operation: OperationKind,
+  value: Uint8Array,
+  version: Uint8Array,
+  { ttlMs, ...keeping }: RegisterTtl = { ttlMs: request.ttlMs },
+): ClientRequest {
+  const expected = version.length === 0 ? {} : { context: new Context(version) };
+  let context = requestContext("cas", operation, expected);
+  if (keeping.keepsTtl) context = encodeCasOptions({ ...decodeCasOptions(context)!, ...keeping });
+  return { ...request, operation, value, context, ttlMs };
+}
+
+class RegisterCopy {
+  record: CausalRecord;
+  /** Only the replicas decide that a value has expired, so it must be alive for the steps. */
+  readonly wallMs: number;
+  readonly #key: Key;
+  readonly #receipt: CoreReceipt;
+  #writes = 0;
+
+  constructor(key: Key, read: SuccessOutcome) {
+    this.record = recordFor(read);
+    this.wallMs = Math.min(Date.now(), effectiveExpiryOf(this.record, NO_TIME) - 1);
+    this.#key = key;
+    this.#receipt = read.receipt;
+  }
+
+  step(request: ClientRequest): Outcome {
+    const { operation, key, value } = request;
+    if (key !== this.#key) {
+      return failed("MODE_MISMATCH", "in a cas bucket, a script or transaction can use only one key");
+    }
+    const { record, wallMs } = this;
+    const shared = { context: EMPTY_BYTES, receipt: this.#receipt };
+    if (operation === "get") {
+      const siblings = siblingsOf(record, wallMs);
+      return siblings.length > 0 ? { kind: "found", siblings, ...shared } : { kind: "not-found", ...shared };
+    }
+    if (operation === "query") {
+      const detail = checkDataType(record, decodeQuery(value)!.dataType, wallMs);
+      if (detail !== undefined) return failed("WRONG_TYPE", detail);
+      const parts = encodeRecord(selectParts(record, undefined, wallMs));
+      return { kind: "parts", parts, ...shared };
+    }
+    const change = mutationOf(request);
+    // Redis's text. The gateway encoded the mutation, so only a non-finite amount can be invalid.
+    if (change === undefined) throw new RedisError("ERR increment would produce NaN or Infinity");
+    const author = { high: 0, low: 0, epoch: ++this.#writes, n: 1, wallMs };
+    const result = applyMutation(record, change, author);
+    if ("code" in result) return failed(result.code, result.detail);
+    if (result.delta.context.length > 0) this.record = record.join(result.delta);
+    if (operation === "put") return { kind: "stored", ...shared };
+    if (operation === "mutate") return { kind: "parts", parts: encodeRecord(result.before), ...shared };
+    return { kind: "deleted", existed: visibleText(record, wallMs) !== undefined, ...shared };
   }
 }
 
@@ -87,7 +142,8 @@ function recordFor(read: SuccessOutcome): CausalRecord {
   const put = { kind: "put", path: "", value: read.siblings[0]!.value, when: "always" } as const;
   const { operationId, expiresAtMs: untilMs } = decodeVersion(read.context)!;
   const steps = untilMs === 0 ? [put] : [put, { kind: "expire-at", untilMs } as const];
-  return mutate(EMPTY_RECORD, { dataType: "text", steps }, operationId, NO_TIME).delta;
+  const actor = { high: (operationId / 2 ** 32) | 0, low: operationId | 0, epoch: 1 };
+  return applySteps(EMPTY_RECORD, steps, { ...actor, n: 1, wallMs: NO_TIME }) as CausalRecord;
 }
 
 function ttlFor(before: CausalRecord, after: CausalRecord): RegisterTtl {
@@ -97,18 +153,6 @@ function ttlFor(before: CausalRecord, after: CausalRecord): RegisterTtl {
   return { ttlMs: Math.max(1, expiresAtMs - Date.now()) };
 }
 
-function mutate(
-  record: CausalRecord,
-  change: CrdtMutation,
-  name: number,
-  wallMs: number,
-): MutationResult {
-  const author = { high: (name / 2 ** 32) | 0, low: name | 0, epoch: 1, n: 1, wallMs };
-  const result = applyMutation(record, change, author);
-  if ("code" in result) throw new GrammeError(result.code, result.detail);
-  return result;
-}
-
 function textOf(record: CausalRecord, wallMs: number): Uint8Array | undefined {
   if (record.dots.every(({ path, kind }) => path === "" || kind === KEY_TTL)) {
     return visibleText(record, wallMs);
@@ -116,8 +160,4 @@ function textOf(record: CausalRecord, wallMs: number): Uint8Array | undefined {
   throw new RedisError(
     "ERR a cas bucket holds only strings; for other types, use a bucket in another mode",
   );
-}
-
-function toQueryResult(record: CausalRecord, { context, receipt }: SuccessOutcome): SuccessOutcome {
-  return { kind: "parts", parts: encodeRecord(record), context, receipt };
 }

@@ -62,6 +62,9 @@ export interface CommandSpec {
    * transaction, so its keys must share a slot.
    */
   readonly needsIsolation?: true;
+  /** The handler needs only a `DataSession`, so a transaction can run it. */
+  readonly isData?: true;
+  readonly isScript?: true;
 }
 
 /** A command with its handler, which runs on a session of type `S`. */

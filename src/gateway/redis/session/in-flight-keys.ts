@@ -1,37 +1,35 @@
 /**
- * Tracks the keys of a connection's in-flight commands. Pipelined commands may run concurrently,
- * but commands that share a key run in the order sent, unless they only read it.
+ * Tracks the hash slots of a connection's in-flight commands. Pipelined commands may run
+ * concurrently, but those that share a slot run in the order sent, unless they only read. Scripts
+ * need not wait for each other, because `SlotBatches` keeps their order.
  *
  * A client that waits for each reply never has two commands in flight. Its only cost is one stored
  * reference.
  */
-import { randomInt } from "node:crypto";
-import { hash32 } from "../../../core/base/hash.ts";
+import { slotOfBytes } from "../../../core/model/ring/slot.ts";
 import { type Invocation, commandKeys, ONE_KEY } from "./command-spec.ts";
 
 const KEYS_MAX = 4_096;
-const SLOTS_MIN = 64;
-/** The low bits of a slot. A slot without them is free. */
+const ENTRIES_MIN = 64;
+/** The low bits of an entry. An entry without them is free. */
 const READ = 1;
 const WRITTEN = 2;
-const USES = READ | WRITTEN;
+const QUEUED = 3;
+const USES = 3;
 
 export class InFlightKeys {
   /** The only in-flight command. Its keys are extracted only when a second command arrives. */
   #only: Invocation | undefined = undefined;
   #isExclusive = false;
-  /**
-   * An open-addressing table with the hash of each key in use, and the kind of use. A collision of
-   * hashes only makes a command wait.
-   */
-  #slots: Int32Array = new Int32Array(SLOTS_MIN);
+  /** An open-addressing table with each slot in use, and the kind of use. */
+  #entries: Int32Array = new Int32Array(ENTRIES_MIN);
   #count = 0;
 
   /** Registers a command when no other command is in flight. */
   start(invocation: Invocation): void {
     this.#clear();
     this.#only = invocation;
-    this.#isExclusive = invocation.command.isExclusive === true;
+    this.#isExclusive = isExclusive(invocation);
   }
 
   /**
@@ -45,7 +43,7 @@ export class InFlightKeys {
 
   /** Registers the command and returns true if it can run alongside the in-flight commands. */
   tryAdd(invocation: Invocation): boolean {
-    if (this.#isExclusive || invocation.command.isExclusive === true) return false;
+    if (this.#isExclusive || isExclusive(invocation)) return false;
     if (this.#only !== undefined) this.#addIfFree(this.#only);
     this.#only = undefined;
     return this.#count <= KEYS_MAX && this.#addIfFree(invocation);
@@ -53,54 +51,59 @@ export class InFlightKeys {
 
   #addIfFree(invocation: Invocation): boolean {
     const { command, args } = invocation;
-    const use = command.flags.includes("write") ? WRITTEN : READ;
+    const isQueued = command.isScript ?? command.needsIsolation;
+    const use = isQueued ? QUEUED : command.flags.includes("write") ? WRITTEN : READ;
     if (command.keys === ONE_KEY) {
       const hash = hashOf(args[1]!);
       if (!this.#isFree(hash, use)) return false;
       this.#add(hash | use);
       return true;
     }
-    const hashes = commandKeys(invocation).map(hashOf);
+    const hashes = [...new Set(commandKeys(invocation).map(hashOf))];
     if (!hashes.every((hash) => this.#isFree(hash, use))) return false;
     for (const hash of hashes) this.#add(hash | use);
     return true;
   }
 
   #isFree(hash: number, use: number): boolean {
-    const before = this.#slots[this.#slotOf(hash)]!;
-    return before === 0 || ((before | use) & WRITTEN) === 0;
+    const before = this.#entries[this.#indexOf(hash)]!;
+    return before === 0 || ((before & USES) === use && use !== WRITTEN);
   }
 
   #add(entry: number): void {
-    const slot = this.#slotOf(entry & ~USES);
-    if (this.#slots[slot] === 0) this.#count++;
-    this.#slots[slot] = entry;
-    if (this.#count * 2 <= this.#slots.length) return;
-    const before = this.#slots;
-    this.#slots = new Int32Array(before.length * 4);
-    for (const each of before) if (each !== 0) this.#slots[this.#slotOf(each & ~USES)] = each;
+    const index = this.#indexOf(entry & ~USES);
+    if (this.#entries[index] === 0) this.#count++;
+    this.#entries[index] = entry;
+    if (this.#count * 2 <= this.#entries.length) return;
+    const before = this.#entries;
+    this.#entries = new Int32Array(before.length * 4);
+    for (const each of before) if (each !== 0) this.#entries[this.#indexOf(each & ~USES)] = each;
   }
 
-  /** Returns the slot with this hash, or the free slot for it. */
-  #slotOf(hash: number): number {
-    const slots = this.#slots;
-    const mask = slots.length - 1;
-    let slot = (hash >>> 2) & mask;
-    while (slots[slot] !== 0 && (slots[slot]! & ~USES) !== hash) slot = (slot + 1) & mask;
-    return slot;
+  /** Returns the index of the entry with this hash, or of the free one for it. */
+  #indexOf(hash: number): number {
+    const entries = this.#entries;
+    const mask = entries.length - 1;
+    let index = (hash >>> 2) & mask;
+    while (entries[index] !== 0 && (entries[index]! & ~USES) !== hash) index = (index + 1) & mask;
+    return index;
   }
 
   #clear(): void {
     if (this.#count === 0) return;
-    if (this.#slots.length === SLOTS_MIN) this.#slots.fill(0);
-    else this.#slots = new Int32Array(SLOTS_MIN);
+    if (this.#entries.length === ENTRIES_MIN) this.#entries.fill(0);
+    else this.#entries = new Int32Array(ENTRIES_MIN);
     this.#count = 0;
   }
 }
 
-/** A client must not be able to put the keys of one large command into a single probe run. */
-const SEED = randomInt(2 ** 32);
+/** The slot of a script without keys is not known in advance. */
+function isExclusive(invocation: Invocation): boolean {
+  const { command } = invocation;
+  if (command.isScript) return commandKeys(invocation).length === 0;
+  return command.isExclusive === true;
+}
 
 function hashOf(key: Uint8Array): number {
-  return hash32(key, 0, key.length, SEED) & ~USES;
+  return slotOfBytes(key) << 2;
 }

@@ -8,6 +8,7 @@
  * (`commands/support/read-modify-write.ts`) lock their key within this server, and plain writes to
  * a locked key wait for the lock. Without the lock they would conflict and have to retry.
  */
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { BUCKET_DEFAULT } from "../../../client/api/buckets.ts";
 import {
   Call,
@@ -60,10 +61,24 @@ interface KeyspaceSession {
   readonly receipts: Receipts;
 }
 
+/** The store, as commands see it. */
+export interface Keyspace {
+  send(request: ClientRequest): Promise<SuccessOutcome>;
+  /** Turns any command result into its reply, sending the store request if there is one. */
+  resolve(result: CommandResult): Promise<RespReply>;
+  /**
+   * Acquires the locks for the keys, calls `run`, and releases them. `run` must send its requests
+   * through the keyspace that it receives, which holds the locks.
+   */
+  withLocks<T>(keys: Key | readonly Key[], run: (locked: Keyspace) => Promise<T>): Promise<T>;
+  /** Lets other work run between two steps of a long command. */
+  pause(): Promise<void>;
+}
+
 /**
  * One connection's view of the store, with its token's permissions and its request options applied.
  */
-export class Keyspace {
+export class SessionKeyspace implements Keyspace {
   readonly #session: KeyspaceSession;
   /** The keys whose locks the caller already holds. */
   readonly #lockedKeys: ReadonlySet<Key>;
@@ -93,19 +108,18 @@ export class Keyspace {
     });
   }
 
-  /** Turns any command result into its reply, sending the store request if there is one. */
   async resolve(result: CommandResult): Promise<RespReply> {
     if (!(result instanceof StoreCall)) return result;
     return result.read(await this.send(result.request));
   }
 
-  /**
-   * Acquires the locks for the keys, calls `run`, and releases them. `run` must send its requests
-   * through the keyspace that it receives, which holds the locks.
-   */
+  pause(): Promise<void> {
+    return nextTurn();
+  }
+
   async withLocks<T>(
     keys: Key | readonly Key[],
-    run: (lockedKeys: Keyspace) => Promise<T>,
+    run: (locked: SessionKeyspace) => Promise<T>,
   ): Promise<T> {
     // Lock in sorted order to prevent deadlocks.
     const toLock = [...new Set(typeof keys === "string" ? [keys] : keys)]
@@ -118,7 +132,7 @@ export class Keyspace {
         await this.#keyLocks().acquire(toLock[entered]!, undefined, deadlineAt);
       }
       const lockedKeys = new Set([...this.#lockedKeys, ...toLock]);
-      return await run(new Keyspace(this.#session, lockedKeys));
+      return await run(new SessionKeyspace(this.#session, lockedKeys));
     } finally {
       for (const key of toLock.slice(0, entered)) this.#keyLocks().release(key);
     }

@@ -2,7 +2,7 @@
  * The state of one Redis connection: its user, protocol, database, request options, transaction and
  * subscriptions. Commands read and change this state, and `RespConnection` acts on it.
  */
-import { formatGrant, type Permission } from "../../../net/auth/grant.ts";
+import { formatGrant, type Grant, type Permission } from "../../../net/auth/grant.ts";
 import type { Token } from "../../../net/auth/token.ts";
 import type { TokenFile } from "../../../net/auth/token-file.ts";
 import { AuthorizedBackend } from "../../auth/authorized-backend.ts";
@@ -11,11 +11,13 @@ import type { KeyQueue } from "../../../client/api/key-queue.ts";
 import type { Layout } from "../../../core/model/ring/layout.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import type { KeyPages } from "../../../client/scan/key-pages.ts";
-import type { RunnableCommand } from "./command-spec.ts";
-import type { DataSession } from "./data-session.ts";
+import type { CommandResult, Invocation, RunnableCommand } from "./command-spec.ts";
+import { type IsolatingSession, runIsolated } from "./isolation.ts";
+import type { ScriptCache } from "./script-cache.ts";
+import type { SlotBatches } from "./slot-batches.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import type { ErrorReply, RespReply } from "../resp/reply.ts";
-import { bucketOf, type GatewayHost, Keyspace } from "./keyspace.ts";
+import { bucketOf, type GatewayHost, SessionKeyspace } from "./keyspace.ts";
 import { RedisError } from "../resp/redis-error.ts";
 import type { ConcurrencyLimit } from "./concurrency-limit.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
@@ -54,6 +56,8 @@ export interface RespServerState {
   readonly scope: CallScope;
   readonly keyLocks: KeyQueue;
   readonly channels: PubSub;
+  readonly scripts: ScriptCache;
+  readonly batches: SlotBatches;
   readonly concurrencyLimit: ConcurrencyLimit;
   readonly pages: KeyPages;
   readonly catalogue: CatalogueClient;
@@ -79,7 +83,7 @@ export interface RespServerState {
 /** The replies to suppress, as set by `CLIENT REPLY`. */
 export type ReplySuppression = "none" | "this" | "next" | "all";
 
-export class RedisSession implements DataSession {
+export class RedisSession implements IsolatingSession {
   readonly id: number;
   readonly server: RespServerState;
   readonly remote: string;
@@ -97,7 +101,7 @@ export class RedisSession implements DataSession {
   /** The scope for store requests, restricted to the token's grants. */
   scope: CallScope;
   /** Access to the store. `EXEC` temporarily replaces it with a keyspace that holds key locks. */
-  keyspace: Keyspace = new Keyspace(this);
+  keyspace: SessionKeyspace = new SessionKeyspace(this);
   transaction: Transaction<RedisSession> | undefined = undefined;
   /** The hash of each watched key's record at the time of `WATCH`. */
   readonly watched: Map<Key, Uint8Array> = new Map();
@@ -130,6 +134,24 @@ export class RedisSession implements DataSession {
 
   get valueBytesMax(): number {
     return this.server.valueBytesMax;
+  }
+
+  get grants(): readonly Grant[] | undefined {
+    return this.#access?.grants;
+  }
+
+  /** Starts a command, outside of any transaction of `MULTI` or a script. */
+  run({ command, args }: Invocation<SessionCommand>): CommandResult {
+    return command.needsIsolation ? this.isolated(args) : command.run(this, args);
+  }
+
+  async isolated(args: CommandArgs): Promise<RespReply> {
+    const command = this.server.commands.find(args) as SessionCommand;
+    return (await runIsolated(this, [{ command, args }]))![0]!;
+  }
+
+  runDeferred(args: CommandArgs): void {
+    void this.run({ command: this.server.commands.find(args) as SessionCommand, args });
   }
 
   /**

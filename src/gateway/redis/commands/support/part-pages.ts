@@ -50,7 +50,7 @@ export class PartPages {
   async *all(): Pages {
     // A part can be in two rows, or be removed from one and added to another between two pages.
     const seen = new BTree<undefined>();
-    for (let cursor = 0; ; await nextTurn()) {
+    for (let cursor = 0; ; await this.#keyspace.pause()) {
       const page = await this.select({ kind: "page", cursor, count: PAGE_PARTS_MAX });
       const parts = [...page.parts(this.#dataType)];
       const isOnlyPage = cursor === 0 && page.summary.cursor === 0;
@@ -67,7 +67,7 @@ export class PartPages {
   rangeWithSummary(range: PartRange): ReturnType<typeof readRange> {
     let isFirst = true;
     const send: Parameters<typeof readRange>[0] = async (value) => {
-      if (!isFirst) await nextTurn();
+      if (!isFirst) await this.#keyspace.pause();
       isFirst = false;
       return this.#keyspace.send(clientRequest({ operation: "query", key: this.#key, value }));
     };
@@ -96,7 +96,7 @@ export class PartPages {
     const popped = new BTree<undefined>();
     let bytes = 0;
     let size = 0;
-    for (let left = count; ; await nextTurn()) {
+    for (let left = count; ; await this.#keyspace.pause()) {
       const range: PartRange = { by: "rank", start: 0, stop: -1, reverse, limit: left };
       const select: Selection = from === "random" ? sampleOf(left) : { kind: "range", range };
       const isFirst = left === count;
@@ -144,7 +144,7 @@ export class PartPages {
 
   async *#distinct(count: number): Pages {
     const seen = new BTree<undefined>();
-    for (; ; await nextTurn()) {
+    for (; ; await this.#keyspace.pause()) {
       const { pool, size } = await this.#sample(count - seen.size);
       const wanted = Math.min(count, size);
       if (seen.size === 0 && pool.length < wanted && count > SAMPLED_SHARE_MAX * size) {
@@ -170,7 +170,7 @@ export class PartPages {
 
   /** A draw repeats each earlier one with probability 1 / size, or else takes a new part. */
   async *#withRepeats(count: number): Pages {
-    for (let left = count; left > 0; await nextTurn()) {
+    for (let left = count; left > 0; await this.#keyspace.pause()) {
       const { pool, size } = await this.#sample(left);
       if (pool.length === 0) return;
       const length = Math.min(left, pool.length < size ? pool.length : PAGE_PARTS_MAX);

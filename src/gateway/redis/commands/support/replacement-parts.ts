@@ -71,7 +71,7 @@ export class ReplacementParts {
 
   async writeRest(keyspace: Keyspace, key: Key): Promise<void> {
     for (const parts of this.#writes.slice(1)) {
-      await nextTurn();
+      await keyspace.pause();
       await keyspace.send(mutationRequest(key, this.#dataType, this.#stepsOf(parts)));
     }
   }

@@ -1,10 +1,10 @@
 /** The versions of keys that `WATCH` records and `EXEC` compares. */
 import { hash } from "node:crypto";
-import { mapConcurrent } from "../../../../client/request/map-concurrent.ts";
-import { EMPTY_BYTES } from "../../../../core/base/bytes.ts";
-import type { Key } from "../../../../core/model/ring/key.ts";
-import type { DataSession } from "../../session/data-session.ts";
-import { queryRequest } from "../../session/key-snapshot.ts";
+import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
+import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
+import type { Key } from "../../../core/model/ring/key.ts";
+import type { DataSession } from "./data-session.ts";
+import { queryRequest } from "./key-snapshot.ts";
 
 /**
  * Hashes the keys' records to detect changes. A record has a single canonical encoding, and every

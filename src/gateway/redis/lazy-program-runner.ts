@@ -1,0 +1,12 @@
+/**
+ * Any node can be the coordinator of a script, even if it has no Redis port. It loads the commands
+ * when the first transaction arrives.
+ */
+import type { ProgramRunner } from "../../server/runtime/program-runner.ts";
+
+let loaded: ProgramRunner | undefined = undefined;
+
+export const runRedisProgram: ProgramRunner = async (program, store) => {
+  loaded ??= (await import("./program-runner.ts")).runEncodedPrograms;
+  return loaded(program, store);
+};

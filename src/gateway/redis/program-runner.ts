@@ -1,0 +1,22 @@
+/** Runs the scripts and `MULTI` blocks that gateways send to this node as a slot's coordinator. */
+import { failed } from "../../core/protocol/outcomes.ts";
+import type { ProgramRunner } from "../../server/runtime/program-runner.ts";
+import { CommandTable } from "./commands/command-table.ts";
+import { COMMAND_GROUPS } from "./commands/groups.ts";
+import { decodeBatch, encodeResults } from "./session/program.ts";
+import { runPrograms } from "./session/program-session.ts";
+
+const COMMANDS = new CommandTable(COMMAND_GROUPS);
+
+export const runEncodedPrograms: ProgramRunner = async (bytes, store) => {
+  const batch = decodeBatch(bytes);
+  if (batch === undefined) return failed("INVALID_REQUEST", "the transaction cannot be decoded");
+  const ended = await runPrograms(COMMANDS, batch, store);
+  if ("kind" in ended) return ended;
+  const result = encodeResults(ended);
+  if (result.length <= store.valueBytesMax) return { result, commits: ended.status === "done" };
+  const detail =
+    `the replies of the transaction have ${result.length} bytes, but request.valueBytesMax is ` +
+    `${store.valueBytesMax}; nothing was written, so read less at a time`;
+  return failed("VALUE_TOO_LARGE", detail);
+};

@@ -1,0 +1,274 @@
+/**
+ * Runs programs against the view of one transaction. Every request is answered at once, so a command
+ * that is a single request needs no promise.
+ *
+ * As in Redis, a command that fails does not undo earlier ones. A program that exceeds a limit or
+ * leaves its slot is aborted instead, and nothing is written.
+ */
+import { setImmediate as nextTurn } from "node:timers/promises";
+import type { SuccessOutcome } from "../../../client/request/call.ts";
+import { toGrammeError } from "../../../client/request/gramme-error.ts";
+import { bytesEqual } from "../../../core/base/bytes.ts";
+import { bytesToBinary } from "../../../core/base/utf8.ts";
+import type { Key } from "../../../core/model/ring/key.ts";
+import { slotOf } from "../../../core/model/ring/slot.ts";
+import type { Failed } from "../../../core/protocol/outcomes.ts";
+import { type ClientRequest, isReadOnly } from "../../../core/protocol/requests.ts";
+import { abortsProgram } from "../../../core/protocol/transaction.ts";
+import { allows, type Permission, requiredPermissions } from "../../../net/auth/grant.ts";
+import type { ProgramStore } from "../../../server/runtime/program-runner.ts";
+import { loadLuaEngine, type LuaEngine, ScriptLimitError } from "../lua/lua-engine.ts";
+import type { CommandArgs } from "../resp/command-reader.ts";
+import { RedisError, toErrorReply } from "../resp/redis-error.ts";
+import { ErrorReply, type RespReply, StatusReply } from "../resp/reply.ts";
+import { ReplySize } from "../resp/reply-size.ts";
+import type { RespVersion } from "../resp/reply-writer.ts";
+import {
+  type CommandResult,
+  commandKeys,
+  type CommandSpec,
+  type RunnableCommand,
+  StoreCall,
+} from "./command-spec.ts";
+import { type DataSession, isDataCommand } from "./data-session.ts";
+import { type Keyspace, redisKey } from "./keyspace.ts";
+import type { BatchResult, Program, ProgramBatch, ProgramResult } from "./program.ts";
+import { CHANNELS } from "./pubsub.ts";
+import { scriptDigestOf } from "./script-cache.ts";
+import { watchVersions } from "./watch-version.ts";
+
+/** A command or script holds the event loop of the coordinator for at most this long. */
+const COMMAND_MS_MAX = 2_000;
+/** A long `MULTI` block lets other work run after this many commands. */
+const COMMANDS_PER_TURN = 512;
+const PONG = new StatusReply("PONG");
+const TOO_SLOW =
+  `ERR the command or script ran for more than ${COMMAND_MS_MAX} ms in its transaction; ` +
+  "nothing was written, so do less at a time";
+export const CROSS_SLOT: string =
+  "CROSSSLOT Keys in request don't hash to the same slot. A script runs in isolation, so its " +
+  "keys need a common hash tag, as in {user:7}:name; nothing was written";
+
+interface CommandFinder {
+  find(args: CommandArgs): CommandSpec | ErrorReply;
+}
+
+/** Ends a run. Its reason is a failure of the store, or the text of an error reply. */
+class Aborted extends RedisError {
+  readonly reason: Failed | string;
+
+  constructor(reason: Failed | string) {
+    super(typeof reason === "string" ? reason : `ERR ${reason.detail}`);
+    this.reason = reason;
+  }
+}
+
+export async function runPrograms(
+  commands: CommandFinder,
+  { key, programs, sources }: ProgramBatch,
+  store: ProgramStore,
+): Promise<BatchResult | Failed> {
+  const digests = programs.flatMap((each) => each.commands.flatMap((args) => scriptDigestOf(args) ?? []));
+  const lua = digests.length === 0 ? undefined : await loadLuaEngine();
+  try {
+    for (const [sha, source] of sources) if (!lua!.has(sha)) lua!.compile(sha, source);
+    if (!digests.every((sha) => lua!.has(sha))) return { status: "needs-sources" };
+    const results: ProgramResult[] = [];
+    for (const program of programs) {
+      results.push(await new ProgramSession(commands, program, slotOf(key), store, lua).run());
+    }
+    return { status: "done", results };
+  } catch (error) {
+    if (error instanceof Aborted && typeof error.reason !== "string") return error.reason;
+    if (!(error instanceof ScriptLimitError || error instanceof RedisError)) throw error;
+    return { status: "aborted", error: error.message };
+  }
+}
+
+class ProgramSession implements DataSession, Keyspace {
+  readonly bucket: string;
+  readonly keyspace: Keyspace = this;
+  readonly valueBytesMax: number;
+  /** The protocol of the running command. A script chooses its own. */
+  protocol: RespVersion;
+  readonly #commands: CommandFinder;
+  readonly #program: Program;
+  readonly #slot: number;
+  readonly #store: ProgramStore;
+  readonly #lua: LuaEngine | undefined;
+  readonly #deferred: CommandArgs[] = [];
+  readonly #writtenKeys: Set<Key> = new Set();
+  #deadlineAt = Infinity;
+  /** A command may catch the exception, so it is kept here too. */
+  #aborted: Aborted | undefined = undefined;
+
+  constructor(
+    commands: CommandFinder,
+    program: Program,
+    slot: number,
+    store: ProgramStore,
+    lua: LuaEngine | undefined,
+  ) {
+    this.bucket = program.bucket;
+    this.protocol = program.protocol;
+    this.valueBytesMax = store.valueBytesMax;
+    this.#commands = commands;
+    this.#program = program;
+    this.#slot = slot;
+    this.#store = store;
+    this.#lua = lua;
+  }
+
+  async run(): Promise<ProgramResult> {
+    const { watched, commands, protocol } = this.#program;
+    if (watched.length > 0) {
+      const versions = await watchVersions(this, watched.map(([key]) => key));
+      const isSame = watched.every(([, version], at) => bytesEqual(version, versions[at]!));
+      if (!isSame) return { replies: null, deferred: [], writtenKeys: [] };
+    }
+    const replies: RespReply[] = [];
+    const size = new ReplySize();
+    for (const args of commands) {
+      if (replies.length % COMMANDS_PER_TURN === COMMANDS_PER_TURN - 1) await nextTurn();
+      this.#deadlineAt = performance.now() + COMMAND_MS_MAX;
+      this.protocol = protocol;
+      const sha = scriptDigestOf(args);
+      replies.push(size.add(await (sha === undefined ? this.isolated(args) : this.#eval(sha, args))));
+    }
+    return { replies, deferred: this.#deferred, writtenKeys: [...this.#writtenKeys] };
+  }
+
+  async isolated(args: CommandArgs): Promise<RespReply> {
+    return this.#call(this.#commands.find(args) as RunnableCommand<DataSession>, args);
+  }
+
+  buildReply<Reply extends RespReply>(build: (size: ReplySize) => Promise<Reply>): Promise<Reply> {
+    return build(new ReplySize());
+  }
+
+  async send(request: ClientRequest): Promise<SuccessOutcome> {
+    return this.#step(request);
+  }
+
+  async resolve(result: CommandResult): Promise<RespReply> {
+    return result instanceof StoreCall ? result.read(this.#step(result.request)) : result;
+  }
+
+  withLocks<T>(_keys: Key | readonly Key[], run: (locked: Keyspace) => Promise<T>): Promise<T> {
+    return run(this);
+  }
+
+  /** A write by another client during a pause would make the program run again. */
+  pause(): Promise<void> {
+    return Promise.resolve();
+  }
+
+  #step(request: ClientRequest): SuccessOutcome {
+    const { key, operation } = request;
+    if (this.#aborted !== undefined) throw this.#aborted;
+    for (const permission of requiredPermissions(operation)) this.#assertAllowed(permission, key);
+    // A script that has not declared a key gets its slot from the first one that it uses.
+    const outcome = this.#store.step(request);
+    if (outcome.kind === "failed" && abortsProgram(outcome)) this.#abort(outcome);
+    if (slotOf(key) !== this.#slot) this.#abort(CROSS_SLOT);
+    if (performance.now() > this.#deadlineAt) this.#abort(TOO_SLOW);
+    if (outcome.kind === "failed") throw toGrammeError(outcome, request);
+    if (!isReadOnly(operation)) this.#writtenKeys.add(key);
+    return outcome;
+  }
+
+  #abort(reason: Failed | string): never {
+    this.#aborted = new Aborted(reason);
+    throw this.#aborted;
+  }
+
+  #isAllowed(permission: Permission, key: string): boolean {
+    const { grants } = this.#program;
+    return grants === undefined || allows(grants, permission, key);
+  }
+
+  #assertAllowed(permission: Permission, key: string): void {
+    if (this.#isAllowed(permission, key)) return;
+    throw new RedisError(
+      `NOPERM the token does not have ${permission} permission for this key or channel; use a ` +
+        "token whose --allow grants cover it",
+    );
+  }
+
+  #call(command: RunnableCommand<DataSession>, args: CommandArgs): RespReply | Promise<RespReply> {
+    try {
+      const result = command.run(this, args);
+      if (result instanceof StoreCall) return result.read(this.#step(result.request));
+      if (!(result instanceof Promise)) return result;
+      return result.then(
+        (reply) => this.#unlessAborted(() => reply),
+        (error: unknown) => this.#unlessAborted(() => toErrorReply(error)),
+      );
+    } catch (error) {
+      return this.#unlessAborted(() => toErrorReply(error));
+    }
+  }
+
+  #unlessAborted(reply: () => RespReply): RespReply {
+    if (this.#aborted !== undefined) throw this.#aborted;
+    return reply();
+  }
+
+  #eval(sha: string, args: CommandArgs): Promise<RespReply> {
+    const lua = this.#lua!;
+    const command = this.#commands.find(args) as CommandSpec;
+    const keys = commandKeys({ command, args });
+    const mayWrite = command.flags.includes("write") && !lua.flagsOf(sha).includes("no-writes");
+    return lua.run(sha, keys, args.slice(3 + keys.length), {
+      protocol: this.#program.protocol,
+      timeMsMax: COMMAND_MS_MAX,
+      call: (called, protocol) => {
+        this.protocol = protocol;
+        return this.#callFromScript(called, mayWrite);
+      },
+      isAllowed: (called) => this.#mayCall(called),
+    });
+  }
+
+  /** The error texts are those of Redis. */
+  #callFromScript(args: CommandArgs, mayWrite: boolean): RespReply | Promise<RespReply> {
+    const command = this.#commands.find(args);
+    if (command instanceof ErrorReply) {
+      if (command.text.startsWith("ERR wrong number")) {
+        return new ErrorReply("ERR Wrong number of args calling Redis command from script");
+      }
+      const isUnknown = command.text.startsWith("ERR unknown");
+      return isUnknown ? new ErrorReply("ERR Unknown Redis command called from script") : command;
+    }
+    const { name, flags } = command;
+    if (name === "ping") return args[1] ?? PONG;
+    if (name === "publish" || name === "spublish") return this.#publish(args);
+    if (!isDataCommand(command)) {
+      return new ErrorReply("ERR This Redis command is not allowed from script");
+    }
+    if (flags.includes("write") && !mayWrite) {
+      return new ErrorReply("ERR Write commands are not allowed from read-only scripts.");
+    }
+    return this.#call(command, args);
+  }
+
+  /** The message is published after the commit, so the number of its receivers is not known. */
+  #publish(args: CommandArgs): RespReply {
+    try {
+      this.#assertAllowed("write", CHANNELS + bytesToBinary(args[1]!));
+    } catch (error) {
+      return toErrorReply(error);
+    }
+    this.#deferred.push(args);
+    return 0;
+  }
+
+  #mayCall(args: CommandArgs): boolean {
+    const command = this.#commands.find(args);
+    if (command instanceof ErrorReply) return false;
+    const permission = command.flags.includes("write") ? "write" : "read";
+    return commandKeys({ command, args }).every((key) => {
+      return this.#isAllowed(permission, redisKey(this.bucket, key));
+    });
+  }
+}

@@ -1,0 +1,231 @@
+/**
+ * The programs that the Redis gateway sends in a transaction, and their results. A program is a
+ * script, a `MULTI` block or one command. A batch has the programs that were waiting for one slot.
+ */
+import { ByteReader, ByteWriter } from "../../../core/base/bytes.ts";
+import { fromBinary, toBinary } from "../../../core/base/utf8.ts";
+import type { Key } from "../../../core/model/ring/key.ts";
+import { type Grant, PERMISSIONS } from "../../../net/auth/grant.ts";
+import type { CommandArgs } from "../resp/command-reader.ts";
+import {
+  DoubleReply,
+  EncodedList,
+  ErrorReply,
+  NullArray,
+  type RespReply,
+  StatusReply,
+  VerbatimReply,
+} from "../resp/reply.ts";
+import type { RespVersion } from "../resp/reply-writer.ts";
+
+export interface Program {
+  readonly bucket: string;
+  readonly protocol: RespVersion;
+  /** The grants of the caller's token, or undefined if the gateway has no tokens. */
+  readonly grants: readonly Grant[] | undefined;
+  /** The program has no effect if one of these keys has another version. */
+  readonly watched: readonly (readonly [key: Key, version: Uint8Array])[];
+  /** A script appears as `EVALSHA` or `EVALSHA_RO`. */
+  readonly commands: readonly CommandArgs[];
+}
+
+export interface ProgramBatch {
+  /** A key of the slot. */
+  readonly key: Key;
+  readonly programs: readonly Program[];
+  /** Scripts by their digest. They are sent only after the coordinator has reported one missing. */
+  readonly sources: readonly (readonly [sha: string, source: Uint8Array])[];
+}
+
+export interface ProgramResult {
+  /** One reply for each command, or null if a watched key has changed. */
+  readonly replies: readonly RespReply[] | null;
+  /** The commands that the gateway runs after the commit, such as a script's `PUBLISH`. */
+  readonly deferred: readonly CommandArgs[];
+  readonly writtenKeys: readonly Key[];
+}
+
+/** Unless the status is `done`, nothing was written. */
+export type BatchResult =
+  | { readonly status: "done"; readonly results: readonly ProgramResult[] }
+  | { readonly status: "needs-sources" }
+  | { readonly status: "aborted"; readonly error: string };
+
+export function encodeBatch({ key, programs, sources }: ProgramBatch): Uint8Array {
+  const writer = new ByteWriter();
+  writer.binary(key);
+  writeList(writer, programs, ({ bucket, protocol, grants, watched, commands }) => {
+    writer.binary(bucket);
+    writer.u8(protocol);
+    writer.u8(grants === undefined ? 0 : 1);
+    writeList(writer, grants ?? [], ({ permission, prefix }) => {
+      writer.u8(PERMISSIONS.indexOf(permission));
+      writer.binary(prefix);
+    });
+    writePairs(writer, watched);
+    writeCommands(writer, commands);
+  });
+  writePairs(writer, sources);
+  return writer.finish();
+}
+
+export function decodeBatch(bytes: Uint8Array): ProgramBatch | undefined {
+  const reader = new ByteReader(bytes);
+  const key = reader.binary() as Key;
+  const programs = readList(reader, (): Program => {
+    const bucket = reader.binary();
+    const protocol = reader.u8() === 3 ? 3 : 2;
+    const hasGrants = reader.u8() !== 0;
+    const grants = readList(reader, () => {
+      return { permission: PERMISSIONS[reader.u8()]!, prefix: reader.binary() };
+    });
+    const [watched, commands] = [readPairs<Key>(reader), readCommands(reader)];
+    return { bucket, protocol, grants: hasGrants ? grants : undefined, watched, commands };
+  });
+  const sources = readPairs(reader);
+  return reader.finished ? { key, programs, sources } : undefined;
+}
+
+const STATUSES = ["done", "needs-sources", "aborted"] as const;
+
+export function encodeResults(batch: BatchResult): Uint8Array {
+  const writer = new ByteWriter();
+  writer.u8(STATUSES.indexOf(batch.status));
+  if (batch.status === "aborted") writer.binary(toBinary(batch.error));
+  if (batch.status !== "done") return writer.finish();
+  writeList(writer, batch.results, ({ replies, deferred, writtenKeys }) => {
+    writeValue(writer, replies);
+    writeCommands(writer, deferred);
+    writeList(writer, writtenKeys, (key) => writer.binary(key));
+  });
+  return writer.finish();
+}
+
+export function decodeResults(bytes: Uint8Array): BatchResult {
+  const reader = new ByteReader(bytes);
+  const status = STATUSES[reader.u8()]!;
+  if (status === "needs-sources") return { status };
+  if (status === "aborted") return { status, error: fromBinary(reader.binary()) };
+  const results = readList(reader, () => ({
+    replies: readValue(reader) as ProgramResult["replies"],
+    deferred: readCommands(reader),
+    writtenKeys: readList(reader, () => reader.binary() as Key),
+  }));
+  return { status, results };
+}
+
+/** The replies that hold a text. Their index is their tag, and `TAGS` follow. */
+const TEXT_REPLIES = [StatusReply, ErrorReply, VerbatimReply] as const;
+const TAGS = {
+  bytes: 3,
+  string: 4,
+  number: 5,
+  bigint: 6,
+  null: 7,
+  nullArray: 8,
+  double: 9,
+  encoded: 10,
+  map: 11,
+  set: 12,
+  array: 13,
+} as const;
+
+function writeValue(writer: ByteWriter, reply: RespReply): void {
+  const writeText = (tag: number, text: string): void => {
+    writer.u8(tag);
+    writer.binary(toBinary(text));
+  };
+  const writeAll = (tag: number, values: Iterable<RespReply>): void => {
+    writer.u8(tag);
+    writeList(writer, [...values], (value) => writeValue(writer, value));
+  };
+  if (reply instanceof Uint8Array) {
+    writer.u8(TAGS.bytes);
+    writer.blob(reply);
+  } else if (typeof reply === "number" || reply instanceof DoubleReply) {
+    writer.u8(typeof reply === "number" ? TAGS.number : TAGS.double);
+    writer.f64(typeof reply === "number" ? reply : reply.value);
+  } else if (reply instanceof EncodedList) {
+    writeText(TAGS.encoded, reply.kind);
+    writer.varint(reply.length);
+    writeList(writer, reply.pages, (page) => writer.blob(page));
+  } else if (reply === null) writer.u8(TAGS.null);
+  else if (typeof reply === "string") writeText(TAGS.string, reply);
+  else if (typeof reply === "bigint") writeText(TAGS.bigint, `${reply}`);
+  else if (reply instanceof Map) writeAll(TAGS.map, reply);
+  else if (reply instanceof Set) writeAll(TAGS.set, reply);
+  else if (Array.isArray(reply)) writeAll(TAGS.array, reply);
+  else {
+    const tag = TEXT_REPLIES.findIndex((type) => reply instanceof type);
+    if (tag < 0) writer.u8(TAGS.nullArray);
+    else writeText(tag, (reply as StatusReply).text);
+  }
+}
+
+function readValue(reader: ByteReader): RespReply {
+  const readText = (): string => fromBinary(reader.binary());
+  const readAll = (): RespReply[] => readList(reader, () => readValue(reader));
+  const tag = reader.u8();
+  switch (tag) {
+    case TAGS.bytes:
+      return reader.blob();
+    case TAGS.string:
+      return readText();
+    case TAGS.number:
+      return reader.f64();
+    case TAGS.bigint:
+      return BigInt(readText());
+    case TAGS.null:
+      return null;
+    case TAGS.nullArray:
+      return new NullArray();
+    case TAGS.double:
+      return new DoubleReply(reader.f64());
+    case TAGS.encoded: {
+      const [kind, length] = [readText() as EncodedList["kind"], reader.varint()];
+      return new EncodedList(kind, length, readBlobs(reader));
+    }
+    case TAGS.map:
+      return new Map(readAll() as [RespReply, RespReply][]);
+    case TAGS.set:
+      return new Set(readAll());
+    case TAGS.array:
+      return readAll();
+    default:
+      return new TEXT_REPLIES[tag]!(readText());
+  }
+}
+
+function writeCommands(writer: ByteWriter, commands: readonly CommandArgs[]): void {
+  writeList(writer, commands, (args) => writeList(writer, args, (arg) => writer.blob(arg)));
+}
+
+function readCommands(reader: ByteReader): CommandArgs[] {
+  return readList(reader, () => readBlobs(reader));
+}
+
+function readBlobs(reader: ByteReader): Uint8Array[] {
+  return readList(reader, () => reader.blob());
+}
+
+function writePairs(writer: ByteWriter, pairs: readonly (readonly [string, Uint8Array])[]): void {
+  writeList(writer, pairs, ([name, bytes]) => {
+    writer.binary(name);
+    writer.blob(bytes);
+  });
+}
+
+function readPairs<Name extends string>(reader: ByteReader): [Name, Uint8Array][] {
+  return readList(reader, () => [reader.binary() as Name, reader.blob()]);
+}
+
+function writeList<T>(writer: ByteWriter, items: readonly T[], write: (item: T) => void): void {
+  writer.varint(items.length);
+  for (const item of items) write(item);
+}
+
+function readList<T>(reader: ByteReader, read: () => T): T[] {
+  const items: T[] = [];
+  for (let count = reader.varint(); count > 0 && !reader.failed; count--) items.push(read());
+  return items;
+}

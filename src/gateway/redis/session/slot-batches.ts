@@ -1,0 +1,119 @@
+/**
+ * Sends programs to the coordinators of their slots, in order for each slot.
+ *
+ * A slot runs one transaction at a time, and each costs a read and a write of a quorum. The programs
+ * that arrive while a transaction is in flight therefore share the next one. If such a batch is
+ * aborted, its programs are sent again one by one, so that only the one at fault fails.
+ */
+import type { CallScope, SuccessOutcome } from "../../../client/request/call.ts";
+import { GrammeError } from "../../../client/request/gramme-error.ts";
+import type { Key } from "../../../core/model/ring/key.ts";
+import { slotOf } from "../../../core/model/ring/slot.ts";
+import type { ClientRequest } from "../../../core/protocol/requests.ts";
+import { RedisError } from "../resp/redis-error.ts";
+import { sendRequest } from "./keyspace.ts";
+import {
+  decodeResults,
+  encodeBatch,
+  type Program,
+  type ProgramBatch,
+  type ProgramResult,
+} from "./program.ts";
+
+/** The limits keep the run of a batch, and its repetition after a conflict, short. */
+const COMMANDS_MAX = 32;
+const BYTES_MAX = 256 * 1024;
+const PROGRAM_FAULTS: ReadonlySet<string> = new Set([
+  "VALUE_TOO_LARGE",
+  "BUCKET_FULL",
+  "OUT_OF_MEMORY",
+  "MODE_MISMATCH",
+]);
+
+export interface Submission {
+  /** The transaction, without its value. */
+  readonly request: ClientRequest;
+  /** Only programs with the same object here share a request. */
+  readonly options: object;
+  readonly program: Program;
+  readonly sources: ProgramBatch["sources"];
+}
+
+export interface Committed {
+  readonly result: ProgramResult;
+  readonly outcome: SuccessOutcome;
+}
+
+interface Waiter extends Submission {
+  readonly resolve: (committed: Committed) => void;
+  readonly reject: (error: unknown) => void;
+}
+
+export class SlotBatches {
+  readonly #scope: CallScope;
+  /** The waiting programs of each slot that has a transaction in flight. */
+  readonly #queues: Map<number, Waiter[]> = new Map();
+
+  constructor(scope: CallScope) {
+    this.#scope = scope;
+  }
+
+  submit(submission: Submission): Promise<Committed> {
+    const slot = slotOf(submission.request.key);
+    return new Promise((resolve, reject) => {
+      const waiter = { ...submission, resolve, reject };
+      const queue = this.#queues.get(slot);
+      if (queue !== undefined) return void queue.push(waiter);
+      this.#queues.set(slot, [waiter]);
+      // The other commands of a pipeline join the first batch.
+      queueMicrotask(() => void this.#drain(slot));
+    });
+  }
+
+  async #drain(slot: number): Promise<void> {
+    const queue = this.#queues.get(slot)!;
+    while (queue.length > 0) await this.#settle(queue.splice(0, batchLength(queue)));
+    this.#queues.delete(slot);
+  }
+
+  async #settle(batch: readonly Waiter[]): Promise<void> {
+    try {
+      const { results, outcome } = await this.#send(batch, []);
+      for (const [at, { resolve }] of batch.entries()) resolve({ result: results[at]!, outcome });
+    } catch (error) {
+      const isFault = !GrammeError.is(error) || PROGRAM_FAULTS.has(error.code);
+      for (const waiter of batch) {
+        if (isFault && batch.length > 1) await this.#settle([waiter]);
+        else waiter.reject(error);
+      }
+    }
+  }
+
+  async #send(
+    batch: readonly Waiter[],
+    sources: ProgramBatch["sources"],
+  ): Promise<{ results: readonly ProgramResult[]; outcome: SuccessOutcome }> {
+    const { request } = batch[0]!;
+    const key: Key = request.key;
+    const value = encodeBatch({ key, programs: batch.map(({ program }) => program), sources });
+    const outcome = await sendRequest(this.#scope, { ...request, value });
+    const ended = decodeResults(outcome.kind === "parts" ? outcome.parts : value);
+    if (ended.status === "done") return { results: ended.results, outcome };
+    if (ended.status === "aborted") throw new RedisError(ended.error);
+    if (sources.length > 0) throw new RedisError("ERR the transaction has too many scripts");
+    return this.#send(batch, [...new Map(batch.flatMap((waiter) => waiter.sources))]);
+  }
+}
+
+function batchLength(queue: readonly Waiter[]): number {
+  const { options, program: first } = queue[0]!;
+  let [commands, bytes] = [0, 0];
+  const end = queue.findIndex((waiter, at) => {
+    const { program } = waiter;
+    commands += Math.max(1, program.commands.length);
+    for (const args of program.commands) for (const arg of args) bytes += arg.length;
+    const isAlike = waiter.options === options && program.bucket === first.bucket;
+    return at > 0 && (!isAlike || commands > COMMANDS_MAX || bytes > BYTES_MAX);
+  });
+  return end < 0 ? queue.length : end;
+}

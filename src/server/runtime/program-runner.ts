@@ -1,0 +1,15 @@
+/** The interface of the code that runs the programs of transactions (`core/protocol/transaction.ts`). */
+import type { Failed, Outcome } from "../../core/protocol/outcomes.ts";
+import type { ClientRequest } from "../../core/protocol/requests.ts";
+import type { ProgramEnd } from "../../core/protocol/transaction.ts";
+
+/** The store as one run of a program sees it. */
+export interface ProgramStore {
+  readonly valueBytesMax: number;
+  step(request: ClientRequest): Outcome;
+}
+
+export type ProgramRunner = (
+  program: Uint8Array,
+  store: ProgramStore,
+) => Promise<ProgramEnd | Failed>;
