@@ -5,6 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Cluster } from "ioredis";
+import { runRedisProgram as runProgram } from "#src/gateway/redis/lazy-program-runner.ts";
 import { type RunningNode, startNode } from "#src/server/lifecycle/start-node.ts";
 import { RespServer } from "#src/gateway/redis/resp-server.ts";
 import { waitForPeers } from "../support/local-cluster.ts";
@@ -15,7 +16,9 @@ test("redis cluster: serves an ioredis cluster client before and after a node st
   const ports = await freePorts(3);
   const peers = ports.map((port, index) => ({ id: `n${index}`, address: `127.0.0.1:${port}` }));
   const nodes: RunningNode[] = await Promise.all(
-    peers.map(({ id, address }) => startNode({ id, listen: address, peers, partitions: 16 })),
+    peers.map(({ id, address }) =>
+      startNode({ id, listen: address, peers, partitions: 16 }, { runProgram }),
+    ),
   );
   await Promise.all(nodes.map((node) => waitForPeers(node, 10_000)));
   const listen = { listen: "127.0.0.1:0", isCluster: true };

@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { RespServer } from "#src/gateway/redis/resp-server.ts";
 import type { NodeSettings } from "#src/server/config/node-settings.ts";
+import { runRedisProgram as runProgram } from "#src/gateway/redis/lazy-program-runner.ts";
 import { startNode } from "#src/server/lifecycle/start-node.ts";
 
 interface Served extends AsyncDisposable {
@@ -14,7 +15,7 @@ interface Served extends AsyncDisposable {
 }
 
 async function serve(settings: Partial<NodeSettings>): Promise<Served> {
-  const node = await startNode({ id: "n0", listen: "127.0.0.1:0", ...settings });
+  const node = await startNode({ id: "n0", listen: "127.0.0.1:0", ...settings }, { runProgram });
   const server = await RespServer.start(node, { listen: "127.0.0.1:0" });
   return {
     port: server.port,

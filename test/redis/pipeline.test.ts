@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect } from "node:net";
 import { test } from "node:test";
+import { runRedisProgram as runProgram } from "#src/gateway/redis/lazy-program-runner.ts";
 import { startNode } from "#src/server/lifecycle/start-node.ts";
 import { RespServer } from "#src/gateway/redis/resp-server.ts";
 import { waitForPeers } from "../support/local-cluster.ts";
@@ -13,7 +14,7 @@ test("redis pipeline: runs commands on a key in order, even if another node owns
   const peers = ports.map((port, index) => ({ id: `n${index}`, address: `127.0.0.1:${port}` }));
   const [one, other] = await Promise.all(
     peers.map(({ id, address }) =>
-      startNode({ id, listen: address, peers, replicas: 1, partitions: 16 }),
+      startNode({ id, listen: address, peers, replicas: 1, partitions: 16 }, { runProgram }),
     ),
   );
   await Promise.all([waitForPeers(one!, 5_000), waitForPeers(other!, 5_000)]);

@@ -152,7 +152,6 @@ test("three nodes: a connection can set request options and read siblings and re
     /invalid value for option 'w': expected default, one/,
   );
   await assert.rejects(client.blpop("jobs", 1), /BLPOP is not supported: no node knows/);
-  await assert.rejects(client.eval("return 1", 0), /scripts are not supported/);
 });
 
 test("three nodes: string commands are linearizable in a cas bucket", async () => {

@@ -19,13 +19,16 @@ export async function redisNode(
   settings: Partial<RespSettings> = {},
   { limits = {}, request = {} }: Pick<NodeSettings, "limits" | "request"> = {},
 ): Promise<RedisNode> {
-  const node = await startNode({
-    id: "n0",
-    listen: "127.0.0.1:0",
-    partitions: 16,
-    limits,
-    request,
-  }, { runProgram: runRedisProgram });
+  const node = await startNode(
+    {
+      id: "n0",
+      listen: "127.0.0.1:0",
+      partitions: 16,
+      limits,
+      request,
+    },
+    { runProgram: runRedisProgram },
+  );
   const server = await RespServer.start(node, { listen: "127.0.0.1:0", ...settings });
   return {
     port: server.port,

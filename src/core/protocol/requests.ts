@@ -13,7 +13,15 @@ import { EMPTY_BYTES } from "../base/bytes.ts";
  * `batch` writes several tuple keys atomically; see `atomic-batch.ts`. `transaction` runs a
  * program on the keys of one slot; see `transaction.ts`.
  */
-export type OperationKind = "get" | "put" | "delete" | "query" | "mutate" | "range" | "batch" | "transaction";
+export type OperationKind =
+  | "get"
+  | "put"
+  | "delete"
+  | "query"
+  | "mutate"
+  | "range"
+  | "batch"
+  | "transaction";
 
 /** Whether the operation has no side effects, so that it can be retried on any node. */
 export function isReadOnly(operation: OperationKind): boolean {

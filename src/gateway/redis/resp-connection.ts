@@ -5,8 +5,8 @@
  *     reader ─▶ known, allowed? ─▶ queued for EXEC
  *                     └──────────▶ run ─▶ slot in the reply queue ─▶ one socket write per tick
  *
- * Pipelined commands run concurrently unless they conflict on a slot. Commands that cannot start yet
- * stay in the receive buffer. When that buffer is full, the connection stops reading, and TCP
+ * Pipelined commands run concurrently unless they conflict on a slot. Commands that cannot start
+ * yet stay in the receive buffer. When that buffer is full, the connection stops reading, and TCP
  * backpressure slows the client. All buffers count toward the node's `BufferBudget`.
  */
 import type { Socket } from "node:net";

@@ -169,9 +169,7 @@ export async function startNode(
       const placeholder = joined === undefined ? undefined : placeholderLayout(joined, id);
       const own = { ...settings, id };
       const created = createNode(own, socketEnv.tick, bound.port, opened, onEvent, placeholder);
-      created.host.runProgram = options.runProgram;
-      if (options.onFatal !== undefined) created.host.onFatal(options.onFatal);
-      return created;
+      return withCallbacks(created, options);
     };
 
     // 4. A node that can join without an operator confirms that it has not been removed.
@@ -243,6 +241,12 @@ async function checkRestoredData(
 function checkStoredLayout(layout: Layout, id: NodeId, settings: ResolvedSettings): void {
   if (layout.nodes.length > 1) requirePeerAuthentication(settings);
   assertWorkerCount(layout, id, settings);
+}
+
+function withCallbacks(node: CreatedNode, { runProgram, onFatal }: StartOptions): CreatedNode {
+  node.host.runProgram = runProgram;
+  if (onFatal !== undefined) node.host.onFatal(onFatal);
+  return node;
 }
 
 function createSocketEnv(settings: ResolvedSettings, options: StartOptions): SocketEnv {

@@ -684,10 +684,15 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     const store = { step, valueBytesMax: this.#valueBytesMax };
     let end: Awaited<ReturnType<ProgramRunner>>;
     try {
-      end = (await this.runProgram?.(program, store)) ?? failed("UNAVAILABLE", `node ${this.id} cannot run transactions`);
+      end =
+        (await this.runProgram?.(program, store)) ??
+        failed("UNAVAILABLE", `node ${this.id} cannot run transactions`);
     } catch (error) {
       // The node's state is intact, because a program changes nothing before it ends.
-      end = failed("INVALID_REQUEST", `node ${this.id} could not run the transaction: ${String(error)}`);
+      end = failed(
+        "INVALID_REQUEST",
+        `node ${this.id} could not run the transaction: ${String(error)}`,
+      );
     }
     this.#callNode((now) => this.#node.endProgram(now, run, end));
   }

@@ -1,4 +1,7 @@
-/** The interface of the code that runs the programs of transactions (`core/protocol/transaction.ts`). */
+/**
+ * The interface of the code that runs the programs of transactions
+ * (`core/protocol/transaction.ts`).
+ */
 import type { Failed, Outcome } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import type { ProgramEnd } from "../../core/protocol/transaction.ts";

@@ -199,7 +199,11 @@ export class CollectionWrite extends MultiRowWrite {
     this.#progress.collection.lock(this.admitted.deadlineAt + 1);
   }
 
-  #changeOf(number: number, steps: readonly RowStep[], dot: NewDot | undefined): RowChange | Failed {
+  #changeOf(
+    number: number,
+    steps: readonly RowStep[],
+    dot: NewDot | undefined,
+  ): RowChange | Failed {
     const key = rowKeyOf(this.admitted.rowId.key, number);
     const row = this.loadRow(key);
     if ("kind" in row) return row;

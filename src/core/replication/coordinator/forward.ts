@@ -182,8 +182,10 @@ export class ForwardOperation extends CoordinatorOperation {
   #pongTimeoutMs(now: Instant): number {
     const { env, admitted } = this;
     const { fallbackDelayMs } = env.config;
-    const { request, needsIndex = isCollectionQuery(request) && isLarge(now, env, admitted.rowId) } =
-      admitted;
+    const {
+      request,
+      needsIndex = isCollectionQuery(request) && isLarge(now, env, admitted.rowId),
+    } = admitted;
     if (!needsIndex && !needsSingleCoordinator(request)) return fallbackDelayMs;
     return Math.max(fallbackDelayMs, this.remainingMs(now) / 2);
   }

@@ -19,5 +19,8 @@ export function timeoutMsOf(request: ClientRequest, config: NodeConfig): number 
     operation === "mutate"
       ? stepCountOf(value) / STEPS_PER_SECOND
       : PROGRAM_SECONDS + value.length / PROGRAM_BYTES_PER_SECOND;
-  return Math.min(config.requestTimeoutMs + 1_000 * Math.floor(seconds), config.requestTimeoutMsMax);
+  return Math.min(
+    config.requestTimeoutMs + 1_000 * Math.floor(seconds),
+    config.requestTimeoutMsMax,
+  );
 }

@@ -3,7 +3,8 @@
  * writes. Each step is answered at once from the local rows plus these writes.
  *
  * A key in one row gets a private index. A large collection has an index already, which is too
- * expensive to copy. The run locks that index, applies its writes to it, and undoes them at its end.
+ * expensive to copy. The run locks that index, applies its writes to it, and undoes them at its
+ * end.
  */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -35,7 +36,9 @@ import { damagedRow, nextDotOf } from "./write.ts";
 
 /** Every replica merges the rows of a transaction in one step. */
 const ROWS_MAX = 8_192;
-/** The run always unlocks. After a pause, its lock must not expire before its deadline has fired. */
+/**
+ * The run always unlocks. After a pause, its lock must not expire before its deadline has fired.
+ */
 const LOCK_MARGIN_MS = 24 * 3_600_000;
 
 /** The failure of every step after the run has become useless. The program then runs again. */
@@ -61,7 +64,9 @@ export class TransactionBuffer {
   readonly used: Map<Key, boolean> = new Map();
   /** Why the run cannot commit. */
   failure: Failed | undefined = undefined;
-  /** The key whose index was not available, or whose row is damaged. A quorum read resolves both. */
+  /**
+   * The key whose index was not available, or whose row is damaged. A quorum read resolves both.
+   */
   blockedKey: Key | undefined = undefined;
   readonly #env: CoordinatorEnv;
   readonly #admitted: AdmittedRequest;
@@ -156,7 +161,9 @@ export class TransactionBuffer {
     if (hasChunks) {
       const collection = env.collections.use(now, partition, key);
       const free = collection.acquire(now, deadlineAt + LOCK_MARGIN_MS);
-      if (free !== undefined) [index, shared] = [free, { collection, rollbacks: collection.rollbacks }];
+      if (free !== undefined) {
+        [index, shared] = [free, { collection, rollbacks: collection.rollbacks }];
+      }
     }
     this.used.set(key, hasChunks);
     const opened = { key, index, shared, rows: new Map<number, BufferedRow>() };

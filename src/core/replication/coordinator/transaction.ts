@@ -7,9 +7,9 @@
  *                   └──────────────────────────────────────┘
  *
  * The keys of a program are not known in advance, so it first runs on the local rows. The keys that
- * it used are then read from R replicas, all at once, and merged into the local rows. If that or any
- * other write changes one of them, the program runs again. A key is read only once, so a repeated
- * run normally commits at once. See docs/internals/decisions/0059-transactions.md.
+ * it used are then read from R replicas, all at once, and merged into the local rows. If that or
+ * any other write changes one of them, the program runs again. A key is read only once, so a
+ * repeated run normally commits at once. See docs/internals/decisions/0059-transactions.md.
  */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -142,7 +142,10 @@ export class TransactionOperation extends CoordinatorOperation {
   expire(now: Instant): void {
     if (this.#reads.size > 0) {
       const detail = "too few replicas responded before the timeout; nothing was written";
-      return this.#finish(now, failed("QUORUM_NOT_MET", detail, { needed: this.admitted.readNeeded }));
+      return this.#finish(
+        now,
+        failed("QUORUM_NOT_MET", detail, { needed: this.admitted.readNeeded }),
+      );
     }
     const detail =
       `node ${this.env.self} could not run the transaction in time, because its slot is busy; ` +

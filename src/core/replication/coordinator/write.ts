@@ -197,7 +197,8 @@ export abstract class WriteOperation extends CoordinatorOperation {
     const { mode, wallMs } = this.admitted.request;
     const covered = withExpired(coveredBy(mode, row.record, context), row.record, this.wallMs);
     const next =
-      this.#checkSiblingLimits(put, row.record, covered) ?? nextDotOf(this.env, put.key, row, context);
+      this.#checkSiblingLimits(put, row.record, covered) ??
+      nextDotOf(this.env, put.key, row, context);
     if ("kind" in next) return next;
     return valueDelta(put, wallMs, row.record, covered, next, time);
   }

@@ -22,7 +22,16 @@ export function readCommand(
   run: DataRunner,
   overrides: CommandOverrides = {},
 ): DataCommand {
-  return { name, arity, flags: ["readonly"], keys: ONE_KEY, summary, isData: true, ...overrides, run };
+  return {
+    name,
+    arity,
+    flags: ["readonly"],
+    keys: ONE_KEY,
+    summary,
+    isData: true,
+    ...overrides,
+    run,
+  };
 }
 
 /** Defines a write command. Its first argument is the key, unless `overrides.keys` is set. */

@@ -40,15 +40,23 @@ const DELETED = {
 };
 
 export const SCANNING_COMMANDS: readonly RedisCommand[] = [
-  sessionCommand("readonly", "scan", -2, "Iterates over keys. Supports MATCH, COUNT and TYPE.", scan, {
-    ...EXCLUSIVE,
-    ...MEANWHILE,
-  }),
+  sessionCommand(
+    "readonly",
+    "scan",
+    -2,
+    "Iterates over keys. Supports MATCH, COUNT and TYPE.",
+    scan,
+    {
+      ...EXCLUSIVE,
+      ...MEANWHILE,
+    },
+  ),
   sessionCommand("readonly", "keys", 2, "Returns all keys that match a pattern.", keys, {
     ...EXCLUSIVE,
     ...MEANWHILE,
   }),
-  sessionCommand("readonly", 
+  sessionCommand(
+    "readonly",
     "dbsize",
     1,
     "Returns the number of keys, which is an estimate above about 20,000.",

@@ -29,7 +29,9 @@ export const SCRIPT_COMMANDS: readonly RedisCommand[] = [
     -3,
     "Checks whether scripts are in this node's cache.",
     ({ server }, args) => {
-      return args.slice(2).map((arg) => (server.scripts.get(parseOption(arg).toLowerCase()) ? 1 : 0));
+      return args
+        .slice(2)
+        .map((arg) => (server.scripts.get(parseOption(arg).toLowerCase()) ? 1 : 0));
     },
   ),
   keylessCommand("script|flush", -2, "Empties this node's cache.", flush, EXCLUSIVE),

@@ -7,9 +7,15 @@ import { bytesEqual } from "../../../core/base/bytes.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError, toErrorReply } from "../resp/redis-error.ts";
 import { ErrorReply, NullArray, OK, type RespReply } from "../resp/reply.ts";
-import { ALL_KEYS, commandKeys, type Invocation, NO_KEYS, ONE_KEY } from "../session/command-spec.ts";
+import {
+  ALL_KEYS,
+  commandKeys,
+  type Invocation,
+  NO_KEYS,
+  ONE_KEY,
+} from "../session/command-spec.ts";
 import { keysInOneSlot, runIsolated } from "../session/isolation.ts";
-import { redisKey } from "../session/keyspace.ts";
+import { redisKey } from "../session/redis-key.ts";
 import type { Program } from "../session/program.ts";
 import { modeIn } from "../session/session-options.ts";
 import type { RedisSession } from "../session/session.ts";
@@ -120,9 +126,16 @@ function canIsolate(session: RedisSession, queued: Queued, watched: Watched): bo
   const { bucket } = session;
   const stored = queued.filter(({ command }) => !STATELESS.has(command.name));
   // On its own, a command of one key is atomic already, and may be of any size.
-  if (stored.length === 1 && stored[0]!.command.keys === ONE_KEY && watched.length === 0) return false;
+  if (stored.length === 1 && stored[0]!.command.keys === ONE_KEY && watched.length === 0) {
+    return false;
+  }
   if (!stored.every(({ command }) => command.isData ?? command.isScript)) return false;
-  const keys = keysInOneSlot(bucket, stored, watched.map(([key]) => key)) ?? [];
+  const keys =
+    keysInOneSlot(
+      bucket,
+      stored,
+      watched.map(([key]) => key),
+    ) ?? [];
   return modeIn(session, bucket) === "cas" ? new Set(keys).size === 1 : keys.length > 0;
 }
 

@@ -21,7 +21,12 @@ import type { Key } from "../../../core/model/ring/key.ts";
 import { type CoreReceipt, failed, type Outcome } from "../../../core/protocol/outcomes.ts";
 import { mutationOf } from "../../../core/replication/coordinator/collection-write.ts";
 import { checkDataType } from "../../../core/model/crdt/data-type.ts";
-import { decodeQuery, effectiveExpiryOf, selectParts, visibleText } from "../../../core/model/crdt/query.ts";
+import {
+  decodeQuery,
+  effectiveExpiryOf,
+  selectParts,
+  visibleText,
+} from "../../../core/model/crdt/query.ts";
 import {
   type CasOptions,
   decodeCasOptions,
@@ -70,7 +75,10 @@ export async function updateRegister<T>(
     const ttl = text === undefined ? { ttlMs: 0 } : ttlFor(before, copy.record);
     const operation = text ? "put" : "delete";
     try {
-      return [result, await send(registerRequest(request, operation, text ?? EMPTY_BYTES, read.context, ttl))];
+      return [
+        result,
+        await send(registerRequest(request, operation, text ?? EMPTY_BYTES, read.context, ttl)),
+      ];
     } catch (error) {
       if (!GrammeError.is(error) || error.code !== "CONFLICT" || round === ROUNDS_MAX) throw error;
       await sleep(Math.random() * round);
@@ -109,13 +117,18 @@ class RegisterCopy {
   step(request: ClientRequest): Outcome {
     const { operation, key, value } = request;
     if (key !== this.#key) {
-      return failed("MODE_MISMATCH", "in a cas bucket, a script or transaction can use only one key");
+      return failed(
+        "MODE_MISMATCH",
+        "in a cas bucket, a script or transaction can use only one key",
+      );
     }
     const { record, wallMs } = this;
     const shared = { context: EMPTY_BYTES, receipt: this.#receipt };
     if (operation === "get") {
       const siblings = siblingsOf(record, wallMs);
-      return siblings.length > 0 ? { kind: "found", siblings, ...shared } : { kind: "not-found", ...shared };
+      return siblings.length > 0
+        ? { kind: "found", siblings, ...shared }
+        : { kind: "not-found", ...shared };
     }
     if (operation === "query") {
       const detail = checkDataType(record, decodeQuery(value)!.dataType, wallMs);
@@ -131,7 +144,9 @@ class RegisterCopy {
     if ("code" in result) return failed(result.code, result.detail);
     if (result.delta.context.length > 0) this.record = record.join(result.delta);
     if (operation === "put") return { kind: "stored", ...shared };
-    if (operation === "mutate") return { kind: "parts", parts: encodeRecord(result.before), ...shared };
+    if (operation === "mutate") {
+      return { kind: "parts", parts: encodeRecord(result.before), ...shared };
+    }
     return { kind: "deleted", existed: visibleText(record, wallMs) !== undefined, ...shared };
   }
 }

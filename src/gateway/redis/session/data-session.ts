@@ -16,7 +16,9 @@ export interface DataSession {
   readonly valueBytesMax: number;
   /** Runs a command that builds its reply over time, and limits the size of that reply. */
   buildReply<Reply extends RespReply>(build: (size: ReplySize) => Promise<Reply>): Promise<Reply>;
-  /** Runs a data command in a transaction, or in the current one. An error is returned as a reply. */
+  /**
+   * Runs a data command in a transaction, or in the current one. An error is returned as a reply.
+   */
   isolated(args: CommandArgs): Promise<RespReply>;
 }
 

@@ -19,10 +19,11 @@ import type { ErrorReply, RespReply } from "../resp/reply.ts";
 import { updateRegister } from "./cas-strings.ts";
 import { commandKeys, type CommandSpec, type Invocation } from "./command-spec.ts";
 import type { DataSession } from "./data-session.ts";
-import { redisKey, sendRequest } from "./keyspace.ts";
+import { sendRequest } from "./keyspace.ts";
 import type { Program, ProgramBatch, ProgramResult } from "./program.ts";
 import { CROSS_SLOT, runPrograms } from "./program-session.ts";
 import type { Receipts } from "./receipts.ts";
+import { redisKey } from "./redis-key.ts";
 import { type ScriptCache, scriptDigestOf } from "./script-cache.ts";
 import { modeIn, type SessionOptions } from "./session-options.ts";
 import type { SlotBatches } from "./slot-batches.ts";
@@ -50,7 +51,9 @@ export function keysInOneSlot(
   invocations: readonly Invocation[],
   watched: Iterable<Key> = [],
 ): readonly Key[] | undefined {
-  const named = invocations.flatMap((each) => commandKeys(each).map((arg) => redisKey(bucket, arg)));
+  const named = invocations.flatMap((each) =>
+    commandKeys(each).map((arg) => redisKey(bucket, arg)),
+  );
   const keys = [...named, ...watched];
   const slot = keys.length === 0 ? 0 : slotOf(keys[0]!);
   return keys.every((key) => slotOf(key) === slot) ? keys : undefined;
@@ -66,7 +69,11 @@ export async function runIsolated(
   watched: Program["watched"] = [],
 ): Promise<readonly RespReply[] | null> {
   const { bucket, protocol, grants, server } = session;
-  const keys = keysInOneSlot(bucket, invocations, watched.map(([key]) => key));
+  const keys = keysInOneSlot(
+    bucket,
+    invocations,
+    watched.map(([key]) => key),
+  );
   if (keys === undefined) throw new RedisError(CROSS_SLOT);
   const commands = invocations.map(({ args }) => args);
   const digests = new Set(commands.flatMap((args) => scriptDigestOf(args) ?? []));

@@ -1,6 +1,6 @@
 /**
- * Runs programs against the view of one transaction. Every request is answered at once, so a command
- * that is a single request needs no promise.
+ * Runs programs against the view of one transaction. Every request is answered at once, so a
+ * command that is a single request needs no promise.
  *
  * As in Redis, a command that fails does not undo earlier ones. A program that exceeds a limit or
  * leaves its slot is aborted instead, and nothing is written.
@@ -31,9 +31,10 @@ import {
   StoreCall,
 } from "./command-spec.ts";
 import { type DataSession, isDataCommand } from "./data-session.ts";
-import { type Keyspace, redisKey } from "./keyspace.ts";
-import type { BatchResult, Program, ProgramBatch, ProgramResult } from "./program.ts";
+import type { Keyspace } from "./keyspace.ts";
+import type { ProgramBatchResult, Program, ProgramBatch, ProgramResult } from "./program.ts";
 import { CHANNELS } from "./pubsub.ts";
+import { redisKey } from "./redis-key.ts";
 import { scriptDigestOf } from "./script-cache.ts";
 import { watchVersions } from "./watch-version.ts";
 
@@ -67,8 +68,10 @@ export async function runPrograms(
   commands: CommandFinder,
   { key, programs, sources }: ProgramBatch,
   store: ProgramStore,
-): Promise<BatchResult | Failed> {
-  const digests = programs.flatMap((each) => each.commands.flatMap((args) => scriptDigestOf(args) ?? []));
+): Promise<ProgramBatchResult | Failed> {
+  const digests = programs.flatMap((each) =>
+    each.commands.flatMap((args) => scriptDigestOf(args) ?? []),
+  );
   const lua = digests.length === 0 ? undefined : await loadLuaEngine();
   try {
     for (const [sha, source] of sources) if (!lua!.has(sha)) lua!.compile(sha, source);
@@ -122,7 +125,10 @@ class ProgramSession implements DataSession, Keyspace {
   async run(): Promise<ProgramResult> {
     const { watched, commands, protocol } = this.#program;
     if (watched.length > 0) {
-      const versions = await watchVersions(this, watched.map(([key]) => key));
+      const versions = await watchVersions(
+        this,
+        watched.map(([key]) => key),
+      );
       const isSame = watched.every(([, version], at) => bytesEqual(version, versions[at]!));
       if (!isSame) return { replies: null, deferred: [], writtenKeys: [] };
     }
@@ -133,7 +139,9 @@ class ProgramSession implements DataSession, Keyspace {
       this.#deadlineAt = performance.now() + COMMAND_MS_MAX;
       this.protocol = protocol;
       const sha = scriptDigestOf(args);
-      replies.push(size.add(await (sha === undefined ? this.isolated(args) : this.#eval(sha, args))));
+      replies.push(
+        size.add(await (sha === undefined ? this.isolated(args) : this.#eval(sha, args))),
+      );
     }
     return { replies, deferred: this.#deferred, writtenKeys: [...this.#writtenKeys] };
   }
@@ -220,7 +228,6 @@ class ProgramSession implements DataSession, Keyspace {
     const keys = commandKeys({ command, args });
     const mayWrite = command.flags.includes("write") && !lua.flagsOf(sha).includes("no-writes");
     return lua.run(sha, keys, args.slice(3 + keys.length), {
-      protocol: this.#program.protocol,
       timeMsMax: COMMAND_MS_MAX,
       call: (called, protocol) => {
         this.protocol = protocol;

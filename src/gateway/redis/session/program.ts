@@ -46,7 +46,7 @@ export interface ProgramResult {
 }
 
 /** Unless the status is `done`, nothing was written. */
-export type BatchResult =
+export type ProgramBatchResult =
   | { readonly status: "done"; readonly results: readonly ProgramResult[] }
   | { readonly status: "needs-sources" }
   | { readonly status: "aborted"; readonly error: string };
@@ -88,7 +88,7 @@ export function decodeBatch(bytes: Uint8Array): ProgramBatch | undefined {
 
 const STATUSES = ["done", "needs-sources", "aborted"] as const;
 
-export function encodeResults(batch: BatchResult): Uint8Array {
+export function encodeResults(batch: ProgramBatchResult): Uint8Array {
   const writer = new ByteWriter();
   writer.u8(STATUSES.indexOf(batch.status));
   if (batch.status === "aborted") writer.binary(toBinary(batch.error));
@@ -101,7 +101,7 @@ export function encodeResults(batch: BatchResult): Uint8Array {
   return writer.finish();
 }
 
-export function decodeResults(bytes: Uint8Array): BatchResult {
+export function decodeResults(bytes: Uint8Array): ProgramBatchResult {
   const reader = new ByteReader(bytes);
   const status = STATUSES[reader.u8()]!;
   if (status === "needs-sources") return { status };

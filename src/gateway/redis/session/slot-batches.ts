@@ -1,9 +1,9 @@
 /**
  * Sends programs to the coordinators of their slots, in order for each slot.
  *
- * A slot runs one transaction at a time, and each costs a read and a write of a quorum. The programs
- * that arrive while a transaction is in flight therefore share the next one. If such a batch is
- * aborted, its programs are sent again one by one, so that only the one at fault fails.
+ * A slot runs one transaction at a time, and each costs a read and a write of a quorum. The
+ * programs that arrive while a transaction is in flight therefore share the next one. If such a
+ * batch is aborted, its programs are sent again one by one, so that only the one at fault fails.
  */
 import type { CallScope, SuccessOutcome } from "../../../client/request/call.ts";
 import { GrammeError } from "../../../client/request/gramme-error.ts";

@@ -32,5 +32,4 @@ export class Transaction<S> {
     this.#bytes = bytes;
     this.queued.push(invocation);
   }
-
 }

@@ -28,7 +28,11 @@ async function pop(...responses: (string | GrammeError)[]): Promise<string> {
     const summary = { ...impliedSummary(record), size: 99 };
     return { kind: "parts", parts: encodeRecord(record), summary };
   };
-  const pages = new PartPages({ send } as unknown as Keyspace, keyOf("b", "k"), "set");
+  const pages = new PartPages(
+    { send, pause: async () => {} } as unknown as Keyspace,
+    keyOf("b", "k"),
+    "set",
+  );
   let popped = "";
   for await (const page of pages.pop("random", 5)) popped += page.map(([name]) => name).join("");
   assert.deepEqual(responses, []);
