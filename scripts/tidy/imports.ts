@@ -56,7 +56,8 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   ],
   "src/core/cluster": ["membership rebalance identity"],
   "src/core/replication": [
-    "coordinator replica handoff anti-entropy tombstone-gc size-limit collections admission",
+    "coordinator replica handoff anti-entropy tombstone-gc size-limit collections " +
+      "key-watch admission",
   ],
   "src/core/consensus": ["cas", "paxos"],
   "src/core/model": ["ring crdt", "causality"],

@@ -151,7 +151,6 @@ test("three nodes: a connection can set request options and read siblings and re
     client.call("GRAMME.OPTIONS", "w", "many"),
     /invalid value for option 'w': expected default, one/,
   );
-  await assert.rejects(client.blpop("jobs", 1), /BLPOP is not supported: no node knows/);
 });
 
 test("three nodes: string commands are linearizable in a cas bucket", async () => {

@@ -3,6 +3,7 @@ import type { MembershipEvent } from "../cluster/membership/events.ts";
 import type { LayoutEvent } from "../cluster/rebalance/events.ts";
 import type { ReplicationEvent } from "../protocol/events.ts";
 import type { AntiEntropyEvent } from "../replication/anti-entropy/events.ts";
+import type { WatchedKeyChanged } from "../replication/key-watch/events.ts";
 import type { KeyEvicted } from "../replication/size-limit/events.ts";
 import type { GcEvent } from "../replication/tombstone-gc/events.ts";
 
@@ -12,5 +13,6 @@ export type CoreEvent =
   | AntiEntropyEvent
   | GcEvent
   | KeyEvicted
+  | WatchedKeyChanged
   | LayoutEvent
   | ReplicationEvent;

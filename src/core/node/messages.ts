@@ -8,6 +8,7 @@ import type {
 import type { CasEnvelope } from "../consensus/cas/messages.ts";
 import { digestMatch, type ReplicationMessage, writeAck } from "../protocol/messages.ts";
 import type { AntiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
+import type { KeyWatchEnvelope } from "../replication/key-watch/messages.ts";
 import type { SizeLimitEnvelope } from "../replication/size-limit/messages.ts";
 import type { CollectionEnvelope } from "../replication/collections/messages.ts";
 import type { GcEnvelope } from "../replication/tombstone-gc/messages.ts";
@@ -19,6 +20,7 @@ export type Message =
   | GcEnvelope
   | SizeLimitEnvelope
   | CollectionEnvelope
+  | KeyWatchEnvelope
   | RebalanceEnvelope
   | CasEnvelope
   | LayoutRequest

@@ -26,6 +26,7 @@ import type { RefillReport } from "../cluster/rebalance/refill.ts";
 import { LAYOUT_TOKENS_MIN } from "../cluster/rebalance/system-rows.ts";
 import { CAS_TOKENS_MIN } from "../consensus/cas/acceptor-store.ts";
 import { Registers } from "../consensus/cas/registers.ts";
+import type { Key } from "../model/ring/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { Effects } from "../protocol/effects.ts";
@@ -53,6 +54,7 @@ import type { Collections } from "../replication/collections/collections.ts";
 import { Coordinator } from "../replication/coordinator/coordinator.ts";
 import type { HintCommand, HintReport } from "../replication/handoff/admin.ts";
 import { Handoff } from "../replication/handoff/handoff.ts";
+import { KeyWatches, type WatchAction } from "../replication/key-watch/key-watches.ts";
 import { Replica } from "../replication/replica/replica.ts";
 import type { SizeLimits } from "../replication/size-limit/size-limits.ts";
 import type { TombstoneGc, TombstoneGcReport } from "../replication/tombstone-gc/tombstone-gc.ts";
@@ -72,6 +74,7 @@ import type { CoreEvent } from "./events.ts";
 import type { Message } from "./messages.ts";
 import { LostKeys } from "./lost-keys.ts";
 import type { NodeDeps } from "./node-deps.ts";
+import { preferredCoordinator } from "./preferred-coordinator.ts";
 import { Outbox } from "./outbox.ts";
 import { ReplicaHandler } from "./replica-handler.ts";
 import type { BucketUsageReport } from "../replication/size-limit/admin.ts";
@@ -92,6 +95,7 @@ export class Node {
   readonly #tombstoneGc: TombstoneGc;
   readonly #sizeLimits: SizeLimits;
   readonly #collections: Collections;
+  readonly #keyWatches: KeyWatches;
   readonly #lostKeys: LostKeys;
   readonly #replica: Replica;
   readonly #handoff: Handoff;
@@ -144,6 +148,7 @@ export class Node {
     this.#peers = new Reachability(this.#membership, (id) =>
       this.#load.disk.isDegraded(this.#now, id),
     );
+    this.#keyWatches = this.#createKeyWatches(deps);
     this.#lostKeys = new LostKeys(deps, () => this.layout);
     this.#replica = this.#createReplica(deps);
     this.#tombstoneGc = createTombstoneGc(deps, this.#backgroundDeps());
@@ -163,18 +168,7 @@ export class Node {
     });
     this.registers = this.#createRegisters(deps);
     this.#handoff = this.#createHandoff(deps);
-    this.#handler = new ReplicaHandler({
-      self: deps.id,
-      effects: this.#effects,
-      replica: this.#replica,
-      handoff: this.#handoff,
-      layout: () => this.layout,
-      now: () => this.#now,
-      isRefilling: (partition) => this.isRefilling(partition),
-      onNewerEpoch: (peer, epoch) => this.#layouts.onPeerEpoch(this.#now, peer, epoch),
-      hasExpired: (remainingMs) => this.#load.hasExpired(this.#now, remainingMs),
-      isGcEpochExpired: (from, gcEpoch) => this.#isGcEpochExpired(from, gcEpoch),
-    });
+    this.#handler = this.#createHandler(deps);
     this.#coordinator = this.#createCoordinator(deps);
     this.#load = new LoadMonitor(this.#coordinator, this.background, {
       self: deps.id,
@@ -195,6 +189,7 @@ export class Node {
       tombstoneGc: this.#tombstoneGc,
       layouts: this.#layouts,
       registers: this.registers,
+      keyWatches: this.#keyWatches,
     });
   }
 
@@ -277,6 +272,12 @@ export class Node {
     this.#coordinator.abandon(now, requests);
   }
 
+  /** Starts or ends a watch, which emits `watched-key-changed` after each write of the key. */
+  watchKey(now: Instant, key: Key, action: WatchAction): void {
+    this.#now = now;
+    this.#keyWatches.execute(now, key, action);
+  }
+
   receive(now: Instant, from: NodeId, message: Message): void {
     this.#now = now;
     if (!this.#peerEvents.accepts(from, message)) return this.#drop(from, "removed");
@@ -340,6 +341,8 @@ export class Node {
         return this.#sizeLimits.receive(now, from, message.payload);
       case "collection":
         return this.#collections.receive(now, from, message.payload);
+      case "key-watch":
+        return this.#keyWatches.receive(now, from, message.payload);
       case "disk-health":
         return this.#load.disk.onPeerReport(now, from, message);
       case "cas":
@@ -569,6 +572,31 @@ export class Node {
     });
   }
 
+  #createKeyWatches(deps: NodeDeps): KeyWatches {
+    return new KeyWatches({
+      self: deps.id,
+      effects: deps.effects,
+      deadlines: this.#deadlines,
+      random: deps.random.fork("key-watches"),
+      coordinatorOf: (key) => preferredCoordinator(this.layout, key, this.id, this.#peers),
+    });
+  }
+
+  #createHandler(deps: NodeDeps): ReplicaHandler {
+    return new ReplicaHandler({
+      self: deps.id,
+      effects: this.#effects,
+      replica: this.#replica,
+      handoff: this.#handoff,
+      layout: () => this.layout,
+      now: () => this.#now,
+      isRefilling: (partition) => this.isRefilling(partition),
+      onNewerEpoch: (peer, epoch) => this.#layouts.onPeerEpoch(this.#now, peer, epoch),
+      hasExpired: (remainingMs) => this.#load.hasExpired(this.#now, remainingMs),
+      isGcEpochExpired: (from, gcEpoch) => this.#isGcEpochExpired(from, gcEpoch),
+    });
+  }
+
   #createReplica(deps: NodeDeps): Replica {
     return new Replica({
       identity: deps.actor,
@@ -594,8 +622,10 @@ export class Node {
         this.#tombstoneGc.onRow(this.#now, partition, key, before, row);
         this.#sizeLimits.of(key)?.onRow(this.#now, partition, key, row);
       },
-      onWritten: ({ partition, key }, before, after) =>
-        this.#antiEntropy.onWritten(this.#now, partition, key, before, after),
+      onWritten: ({ partition, key }, before, after) => {
+        this.#antiEntropy.onWritten(this.#now, partition, key, before, after);
+        if (after !== before) this.#keyWatches.onWritten(key);
+      },
     });
   }
 
@@ -710,6 +740,7 @@ export class Node {
     this.#antiEntropy.onLayout(now);
     this.#tombstoneGc.onLayout(now);
     this.#sizeLimits.onLayout(now);
+    this.#keyWatches.reroute(now);
     for (const { from, message } of this.#handler.onLayout()) this.receive(now, from, message);
   }
 

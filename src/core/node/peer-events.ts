@@ -15,6 +15,7 @@ import type { AntiEntropy } from "../replication/anti-entropy/anti-entropy.ts";
 import type { Collections } from "../replication/collections/collections.ts";
 import type { Coordinator } from "../replication/coordinator/coordinator.ts";
 import type { Handoff } from "../replication/handoff/handoff.ts";
+import type { KeyWatches } from "../replication/key-watch/key-watches.ts";
 import type { SizeLimits } from "../replication/size-limit/size-limits.ts";
 import type { TombstoneGc } from "../replication/tombstone-gc/tombstone-gc.ts";
 import type { CoreEvent } from "./events.ts";
@@ -32,6 +33,7 @@ export interface PeerEventListeners {
   readonly sizeLimits: SizeLimits;
   readonly layouts: ClusterLayout;
   readonly registers: Registers;
+  readonly keyWatches: KeyWatches;
 }
 
 /** A removed node may still exchange these messages, so that it can learn of its removal. */
@@ -80,6 +82,7 @@ export class PeerEventDispatcher {
     layouts.onConnected(now, from, layoutEpoch);
     registers.onPeerConnected(from);
     sizeLimits.onConnected(now, from);
+    this.#listeners.keyWatches.reroute(now);
     return true;
   }
 
@@ -146,5 +149,6 @@ export class PeerEventDispatcher {
     registers.onPeerLost(now, peer);
     handoff.onLost(now, peer);
     antiEntropy.onPeerLost(now, peer);
+    this.#listeners.keyWatches.reroute(now);
   }
 }

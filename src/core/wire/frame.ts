@@ -72,6 +72,7 @@ export const FRAME_KIND = {
   layoutRequest: 48,
   layoutResponse: 49,
   collectionEnvelope: 50,
+  keyWatchEnvelope: 55,
 
   statusRequest: 64,
   statusResponse: 65,

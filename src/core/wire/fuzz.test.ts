@@ -138,6 +138,7 @@ const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
   membershipEnvelope: messageReencoder(FRAME_KIND.membershipEnvelope),
   antiEntropyEnvelope: messageReencoder(FRAME_KIND.antiEntropyEnvelope),
   collectionEnvelope: messageReencoder(FRAME_KIND.collectionEnvelope),
+  keyWatchEnvelope: messageReencoder(FRAME_KIND.keyWatchEnvelope),
   gcEnvelope: messageReencoder(FRAME_KIND.gcEnvelope),
   rebalanceEnvelope: messageReencoder(FRAME_KIND.rebalanceEnvelope),
   casEnvelope: messageReencoder(FRAME_KIND.casEnvelope),

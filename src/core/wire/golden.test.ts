@@ -295,6 +295,14 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
       sizes: [{ partition: 9, keys: 2, bytes: 300 }],
     }),
   ],
+  [
+    "key-watch-request",
+    { kind: "key-watch", payload: { kind: "key-watch-request", key: KEY, version: 7 } },
+  ],
+  [
+    "key-watch-response",
+    { kind: "key-watch", payload: { kind: "key-watch-response", key: KEY, version: 8 } },
+  ],
   ["keys-used", sizeLimitEnvelope({ kind: "keys-used", keys: [] })],
   [
     "layout-talk-fence",
@@ -782,6 +790,6 @@ test("golden bytes: every frame kind has a fixture", () => {
 
 test("golden bytes: a new frame kind needs a new protocol version", () => {
   // An older node closes the connection when it receives a frame of an unknown kind.
-  const kindsByVersion = new Map([[1, 58]]);
+  const kindsByVersion = new Map([[1, 59]]);
   assert.equal(Object.keys(FRAME_KIND).length, kindsByVersion.get(PROTOCOL_MAX));
 });

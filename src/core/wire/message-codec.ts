@@ -74,6 +74,7 @@ import { decodeRangeQuery, encodeRangeQuery } from "../protocol/range.ts";
 import type { AntiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
 import { type SizeLimitEnvelope, sizeLimitEnvelope } from "../replication/size-limit/messages.ts";
 import type { CollectionEnvelope } from "../replication/collections/messages.ts";
+import type { KeyWatchEnvelope } from "../replication/key-watch/messages.ts";
 import type { GcEnvelope } from "../replication/tombstone-gc/messages.ts";
 import { readAntiEntropy, writeAntiEntropy } from "./anti-entropy-codec.ts";
 import { readAckBatch, readRequestBatch, writeAckBatch, writeRequestBatch } from "./batch-codec.ts";
@@ -81,6 +82,7 @@ import { readCas, writeCas } from "./cas-codec.ts";
 import { readCollectionMessage, writeCollectionMessage } from "./collection-codec.ts";
 import { FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
 import { readMembership, writeMembership } from "./membership-codec.ts";
+import { KEY_WATCH_MESSAGES } from "./key-watch-codec.ts";
 import { readOutcome, writeOutcome } from "./outcome-codec.ts";
 import { readRebalance, writeRebalance } from "./rebalance-codec.ts";
 import { readRequest, writeRequest } from "./request-codec.ts";
@@ -127,6 +129,8 @@ export function encodeMessage(writer: ByteWriter, message: Message): void {
       return encodeCollectionEnvelope(writer, message);
     case "tombstone-gc":
       return encodeGcEnvelope(writer, message);
+    case "key-watch":
+      return encodeKeyWatchEnvelope(writer, message);
     case "size-limit":
       return encodeSizeLimitEnvelope(writer, message);
     case "disk-health":
@@ -210,6 +214,8 @@ export function decodeMessage(
       return decodeCollectionEnvelope(reader);
     case FRAME_KIND.gcEnvelope:
       return decodeGcEnvelope(reader);
+    case FRAME_KIND.keyWatchEnvelope:
+      return decodeKeyWatchEnvelope(reader);
     case FRAME_KIND.sizeLimitEnvelope:
       return decodeSizeLimitEnvelope(reader);
     case FRAME_KIND.diskHealth:
@@ -586,6 +592,17 @@ function encodeSizeLimitEnvelope(writer: ByteWriter, { payload }: SizeLimitEnvel
 function decodeSizeLimitEnvelope(reader: ByteReader): SizeLimitEnvelope | undefined {
   const payload = readSizeLimit(reader);
   return payload === undefined ? undefined : sizeLimitEnvelope(payload);
+}
+
+function encodeKeyWatchEnvelope(writer: ByteWriter, { payload }: KeyWatchEnvelope): void {
+  const frame = beginFrame(writer, FRAME_KIND.keyWatchEnvelope);
+  KEY_WATCH_MESSAGES.write(writer, payload);
+  endFrame(writer, frame);
+}
+
+function decodeKeyWatchEnvelope(reader: ByteReader): KeyWatchEnvelope | undefined {
+  const payload = KEY_WATCH_MESSAGES.read(reader);
+  return payload !== undefined && reader.finished ? { kind: "key-watch", payload } : undefined;
 }
 
 function encodeDiskHealth(writer: ByteWriter, { latencyMs, isDegraded }: DiskHealthMessage): void {

@@ -109,6 +109,9 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
   #partialBytes = 0;
   /** The size of the arguments of `#waiting`. */
   #waitingBytes = 0;
+  readonly #isSocketWritable: () => boolean;
+  /** Whether `session.afterReply` is running. */
+  #isSettling = false;
   #isAdmitted = false;
   #isServing = false;
   #isPaused = false;
@@ -128,8 +131,10 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
       this.#updateAccount();
       return !this.#account.isClosed;
     };
+    this.#isSocketWritable = () => socket.writable;
     socket.once("end", () => {
       session.isInputEnded = true;
+      session.server.blocked.unblock(session);
       this.#endWhenDone();
     });
   }
@@ -185,6 +190,8 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
   onClose(): void {
     this.#account.close();
     this.#session.isClosing = true;
+    this.#session.server.blocked.unblock(this.#session);
+    this.#settle();
     this.#deps.onClosed(this.#session);
   }
 
@@ -201,6 +208,7 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
   /** Stops accepting commands, sends the pending replies, and then closes. */
   drain(): void {
     this.#session.isClosing = true;
+    this.#session.server.blocked.unblock(this.#session);
     this.#endWhenDone();
   }
 
@@ -249,6 +257,7 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
   /** Starts the next command. Returns false if none can start now. */
   #startNext(): boolean {
     if (this.#session.isClosing || !this.#socket.isOpen || this.#isFull()) return false;
+    if (this.#session.afterReply !== undefined) return false;
     if (!this.#isAdmitted && this.#session.user !== undefined && !this.#admit()) return false;
     const next = this.#waiting ?? this.#readNext();
     if (next === undefined) return false;
@@ -314,13 +323,16 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
 
   #run(invocation: Invocation<RedisCommand>): CommandResult {
     const session = this.#session;
-    const { name, flags } = invocation.command;
+    const { name, flags, runBlocking } = invocation.command;
     if (session.user === undefined && !flags.includes("no_auth")) return NO_AUTH;
     if (flags.includes("admin")) session.assertAllowed("admin", "");
     if (session.isSubscribeMode && !SUBSCRIBE_MODE_COMMANDS.test(name)) return SUBSCRIBE_MODE_ERROR;
     const { transaction } = session;
     if (transaction === undefined || flags.includes("no_multi")) {
-      return movedRedirect(session, invocation) ?? session.run(invocation);
+      const moved = movedRedirect(session, invocation);
+      return (
+        moved ?? (runBlocking ? runBlocking(session, invocation.args) : session.run(invocation))
+      );
     }
     transaction.enqueue(invocation);
     return QUEUED;
@@ -347,11 +359,24 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     );
   }
 
+  /** Runs `afterReply`, once the reply is written or can no longer be. */
+  #settle(): void {
+    const session = this.#session;
+    if (session.afterReply === undefined || this.#isSettling) return;
+    this.#isSettling = true;
+    void session.afterReply(this.#isSocketWritable()).then(() => {
+      session.afterReply = undefined;
+      this.#isSettling = false;
+      this.#serve();
+    });
+  }
+
   #endWhenDone(): void {
     if (this.#replies.length > 0) return;
     this.#inFlightKeys.end();
     // Flush first, because `end` gives the client only one second to read the remaining data.
     if (this.#socket.outboundBytes > 0) return;
+    if (this.#session.afterReply !== undefined) return this.#settle();
     const hasMore = this.#waiting !== undefined || this.#socket.reader.waitingBytes > 0;
     if (this.#session.isClosing || (this.#session.isInputEnded && !hasMore)) {
       this.#socket.end("the client connection ended");

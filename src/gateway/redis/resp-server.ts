@@ -23,6 +23,7 @@ import { PubSub, type Subscriber } from "./session/pubsub.ts";
 import type { CommandLimits } from "./resp/command-reader.ts";
 import { CommandTable } from "./commands/command-table.ts";
 import { COMMAND_GROUPS } from "./commands/groups.ts";
+import { BlockedClients } from "./session/blocked-clients.ts";
 import { ConcurrencyLimit } from "./session/concurrency-limit.ts";
 import { RespConnection } from "./resp-connection.ts";
 import { resolveRespConfig, type RespConfig, type RespSettings } from "./resp-settings.ts";
@@ -49,6 +50,7 @@ export class RespServer implements RespServerState {
   readonly channels: PubSub;
   readonly scripts: ScriptCache = new ScriptCache();
   readonly batches: SlotBatches;
+  readonly blocked: BlockedClients;
   readonly concurrencyLimit: ConcurrencyLimit;
   readonly pages: KeyPages;
   readonly catalogue: CatalogueClient;
@@ -110,6 +112,7 @@ export class RespServer implements RespServerState {
     this.channels = new PubSub(node.changeFeed, this.#changeFeed, (session, pushes) => {
       this.#connections.get(session)?.push(pushes);
     });
+    this.blocked = new BlockedClients(node.host);
     this.pages = new KeyPages(this.#rows);
     this.catalogue = new CatalogueClient(this.#rows);
     this.tokens = authenticator.file;
@@ -150,6 +153,7 @@ export class RespServer implements RespServerState {
    */
   async close(): Promise<void> {
     this.#changeFeed.close();
+    this.blocked.close();
     for (const connection of this.#connections.values()) connection.drain();
     await closeWithin(this.#server, this.#node.settings.limits.drainMs, () => {
       for (const connection of this.#connections.values()) connection.destroy("the node is closed");

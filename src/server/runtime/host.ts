@@ -51,6 +51,7 @@ import {
 } from "../../core/replication/anti-entropy/admin.ts";
 import type { MerkleTree } from "../../core/replication/anti-entropy/merkle-tree.ts";
 import type { HintCommand, HintReport } from "../../core/replication/handoff/admin.ts";
+import type { WatchAction } from "../../core/replication/key-watch/key-watches.ts";
 import type { TombstoneGcReport } from "../../core/replication/tombstone-gc/tombstone-gc.ts";
 import {
   type DiskWriteResult,
@@ -509,6 +510,11 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       this.#crash(error);
       return undefined;
     }
+  }
+
+  /** See `Node.watchKey`. */
+  watchKey(key: Key, action: WatchAction): void {
+    this.#callNode((now) => this.#node.watchKey(now, key, action));
   }
 
   cancel(id: number): void {

@@ -103,6 +103,8 @@ export function messageDigest(message: Message): number {
       return mix(mix(17, textDigest(message.payload.kind)), message.payload.id);
     case "tombstone-gc":
       return mix(18, gcDigest(message.payload));
+    case "key-watch":
+      return mix(55, textDigest(message.payload.kind));
     case "size-limit":
       return mix(52, textDigest(message.payload.kind));
     case "collection":

@@ -3,7 +3,7 @@ import { NO_KEYS } from "../session/command-spec.ts";
 import type { RedisCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
-import { OK, type RespReply, VerbatimReply } from "../resp/reply.ts";
+import { ErrorReply, NullArray, OK, type RespReply, VerbatimReply } from "../resp/reply.ts";
 import type { RedisSession } from "../session/session.ts";
 import { parseInteger, parseOption, textOf } from "../resp/arguments.ts";
 import { clientName } from "./connection.ts";
@@ -70,6 +70,14 @@ export const CLIENT_COMMANDS: readonly RedisCommand[] = [
     keys: NO_KEYS,
     summary: "Closes connections to this node by ID, ADDR or USER.",
     run: kill,
+  },
+  {
+    name: "client|unblock",
+    arity: -3,
+    flags: ["admin"],
+    keys: NO_KEYS,
+    summary: "Ends the blocking command of a connection to this node, with TIMEOUT or ERROR.",
+    run: unblock,
   },
   {
     name: "client|reply",
@@ -142,6 +150,18 @@ function listed({ server }: RedisSession, args: CommandArgs): readonly RedisSess
   return sessions.filter(({ id }) => ids.has(id));
 }
 
+function unblock({ server }: RedisSession, args: CommandArgs): RespReply {
+  if (args.length > 4) throw new RedisError(SYNTAX_ERROR);
+  const reason = args.length === 4 ? parseOption(args[3]) : "TIMEOUT";
+  if (reason !== "TIMEOUT" && reason !== "ERROR") {
+    throw new RedisError("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR");
+  }
+  const other = server.sessions.get(parseInteger(args[2]));
+  const error = new ErrorReply("UNBLOCKED client unblocked via CLIENT UNBLOCK");
+  const reply = reason === "ERROR" ? error : new NullArray();
+  return Number(other !== undefined && server.blocked.unblock(other, reply));
+}
+
 function kill(session: RedisSession, args: CommandArgs): RespReply {
   const isOldForm = args.length === 3;
   const [matches, skipsSelf] = isOldForm
@@ -187,6 +207,11 @@ function lineOf(session: RedisSession): string {
   const { id, remote, name, database, transaction, lastCommand, user, protocol } = session;
   const now = performance.now();
   const secondsSince = (at: number): number => Math.floor((now - at) / 1000);
+  const flags = [
+    session.server.blocked.has(session) ? "b" : "",
+    session.isSubscriber ? "P" : "",
+    transaction === undefined ? "" : "x",
+  ];
   const fields = {
     id,
     addr: remote,
@@ -195,7 +220,7 @@ function lineOf(session: RedisSession): string {
     name,
     age: secondsSince(session.startedAt),
     idle: secondsSince(session.lastCommandAt),
-    flags: `${session.isSubscriber ? "P" : ""}${transaction === undefined ? "" : "x"}` || "N",
+    flags: flags.join("") || "N",
     db: database,
     sub: session.subscriptions[""].size,
     psub: session.subscriptions.p.size,

@@ -3,12 +3,20 @@ import { NO_KEYS, ONE_KEY, type RunnableCommand } from "../session/command-spec.
 import type { DataSession } from "../session/data-session.ts";
 import type { RedisSession } from "../session/session.ts";
 
-export type RedisCommand = RunnableCommand<RedisSession>;
+export interface RedisCommand extends RunnableCommand<RedisSession> {
+  /** Replaces `run` where a command may block: on a connection, outside `MULTI`. */
+  readonly runBlocking?: RunnableCommand<RedisSession>["run"];
+}
 export type CommandRunner = RedisCommand["run"];
 
 /** A command that needs no connection, so that scripts can call it. */
 export type DataCommand = RunnableCommand<DataSession>;
 export type DataRunner = DataCommand["run"];
+
+export type BlockingCommand = DataCommand & Pick<RedisCommand, "runBlocking">;
+
+/** Later commands of the connection wait for a blocked one. */
+export const BLOCKS = { flags: ["write", "blocking"], isData: true, isExclusive: true } as const;
 
 export type CommandOverrides = Partial<
   Pick<RedisCommand, "keys" | "concurrencyNote" | "isExclusive" | "needsIsolation" | "isScript">

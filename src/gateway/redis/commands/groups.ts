@@ -1,5 +1,6 @@
 /** All supported commands, grouped as in `docs/reference/redis.md`. */
 import type { CommandGroup } from "./command-table.ts";
+import { BLOCKING_COMMANDS } from "./blocking.ts";
 import { CLIENT_COMMANDS } from "./clients.ts";
 import { CLUSTER_COMMANDS } from "./cluster.ts";
 import { CONNECTION_COMMANDS } from "./connection.ts";
@@ -35,6 +36,7 @@ export const COMMAND_GROUPS: readonly CommandGroup[] = [
   { name: "sorted sets", commands: [...SORTED_SET_COMMANDS, ...COMBINING_COMMANDS] },
   { name: "lists", commands: LIST_COMMANDS },
   { name: "streams", commands: [...STREAM_COMMANDS, ...STREAM_READ_COMMANDS] },
+  { name: "blocking pops", commands: BLOCKING_COMMANDS },
   { name: "pub/sub", commands: SUBSCRIPTION_COMMANDS },
   { name: "scripts", commands: SCRIPT_COMMANDS },
   { name: "transactions", commands: TRANSACTION_COMMANDS },

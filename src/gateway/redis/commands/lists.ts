@@ -5,7 +5,7 @@
 import { randomUUID } from "node:crypto";
 import { redisKey } from "../session/redis-key.ts";
 import { bytesEqual, EMPTY_BYTES } from "../../../core/base/bytes.ts";
-import { claimed, positionBetween } from "../../../core/model/crdt/list-positions.ts";
+import { positionBetween } from "../../../core/model/crdt/list-positions.ts";
 import type { MutationStep } from "../../../core/model/crdt/mutation.ts";
 import type { PartRange, Selection } from "../../../core/model/crdt/selection.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
@@ -21,6 +21,7 @@ import {
   POP_OVERRIDES,
   type WritePlan,
 } from "./support/read-modify-write.ts";
+import { ClaimedElements } from "./support/claimed-elements.ts";
 import { CollectionOps, popFirst } from "./support/collection-ops.ts";
 import { pagedReply } from "./support/paged-reply.ts";
 import { firstOf, type Pages, PartPages } from "./support/part-pages.ts";
@@ -41,12 +42,11 @@ const PUSHED = {
     "All elements are kept, in the same order on every node. Two pushes may return the " +
     "same length.",
 };
-const CLAIM_MS = 60_000;
 const CLAIMED = {
   keys: TWO_KEYS,
   concurrencyNote:
     "One client gets the element. If its node dies mid-move, the element reappears " +
-    "after a minute and may be duplicated.",
+    "after 10 s and may be duplicated.",
 };
 const DECIDED = { concurrencyNote: COORDINATOR_NOTE };
 
@@ -208,30 +208,21 @@ function popMany(session: DataSession, args: CommandArgs): CommandResult {
  * for `CLAIM_MS`), copy it to the destination, and remove the claimed element. Only one client gets
  * the element, and it is not lost if the node dies between the writes.
  */
-function move(session: DataSession, args: CommandArgs): CommandResult {
+export function move(session: DataSession, args: CommandArgs): CommandResult {
   const [out = "RIGHT", into = "LEFT"] = args.slice(3).map((arg) => parseChoice(arg, SIDES));
   return withBothKeysLocked(session, args, async (locked, from, to) => {
     const select = elementAt(out === "LEFT" ? 0 : -1);
     if (from === to) return rotate(locked, from, select, ENDS[into]);
-    const write = async (key: Key, ...steps: MutationStep[]): Promise<KeySnapshot> =>
-      new KeySnapshot(await locked.send(mutationRequest(key, "list", steps)));
-    const claimUntilMs = Date.now() + CLAIM_MS;
-    const taken = onlyElement(await write(from, { kind: "pop", select, claimUntilMs }));
-    if (taken === undefined) return null;
-    const [position, value] = taken;
-    const claim = claimed(position, claimUntilMs);
-    const release = elements.remove(claim);
+    const claim = await new ClaimedElements(locked, from).claim(ENDS[out], 1);
+    const value = claim.parts[0]?.[1];
+    if (value === undefined) return null;
     try {
-      await write(to, { kind: "push", end: ENDS[into], value });
+      await locked.send(mutationRequest(to, "list", [{ kind: "push", end: ENDS[into], value }]));
     } catch (error) {
-      const putBack = (snapshot: KeySnapshot): WritePlan => {
-        const steps = holds(snapshot, claim, value) ? [release, elements.put(position, value)] : [];
-        return { steps, reply: null };
-      };
-      await readModifyWrite(locked, from, "list", putBack, [claim]);
+      await claim.settle(false);
       throw error;
     }
-    await write(from, release);
+    await claim.settle(true);
     return value;
   });
 }

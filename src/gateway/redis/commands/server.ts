@@ -137,7 +137,7 @@ function info(session: RedisSession, args: CommandArgs): string {
       tcp_port: server.port,
       uptime_in_seconds: Math.floor((performance.now() - server.startedAt) / 1000),
     },
-    Clients: { connected_clients: server.sessions.size },
+    Clients: { connected_clients: server.sessions.size, blocked_clients: server.blocked.count },
     Memory: {
       used_memory: memory.rowBytes + memory.bufferBytes,
       used_memory_rss: process.memoryUsage.rss(),

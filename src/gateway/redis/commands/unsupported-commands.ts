@@ -6,11 +6,6 @@ import { ErrorReply } from "../resp/reply.ts";
 
 export const UNSUPPORTED_COMMANDS: readonly (readonly [names: string, reason: string])[] = [
   [
-    "blpop brpop blmove brpoplpush blmpop bzpopmin bzpopmax bzmpop",
-    "no node knows all blocked clients, so they cannot be served in order; use a " +
-      "non-blocking pop",
-  ],
-  [
     "xreadgroup xack xgroup xinfo xpending xclaim",
     "a stream needs a total order of writes, which requires a leader",
   ],

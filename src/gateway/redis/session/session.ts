@@ -15,6 +15,7 @@ import type { CommandResult, Invocation, RunnableCommand } from "./command-spec.
 import { type IsolatingSession, runIsolated } from "./isolation.ts";
 import type { ScriptCache } from "./script-cache.ts";
 import type { SlotBatches } from "./slot-batches.ts";
+import type { BlockedClients, BlockingSession } from "./blocked-clients.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import type { ErrorReply, RespReply } from "../resp/reply.ts";
 import { bucketOf, type GatewayHost, SessionKeyspace } from "./keyspace.ts";
@@ -58,6 +59,7 @@ export interface RespServerState {
   readonly channels: PubSub;
   readonly scripts: ScriptCache;
   readonly batches: SlotBatches;
+  readonly blocked: BlockedClients;
   readonly concurrencyLimit: ConcurrencyLimit;
   readonly pages: KeyPages;
   readonly catalogue: CatalogueClient;
@@ -110,6 +112,7 @@ export class RedisSession implements IsolatingSession {
   isClosing = false;
   /** The client has half-closed the connection, and may still be reading replies. */
   isInputEnded = false;
+  afterReply: BlockingSession["afterReply"] = undefined;
   /** Set by the connection. Adds to its buffered bytes, and returns false once it is closed. */
   holdBytes: (bytes: number) => boolean = () => true;
   lastCommand = "";

@@ -134,17 +134,25 @@ export async function popFirst<const End extends string>(
   ends: readonly End[],
   pop: (key: Uint8Array, end: End, count: number) => Promise<EncodedList>,
 ): Promise<RespReply> {
+  const { keys, side: end, count } = parseMultiPop(args, ends);
+  for (const key of keys) {
+    const popped = await pop(key, end, count);
+    if (popped.length > 0) return [key, popped];
+  }
+  return new NullArray();
+}
+
+export function parseMultiPop<const End extends string>(
+  args: CommandArgs,
+  ends: readonly End[],
+): { keys: CommandArgs; side: End; count: number } {
   const keys = countedKeys(args, 1);
   const [side, option, number, ...more] = args.slice(2 + keys.length);
   const end = parseChoice(side, ends);
   const count =
     option === undefined ? 1 : parseOption(option) === "COUNT" ? parseInteger(number) : 0;
   if (count < 1 || more.length > 0) throw new RedisError(SYNTAX_ERROR);
-  for (const key of keys) {
-    const popped = await pop(key, end, count);
-    if (popped.length > 0) return [key, popped];
-  }
-  return new NullArray();
+  return { keys, side: end, count };
 }
 
 /** Returns the distinct arguments from index `from` on, as binary strings. */

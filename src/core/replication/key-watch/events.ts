@@ -1,0 +1,8 @@
+/** The event of key watches. */
+import type { Key } from "../../model/ring/key.ts";
+
+/** A key that this node watches may have changed, so its blocked clients must try again. */
+export interface WatchedKeyChanged {
+  readonly kind: "watched-key-changed";
+  readonly key: Key;
+}

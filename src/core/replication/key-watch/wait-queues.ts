@@ -1,0 +1,125 @@
+/**
+ * The clients that are blocked on each key, in order of arrival. The Redis gateway and the
+ * simulator both use this class, on top of a node's `KeyWatches`.
+ *
+ * When a key changes, every reader makes an attempt, but only the first consumer does. It passes
+ * its turn to the next consumer unless it finds the key empty, so a push costs each node one
+ * attempt more than the elements that the node gets, however many clients are blocked there.
+ */
+import type { Key } from "../../model/ring/key.ts";
+import type { WatchAction } from "./key-watches.ts";
+
+/**
+ * Why an attempt yielded nothing. `later` means that the next one may succeed without a write, as
+ * after a failure or while an element is claimed. `other-type` means that the key may have
+ * something for other consumers.
+ */
+export type Miss = "empty" | "later" | "other-type";
+
+export interface Waiter {
+  readonly keys: readonly Key[];
+  /** Whether the waiter removes what it finds. */
+  readonly consumes: boolean;
+  /** Tries some of the keys. It must lead to a later call of `onMiss` or `remove`. */
+  attempt(keys: ReadonlySet<Key>): void;
+}
+
+interface WaiterState {
+  /** The keys of the running attempt. */
+  running: ReadonlySet<Key> | undefined;
+  /** The keys for the next attempt. */
+  changed: Set<Key>;
+  isBlocked: boolean;
+}
+
+interface Queue {
+  readonly consumers: Set<Waiter>;
+  readonly readers: Set<Waiter>;
+  isWatched: boolean;
+}
+
+export class WaitQueues {
+  readonly #watch: (key: Key, action: WatchAction) => void;
+  readonly #queues: Map<Key, Queue> = new Map();
+  readonly #states: Map<Waiter, WaiterState> = new Map();
+  /** The number of waiters whose first attempt has yielded nothing. */
+  blockedCount = 0;
+
+  constructor(watch: (key: Key, action: WatchAction) => void) {
+    this.#watch = watch;
+  }
+
+  get keyCount(): number {
+    return this.#queues.size;
+  }
+
+  /** Starts the first attempt. The keys are watched only if it yields nothing. */
+  add(waiter: Waiter): void {
+    const running = new Set(waiter.keys);
+    this.#states.set(waiter, { running, changed: new Set(), isBlocked: false });
+    for (const key of running) {
+      const queue = this.#queues.get(key) ?? {
+        consumers: new Set(),
+        readers: new Set(),
+        isWatched: false,
+      };
+      this.#queues.set(key, queue);
+      (waiter.consumes ? queue.consumers : queue.readers).add(waiter);
+    }
+    waiter.attempt(running);
+  }
+
+  onMiss(waiter: Waiter, miss: Miss): void {
+    const state = this.#states.get(waiter)!;
+    if (!state.isBlocked) this.blockedCount++;
+    state.isBlocked = true;
+    for (const key of state.running!) {
+      const queue = this.#queues.get(key)!;
+      if (!queue.isWatched) this.#watch(key, "watch");
+      queue.isWatched = true;
+      if (miss === "later") this.#watch(key, "recheck");
+      else if (miss === "other-type" && waiter.consumes) {
+        const consumers = [...queue.consumers];
+        this.#wake(consumers[consumers.indexOf(waiter) + 1], key);
+      }
+    }
+    state.running = undefined;
+    this.#start(waiter, state);
+  }
+
+  remove(waiter: Waiter): void {
+    const { running, changed, isBlocked } = this.#states.get(waiter)!;
+    this.#states.delete(waiter);
+    if (isBlocked) this.blockedCount--;
+    for (const key of new Set(waiter.keys)) {
+      const { consumers, readers, isWatched } = this.#queues.get(key)!;
+      readers.delete(waiter);
+      const hadTurn = changed.has(key) || (isBlocked && running?.has(key) === true);
+      if (consumers.delete(waiter) && hadTurn) this.#wake(consumers.values().next().value, key);
+      if (consumers.size + readers.size > 0) continue;
+      this.#queues.delete(key);
+      if (isWatched) this.#watch(key, "unwatch");
+    }
+  }
+
+  onChanged(key: Key): void {
+    const queue = this.#queues.get(key);
+    if (queue === undefined) return;
+    for (const reader of queue.readers) this.#wake(reader, key);
+    this.#wake(queue.consumers.values().next().value, key);
+  }
+
+  #wake(waiter: Waiter | undefined, key: Key): void {
+    if (waiter === undefined) return;
+    const state = this.#states.get(waiter)!;
+    state.changed.add(key);
+    this.#start(waiter, state);
+  }
+
+  #start(waiter: Waiter, state: WaiterState): void {
+    if (state.running !== undefined || state.changed.size === 0) return;
+    state.running = state.changed;
+    state.changed = new Set();
+    waiter.attempt(state.running);
+  }
+}

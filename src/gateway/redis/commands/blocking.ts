@@ -1,0 +1,262 @@
+/**
+ * The blocking pops. Inside `MULTI` or a script, each makes one attempt. On a connection it waits
+ * (see `session/blocked-clients.ts`), and a list element stays claimed until the reply is written.
+ */
+import { GrammeError } from "../../../client/request/gramme-error.ts";
+import { PAGE_PARTS_MAX } from "../../../core/model/crdt/answer-query.ts";
+import { parseScore, scoreOf } from "../../../core/model/crdt/score.ts";
+import { parseChoice } from "../resp/arguments.ts";
+import type { CommandArgs } from "../resp/command-reader.ts";
+import { RedisError, toErrorReply, WRONG_TYPE } from "../resp/redis-error.ts";
+import { DoubleReply, NullArray, type RespReply } from "../resp/reply.ts";
+import { type Attempted, TRY_LATER } from "../session/blocked-clients.ts";
+import { type KeySpec, NO_KEYS, TWO_KEYS } from "../session/command-spec.ts";
+import type { DataSession } from "../session/data-session.ts";
+import { KeySnapshot, type Part, summaryRequest } from "../session/key-snapshot.ts";
+import { redisKey } from "../session/redis-key.ts";
+import type { RedisSession } from "../session/session.ts";
+import { type BlockingCommand, BLOCKS } from "./command.ts";
+import { move } from "./lists.ts";
+import { ClaimedElements } from "./support/claimed-elements.ts";
+import { CollectionOps, nameReply, parseMultiPop } from "./support/collection-ops.ts";
+import { pagedReply } from "./support/paged-reply.ts";
+import { inPages } from "./support/part-pages.ts";
+
+type End = "first" | "last";
+
+/** The two data types with blocking pops. */
+interface Poppable {
+  readonly ops: CollectionOps;
+  /** The names of the first and the last end. */
+  readonly ends: readonly [string, string];
+  readonly format: (part: Part) => readonly RespReply[];
+  readonly concurrencyNote: string;
+}
+
+interface Pop {
+  readonly keys: CommandArgs;
+  readonly end: End;
+  /** Undefined pops one part, and does not nest it in the reply. */
+  readonly count: number | undefined;
+  readonly timeoutMs: number;
+}
+
+const LIST: Poppable = {
+  ops: new CollectionOps("list"),
+  ends: ["LEFT", "RIGHT"],
+  format: ([, value]) => [value],
+  concurrencyNote:
+    "No element is lost if a node dies, but it may then be delivered twice, as during a " +
+    "network partition.",
+};
+const SORTED_SET: Poppable = {
+  ops: new CollectionOps("sorted-set"),
+  ends: ["MIN", "MAX"],
+  format: ([name, value]) => [nameReply(name), new DoubleReply(scoreOf(value))],
+  concurrencyNote: "Like ZPOPMIN. If a node dies before the reply, the member may be lost.",
+};
+
+export const BLOCKING_COMMANDS: readonly BlockingCommand[] = [
+  popOne("blpop", LIST, "first"),
+  popOne("brpop", LIST, "last"),
+  popMany("blmpop", LIST),
+  moveCommand("blmove", 6),
+  moveCommand("brpoplpush", 4),
+  popOne("bzpopmin", SORTED_SET, "first"),
+  popOne("bzpopmax", SORTED_SET, "last"),
+  popMany("bzmpop", SORTED_SET),
+];
+
+function summaryOf(name: string): string {
+  return `Like ${name.slice(1).toUpperCase()}, but waits until there is something to pop.`;
+}
+
+function parseTimeoutMs(arg: Uint8Array): number {
+  const seconds = parseScore(arg);
+  if (seconds === undefined) throw new RedisError("ERR timeout is not a float or out of range");
+  if (seconds < 0) throw new RedisError("ERR timeout is negative");
+  if (seconds * 1000 >= 2 ** 63) throw new RedisError("ERR timeout is out of range");
+  return Math.ceil(seconds * 1000);
+}
+
+function popOne(name: string, type: Poppable, end: End): BlockingCommand {
+  return popCommand(name, -3, { first: 1, last: -2, step: 1 }, type, (args) => {
+    const timeoutMs = parseTimeoutMs(args.at(-1)!);
+    return { keys: args.slice(1, -1), end, count: undefined, timeoutMs };
+  });
+}
+
+function popMany(name: string, type: Poppable): BlockingCommand {
+  return popCommand(name, -5, { ...NO_KEYS, countAt: 2 }, type, (args) => {
+    const { keys, side, count } = parseMultiPop(args.slice(1), type.ends);
+    const end = side === type.ends[0] ? "first" : "last";
+    return { keys, end, count, timeoutMs: parseTimeoutMs(args[1]!) };
+  });
+}
+
+function popCommand(
+  name: string,
+  arity: number,
+  keys: KeySpec,
+  type: Poppable,
+  parse: (args: CommandArgs) => Pop,
+): BlockingCommand {
+  return {
+    ...BLOCKS,
+    name,
+    arity,
+    keys,
+    summary: summaryOf(name),
+    concurrencyNote: type.concurrencyNote,
+    run: async (session, args) => {
+      const pop = parse(args);
+      for (const key of pop.keys) {
+        const parts = await popParts(session, type, key, pop);
+        if (parts.length > 0) return popReply(session, type, key, pop, parts);
+      }
+      return new NullArray();
+    },
+    runBlocking: (session, args) => {
+      const pop = parse(args);
+      return session.server.blocked.wait(session, {
+        ...pop,
+        consumes: true,
+        attempt: (changed, isFirst) =>
+          attemptPop(session, type, { ...pop, keys: changed }, isFirst),
+      });
+    },
+  };
+}
+
+async function attemptPop(
+  session: RedisSession,
+  type: Poppable,
+  pop: Pop,
+  isFirst: boolean,
+): Promise<Attempted> {
+  let miss: typeof TRY_LATER | undefined;
+  let wrongType: GrammeError | undefined;
+  for (const key of pop.keys) {
+    try {
+      // Each claim slows down the other commands of its list, so a huge pop makes none.
+      const isClaiming = type === LIST && (pop.count ?? 1) <= PAGE_PARTS_MAX;
+      const reply = await (isClaiming ? claimFrom : removeFrom)(session, type, key, pop);
+      if (reply === TRY_LATER) miss = TRY_LATER;
+      else if (reply !== undefined) return reply;
+    } catch (error) {
+      if (isFirst || !GrammeError.is(error, "WRONG_TYPE")) throw error;
+      wrongType = error;
+    }
+  }
+  if (miss === undefined && wrongType !== undefined) throw wrongType;
+  return miss;
+}
+
+async function claimFrom(
+  session: RedisSession,
+  type: Poppable,
+  key: Uint8Array,
+  pop: Pop,
+): Promise<Attempted> {
+  const claim = new ClaimedElements(session.keyspace, redisKey(session.bucket, key));
+  await claim.claim(pop.end, pop.count ?? 1);
+  if (claim.parts.length === 0) return claim.isContended ? TRY_LATER : undefined;
+  const reply = await popReply(session, type, key, pop, claim.parts);
+  session.afterReply = (isDelivered) => claim.settle(isDelivered);
+  return reply;
+}
+
+async function removeFrom(
+  session: RedisSession,
+  type: Poppable,
+  key: Uint8Array,
+  pop: Pop,
+): Promise<Attempted> {
+  let parts: readonly Part[];
+  try {
+    parts = await popParts(session, type, key, pop);
+  } catch (error) {
+    // Another attempt would hide that parts may have been lost.
+    if (GrammeError.is(error, "OUTCOME_UNKNOWN")) return toErrorReply(error);
+    throw error;
+  }
+  if (parts.length === 0) {
+    return type === LIST && (await isList(session, key)) ? TRY_LATER : undefined;
+  }
+  session.afterReply = async (isDelivered) => {
+    if (isDelivered) return;
+    for await (const page of inPages(parts)) {
+      const steps = page.map(([name, value]) => type.ops.put(name, value, "if-absent"));
+      const putBack = type.ops.mutate(session, key, steps, () => null);
+      // The client that could receive an error is gone.
+      await session.keyspace.resolve(putBack).catch(() => {});
+    }
+  };
+  return popReply(session, type, key, pop, parts);
+}
+
+/** This is also true for a list whose elements are all claimed. */
+async function isList({ keyspace, bucket }: DataSession, key: Uint8Array): Promise<boolean> {
+  const done = await keyspace.send(summaryRequest(redisKey(bucket, key)));
+  return new KeySnapshot(done).summary.dataType === "list";
+}
+
+async function popParts(
+  session: DataSession,
+  { ops }: Poppable,
+  key: Uint8Array,
+  { end, count = 1 }: Pop,
+): Promise<readonly Part[]> {
+  const parts: Part[] = [];
+  for await (const page of ops.pages(session, key).pop(end, count)) parts.push(...page);
+  return parts;
+}
+
+async function popReply(
+  session: DataSession,
+  type: Poppable,
+  key: Uint8Array,
+  { count }: Pop,
+  parts: readonly Part[],
+): Promise<RespReply> {
+  if (count === undefined) return [key, ...type.format(parts[0]!)];
+  const format = type === LIST ? type.format : (part: Part) => [type.format(part)];
+  return [key, await pagedReply(session, "array", inPages(parts), format)];
+}
+
+function moveCommand(name: string, arity: number): BlockingCommand {
+  const parse = (args: CommandArgs): number => {
+    for (const side of args.slice(3, -1)) parseChoice(side, LIST.ends);
+    return parseTimeoutMs(args.at(-1)!);
+  };
+  return {
+    ...BLOCKS,
+    name,
+    arity,
+    keys: TWO_KEYS,
+    summary: summaryOf(name),
+    concurrencyNote: LIST.concurrencyNote,
+    run: (session, args) => {
+      parse(args);
+      return move(session, args.slice(0, -1));
+    },
+    runBlocking: (session, args) =>
+      session.server.blocked.wait(session, {
+        keys: [args[1]!],
+        timeoutMs: parse(args),
+        consumes: true,
+        attempt: () => attemptMove(session, args.slice(0, -1)),
+      }),
+  };
+}
+
+async function attemptMove(session: RedisSession, args: CommandArgs): Promise<Attempted> {
+  try {
+    const moved = await session.keyspace.resolve(move(session, args));
+    return moved ?? ((await isList(session, args[1]!)) ? TRY_LATER : undefined);
+  } catch (error) {
+    // A destination of the wrong type ends the wait, but a source of the wrong type does not.
+    if (GrammeError.is(error, "WRONG_TYPE") && (await isList(session, args[1]!))) return WRONG_TYPE;
+    throw error;
+  }
+}

@@ -1,0 +1,188 @@
+/**
+ * The clients that wait in a blocking command. The core decides when each of them makes an attempt
+ * (`core/replication/key-watch/`). This file runs the attempts, and ends a wait with its reply.
+ */
+import { GrammeError } from "../../../client/request/gramme-error.ts";
+import type { Key } from "../../../core/model/ring/key.ts";
+import {
+  type Miss,
+  type Waiter,
+  WaitQueues,
+} from "../../../core/replication/key-watch/wait-queues.ts";
+import type { Host } from "../../../server/runtime/host.ts";
+import { RedisError, toErrorReply } from "../resp/redis-error.ts";
+import { NullArray, PushReply, type RespReply } from "../resp/reply.ts";
+import { redisKey } from "./redis-key.ts";
+
+/** An attempt found nothing, but the next one may succeed even if the keys are not written. */
+export const TRY_LATER: unique symbol = Symbol("try later");
+
+/** Undefined means that the attempt found nothing. */
+export type Attempted = RespReply | undefined | typeof TRY_LATER;
+
+export interface BlockingCall {
+  readonly keys: readonly Uint8Array[];
+  /** 0 waits forever. */
+  readonly timeoutMs: number;
+  /** Whether an attempt removes what it finds, so that the clients of a key take turns. */
+  readonly consumes: boolean;
+  /** Tries all keys at first, and later those that have changed. */
+  attempt(keys: readonly Uint8Array[], isFirst: boolean): Promise<Attempted>;
+}
+
+/** The part of a session that a blocking command uses. */
+export interface BlockingSession {
+  readonly bucket: string;
+  isClosing: boolean;
+  readonly isInputEnded: boolean;
+  /**
+   * Set by an attempt that has taken something. It runs once the reply is written to the socket or
+   * the client is gone, and the next command waits for it. It never rejects.
+   */
+  afterReply: ((isDelivered: boolean) => Promise<void>) | undefined;
+}
+
+const KEYS_MAX = 65_536;
+const TIMER_MS_MAX = 2 ** 31 - 1;
+/** A wait that ends with this closes its connection without a reply, as in Redis. */
+const NO_REPLY = new PushReply([]);
+
+export class BlockedClients {
+  readonly #queues: WaitQueues;
+  /** Ends the wait of a session with a reply. */
+  readonly #enders: Map<BlockingSession, (reply: RespReply) => void> = new Map();
+  readonly close: () => void;
+
+  constructor(host: Pick<Host, "onEvent" | "watchKey">) {
+    this.#queues = new WaitQueues((key, action) => host.watchKey(key, action));
+    this.close = host.onEvent((event) => {
+      if (event.kind !== "watched-key-changed") return;
+      queueMicrotask(() => this.#queues.onChanged(event.key));
+    });
+  }
+
+  get count(): number {
+    return this.#queues.blockedCount;
+  }
+
+  has(session: BlockingSession): boolean {
+    return this.#enders.has(session);
+  }
+
+  /** Makes attempts until one yields a reply. Resolves to a null array after the timeout. */
+  wait(session: BlockingSession, call: BlockingCall): Promise<RespReply> {
+    const keys = call.keys.map((key) => redisKey(session.bucket, key));
+    if (this.#queues.keyCount + keys.length > KEYS_MAX) {
+      throw new RedisError(
+        `ERR the clients of a listener can block on at most ${KEYS_MAX} keys; use another node`,
+      );
+    }
+    return new Promise((resolve) => {
+      this.#enders.set(session, (reply) => wait.end(reply));
+      const wait = new Wait(this.#queues, session, call, keys, (reply) => {
+        this.#enders.delete(session);
+        if (reply === NO_REPLY) session.isClosing = true;
+        resolve(reply);
+      });
+      if (session.isInputEnded || session.isClosing) this.unblock(session);
+    });
+  }
+
+  /** Ends a wait, by default without a reply. Returns false if the session is not waiting. */
+  unblock(session: BlockingSession, reply: RespReply = NO_REPLY): boolean {
+    const end = this.#enders.get(session);
+    end?.(reply);
+    return end !== undefined;
+  }
+}
+
+class Wait implements Waiter {
+  readonly keys: readonly Key[];
+  readonly consumes: boolean;
+  readonly #queues: WaitQueues;
+  readonly #session: BlockingSession;
+  readonly #call: BlockingCall;
+  readonly #onDone: (reply: RespReply) => void;
+  #timer: NodeJS.Timeout | undefined = undefined;
+  #isRunning = false;
+  #attempts = 0;
+  /** The reply if the running attempt yields nothing. */
+  #ending: RespReply | undefined = undefined;
+  /** The reply at the timeout. It is an error as long as every attempt has failed. */
+  #timeoutReply: RespReply | undefined = undefined;
+
+  constructor(
+    queues: WaitQueues,
+    session: BlockingSession,
+    call: BlockingCall,
+    keys: readonly Key[],
+    onDone: (reply: RespReply) => void,
+  ) {
+    this.keys = keys;
+    this.consumes = call.consumes;
+    this.#queues = queues;
+    this.#session = session;
+    this.#call = call;
+    this.#onDone = onDone;
+    if (call.timeoutMs > 0) this.#expireAfter(call.timeoutMs);
+    queues.add(this);
+  }
+
+  attempt(keys: ReadonlySet<Key>): void {
+    void this.#run(this.#call.keys.filter((_, at) => keys.has(this.keys[at]!)));
+  }
+
+  end(reply: RespReply): void {
+    if (this.#ending !== NO_REPLY) this.#ending = reply;
+    if (!this.#isRunning) this.#finish(reply);
+  }
+
+  async #run(keys: readonly Uint8Array[]): Promise<void> {
+    const isFirst = this.#attempts++ === 0;
+    let miss: Miss = "later";
+    this.#isRunning = true;
+    try {
+      const reply = await this.#call.attempt(keys, isFirst);
+      // A client may half-close right after any command, and still expect its immediate reply.
+      const isGone = this.#ending === NO_REPLY && !isFirst;
+      if (reply !== undefined && reply !== TRY_LATER) return await this.#serve(reply, isGone);
+      if (reply === undefined) miss = "empty";
+      this.#timeoutReply = TIMED_OUT;
+    } catch (error) {
+      if (GrammeError.is(error, "WRONG_TYPE") && !isFirst) miss = "other-type";
+      else if (isTransient(error)) this.#timeoutReply ??= toErrorReply(error);
+      else return this.#finish(toErrorReply(error));
+    }
+    this.#isRunning = false;
+    if (this.#ending === undefined) this.#queues.onMiss(this, miss);
+    else this.#finish(this.#ending === TIMED_OUT ? this.#timeoutReply! : this.#ending);
+  }
+
+  async #serve(reply: RespReply, isGone: boolean): Promise<void> {
+    const { afterReply } = this.#session;
+    if (!isGone || afterReply === undefined) return this.#finish(reply);
+    this.#session.afterReply = undefined;
+    await afterReply(false);
+    this.#finish(NO_REPLY);
+  }
+
+  #expireAfter(ms: number): void {
+    const onTimeout = (): void => {
+      if (ms > TIMER_MS_MAX) this.#expireAfter(ms - TIMER_MS_MAX);
+      else this.end(this.#isRunning ? TIMED_OUT : this.#timeoutReply!);
+    };
+    this.#timer = setTimeout(onTimeout, Math.min(ms, TIMER_MS_MAX));
+  }
+
+  #finish(reply: RespReply): void {
+    clearTimeout(this.#timer);
+    this.#queues.remove(this);
+    this.#onDone(reply);
+  }
+}
+
+const TIMED_OUT = new NullArray();
+
+export function isTransient(error: unknown): boolean {
+  return GrammeError.is(error) && (error.retryable || error.code === "OUTCOME_UNKNOWN");
+}
