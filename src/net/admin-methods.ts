@@ -25,6 +25,7 @@ import { VIRTUAL_NODES_MAX } from "../core/model/ring/desired-layout.ts";
 import { LAYOUT_NODES_MAX, REPLICAS_MAX } from "../core/model/ring/layout.ts";
 import { checkNodeId, type NodeId } from "../core/model/ring/node-id.ts";
 import { PARTITION_COUNT_MAX } from "../core/model/ring/slot.ts";
+import { REGION_PATTERN } from "../core/model/ring/regions.ts";
 import { STRATEGIES } from "../core/model/ring/strategies.ts";
 import { WORKERS_MAX } from "../core/model/ring/workers.ts";
 import type { EventEntry } from "../core/node/cluster-view.ts";
@@ -116,10 +117,12 @@ const NODE_ID = v.custom<NodeId>(
 const NO_PARAMS = v.strictObject({});
 const PARTITION_FILTER = v.strictObject({ partition: v.optional(COUNT) });
 
+const REGION = v.pipe(v.string(), v.regex(REGION_PATTERN));
 const LAYOUT_CHANGE = v.strictObject({
   baseEpoch: COUNT,
   target: v.strictObject({
     replicas: v.pipe(COUNT, v.maxValue(REPLICAS_MAX)),
+    regionReplicas: v.optional(v.record(REGION, COUNT)),
     strategy: v.picklist(STRATEGIES),
     virtualNodes: orUndefined(v.pipe(COUNT, v.minValue(1), v.maxValue(VIRTUAL_NODES_MAX))),
     nodes: list(
@@ -128,6 +131,7 @@ const LAYOUT_CHANGE = v.strictObject({
         address: v.pipe(v.string(), v.maxBytes(ADDRESS_BYTES_MAX)),
         weight: COUNT,
         zone: v.pipe(v.string(), v.regex(/^[\w.-]{0,64}$/)),
+        region: v.optional(REGION),
         workers: v.optional(v.pipe(COUNT, v.minValue(1), v.maxValue(WORKERS_MAX))),
       }),
       LAYOUT_NODES_MAX,

@@ -110,6 +110,15 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     ["start --replicas --zone --weight", "dev --replicas"],
   ],
   [
+    "test/end-to-end/cli-regions",
+    "regions: ",
+    [
+      "start --region --region-replicas",
+      "dev --region-replicas",
+      "layout plan|apply --region --region-replicas",
+    ],
+  ],
+  [
     "test/end-to-end/cli-start",
     "cli: a node becomes ready once every key has a quorum",
     ["start --virtual-nodes", "dev --virtual-nodes"],

@@ -7,6 +7,7 @@ import { targetLayoutOf, type TargetLayout } from "../../core/model/ring/desired
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeName } from "../../core/model/ring/node-id.ts";
 import type { NodeSpec } from "../../core/model/ring/node-layout.ts";
+import { replicasOfMembers } from "../../core/model/ring/regions.ts";
 import type { StrategyName } from "../../core/model/ring/strategies.ts";
 import { WORKERS_MAX } from "../../core/model/ring/workers.ts";
 import { type MemberSettings, parseMember } from "../../server/config/member-settings.ts";
@@ -34,7 +35,9 @@ export interface DesiredLayoutFlags {
   readonly replace?: readonly Replacement[];
   readonly weight?: readonly NodeValue[];
   readonly zone?: readonly NodeValue[];
+  readonly region?: string;
   readonly replicas?: number;
+  readonly regionReplicas?: readonly NodeValue[];
   readonly placement?: StrategyName;
   readonly virtualNodes?: number;
   readonly force?: true;
@@ -54,7 +57,9 @@ interface Replacement {
 export function desiredLayoutFrom(layout: Layout, named: DesiredLayoutFlags): TargetLayout {
   const flags = withMemberIds(layout, named);
   const { add, remove, replace, weight, zone, replicas, placement, virtualNodes } = flags;
-  if ([add, remove, replace, weight, zone, replicas, placement, virtualNodes].every(isUndefined)) {
+  const { region, regionReplicas } = flags;
+  const settings = [region, replicas, regionReplicas, placement, virtualNodes];
+  if ([add, remove, replace, weight, zone, ...settings].every(isUndefined)) {
     throw new CommandError(
       EXIT.usage,
       "no change specified",
@@ -78,6 +83,7 @@ export function desiredLayoutFrom(layout: Layout, named: DesiredLayoutFlags): Ta
       `the members are ${[...nodes.keys()].map(nodeName).join(" ")}`,
     );
   };
+  if (region !== undefined) for (const [id, node] of nodes) nodes.set(id, { ...node, region });
   for (const member of add ?? []) nodes.set(member.id, memberOf(member, nodes.get(member.id)));
   for (const { oldId, newMember } of replace ?? []) {
     const old = lookUp("replace", oldId);
@@ -104,8 +110,16 @@ export function desiredLayoutFrom(layout: Layout, named: DesiredLayoutFlags): Ta
     nodes.set(id, { ...requireMember(lookUp("zone", id), id), zone: value });
   }
   const isStrategyChanged = placement !== undefined && placement !== before.strategy;
+  const counts = new Map(
+    Object.entries(replicasOfMembers([...nodes.values()], before.regionReplicas)),
+  );
+  for (const { id, value } of regionReplicas ?? []) {
+    if (value === "default") counts.delete(id);
+    else counts.set(id, Number(value));
+  }
   return {
     replicas: replicas ?? before.replicas,
+    ...(counts.size > 0 && { regionReplicas: Object.fromEntries(counts) }),
     strategy: placement ?? before.strategy,
     virtualNodes: virtualNodes ?? (isStrategyChanged ? undefined : before.virtualNodes),
     nodes: [...nodes.values()],
@@ -224,7 +238,12 @@ export function nodeValueParser(
 function memberOf(input: MemberSettings, known: NodeSpec | undefined): NodeSpec {
   const { id, address = known?.address ?? "" } = input;
   const { weight = known?.weight ?? 1, zone = known?.zone ?? "", workers = known?.workers } = input;
-  return { id: id as NodeId, address, weight, zone, ...(workers !== undefined && { workers }) };
+  const { region = known?.region } = input;
+  const optional = {
+    ...(region !== undefined && { region }),
+    ...(workers !== undefined && { workers }),
+  };
+  return { id: id as NodeId, address, weight, zone, ...optional };
 }
 
 function requireMember(node: NodeSpec | undefined, id: string): NodeSpec {

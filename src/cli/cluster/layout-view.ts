@@ -24,6 +24,7 @@ import { changeIdOf } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeName, nodeOf } from "../../core/model/ring/node-id.ts";
 import { nodeLayoutOf } from "../../core/model/ring/node-layout.ts";
+import { describeReplicas } from "../../core/model/ring/regions.ts";
 import { resolveStrategy } from "../../core/model/ring/strategies.ts";
 import { unavailable } from "../../core/retry/call-outcome.ts";
 import {
@@ -137,12 +138,13 @@ export class ClusterLayoutView {
   get changeDocument(): object | null {
     const { change } = this.nodeLayout;
     if (change === undefined) return null;
-    const { strategy, replicas, leaving, lost, isPaused } = change;
+    const { strategy, replicas, regionReplicas, leaving, lost, isPaused } = change;
     const stages = countStages(this.layout);
     return {
       id: changeIdOf(change),
       ...resolveStrategy(strategy),
       replicas,
+      regionReplicas,
       leaving,
       lost,
       isPaused,
@@ -180,10 +182,10 @@ export async function printLayout(
 ): Promise<void> {
   const view = await ClusterLayoutView.fetch(client, timeoutMs);
   if (isJson) return printJson(layoutDocument(view));
-  const { clusterId, epoch, replicas, partitionCount, strategy, nodes, change } = view.nodeLayout;
+  const { clusterId, epoch, partitionCount, strategy, nodes, change } = view.nodeLayout;
   print(
     `cluster ${colorize("bold", clusterId)}, epoch ${epoch}: ` +
-      `${formatCount(nodes.length, "node")}, ${formatCount(replicas, "replica")}, ` +
+      `${formatCount(nodes.length, "node")}, ${describeReplicas(view.layout)}, ` +
       `${formatCount(partitionCount, "partition")} (${strategy})`,
   );
   print("");
@@ -201,16 +203,23 @@ export function layoutDocument(view: ClusterLayoutView): object {
   const { clusterId, epoch, replicas, strategy, partitionCount, voters, removed } = layout;
   const { perNode, maxOverMean } = balanceOf(layout);
   const leaving = layout.change?.leaving ?? [];
-  const nodes = layout.nodes.map(({ id, address, zone, weight }) => {
+  const nodes = layout.nodes.map(({ id, address, region = "", zone, weight }) => {
     const { partitions, coordinated } = perNode.get(id)!;
     const reason = problems.get(id) ?? "";
     const state = reason === "" ? "up" : "down";
     const owned = { partitions, partitionsNext: countNextPartitions(layout, id), coordinated };
     const isLeaving = leaving.includes(id);
-    return { id, address, zone, weight, state, reason, ...owned, isLeaving };
+    return { id, address, region, zone, weight, state, reason, ...owned, isLeaving };
   });
   const placement = resolveStrategy(strategy);
-  const head = { clusterId, epoch, replicas, ...placement, partitions: partitionCount };
+  const head = {
+    clusterId,
+    epoch,
+    replicas,
+    regionReplicas: layout.regionReplicas,
+    ...placement,
+    partitions: partitionCount,
+  };
   const change = view.changeDocument;
   return { ...head, maxOverMean, nodes, voters: [...new Set(voters.flat())], removed, change };
 }
@@ -228,7 +237,17 @@ function membersTable({
   const { nodes, voters, change } = layout;
   const { perNode } = balanceOf(layout);
   const isVoter = new Set(voters.flat());
-  const head = ["NODE", "ADDRESS", "ZONE", "WEIGHT", "OWNS", "COORDINATES", "VOTER", "STATE"];
+  const head = [
+    "NODE",
+    "ADDRESS",
+    ...regionCell(layout),
+    "ZONE",
+    "WEIGHT",
+    "OWNS",
+    "COORDINATES",
+    "VOTER",
+    "STATE",
+  ];
   const rows = nodes.map(({ id, address, zone, weight }) => {
     const { partitions, coordinated } = perNode.get(id)!;
     const next = countNextPartitions(layout, id);
@@ -238,9 +257,25 @@ function membersTable({
     const state = problems.has(id) ? colorize("red", "down") : up;
     const votes = isVoter.has(id) ? "yes" : "-";
     const at = workers.get(id) === 1 ? address : `${address}/${workers.get(id)}`;
-    return [id, at, zone || "-", `${weight}`, owns, `${coordinated}`, votes, state];
+    return [
+      id,
+      at,
+      ...regionCell(layout, id),
+      zone || "-",
+      `${weight}`,
+      owns,
+      `${coordinated}`,
+      votes,
+      state,
+    ];
   });
   return formatTable({ head, right: ["WEIGHT", "OWNS", "COORDINATES"], rows });
+}
+
+/** Returns the REGION cell of a node, or of the table's head. It is omitted without regions. */
+export function regionCell(layout: Layout, id?: string): readonly string[] {
+  if (layout.regions.length === 0) return [];
+  return [id === undefined ? "REGION" : layout.regionOf(id as NodeId)];
 }
 
 function countNextPartitions(layout: Layout, id: string): number {

@@ -91,6 +91,7 @@ function defineApply(command: Command): void {
     ["gramme layout apply --replace n1=n4=db4:7400", "works even if n1 is down"],
     ["gramme layout apply --remove n1,n2 --accept-data-loss n1,n2", "both are gone for good"],
     ["gramme layout apply --add n3=db3:7400@rack-b*2", "in zone rack-b, with weight 2"],
+    ["gramme layout apply --add n3=db3:7400@eu/rack-b", "in region eu; @eu/ has no zone"],
     ["gramme layout apply --add n3=db3:7400/4", "a node that has --workers 4"],
   ]);
   command.action((flags: ApplyFlags) =>
@@ -146,7 +147,13 @@ function changeFlags(command: Command): Command {
         "Expected id=name, where name uses A-Z a-z 0-9 . _ -",
       ),
     )
-    .option("--replicas <count>", "set the number of replicas per key", integerIn(1, 16))
+    .option("--region <name>", "name the region of all members, before a second region is added")
+    .option("--replicas <count>", "set the number of replicas per key and region", integerIn(1, 16))
+    .option(
+      "--region-replicas <region=count,...>",
+      "give regions their own number of replicas",
+      nodeValueParser(/^(?:[0-9]{1,2}|default)$/, "Expected region=count or region=default."),
+    )
     .addOption(placement.choices(STRATEGIES))
     .option(
       "--virtual-nodes <count>",

@@ -16,7 +16,8 @@ import { resolveStrategy } from "../../core/model/ring/strategies.ts";
 import { slotOf } from "../../core/model/ring/slot.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { clusterFlags, addExamples, type ClusterFlags } from "../shared/flags.ts";
-import { formatChange } from "./layout-view.ts";
+import { describeReplicas } from "../../core/model/ring/regions.ts";
+import { regionCell, formatChange } from "./layout-view.ts";
 import { colorize, formatCount, print, printJson, formatTable } from "../shared/output.ts";
 import { BUCKET_DEFAULT } from "../kv/request-flags.ts";
 import { letterOf, renderRing } from "./ring-diagram.ts";
@@ -62,9 +63,19 @@ function locateKey(layout: Layout, userKey: string): KeyLocation {
 function ringDocument(layout: Layout, location: KeyLocation | undefined): object {
   const { clusterId, epoch, strategy, replicas, partitionCount: partitions } = layout;
   const { perNode, maxOverMean, coordinatorMaxOverMean } = balanceOf(layout);
-  const nodes = layout.nodes.map(({ id, address, weight, zone }) => {
+  const nodes = layout.nodes.map(({ id, address, weight, region = "", zone }) => {
     const { partitions: owned, coordinated, share, coordinatorShare } = perNode.get(id)!;
-    return { id, address, weight, zone, partitions: owned, coordinated, share, coordinatorShare };
+    return {
+      id,
+      address,
+      weight,
+      region,
+      zone,
+      partitions: owned,
+      coordinated,
+      share,
+      coordinatorShare,
+    };
   });
   const balance = { maxOverMean, coordinatorMaxOverMean };
   const head = { clusterId, epoch, ...resolveStrategy(strategy), replicas, partitions };
@@ -74,10 +85,10 @@ function ringDocument(layout: Layout, location: KeyLocation | undefined): object
 }
 
 function printRing(layout: Layout, location: KeyLocation | undefined): void {
-  const { clusterId, epoch, strategy, replicas, partitionCount } = layout;
+  const { clusterId, epoch, strategy, partitionCount } = layout;
   print(
     `cluster ${colorize("bold", clusterId)}, epoch ${epoch}: ` +
-      `${formatCount(partitionCount, "partition")}, ${formatCount(replicas, "replica")}, ` +
+      `${formatCount(partitionCount, "partition")}, ${describeReplicas(layout)}, ` +
       `placement ${strategy}`,
   );
   if (layout.change !== undefined) print(`  ${formatChange(layout)}`);
@@ -94,6 +105,7 @@ function printLoads(layout: Layout): void {
     "",
     "NODE",
     "ADDRESS",
+    ...regionCell(layout),
     "ZONE",
     "WEIGHT",
     "OWNS",
@@ -110,7 +122,15 @@ function printLoads(layout: Layout): void {
       String(coordinated),
       formatPercent(coordinatorShare),
     ];
-    return [letterOf(layout, id), id, address, zone || "-", String(weight), ...numbers];
+    return [
+      letterOf(layout, id),
+      id,
+      address,
+      ...regionCell(layout, id),
+      zone || "-",
+      String(weight),
+      ...numbers,
+    ];
   });
   print(formatTable({ head, right, rows }));
   print("");

@@ -1,4 +1,5 @@
 /** Formats the summary and the tables of `gramme status` for a terminal of 100 columns. */
+import { describeReplicas } from "../../core/model/ring/regions.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { type ClusterSummary, sumActivity } from "../../core/node/cluster-summary.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
@@ -45,14 +46,14 @@ export function formatStatus(
 }
 
 function formatSummary(layout: Layout, summary: ClusterSummary): string {
-  const { clusterId, epoch, strategy, replicas, partitionCount } = layout;
+  const { clusterId, epoch, strategy, partitionCount } = layout;
   const { members, availability, partitionsWithoutQuorum, requests, failedRequests } = summary;
   const { level, reasons } = summary.verdict;
   const up = members.filter(({ isUp }) => isUp).length;
   const withQuorum = `${partitionCount - partitionsWithoutQuorum} of ${partitionCount} partitions`;
   return [
     `cluster ${colorize("bold", clusterId)}, epoch ${epoch}: ` +
-      `${up} of ${members.length} nodes up, ${formatCount(replicas, "replica")}, ` +
+      `${up} of ${members.length} nodes up, ${describeReplicas(layout)}, ` +
       `${formatCount(partitionCount, "partition")} (${strategy})`,
     `availability  ${formatPercent(availability)} of nodes, ` +
       `${partitionsWithoutQuorum === 0 ? withQuorum : colorize("red", withQuorum)} have a quorum`,

@@ -144,7 +144,7 @@ function defaultOf(
   const isFromCluster =
     resolved.join.length > 0 && CLUSTER_DEFINED_FIELDS.some((field) => field === name);
   if (isUnused || isFromCluster || setting.isFlagOnly) return [];
-  if (name === "zone" || name === "weight") {
+  if (name === "zone" || name === "region" || name === "weight") {
     const listed = node.peers?.find(({ id }) => id === node.id)?.[name];
     if (listed !== undefined) return [{ name, value: listed, from: "peers" }];
   }

@@ -17,8 +17,10 @@ export interface LayoutView {
   readonly strategy: string;
   /** The number of ring tokens per node, or 0 if the strategy does not use tokens. */
   readonly virtualNodes: number;
-  /** The replication factor, N. */
+  /** The replication factor, N. In a cluster with regions, it applies to each region. */
   readonly replicas: number;
+  /** The regions that have their own number of replicas. */
+  readonly regionReplicas: Readonly<Record<string, number>>;
   /** The number of partitions into which keys are hashed. */
   readonly partitionCount: number;
   /** The members, sorted by ID. */
@@ -63,6 +65,8 @@ export interface NodeView {
   readonly weight: number;
   /** The node's failure domain, or empty if it has none. */
   readonly zone: string;
+  /** The node's region, or empty if the cluster has no regions. */
+  readonly region: string;
   /** The number of partitions that the node owns. */
   readonly partitions: number;
   /** The number of partitions for which the node is the preferred coordinator. */
@@ -75,9 +79,9 @@ export function layoutView(members: Layout): LayoutView {
   const layout = nodeLayoutOf(members);
   const { clusterId, epoch, strategy, replicas, partitionCount } = layout;
   const balance = balanceOf(layout);
-  const nodes = layout.nodes.map(({ id, address, weight, zone }) => {
+  const nodes = layout.nodes.map(({ id, address, weight, zone, region = "" }) => {
     const { partitions, coordinated: preferred, share } = balance.perNode.get(id)!;
-    return { id, address, weight, zone, partitions, preferred, share };
+    return { id, address, weight, zone, region, partitions, preferred, share };
   });
   return {
     clusterId,
@@ -85,6 +89,7 @@ export function layoutView(members: Layout): LayoutView {
     fingerprint: members.fingerprint(),
     ...resolveStrategy(strategy),
     replicas,
+    regionReplicas: { ...layout.regionReplicas },
     partitionCount,
     nodes,
     owners: Array.from({ length: partitionCount }, (_, partition) => [...layout.owners(partition)]),

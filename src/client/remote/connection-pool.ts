@@ -21,8 +21,10 @@ import type { ConnectionDelegate } from "./connection.ts";
 import { Connection } from "./connection.ts";
 import type { LayoutCache } from "./layout-cache.ts";
 import { RelayedConnection } from "./relayed-connection.ts";
+import type { RemoteOptions } from "./remote-options.ts";
 
 export interface PoolDelegate extends ConnectionDelegate {
+  readonly limits: RemoteOptions;
   /** Called when the layout has no usable address for a node. */
   onAddressUnknown(): void;
   /** Called when the pool starts avoiding a node that is much slower than others. */
@@ -58,6 +60,8 @@ export class ConnectionPool {
   /** Whether the client has found some node at the address that the node advertises. */
   #isInside = false;
   #isClosed = false;
+  /** The region that receives the requests, or "" if there is no preference. */
+  #region = "";
 
   constructor(seeds: readonly Address[], cache: LayoutCache, delegate: PoolDelegate) {
     this.#delegate = delegate;
@@ -73,13 +77,16 @@ export class ConnectionPool {
    * Slow replicas, and those that recently missed a quorum, are used only if no other replica is
    * usable. The connection `justFailed` is the last resort. A request that needs a single
    * coordinator does not avoid a slow one, because any other node would forward it there.
+   *
+   * Another region is used only if the own one has no usable node, because the node that receives a
+   * request decides which replicas are local.
    */
   pick(
     request: ClientRequest,
     justFailed: Connection | undefined,
     now: number,
   ): Connection | undefined {
-    const owners = this.#cache.ownersOf(request.key);
+    const owners = this.#cache.ownersOf(request.key, this.#region);
     const avoidsSlow = !needsSingleCoordinator(request);
     let slow: Connection | undefined = undefined;
     let isolated: Connection | undefined = undefined;
@@ -94,12 +101,38 @@ export class ConnectionPool {
     const second = slow ?? isolated;
     if (second !== undefined) return second;
     let last: Connection | undefined = undefined;
-    for (const connection of this.#byNode.values()) {
+    let remote: Connection | undefined = undefined;
+    for (const [node, connection] of this.#byNode) {
       if (!connection.isServing) continue;
-      if (connection !== justFailed) return connection;
-      last = connection;
+      if (connection === justFailed) last = connection;
+      else if (this.#isLocal(node)) return connection;
+      else remote ??= connection;
     }
-    return last;
+    if (remote === undefined) return last;
+    for (const node of this.#localNodes) this.#directTo(node)?.connect();
+    return remote;
+  }
+
+  /** Resolves when a node of the own region is connected, or when none of them can be reached. */
+  reachRegion(): Promise<void> {
+    if ([...this.#byNode.keys()].some((node) => this.#isLocal(node))) return Promise.resolve();
+    const nodes = this.#localNodes;
+    let left = nodes.length;
+    return new Promise((resolve) => {
+      for (const node of nodes) {
+        this.reach(node, (connection) => {
+          if (connection !== undefined || --left === 0) resolve();
+        });
+      }
+    });
+  }
+
+  #isLocal(node: NodeId): boolean {
+    return this.#region === "" || this.#cache.layout?.regionOf(node) === this.#region;
+  }
+
+  get #localNodes(): readonly NodeId[] {
+    return (this.#cache.layout?.nodes ?? []).map(({ id }) => id).filter((id) => this.#isLocal(id));
   }
 
   /**
@@ -206,6 +239,10 @@ export class ConnectionPool {
 
   /** Drops idle connections whose address is neither a seed nor in the layout. Open ones remain. */
   onLayout(): void {
+    const layout = this.#cache.layout!;
+    const connected = [...this.#byNode.keys()].map((node) => layout.regionOf(node));
+    const choices = [this.#delegate.limits.region ?? "", this.#region, ...connected];
+    this.#region = choices.find((region) => layout.regions.includes(region)) ?? "";
     this.#byExpectedNode.clear();
     const advertised = new Set(this.#cache.layout?.nodes.map(({ address }) => address));
     for (const [address, connection] of this.#byAddress) {

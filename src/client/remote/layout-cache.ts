@@ -37,9 +37,9 @@ export class LayoutCache {
     return this.#layout === undefined || epoch > this.#layout.epoch;
   }
 
-  /** Returns the key's replicas in preference order, or none if no layout is cached. */
-  ownersOf(key: Key): readonly NodeId[] {
-    return this.#layout === undefined ? NO_OWNERS : this.#layout.ownersOf(key);
+  /** Returns the key's replicas in a region, in preference order, or none without a layout. */
+  ownersOf(key: Key, region = ""): readonly NodeId[] {
+    return this.#layout?.localOwners(this.#layout.partitioner.of(key), region) ?? NO_OWNERS;
   }
 
   /** Returns an empty string if the member's address is unknown. */

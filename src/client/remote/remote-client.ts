@@ -97,6 +97,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
       node?.lookup,
     );
     await client.#start();
+    if (options.region !== undefined) await client.#enterRegion(options.region);
     return client;
   }
 
@@ -292,6 +293,18 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     const now = performance.now();
     const retryAfterMs = outcome.kind === "failed" ? outcome.retryAfterMs : 0;
     latencyTracker.onResponse(now, Math.max(now - sentAt, retryAfterMs));
+  }
+
+  /** Connects to the region first, so that early requests do not go to a seed in another one. */
+  async #enterRegion(region: string): Promise<void> {
+    const { regions, clusterId } = this.layout();
+    if (regions.length === 0) return;
+    if (regions.includes(region)) return this.#pool.reachRegion();
+    await this.close();
+    const hint = `Use one of ${regions.join(", ")}`;
+    throw new GrammeError("INVALID_ARGUMENT", `cluster ${clusterId} has no region ${region}`, {
+      hint,
+    });
   }
 
   #start(): Promise<void> {

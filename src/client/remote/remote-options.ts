@@ -1,4 +1,5 @@
 /** The options of a remote client, with their defaults and validation. */
+import { REGION_PATTERN } from "../../core/model/ring/regions.ts";
 import { tokenName } from "../../net/auth/token.ts";
 import type { TlsFiles } from "../../net/tls/credentials.ts";
 import { GrammeError } from "../request/gramme-error.ts";
@@ -15,6 +16,11 @@ export interface RemoteOptions {
    * do not cover fail with `FORBIDDEN`. Without TLS, it is sent in plain text.
    */
   readonly token?: string | undefined;
+  /**
+   * The region to which requests go while any of its nodes is reachable. The default is the region
+   * of the first node that responds. It is ignored if the cluster has no regions.
+   */
+  readonly region?: string | undefined;
   /** The expected cluster ID. The default, an empty string, accepts the cluster of the seeds. */
   readonly clusterId: string;
   /** The time limit for the initial connection and for status requests. The default is 5,000. */
@@ -69,7 +75,7 @@ const TLS_FIELDS: ReadonlySet<string> = new Set(["cert", "key", "ca"]);
 const CLUSTER_ID = /^[A-Za-z0-9._-]{0,64}$/;
 
 const BOUNDS: {
-  readonly [Field in Exclude<keyof RemoteOptions, "clusterId" | "tls" | "token">]: Bound;
+  readonly [Field in Exclude<keyof RemoteOptions, "clusterId" | "tls" | "token" | "region">]: Bound;
 } = {
   connectTimeoutMs: { min: 1, max: 600_000 },
   handshakeTimeoutMs: { min: 1, max: 600_000 },
@@ -89,6 +95,7 @@ export function checkRemoteOptions(options: Partial<RemoteOptions>): void {
     if (field === "clusterId") checkClusterId(value);
     else if (field === "tls") checkTls(value);
     else if (field === "token") checkToken(value);
+    else if (field === "region") checkRegion(value);
     else if (Object.hasOwn(BOUNDS, field)) checkNumber(field as keyof typeof BOUNDS, value);
     else throw unknownSetting(field);
   }
@@ -105,6 +112,12 @@ function checkClusterId(value: unknown): void {
   if (typeof value === "string" && CLUSTER_ID.test(value)) return;
   const problem = "clusterId must have at most 64 characters of A-Z a-z 0-9 . _ -";
   throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Omit it to accept any cluster" });
+}
+
+function checkRegion(value: unknown): void {
+  if (value === undefined || (typeof value === "string" && REGION_PATTERN.test(value))) return;
+  const hint = "Omit it to use the region of the first node that responds";
+  throw new GrammeError("INVALID_ARGUMENT", "region must be a name like eu-west", { hint });
 }
 
 /** The error does not repeat the value, which may be a secret. */
@@ -130,6 +143,6 @@ function checkTls(value: unknown): void {
 }
 
 function unknownSetting(field: string): GrammeError {
-  const hint = `Valid options are clusterId, tls, token, ${Object.keys(BOUNDS).join(", ")}`;
+  const hint = `Valid options are clusterId, tls, token, region, ${Object.keys(BOUNDS).join(", ")}`;
   return new GrammeError("INVALID_ARGUMENT", `unknown client option ${field}`, { hint });
 }

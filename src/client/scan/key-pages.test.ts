@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Key } from "../../core/model/ring/key.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
 import { tupleKeyOf } from "../../core/model/ring/tuple.ts";
 import { unavailable } from "../../core/retry/call-outcome.ts";
 import { type KeyPage, KeyPages } from "./key-pages.ts";
@@ -102,10 +103,16 @@ test("key pages: counts keys", async () => {
   const pages = new KeyPages(rows);
   assert.deepEqual(await pages.count({ bucket: "b" }), { count: 50, isExact: true });
   assert.deepEqual(await pages.count({ bucket: "none" }), { count: 0, isExact: true });
-  const isCoordinator = ([first]: readonly string[]): boolean => first === OWNERS[0];
+  const isCoordinator = (layout: Layout, partition: number): boolean =>
+    layout.owners(partition)[0] === OWNERS[0];
   assert.deepEqual(await pages.count({ bucket: "b", isCoordinator }), { count: 50, isExact: true });
   assert.equal(
-    (await pages.count({ bucket: "b", isCoordinator: ([first]) => first === OWNERS[1] })).count,
+    (
+      await pages.count({
+        bucket: "b",
+        isCoordinator: (layout, partition) => layout.owners(partition)[0] === OWNERS[1],
+      })
+    ).count,
     0,
   );
 });

@@ -15,7 +15,7 @@
  */
 import type { KeyType } from "../../core/model/crdt/data-type.ts";
 import { bucketOf, isOrdered, type Key } from "../../core/model/ring/key.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
 import { failed } from "../../core/protocol/outcomes.ts";
 import type { Level } from "../../core/protocol/requests.ts";
 import { KeyUnion, HASH_END, hashOf, type ListingStart } from "./key-union.ts";
@@ -332,11 +332,8 @@ function nameOf(listing: string, cursor: number, after: Key | undefined): string
   return JSON.stringify([listing, cursor, after]);
 }
 
-/**
- * Returns whether the queried node is the preferred coordinator of a partition with these owners,
- * some of which may be down.
- */
-export type CoordinatorFilter = (owners: readonly NodeId[]) => boolean;
+/** Returns whether the queried node is the first owner of a partition that is not down. */
+export type CoordinatorFilter = (layout: Layout, partition: number) => boolean;
 
 /**
  * Lists only the partitions that one node coordinates. Redis Cluster clients scan every node and
@@ -354,7 +351,7 @@ class CoordinatorLister implements KeyLister {
   }
 
   async list(range: KeyRange): Promise<KeyUnion> {
-    const isCoordinator = this.#isCoordinator(this.#backend.layout().owners(range.partition));
+    const isCoordinator = this.#isCoordinator(this.#backend.layout(), range.partition);
     return isCoordinator ? this.#lister.list(range) : new KeyUnion(range);
   }
 }

@@ -14,7 +14,10 @@ export interface ClusterView {
   readonly time: number;
   /** The layout epoch. */
   readonly epoch: number;
+  /** The number of replicas of a key, in each region that has no number of its own. */
   readonly replicas: number;
+  /** Sorted by name, and empty in a cluster without regions. */
+  readonly regions: readonly { readonly name: string; readonly replicas: number }[];
   /** The number of replicas that a request with the default R or W needs. */
   readonly quorum: number;
   readonly partitionCount: number;
@@ -62,6 +65,7 @@ export type MemberCondition = "up" | "refilling" | "waiting" | "stopping" | "unr
 export interface MemberOverview {
   readonly id: string;
   readonly address: string;
+  readonly region: string;
   readonly zone: string;
   readonly weight: number;
   readonly state: MemberCondition;
@@ -189,6 +193,8 @@ export interface GrantsView {
 export interface DesiredLayoutInput {
   readonly members: readonly DesiredMemberInput[];
   readonly replicas?: number;
+  /** By region. A region that is omitted keeps its number, and 0 resets it to `replicas`. */
+  readonly regionReplicas?: Readonly<Record<string, number>>;
   readonly isForced?: boolean;
 }
 
@@ -197,6 +203,7 @@ export interface DesiredMemberInput {
   readonly address?: string;
   readonly weight?: number;
   readonly zone?: string | undefined;
+  readonly region?: string;
   readonly workers?: number;
 }
 

@@ -13,6 +13,7 @@ import {
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeOf } from "../../core/model/ring/node-id.ts";
 import type { NodeSpec } from "../../core/model/ring/node-layout.ts";
+import { replicasOfMembers } from "../../core/model/ring/regions.ts";
 import { planReport } from "../../core/model/ring/plan-report.ts";
 import type {
   ClusterCommandResult,
@@ -198,9 +199,14 @@ function toTargetLayout(layout: Layout, desired: DesiredLayoutInput | undefined)
     const nodes = desired.members.map((member, index) => {
       return toLayoutNode(`members[${index}].`, member, known.get(member.id));
     });
+    const counts = {
+      ...replicasOfMembers(nodes, before.regionReplicas),
+      ...desired.regionReplicas,
+    };
     return {
       ...before,
       nodes,
+      regionReplicas: Object.fromEntries(Object.entries(counts).filter(([, count]) => count > 0)),
       replicas: desired.replicas || before.replicas,
       isForced: desired.isForced ?? false,
     };
@@ -217,7 +223,14 @@ function toLayoutNode(
   known: NodeSpec | undefined,
 ): NodeSpec {
   const { id, weight, zone = known?.zone ?? "", workers = known?.workers ?? 1 } = member;
-  const desired = { id, weight: weight || (known?.weight ?? 1), zone, workers };
+  const region = member.region || known?.region;
+  const desired = {
+    id,
+    weight: weight || (known?.weight ?? 1),
+    zone,
+    workers,
+    ...(region && { region }),
+  };
   if (known !== undefined) return { ...validateMember(path, desired), address: known.address };
   return validateMember(path, { ...desired, address: member.address ?? "" });
 }

@@ -93,15 +93,17 @@ function toClusterResponse(node: ServedNode): MessageInitShape<typeof GetCluster
   const view = layoutView(layout);
   const { clusterId, epoch, replicas, partitionCount: partitions, strategy } = view;
   const peers = new Map(node.status().peers.map((peer) => [peer.id, peer]));
-  const members = view.nodes.map(({ id, address, weight, zone, partitions: owned, preferred }) => {
+  const members = view.nodes.map((member) => {
+    const { id, partitions: owned } = member;
     const problem =
       id === nodeOf(host.id) ? "" : (peers.get(id)?.problem ?? "no connection has been made yet");
-    return { id, address, weight, zone, owned, preferred, isConnected: problem === "", problem };
+    return { ...member, owned, isConnected: problem === "", problem };
   });
   return {
     clusterId,
     epoch,
     replicas,
+    regionReplicas: view.regionReplicas,
     partitions,
     strategy,
     members,

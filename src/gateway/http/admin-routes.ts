@@ -28,11 +28,13 @@ const MEMBER = v.strictObject({
   address: v.exactOptional(v.string()),
   weight: v.exactOptional(COUNT),
   zone: v.exactOptional(v.string()),
+  region: v.exactOptional(v.string()),
   workers: v.exactOptional(COUNT),
 });
 const DESIRED_LAYOUT = v.strictObject({
   members: v.array(MEMBER),
   replicas: v.exactOptional(COUNT),
+  regionReplicas: v.exactOptional(v.record(v.string(), COUNT)),
   isForced: v.exactOptional(v.boolean()),
 });
 const EPOCH_DESCRIPTION = "The epoch at which the change was committed";

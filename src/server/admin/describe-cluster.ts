@@ -9,6 +9,7 @@ import { DRAINING } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
 import { nodeLayoutOf } from "../../core/model/ring/node-layout.ts";
+import { ownReplicas } from "../../core/model/ring/regions.ts";
 import { pendingPairCount, type RepairReport } from "../../core/replication/anti-entropy/admin.ts";
 import { assessCluster, formatNames } from "../../core/node/cluster-health.ts";
 import { changeIdOf } from "../../core/model/ring/layout-change.ts";
@@ -49,12 +50,13 @@ export function describeCluster(poll: ClusterPoll): ClusterView {
     new Date(time).toISOString(),
   );
   const byId = new Map(statuses.map((status) => [status.id, status]));
-  const nodes = layout.nodes.map(({ id, address, zone, weight }, index) => {
+  const nodes = layout.nodes.map(({ id, address, region = "", zone, weight }, index) => {
     const status = byId.get(id);
     const warnings = status === undefined ? [] : nodeWarnings(withoutKeys(status), time);
     return {
       ...members[index]!,
       address,
+      region,
       zone,
       weight,
       warnings: warnings.map((warning) => `${warning}.`),
@@ -67,6 +69,10 @@ export function describeCluster(poll: ClusterPoll): ClusterView {
     time,
     epoch,
     replicas,
+    regions: layout.regions.map((name) => ({
+      name,
+      replicas: ownReplicas(layout, name) ?? replicas,
+    })),
     partitionCount,
     ...health,
     nodes,

@@ -6,6 +6,7 @@ import * as v from "valibot";
 import { WEIGHT_MAX } from "../../core/model/ring/layout.ts";
 import { checkNodeName, type NodeId } from "../../core/model/ring/node-id.ts";
 import { membersOf, type NodeSpec } from "../../core/model/ring/node-layout.ts";
+import { locationOf, REGION_PATTERN } from "../../core/model/ring/regions.ts";
 import { WORKERS_MAX } from "../../core/model/ring/workers.ts";
 import { type Address, formatAddress, parseAddress } from "../../net/tcp/address.ts";
 import { section, validate } from "./setting.ts";
@@ -29,6 +30,8 @@ export interface MemberSettings {
   readonly weight?: number;
   /** Failure domain, such as a rack or an availability zone. Default: none. */
   readonly zone?: string;
+  /** Region, such as a data center. Set it on all members or none. Default: none. */
+  readonly region?: string;
   /** The member's `--workers`. Set it on all members or none. Default: that of this node. */
   readonly workers?: number;
 }
@@ -43,12 +46,17 @@ export const ZONE: SettingSchema<string> = text(
   "a name like rack-4, with up to 64 characters of A-Z a-z 0-9 . _ -",
   /^[A-Za-z0-9._-]{0,64}$/,
 );
+export const REGION: SettingSchema<string> = text(
+  "a name like eu-west, with up to 64 characters of A-Z a-z 0-9 . _ -",
+  REGION_PATTERN,
+);
 
 const MEMBER_OBJECT = section<MemberSettings>({
   id: NODE_ID,
   address: v.optional(REMOTE_ADDRESS),
   weight: v.optional(WEIGHT),
   zone: v.optional(ZONE),
+  region: v.optional(REGION),
   workers: v.optional(WORKERS),
 });
 
@@ -191,30 +199,41 @@ export function validateMember(path: string, member: MemberSettings): NodeSpec {
 
 /**
  * Parses `n1=10.0.0.1:7400/4@rack-a*2`: an id, then an optional address, number of workers, zone
- * and weight. Returns undefined if the text has another form.
+ * and weight. A region comes before the zone, as in `@eu/rack-a`, or alone, as in `@eu/`. Returns
+ * undefined if the text has another form.
  */
 export function parseMember(word: string): MemberSettings | undefined {
   const match = /^([^=@*:]+?)(?:=([^@*]+?))?(?:\/([0-9]+))?(?:@([^*]+))?(?:\*(-?[0-9]+))?$/.exec(
     word.trim(),
   );
   if (match === null) return undefined;
-  const [, id = "", address, workers, zone, weight] = match;
+  const [, id = "", address, workers, location, weight] = match;
+  const [, region, zone] = location === undefined ? [] : /^(?:([^/]*)\/)?(.+)?$/s.exec(location)!;
   return {
     id,
     ...(address !== undefined && { address }),
     ...(workers !== undefined && { workers: Number(workers) }),
     ...(zone !== undefined && { zone }),
+    ...(region !== undefined && { region }),
     ...(weight !== undefined && { weight: Number(weight) }),
   };
 }
 
-export function formatMember({ id, address, zone, weight, workers }: MemberSettings): string {
-  const at = (address === undefined ? "" : `=${address}`) + (workers ? `/${workers}` : "");
-  return `${id}${at}${zone ? `@${zone}` : ""}${weight === undefined ? "" : `*${weight}`}`;
+export function formatMember(member: MemberSettings): string {
+  const { id, address, weight, workers } = member;
+  const location = locationOf(member);
+  const at = (address ? `=${address}` : "") + (workers ? `/${workers}` : "");
+  return `${id}${at}${location && `@${location}`}${weight === undefined ? "" : `*${weight}`}`;
+}
+
+/** Like `formatMember`, but omits the default weight. */
+export function formatNode({ weight, ...node }: NodeSpec): string {
+  return formatMember({ ...(node as MemberSettings), ...(weight !== 1 && { weight }) });
 }
 
 function toLayoutNode(member: MemberSettings): NodeSpec {
-  const { id, address, weight = 1, zone = "", workers = 1 } = member;
+  const { id, address, weight = 1, zone = "", region, workers = 1 } = member;
   const canonical = address === undefined ? "" : formatAddress(parseAddress(address) as Address);
-  return { id: id as NodeId, address: canonical, weight, zone, ...(workers > 1 && { workers }) };
+  const optional = { ...(region !== undefined && { region }), ...(workers > 1 && { workers }) };
+  return { id: id as NodeId, address: canonical, weight, zone, ...optional };
 }

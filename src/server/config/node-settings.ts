@@ -10,6 +10,13 @@ import * as v from "valibot";
 import { type Layout, LAYOUT_NODES_MAX, REPLICAS_MAX } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { NodeSpec } from "../../core/model/ring/node-layout.ts";
+import {
+  checkRegions,
+  checkRegionSizes,
+  ownerCount,
+  type RegionReplicas,
+  type Replication,
+} from "../../core/model/ring/regions.ts";
 import { planLayout } from "../../core/model/ring/placement.ts";
 import {
   PARTITION_COUNT_DEFAULT,
@@ -30,6 +37,8 @@ import {
   validateAddress,
   validateMembers,
   WEIGHT,
+  formatMember,
+  REGION,
   ZONE,
 } from "./member-settings.ts";
 import {
@@ -109,6 +118,11 @@ export interface LocalSettings {
    */
   readonly zone?: string;
   /**
+   * Region of this node, such as a data center. Each region has its own replicas of every key.
+   * Default: its region in `peers`, or none.
+   */
+  readonly region?: string;
+  /**
    * Capacity of this node relative to the others; twice the weight gets twice the partitions.
    * Default: its weight in `peers`, or 1.
    */
@@ -127,10 +141,15 @@ export interface SharedSettings extends ReplicationSettings {
   /** Name of the cluster. Use the same value on all nodes. Default: `"gramme"`. */
   readonly clusterId: string;
   /**
-   * Number of replicas of each key. Use the same value on all nodes. Default: 3, or the number of
-   * nodes if there are fewer.
+   * Number of replicas of each key, in each region if there are regions. Use the same value on all
+   * nodes. Default: 3, or the number of nodes if there are fewer.
    */
   readonly replicas?: number;
+  /**
+   * Regions that have their own number of replicas, as in `["us=2"]`. Use the same value on all
+   * nodes. Default: none.
+   */
+  readonly regionReplicas?: readonly string[];
   /** Number of partitions in the ring. Use the same value on all nodes. Default: 256. */
   readonly partitions: number;
   /**
@@ -216,6 +235,7 @@ export interface ResolvedSettings {
   readonly secret: string | undefined;
   readonly tokens: string | undefined;
   readonly replicas: number;
+  readonly regionReplicas: RegionReplicas;
   readonly partitions: number;
   readonly placement: StrategyName;
   readonly virtualNodes: number;
@@ -234,6 +254,7 @@ export const SEEDS_MAX = 64;
 export const CLUSTER_DEFINED_FIELDS: readonly (keyof NodeSettings)[] = [
   "peers",
   "replicas",
+  "regionReplicas",
   "partitions",
   "placement",
   "virtualNodes",
@@ -318,6 +339,15 @@ export const LOCAL_ENTRIES: SettingEntries<LocalSettings> = {
     "Failure domain of this node, such as a rack or an availability zone",
     { flag: "--zone <name>", howToChange: "`gramme layout apply --zone`" },
   ),
+  region: setting(
+    REGION,
+    undefined,
+    "Region of this node, such as a data center; each region has its own replicas of every key",
+    {
+      flag: "--region <name>",
+      howToChange: "replace the node; `gramme layout apply --region` names the first region",
+    },
+  ),
   weight: setting(
     WEIGHT,
     1,
@@ -344,12 +374,27 @@ export const SHARED_ENTRIES: SettingEntries<SharedSettings> = {
       howToChange: "not possible; stored data belongs to the old name",
     },
   ),
-  replicas: setting(integer(1, REPLICAS_MAX), undefined, "Number of replicas of each key", {
-    flag: "--replicas <count>",
-    defaultText: `${REPLICAS_DEFAULT}, or the number of nodes if there are fewer`,
-    isClusterWide: true,
-    howToChange: "`gramme layout apply --replicas`",
-  }),
+  replicas: setting(
+    integer(1, REPLICAS_MAX),
+    undefined,
+    "Number of replicas of each key, in each region if there are regions",
+    {
+      flag: "--replicas <count>",
+      defaultText: `${REPLICAS_DEFAULT}, or the number of nodes if there are fewer`,
+      isClusterWide: true,
+      howToChange: "`gramme layout apply --replicas`",
+    },
+  ),
+  regionReplicas: setting(
+    listOf(text("a region and a count, like us=2", /^[^=]+=[0-9]+$/), "eu=5, us=2"),
+    undefined,
+    "Regions that have their own number of replicas",
+    {
+      flag: "--region-replicas <region=count,...>",
+      isClusterWide: true,
+      howToChange: "`gramme layout apply --region-replicas`",
+    },
+  ),
   partitions: setting(
     powerOfTwo(PARTITION_COUNT_MIN, PARTITION_COUNT_MAX),
     PARTITION_COUNT_DEFAULT,
@@ -412,7 +457,13 @@ export function resolveSettings(input: NodeSettings, workers = 1): ResolvedSetti
   const members = validateMembers({ ...ownMember(input, peers, advertise), workers }, peers, seeds);
   const replicas = resolveReplicas(values.replicas, initialMembers.length || members.length);
   const config = toNodeConfig(values);
-  if (join.length === 0 || isBootstrap) checkConsistencyLevels(config, replicas);
+  const regionReplicas = resolveRegionReplicas(values.regionReplicas);
+  if (join.length === 0) {
+    checkInitialRegions(members, { replicas, regionReplicas });
+    checkConsistencyLevels(config, ownerCount(members, { replicas, regionReplicas }));
+  } else if (isBootstrap) {
+    checkConsistencyLevels(config, values.region === undefined ? replicas : initialMembers.length);
+  }
   checkLimits(limits, config);
   const { tokens, tls } = values;
   const hasPeers = members.length > 1 || seeds.length > 0 || workers > 1;
@@ -441,6 +492,7 @@ export function resolveSettings(input: NodeSettings, workers = 1): ResolvedSetti
     secret,
     tokens,
     replicas,
+    regionReplicas,
     partitions,
     placement,
     virtualNodes,
@@ -460,6 +512,7 @@ export function initialLayout(settings: ResolvedSettings): Layout {
     epoch: 1,
     clusterId,
     replicas,
+    regionReplicas: settings.regionReplicas,
     partitionCount: partitions,
     nodes: members,
   });
@@ -473,14 +526,20 @@ export function initialLayout(settings: ResolvedSettings): Layout {
   );
 }
 
-/** The zone and weight default to this node's entry in `peers`, which the other nodes also use. */
+/** The defaults come from this node's entry in `peers`, which the other nodes also use. */
 function ownMember(
   input: NodeSettings,
   peers: readonly MemberSettings[],
   advertise: Address,
 ): MemberSettings {
   const listed = peers.find(({ id }) => id === input.id);
+  const { region = listed?.region } = input;
+  if (listed !== undefined && region !== listed.region) {
+    const hint = `list it as ${formatMember({ ...listed, region: region! })}`;
+    throw new SettingsError("region", region, "peers does not list this node in that region", hint);
+  }
   return {
+    ...(region !== undefined && { region }),
     id: input.id,
     address: formatAddress(advertise),
     weight: input.weight ?? listed?.weight ?? 1,
@@ -546,6 +605,24 @@ function resolveReplicas(input: number | undefined, members: number): number {
   if (replicas <= members) return replicas;
   const problem = `the cluster has only ${members} ${members === 1 ? "member" : "members"}`;
   throw new SettingsError("replicas", replicas, problem, "lower it, or list all members in peers");
+}
+
+function resolveRegionReplicas(items: readonly string[] = []): RegionReplicas {
+  const counts = new Map(items.map((item) => [item.split("=")[0]!, Number(item.split("=")[1])]));
+  if (counts.size === items.length) return Object.fromEntries(counts);
+  throw new SettingsError("regionReplicas", items, "a region is repeated", "list each region once");
+}
+
+function checkInitialRegions(members: readonly NodeSpec[], replication: Replication): void {
+  const problem = checkRegions(members, replication) ?? checkRegionSizes(members, replication);
+  if (problem === undefined) return;
+  const hint = "write each member like n0=db0:7400@eu/, and check replicas and regionReplicas";
+  throw new SettingsError(
+    "peers",
+    members.map(({ id }) => id),
+    problem,
+    hint,
+  );
 }
 
 /**

@@ -20,6 +20,11 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { NodeSpec } from "../../core/model/ring/node-layout.ts";
 import { planLayout } from "../../core/model/ring/placement.ts";
+import {
+  checkRegions,
+  checkRegionSizes,
+  formatReplication,
+} from "../../core/model/ring/regions.ts";
 import { createStrategy } from "../../core/model/ring/strategies.ts";
 import { parseAddress } from "../../net/tcp/address.ts";
 import { WORKERS } from "../config/member-settings.ts";
@@ -32,6 +37,7 @@ interface BootstrapStatus {
   readonly address: string;
   readonly weight: number;
   readonly zone: string;
+  readonly region?: string | undefined;
   readonly workers?: number | undefined;
   /** A summary of the cluster settings. It must be identical on all initial members. */
   readonly shape: string;
@@ -62,13 +68,23 @@ export class Bootstrap {
   #isBeginning = false;
 
   constructor(settings: ResolvedSettings, address: string) {
-    const { id, members, replicas, partitions, placement, virtualNodes, initialMembers } = settings;
-    const { weight, zone, workers } = members.find((member) => member.id === id)!;
+    const { id, members, partitions, placement, virtualNodes, initialMembers } = settings;
+    const { weight, zone, region, workers } = members.find((member) => member.id === id)!;
     const { name } = createStrategy(placement, virtualNodes);
+    const replicas = formatReplication(settings);
     const shape = `${replicas} replicas of ${partitions} partitions, placed ${name}`;
     const fullShape = `${initialMembers.length} initial members, ${shape}`;
     this.#settings = settings;
-    this.#own = { id, address, weight, zone, workers, shape: fullShape, isBeginning: false };
+    this.#own = {
+      id,
+      address,
+      weight,
+      zone,
+      region,
+      workers,
+      shape: fullShape,
+      isBeginning: false,
+    };
   }
 
   /** Returns the JSON response to a status request. */
@@ -161,11 +177,21 @@ export class Bootstrap {
   }
 
   #initialLayout(initialMembers: readonly BootstrapStatus[]): Layout | string {
-    const { clusterId, partitions, replicas, placement, virtualNodes } = this.#settings;
-    const nodes = initialMembers.map(({ id, address, weight, zone, workers }): NodeSpec => {
-      return { id: id as NodeId, address, weight, zone, workers };
+    const { clusterId, partitions, replicas, regionReplicas, placement, virtualNodes } =
+      this.#settings;
+    const nodes = initialMembers.map(({ id, address, weight, zone, region, workers }): NodeSpec => {
+      return { id: id as NodeId, address, weight, zone, region, workers };
     });
-    const head = { epoch: FIRST_EPOCH, clusterId, replicas, partitionCount: partitions, nodes };
+    const head = {
+      epoch: FIRST_EPOCH,
+      clusterId,
+      replicas,
+      regionReplicas,
+      partitionCount: partitions,
+      nodes,
+    };
+    const problem = checkRegions(nodes, head) ?? checkRegionSizes(nodes, head);
+    if (problem !== undefined) return `cluster ${clusterId} cannot start: ${problem}`;
     const layout = planLayout(createStrategy(placement, virtualNodes), head);
     return "problem" in layout ? layout.problem : layout;
   }
@@ -175,9 +201,9 @@ export class Bootstrap {
 function parseBootstrapStatus(json: string): BootstrapStatus | undefined {
   try {
     const { waiting } = (JSON.parse(json) ?? {}) as { readonly waiting?: Partial<BootstrapStatus> };
-    const { id, address, weight, zone, shape, isBeginning } = waiting ?? {};
+    const { id, address, weight, zone, region = "", shape, isBeginning } = waiting ?? {};
     if (!v.is(WORKERS, waiting?.workers ?? 1)) return undefined;
-    const texts = [id, address, zone, shape];
+    const texts = [id, address, zone, region, shape];
     if (!texts.every((text) => typeof text === "string") || typeof weight !== "number") {
       return undefined;
     }

@@ -7,6 +7,8 @@
  * recognize the newer of two boots. If the clock is set back across a restart, peers reject an
  * in-memory node until the clock has caught up.
  */
+import { formatReplication } from "../../core/model/ring/regions.ts";
+import { formatNode } from "../config/member-settings.ts";
 import { createHash, randomBytes, scryptSync } from "node:crypto";
 import { Random } from "../../core/base/random.ts";
 import { type SipKey, parseSipKey } from "../../core/base/siphash.ts";
@@ -70,13 +72,10 @@ export function openStorage(
  */
 export function describeLayout(settings: ResolvedSettings): string {
   if (settings.join.length > 0) return "as its cluster had it when it joined";
-  const { members, replicas, partitions, placement: strategy, virtualNodes } = settings;
-  const names = members.map(({ id, weight, zone, workers }) => {
-    const node = workers === undefined ? id : `${id}/${workers}`;
-    return `${node}${zone === "" ? "" : `@${zone}`}${weight === 1 ? "" : `*${weight}`}`;
-  });
+  const { members, partitions, placement: strategy, virtualNodes } = settings;
+  const names = members.map((node) => formatNode({ ...node, address: "" }));
   const placement = strategy === "balanced" ? strategy : `${strategy} with ${virtualNodes} points`;
-  const shape = `${replicas} replicas of ${partitions} partitions`;
+  const shape = `${formatReplication(settings)} replicas of ${partitions} partitions`;
   return `${shape}, placed ${placement}, on ${names.join(" ")}`;
 }
 

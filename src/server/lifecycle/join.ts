@@ -8,6 +8,8 @@
  * Until then the node is not a peer, so it connects as a client. A node that was removed from the
  * cluster joins in the same way, and its name gets a new member id (see `node-id.ts`).
  */
+import { regionNames } from "../../core/model/ring/regions.ts";
+import { formatNode } from "../config/member-settings.ts";
 import type { LayoutCommandResult } from "../../core/cluster/rebalance/admin.ts";
 import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
 import { Layout as Layouts } from "../../core/model/ring/layout.ts";
@@ -239,12 +241,21 @@ async function requestJoin(
   if (!context.settings.autoJoin || (wasRemoved && context.joinBlocker === undefined)) {
     return (
       `${member.id} is not a member of cluster ${clusterId} yet; run: gramme layout apply ` +
-      `--add ${formatMemberArgument(member)}`
+      `--add ${formatNode(member)}`
     );
   }
   const blocker = context.joinBlocker?.();
   if (blocker !== undefined) return blocker;
   const target = targetLayoutOf(layout);
+  // A new region changes every quorum, and may be a typo, so only an operator can add one.
+  if (!target.nodes.some(({ region }) => region === member.region)) {
+    const regions = regionNames(target.nodes).join(", ") || "none";
+    return (
+      `${member.id} has the region ${member.region ?? "none"}, but cluster ${clusterId} has ` +
+      `${regions}; correct --region, or add all nodes of a new region at once with: gramme ` +
+      `layout apply --add ${formatNode(member)},…`
+    );
+  }
   const nodes = [...target.nodes, { ...member, id: layout.idForName(member.id) }];
   // Forcing is safe: adding a node reduces neither the replicas of a key nor their zone spread.
   const query = adminQuery("layout.change", {
@@ -275,10 +286,4 @@ function formatProblem(response: LayoutCommandResult): string {
 
 function localMember({ settings, address }: StartupContext): NodeSpec {
   return { ...settings.members.find(({ id }) => id === settings.id)!, address };
-}
-
-/** Formats a member in the syntax of `--add` and `--peers`. */
-function formatMemberArgument({ id, address, weight, zone, workers }: NodeSpec): string {
-  const node = `${id}=${address}${workers === undefined ? "" : `/${workers}`}`;
-  return `${node}${zone === "" ? "" : `@${zone}`}${weight === 1 ? "" : `*${weight}`}`;
 }

@@ -13,6 +13,7 @@ import { stepTowards, targetLayoutOf } from "../../core/model/ring/desired-layou
 import { DRAINING } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeName } from "../../core/model/ring/node-id.ts";
+import { ownReplicas } from "../../core/model/ring/regions.ts";
 import { podOrdinal } from "../config/process-settings.ts";
 
 export interface ScaleDownStep {
@@ -36,8 +37,10 @@ export function planScaleDown(
   const nodes = target.nodes.filter(({ id }) => !surplus.includes(id));
   const state = `StatefulSet ${statefulset} is scaled to ${count}`;
   if (surplus.length === 0) return { surplus, message: "" };
-  if (Math.min(count, nodes.length) < target.replicas) {
-    const problem = `which leaves too few members for ${target.replicas} replicas of each key`;
+  const region = layout.regionOf(surplus[0]!);
+  const replicas = ownReplicas(target, region) ?? target.replicas;
+  if (Math.min(count, nodes.filter(({ id }) => layout.regionOf(id) === region).length) < replicas) {
+    const problem = `which leaves too few members for ${replicas} replicas of each key`;
     return { surplus: undefined, message: `warning: ${state}, ${problem}; no member is removed` };
   }
   const removing = `${state}: removing ${formatNames(surplus)}`;

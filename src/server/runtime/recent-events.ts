@@ -100,9 +100,9 @@ const NOTABLE: ReadonlySet<NodeEvent["kind"]> = new Set([
   "key-lost",
 ] as const);
 
-function describeLayout({ change, workers, replicas }: Layout): string {
+function describeLayout({ change, workers, ownersEach }: Layout): string {
   if (change === undefined) {
-    const shape = `${formatCount(workers.size, "node")} and ${formatCount(replicas, "replica")}`;
+    const shape = `${formatCount(workers.size, "node")} and ${formatCount(ownersEach, "replica")}`;
     return `The layout change is complete. The cluster has ${shape} of each key.`;
   }
   if (change.isPaused) return "The layout change was paused.";

@@ -215,7 +215,7 @@ class BackupRun {
       const reached = !this.#calls.problems.has(id);
       return { id, address, reached, findings: this.#options.findings.get(id) ?? "" };
     });
-    const { clusterId, epoch, strategy, replicas, partitionCount } = layout;
+    const { clusterId, epoch, strategy, ownersEach: replicas, partitionCount } = layout;
     const { bucket } = this.#options;
     const buckets = layout.catalogue.entries.filter(([name]) => name === (bucket ?? name));
     const hasRegisters = this.#partitions.some(({ registers }) => registers !== undefined);

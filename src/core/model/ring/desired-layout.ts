@@ -14,6 +14,8 @@ import { type NodeSpec, nodesOf } from "./node-layout.ts";
 import { planLayout } from "./placement.ts";
 import {
   checkRegions,
+  checkRegionSizes,
+  inRegion,
   formatReplication,
   ownerCount,
   regionsOf,
@@ -132,19 +134,15 @@ function checkRegionChange(from: Layout, { nodes }: TargetLayout): string | unde
 
 /** Returns the reason why a valid target is unsafe, or undefined if it is safe. */
 function checkSafety(target: TargetLayout): string | undefined {
+  const small = checkRegionSizes(target.nodes, target);
+  if (small !== undefined) {
+    return `${small}: keep more nodes, lower the replica count, or force the change`;
+  }
   for (const { name, nodes, replicas } of regionsOf(target.nodes, target)) {
-    const where = name === "" ? "" : `in region ${name}, `;
-    if (nodes.length < replicas) {
-      const left = nodes.length === 1 ? "1 node" : `${nodes.length} nodes`;
-      return (
-        `${where}${left} cannot hold ${replicas} replicas of each key: keep more nodes, ` +
-        "lower the replica count, or force the change"
-      );
-    }
     const crowded = checkZoneCrowding(nodes, replicas);
     if (crowded === undefined) continue;
     const remedy = "add nodes in the other zones, lower the replica count, or force the change";
-    return `${where}${crowded}: ${remedy}`;
+    return `${inRegion(name)}${crowded}: ${remedy}`;
   }
   return undefined;
 }

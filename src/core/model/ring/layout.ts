@@ -33,6 +33,7 @@ import { checkNodeId, memberName, type NodeId, nodeOf, unusedNodeId, workerOf } 
 import {
   checkRegions,
   formatReplication,
+  locationOf,
   ownerCount,
   regionNames,
   type RegionReplicas,
@@ -203,6 +204,14 @@ export class Layout implements LayoutData {
 
   ownersOf(key: Key): readonly NodeId[] {
     return this.owners(this.partitioner.of(key));
+  }
+
+  /** Returns the owners in a region, or all owners if the region has none. */
+  localOwners(partition: number, region: string): readonly NodeId[] {
+    const owners = this.owners(partition);
+    if (this.regions.length < 2) return owners;
+    const local = owners.filter((id) => this.regionOf(id) === region);
+    return local.length > 0 ? local : owners;
   }
 
   isOwner(node: NodeId, partition: number): boolean {
@@ -580,9 +589,7 @@ function ownerListOf(
 function fingerprintOf(layout: Layout): string {
   const { epoch, clusterId, strategy, partitionCount, nodes } = layout;
   const lines = [`${epoch}`, clusterId, strategy, formatReplication(layout), `${partitionCount}`];
-  for (const { id, weight, zone, region } of nodes) {
-    lines.push(id, `${weight}`, region === undefined ? zone : `${region}/${zone}`);
-  }
+  for (const node of nodes) lines.push(node.id, `${node.weight}`, locationOf(node));
   const { epochs, change } = layout;
   if (epochs.some((each) => each !== epoch)) lines.push(epochs.join());
   if (change !== undefined) {

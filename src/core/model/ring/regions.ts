@@ -7,6 +7,7 @@
  * Either every node has a region or none has. A cluster without regions behaves like the single
  * region "". Each region is placed on its own, so zones and weights apply within a region.
  */
+import { formatCount } from "../../base/format-count.ts";
 import { REPLICAS_MAX } from "./catalogue.ts";
 import { type NodeId, workerOf } from "./node-id.ts";
 
@@ -85,6 +86,48 @@ export function checkRegions(
     return `the number of replicas in region ${name} must be 1 to ${REPLICAS_MAX}, got ${count}`;
   }
   return undefined;
+}
+
+/** Returns a message if a region has fewer nodes than replicas, as a mistyped region would. */
+export function checkRegionSizes(
+  members: readonly Member[],
+  replication: Replication,
+): string | undefined {
+  const small = regionsOf(members, replication).find((each) => each.ownersEach < each.replicas);
+  if (small === undefined) return undefined;
+  const nodes = `${inRegion(small.name)}${formatCount(small.nodes.length, "node")}`;
+  return `${nodes} cannot hold ${small.replicas} replicas of each key`;
+}
+
+/** Returns the start of a message about one region, which is empty without regions. */
+export function inRegion(name: string): string {
+  return name === "" ? "" : `in region ${name}, `;
+}
+
+/** Returns "region/zone", or the zone of a node that has no region. */
+export function locationOf(node: { region?: string | undefined; zone?: string }): string {
+  const { region, zone = "" } = node;
+  return region === undefined ? zone : `${region}/${zone}`;
+}
+
+/** Describes the replicas of a key, as in "3 replicas" or "3 replicas in eu and 2 in us". */
+export function describeReplicas(
+  layout: Replication & { readonly nodes: readonly Member[] },
+): string {
+  const counts = regionsOf(layout.nodes, layout).map(({ name, replicas }, index) => {
+    const count = index === 0 ? formatCount(replicas, "replica") : `${replicas}`;
+    return name === "" ? count : `${count} in ${name}`;
+  });
+  return counts.join(" and ");
+}
+
+/** Returns the counts that belong to a region of these members. */
+export function replicasOfMembers(
+  members: readonly Member[],
+  all: RegionReplicas = {},
+): RegionReplicas {
+  const names = regionNames(members);
+  return Object.fromEntries(Object.entries(all).filter(([name]) => names.includes(name)));
 }
 
 /** Returns the numbers of replicas as text, which is equal for equal settings. */

@@ -9,6 +9,8 @@
  * client with a stale map is still served. Each node reports its listener address in its status. An
  * unresponsive node is omitted until it responds again, and the next owner is listed first.
  *
+ * In a cluster with regions, the map has only the owners in this node's region.
+ *
  * With a published address, the map has only this node, which serves all slots at that address.
  */
 import type { MemberRows } from "../../../client/remote/member-rows.ts";
@@ -58,11 +60,14 @@ export class SlotMap {
     await this.#refresh();
     const layout = this.#node.layout();
     const { partitioner, partitionCount } = layout;
+    const region = layout.regionOf(this.#node.host.id);
     const ranges: SlotRange[] = [];
     for (let partition = 0; partition < partitionCount; partition++) {
       const from = partitioner.firstSlotOf(partition);
       const to = from + partitioner.slotsPerPartition - 1;
-      const owners = layout.owners(partition).flatMap((id) => this.#owners.get(id) ?? []);
+      const owners = layout
+        .localOwners(partition, region)
+        .flatMap((id) => this.#owners.get(id) ?? []);
       const last = ranges.at(-1);
       if (last !== undefined && areSame(last.owners, owners)) {
         ranges[ranges.length - 1] = { ...last, to };
@@ -86,7 +91,10 @@ export class SlotMap {
     await this.#refresh();
     const [reachable, own] = [this.#owners, this.#node.host.id];
     // Include partitions with no reachable owner, so that the listing fails rather than omits keys.
-    return (owners) => (owners.find((id) => reachable.has(id)) ?? own) === own;
+    return (layout, partition) => {
+      const owners = layout.localOwners(partition, layout.regionOf(own));
+      return (owners.find((id) => reachable.has(id)) ?? own) === own;
+    };
   }
 
   /**
@@ -97,7 +105,8 @@ export class SlotMap {
     if (performance.now() - this.#refreshedAt > CACHE_TTL_MS) void this.#refresh();
     const { host } = this.#node;
     const layout = host.layout();
-    const owners = layout.owners(Math.floor(slot / layout.partitioner.slotsPerPartition));
+    const partition = Math.floor(slot / layout.partitioner.slotsPerPartition);
+    const owners = layout.localOwners(partition, layout.regionOf(host.id));
     return owners.includes(host.id) ? undefined : this.#owners.get(owners[0]!);
   }
 
@@ -111,7 +120,12 @@ export class SlotMap {
   }
 
   async #fetchOwners(): Promise<void> {
-    const { nodes } = this.#node.layout();
+    const layout = this.#node.layout();
+    const own = layout.regionOf(this.#node.host.id);
+    // A region that is joining or leaving lacks some partitions, which the others then serve.
+    const nodes = layout.nodes.filter(
+      ({ region = "" }) => region === own || own === "" || layout.change !== undefined,
+    );
     const lookups = nodes.map(async ({ id }): Promise<readonly SlotOwner[]> => {
       const isOwn = id === this.#node.host.id;
       const status = isOwn
