@@ -2,6 +2,7 @@
 import { byName, type CoveringTest } from "./covering-test.ts";
 
 export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
+  ["core/node/cluster-summary", "cluster summary: each region has", ["summary.regions"]],
   [
     "core/node/cluster-summary",
     "cluster summary: a refilling node is usable for the partitions that it has",

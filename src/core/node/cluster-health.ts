@@ -4,8 +4,9 @@
  */
 import { formatCount } from "../base/format-count.ts";
 import type { Layout } from "../model/ring/layout.ts";
-import { nodeName } from "../model/ring/node-id.ts";
-import type { ClusterVerdict, MemberCondition } from "./cluster-view.ts";
+import { type NodeId, nodeName } from "../model/ring/node-id.ts";
+import { ownReplicas } from "../model/ring/regions.ts";
+import type { ClusterVerdict, MemberCondition, RegionOverview } from "./cluster-view.ts";
 import type { NodeStatus, PeerStatus } from "./status.ts";
 
 /** The part of a member's status that the verdict depends on. */
@@ -34,6 +35,7 @@ export interface ClusterHealth {
   readonly verdict: ClusterVerdict;
   readonly quorum: number;
   readonly unavailablePartitions: readonly number[];
+  readonly regions: readonly RegionOverview[];
   /** In the order of the layout's nodes. */
   readonly members: readonly {
     readonly id: string;
@@ -80,14 +82,29 @@ export function assessCluster(
   );
   const quorum = Math.max(1, ...responses.map((member) => member.quorum));
   const unavailablePartitions = findUnavailable(layout, quorum, running, missing);
+  const regions = layout.regions.map((name): RegionOverview => {
+    const isLocal = ({ id }: { readonly id: string }): boolean =>
+      layout.regionOf(id as NodeId) === name;
+    return {
+      name,
+      replicas: ownReplicas(layout, name) ?? layout.replicas,
+      nodes: members.filter(isLocal).length,
+      nodesUp: running.filter(isLocal).length,
+      partitionsWithoutQuorum: findUnavailable(layout, name, running, missing).length,
+    };
+  });
   const reasons = [
+    ...regionReasons(regions, unavailablePartitions.length > 0),
     ...memberReasons(members),
-    ...linkReasons(missing, linksDown),
+    ...linkReasons(layout, missing, linksDown),
     ...faultReasons(running, isoTime),
     ...hintReasons(running),
   ];
-  const verdict = verdictOf(layout, unavailablePartitions.length, reasons);
-  return { verdict, quorum, unavailablePartitions, members, linksDown };
+  // Clients leave a region that is down as a whole, so only a partial failure affects requests.
+  const local = regions.map((each) => (each.nodesUp > 0 ? each.partitionsWithoutQuorum : 0));
+  const unavailable = Math.max(unavailablePartitions.length, ...(local.length > 1 ? local : []));
+  const verdict = verdictOf(layout, unavailable, reasons);
+  return { verdict, quorum, unavailablePartitions, regions, members, linksDown };
 }
 
 /** Lists the first few nodes by name, as in "n0, n1 and n2". */
@@ -123,10 +140,11 @@ function isFull({ memory }: MemberSignals): boolean {
 /**
  * A partition is available if one of its replicas reaches a quorum of replicas that have it, and a
  * quorum that accepts writes. While it moves, writes also need a quorum of its co-owners.
+ * `needed` is the size of a quorum, or the name of a region to require a majority in it.
  */
 function findUnavailable(
   layout: Layout,
-  quorum: number,
+  needed: number | string,
   running: readonly MemberSignals[],
   missing: ReadonlyMap<string, ReadonlySet<string>>,
 ): readonly number[] {
@@ -135,7 +153,11 @@ function findUnavailable(
   const acceptsWrites = (id: string): boolean => writable.has(id);
   const unavailable: number[] = [];
   for (let partition = 0; partition < layout.partitionCount; partition++) {
-    const { owners, coOwners } = layout.holders(partition);
+    const holders = layout.holders(partition);
+    const isLocal = typeof needed === "string";
+    const owners = isLocal ? layout.localOwners(partition, needed) : holders.owners;
+    const coOwners = holders.coOwners.filter((id) => !isLocal || layout.regionOf(id) === needed);
+    const quorum = isLocal ? (owners.length >> 1) + 1 : needed;
     const readers = owners.filter((id) => lacks.get(id)?.has(partition) === false);
     const writers = owners.filter(acceptsWrites);
     const hasQuorum = writers.some((coordinator) => {
@@ -173,18 +195,39 @@ function memberReasons(members: ClusterHealth["members"]): readonly string[] {
   });
 }
 
+function regionReasons(regions: readonly RegionOverview[], lacksQuorum: boolean): string[] {
+  if (regions.length < 2) return [];
+  return regions.flatMap(({ name, nodesUp, partitionsWithoutQuorum: count }) => {
+    if (count === 0) return lacksQuorum ? [`Region ${name} still serves local requests.`] : [];
+    if (nodesUp === 0) return [`Region ${name} is down or cut off.`];
+    return [`Region ${name} has no local quorum for ${formatCount(count, "partition")}.`];
+  });
+}
+
 function linkReasons(
+  layout: Layout,
   missing: ReadonlyMap<string, ReadonlySet<string>>,
   linksDown: readonly Link[],
 ): readonly string[] {
   const isIsolated = (id: string): boolean =>
     missing.size > 2 && missing.get(id)!.size === missing.size - 1;
   const isolated = [...missing.keys()].filter(isIsolated).map((id) => ({ id }));
-  const others = linksDown.filter((link) => !link.some(isIsolated));
+  const regionOf = (id: string): string => layout.regionOf(id as NodeId);
+  const pairOf = (link: Link): string => link.map(regionOf).sort().join(" and ");
+  const connected = new Set<string>();
+  for (const [id, peers] of layout.regions.length > 1 ? missing : []) {
+    for (const peer of missing.keys()) if (!peers.has(peer)) connected.add(pairOf([id, peer]));
+  }
+  // If all links between two regions are down, they are listed as one.
+  const names = linksDown.filter((link) => !link.some(isIsolated)).map((link) => {
+    const isCut = connected.size > 0 && !connected.has(pairOf(link));
+    return isCut ? `the regions ${pairOf(link)}` : formatNames(link);
+  });
+  const others = [...new Set(names)];
   const hidden = others.length - NAMES_MAX;
   return [
     ...sentence(isolated, "running, but cut off from all other nodes"),
-    ...others.slice(0, NAMES_MAX).map((link) => `The link between ${formatNames(link)} is down.`),
+    ...others.slice(0, NAMES_MAX).map((link) => `The link between ${link} is down.`),
     ...(hidden > 0 ? [`The list omits ${formatCount(hidden, "more link")}.`] : []),
   ];
 }

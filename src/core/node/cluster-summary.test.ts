@@ -150,3 +150,30 @@ test("cluster summary: a node that is down was last seen when any peer last saw 
     [0, 0, 0, 400, null],
   );
 });
+
+test("cluster summary: each region has its own quorum", () => {
+  const nodes = ["e0", "e1", "e2", "u0", "u1", "u2"].map((name) => {
+    const region = name < "u" ? "eu" : "us";
+    return { id: nodeId(name), address: "", weight: 1, zone: "", region };
+  });
+  const head = { epoch: 1, clusterId: "test", replicas: 3, partitionCount: 16, nodes };
+  const layout = planLayout(balancedPlacement, head) as Layout;
+  const judge = (up: string, quorum: number, isCut = false): string => {
+    const members = up.split(" ").map((id) => {
+      const far = nodes.filter((peer) => isCut && peer.id[0] !== id[0]);
+      const peers = far.map((peer) => ({ id: peer.id, state: "down", lastSeenMs: 1 }) as const);
+      return { ...IDLE, id, quorum, peers };
+    });
+    const { verdict, regions } = summarizeCluster(layout, members, NOW);
+    const lacking = regions.map((region) => region.partitionsWithoutQuorum);
+    return `${verdict.level} ${lacking.join()} ${verdict.reasons.join(" ")}`;
+  };
+  assert.match(judge("e0 e1 u0 u1", 4), /^degraded 0,0 e2 and u2 are down/);
+  assert.match(judge("e0 e1 e2 u0", 4), /^unavailable 0,16 Region us has no local quorum for 16/);
+  assert.match(judge("e0 e1 e2", 2), /^degraded 0,16 Region us is down or cut off/);
+  assert.match(judge("e0 e1 e2", 4), /^unavailable 0,16 Region eu still serves local requests/);
+  assert.equal(
+    judge("e0 e1 e2 u0 u1 u2", 2, true),
+    "degraded 0,0 The link between the regions eu and us is down.",
+  );
+});

@@ -1,7 +1,8 @@
 /** Computes the availability and the totals of a cluster from the status of its members. */
 import type { Layout } from "../model/ring/layout.ts";
+import type { NodeId } from "../model/ring/node-id.ts";
 import { assessCluster, type MemberSignals } from "./cluster-health.ts";
-import type { ClusterVerdict } from "./cluster-view.ts";
+import type { ClusterVerdict, RegionOverview } from "./cluster-view.ts";
 import type { LatencyTotal, NodeStatus, RequestsStatus } from "./status.ts";
 import type { LogActivity } from "../storage/log/log-activity.ts";
 
@@ -43,6 +44,8 @@ export interface ClusterSummary extends ActivityTotals {
   readonly availability: number;
   /** Partitions with too few replicas that are usable and connected for the default R and W. */
   readonly partitionsWithoutQuorum: number;
+  /** Empty in a cluster without regions. */
+  readonly regions: readonly RegionOverview[];
   readonly members: readonly MemberPresence[];
 }
 
@@ -61,6 +64,7 @@ export function summarizeCluster(
     availability: members.filter(({ isUp }) => isUp).length / members.length,
     partitionsWithoutQuorum: health.unavailablePartitions.length,
     ...sumActivity(responses),
+    regions: health.regions,
     members,
   };
 }
@@ -84,14 +88,17 @@ export function sumActivity(members: readonly MemberActivity[]): ActivityTotals 
   };
 }
 
+/** Counts the partitions in which a node lacks its default quorum or its local quorum. */
 export function countPartitionsWithoutQuorum(
   layout: Layout,
-  quorum: number,
+  { id: self, quorum }: Pick<NodeStatus, "id" | "quorum">,
   isUsable: (id: string) => boolean,
 ): number {
+  const region = layout.regionOf(self as NodeId);
   let count = 0;
   for (let partition = 0; partition < layout.partitionCount; partition++) {
-    if (layout.owners(partition).filter((id) => isUsable(id)).length < quorum) count++;
+    const isShort = layout.owners(partition).filter((id) => isUsable(id)).length < quorum;
+    if (isShort || !layout.hasLocalQuorum(partition, region, isUsable)) count++;
   }
   return count;
 }

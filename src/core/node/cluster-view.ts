@@ -17,7 +17,7 @@ export interface ClusterView {
   /** The number of replicas of a key, in each region that has no number of its own. */
   readonly replicas: number;
   /** Sorted by name, and empty in a cluster without regions. */
-  readonly regions: readonly { readonly name: string; readonly replicas: number }[];
+  readonly regions: readonly RegionOverview[];
   /** The number of replicas that a request with the default R or W needs. */
   readonly quorum: number;
   readonly partitionCount: number;
@@ -33,6 +33,15 @@ export interface ClusterView {
   readonly tombstones: TombstonesView;
   /** Null unless a layout change is in progress. */
   readonly change: ChangeProgress | null;
+}
+
+export interface RegionOverview {
+  readonly name: string;
+  readonly replicas: number;
+  readonly nodes: number;
+  readonly nodesUp: number;
+  /** The number of partitions for which a request with `local-quorum` fails in this region. */
+  readonly partitionsWithoutQuorum: number;
 }
 
 export interface ClusterVerdict {

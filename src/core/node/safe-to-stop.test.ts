@@ -47,3 +47,18 @@ test("safe to stop: protects the last copy, hints in memory and the source of a 
   const refilling = { notReady: ["refilling"], refill: { remaining: 1 } };
   assert.deepEqual(reasons({}, {}, {}, {}, refilling), ["n4 is not ready (refilling)"]);
 });
+
+test("safe to stop: needs a quorum in the node's own region", () => {
+  const nodes = ["e0", "e1", "e2", "u0", "u1", "u2"].map((name) => {
+    const region = name < "u" ? "eu" : "us";
+    return { id: nodeId(name), address: "", weight: 1, zone: "", region };
+  });
+  const head = { epoch: 1, clusterId: "test", replicas: 3, partitionCount: 16, nodes };
+  const layout = planLayout(balancedPlacement, head) as Layout;
+  const members = nodes.slice(1).map(({ id }) => ({ ...HEALTHY, id }));
+  assert.deepEqual(checkSafeToStop(layout, "u0", members).reasons, []);
+  assert.deepEqual(checkSafeToStop(layout, "e1", members).reasons, [
+    "16 partitions would lose their quorum",
+    "e0 is unreachable",
+  ]);
+});

@@ -1,5 +1,5 @@
 /** Decides from the status of all members whether one of them can be stopped now. */
-import { nodeName, nodeOf } from "../model/ring/node-id.ts";
+import { type NodeId, nodeName, nodeOf } from "../model/ring/node-id.ts";
 import { allVoters } from "../consensus/paxos/joint-quorum.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import type { NodeStatus } from "./status.ts";
@@ -55,6 +55,8 @@ function partitionReasons(
   members: ReadonlyMap<string, MemberHealth>,
 ): string[] {
   const quorum = Math.max(1, ...[...members.values()].map((member) => member.quorum));
+  const remains = (id: string): boolean =>
+    nodeOf(id) !== node && problemOf(members.get(id)) === undefined;
   const causes = new Set<string>();
   let withoutCopy = 0;
   let withoutQuorum = 0;
@@ -62,9 +64,11 @@ function partitionReasons(
     const owners: readonly string[] = layout.owners(partition);
     const others = owners.filter((owner) => nodeOf(owner) !== node);
     if (others.length === owners.length) continue;
-    const remaining = others.filter((id) => problemOf(members.get(id)) === undefined).length;
+    const remaining = owners.filter(remains).length;
     // Keys in `cas` buckets need a majority, however low R and W are.
-    const isShort = remaining < Math.max(quorum, (owners.length >> 1) + 1);
+    const isShort =
+      remaining < Math.max(quorum, (owners.length >> 1) + 1) ||
+      !layout.hasLocalQuorum(partition, layout.regionOf(node as NodeId), remains);
     if (remaining === 0) withoutCopy++;
     else if (isShort) withoutQuorum++;
     for (const id of others) {

@@ -9,7 +9,6 @@ import { DRAINING } from "../../core/model/ring/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
 import { nodeLayoutOf } from "../../core/model/ring/node-layout.ts";
-import { ownReplicas } from "../../core/model/ring/regions.ts";
 import { pendingPairCount, type RepairReport } from "../../core/replication/anti-entropy/admin.ts";
 import { assessCluster, formatNames } from "../../core/node/cluster-health.ts";
 import { changeIdOf } from "../../core/model/ring/layout-change.ts";
@@ -69,10 +68,6 @@ export function describeCluster(poll: ClusterPoll): ClusterView {
     time,
     epoch,
     replicas,
-    regions: layout.regions.map((name) => ({
-      name,
-      replicas: ownReplicas(layout, name) ?? replicas,
-    })),
     partitionCount,
     ...health,
     nodes,

@@ -18,13 +18,15 @@ const REFILLED: RefillReport = {
 };
 
 class Fixture {
+  readonly id = SETTINGS.id;
   readonly state = "running";
   readonly registers = { isUsed: false, isIntact: false };
   hasVote = true;
   connected: readonly string[] = [];
   refill = REFILLED;
   now = 0;
-  readonly layout = (): typeof LAYOUT => LAYOUT;
+  members = LAYOUT;
+  readonly layout = (): typeof LAYOUT => this.members;
   readonly refillReport = (): RefillReport => this.refill;
   readonly #readiness = new NodeReadiness({
     host: this,
@@ -73,4 +75,17 @@ test("readiness: the wait for peers is bounded, but the wait for a refill is not
   assert.equal(node.reasonsAt(30_000), "refilling: 2 of 8 partitions done, about 2 s left");
   node.refill = REFILLED;
   assert.equal(node.reasonsAt(30_001), "");
+});
+
+test("readiness: a quorum of the own region is enough", () => {
+  const peers = PEERS.map((peer, index) => ({ ...peer, region: index < 2 ? "eu" : "us" }));
+  const settings = { id: "n0", listen: "127.0.0.1:7400", peers, replicas: 2 };
+  const node = new Fixture();
+  node.members = initialLayout(resolveSettings({ ...settings, regionReplicas: ["us=1"] }));
+  node.connected = ["n2"];
+  assert.equal(node.reasonsAt(0), "waiting for n1");
+  assert.equal(node.reasonsAt(5_000), "waiting for n1");
+  node.connected = ["n1"];
+  assert.equal(node.reasonsAt(6_000), "waiting for n2");
+  assert.equal(node.reasonsAt(9_000), "");
 });

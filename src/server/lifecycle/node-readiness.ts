@@ -5,19 +5,20 @@
  *     enough peers for a quorum are connected            3 s later, so that the others can connect
  *     otherwise                                          30 s after the start
  *
- * These waits are bounded and happen once, so that a cluster can start and an outage does not
+ * With regions, a quorum of the own region is enough. These waits are bounded and happen once, so that a cluster can start and an outage does not
  * cascade. The wait for a refill has no bound, because the node lacks its data until then.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { nodeName } from "../../core/model/ring/node-id.ts";
 import type { RefillReport } from "../../core/cluster/rebalance/refill.ts";
+import { countPartitionsWithoutQuorum } from "../../core/node/cluster-summary.ts";
 import type { PeerStatus } from "../../core/node/status.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import { levelCount } from "../../core/replication/coordinator/quorum.ts";
 import type { Host } from "../runtime/host.ts";
 
 export interface NodeReadinessDeps {
-  readonly host: Pick<Host, "state" | "layout" | "refillReport" | "hasVote"> & {
+  readonly host: Pick<Host, "id" | "state" | "layout" | "refillReport" | "hasVote"> & {
     readonly registers: Pick<Host["registers"], "isUsed" | "isIntact">;
   };
   readonly config: Pick<NodeConfig, "r" | "w">;
@@ -101,13 +102,23 @@ export class NodeReadiness {
       return !isUsed || isIntact ? undefined : "waiting for the acceptor state of cas buckets";
     }
     const byNode = new Map(missing.map((peer) => [nodeName(peer.id), peer.problem]));
-    const hasQuorum = byNode.size <= layout.ownersEach - this.quorum;
+    const hasQuorum = this.#hasQuorumWithout(missing.map(({ id }) => id));
     this.#quorumAt = hasQuorum ? (this.#quorumAt ?? now) : undefined;
     if (this.#quorumAt !== undefined && now >= this.#quorumAt + GRACE_MS) return undefined;
     const names = [...byNode].map(([name, problem]) =>
       problem === "" ? name : `${name} (${problem})`,
     );
     return `waiting for ${names.join(", ")}`;
+  }
+
+  #hasQuorumWithout(missing: readonly string[]): boolean {
+    const { host } = this.#deps;
+    const layout = host.layout();
+    if (layout.regions.length < 2) {
+      return new Set(missing.map(nodeName)).size <= layout.ownersEach - this.quorum;
+    }
+    const isConnected = (id: string): boolean => !missing.includes(id);
+    return countPartitionsWithoutQuorum(layout, { id: host.id, quorum: 1 }, isConnected) === 0;
   }
 }
 

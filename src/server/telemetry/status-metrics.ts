@@ -97,7 +97,7 @@ function cluster(registry: MetricRegistry): readonly Collector[] {
       const connected = status.peers.filter(({ state }) => state === "connected");
       const reached = new Set([status.id, ...connected.map(({ id }) => id)]);
       withoutQuorum.set(
-        countPartitionsWithoutQuorum(layout, status.quorum, (id) => reached.has(id)),
+        countPartitionsWithoutQuorum(layout, status, (id) => reached.has(id)),
       );
     },
   ];

@@ -44,7 +44,9 @@ export interface SimulationSettings {
   readonly nodes: number;
   /** The number of initial members. The remaining nodes can join later. */
   readonly members: number;
-  /** The number of replicas per partition. */
+  /** The regions of n1, n2, n3 and so on. Empty in a cluster without regions. */
+  readonly regions: readonly string[];
+  /** The number of replicas per partition and region. */
   readonly replicas: number;
   /** The number of partitions. */
   readonly partitions: number;
@@ -145,6 +147,7 @@ export function resolveSettings(options: SimulationOptions): SimulationSettings 
     seed: options.seed,
     nodes,
     members: options.members ?? nodes,
+    regions: options.regions ?? [],
     replicas: options.replicas ?? 3,
     partitions: options.partitions ?? PARTITION_COUNT_MIN,
     placement: options.placement ?? "balanced",
@@ -183,7 +186,10 @@ export function clusterLayout(
     clusterId: "simulated",
     replicas,
     partitionCount: partitions,
-    nodes: names.map((id) => ({ id, address: `${id}:1`, weight: 1, zone: "" })),
+    nodes: names.map((id) => {
+      const region = settings.regions[Number(id.slice(1)) - 1];
+      return { id, address: `${id}:1`, weight: 1, zone: "", region };
+    }),
     previous,
   });
   assert(!("problem" in layout), "problem" in layout ? layout.problem : "");

@@ -14,7 +14,7 @@ import { completeChange, withStages } from "../../model/ring/change-steps.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { WAIT_REASONS } from "./admin.ts";
-import { halfOf, sourcesFor } from "./transfer-sources.ts";
+import { overlapOf, sourcesFor } from "./transfer-sources.ts";
 
 /** A member's latest progress report. */
 export interface MemberProgress {
@@ -126,10 +126,10 @@ class StepChecker {
     const epoch = this.#layout.epochOf(partition);
     const down = owners.filter((node) => !this.#members.isUp(node));
     // A transfer reads at least half of the old owners.
-    const isBlocked = owners.length - down.length < halfOf(owners);
+    const isBlocked = !overlapOf(this.#layout, partition, owners)(this.#members.isUp);
     let isTransferred = true;
     for (const node of coOwners) {
-      if (sourcesFor(node, owners, coOwners).all.length === 0) continue;
+      if (sourcesFor(this.#layout, node, partition).all.length === 0) continue;
       const progress = this.#members.progress(node);
       const isCurrent = progress !== undefined && progress.epoch >= epoch;
       if (isCurrent && progress.transferred.has(partition)) continue;
@@ -148,7 +148,7 @@ class StepChecker {
     const late = all.find((node) => this.#members.isUp(node) && !follows(node));
     if (late !== undefined) return this.#wait(late, "behind");
     for (const side of [owners, coOwners]) {
-      if (side.filter(follows).length >= halfOf(side)) continue;
+      if (overlapOf(this.#layout, partition, side)(follows)) continue;
       for (const node of side) if (!follows(node)) this.#wait(node, "too-few-owners");
       return false;
     }

@@ -174,7 +174,7 @@ export class RebalanceLeader {
     const before = layout.voters[0]!;
     const ready = members.filter((id) => before.includes(id) || isReady(id));
     const gone = members.filter((id) => !ready.includes(id) && isLongDown(id));
-    const voters = nextVoters(layout.voters, members, ready, gone);
+    const voters = nextVoters(layout.voters, members, ready, gone, (id) => layout.regionOf(id));
     if (voters !== undefined) return withVoters(layout, voters);
     const hasLost = (id: NodeId): boolean => {
       const reported = this.#progress.get(id);

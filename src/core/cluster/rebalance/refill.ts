@@ -283,9 +283,13 @@ export class Refill {
       // An inventory from before the partition last moved does not show that it is empty.
       return inventory.partitions.has(partition) || inventory.epoch < layout.epochOf(partition);
     });
-    // Rotate the sources, so that each replica sends an equal part of the values.
-    const first = partition % Math.max(1, sources.length);
-    return { partition, sources: [...sources.slice(first), ...sources.slice(0, first)], without };
+    // Only the first source sends the values. Rotate the nearest ones to share that work.
+    const near = sources.filter((owner) => layout.regionOf(owner) === layout.regionOf(self));
+    const choices = near.length > 0 ? near : sources;
+    const first = partition % Math.max(1, choices.length);
+    const far = sources.filter((owner) => !choices.includes(owner));
+    const ordered = [...choices.slice(first), ...choices.slice(0, first), ...far];
+    return { partition, sources: ordered, without };
   }
 
   #block(

@@ -18,7 +18,7 @@ import type { FenceResponse, TransferPageRejection, TransferPageResponse } from 
 import type { RebalanceDeps } from "./rebalance-deps.ts";
 import type { Refill, RefillPlan } from "./refill.ts";
 import { pageCost } from "./transfer-sender.ts";
-import { type TransferSources, sourcesFor } from "./transfer-sources.ts";
+import { overlapOf, type QuorumOverlap, sourcesFor, type TransferSources } from "./transfer-sources.ts";
 
 export interface TransferReceiverDeps extends RebalanceDeps {
   readonly isGcEpochStale: (from: NodeId, gcEpoch: number) => boolean;
@@ -284,13 +284,9 @@ export class TransferReceiver {
     while (this.#waiting.length > 0 && this.#transfers.size < config.transfersMax) {
       const partition = this.#waiting[0]!;
       this.#waiting = this.#waiting.slice(1);
-      const { owners: before, coOwners: after } = this.#layout.holders(partition);
-      const transfer = this.#createTransfer(
-        now,
-        partition,
-        before,
-        sourcesFor(self, before, after),
-      );
+      const before = this.#layout.owners(partition);
+      const sources = sourcesFor(this.#layout, self, partition);
+      const transfer = this.#createTransfer(now, partition, before, sources);
       this.#transfers.set(partition, transfer);
       transfer.advance(now);
     }
@@ -301,13 +297,20 @@ export class TransferReceiver {
     partition: number,
     before: readonly NodeId[],
     sources: TransferSources,
-    copies: TransferDeps["copies"] = this.#isOwner(partition) ? "none" : "all",
+    copies: TransferDeps["copies"] = this.#copiesOf(partition),
   ): Transfer {
     const { self, config, isUp, downtime, send } = this.#deps;
     const epoch = this.#layout.epochOf(partition);
     const nextId = (): number => ++this.#lastId;
-    const base = { nextId, partition, epoch, before, self, sources, copies };
+    // Members can be declared lost during the transfer, so this uses the latest layout.
+    const isHalf: QuorumOverlap = (has) => overlapOf(this.#layout, partition, before)(has);
+    const base = { nextId, partition, epoch, before, isHalf, self, sources, copies };
     return new Transfer(now, { ...base, config, isUp, downtime, send });
+  }
+
+  #copiesOf(partition: number): TransferDeps["copies"] {
+    if (this.#isOwner(partition)) return "none";
+    return this.#layout.regions.length > 1 ? "first" : "all";
   }
 
   #isOwner(partition: number): boolean {
@@ -315,8 +318,7 @@ export class TransferReceiver {
   }
 
   #needsNothing(partition: number): boolean {
-    const { owners, coOwners } = this.#layout.holders(partition);
-    return sourcesFor(this.#deps.self, owners, coOwners).all.length === 0;
+    return sourcesFor(this.#layout, this.#deps.self, partition).all.length === 0;
   }
 
   *#all(): Iterable<Transfer> {

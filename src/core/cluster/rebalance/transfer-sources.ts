@@ -10,7 +10,12 @@
  * owners as it had among the old. Copying any other single owner can lose writes. If no owner
  * leaves, or the leaving one is down, at least half of the old owners must be read: every write
  * that a majority acknowledged is on one of them.
+ *
+ * An owner is replaced only within its region. That preserves the local quorums, and the rows do
+ * not cross regions.
  */
+import { survivorsOf } from "../../model/ring/layout-change.ts";
+import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 
 export interface TransferSources {
@@ -23,29 +28,48 @@ export interface TransferSources {
 const NONE: TransferSources = { all: [], fallbacks: [] };
 
 /** Returns no sources for a node that is already an owner if every leaving owner is replaced. */
-export function sourcesFor(
-  node: NodeId,
-  before: readonly NodeId[],
-  after: readonly NodeId[],
-): TransferSources {
+export function sourcesFor(layout: Layout, node: NodeId, partition: number): TransferSources {
+  const { owners: before, coOwners: after } = layout.holders(partition);
   if (!after.includes(node)) return NONE;
-  const newOwners = after.filter((each) => !before.includes(each));
-  const leavingOwners = before.filter((each) => !after.includes(each));
-  const others = before.filter((each) => each !== node);
-  const index = newOwners.indexOf(node);
   // A leaving owner without a replacement is a source for all next owners.
-  const unreplaced = leavingOwners.slice(newOwners.length);
-  if (index < 0) return { all: unreplaced, fallbacks: [] };
-  const leavingOwner = leavingOwners[index];
-  if (leavingOwner === undefined) return { all: others, fallbacks: others };
-  return { all: [leavingOwner, ...unreplaced], fallbacks: others };
+  const unreplaced = before.filter((each) => !after.includes(each));
+  let replaced: NodeId | undefined = undefined;
+  for (const newOwner of after.filter((each) => !before.includes(each))) {
+    const region = layout.regionOf(newOwner);
+    const index = unreplaced.findIndex((each) => layout.regionOf(each) === region);
+    const [leaving] = index < 0 ? [] : unreplaced.splice(index, 1);
+    if (newOwner === node) replaced = leaving;
+  }
+  const distance = (id: NodeId): number => Number(layout.regionOf(id) !== layout.regionOf(node));
+  const others = before.filter((each) => each !== node).sort((a, b) => distance(a) - distance(b));
+  if (before.includes(node)) {
+    // The owners of a leaving region may have the only copies of its local writes.
+    return { all: unreplaced, fallbacks: layout.regions.length > 1 ? others : [] };
+  }
+  return { all: replaced === undefined ? others : [replaced, ...unreplaced], fallbacks: others };
 }
 
+/** Tests whether the nodes that satisfy `has` overlap every quorum of a set of owners. */
+export type QuorumOverlap = (has: (node: NodeId) => boolean) => boolean;
+
 /**
- * Returns half the size, rounded up: one of two, two of three. The remaining nodes are then not a
- * majority. Requiring a majority would be too strict, because a dead owner out of two could never
- * be replaced.
+ * Requires half of `owners`, rounded up: one of two, two of three. The remaining nodes are then not
+ * a majority. Requiring a majority would be too strict, because a dead owner out of two could never
+ * be replaced. Each region in which the partition moves has local quorums, and needs half as well.
  */
-export function halfOf(nodes: readonly NodeId[]): number {
-  return (nodes.length + 1) >> 1;
+export function overlapOf(
+  layout: Layout,
+  partition: number,
+  owners: readonly NodeId[],
+): QuorumOverlap {
+  const sets = [owners];
+  const holders = layout.holders(partition);
+  for (const region of layout.regions.length > 1 ? layout.regions : []) {
+    const isLocal = (id: NodeId): boolean => layout.regionOf(id) === region;
+    const stays = (id: NodeId): boolean =>
+      holders.owners.includes(id) && holders.coOwners.includes(id);
+    if (holders.all.filter(isLocal).every(stays)) continue;
+    sets.push(survivorsOf(owners.filter(isLocal), layout.change?.lost));
+  }
+  return (has) => sets.every((set) => 2 * set.filter(has).length >= set.length);
 }

@@ -23,7 +23,7 @@ import type { NodeId } from "../../model/ring/node-id.ts";
 import type { DowntimeTracker } from "./downtime-tracker.ts";
 import type { LayoutConfig } from "./layout-config.ts";
 import type { LayoutMessage, TransferPageResponse } from "./messages.ts";
-import { halfOf, type TransferSources } from "./transfer-sources.ts";
+import type { QuorumOverlap, TransferSources } from "./transfer-sources.ts";
 
 export interface TransferDeps {
   /** Returns a request ID that this node has not used before. */
@@ -32,11 +32,13 @@ export interface TransferDeps {
   readonly epoch: number;
   /** The old owners, which must be fenced. Empty for a refill, because no owner changes. */
   readonly before: readonly NodeId[];
+  /** Whether some of the old owners are at least half of them. */
+  readonly isHalf: QuorumOverlap;
   readonly self: NodeId;
   readonly sources: TransferSources;
   /**
    * The sources that are copied before they are verified. With `none`, this node is expected to
-   * have their rows already. A refill uses `first`, because its replicas are mostly identical.
+   * have their rows already. A refill, or a transfer in a cluster with regions, uses `first`, because the replicas are mostly identical.
    */
   readonly copies: "all" | "first" | "none";
   readonly config: LayoutConfig;
@@ -117,10 +119,9 @@ export class Transfer {
 
   /** If fallback sources are in use, at least half of the old owners must have been read. */
   get #isEnough(): boolean {
-    const { before, self } = this.#deps;
+    const { isHalf, self } = this.#deps;
     if (!this.#usesFallbacks || this.sources.fallbacks.length === 0) return true;
-    const count = this.#read.length + (before.includes(self) ? 1 : 0);
-    return count >= halfOf(before);
+    return isHalf((node) => node === self || this.#read.includes(node));
   }
 
   store(): void {
@@ -200,8 +201,8 @@ export class Transfer {
    * for the old epoch can then no longer be acknowledged.
    */
   get isFenced(): boolean {
-    const { before, isUp } = this.#deps;
-    if (this.#fenced.size < halfOf(before)) return false;
+    const { before, isHalf, isUp } = this.#deps;
+    if (!isHalf((node) => this.#fenced.has(node))) return false;
     return before.every((node) => this.#fenced.has(node) || !isUp(node));
   }
 
@@ -214,12 +215,11 @@ export class Transfer {
 
   /** Skips a source that has been down for too long, if half of the old owners are reachable. */
   #skipDownSource(now: Instant): void {
-    const { downtime, before, isUp } = this.#deps;
+    const { downtime, isHalf, isUp, self } = this.#deps;
     const source = this.#remaining[0];
     if (source === undefined) return this.#addFallbackSources();
     if (!downtime.isLongDown(now, source)) return;
-    const reachable = before.filter((node) => node === this.#deps.self || isUp(node));
-    if (reachable.length < halfOf(before) && this.sources.fallbacks.length > 0) return;
+    if (this.sources.fallbacks.length > 0 && !isHalf((node) => node === self || isUp(node))) return;
     this.#skipped.push(source);
     this.#nextSource();
     this.#addFallbackSources();

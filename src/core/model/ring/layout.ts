@@ -146,7 +146,6 @@ export class Layout implements LayoutData {
     this.ownerIndexes = data.ownerIndexes.slice();
     this.epochs = data.epochs?.slice() ?? new Float64Array(data.partitionCount).fill(data.epoch);
     this.change = data.change === undefined ? undefined : copyOf(data.change);
-    this.voters = data.voters ?? [selectVoters(data.nodes.map(({ id }) => id))];
     this.votersSince = data.votersSince ?? data.epoch;
     this.removed = [...(data.removed ?? [])];
     this.catalogue = data.catalogue ?? Catalogue.EMPTY;
@@ -154,6 +153,7 @@ export class Layout implements LayoutData {
     this.partitioner = new Partitioner(data.partitionCount);
     this.workers = workerCounts(this.nodes);
     this.#nodeById = new Map(this.nodes.map((node) => [node.id, node]));
+    this.voters = data.voters ?? [this.#defaultVoters];
   }
 
   /**
@@ -190,11 +190,15 @@ export class Layout implements LayoutData {
 
   /** True if `voters` and `votersSince` equal their defaults, as in a newly created layout. */
   get hasDefaultVoters(): boolean {
-    const defaults = selectVoters(this.nodes.map(({ id }) => id));
+    const defaults = this.#defaultVoters;
     const [first, second] = this.voters;
     return (
       second === undefined && first!.join() === defaults.join() && this.votersSince === this.epoch
     );
+  }
+
+  get #defaultVoters(): readonly NodeId[] {
+    return selectVoters([...this.#nodeById.keys()], (id) => this.regionOf(id));
   }
 
   /** Returns the epoch that messages about this partition's keys carry. */
@@ -212,6 +216,13 @@ export class Layout implements LayoutData {
     if (this.regions.length < 2) return owners;
     const local = owners.filter((id) => this.regionOf(id) === region);
     return local.length > 0 ? local : owners;
+  }
+
+  /** Whether a majority of the owners in a region is usable. It is true without several regions. */
+  hasLocalQuorum(partition: number, region: string, isUsable: (id: NodeId) => boolean): boolean {
+    if (this.regions.length < 2) return true;
+    const owners = this.localOwners(partition, region);
+    return 2 * owners.filter(isUsable).length > owners.length;
   }
 
   isOwner(node: NodeId, partition: number): boolean {

@@ -8,10 +8,11 @@
  * a partition is taken as the average bytes per partition of those owners whose total is known.
  */
 import { balanceOf } from "./balance.ts";
-import type { Layout } from "./layout.ts";
+import type { Layout, LayoutNode } from "./layout.ts";
 import type { NodeId } from "./node-id.ts";
 import { nodeLayoutOf } from "./node-layout.ts";
 import { movement } from "./placement.ts";
+import { inRegion, type Region, regionsOf } from "./regions.ts";
 import { type StepRisk, stepRisks } from "./step-risks.ts";
 import { zonesOf } from "./zones.ts";
 
@@ -114,22 +115,34 @@ function bytesByPartition(
   });
 }
 
-/** A quorum needs a majority of the replicas. */
-function downMax({ ownersEach }: Layout): number {
-  return ownersEach - (Math.floor(ownersEach / 2) + 1);
+/** A quorum needs a majority of the replicas, and a local quorum of those in its region. */
+function downMax(layout: Layout): number {
+  return Math.min(...regionsOf(layout.nodes, layout).map(({ ownersEach }) => (ownersEach - 1) >> 1));
 }
 
 function risksOf(from: Layout, to: Layout): readonly string[] {
   const risks: string[] = [];
-  const { ownersEach, nodes, replicas } = to;
-  if (ownersEach === 1) {
+  if (to.ownersEach === 1) {
     risks.push("each key has one replica: if that node loses data, the data is gone");
-  } else if (ownersEach === 2) {
-    risks.push("each key has two replicas: if one is down, there is no quorum");
   }
-  if (ownersEach < from.ownersEach) {
-    risks.push(`each key will have ${ownersEach} replicas instead of ${from.ownersEach}`);
+  if (to.ownersEach < from.ownersEach) {
+    risks.push(`each key will have ${to.ownersEach} replicas instead of ${from.ownersEach}`);
   }
+  if (to.regions.length > Math.max(1, from.regions.length)) {
+    risks.push(
+      `the level quorum will need ${(to.ownersEach >> 1) + 1} of ${to.ownersEach} replicas and ` +
+        "may wait for another region: use local-quorum to avoid that",
+    );
+  }
+  for (const region of regionsOf(to.nodes, to)) {
+    risks.push(...regionRisks(region).map((risk) => inRegion(region.name) + risk));
+  }
+  return risks;
+}
+
+function regionRisks({ ownersEach, nodes, replicas }: Region<LayoutNode>): readonly string[] {
+  const risks: string[] = [];
+  if (ownersEach === 2) risks.push("each key has two replicas: if one is down, there is no quorum");
   if (ownersEach > 2 && nodes.length === ownersEach) {
     risks.push("every node owns every key: there is no fallback for a node that is down");
   }

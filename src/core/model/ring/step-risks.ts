@@ -7,10 +7,12 @@
  *     then      a majority of the new owners
  *
  * Nodes that are already down count as failed. For example, while a dead node is being replaced,
- * neither of the other two owners of its partitions may fail.
+ * neither of the other two owners of its partitions may fail. Each region also needs a majority of
+ * its own owners, and its zones are named like "eu/a".
  */
 import type { Layout, LayoutNode } from "./layout.ts";
 import type { NodeId } from "./node-id.ts";
+import { locationOf } from "./regions.ts";
 
 export interface StepRisk {
   readonly step: "now" | "moving" | "then";
@@ -48,10 +50,11 @@ export function stepRisks(
   for (let partition = 0; partition < from.partitionCount; partition++) {
     const old = from.owners(partition);
     const next = to.owners(partition);
-    before.push([old]);
-    after.push([next]);
+    const [oldSets, nextSets] = [quorumSetsOf(from, old), quorumSetsOf(to, next)];
+    before.push(oldSets);
+    after.push(nextSets);
     const isSame = old.length === next.length && old.every((node) => next.includes(node));
-    if (!isSame) moving.push([old, next]);
+    if (!isSame) moving.push([...oldSets, ...nextSets]);
   }
   const all = [...from.nodes, ...to.nodes];
   return [
@@ -61,13 +64,19 @@ export function stepRisks(
   ];
 }
 
+function quorumSetsOf(layout: Layout, owners: readonly NodeId[]): QuorumSets {
+  const ownersIn = (region: string): NodeId[] =>
+    owners.filter((id) => layout.regionOf(id) === region);
+  return [owners, ...layout.regions.map(ownersIn)];
+}
+
 function riskOf(
   step: StepRisk["step"],
   partitions: readonly QuorumSets[],
   nodes: readonly LayoutNode[],
   down: ReadonlySet<NodeId>,
 ): StepRisk {
-  const zoneOf = new Map(nodes.map(({ id, zone }) => [id, zone]));
+  const zoneOf = new Map(nodes.map((node) => [node.id, locationOf(node)]));
   const all = [...zoneOf.keys()].filter((node) => !down.has(node));
   const neededNodes = new Set<NodeId>();
   const neededZones = new Set<string>();

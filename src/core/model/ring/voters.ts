@@ -13,14 +13,18 @@ import { type NodeId, workerOf } from "./node-id.ts";
 /** One set of voters, or two during a handover from the first set to the second. */
 export type LayoutVoters = readonly (readonly NodeId[])[];
 
+type RegionOf = (id: NodeId) => string;
+
 const VOTERS_MAX = 5;
 
 /**
- * Returns the largest odd number of members, up to five. Previous voters are preferred, and the
- * rest are taken in the given order. Of the workers of a node, only the first can vote.
+ * Returns the largest odd number of members, up to five, spread evenly over the regions. Previous
+ * voters are preferred, and the rest are taken in the given order. Of the workers of a node, only
+ * the first can vote.
  */
 export function selectVoters(
   candidates: readonly NodeId[],
+  regionOf: RegionOf = () => "",
   before: readonly NodeId[] = [],
 ): readonly NodeId[] {
   const members = candidates.filter((id) => workerOf(id) === 0);
@@ -28,7 +32,14 @@ export function selectVoters(
   const count = Math.max(0, Math.min(odd, VOTERS_MAX));
   const known = before.filter((voter) => members.includes(voter));
   const others = members.filter((member) => !before.includes(member));
-  return [...known, ...others].slice(0, count).sort();
+  const sizes = new Map<string, number>();
+  const ranked = [...known, ...others].map((id) => {
+    const rank = sizes.get(regionOf(id)) ?? 0;
+    sizes.set(regionOf(id), rank + 1);
+    return { id, rank };
+  });
+  ranked.sort((left, right) => left.rank - right.rank);
+  return ranked.slice(0, count).map(({ id }) => id).sort();
 }
 
 /**
@@ -46,12 +57,13 @@ export function nextVoters(
   members: readonly NodeId[],
   ready: readonly NodeId[] = members,
   gone: readonly NodeId[] = [],
+  regionOf?: RegionOf,
 ): LayoutVoters | undefined {
   const [first, second] = voters;
   if (second !== undefined) return [second];
   const count = Math.min(first!.length, selectVoters(members).length);
   const missing = Math.max(0, count - ready.length);
-  const desired = selectVoters([...ready, ...gone.slice(0, missing)], first);
+  const desired = selectVoters([...ready, ...gone.slice(0, missing)], regionOf, first);
   if (desired.length < count || missing >= count / 2) return undefined;
   return desired.join() === first!.join() ? undefined : [first!, desired];
 }
