@@ -20,6 +20,9 @@ dataDir: .gramme/node-n0
 # peers: [n0=db0:7400, n1=db1:7400, n2=db2:7400]
 # The number of copies of each key. By default, it is 3, or the number of nodes if that is lower.
 # replicas: 3
+# With regions, write each member like n0=db0:7400@eu/. Each region then has that many copies,
+# unless it is listed here.
+# regionReplicas: [us=2]
 # You cannot change these two after the first start.
 clusterId: gramme
 partitions: 256

@@ -53,3 +53,8 @@ export function sentence(text: string): string {
   const capitalized = text.replace(/^[a-z](?=[a-z]*[ ,])/, (first) => first.toUpperCase());
   return /[.?!]$/.test(text) ? capitalized : `${capitalized}.`;
 }
+
+/** Returns the region and the zone of a node, as in "eu/a", without the parts that it lacks. */
+export function locationOf({ region, zone }: { region: string; zone: string }): string {
+  return [region, zone].filter((part) => part !== "").join("/");
+}

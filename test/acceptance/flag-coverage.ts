@@ -114,7 +114,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     "regions: ",
     [
       "start --region --region-replicas",
-      "dev --region-replicas",
+      "dev --regions --region-replicas",
       "layout plan|apply --region --region-replicas",
     ],
   ],

@@ -250,6 +250,7 @@ for (const [name, values] of Object.entries({
   "all features": [ALL_FEATURES],
   "no authentication": ["--set=auth.enabled=false,redis.enabled=false"],
   "optional TLS": ["--set=cluster.name=shop,tls.enabled=true,tls.optional=true"],
+  "a further region": ["--set=cluster.region=us,cluster.join={eu-gramme-0.example:7400}"],
 })) {
   test(`chart: a node accepts its settings with ${name}`, helm, async (t) => {
     const manifests = await render(...values);

@@ -1,11 +1,19 @@
 /** Tests the settings and the layout commands for regions, with real processes. */
 import assert from "node:assert/strict";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { test } from "node:test";
-import { gramme, grammeJson, RunningProcess, SMALL_RING } from "../support/cli.ts";
+import { Redis } from "ioredis";
+import type { NodeStatus } from "#src/core/node/status.ts";
+import { connect } from "#src/client/connect.ts";
+import { eventually } from "../support/eventually.ts";
+import { Dev, gramme, grammeJson, RunningProcess, SMALL_RING } from "../support/cli.ts";
 import { at, freePorts } from "../support/ports.ts";
 
 test("regions: each region gets its own number of replicas", async (t) => {
-  const [e0, e1, u0] = (await freePorts(3)).map(at) as [string, string, string];
+  const ports = await freePorts(9);
+  const [e0, e1, u0] = ports.map(at) as [string, string, string];
   const peers = `e0=${e0}@eu/a,e1=${e1}@eu/b,u0=${u0}@us/`;
   const args = ["start", ...SMALL_RING, "--peers", peers, "--replicas", "2"];
   const small = await gramme([...args, "--id", "e0", "--listen", e0]);
@@ -14,8 +22,9 @@ test("regions: each region gets its own number of replicas", async (t) => {
   const misplaced = await gramme([...args, "--id", "e0", "--listen", e0, "--region", "us"]);
   assert.match(misplaced.stderr, /peers does not list this node in that region/);
   const nodes = await Promise.all(
-    Object.entries({ e0, e1, u0 }).map(([id, listen]) => {
-      return RunningProcess.start([...args, "--id", id, "--listen", listen]);
+    Object.entries({ e0, e1, u0 }).map(([id, listen], index) => {
+      const redis = ["--redis", at(ports[3 + index]!), "--redis-cluster", at(ports[6 + index]!)];
+      return RunningProcess.start([...args, "--id", id, "--listen", listen, ...redis]);
     }),
   );
   t.after(() => nodes.forEach((node) => node.kill("SIGKILL")));
@@ -25,4 +34,62 @@ test("regions: each region gets its own number of replicas", async (t) => {
   const ring = await grammeJson(["ring", "--node", e0]);
   const regions = (ring["nodes"] as readonly { region: string }[]).map(({ region }) => region);
   assert.deepEqual(regions, ["eu", "eu", "us"]);
+  for (const local of [ports.slice(6, 8), ports.slice(8)]) {
+    const redis = new Redis(local[0]!);
+    const slots = await redis.cluster("SLOTS").finally(() => redis.disconnect());
+    const listed = slots.flatMap(([, , ...owners]) => owners.map(([, port]) => port));
+    assert.deepEqual(new Set(listed), new Set(local), "the slot map has only the own region");
+  }
+});
+
+test("regions: a running cluster gains a region, and continues after losing it", async (t) => {
+  const [e0, u0, u1] = (await freePorts(3)).map(at) as [string, string, string];
+  const directory = mkdtempSync(join(tmpdir(), "gramme-regions-"));
+  const first = await RunningProcess.start(["start", ...SMALL_RING, "--id", "e0", "--listen", e0]);
+  const joiners = Object.entries({ u0, u1 }).map(([id, listen]) => {
+    const flags = ["--join", e0, "--auto-join", "--region", "us"];
+    return RunningProcess.watch(["start", "--id", id, "--listen", listen, ...flags]);
+  });
+  t.after(() => {
+    for (const node of [first, ...joiners]) node.kill("SIGKILL");
+    rmSync(directory, { recursive: true });
+  });
+  const run = async (line: string, node = e0): Promise<string> => {
+    const { code, stdout, stderr } = await gramme([...line.split(" "), "--node", node]);
+    return `exit ${code}\n${stdout}${stderr}`;
+  };
+  await run("put greeting hello");
+  await eventually("u0 explains why it waits", async () => {
+    assert.match(joiners[0]!.stderr, /u0 has the region us, but cluster gramme has none/);
+  });
+  const add = `--add u0=${u0}@us/,u1=${u1}@us/`;
+  assert.match(await run(`layout plan ${add}`), /^exit 2.*members have no region.*--region/s);
+  assert.match(await run(`layout apply --region eu ${add}`), /^exit 0.*members e0 u0 u1/s);
+  assert.match(await run("layout plan --region-replicas us=3"), /in region us, 2 nodes cannot/);
+  assert.match(await run("layout apply --region-replicas us=2"), /^exit 0/);
+  assert.match(await run("layout plan --region ap"), /the region of e0 is fixed at eu/);
+  assert.match(await run("status"), /^us +2 +2 of 2 +16 of 16/m);
+
+  await first.stop("SIGKILL");
+  assert.match(await run(`backup ${directory}`, u0), /^exit 3.*the backup is incomplete/s);
+  assert.match(await run("layout apply --remove e0 --accept-data-loss e0", u0), /^exit 0/);
+  assert.match(await run("get greeting", u1), /^exit 0\nhello/);
+});
+
+test("regions: clients use their own region, and another one while it is down", async (t) => {
+  const flags = ["--memory", "--regions", "eu,us", "--replicas", "1"];
+  const dev = await Dev.start(flags, 4);
+  t.after(() => dev.stop());
+  const writes = async (): Promise<readonly boolean[]> => {
+    const { nodes } = (await dev.json(["status"])) as { nodes: readonly NodeStatus[] };
+    return nodes.map(({ requests }) => requests.writes > 0);
+  };
+  const seed = dev.addresses.slice(0, 1);
+  await assert.rejects(connect(seed, { region: "ap" }), /has no region ap.*eu, us/s);
+  const store = await connect(seed, { region: "us" });
+  t.after(() => store.close());
+  for (let i = 0; i < 30; i++) await store.put(`${i}`, "value");
+  assert.deepEqual(await writes(), [false, false, true, true]);
+  for (const id of ["n2", "n3"]) await dev.killNode(id);
+  assert.equal(await store.get("1", { r: 1 }), "value");
 });

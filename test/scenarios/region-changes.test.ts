@@ -55,7 +55,10 @@ test("region changes: a new region gets each row once per replica, and a share o
   sim.changeMembers([...EU, ...US], "n1", () => {});
   assert.ok(completes(sim, [...EU, ...US]), sim.layoutBlockers);
   assertHaveAllKeys(sim, US);
-  assert.equal([...rows.values()].reduce((sum, each) => sum + each), 3 * KEYS.length);
+  assert.equal(
+    [...rows.values()].reduce((sum, each) => sum + each),
+    3 * KEYS.length,
+  );
   assert.deepEqual(sim.layout.voters, [["n1", "n2", "n3", "n4", "n5"]]);
 });
 
@@ -116,11 +119,16 @@ for (const [lost, left] of [
 ] as const) {
   test(`region changes: ${left.join(" ")} continue after the other region is declared lost`, () => {
     const sim = started(6);
-    write(sim, "n1");
-    for (const node of lost) sim.node(node).crash();
+    // Only one of the survivors receives the writes.
+    sim.network.partition(left.slice(1));
     sim.runFor(3_000);
+    write(sim, left[0]!);
+    for (const node of lost) sim.node(node).crash();
+    sim.network.heal();
+    sim.runFor(200);
     sim.abandonMembers(left, left[0]!, () => {});
     assert.ok(completes(sim, left), sim.layoutBlockers);
+    assertHaveAllKeys(sim, left);
     const read = done(sim, sim.client("reader", { node: left[0]! }).get("k1"));
     assert.deepEqual(read.entry.returned, ["k1"]);
   });

@@ -18,6 +18,7 @@ interface DraftMember {
   readonly key: string;
   readonly id: string;
   readonly address: string;
+  readonly region: string;
   readonly zone: string;
   readonly weight: string;
   readonly role: "member" | "removed" | "new";
@@ -45,10 +46,7 @@ export function MembershipCard({ cluster }: { readonly cluster: ClusterView }) {
     setApplied(true);
     setEdited(undefined);
   };
-  const add = () => {
-    const blank = { key: ` ${performance.now()}`, id: "", address: "", zone: "", weight: "1" };
-    edit({ members: [...draft.members, { ...blank, role: "new" }] });
-  };
+  const add = () => edit({ members: [...draft.members, blankMember()] });
   const showPlan = (event: Event) => {
     event.preventDefault();
     action.run(async () => {
@@ -75,7 +73,7 @@ export function MembershipCard({ cluster }: { readonly cluster: ClusterView }) {
           rowKey={({ key }) => key}
         />
         <div class="row bottom">
-          <Field label="Replicas (N)">
+          <Field label={cluster.regions.length > 0 ? "Replicas per region" : "Replicas (N)"}>
             <input
               type="number"
               min={1}
@@ -113,10 +111,15 @@ export function MembershipCard({ cluster }: { readonly cluster: ClusterView }) {
   );
 }
 
+function blankMember(): DraftMember {
+  const key = ` ${performance.now()}`;
+  return { key, id: "", address: "", region: "", zone: "", weight: "1", role: "new" };
+}
+
 function draftOf({ epoch, nodes, replicas }: ClusterView): Draft {
   const members = nodes
-    .map(({ id, address, zone, weight }): DraftMember => {
-      return { key: id, id, address, zone, weight: String(weight), role: "member" };
+    .map(({ id, address, region, zone, weight }): DraftMember => {
+      return { key: id, id, address, region, zone, weight: String(weight), role: "member" };
     })
     .toSorted((one, other) => compareValues(one.id, other.id));
   return { epoch, members, replicas: String(replicas), isForced: false };
@@ -126,7 +129,9 @@ function desiredOf({ members, replicas, isForced }: Draft): DesiredLayoutInput {
   return {
     members: members
       .filter(({ role }) => role !== "removed")
-      .map(({ id, address, zone, weight }) => ({ id, address, zone, weight: Number(weight) })),
+      .map(({ id, address, region, zone, weight }) => {
+        return { id, address, region, zone, weight: Number(weight) };
+      }),
     replicas: Number(replicas),
     isForced,
   };
@@ -141,14 +146,16 @@ function memberColumns(
   const nameOf = ({ role, id }: DraftMember) => (role === "new" ? "the new member" : id);
   const input = (
     member: DraftMember,
-    field: "id" | "address" | "zone" | "weight",
+    field: "id" | "address" | "region" | "zone" | "weight",
     label: string,
   ) => (
     <input
       aria-label={`${label} of ${nameOf(member)}`}
       {...(field === "weight" && { type: "number", min: 1 })}
-      placeholder={{ id: "name", address: "host:port", zone: "none", weight: "" }[field]}
-      required={field !== "zone"}
+      placeholder={
+        { id: "name", address: "host:port", region: "none", zone: "none", weight: "" }[field]
+      }
+      required={field !== "zone" && field !== "region"}
       disabled={member.role === "removed"}
       value={member[field]}
       onInput={(event) => update(member, { [field]: event.currentTarget.value })}
@@ -180,6 +187,7 @@ function memberColumns(
           <span class="muted">{member.address}</span>
         ),
     },
+    { header: "Region", cell: (member) => input(member, "region", "Region") },
     { header: "Zone", cell: (member) => input(member, "zone", "Zone") },
     { header: "Weight", cell: (member) => input(member, "weight", "Weight") },
     {

@@ -9,6 +9,7 @@ import {
   formatCount,
   formatDuration,
   formatShort,
+  locationOf,
   plural,
 } from "../../components/format.ts";
 import { Meter } from "../../components/meter.tsx";
@@ -31,8 +32,8 @@ export function NodesCard({ cluster, sample }: NodesCardProps) {
   const isLarge = cluster.nodes.length >= MANY_NODES;
   const rank = (node: MemberOverview) =>
     !isLarge || node.state !== "up" ? 0 : node.warnings.length > 0 ? 1 : 2;
-  const matches = ({ id, zone, state, address, stats }: MemberOverview) =>
-    [id, zone, state, address, stats?.version].join(" ").toLowerCase().includes(filter);
+  const matches = ({ id, region, zone, state, address, stats }: MemberOverview) =>
+    [id, region, zone, state, address, stats?.version].join(" ").toLowerCase().includes(filter);
   const rows = cluster.nodes
     .filter((node) => !isLarge || matches(node))
     .toSorted((one, other) => rank(one) - rank(other) || compareValues(one.id, other.id));
@@ -50,7 +51,12 @@ export function NodesCard({ cluster, sample }: NodesCardProps) {
       {rows.length === 0 ? (
         <EmptyState title="No node matches the filter" />
       ) : (
-        <Table label="Members" columns={columnsOf(sample)} rows={rows} rowKey={({ id }) => id} />
+        <Table
+          label="Members"
+          columns={columnsOf(cluster, sample)}
+          rows={rows}
+          rowKey={({ id }) => id}
+        />
       )}
       {warnings.length > 0 && (
         <details class="node-warnings">
@@ -78,7 +84,10 @@ function numeric(
   return { header, isNumeric: true, cell, sortBy: (node) => valueOf(node) ?? -1 };
 }
 
-function columnsOf(sample: TrafficSample | undefined): Column<MemberOverview>[] {
+function columnsOf(
+  { regions }: ClusterView,
+  sample: TrafficSample | undefined,
+): Column<MemberOverview>[] {
   return [
     {
       header: "Node",
@@ -90,7 +99,11 @@ function columnsOf(sample: TrafficSample | undefined): Column<MemberOverview>[] 
       ),
     },
     { header: "State", sortBy: ({ state }) => state, cell: (node) => <State node={node} /> },
-    { header: "Zone", sortBy: ({ zone }) => zone, cell: ({ zone }) => zone || "–" },
+    {
+      header: regions.length > 0 ? "Region" : "Zone",
+      sortBy: locationOf,
+      cell: (node) => locationOf(node) || "–",
+    },
     {
       header: "Version",
       sortBy: ({ stats }) => stats?.version ?? "",

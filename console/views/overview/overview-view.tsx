@@ -13,6 +13,7 @@ import {
 } from "../../components/format.ts";
 import { Loading } from "../../components/states.tsx";
 import { NodesCard } from "./nodes-card.tsx";
+import { RegionsCard, replicasOf } from "./regions-card.tsx";
 import { TrafficContext, type TrafficSample } from "./traffic.ts";
 import { Verdict } from "./verdict.tsx";
 
@@ -24,6 +25,7 @@ export function OverviewView() {
     <>
       <Verdict cluster={cluster} isStale={error !== undefined} />
       <Totals cluster={cluster} />
+      {cluster.regions.length > 0 && <RegionsCard cluster={cluster} />}
       <Charts samples={samples} />
       <NodesCard cluster={cluster} sample={samples.at(-1)} />
     </>
@@ -46,7 +48,7 @@ function Totals({ cluster }: { readonly cluster: ClusterView }) {
       <Stat
         label="Partitions available"
         value={`${formatCount(available)} of ${formatCount(partitionCount)}`}
-        detail={`${plural(cluster.replicas, "replica")} each`}
+        detail={`${plural(replicasOf(cluster), "replica")} each`}
       />
       <Stat
         label="Stored data"

@@ -3,6 +3,7 @@ import type { ClusterView } from "#src/core/node/cluster-view.ts";
 import { formatCount, plural } from "../../components/format.ts";
 import { Icon } from "../../components/icon.tsx";
 import { hrefOf } from "../../route.ts";
+import { replicasOf } from "./regions-card.tsx";
 
 export const LEVELS = {
   healthy: { label: "Healthy", tone: "good", icon: "good" },
@@ -33,7 +34,7 @@ export function Verdict({ cluster, isStale }: VerdictProps) {
         </h2>
         {reasons.length === 0 ? (
           <p>
-            Each key is stored on {plural(cluster.replicas, "node")}, and a request needs{" "}
+            Each key is stored on {plural(replicasOf(cluster), "node")}, and a request needs{" "}
             {cluster.quorum} of them by default.
           </p>
         ) : (

@@ -6,6 +6,7 @@ import { usePoll } from "../../api/use-poll.ts";
 import { Badge } from "../../components/badge.tsx";
 import { Card } from "../../components/card.tsx";
 import { Field } from "../../components/field.tsx";
+import { locationOf } from "../../components/format.ts";
 import { NodeName } from "../../components/node-color.tsx";
 import { NodeState } from "../../components/node-state.tsx";
 import { ErrorState } from "../../components/states.tsx";
@@ -97,10 +98,11 @@ function PreferenceList(props: LocateCardProps & { readonly partition: number })
       <ol class="preference-list" aria-label="Preference list">
         {entries.map(({ id, role }) => {
           const member = cluster.nodes.find((node) => node.id === id);
+          const place = member && locationOf(member);
           return (
             <li key={`${id} ${role}`}>
               <NodeName id={id} />
-              <span class="muted">{member?.zone ? `${role}, in ${member.zone}` : role}</span>
+              <span class="muted">{place ? `${role}, in ${place}` : role}</span>
               {member && <NodeState state={member.state} />}
             </li>
           );

@@ -65,7 +65,7 @@ function RingContent({ cluster, layout }: RingContentProps) {
             </text>
             <text y="26" class="ring-caption">
               {partition === undefined
-                ? `partitions, ${plural(layout.replicas, "replica")} each`
+                ? `partitions, ${plural(layout.owners[0]!.length, "replica")} each`
                 : "selected partition"}
             </text>
           </Ring>

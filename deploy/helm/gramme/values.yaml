@@ -17,6 +17,10 @@ cluster:
   # The number of replicas of each key. This many pods bootstrap the cluster, and the others join.
   replicas: 3
   partitions: 256
+  # The region of these pods. Install one release per region, each under its own name.
+  region: ""
+  # For a further region: addresses of nodes in the first one. See docs/how-to/run-across-regions.md.
+  join: []
 
 # Further settings of the nodes, with the keys of docs/reference/configuration.md. A change causes
 # a rolling restart. The chart manages `listen` and `allowAnonymous` of each gateway.

@@ -22,7 +22,7 @@ import {
   type BackedUpNode,
   isIncomplete,
   missingRegisters,
-  readQuorum,
+  partitionsBelowQuorum,
   type Manifest,
 } from "./archive/manifest.ts";
 import { takeBackup } from "./archive/take-backup.ts";
@@ -140,7 +140,6 @@ interface Summary {
 function summarize(manifest: Manifest): Summary {
   const { id, cluster, partitions, files, damaged } = manifest;
   const missing = partitions.filter(({ read }) => read.length === 0);
-  const quorum = readQuorum(manifest);
   return {
     id,
     clusterId: cluster.id,
@@ -154,7 +153,7 @@ function summarize(manifest: Manifest): Summary {
     partitions: partitions.length,
     missing: missing.map(({ partition }) => partition),
     missingRegisters: missingRegisters(manifest),
-    belowQuorum: partitions.filter(({ read }) => read.length < quorum).length,
+    belowQuorum: partitionsBelowQuorum(manifest).length,
     damaged: damaged.count,
     lost: damaged.rows.filter(({ isSaved }) => !isSaved).length,
     nodes: cluster.nodes,

@@ -38,6 +38,7 @@ export function formatStatus(
 ): string {
   const responding = nodes.filter((node) => node.state !== "down");
   const tables = [memberTable(nodes, summary), requestTable(responding), storageTable(responding)];
+  if (summary.regions.length > 0) tables.unshift(regionTable(layout, summary));
   return [
     formatSummary(layout, summary),
     ...tables.map((table) => formatTableWithin(table, COLUMNS_MAX)),
@@ -65,6 +66,16 @@ function formatSummary(layout: Layout, summary: ClusterSummary): string {
     `health        ${colorize(VERDICT_COLORS[level], level)}`,
     ...reasons.map((reason) => `              ${reason}`),
   ].join("\n");
+}
+
+function regionTable({ partitionCount }: Layout, { regions }: ClusterSummary): TextTable {
+  const rows = regions.map(({ name, replicas, nodes, nodesUp, partitionsWithoutQuorum }) => [
+    name,
+    String(replicas),
+    formatProgress(nodesUp, nodes),
+    formatProgress(partitionCount - partitionsWithoutQuorum, partitionCount),
+  ]);
+  return { head: ["REGION", "REPLICAS", "NODES UP", "LOCAL QUORUM"], right: ["REPLICAS"], rows };
 }
 
 function memberTable(nodes: readonly NodeEntry[], { members }: ClusterSummary): TextTable {

@@ -192,7 +192,9 @@ export class DevCluster {
 
   #argsOf(index: number): readonly string[] {
     const { members, initialArgs, addedArgs, dataDir, gateways } = this.#options;
-    const args = index < members.length ? initialArgs : addedArgs;
+    const { region } = members.at(-1)!;
+    const added = region === undefined ? addedArgs : [...addedArgs, "--region", region];
+    const args = index < members.length ? initialArgs : added;
     const storage = dataDir ? ["--data-dir", resolve(dataDir, `n${index}`)] : ["--memory"];
     const listeners = Object.entries(gateways).flatMap(([name, port]) =>
       port === undefined ? [] : [`--${name}`, `${DEV_HOST}:${port + index}`],

@@ -35,6 +35,7 @@ import { defaultMaxMemory } from "../../server/config/max-memory.ts";
 
 interface DevFlags extends HttpPortFlags, GrpcPortFlags, RedisPortFlags {
   readonly dataDir: string;
+  readonly regions?: string;
   readonly consolePort?: number;
   readonly memory?: true;
   readonly detach?: true;
@@ -54,6 +55,7 @@ export function defineDev(command: Command): void {
         .default(3)
         .argParser(integerIn(1, NODES_MAX)),
     )
+    .option("--regions <name,...>", "divide the nodes evenly among these regions")
     .addOption(
       new Option(
         "--base-port <port>",
@@ -84,6 +86,7 @@ export function defineDev(command: Command): void {
   addExamples(command, [
     ["gramme dev", "three nodes at 127.0.0.1:7400, 7401 and 7402"],
     ["gramme dev --nodes 5 --base-port 9000 --data-dir five", "a second cluster"],
+    ["gramme dev --nodes 6 --regions eu,us", "n0, n1 and n2 in eu, and the others in us"],
     ["gramme dev --detach", "run in the background"],
     ["gramme dev --stop", "stop it again"],
     ["gramme dev --memory", "no data is written to disk"],
@@ -196,7 +199,15 @@ function membersOf(flags: DevFlags): readonly LocalClusterMember[] {
     const message = `--base-port ${basePort} is too high for ${formatCount(nodes, "node")}`;
     throw new CommandError(EXIT.usage, message, `use a port of at most ${PORT_MAX - nodes + 1}`);
   }
-  return localMembers(Array.from({ length: nodes }, (_, index) => basePort + index));
+  const members = localMembers(Array.from({ length: nodes }, (_, index) => basePort + index));
+  const regions = flags.regions?.split(",");
+  if (regions === undefined) return members;
+  if (regions.length > nodes) {
+    throw new CommandError(EXIT.usage, "--regions lists more regions than nodes", "raise --nodes");
+  }
+  return members.map((member, index) => {
+    return { ...member, region: regions[Math.floor((index * regions.length) / nodes)]! };
+  });
 }
 
 function printReady(

@@ -11,6 +11,7 @@ import { RemoteClient } from "../../client/remote/remote-client.ts";
 import { keyOf } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
+import { formatMember } from "../../server/config/member-settings.ts";
 import { sendRequest } from "../shared/cluster.ts";
 import { DEV_HOST } from "../shared/dev-control.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
@@ -19,6 +20,7 @@ import { DevNode } from "./dev-node.ts";
 export interface LocalClusterMember {
   readonly id: string;
   readonly address: string;
+  readonly region?: string;
 }
 
 type ExitListener = (node: DevNode, status: string) => void;
@@ -39,7 +41,7 @@ export class LocalCluster {
     members: readonly LocalClusterMember[],
     argsFor: (member: LocalClusterMember) => readonly string[],
   ) {
-    const peers = members.map(({ id, address }) => `${id}=${address}`).join(",");
+    const peers = members.map(formatMember).join(",");
     this.#nodes = members.map(
       (member) => new DevNode(member.id, member.address, ["--peers", peers, ...argsFor(member)]),
     );

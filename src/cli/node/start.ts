@@ -59,6 +59,7 @@ export function defineStart(command: Command): void {
     ["gramme start --id n3 --advertise db3:7400 --join db0 …", "join an existing cluster"],
     ["gramme start --id $HOSTNAME … --bootstrap-expect 3 --seeds db", "same flags on all nodes"],
     ["gramme start … --peers n0=db0:7400@rack-a,n1=db1:7400@rack-b*2", "zones and weights"],
+    ["gramme start … --peers e0=db0:7400@eu/a,…,u0=db3:7400@us/a,…", "regions and zones"],
     ["gramme start … --overlay db0:7500", "publish the layout to a Kademlia overlay"],
     ["gramme start … --http 127.0.0.1:7480", "serve data, probes and metrics"],
     ["gramme start … --redis 127.0.0.1:6379", "serve Redis clients"],

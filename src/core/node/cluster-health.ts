@@ -219,10 +219,12 @@ function linkReasons(
     for (const peer of missing.keys()) if (!peers.has(peer)) connected.add(pairOf([id, peer]));
   }
   // If all links between two regions are down, they are listed as one.
-  const names = linksDown.filter((link) => !link.some(isIsolated)).map((link) => {
-    const isCut = connected.size > 0 && !connected.has(pairOf(link));
-    return isCut ? `the regions ${pairOf(link)}` : formatNames(link);
-  });
+  const names = linksDown
+    .filter((link) => !link.some(isIsolated))
+    .map((link) => {
+      const isCut = connected.size > 0 && !connected.has(pairOf(link));
+      return isCut ? `the regions ${pairOf(link)}` : formatNames(link);
+    });
   const others = [...new Set(names)];
   const hidden = others.length - NAMES_MAX;
   return [

@@ -96,7 +96,14 @@ test("cluster summary: full nodes do not count toward the write quorum", () => {
 test("cluster summary: a moving partition also needs a quorum of its co-owners", () => {
   const ids = ["n0", "n1", "n2", "n3", "n4"].map(nodeId);
   const holders = holdersOf(ids.slice(0, 3), ids.slice(2), TRANSFERRING);
-  const layout = { nodes: ids.map((id) => ({ id })), partitionCount: 1, holders: () => holders };
+  const nodes = ids.map((id) => ({ id }));
+  const layout = {
+    nodes,
+    regions: [],
+    regionOf: () => "",
+    partitionCount: 1,
+    holders: () => holders,
+  };
   const withoutQuorum = (up: number): number => {
     const members = ids.slice(0, up).map((id) => ({ ...IDLE, id }));
     return summarizeCluster(layout as unknown as Layout, members, NOW).partitionsWithoutQuorum;

@@ -5,8 +5,9 @@
  *     enough peers for a quorum are connected            3 s later, so that the others can connect
  *     otherwise                                          30 s after the start
  *
- * With regions, a quorum of the own region is enough. These waits are bounded and happen once, so that a cluster can start and an outage does not
- * cascade. The wait for a refill has no bound, because the node lacks its data until then.
+ * With regions, a quorum of the own region is enough. These waits are bounded and happen once, so
+ * that a cluster can start and an outage does not cascade. The wait for a refill has no bound,
+ * because the node lacks its data until then.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { nodeName } from "../../core/model/ring/node-id.ts";

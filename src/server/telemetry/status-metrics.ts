@@ -96,9 +96,7 @@ function cluster(registry: MetricRegistry): readonly Collector[] {
     ({ layout, status }) => {
       const connected = status.peers.filter(({ state }) => state === "connected");
       const reached = new Set([status.id, ...connected.map(({ id }) => id)]);
-      withoutQuorum.set(
-        countPartitionsWithoutQuorum(layout, status, (id) => reached.has(id)),
-      );
+      withoutQuorum.set(countPartitionsWithoutQuorum(layout, status, (id) => reached.has(id)));
     },
   ];
 }

@@ -78,6 +78,12 @@ needs all of its pods to start again. With fewer, they would be ready, but some 
   "listen" "0.0.0.0:7400"
   "secretFile" "/etc/gramme/auth/secret"
 -}}
+{{- with .Values.cluster.region }}{{ $_ := set $config "region" . }}{{ end -}}
+{{- with .Values.cluster.join -}}
+  {{- $config = omit $config "replicas" "bootstrapExpect" "partitions" -}}
+  {{- $_ := set $config "join" . -}}
+  {{- $_ := set $config "autoJoin" true -}}
+{{- end -}}
 {{- range $name, $port := omit (include "gramme.ports" . | fromYaml) "native" "redis-cluster" -}}
   {{- $gateway := dict "listen" (printf "0.0.0.0:%d" (int $port)) -}}
   {{- if not $.Values.auth.enabled }}{{ $_ := set $gateway "allowAnonymous" true }}{{ end -}}
@@ -91,7 +97,7 @@ needs all of its pods to start again. With fewer, they would be ready, but some 
   {{- $_ := set $config "tls" (dict "clients" "any" "optional" .Values.tls.optional) -}}
 {{- end -}}
 {{- $reserved := concat (keys $config) (list "id" "advertise" "seeds" "peers" "join" "autoJoin"
-  "zone" "dataDir" "tokens" "allowInsecure" "tls") -}}
+  "region" "zone" "replicas" "bootstrapExpect" "partitions" "dataDir" "tokens" "allowInsecure" "tls") -}}
 {{- range $key, $value := .Values.config -}}
   {{- if has $key (list "http" "grpc" "redis") -}}
     {{- if not (hasKey $config $key) -}}

@@ -35,6 +35,8 @@ export const DAMAGED_LISTED_MAX = 1_000;
 export interface BackedUpNode {
   readonly id: string;
   readonly address: string;
+  /** Absent in a cluster without regions. */
+  readonly region?: string;
   /** False if any request to the node got no response. */
   readonly reached: boolean;
   /**
@@ -47,7 +49,10 @@ export interface BackedUpCluster {
   readonly id: string;
   readonly epoch: number;
   readonly strategy: string;
+  /** The number of replicas of a key, in all regions together. */
   readonly replicas: number;
+  /** The number of replicas in each region. Absent unless there are several regions. */
+  readonly regions?: Readonly<Record<string, number>>;
   readonly partitions: number;
   readonly nodes: readonly BackedUpNode[];
 }
@@ -116,6 +121,7 @@ const HEX = v.pipe(v.string(), v.regex(/^[0-9a-f]{16}$/));
 const NODE = v.object({
   id: PRINTABLE,
   address: PRINTABLE,
+  region: v.exactOptional(PRINTABLE),
   reached: v.boolean(),
   findings: v.string(),
 });
@@ -154,6 +160,7 @@ const MANIFEST: v.GenericSchema<unknown, Manifest> = v.object({
     epoch: COUNT,
     strategy: PRINTABLE,
     replicas: COUNT,
+    regions: v.exactOptional(v.record(PRINTABLE, COUNT)),
     partitions: COUNT,
     nodes: v.array(NODE),
   }),
@@ -263,18 +270,25 @@ function checksumOf(document: string): string {
   return crc32c(bytes, 0, bytes.length, 0).toString(16).padStart(8, "0");
 }
 
-/** Returns the number of replicas that overlaps every write acknowledged by a quorum. */
-export function readQuorum({ cluster }: Manifest): number {
+/** Returns the partitions whose replicas that were read do not overlap every write quorum. */
+export function partitionsBelowQuorum({
+  cluster,
+  partitions,
+}: Manifest): readonly BackedUpPartition[] {
   const { size } = new Set(cluster.nodes.map(({ id }) => nodeOf(id)));
-  return Math.floor(Math.min(cluster.replicas, size) / 2) + 1;
+  const regionOf = new Map(cluster.nodes.map(({ id, region }) => [id, region]));
+  return partitions.filter(({ read }) => {
+    const lacks = ([name, replicas]: [string, number]): boolean =>
+      2 * read.filter((id) => regionOf.get(id) === name).length <= replicas;
+    if (Object.entries(cluster.regions ?? {}).some(lacks)) return true;
+    return 2 * read.length <= Math.min(cluster.replicas, size);
+  });
 }
 
 /** Returns the partitions that were read, but from fewer replicas than the backup requested. */
 export function underReadPartitions(manifest: Manifest): number[] {
-  const needed = manifest.owners === "one" ? 1 : readQuorum(manifest);
-  return manifest.partitions
-    .filter(({ read }) => read.length > 0 && read.length < needed)
-    .map(({ partition }) => partition);
+  const short = manifest.owners === "one" ? [] : partitionsBelowQuorum(manifest);
+  return short.filter(({ read }) => read.length > 0).map(({ partition }) => partition);
 }
 
 /** Returns true if the backup may lack acknowledged writes because replicas were unavailable. */

@@ -17,6 +17,7 @@ import { RegisterKeys } from "../../../client/scan/register-keys.ts";
 import type { RetryingCalls } from "../../../client/scan/retrying-calls.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
+import { type RegionReplicas, regionsOf } from "../../../core/model/ring/regions.ts";
 import { BackupError } from "./backup-error.ts";
 import type { BackupWriter } from "./backup-writer.ts";
 import { type BlockSink, BlockBuffer } from "./block-buffer.ts";
@@ -211,10 +212,13 @@ class BackupRun {
 
   #manifest(files: readonly DataFile[]): Manifest {
     const layout = this.#calls.backend.layout();
-    const nodes = layout.nodes.map(({ id, address }) => {
+    const nodes = layout.nodes.map(({ id, address, region }) => {
       const reached = !this.#calls.problems.has(id);
-      return { id, address, reached, findings: this.#options.findings.get(id) ?? "" };
+      const findings = this.#options.findings.get(id) ?? "";
+      return { id, address, ...(region && { region }), reached, findings };
     });
+    const counts = regionsOf(layout.nodes, layout).map((each) => [each.name, each.ownersEach]);
+    const regions = counts.length > 1 && { regions: Object.fromEntries(counts) as RegionReplicas };
     const { clusterId, epoch, strategy, ownersEach: replicas, partitionCount } = layout;
     const { bucket } = this.#options;
     const buckets = layout.catalogue.entries.filter(([name]) => name === (bucket ?? name));
@@ -225,7 +229,15 @@ class BackupRun {
       program: this.#options.program,
       startedAt: this.#startedAt.toISOString(),
       finishedAt: new Date().toISOString(),
-      cluster: { id: clusterId, epoch, strategy, replicas, partitions: partitionCount, nodes },
+      cluster: {
+        id: clusterId,
+        epoch,
+        strategy,
+        replicas,
+        ...regions,
+        partitions: partitionCount,
+        nodes,
+      },
       ...(buckets.length > 0 && { buckets }),
       ...(bucket !== undefined && { bucket }),
       owners: this.#options.owners,

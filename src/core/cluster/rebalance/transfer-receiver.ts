@@ -18,7 +18,12 @@ import type { FenceResponse, TransferPageRejection, TransferPageResponse } from 
 import type { RebalanceDeps } from "./rebalance-deps.ts";
 import type { Refill, RefillPlan } from "./refill.ts";
 import { pageCost } from "./transfer-sender.ts";
-import { overlapOf, type QuorumOverlap, sourcesFor, type TransferSources } from "./transfer-sources.ts";
+import {
+  overlapOf,
+  type QuorumOverlap,
+  sourcesFor,
+  type TransferSources,
+} from "./transfer-sources.ts";
 
 export interface TransferReceiverDeps extends RebalanceDeps {
   readonly isGcEpochStale: (from: NodeId, gcEpoch: number) => boolean;

@@ -42,6 +42,10 @@ export function sourcesFor(layout: Layout, node: NodeId, partition: number): Tra
   }
   const distance = (id: NodeId): number => Number(layout.regionOf(id) !== layout.regionOf(node));
   const others = before.filter((each) => each !== node).sort((a, b) => distance(a) - distance(b));
+  // After the loss of a region, a write may be on one survivor, which a quorum of three can miss.
+  if (before.length > 2 && before.length < layout.ownersEach) {
+    return { all: others, fallbacks: others };
+  }
   if (before.includes(node)) {
     // The owners of a leaving region may have the only copies of its local writes.
     return { all: unreplaced, fallbacks: layout.regions.length > 1 ? others : [] };

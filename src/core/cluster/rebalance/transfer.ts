@@ -38,7 +38,8 @@ export interface TransferDeps {
   readonly sources: TransferSources;
   /**
    * The sources that are copied before they are verified. With `none`, this node is expected to
-   * have their rows already. A refill, or a transfer in a cluster with regions, uses `first`, because the replicas are mostly identical.
+   * have their rows already. A refill, or a transfer in a cluster with regions, uses `first`,
+   * because the replicas are mostly identical.
    */
   readonly copies: "all" | "first" | "none";
   readonly config: LayoutConfig;

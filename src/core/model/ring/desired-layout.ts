@@ -121,6 +121,9 @@ function checkRegionChange(from: Layout, { nodes }: TargetLayout): string | unde
       moved && `the region of ${moved.id} is fixed at ${from.regionOf(moved.id)}: replace the node`
     );
   }
+  if (members.some(({ region }) => !region) && nodes.some(({ region }) => region)) {
+    return "the current members have no region: name it in the same change, as with --region eu";
+  }
   if (moved === undefined) return undefined;
   const together = members.filter(({ region }) => region === moved.region);
   if (together.length === from.workers.size && Object.keys(from.regionReplicas).length === 0) {

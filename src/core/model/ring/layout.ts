@@ -391,7 +391,8 @@ function checkChange(data: LayoutData, change: LayoutChange): string | undefined
 /**
  * Every voter set, and every partition that its old owners still serve, needs a survivor. Where the
  * survivors replace the owners, any one of them may have the only copy of a write, so a majority of
- * them must include them all.
+ * them must include them all. The loss of a whole region is exempt, because the others could not
+ * continue otherwise. Its survivors copy each other's rows instead (see `transfer-sources.ts`).
  */
 function checkLost(data: LayoutData, { lost, leaving, stages }: LayoutChange): string | undefined {
   if (lost.length === 0) return undefined;
@@ -401,11 +402,13 @@ function checkLost(data: LayoutData, { lost, leaving, stages }: LayoutChange): s
   const isLost = (id: NodeId): boolean => lost.includes(id);
   const voters = data.voters?.find((set) => set.every(isLost));
   if (voters !== undefined) return `all layout voters (${voters.join(", ")}) are lost: ${remedy}`;
+  const remaining = regionNames(data.nodes.filter(({ id }) => !isLost(id)));
+  const isRegionLost = remaining.length < regionNames(data.nodes).length;
   for (const [partition, stage] of stages.entries()) {
     const owners = ownerListOf(data, data.ownerIndexes, partition);
     const { length: survivors } = survivorsOf(owners, lost);
     if (stage >= DRAINING || survivors === owners.length) continue;
-    if (survivors > SURVIVORS_MAX) {
+    if (survivors > SURVIVORS_MAX && !isRegionLost) {
       const problem = `a quorum of the ${survivors} surviving replicas of partition ${partition}`;
       return `${problem} could miss a write that one of them has: ${remedy}`;
     }

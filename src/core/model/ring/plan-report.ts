@@ -117,16 +117,15 @@ function bytesByPartition(
 
 /** A quorum needs a majority of the replicas, and a local quorum of those in its region. */
 function downMax(layout: Layout): number {
-  return Math.min(...regionsOf(layout.nodes, layout).map(({ ownersEach }) => (ownersEach - 1) >> 1));
+  return Math.min(
+    ...regionsOf(layout.nodes, layout).map(({ ownersEach }) => (ownersEach - 1) >> 1),
+  );
 }
 
 function risksOf(from: Layout, to: Layout): readonly string[] {
   const risks: string[] = [];
   if (to.ownersEach === 1) {
     risks.push("each key has one replica: if that node loses data, the data is gone");
-  }
-  if (to.ownersEach < from.ownersEach) {
-    risks.push(`each key will have ${to.ownersEach} replicas instead of ${from.ownersEach}`);
   }
   if (to.regions.length > Math.max(1, from.regions.length)) {
     risks.push(
@@ -136,6 +135,9 @@ function risksOf(from: Layout, to: Layout): readonly string[] {
   }
   for (const region of regionsOf(to.nodes, to)) {
     risks.push(...regionRisks(region).map((risk) => inRegion(region.name) + risk));
+  }
+  if (to.ownersEach < from.ownersEach) {
+    risks.push(`each key will have ${to.ownersEach} replicas instead of ${from.ownersEach}`);
   }
   return risks;
 }

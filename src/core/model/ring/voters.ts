@@ -39,7 +39,10 @@ export function selectVoters(
     return { id, rank };
   });
   ranked.sort((left, right) => left.rank - right.rank);
-  return ranked.slice(0, count).map(({ id }) => id).sort();
+  return ranked
+    .slice(0, count)
+    .map(({ id }) => id)
+    .sort();
 }
 
 /**

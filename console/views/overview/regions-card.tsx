@@ -1,0 +1,38 @@
+/** The regions, with their nodes, local quorums and replication lag. */
+import type { ClusterView, RegionOverview } from "#src/core/node/cluster-view.ts";
+import { Badge } from "../../components/badge.tsx";
+import { Card } from "../../components/card.tsx";
+import { formatCount, plural } from "../../components/format.ts";
+import { type Column, Table } from "../../components/table.tsx";
+
+/** Returns the number of replicas of a key in all regions together. */
+export function replicasOf({ regions, replicas }: ClusterView): number {
+  return regions.reduce((sum, region) => sum + region.replicas, 0) || replicas;
+}
+
+const COLUMNS: readonly Column<RegionOverview>[] = [
+  { header: "Region", cell: ({ name }) => <strong>{name}</strong> },
+  {
+    header: "Local quorum",
+    cell: ({ partitionsWithoutQuorum: count }) => (
+      <Badge tone={count === 0 ? "good" : "danger"}>
+        {count === 0 ? "available" : `none for ${plural(count, "partition")}`}
+      </Badge>
+    ),
+  },
+  { header: "Nodes up", isNumeric: true, cell: ({ nodesUp, nodes }) => `${nodesUp} of ${nodes}` },
+  { header: "Replicas", isNumeric: true, cell: ({ replicas }) => formatCount(replicas) },
+];
+
+export function RegionsCard({ cluster }: { readonly cluster: ClusterView }) {
+  return (
+    <Card title="Regions" description="Each region has its own replicas of every key.">
+      <Table
+        label="All regions"
+        columns={COLUMNS}
+        rows={cluster.regions}
+        rowKey={({ name }) => name}
+      />
+    </Card>
+  );
+}

@@ -1,0 +1,20 @@
+/** Tests the console of a real cluster with two regions. */
+import { DevConsole } from "../support/dev-console.ts";
+import { assertAccessible, browserTest } from "./browser.ts";
+
+browserTest("regions: the overview shows each region, and a cut between them", async (page) => {
+  const flags = ["--memory", "--nodes", "2", "--regions", "eu,us", "--replicas", "1"];
+  const dev = await DevConsole.start(flags);
+  try {
+    await page.goto(dev.url);
+    const regions = page.getByRole("table", { name: "All regions" });
+    await regions.getByRole("row", { name: /^us available 1 of 1 1/ }).waitFor();
+    await page.getByRole("row", { name: /^n1 .* up us / }).waitFor();
+    await assertAccessible(page);
+    await dev.perform({ kind: "cut", links: [["n0", "n1"]] });
+    await page.getByText("Region eu still serves local requests.").waitFor();
+    await regions.getByRole("row", { name: /^us none for 16 partitions 0 of 1/ }).waitFor();
+  } finally {
+    await dev.running.stop();
+  }
+});
