@@ -17,7 +17,6 @@ import {
 import { CAS_RECOVERY_WAIT_REASONS, type CasRecoveryReport } from "../core/consensus/cas/admin.ts";
 import {
   type BucketSettingsChange,
-  DECLARED_LEVELS,
   DECLARED_MODES,
   LIMIT_POLICIES,
 } from "../core/model/ring/catalogue.ts";
@@ -39,6 +38,7 @@ import {
 import { HINT_STATES, type HintReport } from "../core/replication/handoff/admin.ts";
 import type { AdminFrame } from "../core/wire/admin.ts";
 import type { Permission } from "./auth/grant.ts";
+import { NAMED_LEVELS } from "../core/model/ring/level.ts";
 
 type NoParams = Record<string, never>;
 
@@ -141,7 +141,7 @@ const LAYOUT_CHANGE = v.strictObject({
   lost: v.optional(list(NODE_ID, LAYOUT_NODES_MAX)),
 });
 
-const LEVEL = v.nullish(v.union([v.picklist(DECLARED_LEVELS), COUNT]));
+const LEVEL = v.nullish(v.union([v.picklist(NAMED_LEVELS), COUNT]));
 
 /** The catalogue checks the ranges and the combinations. */
 export const BUCKET_SETTINGS_CHANGE: Schema<BucketSettingsChange> = v.strictObject({

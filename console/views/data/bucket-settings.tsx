@@ -22,7 +22,7 @@ interface SettingField {
   readonly unit?: number;
 }
 
-const LEVELS = ["one", "quorum", "all"];
+const LEVELS = ["one", "quorum", "all", "local-one", "local-quorum", "each-quorum"];
 const FIELDS: readonly SettingField[] = [
   { name: "mode", label: "Conflict mode", choices: ["overwrite", "siblings", "lww", "cas"] },
   { name: "r", label: "Read quorum", choices: LEVELS },

@@ -1,7 +1,7 @@
 /** The gRPC benchmark target. It uses raw HTTP/2 streams and reads only the response status. */
 import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
 import { type ClientHttp2Session, connect, type IncomingHttpHeaders } from "node:http2";
-import { Level, type ReplicaCountSchema } from "../../gateway/grpc/generated/gramme/v1/call_pb.ts";
+import { type ReplicaCountSchema } from "../../gateway/grpc/generated/gramme/v1/call_pb.ts";
 import {
   GetRequestSchema,
   PutRequestSchema,
@@ -18,10 +18,10 @@ import {
   type BenchTarget,
   type ConnectionOptions,
 } from "./target.ts";
+import { GRPC_LEVELS } from "../../gateway/grpc/levels.ts";
 
 type FrameEncoder = (isPut: boolean, key: number) => Uint8Array;
 
-const LEVELS = { one: Level.ONE, quorum: Level.QUORUM, all: Level.ALL };
 const FRAME_PREFIX = new Uint8Array(5);
 
 export function grpcTarget(
@@ -55,7 +55,7 @@ function consistencyOf(
   level: Exclude<Workload["r"], "default">,
 ): MessageInitShape<typeof ReplicaCountSchema> {
   if (typeof level === "number") return { kind: { case: "count", value: level } };
-  return { kind: { case: "level", value: LEVELS[level] } };
+  return { kind: { case: "level", value: GRPC_LEVELS[level] } };
 }
 
 class GrpcConnection implements BenchConnection {

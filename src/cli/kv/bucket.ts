@@ -102,8 +102,16 @@ function defineShow(command: Command): void {
 function defineSet(command: Command): void {
   clusterFlags(command.argument("<bucket>"))
     .addOption(new Option("-m, --mode <mode>", "conflict resolution mode").choices(DECLARED_MODES))
-    .option("-r, --r <level>", "default read quorum: one, quorum, all or a number", parseLevel)
-    .option("-w, --w <level>", "default write quorum: one, quorum, all or a number", parseLevel)
+    .option(
+      "-r, --r <level>",
+      "default read quorum: a number, or a level such as quorum",
+      parseLevel,
+    )
+    .option(
+      "-w, --w <level>",
+      "default write quorum: a number, or a level such as quorum",
+      parseLevel,
+    )
     .addOption(ttlOption("time to live of keys that are written without one"))
     .option("--max-bytes <size>", "limit on the size of the live data, such as 512MiB", parseSize)
     .option("--max-keys <count>", "limit on the number of keys", integerIn(1, 2 ** 48))

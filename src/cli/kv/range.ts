@@ -35,7 +35,7 @@ export function defineRange(command: Command): void {
     .option("--cursor <cursor>", "continue where an earlier --limit stopped")
     .option(
       "-r, --r <level>",
-      "replicas that must respond: one, quorum, all or a number",
+      "replicas that must respond: a number, or a level such as quorum",
       parseLevel,
     );
   addExamples(command, [

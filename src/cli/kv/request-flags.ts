@@ -18,12 +18,13 @@ import type {
 import { clientRequest, TTL_MS_MAX } from "../../core/protocol/requests.ts";
 import { clusterFlags, durationOption, parseLevel, type ClusterFlags } from "../shared/flags.ts";
 import { rejectFlags } from "../shared/ignored-input.ts";
+import { NAMED_LEVELS, type NamedLevel } from "../../core/model/ring/level.ts";
 
 export interface RequestFlags extends ClusterFlags {
   readonly bucket: string;
   readonly tuple?: true;
   readonly mode?: BucketMode | undefined;
-  readonly consistency?: "one" | "quorum" | "all";
+  readonly consistency?: NamedLevel;
   readonly r?: Level;
   readonly w?: Level;
   readonly pr?: Level;
@@ -75,7 +76,7 @@ export function requestFlags(
     "consistency level (default: the bucket's)",
   );
   modeFlag(bucketFlag(clusterFlags(command)), modes);
-  command.addOption(level.choices(["one", "quorum", "all"]));
+  command.addOption(level.choices(NAMED_LEVELS));
   for (const access of accesses) {
     for (const [flags, description] of QUORUM_FLAGS[access]) {
       command.option(flags, description, parseLevel);
@@ -100,11 +101,11 @@ export function requestFlags(
 
 const QUORUM_FLAGS = {
   read: [
-    ["-r, --r <level>", "replicas that must respond: one, quorum, all or a number"],
+    ["-r, --r <level>", "replicas that must respond: a number, or a level such as quorum"],
     ["--pr <level>", "primary replicas that must respond"],
   ],
   write: [
-    ["-w, --w <level>", "replicas that must acknowledge: one, quorum, all or a number"],
+    ["-w, --w <level>", "replicas that must acknowledge: a number, or a level such as quorum"],
     ["--pw <level>", "primary replicas that must acknowledge"],
   ],
 } as const;

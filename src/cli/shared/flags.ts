@@ -12,6 +12,7 @@ import { parseAddress } from "../../net/tcp/address.ts";
 import type { TlsFiles } from "../../net/tls/credentials.ts";
 import { DURATION, formatQuantity, parseQuantity } from "../../server/config/quantity.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";
+import { isNamedLevel, NAMED_LEVELS_TEXT } from "../../core/model/ring/level.ts";
 
 export const BASE_PORT_DEFAULT = 7400;
 export const NODE_DEFAULT: string = `127.0.0.1:${BASE_PORT_DEFAULT}`;
@@ -60,9 +61,9 @@ export function durationOption(flag: string, description: string, range: Duratio
 
 /** Parses a replica count: a number, or a level that adapts to the replication factor. */
 export function parseLevel(text: string): Exclude<Level, "default"> {
-  if (text === "one" || text === "quorum" || text === "all") return text;
+  if (isNamedLevel(text)) return text;
   if (/^[0-9]{1,2}$/.test(text) && Number(text) >= 1 && Number(text) <= 16) return Number(text);
-  throw new InvalidArgumentError("Expected one, quorum, all, or a number from 1 to 16.");
+  throw new InvalidArgumentError(`Expected ${NAMED_LEVELS_TEXT}, or a number from 1 to 16.`);
 }
 
 /** Parses addresses from a flag that is repeated or has a comma-separated list. */

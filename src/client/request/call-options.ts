@@ -9,9 +9,14 @@ import type { Context } from "./context.ts";
 import { kindOf } from "./codec.ts";
 import { GrammeError } from "./gramme-error.ts";
 import { isTraceparent } from "../../core/base/trace-context.ts";
+import { isNamedLevel, NAMED_LEVELS_TEXT, type NamedLevel } from "../../core/model/ring/level.ts";
 
-/** A number of replicas: an integer from 1 to 16, `"one"`, `"quorum"` (a majority) or `"all"`. */
-export type ConsistencyLevel = number | "one" | "quorum" | "all";
+/**
+ * A number of replicas: an integer from 1 to 16, `"one"`, `"quorum"` (a majority) or `"all"`. In a
+ * cluster with regions, `"local-one"` and `"local-quorum"` count only the replicas in the region of
+ * the node that receives the call, and `"each-quorum"` needs a majority in every region.
+ */
+export type ConsistencyLevel = number | NamedLevel;
 
 /** Options that every request accepts. They apply to one call only. */
 export interface CallOptions {
@@ -28,7 +33,7 @@ export interface CallOptions {
    */
   readonly retries?: number | undefined;
   /** Sets both `r` and `w`. An explicit `r` or `w` takes precedence. */
-  readonly consistency?: "one" | "quorum" | "all" | undefined;
+  readonly consistency?: NamedLevel | undefined;
   /**
    * Guarantees that a session read sees every value that an earlier session read returned or an
    * earlier session write stored, from any client. The call needs a majority of the primary
@@ -177,7 +182,7 @@ export function checkOptions(call: CallName, options: AnyOptions | undefined): A
     throw invalidOption("retries", `an integer from 0 to ${RETRIES_MAX}`, retries);
   }
   if (consistency !== undefined && !isNamedLevel(consistency)) {
-    throw invalidOption("consistency", "one, quorum or all", consistency);
+    throw invalidOption("consistency", `one of ${NAMED_LEVELS_TEXT}`, consistency);
   }
   if (session !== undefined && typeof session !== "boolean") {
     throw invalidOption("session", "true or false", session);
@@ -243,11 +248,7 @@ function checkContextUse({ ifVersion, ifAbsent, r, pr }: AnyOptions): void {
 
 function checkCount(name: string, count: ConsistencyLevel | undefined): void {
   if (count === undefined || isNamedLevel(count) || isIntegerIn(count, 1, COUNT_MAX)) return;
-  throw invalidOption(name, `one, quorum, all or an integer from 1 to ${COUNT_MAX}`, count);
-}
-
-function isNamedLevel(value: unknown): boolean {
-  return value === "one" || value === "quorum" || value === "all";
+  throw invalidOption(name, `${NAMED_LEVELS_TEXT} or an integer from 1 to ${COUNT_MAX}`, count);
 }
 
 function isTimeout(value: unknown): boolean {

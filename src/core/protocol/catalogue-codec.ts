@@ -6,7 +6,7 @@
  *     bucket    name · mode u8 · r u8 · w u8 · ttlMs · maxBytes · maxKeys (varints) · policy u8
  *
  * 0 means that a setting is absent. A mode or policy is its index in the list of names plus 1. A
- * level is 1 for one, 2 for quorum, 3 for all, and 3 + n for the number n.
+ * level is its index in `NAMED_LEVELS` plus 1, or 6 + n for the number n.
  */
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import {
@@ -14,12 +14,12 @@ import {
   type CatalogueEntry,
   changedSettings,
   checkCatalogue,
-  DECLARED_LEVELS,
   DECLARED_MODES,
   type DeclaredLevel,
   LIMIT_POLICIES,
 } from "../model/ring/catalogue.ts";
 import { readName } from "./field-codec.ts";
+import { NAMED_LEVELS } from "../model/ring/level.ts";
 
 export function writeCatalogue(writer: ByteWriter, { entries }: Catalogue): void {
   writer.u16(entries.length);
@@ -60,9 +60,7 @@ function codeOf(names: readonly string[], name: string | undefined): number {
 }
 
 function levelCodeOf(level: DeclaredLevel | undefined): number {
-  return typeof level === "number"
-    ? DECLARED_LEVELS.length + level
-    : codeOf(DECLARED_LEVELS, level);
+  return typeof level === "number" ? NAMED_LEVELS.length + level : codeOf(NAMED_LEVELS, level);
 }
 
 function readChoice<Name>(reader: ByteReader, names: readonly Name[]): Name | undefined {
@@ -73,5 +71,5 @@ function readChoice<Name>(reader: ByteReader, names: readonly Name[]): Name | un
 
 function readLevel(reader: ByteReader): DeclaredLevel | undefined {
   const code = reader.u8();
-  return code > DECLARED_LEVELS.length ? code - DECLARED_LEVELS.length : DECLARED_LEVELS[code - 1];
+  return code > NAMED_LEVELS.length ? code - NAMED_LEVELS.length : NAMED_LEVELS[code - 1];
 }

@@ -3,17 +3,18 @@
  * from them in `server/config/replication-settings.ts`, and the simulator checks them directly.
  */
 import { REPLICAS_MAX } from "../model/ring/layout.ts";
+import { isNamedLevel, NAMED_LEVELS_TEXT, type NamedLevel } from "../model/ring/level.ts";
 
 export interface NodeConfig {
   /** Default number of replicas that must respond to a read (`r`) or store a write (`w`). */
-  readonly r: number | "one" | "quorum" | "all";
-  readonly w: number | "one" | "quorum" | "all";
+  readonly r: number | NamedLevel;
+  readonly w: number | NamedLevel;
   /**
    * How many of those must be primary replicas. Fallbacks may replace the rest while they are
    * unavailable. Setting these to the same level as `r` and `w` gives a strict quorum.
    */
-  readonly pr: number | "one" | "quorum" | "all";
-  readonly pw: number | "one" | "quorum" | "all";
+  readonly pr: number | NamedLevel;
+  readonly pw: number | NamedLevel;
   readonly requestTimeoutMs: number;
   readonly requestTimeoutMsMax: number;
   /** Time to wait for the first replicas before a read also queries the others. */
@@ -157,9 +158,9 @@ function unmetExpectation(field: keyof NodeConfig, value: unknown): string | und
     case "w":
     case "pr":
     case "pw":
-      if (value === "one" || value === "quorum" || value === "all") return undefined;
+      if (isNamedLevel(value)) return undefined;
       if (isIntegerIn(value, 1, REPLICAS_MAX)) return undefined;
-      return `one, quorum, all, or an integer from 1 to ${REPLICAS_MAX}`;
+      return `${NAMED_LEVELS_TEXT}, or an integer from 1 to ${REPLICAS_MAX}`;
     case "hedgeRatio":
       if (typeof value === "number" && value >= 0 && value <= 1) return undefined;
       return "a number from 0 to 1";

@@ -6,6 +6,7 @@
  */
 import type { Key } from "../model/ring/key.ts";
 import { EMPTY_BYTES } from "../base/bytes.ts";
+import type { NamedLevel } from "../model/ring/level.ts";
 
 /**
  * `query` reads parts of a collection and `mutate` updates them. The request's `value` encodes the
@@ -32,7 +33,7 @@ export function isReadOnly(operation: OperationKind): boolean {
  * A consistency level: a number of replicas, a name that is resolved against the replication factor
  * N, or the node's default. A level above N is rejected, never lowered.
  */
-export type Level = number | "default" | "one" | "quorum" | "all";
+export type Level = number | "default" | NamedLevel;
 
 /**
  * How a bucket handles concurrent writes.

@@ -44,7 +44,15 @@ const userKey: fc.Arbitrary<string> = fc
 const key: fc.Arbitrary<Key> = fc.tuple(name, userKey).map(([bucket, rest]) => keyOf(bucket, rest));
 const u32: fc.Arbitrary<number> = fc.nat({ max: 0xffff_ffff });
 const level: fc.Arbitrary<Level> = fc.oneof(
-  fc.constantFrom<Level>("default", "one", "quorum", "all"),
+  fc.constantFrom<Level>(
+    "default",
+    "one",
+    "quorum",
+    "all",
+    "local-one",
+    "local-quorum",
+    "each-quorum",
+  ),
   fc.nat({ max: 1_000 }),
 );
 const text: fc.Arbitrary<string> = fc.string({ unit: "binary", maxLength: DETAIL_BYTES_MAX / 4 });

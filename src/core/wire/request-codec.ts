@@ -8,7 +8,7 @@
  *
  *     ttlMs (varint) and traceparent (blob) follow timeoutMs if their flags are set
  *
- *     level   0 default · 1 one · 2 quorum · 3 all · 4 + n for the number n
+ *     level   0 default · 1 to 6 the names in `NAMED_LEVELS` · 7 + n for the number n
  *     flags   bit 0 forwarded, bit 1 session, bit 2 expires, bit 3 traced, the others zero
  *
  * Wall-clock time is not sent. The node that runs the request uses its own, so a decoded `wallMs`
@@ -21,6 +21,7 @@ import type { BucketMode, ClientRequest, Level, OperationKind } from "../protoco
 import { readBytes, readRest } from "../protocol/field-codec.ts";
 import { readKey, writeKey } from "../protocol/key-codec.ts";
 import { isTraceparent } from "../base/trace-context.ts";
+import { NAMED_LEVELS } from "../model/ring/level.ts";
 
 /** In these three lists the index is the wire code. Append only. */
 const OPERATIONS = [
@@ -40,7 +41,7 @@ const MODES = [
   "merge",
   "cas",
 ] as const satisfies readonly BucketMode[];
-const LEVEL_NAMES = ["default", "one", "quorum", "all"] as const satisfies readonly Level[];
+const LEVEL_NAMES = ["default", ...NAMED_LEVELS] as const;
 
 const FORWARDED = 1;
 const SESSION = 2;

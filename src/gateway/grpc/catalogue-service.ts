@@ -11,7 +11,7 @@ import {
 } from "../../core/model/ring/catalogue.ts";
 import type { GatewayBackend } from "../backend/gateway-backend.ts";
 import { guardOf } from "./call-auth.ts";
-import { Level, Mode, type ReplicaCountSchema } from "./generated/gramme/v1/call_pb.ts";
+import { Mode, type ReplicaCountSchema } from "./generated/gramme/v1/call_pb.ts";
 import {
   type BucketSettings as SettingsMessage,
   type BucketSettingsSchema,
@@ -19,9 +19,9 @@ import {
   LimitPolicy,
 } from "./generated/gramme/v1/catalogue_pb.ts";
 import { allowManyListeners, bucketFor, toConsistencyLevel, toMode } from "./request-options.ts";
+import { GRPC_LEVELS } from "./levels.ts";
 
 const MODES = { overwrite: Mode.OVERWRITE, siblings: Mode.SIBLINGS, lww: Mode.LWW, cas: Mode.CAS };
-const LEVELS = { one: Level.ONE, quorum: Level.QUORUM, all: Level.ALL };
 const POLICIES = { reject: LimitPolicy.REJECT, lru: LimitPolicy.LRU };
 
 export function catalogue(backend: GatewayBackend): ServiceImpl<typeof Catalogue> {
@@ -77,7 +77,7 @@ function toMessage(settings: BucketSettings): MessageInitShape<typeof BucketSett
 
 function toReplicaCount(level: DeclaredLevel): MessageInitShape<typeof ReplicaCountSchema> {
   if (typeof level === "number") return { kind: { case: "count", value: level } };
-  return { kind: { case: "level", value: LEVELS[level] } };
+  return { kind: { case: "level", value: GRPC_LEVELS[level] } };
 }
 
 function toReplacement(message: SettingsMessage): BucketSettingsChange {

@@ -40,6 +40,9 @@ const LEVELS: Readonly<Record<Level, CallOptions["consistency"]>> = {
   [Level.ONE]: "one",
   [Level.QUORUM]: "quorum",
   [Level.ALL]: "all",
+  [Level.LOCAL_ONE]: "local-one",
+  [Level.LOCAL_QUORUM]: "local-quorum",
+  [Level.EACH_QUORUM]: "each-quorum",
 };
 
 const MODES: Readonly<Record<Mode, WireMode | undefined>> = {

@@ -286,7 +286,7 @@ test("http: admin routes validate their JSON bodies and run the command", async 
     "NOT_JSON",
   ]);
   const invalidValue = await request("/v1/kv/a/b", { headers: { "gramme-consistency": "some" } });
-  assert.match(await invalidValue.text(), /consistency must be one, quorum or all/);
+  assert.match(await invalidValue.text(), /consistency must be one of one, quorum, all, local-one/);
 });
 
 test("http: invalid requests get a specific status and error code", async () => {

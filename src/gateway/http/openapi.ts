@@ -4,6 +4,7 @@ import { VERSION } from "../../server/version.ts";
 import { STATUS_OF } from "./http-error.ts";
 import { JSON_TYPE } from "./response.ts";
 import type { BodySpec, RouteParameter, ParameterType, Route } from "./route.ts";
+import { NAMED_LEVELS } from "../../core/model/ring/level.ts";
 
 const PARAMETER_SCHEMAS: Readonly<Record<ParameterType, JsonSchema>> = {
   text: { type: "string" },
@@ -12,7 +13,7 @@ const PARAMETER_SCHEMAS: Readonly<Record<ParameterType, JsonSchema>> = {
   count: {
     oneOf: [
       { type: "integer", minimum: 1 },
-      { type: "string", enum: ["one", "quorum", "all"] },
+      { type: "string", enum: NAMED_LEVELS },
     ],
   },
 };

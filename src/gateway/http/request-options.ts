@@ -17,13 +17,13 @@ import type { BucketMode } from "../../core/protocol/requests.ts";
 import type { WireMode } from "../backend/gateway-backend.ts";
 import { HttpError } from "./http-error.ts";
 import type { RouteRequest, RouteParameter } from "./route.ts";
+import { NAMED_LEVELS } from "../../core/model/ring/level.ts";
 
 const CONTEXT_HEADER = "gramme-context";
 const FENCING_TOKEN_HEADER = "gramme-fencing-token";
 const RECEIPT_HEADER = "gramme-receipt";
 
 const MODES: readonly WireMode[] = ["overwrite", "siblings", "lww", "cas"];
-const LEVELS = ["one", "quorum", "all"];
 
 export function query(
   name: string,
@@ -39,7 +39,7 @@ export const MODE: RouteParameter = {
 };
 export const COMMON_PARAMETERS: readonly RouteParameter[] = [
   MODE,
-  { ...query("consistency", "text", "Sets r and w"), allowedValues: LEVELS },
+  { ...query("consistency", "text", "Sets r and w"), allowedValues: NAMED_LEVELS },
   query(
     "session",
     "flag",
@@ -51,7 +51,7 @@ export const COMMON_PARAMETERS: readonly RouteParameter[] = [
     in: "header",
     valueType: "text",
     description: "Sets r and w, unless the query sets them",
-    allowedValues: LEVELS,
+    allowedValues: NAMED_LEVELS,
   },
   {
     name: "traceparent",

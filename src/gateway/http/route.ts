@@ -21,7 +21,7 @@ export type HttpMethod = "GET" | "PUT" | "PATCH" | "DELETE" | "POST";
 /**
  * How a parameter's text is parsed.
  *
- *     count    a number of replicas, or one, quorum or all
+ *     count    a number of replicas, or a level such as quorum
  *     number   a non-negative integer
  *     flag     true or false
  */

@@ -5,6 +5,7 @@
 import * as v from "valibot";
 import { parseAddress } from "../../net/tcp/address.ts";
 import { DURATION, formatQuantity, parseQuantity, SIZE, type Units } from "./quantity.ts";
+import { NAMED_LEVELS, NAMED_LEVELS_TEXT, type NamedLevel } from "../../core/model/ring/level.ts";
 
 export type SettingSchema<Value> = v.GenericSchema<unknown, Value>;
 
@@ -69,9 +70,9 @@ export function size(minBytes: number, maxBytes: number): SettingSchema<number> 
   return quantity(minBytes, maxBytes, SIZE, 'bytes or like "64 MiB"');
 }
 
-export function consistencyLevel(max: number): SettingSchema<number | "one" | "quorum" | "all"> {
-  const schema = v.union([v.picklist(["one", "quorum", "all"]), integerIn(1, max)]);
-  const allowed = `one, quorum, all, or an integer from 1 to ${max}`;
+export function consistencyLevel(max: number): SettingSchema<number | NamedLevel> {
+  const schema = v.union([v.picklist(NAMED_LEVELS), integerIn(1, max)]);
+  const allowed = `${NAMED_LEVELS_TEXT}, or an integer from 1 to ${max}`;
   return valueType(schema, allowed, { fromText: toNumber });
 }
 

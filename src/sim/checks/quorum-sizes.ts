@@ -40,9 +40,9 @@ export function hintedCount(entry: HistoryEntry): number {
 
 export function resolveLevel(level: Level, defaultLevel: Level, replicas: number): number {
   const resolved = level === "default" ? defaultLevel : level;
-  if (resolved === "one" || resolved === "default") return 1;
-  if (resolved === "quorum") return Math.floor(replicas / 2) + 1;
-  return resolved === "all" ? replicas : resolved;
+  if (resolved === "one" || resolved === "local-one" || resolved === "default") return 1;
+  if (resolved === "all") return replicas;
+  return typeof resolved === "number" ? resolved : Math.floor(replicas / 2) + 1;
 }
 
 /** A session uses at least a majority, even if its level is lower. */

@@ -6,18 +6,18 @@
  */
 import { assert } from "../../base/assert.ts";
 import { bucketOf, checkKey, type Key } from "./key.ts";
+import { NAMED_LEVELS, type NamedLevel } from "./level.ts";
 
 /** The index in each of these lists is the stored encoding, so only append to them. */
 export const DECLARED_MODES = ["overwrite", "siblings", "lww", "cas"] as const;
 export const LIMIT_POLICIES = ["reject", "lru"] as const;
-export const DECLARED_LEVELS = ["one", "quorum", "all"] as const;
 
 /** A conflict mode that a bucket can declare. A `merge` bucket is declared as `siblings`. */
 export type DeclaredMode = (typeof DECLARED_MODES)[number];
 /** What happens to a write when a bucket is at its size limit. */
 export type LimitPolicy = (typeof LIMIT_POLICIES)[number];
 /** A number of replicas, or a name that is resolved against the replication factor. */
-export type DeclaredLevel = number | (typeof DECLARED_LEVELS)[number];
+export type DeclaredLevel = number | NamedLevel;
 
 /** The settings of a declared bucket. Every setting is optional. */
 export interface BucketSettings {
@@ -170,7 +170,7 @@ function checkSettings(settings: BucketSettings): string | undefined {
 
 function checkLevel(name: string, level: DeclaredLevel | undefined): string | undefined {
   if (typeof level === "number") return checkCount(name, level, REPLICAS_MAX);
-  return checkChoice(name, level, DECLARED_LEVELS);
+  return checkChoice(name, level, NAMED_LEVELS);
 }
 
 function checkChoice(

@@ -80,6 +80,7 @@ import { MultiRowWrite } from "./multi-row-write.ts";
 import { SlotQueues, TransactionOperation } from "./transaction.ts";
 import { RUN_AGAIN } from "./transaction-buffer.ts";
 import type { ProgramEnd } from "../../protocol/transaction.ts";
+import { NAMED_LEVELS_TEXT } from "../../model/ring/level.ts";
 
 /** The members of `CoordinatorEnv` that the coordinator does not implement itself. */
 export interface CoordinatorDeps extends Omit<
@@ -813,6 +814,6 @@ function checkLevels({ r, w, pr, pw }: ClientRequest): Failed | undefined {
 
 function checkLevel(name: string, level: Level): Failed | undefined {
   if (typeof level === "string" || (Number.isInteger(level) && level >= 1)) return undefined;
-  const detail = `${name} must be one, quorum, all, or an integer from 1, got ${level}`;
+  const detail = `${name} must be ${NAMED_LEVELS_TEXT}, or an integer from 1, got ${level}`;
   return failed("INVALID_REQUEST", detail);
 }

@@ -164,9 +164,9 @@ export class QuorumTracker {
 
 /** Converts a consistency level to a replica count. Returns undefined if it is out of range. */
 export function levelCount(level: Exclude<Level, "default">, replicas: number): number | undefined {
-  if (level === "one") return 1;
-  if (level === "quorum") return (replicas >> 1) + 1;
+  if (level === "one" || level === "local-one") return 1;
   if (level === "all") return replicas;
+  if (typeof level === "string") return (replicas >> 1) + 1;
   return Number.isInteger(level) && level >= 1 && level <= replicas ? level : undefined;
 }
 

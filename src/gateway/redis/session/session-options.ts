@@ -8,6 +8,7 @@ import type { BucketMode, ClientRequest, Level } from "../../../core/protocol/re
 import { isTraceparent } from "../../../core/base/trace-context.ts";
 import { RedisError } from "../resp/redis-error.ts";
 import { parseChoice, parseCount, parseOption } from "../resp/arguments.ts";
+import { NAMED_LEVELS } from "../../../core/model/ring/level.ts";
 
 export interface SessionOptions extends Pick<
   ClientRequest,
@@ -30,7 +31,7 @@ export const DEFAULT_SESSION_OPTIONS: SessionOptions = {
 
 const OPTION_NAMES = Object.keys(DEFAULT_SESSION_OPTIONS).join(", ");
 const MODES = ["default", "overwrite", "siblings", "lww", "cas"] as const;
-const LEVELS = ["default", "one", "quorum", "all"] as const;
+const LEVELS = ["default", ...NAMED_LEVELS] as const;
 
 /** Returns the mode of a connection's requests to a bucket. */
 export function modeIn(
