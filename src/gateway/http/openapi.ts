@@ -13,7 +13,7 @@ const PARAMETER_SCHEMAS: Readonly<Record<ParameterType, JsonSchema>> = {
   count: {
     oneOf: [
       { type: "integer", minimum: 1 },
-      { type: "string", enum: NAMED_LEVELS },
+      { type: "string", enum: [...NAMED_LEVELS] },
     ],
   },
 };

@@ -19,6 +19,7 @@
  *     a b c ─▶ a b d, 2 of each needed      a c: 2 and 1, not yet      a b: 2 and 2, met
  */
 import { assert } from "../../base/assert.ts";
+import { isNamedLevel } from "../../model/ring/level.ts";
 import type { Level } from "../../protocol/requests.ts";
 
 /** A set of replicas as a bitmask, with the quorum that it must reach. */
@@ -166,7 +167,7 @@ export class QuorumTracker {
 export function levelCount(level: Exclude<Level, "default">, replicas: number): number | undefined {
   if (level === "one" || level === "local-one") return 1;
   if (level === "all") return replicas;
-  if (typeof level === "string") return (replicas >> 1) + 1;
+  if (isNamedLevel(level)) return (replicas >> 1) + 1;
   return Number.isInteger(level) && level >= 1 && level <= replicas ? level : undefined;
 }
 
