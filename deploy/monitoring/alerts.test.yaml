@@ -338,6 +338,22 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: gramme_region_lag_seconds{job="gramme", instance="db0", region="us"}
+        values: 0+60x10
+      - series: gramme_region_lag_seconds{job="gramme", instance="db1", region="us"}
+        values: 0 0 70 0x7
+    alert_rule_test:
+      - { alertname: GrammeRegionLagging, eval_time: 2m, exp_alerts: [] }
+      - alertname: GrammeRegionLagging
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: gramme, instance: db0, region: us }
+            exp_annotations:
+              summary: Region us lacks the writes of db0.
+              runbook: docs/reference/alerts.md#grammeregionlagging
+
+  - interval: 1m
+    input_series:
       - series: gramme_anti_entropy_pairs{job="gramme", instance="db0", state="unverified"}
         values: 4x400
       - series: gramme_anti_entropy_pairs{job="gramme", instance="db1", state="unverified"}

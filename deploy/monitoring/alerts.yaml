@@ -169,6 +169,14 @@ groups:
           summary: "{{ $labels.instance }} has undelivered hints for {{ $labels.target }}."
           runbook: docs/reference/alerts.md#grammehintsnotdelivered
 
+      - alert: GrammeRegionLagging
+        expr: gramme_region_lag_seconds > 60
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Region {{ $labels.region }} lacks the writes of {{ $labels.instance }}."
+          runbook: docs/reference/alerts.md#grammeregionlagging
+
       - alert: GrammeReplicasUnverified
         expr: gramme_anti_entropy_pairs{state="unverified"} > 0
         for: 6h

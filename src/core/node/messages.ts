@@ -29,6 +29,7 @@ export type Message =
 /** Returns the messages that a batch stands for, or any other message alone. */
 export function unbatched(message: Message): readonly Message[] {
   if (message.kind === "request-batch") return message.requests;
+  if (message.kind === "write-relay") return message.writes;
   if (message.kind !== "ack-batch") return [message];
   return [...message.written.map(writeAck), ...message.matched.map(digestMatch)];
 }

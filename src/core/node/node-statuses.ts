@@ -48,6 +48,10 @@ function combine(workers: readonly NodeStatus[]): NodeStatus {
     },
     log,
     casRecovering,
+    regionLag: first.regionLag.map(({ region }) => {
+      const lags = total.regionLag.filter((each) => each.region === region);
+      return { region, lagMs: Math.max(...lags.map(({ lagMs }) => lagMs)) };
+    }),
     state: worst(({ state }) => state !== "running").state,
     restoreCheck: worst(({ restoreCheck }) => restoreCheck !== null).restoreCheck,
     notReady: [...new Set(total.notReady)],

@@ -36,7 +36,10 @@ import {
   type RequestBatch,
   pong,
   rejected,
+  requestBatch,
   writeAck,
+  type WriteRelay,
+  writeRelay,
 } from "../protocol/messages.ts";
 import type { ProgramEnd } from "../protocol/transaction.ts";
 import type { Failed, LocalValue, Outcome } from "../protocol/outcomes.ts";
@@ -76,6 +79,7 @@ import { LostKeys } from "./lost-keys.ts";
 import type { NodeDeps } from "./node-deps.ts";
 import { preferredCoordinator } from "./preferred-coordinator.ts";
 import { Outbox } from "./outbox.ts";
+import { type RegionLag, regionLag } from "./region-lag.ts";
 import { ReplicaHandler } from "./replica-handler.ts";
 import type { BucketUsageReport } from "../replication/size-limit/admin.ts";
 
@@ -292,6 +296,8 @@ export class Node {
         return this.#handler.onRead(from, message);
       case "request-batch":
         return this.#onRequestBatch(now, from, message);
+      case "write-relay":
+        return this.#onWriteRelay(now, message);
       case "ack-batch":
         for (const id of message.written) this.#onWriteAck(now, from, id);
         for (const id of message.matched) this.#coordinator.onDigestMatch(now, from, id);
@@ -491,6 +497,15 @@ export class Node {
       if (oldestAt > -Infinity) verified.push([partition, Math.round(now - oldestAt)]);
     }
     return verified;
+  }
+
+  /** Returns how far each other region is behind this node's writes. */
+  regionLag(now: Instant): readonly RegionLag[] {
+    const waiting = this.#coordinator.unacknowledgedSince();
+    return regionLag(now, this.layout, this.id, (peer) => {
+      const repairedAt = (): Instant => this.#antiEntropy.peerVerifiedAt(peer);
+      return Math.min(waiting.get(peer) ?? now, this.#handoff.behindSince(now, peer, repairedAt));
+    });
   }
 
   refillReport(now: Instant): RefillReport {
@@ -708,6 +723,12 @@ export class Node {
     this.background.onClientOperation(now, requests.length);
     this.#handler.onBatch(from, requests);
     this.#outbox.close();
+  }
+
+  #onWriteRelay(now: Instant, { origin, targets, writes }: WriteRelay): void {
+    const passedOn = writeRelay(origin, [], writes);
+    for (const target of targets) this.#effects.send(target, passedOn);
+    this.receive(now, origin, requestBatch(writes));
   }
 
   #onWriteAck(now: Instant, from: NodeId, id: number): void {

@@ -2,6 +2,7 @@
  * Combines the writes, reads and acknowledgments that one input produces for the same peer.
  *
  *     write, write, read ──▶ one `request-batch`
+ *     write-relay, write-relay, for the same targets ──▶ one `write-relay`
  *     write-ack, write-ack, digest-match ──▶ one `ack-batch`
  *
  * The node opens the outbox only for an input that has several requests or completions. Other
@@ -18,6 +19,8 @@ import {
   requestBatch,
   writeAck,
   type WriteMessage,
+  type WriteRelay,
+  writeRelay,
 } from "../protocol/messages.ts";
 import type { CoreEvent } from "./events.ts";
 import type { Message } from "./messages.ts";
@@ -30,6 +33,13 @@ class PeerBatch {
   bytes = 0;
   written: number[] = [];
   matched: number[] = [];
+  /** The writes to relay, by their targets. */
+  relays: Map<string, RelayBatch> | undefined = undefined;
+}
+
+interface RelayBatch extends Pick<WriteRelay, "origin" | "targets"> {
+  readonly writes: WriteMessage[];
+  bytes: number;
 }
 
 export class Outbox {
@@ -61,6 +71,7 @@ export class Outbox {
     for (const [to, batch] of batches ?? []) {
       this.#sendRequests(to, batch);
       this.#sendAcks(to, batch);
+      for (const relay of batch.relays?.values() ?? []) this.#sendRelay(to, relay);
     }
   }
 
@@ -75,6 +86,8 @@ export class Outbox {
       if (count === BATCH_ENTRIES_MAX) this.#sendAcks(to, batch);
     } else if (message.kind === "read") {
       this.#addRequest(to, message, 0);
+    } else if (message.kind === "write-relay" && message.targets.length > 0) {
+      this.#addRelay(to, message);
     } else if (message.kind !== "write") {
       this.#target.send(to, message);
     } else if (message.more.length === 0 && message.delta.length <= BATCHED_BYTES_MAX) {
@@ -93,6 +106,25 @@ export class Outbox {
     if (count === BATCH_ENTRIES_MAX || batch.bytes >= BATCH_BYTES_MAX) {
       this.#sendRequests(to, batch);
     }
+  }
+
+  #addRelay(to: NodeId, { origin, targets, writes }: WriteRelay): void {
+    const relays = (this.#batchFor(to).relays ??= new Map<string, RelayBatch>());
+    const name = targets.join();
+    const relay = relays.get(name) ?? { origin, targets, writes: [], bytes: 0 };
+    relays.set(name, relay);
+    for (const write of writes) {
+      relay.writes.push(write);
+      relay.bytes += write.key.length + write.delta.length;
+      const isFull = relay.writes.length === BATCH_ENTRIES_MAX || relay.bytes >= BATCH_BYTES_MAX;
+      if (isFull || write.more.length > 0) this.#sendRelay(to, relay);
+    }
+  }
+
+  #sendRelay(to: NodeId, relay: RelayBatch): void {
+    const { origin, targets, writes } = relay;
+    relay.bytes = 0;
+    if (writes.length > 0) this.#target.send(to, writeRelay(origin, targets, writes.splice(0)));
   }
 
   #batchFor(to: NodeId): PeerBatch {

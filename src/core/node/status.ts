@@ -14,6 +14,7 @@ import type { EngineKind, SyncKind } from "../storage/engine.ts";
 import type { ScrubResult } from "../storage/log/scrub.ts";
 import type { BucketUsageReport } from "../replication/size-limit/admin.ts";
 import type { LogActivity } from "../storage/log/log-activity.ts";
+import type { RegionLag } from "./region-lag.ts";
 
 /** The latencies of the requests that were admitted, summed. */
 export interface LatencyTotal {
@@ -163,6 +164,8 @@ export interface NodeStatus {
   readonly hints: number;
   /** The part of `hints` whose target is unreachable, or did not accept the last delivery. */
   readonly blockedHints: number;
+  /** The replication lag to each other region. Empty in a cluster with at most one region. */
+  readonly regionLag: readonly RegionLag[];
   /** Anti-entropy progress. */
   readonly repair: AntiEntropyStatus;
   /** The current load, and how much background work is throttled. */

@@ -8,6 +8,7 @@ import type { RowStore } from "../cluster/rebalance/row-store.ts";
 import { decodeRecord } from "../model/causality/record-codec.ts";
 import type { Key } from "../model/ring/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
+import { isLocalLevel } from "../model/ring/level.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import { type BackgroundScheduler } from "../base/background-scheduler.ts";
 import { clientRequest } from "../protocol/requests.ts";
@@ -111,11 +112,14 @@ export function createSizeLimits(
     },
     hasCapacity: (now) => coordinator().hasCapacity(now),
     delete: (now, key, context, isWanted, done) => {
-      const mode = layout().catalogue.of(key)?.mode ?? "overwrite";
+      const settings = layout().catalogue.of(key);
+      const mode = settings?.mode ?? "overwrite";
+      // Writes wait for eviction, so it must not wait for another region if they do not.
+      const r = isLocalLevel(settings?.w) ? "local-quorum" : "default";
       // Eviction must keep up with writes at any level, so it needs only the local replica.
-      const w = context === undefined ? "default" : "one";
+      const w = context === undefined ? r : "one";
       const wallMs = coordinator().wall.lastReadingMs;
-      const request = clientRequest({ operation: "delete", key, mode, w, wallMs });
+      const request = clientRequest({ operation: "delete", key, mode, r, w, wallMs });
       coordinator().requestInternal(now, request, {
         context,
         isWanted,

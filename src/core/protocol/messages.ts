@@ -11,6 +11,9 @@
  *        │── read-repair (record) ───────────▶│  merges it; there is no response
  *        │── request-batch ──────────────────▶│  several writes and reads
  *        │◀─────────────────────── ack-batch ─│  several write-acks and digest-matches
+ *        │                                 replica in another region
+ *        │── write-relay (writes, targets) ──▶│  stores them, and passes them on to the targets
+ *        │◀──────────── write-ack, from each ─│
  *        │                                 fallback
  *        │── hint (delta, target) ───────────▶│  stores it for the target; returns write-ack
  *        │── hint-read (target) ─────────────▶│  returns read-response if it has a hint
@@ -137,6 +140,17 @@ export interface RequestBatch {
   readonly requests: readonly (WriteMessage | ReadMessage)[];
 }
 
+/**
+ * Writes of `origin` for the replicas of another region. The receiver handles them as if `origin`
+ * had sent them, and passes them on to `targets`.
+ */
+export interface WriteRelay {
+  readonly kind: "write-relay";
+  readonly origin: NodeId;
+  readonly targets: readonly NodeId[];
+  readonly writes: readonly WriteMessage[];
+}
+
 /** Stands for a `write-ack` or `digest-match` for each ID. Other responses are sent separately. */
 export interface AckBatch {
   readonly kind: "ack-batch";
@@ -234,6 +248,7 @@ export type ReplicationMessage =
   | DigestMatch
   | ReadResponse
   | RequestBatch
+  | WriteRelay
   | AckBatch
   | RejectedMessage
   | ReadRepairMessage
@@ -288,6 +303,14 @@ export function digestMatch(id: number): DigestMatch {
 
 export function requestBatch(requests: RequestBatch["requests"]): RequestBatch {
   return { kind: "request-batch", requests };
+}
+
+export function writeRelay(
+  origin: NodeId,
+  targets: readonly NodeId[],
+  writes: readonly WriteMessage[],
+): WriteRelay {
+  return { kind: "write-relay", origin, targets, writes };
 }
 
 export function ackBatch(written: readonly number[], matched: readonly number[]): AckBatch {

@@ -59,6 +59,7 @@ export const FRAME_KIND = {
   rangeRead: 34,
   requestBatch: 35,
   ackBatch: 36,
+  writeRelay: 37,
 
   membershipEnvelope: 40,
   antiEntropyEnvelope: 41,

@@ -124,6 +124,7 @@ const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
   hint: messageReencoder(FRAME_KIND.hint),
   requestBatch: messageReencoder(FRAME_KIND.requestBatch),
   ackBatch: messageReencoder(FRAME_KIND.ackBatch),
+  writeRelay: messageReencoder(FRAME_KIND.writeRelay),
   rangeRead: messageReencoder(FRAME_KIND.rangeRead),
   hintReadRequest: messageReencoder(FRAME_KIND.hintReadRequest),
   writeInGcEpoch: messageReencoder(FRAME_KIND.writeInGcEpoch),

@@ -5,6 +5,7 @@
  *     write          │ id u64 │ epoch │ remainingMs │ key │ delta … │
  *     read           │ id u64 │ epoch │ remainingMs │ key │ digestHigh u32 │ digestLow u32 │
  *     range-read     │ the fields of read │ wallMs │ query … │
+ *     write-relay    │ origin │ count u8 │ targets │ frames of writes … │
  *     read-response  │ id u64 │ record … │
  *     write-ack      │ id u64 │                     also digest-match, ping and pong
  *     rejected       │ id u64 │ reason u8 │ epoch │
@@ -62,13 +63,16 @@ import {
   type DigestMatch,
   type WriteMessage,
   type WriteAck,
+  type WriteRelay,
   type WrittenRows,
   type RowDelta,
+  BATCH_ENTRIES_MAX,
   NO_ROWS,
   diskHealthMessage,
   ping,
   pong,
   REJECT_REASONS,
+  writeRelay,
 } from "../protocol/messages.ts";
 import { decodeRangeQuery, encodeRangeQuery } from "../protocol/range.ts";
 import type { AntiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
@@ -105,6 +109,8 @@ export function encodeMessage(writer: ByteWriter, message: Message): void {
     case "request-batch":
     case "ack-batch":
       return encodeBatch(writer, message);
+    case "write-relay":
+      return encodeWriteRelay(writer, message);
     case "rejected":
       return encodeRejected(writer, message);
     case "read-repair":
@@ -165,11 +171,11 @@ export function decodeMessage(
   const reader = new ByteReader(bytes, start, end);
   switch (kind) {
     case FRAME_KIND.write:
-      return decodeWrite(reader, 0);
     case FRAME_KIND.writeInGcEpoch:
-      return decodeWrite(reader, readGcEpoch(reader));
     case FRAME_KIND.writeRows:
-      return decodeWriteRows(reader);
+      return decodeAnyWrite(kind, reader);
+    case FRAME_KIND.writeRelay:
+      return decodeWriteRelay(reader);
     case FRAME_KIND.writeAck:
       return decodeWriteAck(reader);
     case FRAME_KIND.read:
@@ -274,6 +280,34 @@ function decodeWrite(reader: ByteReader, gcEpoch: number): WriteMessage | undefi
   return reader.finished
     ? { kind: "write", id, epoch, gcEpoch, remainingMs, key, delta, more: NO_ROWS }
     : undefined;
+}
+
+function decodeAnyWrite(kind: number, reader: ByteReader): WriteMessage | undefined {
+  if (kind === FRAME_KIND.write) return decodeWrite(reader, 0);
+  if (kind === FRAME_KIND.writeInGcEpoch) return decodeWrite(reader, readGcEpoch(reader));
+  return kind === FRAME_KIND.writeRows ? decodeWriteRows(reader) : undefined;
+}
+
+function encodeWriteRelay(writer: ByteWriter, { origin, targets, writes }: WriteRelay): void {
+  const frame = beginFrame(writer, FRAME_KIND.writeRelay);
+  writer.binary(origin);
+  writer.u8(targets.length);
+  for (const target of targets) writer.binary(target);
+  for (const write of writes) encodeWrite(writer, write);
+  endFrame(writer, frame);
+}
+
+function decodeWriteRelay(reader: ByteReader): WriteRelay | undefined {
+  const origin = readName(reader) as NodeId;
+  const targets = Array.from({ length: reader.u8() }, () => readName(reader) as NodeId);
+  const writes: WriteMessage[] = [];
+  do {
+    const frame = new ByteReader(reader.raw(reader.u32()));
+    const write = decodeAnyWrite(frame.u8(), frame);
+    if (write === undefined) return undefined;
+    writes.push(write);
+  } while (reader.remaining > 0 && writes.length < BATCH_ENTRIES_MAX);
+  return reader.finished ? writeRelay(origin, targets, writes) : undefined;
 }
 
 function encodeBatch(writer: ByteWriter, message: RequestBatch | AckBatch): void {

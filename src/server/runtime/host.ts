@@ -23,6 +23,7 @@ import { ACCEPTOR_PARTITION_BASE } from "../../core/consensus/cas/acceptor-store
 import type { Registers } from "../../core/consensus/cas/registers.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
+import type { RegionLag } from "../../core/node/region-lag.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import type { Message } from "../../core/node/messages.ts";
@@ -355,6 +356,10 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   /** Returns the progress of tombstone GC. */
   tombstones(): TombstoneGcReport {
     return this.#node.tombstones();
+  }
+
+  regionLag(): readonly RegionLag[] {
+    return this.#node.regionLag(performance.now());
   }
 
   /** Returns the size of each bucket that has a limit. */

@@ -76,6 +76,7 @@ export function buildNodeStatus(
     memory: host.memory.status(),
     hints: targets.reduce((sum, target) => sum + target.keys, 0),
     blockedHints: blocked.reduce((sum, target) => sum + target.keys, 0),
+    regionLag: host.regionLag(),
     repair: { pairs, verified, oldestVerifiedMs: oldestMs ?? null },
     load: host.load(),
     tombstones: host.tombstones(),

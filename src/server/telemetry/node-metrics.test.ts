@@ -145,6 +145,7 @@ function report(n: number): MetricsSnapshot {
     buckets: [{ bucket: "cache", keys: n, bytes: n, evictedKeys: n }],
     casRecovering: isUp,
     blockedHints: n,
+    regionLag: [{ region: "us", lagMs: n }],
     isWaitingToStop: false,
     quorum: 1,
     certificateExpiresAt: new Date(n * 1_000).toISOString(),

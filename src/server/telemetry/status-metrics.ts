@@ -373,9 +373,15 @@ function peers(registry: MetricRegistry): readonly Collector[] {
     "Requests that timed out in the send queue and were never sent",
     "peer",
   );
+  const lag = registry.gauge(
+    "gramme_region_lag_seconds",
+    "Time since the other region last had all writes of this node",
+    "region",
+  );
   return [
     ({ status }) => {
-      for (const metric of [connected, outbound, dropped, expired]) metric.clear();
+      for (const metric of [connected, outbound, dropped, expired, lag]) metric.clear();
+      for (const { region, lagMs } of status.regionLag) lag.set(lagMs / 1_000, region);
       for (const peer of status.peers) {
         connected.set(peer.state === "connected" ? 1 : 0, peer.id);
         outbound.set(peer.outboundBytes, peer.id);

@@ -149,8 +149,9 @@ export function laneOf(message: Message, isLowPriority: boolean): number {
 /** Returns the time after which it is pointless to send the message. */
 export function expiryOf(message: Message, now: number): number {
   if ("remainingMs" in message) return now + message.remainingMs;
-  if (message.kind === "request-batch") {
-    return now + message.requests.reduce((ms, { remainingMs }) => Math.max(ms, remainingMs), 0);
+  if (message.kind === "request-batch" || message.kind === "write-relay") {
+    const requests = message.kind === "write-relay" ? message.writes : message.requests;
+    return now + requests.reduce((ms, { remainingMs }) => Math.max(ms, remainingMs), 0);
   }
   const isTimed = message.kind === "forward-request" && message.request.timeoutMs > 0;
   return isTimed ? now + message.request.timeoutMs : Number.POSITIVE_INFINITY;

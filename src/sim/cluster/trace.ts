@@ -77,6 +77,7 @@ export function messageDigest(message: Message): number {
     case "digest-match":
       return mix(6, message.id);
     case "request-batch":
+    case "write-relay":
     case "ack-batch":
       return unbatched(message).reduce((digest, each) => mix(digest, messageDigest(each)), 35);
     case "read-response":

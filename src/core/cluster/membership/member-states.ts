@@ -9,6 +9,8 @@
  *     suspicion timeout     dead, by this node's verdict
  *     sender marked dead    its accusations are ignored, except against this node: a node that
  *                           receives nothing considers every member dead, so it must refute first
+ *     sender in another region   it cannot start a suspicion of a member of this node's region,
+ *                           because it accuses all of them whenever the link is cut
  *
  * An accusation against this node is refuted. An unknown boot with this node's ID means that one of
  * the two processes is a clone.
@@ -25,6 +27,8 @@ import { requiredConfirmations, Suspicion } from "./suspicion.ts";
 export type UpdateSource = "self" | "gossip" | "sync";
 
 export class MemberStates {
+  /** The region of each member of the layout. */
+  regions: ReadonlyMap<NodeId, string | undefined> = new Map();
   readonly #env: MembershipEnv;
   readonly #gossiper: Gossiper;
   readonly #peerFilter: PeerFilter;
@@ -54,8 +58,16 @@ export class MemberStates {
     const isDead = members.get(from)?.state === "dead";
     for (const update of updates) {
       const isIgnored = isDead && update.state !== "alive" && update.id !== self.id;
-      if (!isIgnored) this.apply(now, update, by);
+      if (!isIgnored && !this.#isRemoteAccusation(from, update)) this.apply(now, update, by);
     }
+  }
+
+  #isRemoteAccusation(from: NodeId, { id, state }: GossipUpdate): boolean {
+    if (state !== "suspect" && state !== "dead") return false;
+    const { members, self } = this.#env;
+    const own = this.regions.get(self.id);
+    if (own === undefined || this.regions.get(from) === own) return false;
+    return this.regions.get(id) === own && members.get(id)?.state === "alive";
   }
 
   apply(now: Instant, update: GossipUpdate, by: UpdateSource): void {

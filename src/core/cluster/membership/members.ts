@@ -21,6 +21,7 @@ import type { Suspicion } from "./suspicion.ts";
 export interface MemberAddress {
   readonly id: NodeId;
   readonly address: string;
+  readonly region?: string | undefined;
 }
 
 export interface ClusterMember {

@@ -199,6 +199,7 @@ export class Membership {
   onLayout(now: Instant, ring: readonly MemberAddress[], removed: readonly NodeId[]): void {
     const { members, self, effects } = this.#env;
     this.#peerFilter.removed = new Set(removed);
+    this.#memberStates.regions = new Map(ring.map(({ id, region }) => [id, region]));
     for (const id of removed) {
       const member = members.get(id);
       if (member !== undefined) members.remove(member);

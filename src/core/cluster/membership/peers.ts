@@ -172,6 +172,11 @@ export class Peers {
     return this.#peers.get(id)?.p95Ms ?? Infinity;
   }
 
+  /** The recent mean response time. */
+  latencyMs(id: NodeId): number {
+    return this.#peers.get(id)?.latencyMs ?? LATENCY_MS_MIN;
+  }
+
   /** The expected wait. It is meaningful only for comparing peers. */
   cost(id: NodeId): number {
     const peer = this.#peers.get(id);

@@ -236,6 +236,19 @@ export class AntiEntropy {
     return this.#schedule.verifiedAt(partition, peer);
   }
 
+  /**
+   * Returns the time since which all partitions that this node shares with the peer were verified.
+   */
+  peerVerifiedAt(peer: NodeId): Instant {
+    const layout = this.#deps.layout();
+    let oldestAt = Infinity;
+    for (let partition = 0; partition < layout.partitionCount; partition++) {
+      if (!layout.isOwner(this.#deps.self, partition) || !layout.isOwner(peer, partition)) continue;
+      oldestAt = Math.min(oldestAt, this.verifiedAt(partition, peer) ?? -Infinity);
+    }
+    return oldestAt;
+  }
+
   tree(partition: number): MerkleTree | undefined {
     return this.#trees.get(partition);
   }

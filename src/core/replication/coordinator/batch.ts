@@ -338,13 +338,17 @@ function needsQuorumRead({ operation, context }: Item): boolean {
 
 /**
  * Returns the quorum that may replace a damaged row, whatever the request's R is: a majority, or
- * all other replicas. A row repaired from fewer might lack an acknowledged write.
+ * all other replicas. A row repaired from fewer might lack an acknowledged write. With several
+ * regions, so might a row that is repaired from a majority.
  */
 function repairQuorum({
   replicas: { length },
-}: AdmittedRequest): Pick<AdmittedRequest, "readNeeded" | "readPrimaries"> {
-  const needed = Math.max(1, Math.min(Math.floor(length / 2) + 1, length - 1));
-  return { readNeeded: needed, readPrimaries: needed };
+  regions,
+}: AdmittedRequest): Pick<AdmittedRequest, "readNeeded" | "readPrimaries" | "regions"> {
+  const majority = regions === undefined ? Math.floor(length / 2) + 1 : length;
+  const needed = Math.max(1, Math.min(majority, length - 1));
+  const all = regions && { ...regions, readSets: undefined };
+  return { readNeeded: needed, readPrimaries: needed, regions: all };
 }
 
 /** Limits the existing records of a batch's keys, which every replica loads in one step. */

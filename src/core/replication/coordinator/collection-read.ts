@@ -23,9 +23,14 @@ import { DeleteOperation } from "./delete.ts";
 import type { CoordinatorEnv, LocalCollection } from "./env.ts";
 import { UNDECODABLE_QUERY } from "./get.ts";
 import { MutationRead, cannotStoreRead } from "./mutate.ts";
-import { type AdmittedRequest, CoordinatorOperation, writeTracker } from "./operation.ts";
+import {
+  type AdmittedRequest,
+  CoordinatorOperation,
+  readTracker,
+  writeTracker,
+} from "./operation.ts";
 import { PutOperation, replacesCollection } from "./put.ts";
-import { QuorumTracker, bitCount } from "./quorum.ts";
+import { type QuorumTracker, bitCount } from "./quorum.ts";
 
 /** A queued request fails this early, so that its sender learns the reason. */
 const QUEUED_TIMEOUT_RATIO = 0.9;
@@ -49,8 +54,7 @@ export class CollectionRead extends CoordinatorOperation {
 
   constructor(env: CoordinatorEnv, admitted: AdmittedRequest) {
     super(env, admitted);
-    const { replicas, readNeeded } = admitted;
-    this.#tracker = new QuorumTracker(replicas.length, readNeeded, readNeeded);
+    this.#tracker = readTracker(admitted, admitted.readNeeded);
   }
 
   start(now: Instant): void {
@@ -170,10 +174,13 @@ export class CollectionRead extends CoordinatorOperation {
     const candidates = this.#candidates(collection);
     if (tracker.isImpossible) return this.#fail(now, tracker.formatImpossibleRead());
     const isAll = isSpeculative || this.#result !== undefined;
-    const missing = tracker.needed - tracker.got - bitCount(this.#syncing);
-    for (const replica of isAll ? candidates : candidates.slice(0, Math.max(0, missing))) {
-      this.#sync(now, collection, replica);
-    }
+    let expected = this.#syncing;
+    const chosen = candidates.filter((replica) => {
+      const bit = (1 << replica) & (isAll ? tracker.counted : tracker.lacking(expected));
+      expected |= bit;
+      return bit !== 0;
+    });
+    for (const replica of chosen) this.#sync(now, collection, replica);
   }
 
   /** Returns the replicas with which a sync can start, best first, and fails disconnected ones. */

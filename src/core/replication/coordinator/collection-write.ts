@@ -188,8 +188,9 @@ export class CollectionWrite extends MultiRowWrite {
 
   /** Whether these replicas are R, or a majority, of each replica set that can serve reads. */
   #isReadable(stored: number): boolean {
-    const { quorumSets, replicas, readNeeded } = this.admitted;
-    return (quorumSets ?? [{ mask: (1 << replicas.length) - 1 }]).every(({ mask }) => {
+    const { quorumSets, regions, replicas, readNeeded } = this.admitted;
+    const sets = quorumSets ?? [{ mask: (1 << replicas.length) - 1 }];
+    return [...sets, ...(regions?.readSets ?? [])].every(({ mask }) => {
       return bitCount(stored & mask) >= Math.min(readNeeded, (bitCount(mask) >> 1) + 1);
     });
   }

@@ -421,6 +421,22 @@ export class Coordinator implements CoordinatorEnv {
     if (operation?.admitted.forwarder === from) operation.onPendingCheck(now, isWanted);
   }
 
+  /** Returns the start of the oldest open write that each replica has not acknowledged. */
+  unacknowledgedSince(): ReadonlyMap<NodeId, Instant> {
+    const oldest = new Map<NodeId, Instant>();
+    for (const id of this.#operations.ids()) {
+      const open = this.#operations.get(id)!;
+      const { runsAt } = open instanceof Slot ? open : open.admitted;
+      const replicas = open instanceof Slot ? open.route.replicas : open.admitted.writeReplicas;
+      const { unacknowledged } = open;
+      for (const [replica, node] of replicas.entries()) {
+        if ((unacknowledged & (1 << replica)) === 0) continue;
+        oldest.set(node, Math.min(oldest.get(node) ?? runsAt, runsAt));
+      }
+    }
+    return oldest;
+  }
+
   /** Notifies all open operations that this peer will not respond. */
   onPeerLost(now: Instant, peer: NodeId): void {
     // One operation may close another, so look each one up again.
@@ -543,7 +559,7 @@ export class Coordinator implements CoordinatorEnv {
 
   #reroute(now: Instant, before: CoordinatorOperation, base = before.admitted): void {
     const { request, rowId } = base;
-    const replicaSet = resolveReplicaSet(this.layout(), rowId.partition, request, this.config);
+    const replicaSet = resolveReplicaSet(this.layout(), rowId.partition, request, this);
     before.retire(now);
     if ("kind" in replicaSet) {
       // Replicas may have stored a write under the previous layout.
@@ -645,13 +661,14 @@ export class Coordinator implements CoordinatorEnv {
       replicas[0] !== self && isCollectionQuery(request) && isLarge(now, this, admitted.rowId);
     if (needsIndex || needsPreferredCoordinator(request)) return !this.#isFirstResponsive(admitted);
     if (!liveness.isDegraded(self)) return false;
-    return replicas.some((replica) => {
+    return coordinatorsOf(admitted).some((replica) => {
       return replica !== self && liveness.isConnected(replica) && liveness.isHealthy(replica);
     });
   }
 
-  #isFirstResponsive({ replicas }: AdmittedRequest): boolean {
+  #isFirstResponsive(admitted: AdmittedRequest): boolean {
     const { liveness, self } = this;
+    const replicas = coordinatorsOf(admitted);
     return replicas.find((replica) => replica === self || liveness.isResponsive(replica)) === self;
   }
 
@@ -671,7 +688,7 @@ export class Coordinator implements CoordinatorEnv {
     const timeoutMs = timeoutMsOf(request, this.config);
     const problem = this.#checkOverload(now, bytes, timeoutMs) ?? this.#checkLimits(request);
     if (problem !== undefined) return problem;
-    const replicaSet = resolveReplicaSet(this.layout(), partition, request, this.config);
+    const replicaSet = resolveReplicaSet(this.layout(), partition, request, this);
     if ("kind" in replicaSet) return replicaSet;
     const hasCasValue = request.mode !== "cas" && this.registers.hasValue(partition, key);
     if (hasCasValue && !hasPlainValue(this, { partition, key })) {
@@ -687,6 +704,7 @@ export class Coordinator implements CoordinatorEnv {
       replicas: replicaSet.replicas,
       writeReplicas: replicaSet.writeReplicas,
       quorumSets: replicaSet.quorumSets,
+      regions: replicaSet.regions,
       epoch: replicaSet.epoch,
       readNeeded: replicaSet.readNeeded,
       writeNeeded: replicaSet.writeNeeded,
@@ -792,6 +810,12 @@ export class Coordinator implements CoordinatorEnv {
     this.liveness.onLateResponse(from);
     this.effects.emit({ kind: "message-dropped", from, reason: "unknown-id" });
   }
+}
+
+/** Returns the replicas that may coordinate the request, in preference order. */
+function coordinatorsOf({ replicas, regions }: AdmittedRequest): readonly NodeId[] {
+  if (regions === undefined) return replicas;
+  return replicas.filter((_, replica) => (regions.coordinators & (1 << replica)) !== 0);
 }
 
 function checkTtl({ operation, ttlMs }: ClientRequest): Failed | undefined {

@@ -130,7 +130,9 @@ export class DeleteOperation extends CoordinatorOperation {
   }
 
   onDeadline(now: Instant): void {
-    const { deadlineAt, startedAt } = this.admitted;
+    const { startedAt } = this.admitted;
+    const isLingering = this.hasResponded && this.#isWriting;
+    const deadlineAt = isLingering ? this.#quorumWrite.lingersUntil : this.admitted.deadlineAt;
     if (now < deadlineAt) {
       const fallbackAt = startedAt + this.env.config.fallbackDelayMs;
       const isTimeForFallbacks = now >= fallbackAt;
@@ -157,6 +159,15 @@ export class DeleteOperation extends CoordinatorOperation {
     if (this.#isWriting) return;
     this.respond(now, this.#failure("the client disconnected or canceled the request"));
     this.#proceed(now);
+  }
+
+  override stopWaiting(now: Instant): void {
+    if (this.#isWriting && !this.isClosed) this.#quorumWrite.hintRemote(now);
+    super.stopWaiting(now);
+  }
+
+  override get unacknowledged(): number {
+    return this.#quorumWrite.pending;
   }
 
   protected override abandonPending(now: Instant): void {

@@ -40,6 +40,8 @@ export interface Liveness {
   isHealthy(node: NodeId): boolean;
   /** The expected response time. Nodes with a lower cost are queried first. */
   cost(node: NodeId): number;
+  /** The recent mean response time. */
+  latencyMs(node: NodeId): number;
   onRequestSent(node: NodeId): void;
   onResponse(node: NodeId, elapsedMs: number): void;
   /**

@@ -8,6 +8,8 @@
  * machines. If a fallback rejects the request, disconnects or does not respond, the next one is
  * tried. No node is tried twice, and a late acknowledgment still counts.
  *
+ * A fallback is in the region of its replica, so that a quorum of a region stays within it.
+ *
  * All nodes use the same fallback order for a partition, so reads look where writes went. A write
  * prefers healthy nodes, then nodes with a degraded disk, and finally unresponsive or suspected
  * nodes. That knowledge is local to this node, so a read follows the plain order.
@@ -16,6 +18,7 @@ import { assert } from "../../base/assert.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import type { AdmittedRequest } from "./operation.ts";
+import { bitCount } from "./quorum.ts";
 
 export class FallbackSelector {
   readonly #env: CoordinatorEnv;
@@ -32,12 +35,17 @@ export class FallbackSelector {
     this.#nodes = new Array<NodeId | undefined>(admitted.writeReplicas.length).fill(undefined);
   }
 
-  /** Returns the number of fallbacks that are currently connected. */
-  static available(env: CoordinatorEnv, { rowId }: AdmittedRequest): number {
-    const order = env.fallbacks.of(env.layout(), rowId.partition);
-    let count = 0;
-    for (const node of order) if (env.liveness.isConnected(node)) count++;
-    return count;
+  /** Returns how many of the replicas in the bitmask `missing` could get a connected fallback. */
+  static available(env: CoordinatorEnv, admitted: AdmittedRequest, missing: number): number {
+    const layout = env.layout();
+    const regions = admitted.writeReplicas
+      .filter((_, replica) => (missing & (1 << replica)) !== 0)
+      .map((node) => layout.regionOf(node));
+    for (const node of env.fallbacks.of(layout, admitted.rowId.partition)) {
+      const at = env.liveness.isConnected(node) ? regions.indexOf(layout.regionOf(node)) : -1;
+      if (at >= 0) regions.splice(at, 1);
+    }
+    return bitCount(missing) - regions.length;
   }
 
   /** Whether a request to this fallback is pending. */
@@ -55,19 +63,19 @@ export class FallbackSelector {
     return this.#nodes[replica] !== undefined;
   }
 
-  /** Whether an untried fallback remains. */
-  get hasMore(): boolean {
-    return this.#candidates().length > 0;
+  /** Whether an untried fallback remains for this replica. */
+  hasMore(replica: number): boolean {
+    return this.#candidates(replica).length > 0;
   }
 
   /** Selects the next fallback for a write to this replica. Returns undefined if none is left. */
   next(replica: number): NodeId | undefined {
-    return this.#choose(replica, this.#best());
+    return this.#choose(replica, this.#best(replica));
   }
 
   /** Selects the next fallback for a read, in the shared order and regardless of its health. */
   nextInOrder(replica: number): NodeId | undefined {
-    return this.#choose(replica, this.#candidates()[0]);
+    return this.#choose(replica, this.#candidates(replica)[0]);
   }
 
   #choose(replica: number, node: NodeId | undefined): NodeId | undefined {
@@ -107,9 +115,9 @@ export class FallbackSelector {
     if (node !== undefined) this.#env.liveness.onUnresponsive(node);
   }
 
-  #best(): NodeId | undefined {
+  #best(replica: number): NodeId | undefined {
     const { liveness } = this.#env;
-    const left = this.#candidates();
+    const left = this.#candidates(replica);
     return (
       left.find((node) => liveness.isHealthy(node)) ??
       left.find((node) => liveness.isResponsive(node)) ??
@@ -117,11 +125,13 @@ export class FallbackSelector {
     );
   }
 
-  #candidates(): NodeId[] {
+  #candidates(replica: number): NodeId[] {
     const { fallbacks, liveness } = this.#env;
     const { rowId, writeReplicas } = this.#admitted;
-    const order = fallbacks.of(this.#env.layout(), rowId.partition);
-    return order.filter((node) => {
+    const layout = this.#env.layout();
+    const region = layout.regionOf(writeReplicas[replica]!);
+    return fallbacks.of(layout, rowId.partition).filter((node) => {
+      if (layout.regionOf(node) !== region) return false;
       // A newer layout may list a former replica as a fallback, but it is still a replica here.
       return !this.#tried.has(node) && !writeReplicas.includes(node) && liveness.isConnected(node);
     });

@@ -24,6 +24,7 @@ import { onlyValueOf } from "../../model/causality/simple-overwrite.ts";
 import { hasMarker } from "../../model/crdt/data-type.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
+import { isLocalLevel } from "../../model/ring/level.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { BATCHED_BYTES_MAX, read, write } from "../../protocol/messages.ts";
 import type { CoreReceipt, LocalValue, Outcome } from "../../protocol/outcomes.ts";
@@ -36,6 +37,7 @@ import { type AdmittedRequest, contextFor, type CoordinatorOperation } from "./o
 import { PutOperation } from "./put.ts";
 import { bitCount } from "./quorum.ts";
 import { hedgeDelayMs } from "./read-operation.ts";
+import { relayWrite } from "./relay.ts";
 import { type ReplicaSet, resolveReplicaSet } from "./replica-set.ts";
 import { valueDelta } from "./write.ts";
 
@@ -48,12 +50,18 @@ export interface OpenRequests {
   gcEpoch(): number;
 }
 
-/** The replicas of a partition that is not moving, with the node's default quorums. */
-interface Route extends Omit<ReplicaSet, "writeReplicas" | "quorumSets"> {
+/** The replicas of a partition that is not moving, with quorums that are one count each. */
+interface Route extends Omit<ReplicaSet, "writeReplicas"> {
+  /** Bitmasks of the replicas that count toward R and W. */
+  readonly readMask: number;
+  readonly writeMask: number;
   readonly partition: number;
   /** The position of this node among the replicas. */
   readonly self: number;
 }
+
+/** By partition. Null if this node is no replica, or a slot cannot count the quorums. */
+type Routes = (Route | null | undefined)[];
 
 /** A get or put in the fast path. In its bitmasks, bit i stands for replica i. */
 export class Slot implements RequestSpan {
@@ -72,6 +80,7 @@ export class Slot implements RequestSpan {
   digest: RecordDigest = ABSENT_DIGEST;
   awaited = 0;
   acked = 0;
+  relays = 0;
   hasResponded = false;
   isOpen = true;
 
@@ -96,6 +105,10 @@ export class Slot implements RequestSpan {
   get record(): CausalRecord {
     return (this.decoded ??=
       this.encoded.length === 0 ? EMPTY_RECORD : decodeRecord(this.encoded)!);
+  }
+
+  get unacknowledged(): number {
+    return this.isWrite ? this.awaited : 0;
   }
 
   get needed(): number {
@@ -131,8 +144,9 @@ export class CoordinatorFastPath {
   readonly #env: CoordinatorEnv;
   readonly #open: OpenRequests;
   #layout: Layout | undefined = undefined;
-  /** By partition. Null if this node is no replica, or the partition is moving. */
-  #routes: (Route | null | undefined)[] = [];
+  /** The routes for the default levels, and for each pair of R and W with a local level. */
+  #routes: Routes = [];
+  readonly #localRoutes: Map<string, Routes> = new Map();
   /** The last response that was timed. Others from the same frame would only repeat the sample. */
   #sampledPeer: NodeId | undefined = undefined;
   #sampledAt: Instant = 0;
@@ -177,7 +191,7 @@ export class CoordinatorFastPath {
   readLocal(now: Instant, { partition, key }: RowId, mode: BucketMode): LocalValue {
     const env = this.#env;
     const layout = env.layout();
-    const route = this.#routeOf(layout, partition);
+    const route = this.#routeOf(layout, partition, DEFAULT_PUT);
     if (route === null || mode === "cas" || env.liveness.isDegraded(env.self)) return undefined;
     const settings = layout.catalogue.of(key);
     if ((settings?.mode ?? mode) !== mode || settings?.r !== undefined) return undefined;
@@ -219,7 +233,7 @@ export class CoordinatorFastPath {
     if (slot.isWrite) {
       const put = new PutOperation(this.#env, admitted, { record, bytes: slot.encoded });
       this.#open.replace(put);
-      put.resume(now, acked, slot.hasResponded);
+      put.resume(now, acked, slot.relays, slot.hasResponded);
       return put;
     }
     const get = new GetOperation(this.#env, admitted);
@@ -253,7 +267,7 @@ export class CoordinatorFastPath {
     if (settings !== undefined && checkDeclaredMode(received, settings)) return false;
     const request = settings === undefined ? received : withBucketDefaults(received, settings);
     if (!isPlain(request)) return false;
-    const route = this.#routeOf(layout, rowId.partition);
+    const route = this.#routeOf(layout, rowId.partition, request);
     if (route === null || env.isRefilling(route.partition)) return false;
     if (env.registers.hasValue(route.partition, key)) return false;
     const { config } = env;
@@ -293,7 +307,7 @@ export class CoordinatorFastPath {
     slot.acked = 1 << route.self;
     env.hedges.deposit();
     this.#add(slot);
-    this.#send(slot, read(id, route.epoch, remainingMs, request.key, slot.digest));
+    this.#send(route, slot.awaited, read(id, route.epoch, remainingMs, request.key, slot.digest));
     this.#proceed(batch.startedAt, slot);
     return true;
   }
@@ -314,7 +328,15 @@ export class CoordinatorFastPath {
     slot.encoded = delta;
     slot.awaited = (1 << route.replicas.length) - 1;
     this.#add(slot);
-    this.#send(slot, write(id, route.epoch, batch.gcEpoch, remainingMs, key, delta));
+    const message = write(id, route.epoch, batch.gcEpoch, remainingMs, key, delta);
+    let direct = slot.awaited;
+    if (route.regions !== undefined) {
+      for (const region of route.regions.remote) {
+        direct &= ~region;
+        slot.relays |= relayWrite(this.#env, route.replicas, region, message);
+      }
+    }
+    this.#send(route, direct, message);
     return true;
   }
 
@@ -343,10 +365,10 @@ export class CoordinatorFastPath {
     this.#open.add(slot);
   }
 
-  #send({ route, awaited }: Slot, message: ReturnType<typeof read | typeof write>): void {
+  #send(route: Route, targets: number, message: ReturnType<typeof read | typeof write>): void {
     const { effects, liveness } = this.#env;
     for (let replica = 0; replica < route.replicas.length; replica++) {
-      if (replica === route.self || (awaited & (1 << replica)) === 0) continue;
+      if (replica === route.self || (targets & (1 << replica)) === 0) continue;
       const peer = route.replicas[replica]!;
       liveness.onRequestSent(peer);
       effects.send(peer, message);
@@ -354,7 +376,8 @@ export class CoordinatorFastPath {
   }
 
   #proceed(now: Instant, slot: Slot): void {
-    if (!slot.hasResponded && bitCount(slot.acked) >= slot.needed) this.#respond(now, slot);
+    const counted = slot.acked & (slot.isWrite ? slot.route.writeMask : slot.route.readMask);
+    if (!slot.hasResponded && bitCount(counted) >= slot.needed) this.#respond(now, slot);
     if (slot.awaited !== 0) return;
     this.#leaveBatch(slot);
     this.#env.close(slot.id);
@@ -411,7 +434,7 @@ export class CoordinatorFastPath {
     let best = -1;
     let bestCost = Infinity;
     for (let replica = 0; replica < route.replicas.length; replica++) {
-      if (replica === route.self || (awaited & (1 << replica)) !== 0) continue;
+      if (replica === route.self || (route.readMask & ~awaited & (1 << replica)) === 0) continue;
       const cost = this.#costOf(batch, route.replicas[replica]!);
       if (cost >= bestCost) continue;
       best = replica;
@@ -431,30 +454,47 @@ export class CoordinatorFastPath {
     return cost;
   }
 
-  #routeOf(layout: Layout, partition: number): Route | null {
+  #routeOf(layout: Layout, partition: number, { r, w }: ClientRequest): Route | null {
     if (layout !== this.#layout) {
       this.#layout = layout;
       this.#routes = new Array<undefined>(layout.partitionCount).fill(undefined);
+      this.#localRoutes.clear();
     }
-    const known = this.#routes[partition];
+    let routes = this.#routes;
+    if (r !== "default" || w !== "default") {
+      const levels = `${r} ${w}`;
+      routes = this.#localRoutes.get(levels) ?? [];
+      this.#localRoutes.set(levels, routes);
+    }
+    const known = routes[partition];
     if (known !== undefined) return known;
-    const set = resolveReplicaSet(layout, partition, DEFAULT_PUT, this.#env.config);
-    const isStable = !("kind" in set) && set.writeReplicas.length === set.replicas.length;
-    const self =
-      isStable && set.quorumSets === undefined ? set.replicas.indexOf(this.#env.self) : -1;
-    if (!isStable || self < 0) return (this.#routes[partition] = null);
+    return (routes[partition] = this.#resolve(layout, partition, { ...DEFAULT_PUT, r, w }));
+  }
+
+  #resolve(layout: Layout, partition: number, request: ClientRequest): Route | null {
+    const set = resolveReplicaSet(layout, partition, request, this.#env);
+    if ("kind" in set || layout.holders(partition).coOwners.length > 0) return null;
     // Copied field by field, because V8 gives each result of a spread its own hidden class.
-    const { replicas, epoch, readNeeded, writeNeeded, readPrimaries, writePrimaries } = set;
-    return (this.#routes[partition] = {
+    const { replicas, quorumSets, regions, epoch } = set;
+    const { readNeeded, writeNeeded, readPrimaries, writePrimaries } = set;
+    const self = replicas.indexOf(this.#env.self);
+    if (self < 0 || quorumSets?.[1] !== undefined || regions?.readSets?.[1] !== undefined) {
+      return null;
+    }
+    return {
       partition,
       self,
       replicas,
+      quorumSets,
+      regions,
+      readMask: regions?.readSets?.[0]!.mask ?? -1,
+      writeMask: quorumSets?.[0]!.mask ?? -1,
       epoch,
       readNeeded,
       writeNeeded,
       readPrimaries,
       writePrimaries,
-    });
+    };
   }
 }
 
@@ -471,7 +511,8 @@ function outcomeOf(env: CoordinatorEnv, slot: Slot, receipt: CoreReceipt): Outco
 /** Whether the request is small and has no options that a slot cannot handle. */
 function isPlain(request: ClientRequest): boolean {
   const { r, w, pr, pw, mode, session, forwarded, context, value } = request;
-  if (r !== "default" || w !== "default" || pr !== "default" || pw !== "default") return false;
+  if ((r !== "default" && !isLocalLevel(r)) || (w !== "default" && !isLocalLevel(w))) return false;
+  if (pr !== "default" || pw !== "default") return false;
   if (mode === "cas" || session || forwarded) return false;
   return context.length === 0 && value.length <= BATCHED_BYTES_MAX;
 }
@@ -483,7 +524,8 @@ function admittedOf({ id, request, route, batch, deadlineAt, bytes }: Slot): Adm
     rowId: { partition: route.partition, key: request.key },
     replicas: route.replicas,
     writeReplicas: route.replicas,
-    quorumSets: undefined,
+    quorumSets: route.quorumSets,
+    regions: route.regions,
     epoch: route.epoch,
     readNeeded: route.readNeeded,
     writeNeeded: route.writeNeeded,

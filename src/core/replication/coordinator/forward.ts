@@ -8,7 +8,8 @@
  *                    └─ no pong ──▶ also ping the next replica; the first to respond is used
  *
  * A replica also forwards if its disk is degraded, or if it is not the preferred coordinator of a
- * request that needs one. It runs the request itself if no other replica takes it.
+ * request that needs one. It runs the request itself if no other replica takes it. A request with a
+ * local level is forwarded only within its region.
  *
  * If the connection to the replica is lost, a read moves on to the next replica. A write does not,
  * because it may have been applied, and only the client can decide whether to repeat it. A request
@@ -30,6 +31,10 @@ import { requiredReplicas, CoordinatorOperation } from "./operation.ts";
 
 /** A replica that was confirmed alive within this time is not pinged first. */
 const RECENTLY_SEEN_MS = 1_000;
+/**
+ * Added to the cost of a replica in another region, because the write would cross the link twice.
+ */
+const REMOTE_COST = 1e6;
 /**
  * Failures that guarantee that the request had no effect, and that might not occur on another
  * replica. The request is then sent to the next one.
@@ -59,6 +64,7 @@ export class ForwardOperation extends CoordinatorOperation {
   }
 
   start(now: Instant): void {
+    this.#tried = ~(this.admitted.regions?.coordinators ?? -1);
     this.#tryNext(now);
   }
 
@@ -301,13 +307,16 @@ export class ForwardOperation extends CoordinatorOperation {
     if (needsIndex || needsPreferredCoordinator(request) || isCollectionQuery(request)) {
       return this.#firstInOrder();
     }
+    const { coordinators = -1, remote = [] } = this.admitted.regions ?? {};
     let best = -1;
     let bestCost = Number.POSITIVE_INFINITY;
     for (let replica = 0; replica < this.admitted.replicas.length; replica++) {
       const target = this.admitted.replicas[replica]!;
       if ((this.#tried & (1 << replica)) !== 0 || !liveness.isConnected(target)) continue;
-      const isPreferred = replica === 0 && liveness.isResponsive(target);
-      const cost = liveness.cost(target) * (isPreferred ? 0.5 : 1);
+      const bit = 1 << replica;
+      const isPreferred = (coordinators & (bit - 1)) === 0 && liveness.isResponsive(target);
+      const isRemote = remote.some((mask) => (mask & bit) !== 0);
+      const cost = liveness.cost(target) * (isPreferred ? 0.5 : 1) + (isRemote ? REMOTE_COST : 0);
       if (cost < bestCost) {
         best = replica;
         bestCost = cost;

@@ -19,6 +19,16 @@ import { type ClientRequest, isReadOnly } from "../../protocol/requests.ts";
 import type { CoordinatorEnv, RowId } from "./env.ts";
 import { type QuorumSet, QuorumTracker } from "./quorum.ts";
 
+/** How a request uses the regions. In the bitmasks, bit i stands for write replica i. */
+export interface RegionRoute {
+  /** The replicas that may coordinate the request. */
+  readonly coordinators: number;
+  /** The sets that must each reach the read quorum, unless all replicas count alike. */
+  readonly readSets: readonly QuorumSet[] | undefined;
+  /** The write replicas of each other region. */
+  readonly remote: readonly number[];
+}
+
 /** A validated request, with its consistency levels resolved to replica counts. */
 export interface AdmittedRequest {
   readonly id: number;
@@ -28,8 +38,10 @@ export interface AdmittedRequest {
   readonly replicas: readonly NodeId[];
   /** The replicas, followed by the other nodes that must store writes while the partition moves. */
   readonly writeReplicas: readonly NodeId[];
-  /** While the partition moves, the two replica sets that must each reach the write quorum. */
+  /** The sets that must each reach the write quorum: during a move, and for regional levels. */
   readonly quorumSets: readonly QuorumSet[] | undefined;
+  /** Undefined unless the cluster has several regions. */
+  readonly regions: RegionRoute | undefined;
   /**
    * The partition epoch (the layout epoch in which the partition last changed) of these replicas.
    */
@@ -67,6 +79,12 @@ const HIDDEN_WRITE = failed(
   "OUTCOME_UNKNOWN",
   "the bucket's mode changed to or from cas during the write, so its value may not be readable",
 );
+
+/** Creates the tracker of the read quorum. */
+export function readTracker(admitted: AdmittedRequest, primaries: number): QuorumTracker {
+  const { replicas, readNeeded, regions } = admitted;
+  return new QuorumTracker(replicas.length, readNeeded, primaries, regions?.readSets);
+}
 
 /** Creates the tracker of the write quorum. */
 export function writeTracker({
@@ -167,6 +185,11 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
     if (this.hasFallback(peer)) this.onFallbackLost(now, peer);
   }
 
+  /** A bitmask of the write replicas whose acknowledgment is pending. */
+  get unacknowledged(): number {
+    return 0;
+  }
+
   get hasResponded(): boolean {
     return this.#hasResponded;
   }
@@ -256,7 +279,8 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
    * After responding, stays open for late replicas, unless none is pending or too many are open.
    */
   protected linger(now: Instant, isComplete: boolean): void {
-    if (isComplete || this.env.hasTooManyOpen) this.close(now);
+    if (isComplete) this.close(now);
+    else if (this.env.hasTooManyOpen) this.stopWaiting(now);
   }
 
   protected seal(context: CausalContext): Uint8Array {

@@ -41,9 +41,9 @@ export class PutOperation extends WriteOperation {
   }
 
   /** Continues a put that the fast path has stored and sent to all replicas. */
-  resume(now: Instant, acked: number, hasResponded: boolean): void {
+  resume(now: Instant, acked: number, relays: number, hasResponded: boolean): void {
     if (hasResponded) this.markResponded();
-    this.quorumWrite.resume(this.#delta!.bytes, acked);
+    this.quorumWrite.resume(this.#delta!.bytes, acked, relays);
     this.awaitReplicas(now, this.admitted.startedAt);
   }
 

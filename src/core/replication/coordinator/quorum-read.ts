@@ -18,6 +18,9 @@
  * fallback with a hint counts in place of its replica. One without a hint does not count, because
  * that is no evidence about the key.
  *
+ * With a local level, only the replicas of this region are queried, unless a damaged row needs the
+ * others for its repair. The response does not wait for them.
+ *
  * A subclass defines what is read: the record of one key (`record-read.ts`) or a page of a range.
  */
 import type { Instant } from "../../base/instant.ts";
@@ -25,8 +28,8 @@ import type { NodeId } from "../../model/ring/node-id.ts";
 import { type ReplicationMessage, type RejectReason, hintRead } from "../../protocol/messages.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import type { CoordinatorEnv } from "./env.ts";
-import { type AdmittedRequest, remainingMs } from "./operation.ts";
-import { bitCount, QuorumTracker } from "./quorum.ts";
+import { type AdmittedRequest, readTracker, remainingMs } from "./operation.ts";
+import { bitCount, type QuorumTracker } from "./quorum.ts";
 import { FallbackSelector } from "./fallback-selector.ts";
 
 /**
@@ -73,11 +76,7 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
     this.#local = empty;
     this.env = env;
     this.admitted = admitted;
-    this.tracker = new QuorumTracker(
-      admitted.replicas.length,
-      admitted.readNeeded,
-      admitted.readPrimaries,
-    );
+    this.tracker = readTracker(admitted, admitted.readPrimaries);
     this.#self = admitted.replicas.indexOf(env.self);
   }
 
@@ -108,6 +107,7 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
       }
     }
     this.#queryMissing(now);
+    this.#queryForRepair(now);
   }
 
   /** Like `start`, for a read whose queries were already sent. The last two are bitmasks. */
@@ -146,7 +146,7 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
 
   /** Sends a hedge to the cheapest remaining replica, if the budget allows it. */
   hedge(now: Instant): void {
-    const replica = this.#cheapest();
+    const replica = this.#cheapest(this.tracker.counted);
     if (replica < 0 || !this.env.hedges.take()) return;
     const { replicas, rowId } = this.admitted;
     this.#hedge = replica;
@@ -159,7 +159,7 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
     this.#retryLocal();
     const { replicas, rowId } = this.admitted;
     for (let replica = 0; replica < replicas.length; replica++) {
-      if (!this.#canQuery(replica)) continue;
+      if (!this.#canQuery(replica) || (this.tracker.counted & (1 << replica)) === 0) continue;
       this.env.effects.emit({
         kind: "speculative-read-sent",
         key: rowId.key,
@@ -200,6 +200,7 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
     this.#onReply(now, replica);
     if (reason === "damaged") this.#markDamaged(replica);
     this.onLost(now, replica);
+    this.#queryForRepair(now);
     if (this.#isRepairing) this.#repairDamaged(true);
   }
 
@@ -231,7 +232,7 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
   }
 
   abandonPending(now: Instant): void {
-    const pending = this.#queried & ~(this.tracker.acked | this.tracker.failed);
+    const pending = this.#waiting;
     if (pending === 0) return;
     const { replicas } = this.admitted;
     for (let replica = 0; replica < replicas.length; replica++) {
@@ -247,10 +248,7 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
 
   /** Whether no query is pending. */
   get isComplete(): boolean {
-    return (
-      this.tracker.awaitingFallback === 0 &&
-      (this.#queried & ~(this.tracker.acked | this.tracker.failed)) === 0
-    );
+    return this.tracker.awaitingFallback === 0 && this.#waiting === 0;
   }
 
   /** Returns the merge of all records received. The result is cached. */
@@ -309,14 +307,14 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
    * Replaces damaged rows with the merged record, if it comes from a majority or from all other
    * replicas. A row repaired from fewer would count toward quorums again, but might lack an
    * acknowledged write. If no copy is readable, the row stays damaged, because its value is unknown
-   * and not absent.
+   * and not absent. With several regions, no majority has every write of every level.
    */
   #repairDamaged(late: boolean): void {
-    const { replicas } = this.admitted;
+    const { replicas, regions } = this.admitted;
     const allMask = (1 << replicas.length) - 1;
     const damaged = this.#damaged;
     if (damaged === 0 || this.tracker.acked === 0) return;
-    const isMajority = bitCount(this.tracker.acked) * 2 > replicas.length;
+    const isMajority = regions === undefined && bitCount(this.tracker.acked) * 2 > replicas.length;
     if (!isMajority && (this.tracker.acked | damaged) !== allMask) return;
     this.#damaged = 0;
     for (let replica = 0; replica < replicas.length; replica++) {
@@ -387,47 +385,58 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
   }
 
   #queryMissing(now: Instant): void {
-    const waiting = this.#queried & ~(this.tracker.acked | this.tracker.failed);
-    let missing = this.tracker.needed - this.tracker.got - bitCount(waiting);
-    while (missing-- > 0) {
-      const replica = this.#cheapest();
+    for (;;) {
+      const lacking = this.tracker.lacking(this.#waiting);
+      if (lacking === 0) return;
+      const replica = this.#cheapest(lacking);
       if (replica < 0) return this.#queryFallbacks(now);
       this.#query(now, replica);
     }
   }
 
-  /** Queries fallbacks for the unavailable replicas, once no other replica is left to query. */
-  #queryFallbacks(now: Instant): void {
-    const { tracker } = this;
-    const waiting = this.#queried & ~(tracker.acked | tracker.failed);
-    let missing =
-      tracker.needed - tracker.got - bitCount(waiting) - bitCount(tracker.awaitingFallback);
-    for (let replica = 0; replica < this.admitted.replicas.length && missing > 0; replica++) {
-      const bit = 1 << replica;
-      const isDown =
-        (tracker.failed & ~(tracker.hinted | tracker.awaitingFallback | this.#damaged) & bit) !== 0;
-      if (isDown && this.#queryFallback(now, replica)) missing--;
+  /** With several regions, the repair of a damaged row needs all other replicas. */
+  #queryForRepair(now: Instant): void {
+    if (this.#damaged === 0 || this.admitted.regions === undefined) return;
+    for (let replica = 0; replica < this.tracker.replicaCount; replica++) {
+      if (this.#canQuery(replica)) this.#query(now, replica);
     }
   }
 
-  #queryFallback(now: Instant, replica: number): boolean {
-    if (this.fallbackReadsLeft === 0) return false;
+  /** A bitmask of the replicas that were queried and have not responded. */
+  get #waiting(): number {
+    return this.#queried & ~(this.tracker.acked | this.tracker.failed);
+  }
+
+  /** Queries fallbacks for the unavailable replicas, once no other replica is left to query. */
+  #queryFallbacks(now: Instant): void {
+    const { tracker } = this;
+    for (let replica = 0; replica < this.admitted.replicas.length; replica++) {
+      const bit = (1 << replica) & tracker.lacking(this.#waiting, tracker.awaitingFallback);
+      const isDown =
+        (tracker.failed & ~(tracker.hinted | tracker.awaitingFallback | this.#damaged) & bit) !== 0;
+      if (isDown) this.#queryFallback(now, replica);
+    }
+  }
+
+  #queryFallback(now: Instant, replica: number): void {
+    if (this.fallbackReadsLeft === 0) return;
     this.fallbackReadsLeft--;
     this.#fallbackSelector ??= new FallbackSelector(this.env, this.admitted);
     const node = this.#fallbackSelector.nextInOrder(replica);
-    if (node === undefined) return false;
+    if (node === undefined) return;
     const { id, epoch, rowId, replicas } = this.admitted;
     this.tracker.expectFallback(replica);
     const left = remainingMs(this.admitted, now);
     this.env.effects.send(node, hintRead(id, epoch, left, replicas[replica]!, rowId.key));
-    return true;
   }
 
-  #cheapest(): number {
+  #cheapest(candidates: number): number {
     let best = -1;
     let bestCost = Number.POSITIVE_INFINITY;
     for (let replica = 0; replica < this.admitted.replicas.length; replica++) {
-      if (!this.#canQuery(replica) || (this.#refilling & (1 << replica)) !== 0) continue;
+      if (!this.#canQuery(replica) || (candidates & ~this.#refilling & (1 << replica)) === 0) {
+        continue;
+      }
       const cost = this.env.liveness.cost(this.admitted.replicas[replica]!);
       if (cost < bestCost) {
         best = replica;

@@ -9,16 +9,20 @@
  * the write as a hint. A slow replica gets a fallback only if the quorum is still not met after
  * `fallbackDelayMs`. If no fallback is available, this node stores the hint itself, which does not
  * count toward the quorum. It also does so for a replica that has not acknowledged by the deadline.
+ *
+ * The replicas of another region get the write through a relay (`relay.ts`), or directly if the
+ * relay is lost or slow. A replica that does not count toward the quorum never gets a fallback.
  */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import { hint, NO_ROWS, type RowDelta, write } from "../../protocol/messages.ts";
+import { hint, NO_ROWS, type RowDelta, write, type WriteMessage } from "../../protocol/messages.ts";
 import type { CoordinatorEnv, EncodedRecord } from "./env.ts";
 import { type AdmittedRequest, remainingMs, writeTracker } from "./operation.ts";
 import { bitCount, type QuorumTracker } from "./quorum.ts";
 import { FallbackSelector } from "./fallback-selector.ts";
+import { relayWrite } from "./relay.ts";
 
 export class QuorumWrite {
   readonly tracker: QuorumTracker;
@@ -30,6 +34,8 @@ export class QuorumWrite {
   #sent = 0;
   /** A bitmask of the replicas for which this node stores the hint itself. */
   #hintedLocally = 0;
+  /** A bitmask of the relays whose regions have not been sent the write directly. */
+  #relays = 0;
   #key: Key;
   #delta: Uint8Array = EMPTY_BYTES;
   #more: readonly RowDelta[] = NO_ROWS;
@@ -48,10 +54,24 @@ export class QuorumWrite {
     return bytes;
   }
 
+  /** A bitmask of the replicas that were sent the write and have not responded. */
+  get pending(): number {
+    return this.#sent & ~(this.tracker.acked | this.tracker.failed);
+  }
+
+  /**
+   * The time until which replicas may acknowledge after the response. The timeout of a local
+   * request can be shorter than a round trip to another region.
+   */
+  get lingersUntil(): Instant {
+    const { regions, startedAt, deadlineAt } = this.#admitted;
+    if (regions === undefined) return deadlineAt;
+    return Math.max(deadlineAt, startedAt + this.#env.config.requestTimeoutMs);
+  }
+
   /**
    * Returns how many nodes could store the write now, so that the caller can reject it before
-   * anything is stored. While the partition moves, the replica set with the largest shortfall
-   * counts.
+   * anything is stored. Of several replica sets, the one with the largest shortfall counts.
    */
   static reachable(env: CoordinatorEnv, admitted: AdmittedRequest): number {
     const { writeReplicas, quorumSets, writeNeeded, writePrimaries } = admitted;
@@ -69,8 +89,7 @@ export class QuorumWrite {
     for (const { mask, needed, primaries } of quorumSets ?? [whole]) {
       let count = bitCount(connected & mask);
       if (count < needed && count >= primaries && mayUseFallbacks(env, admitted)) {
-        const missing = bitCount(mask) - count;
-        count += Math.min(missing, FallbackSelector.available(env, admitted));
+        count += FallbackSelector.available(env, admitted, mask & ~connected);
       }
       least = Math.min(least, writeNeeded + count - needed);
     }
@@ -86,28 +105,33 @@ export class QuorumWrite {
 
   /** Sends the delta of the request's key. */
   start(now: Instant, delta: Uint8Array): void {
-    const { id, epoch, gcEpoch, writeReplicas } = this.#admitted;
+    const { writeReplicas, regions } = this.#admitted;
     const { self, effects, liveness } = this.#env;
     this.#delta = delta;
-    const left = remainingMs(this.#admitted, now);
-    const message = write(id, epoch, gcEpoch, left, this.#key, delta, this.#more);
+    const message = this.#message(now);
     for (let replica = 0; replica < writeReplicas.length; replica++) {
       const target = writeReplicas[replica]!;
       if (target === self) continue;
       if (liveness.isConnected(target)) {
         this.#sent |= 1 << replica;
+        if (this.#remoteRegionOf(replica) !== 0) continue;
         liveness.onRequestSent(target);
         effects.send(target, message);
       } else {
         this.#reject(now, replica);
       }
     }
+    if (regions === undefined) return;
+    for (const region of regions.remote) {
+      this.#relays |= relayWrite(this.#env, writeReplicas, region & this.#sent, message);
+    }
   }
 
-  /** Like `start`, for a delta that was already sent to all replicas. `acked` is a bitmask. */
-  resume(delta: Uint8Array, acked: number): void {
+  /** Like `start`, for a delta that was already sent to all replicas. The numbers are bitmasks. */
+  resume(delta: Uint8Array, acked: number, relays: number): void {
     const { writeReplicas } = this.#admitted;
     this.#delta = delta;
+    this.#relays = relays;
     for (let replica = 0; replica < writeReplicas.length; replica++) {
       if (writeReplicas[replica] !== this.#env.self) this.#sent |= 1 << replica;
       if ((acked & (1 << replica)) !== 0) this.tracker.accept(replica);
@@ -149,6 +173,8 @@ export class QuorumWrite {
       }
       if ((this.#sent & (1 << replica)) === 0 || !this.tracker.isPending(replica)) continue;
       this.#env.liveness.onAbandoned(writeReplicas[replica]!, now - startedAt);
+      const isRelay = (this.#relays & (1 << replica)) !== 0;
+      if (isExpired && isRelay) this.#env.liveness.onUnresponsive(writeReplicas[replica]!);
     }
   }
 
@@ -158,10 +184,23 @@ export class QuorumWrite {
    * send would stall every write for which it is the first fallback.
    */
   replaceUnresponsive(now: Instant): void {
-    for (let replica = 0; replica < this.#admitted.writeReplicas.length; replica++) {
+    const { writeReplicas } = this.#admitted;
+    let overdue = this.tracker.counted;
+    for (const region of this.#admitted.regions?.remote ?? []) {
+      if ((region & overdue) !== 0 && !this.#isOverdue(now, region)) overdue &= ~region;
+      const relay = this.#relays & region & overdue;
+      if (relay === 0) continue;
+      if ((this.pending & relay) !== 0) {
+        this.#env.liveness.onUnresponsive(writeReplicas[31 - Math.clz32(relay)]!);
+      }
+      this.#bypassRelay(now, region);
+      overdue &= ~region | relay;
+    }
+    for (let replica = 0; replica < writeReplicas.length; replica++) {
+      if ((overdue & (1 << replica)) === 0) continue;
       const isReplaced = this.#fallbackSelector?.has(replica) === true;
       const mayBeReplaced = isReplaced
-        ? this.tracker.isAwaitingFallback(replica) && this.#fallbackSelector!.hasMore
+        ? this.tracker.isAwaitingFallback(replica) && this.#fallbackSelector!.hasMore(replica)
         : this.tracker.isPending(replica);
       if (!mayBeReplaced) continue;
       if (isReplaced) this.#fallbackSelector!.onTimeout(replica);
@@ -173,11 +212,16 @@ export class QuorumWrite {
    * Stores a hint for each replica that has neither the write nor a hint at the deadline. The write
    * may be in the buffer of a connection that closes later, when no operation is open to notice.
    */
-  hintUnacknowledged(now: Instant): void {
-    const covered = this.tracker.acked | this.tracker.hinted;
+  hintUnacknowledged(now: Instant, only = -1): void {
+    const covered = this.tracker.acked | this.tracker.hinted | ~only;
     for (let replica = 0; replica < this.#admitted.writeReplicas.length; replica++) {
       if ((covered & (1 << replica)) === 0) this.#hintLocally(now, replica);
     }
+  }
+
+  /** Call this before closing early, because another region may not have the write at all. */
+  hintRemote(now: Instant): void {
+    for (const region of this.#admitted.regions?.remote ?? []) this.hintUnacknowledged(now, region);
   }
 
   onWriteAck(now: Instant, replica: number): void {
@@ -187,10 +231,17 @@ export class QuorumWrite {
 
   onRejected(now: Instant, replica: number): void {
     this.#onReply(now, replica);
-    this.onLost(now, replica);
+    this.#onFailed(now, replica);
   }
 
   onLost(now: Instant, replica: number): void {
+    this.#onFailed(now, replica);
+    if ((this.#relays & (1 << replica)) !== 0) {
+      this.#bypassRelay(now, this.#remoteRegionOf(replica));
+    }
+  }
+
+  #onFailed(now: Instant, replica: number): void {
     const bit = 1 << replica;
     if (((this.tracker.acked | this.tracker.failed) & bit) === 0) this.#reject(now, replica);
   }
@@ -211,6 +262,40 @@ export class QuorumWrite {
     if (this.#fallbackSelector!.isAnyAwaited(replica)) this.tracker.expectFallback(replica);
   }
 
+  #message(now: Instant): WriteMessage {
+    const { id, epoch, gcEpoch } = this.#admitted;
+    const left = Math.max(0, Math.ceil(this.lingersUntil - now));
+    return write(id, epoch, gcEpoch, left, this.#key, this.#delta, this.#more);
+  }
+
+  /** Returns the bitmask of the replica's region, or 0 if that is the region of this node. */
+  #remoteRegionOf(replica: number): number {
+    const { regions } = this.#admitted;
+    if (regions === undefined) return 0;
+    return regions.remote.find((region) => (region & (1 << replica)) !== 0) ?? 0;
+  }
+
+  /** Another region gets its usual round trip in addition to `fallbackDelayMs`. */
+  #isOverdue(now: Instant, region: number): boolean {
+    const { writeReplicas, runsAt, deadlineAt } = this.#admitted;
+    const { liveness, config } = this.#env;
+    const nodes = writeReplicas.filter(
+      (_, replica) => (region & this.#sent & (1 << replica)) !== 0,
+    );
+    const roundTripMs = Math.min(...nodes.map((node) => liveness.latencyMs(node)));
+    const dueMs = Math.min(config.fallbackDelayMs + roundTripMs, (deadlineAt - runsAt) / 2);
+    return now - runsAt >= dueMs;
+  }
+
+  /** Sends the write directly to the replicas of a region that have not responded. */
+  #bypassRelay(now: Instant, region: number): void {
+    const targets = this.pending & region & ~this.#relays;
+    this.#relays &= ~region;
+    for (const [replica, node] of this.#admitted.writeReplicas.entries()) {
+      if ((targets & (1 << replica)) !== 0) this.#env.effects.send(node, this.#message(now));
+    }
+  }
+
   #reject(now: Instant, replica: number): void {
     this.tracker.reject(replica);
     if (this.#fallbackSelector?.has(replica) !== true) this.#replace(now, replica);
@@ -220,7 +305,8 @@ export class QuorumWrite {
     const { id, epoch, gcEpoch, writeReplicas } = this.#admitted;
     const target = writeReplicas[replica]!;
     this.#fallbackSelector ??= new FallbackSelector(this.#env, this.#admitted);
-    const isAllowed = mayUseFallbacks(this.#env, this.#admitted);
+    const isCounted = (this.tracker.counted & (1 << replica)) !== 0;
+    const isAllowed = isCounted && mayUseFallbacks(this.#env, this.#admitted);
     const node = isAllowed ? this.#fallbackSelector.next(replica) : undefined;
     if (node !== undefined) {
       this.tracker.expectFallback(replica);

@@ -17,6 +17,8 @@
  * belongs to both counts in both:
  *
  *     a b c ─▶ a b d, 2 of each needed      a c: 2 and 1, not yet      a b: 2 and 2, met
+ *
+ * A local level has one set, the replicas of its region. `each-quorum` has one set per region.
  */
 import { assert } from "../../base/assert.ts";
 import { isNamedLevel } from "../../model/ring/level.ts";
@@ -42,7 +44,7 @@ export class QuorumTracker {
    */
   hinted = 0;
   awaitingFallback = 0;
-  /** While the partition moves, the two replica sets that must each reach the quorum. */
+  /** The sets that must each reach their quorum, unless all replicas count alike. */
   readonly #quorumSets: readonly QuorumSet[] | undefined;
 
   constructor(
@@ -93,10 +95,26 @@ export class QuorumTracker {
     this.awaitingFallback &= ~(1 << replica);
   }
 
+  /** A bitmask of the replicas that count toward the quorum. */
+  get counted(): number {
+    return this.#quorumSets?.reduce((all, { mask }) => all | mask, 0) ?? -1;
+  }
+
   /**
-   * The responses that count. While the partition moves, the set with the largest shortfall
-   * decides.
+   * Returns a bitmask of the replicas in the sets that lack responses even if the `expected`
+   * replicas, and the fallbacks of those in `expectedFallbacks`, succeed.
    */
+  lacking(expected: number, expectedFallbacks = 0): number {
+    if (this.#quorumSets === undefined) {
+      return this.got + bitCount(expected) + bitCount(expectedFallbacks) < this.needed ? -1 : 0;
+    }
+    const hoped = this.acked | this.hinted | expected | expectedFallbacks;
+    return this.#quorumSets.reduce((all, { mask, needed }) => {
+      return bitCount(hoped & mask) < needed ? all | mask : all;
+    }, 0);
+  }
+
+  /** The responses that count. Of several sets, the one with the largest shortfall decides. */
   get got(): number {
     const counted = this.acked | this.hinted;
     if (this.#quorumSets === undefined) return bitCount(counted);
@@ -141,7 +159,9 @@ export class QuorumTracker {
 
   /** Explains why a read cannot reach its quorum. */
   formatImpossibleRead(): string {
-    return `only ${this.#availableCount()} of ${this.replicaCount} replicas are available`;
+    const { available, total } = this.#leastAvailable();
+    const where = total < this.replicaCount ? " in a required region" : "";
+    return `only ${available} of ${total} replicas${where} are available`;
   }
 
   /**
@@ -149,12 +169,21 @@ export class QuorumTracker {
    * without waiting for them, so `got` is their number rather than the responses so far.
    */
   get readFailureCounts(): { readonly needed: number; readonly got: number } {
-    const { needed } = this;
-    return { needed, got: this.#availableCount() < needed ? this.#availableCount() : this.got };
+    const { needed, available } = this.#leastAvailable();
+    return available < needed ? { needed, got: available } : { needed: this.needed, got: this.got };
   }
 
-  #availableCount(): number {
-    return this.replicaCount - bitCount(this.failed & ~(this.hinted | this.awaitingFallback));
+  /** Returns the counts of the set that has the fewest replicas to spare. */
+  #leastAvailable(): { needed: number; available: number; total: number } {
+    const lost = this.failed & ~(this.hinted | this.awaitingFallback);
+    const whole = { mask: ~(-1 << this.replicaCount), needed: this.needed };
+    return (this.#quorumSets ?? [whole])
+      .map(({ mask, needed }) => {
+        return { needed, available: bitCount(mask & ~lost), total: bitCount(mask) };
+      })
+      .reduce((one, other) => {
+        return other.available - other.needed < one.available - one.needed ? other : one;
+      });
   }
 
   #isSetMet({ mask, needed, primaries }: QuorumSet): boolean {

@@ -3,6 +3,11 @@
  *
  *     w = quorum, three replicas         2 of a b c
  *     the same while the key moves       2 of a b c, and 2 of a b d
+ *
+ *     with a b c in this node's region, and x y z in another:
+ *     w = quorum                         4 of a b c x y z
+ *     w = local-quorum                   2 of a b c
+ *     w = each-quorum                    2 of a b c, and 2 of x y z
  */
 import type { NodeConfig } from "../../protocol/config.ts";
 import type { Failed } from "../../protocol/outcomes.ts";
@@ -11,8 +16,10 @@ import type { ClientRequest, Level } from "../../protocol/requests.ts";
 import { isReadOnly } from "../../protocol/requests.ts";
 import { DRAINING } from "../../model/ring/layout-change.ts";
 import type { Layout } from "../../model/ring/layout.ts";
+import { isLocalLevel, type NamedLevel } from "../../model/ring/level.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { AdmittedRequest } from "./operation.ts";
+import type { CoordinatorEnv } from "./env.ts";
+import type { AdmittedRequest, RegionRoute } from "./operation.ts";
 import { levelCount, type QuorumSet } from "./quorum.ts";
 
 export type ReplicaSet = Pick<
@@ -20,6 +27,7 @@ export type ReplicaSet = Pick<
   | "replicas"
   | "writeReplicas"
   | "quorumSets"
+  | "regions"
   | "epoch"
   | "readNeeded"
   | "writeNeeded"
@@ -33,6 +41,8 @@ interface QuorumSize {
   readonly primaries: number;
 }
 
+type Resolver = Pick<CoordinatorEnv, "config" | "self">;
+
 const ONE: QuorumSize = { all: 1, primaries: 1 };
 
 /** Fails if the request requires more replicas than the key has. */
@@ -40,15 +50,17 @@ export function resolveReplicaSet(
   layout: Layout,
   partition: number,
   request: ClientRequest,
-  config: NodeConfig,
+  { config, self }: Resolver,
 ): ReplicaSet | Failed {
   const { owners: replicas, coOwners, all: writeReplicas } = layout.holders(partition);
-  const { r, pr, session } = request;
-  const reading = quorumSize(config, "r", r, pr, replicas.length);
+  const hasRegions = layout.regions.length > 1;
+  if (hasRegions && levelsOf(request, config).some(isRegional)) {
+    return resolveRegional(layout, partition, request, { config, self });
+  }
+  const reading = readQuorumSize(config, request, replicas.length);
   if ("kind" in reading) return levelFailure(layout, partition, request, config, reading);
   const writing = writeQuorumSize(config, request, replicas.length);
   if ("kind" in writing) return levelFailure(layout, partition, request, config, writing);
-  const read = session ? majority(reading.all, replicas.length) : reading;
   return {
     replicas,
     writeReplicas,
@@ -56,12 +68,110 @@ export function resolveReplicaSet(
       coOwners.length === 0
         ? undefined
         : quorumSetsOf(config, request, writeReplicas, replicas, coOwners),
+    regions: hasRegions
+      ? { coordinators: -1, readSets: undefined, remote: remoteMasks(layout, writeReplicas, self) }
+      : undefined,
     epoch: layout.epochOf(partition),
-    readNeeded: read.all,
+    readNeeded: reading.all,
     writeNeeded: writing.all,
-    readPrimaries: read.primaries,
+    readPrimaries: reading.primaries,
     writePrimaries: writing.primaries,
   };
+}
+
+/**
+ * Returns the levels of the read phase and the write phase. A session read writes back to the
+ * replicas that it reads. A `cas` request ignores the node's defaults, as it must be linearizable.
+ */
+function levelsOf(
+  { operation, mode, r, w }: ClientRequest,
+  config: NodeConfig,
+): readonly [read: number | NamedLevel, write: number | NamedLevel] {
+  if (mode === "cas") return ["quorum", "quorum"];
+  const read = r === "default" ? config.r : r;
+  if (isReadOnly(operation)) return [read, read];
+  return [read, w === "default" ? config.w : w];
+}
+
+function isRegional(level: Level): boolean {
+  return isLocalLevel(level) || level === "each-quorum";
+}
+
+function resolveRegional(
+  layout: Layout,
+  partition: number,
+  request: ClientRequest,
+  { config, self }: Resolver,
+): ReplicaSet | Failed {
+  const { owners, coOwners, all } = layout.holders(partition);
+  const [r, w] = levelsOf(request, config);
+  const own = layout.regionOf(self);
+  const split = (nodes: readonly NodeId[], level: Level): (readonly NodeId[])[] => {
+    const regions = isLocalLevel(level) ? [own] : layout.regions;
+    const groups = isRegional(level)
+      ? regions.map((name) => inRegion(layout, nodes, name))
+      : [nodes];
+    return groups.filter((group) => group.length > 0);
+  };
+  const isLocal = isLocalLevel(r) || isLocalLevel(w);
+  const coordinators = maskOf(all, isLocal ? inRegion(layout, owners, own) : owners);
+  if (coordinators === 0) {
+    const detail =
+      `the region of node ${self} has no replicas of this key, because it is joining or leaving ` +
+      "the cluster; use a node in another region, or a level that is not local";
+    return failed("QUORUM_NOT_MET", detail, { needed: 1 });
+  }
+  const readSets = sizedSets(all, split(owners, r), (size) =>
+    readQuorumSize(config, request, size),
+  );
+  if ("kind" in readSets) return readSets;
+  const sets = sizedSets(all, split(owners, w), (size) => writeQuorumSize(config, request, size));
+  if ("kind" in sets) return sets;
+  const sum = (of: readonly QuorumSet[], field: "needed" | "primaries"): number =>
+    of.reduce((total, set) => total + set[field], 0);
+  return {
+    replicas: owners,
+    writeReplicas: all,
+    quorumSets: [...sets, ...quorumSetsOf(config, request, all, ...split(coOwners, w))],
+    regions: { coordinators, readSets, remote: remoteMasks(layout, all, self) },
+    epoch: layout.epochOf(partition),
+    readNeeded: sum(readSets, "needed"),
+    writeNeeded: sum(sets, "needed"),
+    readPrimaries: sum(readSets, "primaries"),
+    writePrimaries: sum(sets, "primaries"),
+  };
+}
+
+function sizedSets(
+  writeReplicas: readonly NodeId[],
+  groups: readonly (readonly NodeId[])[],
+  sizeOf: (replicas: number) => QuorumSize | Failed,
+): QuorumSet[] | Failed {
+  const sets: QuorumSet[] = [];
+  for (const group of groups) {
+    const size = sizeOf(group.length);
+    if ("kind" in size) return size;
+    sets.push({ mask: maskOf(writeReplicas, group), needed: size.all, primaries: size.primaries });
+  }
+  return sets;
+}
+
+function remoteMasks(
+  layout: Layout,
+  writeReplicas: readonly NodeId[],
+  self: NodeId,
+): RegionRoute["remote"] {
+  return layout.regions
+    .filter((name) => name !== layout.regionOf(self))
+    .map((name) => maskOf(writeReplicas, inRegion(layout, writeReplicas, name)));
+}
+
+function inRegion(layout: Layout, nodes: readonly NodeId[], region: string): readonly NodeId[] {
+  return nodes.filter((node) => layout.regionOf(node) === region);
+}
+
+function maskOf(writeReplicas: readonly NodeId[], nodes: readonly NodeId[]): number {
+  return nodes.reduce((mask, node) => mask | (1 << writeReplicas.indexOf(node)), 0);
 }
 
 /** A level that fits the configured replicas is valid, even while most of them are lost. */
@@ -89,14 +199,22 @@ function quorumSetsOf(
   ...quorumSets: readonly (readonly NodeId[])[]
 ): readonly QuorumSet[] {
   return quorumSets.map((quorumSet) => {
-    let mask = 0;
-    for (const replica of quorumSet) mask |= 1 << writeReplicas.indexOf(replica);
+    const mask = maskOf(writeReplicas, quorumSet);
     const needed = writeQuorumSize(config, request, quorumSet.length);
     // If the set has fewer replicas than the request requires, all of them are needed.
     const { all, primaries } =
       "kind" in needed ? { all: quorumSet.length, primaries: quorumSet.length } : needed;
     return { mask, needed: all, primaries };
   });
+}
+
+function readQuorumSize(
+  config: NodeConfig,
+  { session, r, pr }: ClientRequest,
+  replicas: number,
+): QuorumSize | Failed {
+  const needed = quorumSize(config, "r", r, pr, replicas);
+  return session && !("kind" in needed) ? majority(needed.all, replicas) : needed;
 }
 
 function writeQuorumSize(

@@ -87,7 +87,13 @@ export class SessionGetOperation extends GetOperation {
     const { quorumRead, env, admitted } = this;
     const merged = quorumRead.merged();
     const stored = quorumRead.upToDateMask();
-    if (admitted.quorumSets === undefined && bitCount(stored) >= admitted.writeNeeded) {
+    const { quorumSets, regions, writeNeeded } = admitted;
+    const isStored =
+      quorumSets === undefined
+        ? bitCount(stored) >= writeNeeded
+        : regions !== undefined &&
+          quorumSets.every(({ mask, needed }) => bitCount(stored & mask) >= needed);
+    if (isStored) {
       this.succeed(now, merged, stored);
       return undefined;
     }
@@ -96,7 +102,7 @@ export class SessionGetOperation extends GetOperation {
     env.deadlines.set(this.deadline, Math.min(now + fallbackDelayMs, admitted.deadlineAt));
     writeBack.start(now, stored, quorumRead.tracker.acked);
     // The partition's other replica set was not read, but must store the record too.
-    if (admitted.quorumSets !== undefined) writeBack.sendToOthers(now);
+    if (quorumSets !== undefined) writeBack.sendToOthers(now);
     // The write-back covers the replicas that responded. Read repair handles late responses.
     quorumRead.startReadRepair(now, quorumRead.tracker.acked);
     return writeBack;
@@ -155,7 +161,8 @@ export class WriteBack {
   /** Sends the record to all remaining replicas, for example because one is lost or slow. */
   sendToOthers(now: Instant): void {
     for (let replica = 0; replica < this.tracker.replicaCount; replica++) {
-      if ((this.#sent & (1 << replica)) === 0 && this.tracker.isPending(replica)) {
+      const isUnsent = (this.tracker.counted & ~this.#sent & (1 << replica)) !== 0;
+      if (isUnsent && this.tracker.isPending(replica)) {
         this.#send(now, replica);
       }
     }

@@ -118,7 +118,7 @@ export abstract class WriteOperation extends CoordinatorOperation {
   }
 
   onDeadline(now: Instant): void {
-    const { deadlineAt } = this.admitted;
+    const deadlineAt = this.hasResponded ? this.quorumWrite.lingersUntil : this.admitted.deadlineAt;
     if (now < deadlineAt) {
       const retryAt = this.hasResponded ? deadlineAt : now + this.#fallbackDelayMs(now);
       this.env.deadlines.set(this.deadline, Math.min(retryAt, deadlineAt));
@@ -134,6 +134,15 @@ export abstract class WriteOperation extends CoordinatorOperation {
       this.#unknown(now, "too few replicas acknowledged the write before the timeout");
     }
     this.close(now);
+  }
+
+  override stopWaiting(now: Instant): void {
+    if (!this.isClosed) this.quorumWrite.hintRemote(now);
+    super.stopWaiting(now);
+  }
+
+  override get unacknowledged(): number {
+    return this.quorumWrite.pending;
   }
 
   protected override abandonPending(now: Instant): void {

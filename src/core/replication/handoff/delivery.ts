@@ -335,9 +335,14 @@ export class HintDelivery implements DeadlineTarget {
 
   #adjustWindow(now: Instant, elapsedMs: number): void {
     this.#fastestMs = Math.min(this.#fastestMs, elapsedMs);
-    const { rowsMax, slowMs, slowFactor } = this.#deps.job.isThrottled(now)
-      ? WINDOW.throttled
-      : WINDOW.idle;
+    const { job, self } = this.#deps;
+    const layout = this.#deps.layout();
+    const limits = job.isThrottled(now) ? WINDOW.throttled : WINDOW.idle;
+    const { slowMs, slowFactor } = limits;
+    // Hints for another region spend most of their time on the link, and not in the target's queue.
+    const isRemote = layout.regionOf(this.target) !== layout.regionOf(self);
+    const factor = isRemote ? Math.ceil(this.#fastestMs / slowMs) || 1 : 1;
+    const rowsMax = Math.min(limits.rowsMax * factor, WINDOW.idle.rowsMax);
     const isSlow = elapsedMs > slowMs && elapsedMs > slowFactor * this.#fastestMs;
     if (isSlow) this.#windowRows = Math.max(1, Math.min(this.#inFlight.size >> 1, rowsMax));
     else this.#windowRows = Math.min(this.#windowRows + 1, rowsMax);

@@ -80,6 +80,11 @@ export class Handoff implements DeadlineTarget {
   readonly #expiry: Deadline = new Deadline({ onDeadline: (now) => this.#expire(now) });
   /** The targets that have been down for `hintExpiryMs`. */
   readonly #expired: Set<NodeId> = new Set();
+  /** For each target with hints from this boot, the time from which it has missed writes. */
+  readonly #hintedSince: Map<NodeId, Instant> = new Map();
+  /** For each target, the period in which it missed writes for which no hint could be stored. */
+  readonly #unhinted: Map<NodeId, { readonly since: Instant; readonly until: Instant }> = new Map();
+  #startedAt: Instant = 0;
 
   constructor(deps: HandoffDeps) {
     const { self, rows, config, random, effects, deadlines } = deps;
@@ -109,6 +114,7 @@ export class Handoff implements DeadlineTarget {
 
   /** Starts counting the hints left by previous boots. */
   start(now: Instant): void {
+    this.#startedAt = now;
     this.#deps.deadlines.set(this.#counting, now);
   }
 
@@ -133,7 +139,24 @@ export class Handoff implements DeadlineTarget {
 
   /** Stores a hint for a locally coordinated write that has no fallback. It is not acknowledged. */
   storeLocalHint(now: Instant, rows: readonly RowDelta[], target: NodeId): void {
-    this.#store(now, rows, target, () => {});
+    if (this.#store(now, rows, target, () => {}) === undefined) return;
+    const since = this.#unhinted.get(target)?.since ?? this.#missingSince(now, target);
+    this.#unhinted.set(target, { since, until: now });
+  }
+
+  /**
+   * Returns the time from which the peer may lack writes of this node, or `now`. After a write
+   * without a hint, the peer is behind until `repairedAt`, which anti-entropy advances.
+   */
+  behindSince(now: Instant, peer: NodeId, repairedAt: () => Instant): Instant {
+    const unhinted = this.#unhinted.get(peer);
+    if (unhinted !== undefined && repairedAt() > unhinted.until) this.#unhinted.delete(peer);
+    return Math.min(this.#missingSince(now, peer), this.#unhinted.get(peer)?.since ?? now);
+  }
+
+  #missingSince(now: Instant, peer: NodeId): Instant {
+    if (this.hasHintsFor(peer)) return this.#hintedSince.get(peer) ?? this.#startedAt;
+    return this.#deps.isConnected(peer) ? now : (this.#downSince.get(peer) ?? this.#startedAt);
   }
 
   recordFor(key: Key, target: NodeId): Uint8Array | undefined {
@@ -237,6 +260,7 @@ export class Handoff implements DeadlineTarget {
     if (!this.#deps.config.hintedHandoff || this.#expired.has(target)) return "full";
     if (this.#isPastHintWindow(now, target)) return "full";
     const first = rows[0]!.key;
+    this.#hintedSince.set(target, this.#missingSince(now, target));
     const rejection = this.#hints.store(this.#partitionOf(first), rows, target, stored);
     if (rejection !== undefined) return rejection;
     for (const { key } of rows) {
