@@ -192,7 +192,9 @@ async function exercise(program: string, args: readonly string[], cwd: string): 
   for (const visits of [1, 2]) {
     const options = { cwd, timeout: PROGRAM_TIMEOUT_MS };
     const output = await run(program, [...args, dataDir, port], options);
-    assert.equal(output, `visits: ${visits}\nclosed\n`);
+    // An application's bundle does not contain the Lua interpreter.
+    const script = cwd === project ? `+${visits}e-99` : "npm install wasmoon";
+    assert.equal(output, `visits: ${visits}\nscript: ${script}\nclosed\n`);
   }
 }
 

@@ -1,11 +1,13 @@
 /** The `bit` library, which operates on signed 32-bit integers. */
 import type { LuaLibrary, LuaState } from "./lua-state.ts";
 
-/** Adding this rounds a number to an integer, with ties to even. */
+/** Adding this moves the rounded number into the low bits of a double. */
 const ROUNDER = 2 ** 52 + 2 ** 51;
+const DOUBLE = new DataView(new ArrayBuffer(8));
 
 function bitsAt(lua: LuaState, index: number): number {
-  return (lua.numberArgument(index) + ROUNDER) | 0;
+  DOUBLE.setFloat64(0, lua.numberArgument(index) + ROUNDER);
+  return DOUBLE.getInt32(4);
 }
 
 /** Applies an operation to a fixed number of arguments, or folds all of them with it. */

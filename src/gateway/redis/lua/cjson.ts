@@ -12,6 +12,8 @@ import {
 } from "./lua-state.ts";
 
 const DEPTH_MAX = 1_000;
+/** A long string is escaped in pieces, between which the limits are checked. */
+const PIECE_LENGTH = 65_536;
 const NEEDS_ESCAPE = /["\\/\x00-\x1f\x7f]/;
 
 export const CJSON: LuaLibrary = {
@@ -33,7 +35,7 @@ function encode(lua: LuaState): string {
   const add = (text: string): void => {
     // Each piece is a node of a rope until the string is flattened.
     lua.checkSize(json.length + text.length + 32 * ++pieces);
-    if (pieces % 1_024 === 0) lua.checkTime();
+    lua.step();
     json += text;
   };
   const refuse = (index: number, reason: string): never =>
@@ -80,9 +82,14 @@ function encode(lua: LuaState): string {
 
 function quote(lua: LuaState, text: string): string {
   if (!NEEDS_ESCAPE.test(text)) return `"${text}"`;
-  // Like Redis, this allows six bytes for each character.
-  lua.checkSize(6 * text.length);
-  return JSON.stringify(text).split("/").join("\\/").split("\x7f").join("\\u007f");
+  let quoted = '"';
+  for (let at = 0; at < text.length; at += PIECE_LENGTH) {
+    const piece = JSON.stringify(text.slice(at, at + PIECE_LENGTH)).slice(1, -1);
+    quoted += piece.split("/").join("\\/").split("\x7f").join("\\u007f");
+    lua.checkSize(quoted.length);
+    lua.step(piece.length);
+  }
+  return `${quoted}"`;
 }
 
 const PUNCTUATION: Readonly<Record<string, string>> = {
@@ -104,7 +111,6 @@ class JsonParser {
   readonly #json: string;
   #at = 0;
   #tokenStart = 0;
-  #tokens = 0;
 
   constructor(lua: LuaState, json: string) {
     this.#lua = lua;
@@ -152,8 +158,8 @@ class JsonParser {
   #next(): string {
     const lua = this.#lua;
     const json = this.#json;
-    if (++this.#tokens % 1_024 === 0) lua.checkTime();
-    while (" \t\r\n".includes(json[this.#at] ?? "end")) this.#at++;
+    lua.step();
+    for (; " \t\r\n".includes(json[this.#at] ?? "end"); this.#at++) lua.step();
     this.#tokenStart = this.#at;
     const char = json.charAt(this.#at++);
     if (char === '"') return this.#string();
@@ -184,7 +190,8 @@ class JsonParser {
   #string(): string {
     const json = this.#json;
     let text = "";
-    for (let start = this.#at, at = start; ; at++) {
+    for (let start = this.#at, at = start, escapes = 0; ; at++) {
+      this.#lua.step();
       const char = json[at] ?? "\0";
       if (char !== '"' && char !== "\\" && char !== "\0") continue;
       text += json.slice(start, at);
@@ -200,7 +207,8 @@ class JsonParser {
         if (char === "\0") return "unexpected end of string";
         return json[at + 1] === "u" ? "invalid unicode escape code" : "invalid escape code";
       }
-      if (++this.#tokens % 1_024 === 0) this.#lua.checkTime();
+      // Each escape adds two nodes to a rope.
+      this.#lua.checkSize(64 * ++escapes);
       text += toBinary(JSON.parse(`"${escape}"`) as string);
       start = ESCAPE.lastIndex;
       at = start - 1;

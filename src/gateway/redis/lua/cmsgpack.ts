@@ -22,6 +22,7 @@ export const CMSGPACK: LuaLibrary = {
 
 function pack(lua: LuaState, output: ByteWriter, index: number, depth: number): void {
   lua.checkSize(output.length);
+  lua.step();
   const type = lua.type(index);
   if (type === NUMBER) packNumber(output, lua.number(index));
   else if (type === BOOLEAN) output.u8(lua.boolean(index) ? 0xc3 : 0xc2);
@@ -31,7 +32,6 @@ function pack(lua: LuaState, output: ByteWriter, index: number, depth: number): 
     else packLength(output, bytes.length, 32, 0xa0, 0xda);
     output.raw(bytes);
   } else if (type === TABLE && depth < PACK_DEPTH_MAX) {
-    lua.checkTime();
     const top = lua.top();
     const { count, last, isArray } = lua.shapeOf(index);
     if (isArray && count === last) {
@@ -106,6 +106,7 @@ function unpack(lua: LuaState, limit: number, offset: number): number {
     }
   };
   const value = (depth: number): void => {
+    lua.step();
     const tag = input[take(1)]!;
     if (tag < 0x80 || tag >= 0xe0) lua.push((tag << 24) >> 24);
     else if (tag < 0xa0) table(tag & 15, tag < 0x90, depth);

@@ -8,6 +8,7 @@ import { readFile } from "node:fs/promises";
 import { createRequire } from "node:module";
 import { ByteReader, ByteWriter } from "../../../core/base/bytes.ts";
 import { utf8Encode } from "../../../core/base/utf8.ts";
+import { RedisError } from "../resp/redis-error.ts";
 
 /** The patches refer to the functions and globals of this build by their indexes. */
 const SHA256 = "95f3f19ddb740125883bc41d5ec670cd0828e7b58c8bdad385323cbff497b55c";
@@ -20,6 +21,8 @@ const BULK_MEMORY = 0xfc;
 const hex = (text: string): Buffer => Buffer.from(text.replaceAll(" ", ""), "hex");
 
 const REPLACEMENTS = [
+  // The memory starts with 2 MiB instead of 16 MiB. Half of it is the C stack.
+  [hex("0507 0101 8002 808002"), hex("0507 0101 a000")],
   // `l_str2int` always fails, so numerals and numeric strings become doubles.
   [hex("2008 2005 45 72 0d00 4200 2009 7d"), hex("4101")],
   // `l_str2d` no longer rejects "inf" and "nan".
@@ -39,13 +42,19 @@ const METER_LOOP = hex("2304 4101 6b 2404 2304 4100 48 0440 41808004 2404 1000 0
 /** `fuel -= length >>> 6`, where `length` is the last operand of a copy or a fill. */
 const METER_BULK = hex("2405 2304 2305 4106 76 6b 2404 2305");
 
-export async function readLuaBinary(): Promise<Uint8Array> {
+async function readOriginal(): Promise<Buffer> {
   // `import.meta.url` is empty in an application's CommonJS bundle.
   const packages = createRequire(import.meta.url || `${process.cwd()}/`);
-  const path = packages.resolve("wasmoon/dist/glue.wasm");
-  const binary = await readFile(path);
-  if (createHash("sha256").update(binary).digest("hex") !== SHA256) {
-    throw new Error(`${path} is not from wasmoon 1.16.0. Install that version to run scripts.`);
+  return readFile(packages.resolve("wasmoon/dist/glue.wasm"));
+}
+
+export async function readLuaBinary(): Promise<Uint8Array> {
+  const binary = await readOriginal().catch(() => undefined);
+  if (binary === undefined || createHash("sha256").update(binary).digest("hex") !== SHA256) {
+    throw new RedisError(
+      "ERR the node cannot read its Lua interpreter; run npm install wasmoon@1.16.0 next to its " +
+        "program, and restart it",
+    );
   }
   for (const [from, to] of REPLACEMENTS) binary.set(to, binary.indexOf(from));
   const input = new ByteReader(binary);

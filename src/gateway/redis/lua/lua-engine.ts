@@ -7,19 +7,17 @@ import { RedisError } from "../resp/redis-error.ts";
 import { ErrorReply, type RespReply } from "../resp/reply.ts";
 import { loadLuaModules, type LuaModules, ScriptLimitError } from "./lua-state.ts";
 import { type LuaScript, type ScriptHost, ScriptSandbox } from "./script-sandbox.ts";
+import { isSliceOver, nextSlice } from "./time-slice.ts";
 
 export { type ScriptHost, ScriptLimitError };
 
-export const NO_SCRIPT: ErrorReply = new ErrorReply(
-  "NOSCRIPT No matching script. Please use EVAL.",
-);
+const NO_SCRIPT = new ErrorReply("NOSCRIPT No matching script. Please use EVAL.");
 
 /** Further runs wait for a sandbox. */
-export const CONCURRENT_RUNS_MAX = 64;
+const CONCURRENT_RUNS_MAX = 16;
 const CACHE_BYTES_MAX = 32 * 1024 * 1024;
 /** The memory that a cached script needs in addition to its source. */
 const ENTRY_BYTES = 1_024;
-const COMPILE_MS_MAX = 5_000;
 const FLAGS = ["no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"];
 
 /** Exercises each patch of the interpreter that concerns numbers. */
@@ -27,8 +25,7 @@ const SELF_TEST = `return 10 / 2 .. " " .. 0x100000000 * "4294967296" .. " " .. 
   string.format(" %d", 3.7)`;
 
 interface CachedScript extends LuaScript {
-  readonly source: Uint8Array;
-  readonly flags: readonly string[];
+  readonly flags: readonly string[] | undefined;
 }
 
 let loaded: Promise<LuaEngine> | undefined;
@@ -61,14 +58,14 @@ export class LuaEngine {
   /** Checks and caches a script. Throws a `RedisError` if it is not valid. */
   compile(sha: string, source: Uint8Array): void {
     if (this.#use(sha) !== undefined) return;
-    const text = bytesToBinary(source);
+    const text = Buffer.from(source).toString("latin1");
     const shebang = text.startsWith("#!") ? text.slice(0, text.indexOf("\n") + 1) : undefined;
-    const flags = shebang === undefined ? [] : parseShebang(fromBinary(shebang));
+    const flags = shebang === undefined ? undefined : parseShebang(fromBinary(shebang));
     const code = shebang === undefined ? text : text.slice(shebang.length - 1);
-    const script = { sha, code, flags, source: new Uint8Array(source) };
+    const script = { sha, code, flags };
     const sandbox = this.#take();
     try {
-      sandbox.compile(script, COMPILE_MS_MAX);
+      sandbox.compile(script, Infinity);
     } catch (error) {
       throw error instanceof ScriptLimitError ? new RedisError(error.message) : error;
     } finally {
@@ -87,18 +84,9 @@ export class LuaEngine {
     return this.#scripts.has(sha);
   }
 
-  /** Returns the flags in the script's shebang, such as `no-writes`. */
-  flagsOf(sha: string): readonly string[] {
-    return this.#scripts.get(sha)?.flags ?? [];
-  }
-
-  sourceOf(sha: string): Uint8Array | undefined {
-    return this.#scripts.get(sha)?.source;
-  }
-
-  flush(): void {
-    this.#scripts.clear();
-    this.#cachedBytes = 0;
+  /** Returns the flags in the script's shebang, such as `no-writes`, if it has a shebang. */
+  flagsOf(sha: string): readonly string[] | undefined {
+    return this.#scripts.get(sha)?.flags;
   }
 
   /**
@@ -117,6 +105,7 @@ export class LuaEngine {
     else await new Promise<void>((resolve) => this.#waiting.push(resolve));
     let sandbox: ScriptSandbox | undefined;
     try {
+      if (isSliceOver()) await nextSlice();
       sandbox = this.#take();
       return await sandbox.run(script, keys, args, host);
     } finally {
@@ -138,12 +127,13 @@ export class LuaEngine {
   }
 
   #release(sandbox: ScriptSandbox): void {
+    sandbox.end();
     if (sandbox.isReusable) this.#idle.push(sandbox);
   }
 }
 
-function sizeOf({ source, code }: CachedScript): number {
-  return source.length + code.length + ENTRY_BYTES;
+function sizeOf({ code }: CachedScript): number {
+  return code.length + ENTRY_BYTES;
 }
 
 function parseShebang(line: string): string[] {

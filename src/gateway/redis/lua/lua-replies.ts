@@ -1,5 +1,5 @@
 /** Converts replies to Lua values and back, by the rules of Redis. */
-import { fromBinary, toBinary } from "../../../core/base/utf8.ts";
+import { toBinary } from "../../../core/base/utf8.ts";
 import {
   DoubleReply,
   EncodedList,
@@ -14,8 +14,8 @@ import { floatText, type RespVersion } from "../resp/reply-writer.ts";
 import { BOOLEAN, type LuaState, NIL, NUMBER, STRING, TABLE } from "./lua-state.ts";
 
 const DEPTH_MAX = 200;
-/** The memory that one element of a reply needs in addition to its content. */
-const ELEMENT_BYTES = 64;
+/** The memory that an argument or an element of a reply needs in addition to its content. */
+export const ELEMENT_BYTES = 64;
 
 export function pushReply(lua: LuaState, reply: RespReply, protocol: RespVersion): void {
   if (reply instanceof Uint8Array || typeof reply === "number") lua.push(reply);
@@ -116,7 +116,6 @@ export function toReply(lua: LuaState, index: number, protocol: RespVersion, dep
   if (type === BOOLEAN) return lua.boolean(index) ? 1 : protocol === 2 ? null : 0;
   if (type !== TABLE) return null;
   if (depth === DEPTH_MAX) return new ErrorReply("ERR reached lua stack limit");
-  lua.checkTime();
   lua.reserve();
   const top = lua.top();
   const convert = (at: number): RespReply => toReply(lua, at, protocol, depth + 1);
@@ -135,17 +134,12 @@ function toTagged(
   table: number,
   convert: (index: number) => RespReply,
 ): RespReply | undefined {
-  const text = (): string => {
-    const binary = lua.binary(-1);
-    lua.spend(binary.length);
-    return fromBinary(binary);
-  };
-  if (lua.get(table, "err") === STRING) return new ErrorReply(text());
-  if (lua.get(table, "ok") === STRING) return new StatusReply(text());
+  if (lua.get(table, "err") === STRING) return new ErrorReply(lua.text(-1));
+  if (lua.get(table, "ok") === STRING) return new StatusReply(lua.text(-1));
   if (lua.get(table, "double") === NUMBER) return new DoubleReply(lua.number(-1));
-  if (lua.get(table, "big_number") === STRING) return text();
+  if (lua.get(table, "big_number") === STRING) return lua.text(-1);
   if (lua.get(table, "verbatim_string") === TABLE && lua.get(lua.top(), "string") === STRING) {
-    return new VerbatimReply(text());
+    return new VerbatimReply(lua.text(-1));
   }
   const isMap = lua.get(table, "map") === TABLE;
   if (!isMap && lua.get(table, "set") !== TABLE) return undefined;

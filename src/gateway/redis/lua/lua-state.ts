@@ -6,14 +6,24 @@
  * at once, and leaves the state unusable.
  */
 import { decodeBinaryString } from "../../../core/base/bytes.ts";
+import { withoutUnknownEscapes } from "./escapes.ts";
 import { readLuaBinary } from "./lua-binary.ts";
+import { isSliceOver } from "./time-slice.ts";
 
-/** A script exceeded its time or memory limit. The message is the text of an error reply. */
+/** A script exceeded one of its limits. The message is the text of an error reply. */
 export class ScriptLimitError extends Error {
   override readonly name = "ScriptLimitError";
 }
 
-export const MEMORY_BYTES_MAX: number = 128 * 1024 * 1024;
+/** Each run can use this much memory, whatever the others do. A larger state is not reused. */
+const OWN_BYTES = 8 * 1024 * 1024;
+/** The runs that need more share this limit. */
+const SHARED_BYTES = 128 * 1024 * 1024;
+/** A script that cannot be suspended after its time slice is stopped after this much CPU time. */
+const OVERRUN_MS_MAX = 500;
+/** Work outside the metered loops checks the time after this many steps or bytes. */
+const STEPS_PER_CHECK = 4_096;
+const COUNT_HOOK = 8;
 const PAGE_BYTES = 65_536;
 const SCRATCH_BYTES = 4_096;
 
@@ -29,7 +39,7 @@ type ApiName =
   | `lua_${"type" | "typename" | "gettop" | "settop" | "pushvalue" | "createtable" | "next"}`
   | `lua_push${"nil" | "boolean" | "number" | "lstring" | "lightuserdata" | "cclosure"}`
   | `lua_to${"boolean" | "numberx" | "lstring"}`
-  | "lua_rotate"
+  | `lua_${"rotate" | "sethook"}`
   | `lua_${"rawget" | "rawset" | "concat" | "error" | "setupvalue" | "getstack" | "getinfo"}`
   | `lua_${"newthread" | "resume" | "yieldk" | "isyieldable" | "callk" | "xmove" | "isnumber"}`
   | `luaL_${"newstate" | "loadbufferx" | "where" | "argerror" | "tolstring" | "ref"}`
@@ -62,11 +72,11 @@ export interface LuaModules {
 
 /**
  * Only WebAssembly functions can be C function pointers. This module exports its imports `a`, a
- * `lua_CFunction`, and `b`, a `lua_KFunction`.
+ * `lua_CFunction`, `b`, a `lua_KFunction`, and `c`, a `lua_Hook`.
  */
 const CALLBACKS =
-  "0061736d01000000010d0260017f017f60037f7f7f017f020b0200016100000001620001070902016100000162" +
-  "0001";
+  "0061736d0100000001120360017f017f60037f7f7f017f60027f7f00021003000161000000016200010001630002" +
+  "070d03016100000162000101630002";
 
 export async function loadLuaModules(): Promise<LuaModules> {
   return {
@@ -78,6 +88,9 @@ export async function loadLuaModules(): Promise<LuaModules> {
 /** The exception with which the interpreter unwinds for a Lua error or a yield. */
 const LONG_JUMP = new Error("longjmp");
 
+/** The memory of each run that exceeds `OWN_BYTES`. */
+const largeRuns = new Map<LuaState, number>();
+
 export class LuaState {
   readonly c: LuaApi;
   readonly main: number;
@@ -86,16 +99,22 @@ export class LuaState {
   /** The coroutine on whose stack the methods operate. */
   thread: number;
   heap: Buffer;
-  /** Memory never shrinks, so a state that has grown is not worth keeping. */
-  hasGrown = false;
+  /** True while the coroutines yield for a command or for the end of a time slice. */
+  isSuspending = false;
   readonly #scratch: number;
   readonly #dispatch: number;
   readonly #continuation: number;
+  readonly #hook: number;
+  /** The innermost coroutine that is running. */
+  #running = 0;
+  #hooked = 0;
   readonly #functions: LuaLibrary[string][] = [];
   /** The continuations of the suspended coroutines. The outermost is last. */
   #suspended: (() => number)[] = [];
   #timeMsMax = 0;
   #deadline = Infinity;
+  #overrunEndsAt = Infinity;
+  #steps = 0;
   #spentBytes = 0;
 
   constructor({ interpreter, callbacks }: LuaModules) {
@@ -113,7 +132,17 @@ export class LuaState {
       this.thread = thread;
       return this.#suspended.pop()!();
     };
-    const { exports } = new WebAssembly.Instance(callbacks, { "": { a, b } });
+    const hook = (thread: number): void => {
+      const isDue = isSliceOver();
+      if (isDue && (this.isSuspending || c.lua_isyieldable(thread) === 0)) return;
+      c.lua_sethook(thread, 0, 0, 0);
+      this.#hooked = 0;
+      if (!isDue) return;
+      this.isSuspending = true;
+      c.lua_yieldk(thread, 0, 0, 0);
+    };
+    const { exports } = new WebAssembly.Instance(callbacks, { "": { a, b, c: hook } });
+    this.#hook = c.__indirect_function_table.grow(1, exports["c"]);
     this.#dispatch = c.__indirect_function_table.grow(1, exports["a"]);
     this.#continuation = c.__indirect_function_table.grow(1, exports["b"]);
     this.c = c;
@@ -122,7 +151,7 @@ export class LuaState {
     c.__wasm_call_ctors();
     this.out = c.malloc(256);
     this.#scratch = c.malloc(SCRATCH_BYTES);
-    this.main = this.thread = c.luaL_newstate();
+    this.main = this.thread = this.#running = c.luaL_newstate();
   }
 
   #imports(): Record<string, (...args: number[]) => unknown> {
@@ -135,52 +164,106 @@ export class LuaState {
       environ_get: () => 0,
       emscripten_resize_heap: (signed) => {
         const bytes = signed >>> 0;
-        this.checkSize(bytes);
-        const target = Math.min(bytes * 1.25, MEMORY_BYTES_MAX);
+        this.checkSize(bytes - this.heap.length);
+        const target = bytes + Math.min(bytes / 4, OWN_BYTES / 2);
         this.c.memory.grow(Math.ceil((target - this.heap.length) / PAGE_BYTES));
         this.heap = Buffer.from(this.c.memory.buffer);
-        this.hasGrown = true;
         return 1;
       },
       _emscripten_throw_longjmp: () => {
         throw LONG_JUMP;
       },
-      invoke_vii: (pointer, first, second) => {
+      // The interpreter makes every protected call, and resumes every coroutine, through this.
+      invoke_vii: (pointer, thread, data) => {
         const stack = this.c.stackSave();
+        const outer = this.#running;
+        this.#running = thread;
         try {
-          this.c.__indirect_function_table.get(pointer)(first, second);
+          this.c.__indirect_function_table.get(pointer)(thread, data);
         } catch (error) {
           if (error !== LONG_JUMP) throw error;
           this.c.stackRestore(stack);
           this.c.setThrew(1, 0);
         }
+        this.#running = outer;
       },
     };
   }
 
-  /** Prepares for a new run, and starts its time limit. */
-  reset(timeMsMax: number): void {
+  /** Memory never shrinks, so a state that has grown large is not worth keeping. */
+  get isLarge(): boolean {
+    return this.heap.length > OWN_BYTES;
+  }
+
+  /** Starts the time limit of a run. */
+  begin(timeMsMax: number): void {
     this.#timeMsMax = timeMsMax;
     this.#deadline = performance.now() + timeMsMax;
-    this.#spentBytes = 0;
-    this.#suspended = [];
+    this.#overrunEndsAt = Infinity;
     this.thread = this.main;
   }
 
-  checkTime(): void {
-    if (performance.now() <= this.#deadline) return;
-    throw new ScriptLimitError(`ERR the script exceeded its time limit of ${this.#timeMsMax} ms`);
+  end(): void {
+    largeRuns.delete(this);
+    this.#spentBytes = 0;
+    this.#suspended = [];
+    this.isSuspending = false;
   }
 
+  /** Runs a coroutine until it ends or yields, and returns its status. */
+  resume(thread: number): number {
+    this.#overrunEndsAt = Infinity;
+    this.isSuspending = false;
+    this.#hooked = 0;
+    const status = this.c.lua_resume(thread, 0, 0, this.out);
+    this.thread = thread;
+    return status;
+  }
+
+  /** Enforces the time limits. After the time slice, the next instruction suspends the script. */
+  checkTime(): void {
+    const now = performance.now();
+    if (now > this.#deadline) {
+      throw new ScriptLimitError(`ERR the script exceeded its time limit of ${this.#timeMsMax} ms`);
+    }
+    if (!isSliceOver(now)) return;
+    const { user, system } = process.cpuUsage();
+    const cpuMs = (user + system) / 1_000;
+    this.#overrunEndsAt = Math.min(this.#overrunEndsAt, cpuMs + OVERRUN_MS_MAX);
+    if (cpuMs > this.#overrunEndsAt) {
+      throw new ScriptLimitError(
+        `ERR the script exceeded its time limit of ${OVERRUN_MS_MAX} ms for one library call`,
+      );
+    }
+    // `lua_sethook` has a metered loop, which may call this method again.
+    if (this.#running === this.main || this.#running === this.#hooked) return;
+    this.#hooked = this.#running;
+    this.c.lua_sethook(this.#running, this.#hook, COUNT_HOOK, 1);
+  }
+
+  /** Counts work that is done outside the metered loops. */
+  step(count = 1): void {
+    if ((this.#steps += count) < STEPS_PER_CHECK) return;
+    this.#steps = 0;
+    this.checkTime();
+  }
+
+  /** Enforces the memory limit, as if the run had allocated this many more bytes. */
   checkSize(bytes: number): void {
-    if (bytes <= MEMORY_BYTES_MAX) return;
-    const limit = `${MEMORY_BYTES_MAX / 1024 / 1024} MiB`;
+    let total = this.heap.length + this.#spentBytes + bytes;
+    if (total <= OWN_BYTES) return;
+    largeRuns.set(this, total);
+    for (const [state, size] of largeRuns) if (state !== this) total += size;
+    if (total <= SHARED_BYTES) return;
+    const limit = `${SHARED_BYTES / 1024 / 1024} MiB, which concurrent scripts share`;
     throw new ScriptLimitError(`ERR the script exceeded its memory limit of ${limit}`);
   }
 
   /** Counts memory that the script causes outside the instance, for commands and for its reply. */
   spend(bytes: number): void {
-    this.checkSize((this.#spentBytes += bytes));
+    this.#spentBytes += bytes;
+    this.checkSize(0);
+    this.step(bytes >>> 4);
   }
 
   type(index: number): number {
@@ -227,17 +310,26 @@ export class LuaState {
   /** Returns a string without copying it. The view is valid until Lua next allocates memory. */
   view(index: number): Uint8Array {
     const start = this.c.luaL_checklstring(this.thread, index, this.out);
-    // Callers do work in proportion to the length, outside the metered loops.
-    this.checkTime();
-    return this.heap.subarray(start, start + this.heap.readUInt32LE(this.out));
+    const length = this.heap.readUInt32LE(this.out);
+    this.step(length);
+    return this.heap.subarray(start, start + length);
   }
 
   /** Returns a string with one character per byte. A number is converted in its stack slot. */
   binary(index: number): string {
     const start = this.c.luaL_checklstring(this.thread, index, this.out);
     const end = start + this.heap.readUInt32LE(this.out);
+    this.step(end - start);
     if (end - start > 16) return this.heap.toString("latin1", start, end);
     return decodeBinaryString(this.heap, start, end);
+  }
+
+  /** Returns a string as text for a reply. */
+  text(index: number): string {
+    const bytes = this.view(index);
+    // Decoding and encoding the text makes several copies.
+    this.spend(16 * bytes.length);
+    return Buffer.from(bytes).toString();
   }
 
   /** Pushes a scalar. A string has one character per byte. */
@@ -308,7 +400,8 @@ export class LuaState {
   }
 
   /** Compiles source text. Pushes the function and returns true, or pushes an error message. */
-  load(source: string, name: string): boolean {
+  load(text: string, name: string): boolean {
+    const source = withoutUnknownEscapes(text, () => this.step());
     this.push(source);
     const start = this.c.lua_tolstring(this.thread, -1, 0);
     const [chunk, mode] = [this.cString(`t\0${name}`) + 2, this.out];
@@ -344,6 +437,7 @@ export class LuaState {
   /** Suspends the coroutine. When it is resumed, `onResume` completes the current function. */
   yield(onResume: () => number): never {
     this.#suspended.push(onResume);
+    this.isSuspending = true;
     return this.c.lua_yieldk(this.thread, 0, 0, this.#continuation) as never;
   }
 }

@@ -3,7 +3,8 @@
  * libraries as arguments, and returns the table of globals and its read-only view.
  */
 export const PRELUDE = `
-local G, coroutine, math, string, table, redis, cjson, cmsgpack, struct, bit, host = ...
+local G, coroutine, math, string, table, redis, cjson, cmsgpack, struct, bit, math51,
+  host = ...
 local error, next, type, select, rawget, rawset = error, next, type, select, rawget, rawset
 local pcall, load, setmetatable, tonumber = pcall, load, setmetatable, tonumber
 local READ_ONLY = "Attempt to modify a readonly table"
@@ -49,7 +50,9 @@ end
 function globals.collectgarbage(option)
   return collectgarbage(option == "count" and option or "collect")
 end
-function globals.loadstring(text, name) return load(text, name or text, "t", env) end
+function globals.loadstring(text, name)
+  return load(host.translate(text), name or text, "t", env)
+end
 function globals.tonumber(value, base)
   if base == nil or base == 10 then return (tonumber(value)) end
   value = tostring(value)
@@ -79,10 +82,19 @@ function coroutine.wrap(body)
   return function(...) return check(follow(thread, resume(thread, ...))) end
 end
 
--- The originals return integers, which overflow and print differently.
-local log = math.log
-function math.floor(x) return x // 1 end
-function math.ceil(x) return -(-x // 1) end
+for name, implementation in next, math51 do math[name] = implementation end
+local log, modf = math.log, math.modf
+function math.modf(x)
+  local whole, fraction = modf(x)
+  return whole + 0, fraction
+end
+function math.frexp(x)
+  if x == 0 or x - x ~= 0 then return x, 0 end
+  local exponent = log(math.abs(x), 2) // 1
+  x = x / 2 ^ exponent
+  if math.abs(x) < 1 then return x, exponent end
+  return x / 2, exponent + 1
+end
 function math.pow(x, y) return x ^ y end
 function math.ldexp(x, exponent) return x * 2 ^ exponent end
 function math.log10(x) return (log(x, 10)) end
@@ -104,6 +116,80 @@ local function each(iterate)
   end
 end
 table.foreach, table.foreachi = each(pairs), each(ipairs)
+
+-- Lua 5.1 accepts positions beyond the end of a list.
+local insert, remove, sort, unpack = table.insert, table.remove, table.sort, table.unpack
+function table.insert(t, at, ...)
+  if ... ~= nil and at + 0 > #t then t[at + 0] = ... else insert(t, at, ...) end
+end
+function table.remove(t, at)
+  if at == nil or at + 0 >= 1 and at + 0 <= #t then return (remove(t, at)) end
+end
+
+-- Callbacks are called from Lua, so that they can be suspended. Equal elements end up in the same
+-- order as in Lua 5.1.
+local function quicksort(t, low, high, less)
+  while low < high do
+    if less(t[high], t[low]) then t[low], t[high] = t[high], t[low] end
+    if high - low == 1 then return end
+    local i, j = (low + high) // 2, high - 1
+    if less(t[i], t[low]) then t[i], t[low] = t[low], t[i]
+    elseif less(t[high], t[i]) then t[i], t[high] = t[high], t[i] end
+    if high - low == 2 then return end
+    local pivot = t[i]
+    t[i], t[j], i = t[j], pivot, low
+    while true do
+      repeat i = i + 1 until not less(t[i], pivot) or i > high
+      repeat j = j - 1 until not less(pivot, t[j]) or j < low
+      if i > high or j < low then error("invalid order function for sorting") end
+      if j < i then break end
+      t[i], t[j] = t[j], t[i]
+    end
+    t[high - 1], t[i] = t[i], t[high - 1]
+    if i - low < high - i then quicksort(t, low, i - 1, less) low = i + 1
+    else quicksort(t, i + 1, high, less) high = i - 1 end
+  end
+end
+function table.sort(t, less)
+  if type(t) == "table" and less then quicksort(t, 1, #t, less) else sort(t) end
+end
+
+-- Unlike Lua 5.4, Lua 5.1 finds an empty match directly after another match.
+local find, gmatch, gsub, sub = string.find, string.gmatch, string.gsub, string.sub
+local function matches(s, pattern)
+  local from = 1
+  local function advance(first, last, ...)
+    if not first then return end
+    from = (last < first and first or last) + 1
+    return first, last, ... and { ... } or { sub(s, first, last) }
+  end
+  return function() return advance(find(s, pattern, from)) end
+end
+function string.gmatch(s, pattern)
+  local native = gmatch(s, pattern)
+  if sub(pattern, 1, 1) == "^" or not find("", pattern) then return native end
+  local iterate = matches(s, pattern)
+  return function() return unpack(select(3, iterate()) or {}) end
+end
+function string.gsub(s, pattern, with, limit)
+  local kind = type(with)
+  gsub(s, pattern, with, 0)
+  if kind ~= "function" and not find("", pattern) and not (kind == "string" and find(with, "%%%D"))
+  then return gsub(s, pattern, with, limit) end
+  limit = math.min(limit or math.huge, sub(pattern, 1, 1) == "^" and 1 or math.huge)
+  local parts, at = {}, 1
+  for first, last, captures in matches(s, pattern) do
+    if #parts + 1 > limit then break end
+    local whole, value = sub(s, first, last)
+    if kind == "function" then value = with(unpack(captures))
+    elseif kind == "table" then value = with[captures[1]]
+    else value = gsub(with, "%%(.)", function(c)
+      return c == "0" and whole or captures[tonumber(c)] or c
+    end) end
+    parts[#parts + 1], at = sub(s, at, first - 1) .. (value or whole), last + 1
+  end
+  return table.concat(parts) .. sub(s, at), #parts
+end
 string.gfind = string.gmatch
 
 -- Scripts test for these to detect the version of Lua.

@@ -8,7 +8,8 @@ import { floatText, type RespVersion } from "../resp/reply-writer.ts";
 import { BIT } from "./bit.ts";
 import { CJSON } from "./cjson.ts";
 import { CMSGPACK } from "./cmsgpack.ts";
-import { pushField, pushList, pushReply, toReply } from "./lua-replies.ts";
+import { withoutUnknownEscapes } from "./escapes.ts";
+import { ELEMENT_BYTES, pushField, pushList, pushReply, toReply } from "./lua-replies.ts";
 import {
   type LuaLibrary,
   type LuaModules,
@@ -18,15 +19,17 @@ import {
   STRING,
   TABLE,
 } from "./lua-state.ts";
+import { MATH } from "./math.ts";
 import { PRELUDE } from "./prelude.ts";
 import { STRUCT } from "./struct.ts";
+import { isSliceOver, nextSlice } from "./time-slice.ts";
 
 /** What a script runs against. */
 export interface ScriptHost {
   /** Runs a command. An exception or a rejection aborts the script, which cannot catch it. */
   call(args: Uint8Array[], protocol: RespVersion): RespReply | Promise<RespReply>;
-  /** Answers `redis.acl_check_cmd`. */
-  isAllowed(args: Uint8Array[]): boolean;
+  /** Answers `redis.acl_check_cmd`. Returns undefined for an unknown command. */
+  isAllowed(args: Uint8Array[]): boolean | undefined;
   /** The limit for the whole run, including the time that it waits for commands. */
   readonly timeMsMax: number;
 }
@@ -48,8 +51,8 @@ const LINE_OFFSET = 24;
 const RANDOM_MAX = 2 ** 31 - 1;
 
 const CANNOT_WAIT = new RedisError(
-  "ERR a script cannot call a command in a callback of table.sort or string.gsub, " +
-    "or in an error handler",
+  "ERR a script cannot call this command in an error handler of xpcall, or in a metamethod that " +
+    "a library function calls",
 );
 
 export class ScriptSandbox {
@@ -58,7 +61,8 @@ export class ScriptSandbox {
   readonly #compiled = new Map<string, number>();
   #host: ScriptHost | undefined;
   #protocol: RespVersion = 2;
-  #random = 0n;
+  /** The state of `math.random`, which each run seeds anew. */
+  #random: bigint | undefined;
   /** The command that the script waits for, and then its reply. */
   #pending: Promise<RespReply> | undefined;
   #reply: RespReply = null;
@@ -72,20 +76,27 @@ export class ScriptSandbox {
     for (const name of ["base", "coroutine", "math", "string", "table"] as const) {
       c[`luaopen_${name}`](main);
     }
-    for (const library of [this.#redis(), CJSON, CMSGPACK, STRUCT, BIT, this.#internals()]) {
+    for (const library of [this.#redis(), CJSON, CMSGPACK, STRUCT, BIT, MATH, this.#internals()]) {
       lua.pushLibrary(library);
     }
     c.lua_callk(main, lua.top() - 1, 2, 0, 0);
   }
 
   get isReusable(): boolean {
-    return !this.#isInside && !this.#lua.hasGrown;
+    return !this.#isInside && !this.#lua.isLarge;
+  }
+
+  /** Releases the memory that the last compilation or run has counted. */
+  end(): void {
+    this.#lua.end();
+    this.#host = this.#pending = this.#random = undefined;
+    this.#reply = null;
   }
 
   /** Returns the registry reference of the script's function. */
   compile({ sha, code }: LuaScript, timeMsMax: number): number {
     const lua = this.#lua;
-    lua.reset(timeMsMax);
+    lua.begin(timeMsMax);
     lua.c.lua_settop(lua.main, ENVIRONMENT);
     let reference = this.#compiled.get(sha);
     if (reference !== undefined) return reference;
@@ -110,31 +121,27 @@ export class ScriptSandbox {
     const reference = this.compile(script, host.timeMsMax);
     this.#host = host;
     this.#protocol = 2;
-    this.#seed(0);
     try {
       this.#isInside = true;
       const thread = this.#start(reference, keys, args);
       for (;;) {
-        const status = lua.c.lua_resume(thread, 0, 0, lua.out);
-        lua.thread = thread;
-        if (this.#pending === undefined) {
+        const status = lua.resume(thread);
+        if (!lua.isSuspending) {
           const reply = status === 0 ? this.#result() : this.#failure(script.sha, status);
           this.#isInside = false;
           return reply;
         }
+        if (status !== YIELDED) throw CANNOT_WAIT;
         this.#isInside = false;
-        this.#reply = await this.#pending;
+        if (this.#pending !== undefined) this.#reply = await this.#pending;
         this.#pending = undefined;
-        lua.checkTime();
+        if (isSliceOver()) await nextSlice();
         this.#isInside = true;
       }
     } catch (error) {
-      if (error !== CANNOT_WAIT) throw error;
       await this.#pending;
+      if (error !== CANNOT_WAIT) throw error;
       return new ErrorReply(`${CANNOT_WAIT.message} script: ${script.sha}`);
-    } finally {
-      this.#host = this.#pending = undefined;
-      this.#reply = null;
     }
   }
 
@@ -171,9 +178,9 @@ export class ScriptSandbox {
     if (status === YIELDED) text = "ERR attempt to yield across metamethod/C-call boundary";
     else if (lua.type(-1) !== TABLE) {
       lua.c.luaL_tolstring(lua.main, -1, 0);
-      text = `ERR ${reword(lua.binary(-1))}`;
-    } else if (lua.get(lua.top(), "err") === STRING) text = lua.binary(-1);
-    return new ErrorReply(`${fromBinary(text)} script: ${sha}, on ${CHUNK_NAME}:${line}.`);
+      text = `ERR ${reword(lua.text(-1)).replace(/^sandbox:\d+/, `user_script:${line}`)}`;
+    } else if (lua.get(lua.top(), "err") === STRING) text = lua.text(-1);
+    return new ErrorReply(`${text} script: ${sha}, on ${CHUNK_NAME}:${line}.`);
   }
 
   /** Returns the current line of the innermost function that belongs to the script. */
@@ -191,6 +198,8 @@ export class ScriptSandbox {
   }
 
   #call(count: number, raises: boolean): number {
+    // A stack overflow in a coroutine can interrupt the suspension for the previous command.
+    if (this.#lua.isSuspending) throw CANNOT_WAIT;
     const args = commandOf(this.#lua, count);
     if (args instanceof ErrorReply) return this.#finishCall(args, raises);
     let reply: RespReply | Promise<RespReply>;
@@ -220,10 +229,6 @@ export class ScriptSandbox {
     return raises && reply instanceof ErrorReply ? lua.raise() : 1;
   }
 
-  #seed(seed: number): void {
-    this.#random = (BigInt(seed >>> 0) << 16n) | 0x330en;
-  }
-
   #redis(): LuaLibrary {
     return {
       call: (_, count) => this.#call(count, true),
@@ -231,7 +236,8 @@ export class ScriptSandbox {
       acl_check_cmd: (lua, count) => {
         const args = commandOf(lua, count);
         if (args instanceof ErrorReply) return this.#finishCall(args, true);
-        lua.push(this.#host!.isAllowed(args));
+        const isAllowed = this.#host!.isAllowed(args);
+        lua.push(isAllowed ?? refuse(lua, "Invalid command passed to redis.acl_check_cmd()"));
         return 1;
       },
       setresp: (lua, count) => {
@@ -248,13 +254,20 @@ export class ScriptSandbox {
   /** The functions that only the prelude sees. */
   #internals(): LuaLibrary {
     return {
-      /** Suspends the caller and then returns true, if a command is pending. */
+      /** Suspends the caller and then returns true, if its coroutine was suspended by the host. */
       relay: (lua) => {
-        if (this.#pending === undefined) return 0;
-        return this.#suspend(() => {
+        if (!lua.isSuspending) return 0;
+        const proceed = (): number => {
+          lua.isSuspending = false;
           lua.push(true);
           return 1;
-        });
+        };
+        const mustWait = this.#pending !== undefined || lua.c.lua_isyieldable(lua.thread) !== 0;
+        return mustWait ? this.#suspend(proceed) : proceed();
+      },
+      translate: (lua) => {
+        lua.push(withoutUnknownEscapes(lua.binary(1), () => lua.step()));
+        return 1;
       },
       null: (lua) => {
         lua.c.lua_pushlightuserdata(lua.thread, 0);
@@ -267,6 +280,7 @@ export class ScriptSandbox {
       },
       // Redis uses the generator of `lrand48`.
       random: (lua, count) => {
+        this.#random ??= seeded(Math.random() * 2 ** 32);
         this.#random = BigInt.asUintN(48, this.#random * 0x5_deec_e66dn + 11n);
         const fraction = (Number(this.#random >> 17n) % RANDOM_MAX) / RANDOM_MAX;
         const low = count === 2 ? Math.trunc(lua.numberArgument(1)) : 1;
@@ -276,7 +290,7 @@ export class ScriptSandbox {
         return 1;
       },
       randomseed: (lua) => {
-        this.#seed(lua.numberArgument(1));
+        this.#random = seeded(lua.numberArgument(1));
         return 0;
       },
     };
@@ -304,6 +318,10 @@ const STATELESS: LuaLibrary = {
   // The message is dropped, because it may contain stored values.
   log(lua, count) {
     if (count < 2) refuse(lua, "redis.log() requires two arguments or more.");
+    if (lua.c.lua_isnumber(lua.thread, 1) === 0) {
+      refuse(lua, "First argument must be a number (log level).");
+    }
+    if (lua.number(1) < 0 || lua.number(1) > 3) refuse(lua, "Invalid debug level.");
     return 0;
   },
   replicate_commands(lua) {
@@ -315,6 +333,10 @@ const STATELESS: LuaLibrary = {
     return 0;
   },
 };
+
+function seeded(seed: number): bigint {
+  return (BigInt(seed >>> 0) << 16n) | 0x330en;
+}
 
 function wrongArguments(lua: LuaState): number {
   pushField(lua, "err", "ERR wrong number or type of arguments");
@@ -331,6 +353,7 @@ function commandOf(lua: LuaState, count: number): Uint8Array[] | ErrorReply {
     return new ErrorReply("ERR Please specify at least one argument for this redis lib call");
   }
   const args: Uint8Array[] = [];
+  lua.spend(count * ELEMENT_BYTES);
   for (let index = 1; index <= count; index++) {
     const type = lua.type(index);
     if (type === STRING) args.push(lua.bytes(index));
@@ -351,7 +374,7 @@ function numberText(value: number): string {
 /** Restores the word order of Lua 5.1: "attempt to index local 'x' (a nil value)". */
 function reword(message: string): string {
   return message.replace(
-    / (a \w+ value) \(((?:local|global|field|upvalue|method) '\w*')\)$/,
+    / (a \w+ value) \(((?:local|global|field|upvalue|method) '[\w?]*')\)$/,
     " $2 ($1)",
   );
 }

@@ -12,13 +12,11 @@ const SIZES: Readonly<Record<string, number>> = {
   l: 8,
   L: 8,
   T: 8,
-  ...{
-    f: 4,
-    d: 8,
-    x: 1,
-    c: 1,
-    s: 0,
-  },
+  f: 4,
+  d: 8,
+  x: 1,
+  c: 1,
+  s: 0,
 };
 
 interface Field {
@@ -33,7 +31,7 @@ function* fieldsOf(lua: LuaState, position: () => number): Generator<Field> {
   let isLittle = true;
   let alignment = 1;
   for (const [, option = "", digits] of lua.binary(1).matchAll(/([^])((?<=[iIc!])\d+)?/g)) {
-    lua.checkTime();
+    lua.step();
     const size = digits === undefined ? SIZES[option] : Number(digits);
     if (option === "<" || option === ">") isLittle = option === "<";
     else if (option === "!") {

@@ -151,5 +151,5 @@ function writeAscii(writer: ByteWriter, text: string): void {
 
 /** Replaces line breaks, which would end a single-line reply early and start another. */
 function onOneLine(text: string): string {
-  return toBinary(text).replaceAll(/[\r\n]+/g, " ");
+  return toBinary(text).replaceAll(/[\r\n]/g, " ");
 }

@@ -38,7 +38,7 @@ import { redisKey } from "./redis-key.ts";
 import { scriptDigestOf } from "./script-cache.ts";
 import { watchVersions } from "./watch-version.ts";
 
-/** A command or script holds the event loop of the coordinator for at most this long. */
+/** A command or script occupies its slot for at most this long. */
 const COMMAND_MS_MAX = 2_000;
 /** A long `MULTI` block lets other work run after this many commands. */
 const COMMANDS_PER_TURN = 512;
@@ -222,11 +222,16 @@ class ProgramSession implements DataSession, Keyspace {
     return reply();
   }
 
-  #eval(sha: string, args: CommandArgs): Promise<RespReply> {
+  async #eval(sha: string, args: CommandArgs): Promise<RespReply> {
     const lua = this.#lua!;
     const command = this.#commands.find(args) as CommandSpec;
     const keys = commandKeys({ command, args });
-    const mayWrite = command.flags.includes("write") && !lua.flagsOf(sha).includes("no-writes");
+    const flags = lua.flagsOf(sha);
+    const mayWrite =
+      flags === undefined ? command.flags.includes("write") : !flags.includes("no-writes");
+    if (mayWrite && !command.flags.includes("write")) {
+      return new ErrorReply("ERR Can not execute a script with write flag using *_ro command.");
+    }
     return lua.run(sha, keys, args.slice(3 + keys.length), {
       timeMsMax: COMMAND_MS_MAX,
       call: (called, protocol) => {
@@ -270,9 +275,9 @@ class ProgramSession implements DataSession, Keyspace {
     return 0;
   }
 
-  #mayCall(args: CommandArgs): boolean {
+  #mayCall(args: CommandArgs): boolean | undefined {
     const command = this.#commands.find(args);
-    if (command instanceof ErrorReply) return false;
+    if (command instanceof ErrorReply) return undefined;
     const permission = command.flags.includes("write") ? "write" : "read";
     return commandKeys({ command, args }).every((key) => {
       return this.#isAllowed(permission, redisKey(this.bucket, key));
