@@ -72,6 +72,13 @@ test("cli: sim --cache evicts keys", async () => {
   assert.match(stdout, /key-evicted/);
 });
 
+test("cli: sim --blocking checks blocking pops", async () => {
+  const { code, stdout } = await gramme(["sim", "--blocking", "--seed", "3", "--json"]);
+  assert.equal(code, 0);
+  const { checked } = JSON.parse(stdout) as { checked: Record<string, number> };
+  assert.ok(checked["S54"]! > 0);
+});
+
 test("cli: sim --batched combines requests", async () => {
   const run = async (...flags: string[]): Promise<string | undefined> => {
     const { code, stdout, stderr } = await gramme(["sim", "--seed", "2", ...flags, ...QUICK]);

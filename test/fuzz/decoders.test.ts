@@ -45,7 +45,7 @@ const MUTATION: CrdtMutation = {
     { kind: "remove", path: "fa" },
     { kind: "put-score", path: "fb", value: utf8Encode("3"), when: "always", only: "less" },
     { kind: "push", end: "last", value: utf8Encode("v") },
-    { kind: "pop", select: { kind: "sample", count: 1, seed: 1 }, claimUntilMs: 1 },
+    { kind: "pop", select: { kind: "sample", count: 1, seed: 1 }, claimMs: 1 },
     { kind: "remove-range", range: { by: "name", min: { name: "a", isOpen: true } } },
     { kind: "require-unchanged", versionTag: Uint8Array.of(1) },
     { kind: "replace", value: utf8Encode("v"), ttlMs: 5_000 },

@@ -6,6 +6,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
   ALL_CHECKERS,
+  BLOCKING_CHECKERS,
   CACHE_CHECKERS,
   COLLECTION_CHECKERS,
   COUNTER_CHECKERS,
@@ -34,9 +35,10 @@ for (const [name, bug] of INJECTED_BUGS) {
 
 test("every checker has an injected bug to find", () => {
   const sim = new Simulation({ seed: 1 });
-  const others = ["S19", "L1", "L2"];
+  const others = ["S19", "L1", "L2", "L5"];
   const factories = new Set([
     ...ALL_CHECKERS,
+    ...BLOCKING_CHECKERS,
     ...CACHE_CHECKERS,
     ...COLLECTION_CHECKERS,
     ...COUNTER_CHECKERS,

@@ -10,6 +10,7 @@ import { randomInt } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { withBatching } from "#src/sim/runner/batched-run.ts";
+import { withBlocking } from "#src/sim/runner/blocking-run.ts";
 import { withCache } from "#src/sim/runner/cache-run.ts";
 import { withRegisters } from "#src/sim/runner/cas-run.ts";
 import { withCollections } from "#src/sim/runner/collection-run.ts";
@@ -36,6 +37,7 @@ interface KnownSeed {
 const MODES = {
   ordered: withOrderedKeys,
   collections: withCollections,
+  blocking: withBlocking,
   cache: withCache,
   cas: withRegisters,
   batched: withBatching,
@@ -45,6 +47,7 @@ const SEED_MAX = 2 ** 31 - 1;
 const TWICE_EVERY = 20;
 const ELASTIC_SEEDS = 20;
 const BATCHED_SEEDS = 10;
+const BLOCKING_SEEDS = 5;
 const count = Number(process.env["GRAMME_TEST_SEEDS"] ?? 200);
 const first = Number(process.env["GRAMME_TEST_FIRST_SEED"] ?? randomInt(SEED_MAX - count));
 
@@ -79,6 +82,14 @@ test(`${BATCHED_SEEDS} fresh batched seeds starting at ${first} violate no invar
   const violations: string[] = [];
   for (let seed = first; seed < first + BATCHED_SEEDS; seed++) {
     violations.push(...violationsOf(runSeed(seed, withBatching(drawRun(seed))), " --batched"));
+  }
+  assert.deepEqual(violations, []);
+});
+
+test(`${BLOCKING_SEEDS} fresh blocking seeds starting at ${first} violate no invariant`, () => {
+  const violations: string[] = [];
+  for (let seed = first; seed < first + BLOCKING_SEEDS; seed++) {
+    violations.push(...violationsOf(runSeed(seed, withBlocking(drawRun(seed))), " --blocking"));
   }
   assert.deepEqual(violations, []);
 });

@@ -8,6 +8,7 @@ import { differencesBetween } from "../../sim/runner/determinism.ts";
 import { INJECTED_BUGS } from "../../sim/mutations/index.ts";
 import { runSeed, type Finding, type RunHooks, type RunResult } from "../../sim/runner/run.ts";
 import { withBatching } from "../../sim/runner/batched-run.ts";
+import { withBlocking } from "../../sim/runner/blocking-run.ts";
 import { withCache } from "../../sim/runner/cache-run.ts";
 import { withRegisters } from "../../sim/runner/cas-run.ts";
 import { drawElasticRun } from "../../sim/runner/elastic-run.ts";
@@ -33,6 +34,8 @@ export interface SimPlan {
   readonly twice: boolean;
   /** Adds clients that change large collections (`collection-run.ts`). */
   readonly collections?: boolean;
+  /** Adds workers that block on lists (`blocking-run.ts`). */
+  readonly blocking?: boolean;
   /** Gives nodes their requests in batches (`batched-run.ts`). */
   readonly batched?: boolean;
 }
@@ -47,6 +50,7 @@ export function optionsOf(seed: number, plan: SimPlan): RunOptions {
   if (faults !== undefined) options = faults(options);
   if (nodes !== undefined) options = withNodes(options, nodes);
   if (collections === true) options = withCollections(options);
+  if (plan.blocking === true) options = withBlocking(options);
   if (plan.batched === true) options = withBatching(options);
   if (durationMs === undefined) return options;
   return { ...options, safetyMs: durationMs };

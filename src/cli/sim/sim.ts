@@ -11,6 +11,7 @@
  *     --cache              give every bucket a size limit with eviction
  *     --shrink             minimize the first failing run
  *     --collections        add clients that change large collections
+ *     --blocking           add workers that block on lists
  *     --inject-bug <name>  inject a known bug that the checkers must find
  *
  * A seed produces the same run on every machine. The exit code distinguishes a node crash, a safety
@@ -51,6 +52,7 @@ interface SimFlags {
   readonly trace?: string | true;
   readonly listBugs?: true;
   readonly collections?: true;
+  readonly blocking?: true;
   readonly json?: true;
 }
 
@@ -102,6 +104,7 @@ export function defineSim(command: Command): void {
         "cache",
       ]),
     )
+    .addOption(new Option("--blocking", "also check blocking pops").conflicts(["cas","ordered","cache","collections"]))
     .addOption(
       durationOption(
         "--duration",
@@ -150,6 +153,7 @@ async function simulate(flags: SimFlags): Promise<void> {
     durationMs: flags.duration,
     injected: flags.injectBug,
     collections: flags.collections === true,
+    blocking: flags.blocking === true,
     twice: flags.checkDeterminism === true,
   };
   if (flags.seeds !== undefined) return simulateMany(flags.seeds, plan, flags);
@@ -234,6 +238,7 @@ function replayCommand(plan: SimPlan): string {
   if (nodes !== undefined) args.push(`--nodes ${nodes}`);
   if (durationMs !== undefined) args.push(`--duration ${durationMs / 1_000}s`);
   if (plan.collections === true) args.push("--collections");
+  if (plan.blocking === true) args.push("--blocking");
   if (injected !== undefined) args.push(`--inject-bug ${injected}`);
   return args.join(" ");
 }

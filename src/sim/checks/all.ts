@@ -26,6 +26,7 @@ import { lostWrites } from "./lost-writes.ts";
 import { monotonicIdentity } from "./monotonic-identity.ts";
 import { placement } from "./placement.ts";
 import { fencing } from "./fencing.ts";
+import { queues } from "./queues.ts";
 import { ranges } from "./ranges.ts";
 import { registers } from "./registers.ts";
 import { regularReads } from "./regular-reads.ts";
@@ -61,6 +62,12 @@ export const COUNTER_CHECKERS: readonly CheckerFactory[] = [
 /** The checkers for a collection run, in which a value does not come from one put either. */
 export const COLLECTION_CHECKERS: readonly CheckerFactory[] = [
   collections,
+  ...COUNTER_CHECKERS.filter((checker) => checker !== counters),
+];
+
+/** The checkers for a run in which workers block on lists. */
+export const BLOCKING_CHECKERS: readonly CheckerFactory[] = [
+  queues,
   ...COUNTER_CHECKERS.filter((checker) => checker !== counters),
 ];
 

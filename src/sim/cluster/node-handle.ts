@@ -9,6 +9,7 @@ import type { RefillReport } from "../../core/cluster/rebalance/refill.ts";
 import { assert } from "../../core/base/assert.ts";
 import { ACCEPTOR_PARTITION_BASE } from "../../core/consensus/cas/acceptor-store.ts";
 import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
+import type { WatchAction } from "../../core/replication/key-watch/key-watches.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { DAMAGED, type RowEntry } from "../../core/storage/engine.ts";
@@ -95,6 +96,16 @@ export class NodeHandle {
   /** The latest wall time that the node has seen since it booted. */
   get wallMs(): number {
     return this.#deps.host.wallMs;
+  }
+
+  /** The current time on the node's wall clock, which may have jumped back. */
+  get clockMs(): number {
+    return this.#deps.host.clockMs;
+  }
+
+  /** Starts or ends a watch, which emits `watched-key-changed` after each write of the key. */
+  watchKey(key: Key, action: WatchAction): void {
+    this.#deps.host.watchKey(key, action);
   }
 
   /** True between `pause` and `resume`. */

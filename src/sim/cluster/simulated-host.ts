@@ -23,6 +23,7 @@ import type { LayoutAgreement } from "../../core/cluster/rebalance/layout-regist
 import type { RefillReport } from "../../core/cluster/rebalance/refill.ts";
 import type { CasRecoveryCommand, CasRecoveryReport } from "../../core/consensus/cas/admin.ts";
 import type { RegisterGcConfig } from "../../core/consensus/cas/register-gc.ts";
+import type { Key } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
@@ -36,6 +37,7 @@ import { type ClientRequest, withEnvelope } from "../../core/protocol/requests.t
 import { DEFAULT_ANTI_ENTROPY_CONFIG } from "../../core/replication/anti-entropy/config.ts";
 import type { CollectionsConfig } from "../../core/replication/collections/config.ts";
 import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
+import type { WatchAction } from "../../core/replication/key-watch/key-watches.ts";
 import { GC_EPOCH_PARTITION } from "../../core/replication/tombstone-gc/gc-epochs.ts";
 import type { TombstoneGcConfig } from "../../core/replication/tombstone-gc/config.ts";
 import type { TombstoneGcReport } from "../../core/replication/tombstone-gc/tombstone-gc.ts";
@@ -259,6 +261,19 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
       node.changeLayout(now, next, (_at, agreement) => done(agreement));
       this.#scheduleWake(node);
     });
+  }
+
+  watchKey(key: Key, action: WatchAction): void {
+    this.#storageInput(() => {
+      const node = this.#node;
+      if (node === undefined) return;
+      node.watchKey(this.#scheduler.now + this.#originMs, key, action);
+      this.#scheduleWake(node);
+    });
+  }
+
+  get clockMs(): number {
+    return this.wall.read(this.#scheduler.now);
   }
 
   get openRequests(): number {

@@ -6,6 +6,7 @@
  * `gramme sim --inject-bug <name>` applies one.
  */
 import { CAS_BUGS, ACCEPTOR_BUGS } from "./cas-bugs.ts";
+import { BLOCKING_BUGS } from "./blocking-bugs.ts";
 import { COLLECTION_BUGS } from "./collection-bugs.ts";
 import { REBALANCE_BUGS } from "./rebalance-bugs.ts";
 import { CLUSTER_BUGS } from "./cluster-bugs.ts";
@@ -39,6 +40,7 @@ export const INJECTED_BUGS: ReadonlyMap<string, InjectedBug> = new Map([
   ...RANGE_BUGS,
   ...BATCH_BUGS,
   ...COLLECTION_BUGS,
+  ...BLOCKING_BUGS,
   ...DISK_BUGS,
   ...HANDOFF_BUGS,
   ...EVICTION_BUGS,

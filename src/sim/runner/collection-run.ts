@@ -89,6 +89,11 @@ export class CollectionWorkload {
     for (let number = 1; number <= CLIENTS; number++) this.#think(this.#sim.client(`m${number}`));
   }
 
+  /** Adds a collection of another workload to those that are read and must settle. */
+  track(key: Key, dataType: DataType): void {
+    this.#types.set(key, dataType);
+  }
+
   /** Whether the replicas of all collections agree, and every marker matches its chunks. */
   get isSettled(): boolean {
     return [...this.#types.keys()].every((key) => findUnsettled(this.#sim, key) === undefined);
@@ -243,7 +248,7 @@ export class CollectionWorkload {
   }
 }
 
-function fieldsOf(parts: Uint8Array, dataType: DataType): ReadonlyMap<string, string> {
+export function fieldsOf(parts: Uint8Array, dataType: DataType): ReadonlyMap<string, string> {
   return new Map(
     orderedParts(decodeRecord(parts)!, dataType).map(([name, bytes]) => {
       const value = dataType === "set" ? name : utf8Decode(bytes)!;

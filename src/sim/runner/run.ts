@@ -13,8 +13,10 @@
  *
  * The safety phase is also called the fault phase. Findings L1 and L2 come from this file, not from
  * a `Checker`: L2 is a write without a context that the subset failed to serve, and L1 covers the
- * other liveness failures, except that uncollected tombstones are reported under checker B3.
+ * other liveness failures, except that uncollected tombstones are reported under checker B3. L5
+ * comes from `blocking-run.ts`.
  */
+import { BlockingWorkload } from "./blocking-run.ts";
 import { CollectionWorkload } from "./collection-run.ts";
 import { LivenessProbe } from "./liveness-probe.ts";
 import { Random } from "../../core/base/random.ts";
@@ -23,6 +25,7 @@ import type { Checker, CheckerFactory } from "../cluster/checker.ts";
 import type { Client } from "../cluster/client.ts";
 import {
   ALL_CHECKERS,
+  BLOCKING_CHECKERS,
   CACHE_CHECKERS,
   COLLECTION_CHECKERS,
   COUNTER_CHECKERS,
@@ -134,6 +137,7 @@ class Run {
   readonly #findings: Finding[] = [];
   readonly #reader: Client;
   #collections: CollectionWorkload | undefined = undefined;
+  #blocking: BlockingWorkload | undefined = undefined;
 
   constructor(seed: number, options: RunOptions, hooks: RunHooks) {
     this.#seed = seed;
@@ -160,14 +164,7 @@ class Run {
       startRanges(this.#sim, random.fork("ranges"), this.#options.workload);
       startBatches(this.#sim, random.fork("batches"), this.#options.workload);
     }
-    if (this.#options.hasCollections === true) {
-      this.#collections = new CollectionWorkload(
-        this.#sim,
-        random.fork("collections"),
-        this.#options.safetyMs,
-      );
-      this.#collections.start();
-    }
+    this.#startCollections(random);
     workload.start();
     nemesis.start();
     const { safetyMs, hitsMin = 0 } = this.#options;
@@ -184,9 +181,19 @@ class Run {
     return this.#summary(workload, nemesis);
   }
 
+  #startCollections(random: Random): void {
+    const { hasCollections = false, hasBlocking = false, safetyMs } = this.#options;
+    if (!hasCollections && !hasBlocking) return;
+    this.#collections = new CollectionWorkload(this.#sim, random.fork("collections"), safetyMs);
+    if (hasCollections) return this.#collections.start();
+    this.#blocking = new BlockingWorkload(this.#sim, random.fork("blocking"), this.#collections);
+    this.#blocking.start(safetyMs);
+  }
+
   get #defaultCheckers(): readonly CheckerFactory[] {
     if (this.#options.hasCounters === true) return COUNTER_CHECKERS;
     if (this.#options.hasCollections === true) return COLLECTION_CHECKERS;
+    if (this.#options.hasBlocking === true) return BLOCKING_CHECKERS;
     if (this.#isOrderedRun) return ORDERED_CHECKERS;
     if (isCacheRun(this.#options)) return CACHE_CHECKERS;
     return this.#isCasRun ? REGISTER_CHECKERS : ALL_CHECKERS;
@@ -211,6 +218,7 @@ class Run {
     this.#expectConvergence();
     this.#runFor(this.#drainMs());
     this.#settleCollections();
+    this.#finishBlocking();
     this.#expectTombstoneGc();
     // A layout change that was proposed during the fault phase may only have been agreed on now.
     const isLate = sim.layout.epoch > epoch && !sim.isRebalanced;
@@ -435,6 +443,12 @@ class Run {
       () => collections.readDivergent(),
     );
     collections.readAll();
+    this.#runFor(this.#drainMs());
+  }
+
+  #finishBlocking(): void {
+    if (this.#blocking === undefined) return;
+    for (const detail of this.#blocking.finish()) this.#report("liveness", "L5", detail);
     this.#runFor(this.#drainMs());
   }
 

@@ -41,6 +41,8 @@ export interface RunOptions {
   readonly hasCounters?: boolean;
   /** Whether clients also change large collections. Such a run has its own list of checkers. */
   readonly hasCollections?: boolean;
+  /** Whether workers also block on lists. Such a run has its own list of checkers. */
+  readonly hasBlocking?: boolean;
 }
 
 export const SAFETY_EXTENSION_MAX = 8;

@@ -210,7 +210,8 @@ test("collection: a list keeps its order, and hides a claimed element until its 
     };
     assert.equal(valuesOf(list.mutate("list", { kind: "pop", select: at(-1) })), "e");
     for (const expected of "bc") {
-      const response = list.mutate("list", { kind: "pop", select: at(1), claimUntilMs: 2000 });
+      const response = list.mutate("list", { kind: "pop", select: at(1), claimMs: 1000 });
+      assert.equal((response as Response).summary.cursor, 2000);
       assert.equal(valuesOf(response), expected);
     }
     assert.deepEqual([valuesOf(list.query(ALL)), list.query(ALL).summary.size], ["ad", 2]);

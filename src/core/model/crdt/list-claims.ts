@@ -12,9 +12,14 @@ import type { KeySummary } from "./summary.ts";
 
 export const CLAIM_MS = 10_000;
 
-export function claimStep(end: "first" | "last", limit: number, untilMs: number): MutationStep {
+export function claimStep(end: "first" | "last", limit: number): MutationStep {
   const range = { by: "rank", start: 0, stop: -1, reverse: end === "last", limit } as const;
-  return { kind: "pop", select: { kind: "range", range }, claimUntilMs: untilMs };
+  return { kind: "pop", select: { kind: "range", range }, claimMs: CLAIM_MS };
+}
+
+/** The coordinator sets the deadline, because its clock decides when the claim expires. */
+export function claimDeadlineOf({ cursor }: KeySummary): number {
+  return cursor;
 }
 
 /** Removes the element that was claimed at `position`. It is safe to repeat. */

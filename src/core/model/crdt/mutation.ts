@@ -63,8 +63,8 @@ export type MutationStep =
   /** A `ttlMs` of Infinity removes the expiry, and undefined keeps it. */
   | { readonly kind: "replace"; readonly value: Uint8Array; readonly ttlMs: number | undefined }
   | { readonly kind: "push"; readonly end: "first" | "last"; readonly value: Uint8Array }
-  /** With `claimUntilMs`, a list element moves to its `claimed` position instead. */
-  | { readonly kind: "pop"; readonly select: Selection; readonly claimUntilMs?: number }
+  /** With `claimMs`, a list element is claimed for that long instead. See `list-claims.ts`. */
+  | { readonly kind: "pop"; readonly select: Selection; readonly claimMs?: number }
   | { readonly kind: "remove-range"; readonly range: PartRange }
   /** A put that replaces an existing score only with a greater one, or only with a lesser one. */
   | {
@@ -137,7 +137,7 @@ export function encodeMutation({ dataType, steps }: CrdtMutation): Uint8Array {
       writer.u8(ENDS.indexOf(step.end));
       writer.blob(step.value);
     } else if (step.kind === "pop") {
-      writer.varint(step.claimUntilMs ?? 0);
+      writer.varint(step.claimMs ?? 0);
       writeSelection(writer, step.select);
     } else if (step.kind === "remove-range") writeRange(writer, step.range);
     else if (step.kind === "put-score") {
@@ -218,9 +218,9 @@ function readStep(reader: ByteReader): MutationStep | undefined {
       return end && { kind: "push", end, value: reader.blob() };
     }
     case "pop": {
-      const claimUntilMs = reader.varint();
+      const claimMs = reader.varint();
       const select = readSelection(reader);
-      return select && { kind: "pop", select, ...(claimUntilMs > 0 && { claimUntilMs }) };
+      return select && { kind: "pop", select, ...(claimMs > 0 && { claimMs }) };
     }
     case "remove-range":
       return { kind: "remove-range", range: readRange(reader) };

@@ -59,6 +59,7 @@ class Planner {
   readonly #view: CollectionView;
   readonly #popped: string[] = [];
   #removedCount = 0;
+  #claimedUntilMs: number | undefined = undefined;
   /** The outermost positions of the list, including the elements pushed so far. */
   #ends: { first: string | undefined; last: string | undefined } | undefined = undefined;
   /** The scores that earlier `put-score` steps have set. */
@@ -216,7 +217,8 @@ class Planner {
     }
     const paths = [...this.#popped];
     for (const step of steps) if ("path" in step) paths.push(step.path);
-    return this.#view.answer({ paths, count: this.#removedCount });
+    const cursor = this.#claimedUntilMs ?? 0;
+    return this.#view.answer({ paths, count: this.#removedCount, cursor });
   }
 
   /** Resolves the steps in order. A condition that is not met skips the rest. */
@@ -267,13 +269,14 @@ class Planner {
   }
 
   #pop(step: Extract<MutationStep, { kind: "pop" }>, resolved: ResolvedStep[]): void {
-    const { select, claimUntilMs } = step;
+    const { select, claimMs } = step;
     for (const path of this.#view.select(select).paths) {
       this.#popped.push(path);
       resolved.push({ kind: "remove", path });
-      if (claimUntilMs === undefined || this.#view.dataType !== "list") continue;
+      if (claimMs === undefined || this.#view.dataType !== "list") continue;
       const value = this.#collection.value(path)!;
-      resolved.push({ kind: "put", path: claimed(path, claimUntilMs), value, when: "always" });
+      const untilMs = (this.#claimedUntilMs ??= Math.floor(this.#author.wallMs) + claimMs);
+      resolved.push({ kind: "put", path: claimed(path, untilMs), value, when: "always" });
     }
   }
 

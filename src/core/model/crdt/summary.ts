@@ -24,7 +24,10 @@ export interface KeySummary {
   readonly count: number;
   /** The ascending rank that a `rank` selection asked for, or -1 if the part does not exist. */
   readonly rank: number;
-  /** The cursor that follows a `page` selection, or 0 after the last page. */
+  /**
+   * The cursor that follows a `page` selection, or 0 after the last page. For a mutation, the
+   * deadline of the claims that it makes.
+   */
   readonly cursor: number;
 }
 

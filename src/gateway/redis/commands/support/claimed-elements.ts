@@ -4,6 +4,7 @@ import { GrammeError } from "../../../../client/request/gramme-error.ts";
 import { partPath } from "../../../../core/model/crdt/data-type.ts";
 import {
   CLAIM_MS,
+  claimDeadlineOf,
   claimStep,
   hasOnlyClaims,
   releaseStep,
@@ -26,7 +27,8 @@ export class ClaimedElements {
   isContended = false;
   readonly #keyspace: Keyspace;
   readonly #key: Key;
-  readonly #untilMs: number = Date.now() + CLAIM_MS;
+  /** The deadline of the claim of each part, by the clock of its coordinator. */
+  readonly #deadlines: number[] = [];
 
   constructor(keyspace: Keyspace, key: Key) {
     this.#keyspace = keyspace;
@@ -39,13 +41,16 @@ export class ClaimedElements {
     for (let bytes = 0; parts.length < count && bytes < CLAIMED_BYTES_MAX;) {
       let before: KeySnapshot;
       try {
-        before = await this.#write([claimStep(end, count - parts.length, this.#untilMs)]);
+        before = await this.#write([claimStep(end, count - parts.length)]);
       } catch (error) {
         if (parts.length > 0 && GrammeError.is(error)) break;
         throw error;
       }
       const page = before.ordered("list", { by: "name", reverse: end === "last" });
-      for (const part of page) bytes += part[1].length;
+      for (const part of page) {
+ bytes += part[1].length;
+ this.#deadlines.push(claimDeadlineOf(before.summary));
+}
       parts.push(...page);
       this.isContended = hasOnlyClaims(before.summary);
       if (page.length >= before.summary.size) break;
@@ -55,6 +60,7 @@ export class ClaimedElements {
 
   /** Removes the elements, or puts them back. If that keeps failing, the claim expires. */
   async settle(isDelivered: boolean): Promise<void> {
+    const endsAt = performance.now() + CLAIM_MS;
     do {
       try {
         await (isDelivered ? this.#release() : this.#putBack());
@@ -63,21 +69,25 @@ export class ClaimedElements {
         if (!isTransient(error)) return;
       }
       await sleep(RETRY_MS, undefined, { ref: false });
-    } while (Date.now() < this.#untilMs);
+    } while (performance.now() < endsAt);
   }
 
   #release(): Promise<unknown> {
-    return this.#write(this.parts.map(([position]) => releaseStep(position, this.#untilMs)));
+    return this.#write(this.parts.map((_, at) => this.#releaseStep(at)));
   }
 
+  #releaseStep(at: number): MutationStep {
+ return releaseStep(this.parts[at]![0], this.#deadlines[at]!);
+}
+
   #putBack(): Promise<unknown> {
-    const claims = this.parts.map(([position]) => claimed(position, this.#untilMs));
+    const claims = this.parts.map(([position], at) => claimed(position, this.#deadlines[at]!));
     const compute = (snapshot: KeySnapshot): WritePlan => {
       const stored = snapshot.parts("list");
       const steps = this.parts.flatMap(([position, value], at): MutationStep[] => {
         if (!stored.has(claims[at]!)) return [];
         const path = partPath("list", position);
-        return [releaseStep(position, this.#untilMs), { kind: "put", path, value, when: "always" }];
+        return [this.#releaseStep(at), { kind: "put", path, value, when: "always" }];
       });
       return { steps, reply: null };
     };

@@ -1,0 +1,70 @@
+/**
+ * Checker S54: a worker has received the element of every acknowledged push, unless the list still
+ * has it. An element may arrive twice, but only if it was pushed.
+ *
+ * A claim moves its element, and can move it to another chunk. If only the removal has spread when
+ * the claim's coordinator loses its disk, the element is lost. In a list with chunks, the rule
+ * therefore applies only while no node has lost durable rows of the key. Applies to blocking runs
+ * (`runner/blocking-run.ts`).
+ */
+import { utf8Decode } from "../../core/base/utf8.ts";
+import { orderedParts } from "../../core/model/crdt/query.ts";
+import { chunkPrefix, type Key, plainKeyOf } from "../../core/model/ring/key.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { decodeRow } from "../../core/replication/replica/row.ts";
+import type { Checker, RunView } from "../cluster/checker.ts";
+import { BaseChecker } from "./base-checker.ts";
+import { DataLossTracker } from "./data-loss-tracker.ts";
+
+export function queues(run: RunView): Checker {
+  return new QueuesChecker(run);
+}
+
+/** Returns the elements of a list by position, including the claimed ones. */
+export function storedElements(run: RunView, node: NodeId, key: Key): Map<string, string> {
+  const prefix = chunkPrefix(key);
+  const elements = new Map<string, string>();
+  for (const each of run.contents(node)) {
+    if (each.key !== key && !each.key.startsWith(prefix)) continue;
+    for (const [position, value] of orderedParts(decodeRow(each.row)!.record, "list")) {
+      elements.set(position, utf8Decode(value)!);
+    }
+  }
+  return elements;
+}
+
+class QueuesChecker extends BaseChecker {
+  readonly id = "S54";
+  readonly rule = "blocking pops lose no element of an acknowledged push";
+  readonly #losses = this.track(new DataLossTracker(this.run));
+  readonly #chunked: Set<Key> = new Set();
+
+  constructor(run: RunView) {
+    super(run);
+    this.observe({
+      onPersist: (_node, writes) => {
+        for (const { key } of writes) if (plainKeyOf(key) !== key) this.#chunked.add(plainKeyOf(key));
+      },
+    });
+  }
+
+  protected override checkFinalState(run: RunView): void {
+    for (const key of new Set(run.collectionHistory.map(({ entry }) => entry.key))) {
+      const history = run.collectionHistory.filter(({ entry }) => entry.key === key);
+      const pops = history.filter(({ entry }) => entry.operation === "mutate");
+      const received = new Set(pops.flatMap(({ fields }) => [...(fields?.keys() ?? [])]));
+      const stored = new Set(storedElements(run, run.replicas(key)[0]!, key).values());
+      const mayLose = this.#chunked.has(key) && this.#losses.durableLosses(key) > 0;
+      for (const { entry, actions } of history) {
+        for (const action of actions) {
+          if (action.kind !== "put" || entry.status === "fail") continue;
+          const isKept = received.delete(action.value) || stored.has(action.value);
+          if (entry.status !== "ok" || mayLose) continue;
+          this.checked++;
+          if (!isKept) this.violations.push(`${key}: ${action.value} was lost`);
+        }
+      }
+      for (const value of received) this.violations.push(`${key}: ${value} was never pushed`);
+    }
+  }
+}

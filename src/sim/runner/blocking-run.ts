@@ -1,0 +1,284 @@
+/**
+ * Runs in which workers block on lists, for `gramme sim --blocking`. They wait in the `WaitQueues`
+ * of a node and claim what they pop, as the clients of the Redis gateway do.
+ *
+ * A later push would hide a lost wake-up, so the producer moves from list to list while the workers
+ * stay. Finding L5 means that an element was left for a worker that stayed asleep.
+ *
+ *     drawn from the seed   network, storage, clients, fault kinds and rates
+ *     overridden            as in a collection run, but half of the seeds keep a list in one row
+ */
+import type { Random } from "../../core/base/random.ts";
+import { utf8Encode } from "../../core/base/utf8.ts";
+import { decodeRecord } from "../../core/model/causality/record-codec.ts";
+import {
+  CLAIM_MS,
+  claimDeadlineOf,
+  claimStep,
+  hasOnlyClaims,
+  releaseStep,
+} from "../../core/model/crdt/list-claims.ts";
+import { isClaimed } from "../../core/model/crdt/list-positions.ts";
+import { encodeMutation, type MutationStep } from "../../core/model/crdt/mutation.ts";
+import { orderedParts } from "../../core/model/crdt/query.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { clientRequest } from "../../core/protocol/requests.ts";
+import { WaitQueues, type Waiter } from "../../core/replication/key-watch/wait-queues.ts";
+import type { CallOutcome } from "../../core/retry/call-outcome.ts";
+import { storedElements } from "../checks/queues.ts";
+import type { Client } from "../cluster/client.ts";
+import { keyIn } from "../cluster/clients.ts";
+import type { CollectionAction, CollectionEntry } from "../cluster/collection-history.ts";
+import type { Simulation } from "../cluster/simulation.ts";
+import { type CollectionWorkload, fieldsOf, withCollections } from "./collection-run.ts";
+import type { RunOptions } from "./swarm.ts";
+
+const LISTS = Array.from({ length: 8 }, (_, at) => keyIn("overwrite", `queue${at}`));
+const PUSHES_PER_LIST = 8;
+const WORKERS_PER_LIST = 2;
+const THINK_MS_MEAN = 100;
+const TIMEOUT_MS_MEAN = 500;
+const RELEASE_RETRY_MS = 500;
+const POLL_MS = 100;
+const DRAIN_WITHIN_MS = CLAIM_MS + 20_000;
+/** This is shorter than the renewal of a watch, so only the write can have woken the worker. */
+const WAKE_WITHIN_MS = 500;
+
+export function withBlocking(drawn: RunOptions): RunOptions {
+  const { simulation, workload } = withCollections(drawn);
+  const hasChunks = simulation.seed % 4 < 2;
+  return {
+    ...drawn,
+    hasBlocking: true,
+    simulation: hasChunks ? simulation : { ...simulation, collections: {} },
+    workload,
+  };
+}
+
+/** The blocked workers of one node. It is discarded when the node stops. */
+interface Gateway {
+  readonly node: NodeId;
+  readonly queues: WaitQueues;
+  readonly waits: Set<Wait>;
+}
+
+/** One blocking pop. */
+interface Wait extends Waiter {
+  readonly gateway: Gateway;
+  isRunning: boolean;
+  isTimedOut: boolean;
+}
+
+export class BlockingWorkload {
+  readonly #sim: Simulation;
+  readonly #random: Random;
+  readonly #client: Client;
+  readonly #gateways: Map<NodeId, Gateway> = new Map();
+  /** When a worker last started to try each list. */
+  readonly #triedAt: Map<Key, number> = new Map();
+  #pushes = 0;
+  #isStopped = false;
+
+  constructor(sim: Simulation, random: Random, collections: CollectionWorkload) {
+    this.#sim = sim;
+    this.#random = random;
+    this.#client = sim.client("queues", { bypassThrottle: true });
+    for (const key of LISTS) collections.track(key, "list");
+  }
+
+  start(safetyMs: number): void {
+    const sim = this.#sim;
+    sim.observe({
+      onCrash: (node) => this.#disconnect(node),
+      onFault: (kind, node) => {
+        if (kind === "stop") this.#disconnect(node!);
+      },
+      onEvent: (node, event) => {
+        const gateway = this.#gateways.get(node);
+        if (event.kind !== "watched-key-changed" || gateway === undefined) return;
+        this.#later(gateway, 0, () => gateway.queues.onChanged(event.key));
+      },
+    });
+    for (const [at, key] of LISTS.entries()) {
+      const other = LISTS[(at + 1) % LISTS.length]!;
+      for (let count = 0; count < WORKERS_PER_LIST; count++) {
+        this.#think(this.#random.chance(0.2) ? [other, key] : [key]);
+      }
+    }
+    this.#produce(safetyMs / LISTS.length / PUSHES_PER_LIST);
+  }
+
+  /**
+   * Expects the workers of a converged cluster to empty the lists, and then to wake up for one more
+   * push to each. Stops them, and returns the problems.
+   */
+  finish(): readonly string[] {
+    const sim = this.#sim;
+    // An operator stops a node that has left the cluster.
+    for (const node of sim.nodes) if (!sim.members.includes(node)) this.#disconnect(node);
+    const problems = this.#drain();
+    if (problems.length === 0) problems.push(...LISTS.flatMap((key) => this.#probe(key) ?? []));
+    this.#isStopped = true;
+    for (const gateway of this.#gateways.values()) {
+      for (const wait of gateway.waits) this.#timeOut(wait);
+    }
+    return problems;
+  }
+
+  /** A clock that has jumped back extends a claim, so only those that expire in time count. */
+  #drain(): string[] {
+    const sim = this.#sim;
+    const clockOf = (key: Key): number =>
+      Math.min(...sim.replicas(key).map((node) => sim.node(node).clockMs));
+    const horizons = new Map(LISTS.map((key) => [key, clockOf(key) + CLAIM_MS]));
+    const findLeft = (): string[] =>
+      LISTS.flatMap((key) =>
+        [...storedElements(sim, sim.replicas(key)[0]!, key)]
+          .filter(([position]) => !isClaimed(position, horizons.get(key)!))
+          .map(([, value]) => `no worker took ${value} from ${key} in ${DRAIN_WITHIN_MS} ms`),
+      );
+    const end = sim.now + DRAIN_WITHIN_MS;
+    while (sim.now < end && findLeft().length > 0) sim.runFor(POLL_MS);
+    return findLeft();
+  }
+
+  #probe(key: Key): string | undefined {
+    const sim = this.#sim;
+    sim.runFor(this.#random.exponential(POLL_MS));
+    const waits = [...this.#gateways.values()].flatMap((gateway) => [...gateway.waits]);
+    const isAsleep = waits.some((wait) => wait.keys.includes(key)) && waits.every((wait) => {
+      return !wait.keys.includes(key) || !wait.isRunning;
+    });
+    const { entry } = this.#push(key, this.#random.pick(sim.members));
+    sim.runUntil(() => entry.status !== "open", { within: DRAIN_WITHIN_MS });
+    if (!isAsleep || entry.status !== "ok") return undefined;
+    const isTried = (): boolean => this.#triedAt.get(key)! >= entry.invokedAt;
+    if (sim.runUntil(isTried, { within: WAKE_WITHIN_MS })) return undefined;
+    return `the push to ${key} at ${entry.invokedAt} ms woke no worker in ${WAKE_WITHIN_MS} ms`;
+  }
+
+  #produce(pauseMsMean: number): void {
+    this.#sim.after(this.#random.exponential(pauseMsMean), () => {
+      const key = LISTS[Math.floor(this.#pushes / PUSHES_PER_LIST)];
+      if (key === undefined || this.#sim.phase !== "safety") return;
+      this.#push(key, this.#random.pick(this.#sim.members));
+      this.#produce(pauseMsMean);
+    });
+  }
+
+  #push(key: Key, node: NodeId): CollectionEntry {
+    const number = this.#pushes++;
+    const end = this.#random.pick(["first", "last"] as const);
+    const values = Array.from({ length: 1 + this.#random.integer(3) }, (_, at) => {
+      return `job${number}.${at}`;
+    });
+    const steps = values.map((text) => ({ kind: "push", end, value: utf8Encode(text) }) as const);
+    const actions = values.map((value) => ({ kind: "put", field: value, value, end }) as const);
+    return this.#send(node, key, steps, actions, () => {});
+  }
+
+  #think(keys: readonly Key[]): void {
+    this.#sim.after(this.#random.exponential(THINK_MS_MEAN), () => this.#block(keys));
+  }
+
+  #block(keys: readonly Key[]): void {
+    const sim = this.#sim;
+    if (this.#isStopped) return;
+    const node = this.#random.pick(sim.members);
+    if (!sim.isUp(node)) return this.#think(keys);
+    const gateway = this.#gateways.get(node) ?? {
+      node,
+      queues: new WaitQueues((key, action) => sim.node(node).watchKey(key, action)),
+      waits: new Set(),
+    };
+    this.#gateways.set(node, gateway);
+    const wait: Wait = {
+      keys,
+      consumes: true,
+      gateway,
+      isRunning: false,
+      isTimedOut: false,
+      attempt: (changed) => this.#attempt(wait, [...changed], false),
+    };
+    gateway.waits.add(wait);
+    gateway.queues.add(wait);
+    if (sim.phase !== "safety" || !this.#random.chance(0.4)) return;
+    this.#later(gateway, this.#random.exponential(TIMEOUT_MS_MEAN), () => this.#timeOut(wait));
+  }
+
+  #attempt(wait: Wait, [key, ...rest]: readonly Key[], mustRecheck: boolean): void {
+    const { gateway } = wait;
+    wait.isRunning = key !== undefined;
+    if (key === undefined) {
+      if (wait.isTimedOut) return this.#end(wait);
+      return gateway.queues.onMiss(wait, mustRecheck ? "later" : "empty");
+    }
+    this.#triedAt.set(key, this.#sim.now);
+    const onOutcome = (outcome: CallOutcome): void => {
+      if (outcome.kind !== "parts") return this.#attempt(wait, rest, true);
+      const { parts, summary } = outcome;
+      const [taken] = orderedParts(decodeRecord(parts)!, "list");
+      if (taken === undefined) {
+        return this.#attempt(wait, rest, mustRecheck || (!!summary && hasOnlyClaims(summary)));
+      }
+      // Some workers are gone before the reply, and their claim must expire.
+      if (this.#sim.phase !== "safety" || !this.#random.chance(0.05)) {
+        claim.fields = fieldsOf(parts, "list");
+        const release = releaseStep(taken[0], claimDeadlineOf(summary!));
+        this.#release(gateway, key, release, this.#sim.now + CLAIM_MS);
+      }
+      this.#end(wait);
+    };
+    const claim = this.#send(gateway.node, key, [claimStep("first", 1)], [], (outcome) => {
+      this.#later(gateway, 0, () => onOutcome(outcome));
+    });
+  }
+
+  #release(gateway: Gateway, key: Key, step: MutationStep, until: number): void {
+    this.#send(gateway.node, key, [step], [], ({ kind }) => {
+      if (kind !== "failed" || this.#sim.now >= until || this.#isStopped) return;
+      this.#later(gateway, RELEASE_RETRY_MS, () => this.#release(gateway, key, step, until));
+    });
+  }
+
+  #timeOut(wait: Wait): void {
+    wait.isTimedOut = true;
+    if (!wait.isRunning && wait.gateway.waits.has(wait)) this.#end(wait);
+  }
+
+  #end(wait: Wait): void {
+    wait.gateway.waits.delete(wait);
+    wait.gateway.queues.remove(wait);
+    this.#think(wait.keys);
+  }
+
+  #disconnect(node: NodeId): void {
+    for (const { keys } of this.#gateways.get(node)?.waits ?? []) this.#think(keys);
+    this.#gateways.delete(node);
+  }
+
+  /** Runs `action` outside of any input of a node, unless the gateway's node has stopped. */
+  #later(gateway: Gateway, ms: number, action: () => void): void {
+    this.#sim.after(ms, () => {
+      if (this.#gateways.get(gateway.node) === gateway) action();
+    });
+  }
+
+  #send(
+    node: NodeId,
+    key: Key,
+    steps: readonly MutationStep[],
+    actions: readonly CollectionAction[],
+    onOutcome: (outcome: CallOutcome) => void,
+  ): CollectionEntry {
+    const value = encodeMutation({ dataType: "list", steps });
+    const request = clientRequest({ operation: "mutate", key, value, r: "quorum", w: "quorum" });
+    const operation = this.#client.send(request, node);
+    const entry = { entry: operation.entry, actions, wallMs: 0, fields: undefined };
+    this.#sim.collectionHistory.push(entry);
+    operation.onDone = () => onOutcome(operation.outcome!);
+    if (operation.isDone) operation.onDone();
+    return entry;
+  }
+}
