@@ -104,7 +104,14 @@ export function defineSim(command: Command): void {
         "cache",
       ]),
     )
-    .addOption(new Option("--blocking", "also check blocking pops").conflicts(["cas","ordered","cache","collections"]))
+    .addOption(
+      new Option("--blocking", "also check blocking pops").conflicts([
+        "cas",
+        "ordered",
+        "cache",
+        "collections",
+      ]),
+    )
     .addOption(
       durationOption(
         "--duration",

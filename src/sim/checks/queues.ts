@@ -43,7 +43,9 @@ class QueuesChecker extends BaseChecker {
     super(run);
     this.observe({
       onPersist: (_node, writes) => {
-        for (const { key } of writes) if (plainKeyOf(key) !== key) this.#chunked.add(plainKeyOf(key));
+        for (const { key } of writes) {
+          if (plainKeyOf(key) !== key) this.#chunked.add(plainKeyOf(key));
+        }
       },
     });
   }

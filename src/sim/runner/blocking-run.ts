@@ -39,7 +39,7 @@ const PUSHES_PER_LIST = 8;
 const WORKERS_PER_LIST = 2;
 const THINK_MS_MEAN = 100;
 const TIMEOUT_MS_MEAN = 500;
-const RELEASE_RETRY_MS = 500;
+const RETRY_MS = 500;
 const POLL_MS = 100;
 const DRAIN_WITHIN_MS = CLAIM_MS + 20_000;
 /** This is shorter than the renewal of a watch, so only the write can have woken the worker. */
@@ -147,9 +147,11 @@ export class BlockingWorkload {
     const sim = this.#sim;
     sim.runFor(this.#random.exponential(POLL_MS));
     const waits = [...this.#gateways.values()].flatMap((gateway) => [...gateway.waits]);
-    const isAsleep = waits.some((wait) => wait.keys.includes(key)) && waits.every((wait) => {
-      return !wait.keys.includes(key) || !wait.isRunning;
-    });
+    const isAsleep =
+      waits.some((wait) => wait.keys.includes(key)) &&
+      waits.every((wait) => {
+        return !wait.keys.includes(key) || !wait.isRunning;
+      });
     const { entry } = this.#push(key, this.#random.pick(sim.members));
     sim.runUntil(() => entry.status !== "open", { within: DRAIN_WITHIN_MS });
     if (!isAsleep || entry.status !== "ok") return undefined;
@@ -214,6 +216,10 @@ export class BlockingWorkload {
       if (wait.isTimedOut) return this.#end(wait);
       return gateway.queues.onMiss(wait, mustRecheck ? "later" : "empty");
     }
+    // Requests without a quorum would take the few in-flight slots that this phase's probes need.
+    if (this.#sim.phase === "subset") {
+      return this.#later(gateway, RETRY_MS, () => this.#attempt(wait, [key, ...rest], mustRecheck));
+    }
     this.#triedAt.set(key, this.#sim.now);
     const onOutcome = (outcome: CallOutcome): void => {
       if (outcome.kind !== "parts") return this.#attempt(wait, rest, true);
@@ -237,9 +243,13 @@ export class BlockingWorkload {
 
   #release(gateway: Gateway, key: Key, step: MutationStep, until: number): void {
     this.#send(gateway.node, key, [step], [], ({ kind }) => {
-      if (kind !== "failed" || this.#sim.now >= until || this.#isStopped) return;
-      this.#later(gateway, RELEASE_RETRY_MS, () => this.#release(gateway, key, step, until));
+      if (kind !== "failed" || this.#sim.now >= until || this.#isQuiet) return;
+      this.#later(gateway, RETRY_MS, () => this.#release(gateway, key, step, until));
     });
+  }
+
+  get #isQuiet(): boolean {
+    return this.#isStopped || this.#sim.phase === "subset";
   }
 
   #timeOut(wait: Wait): void {

@@ -48,9 +48,9 @@ export class ClaimedElements {
       }
       const page = before.ordered("list", { by: "name", reverse: end === "last" });
       for (const part of page) {
- bytes += part[1].length;
- this.#deadlines.push(claimDeadlineOf(before.summary));
-}
+        bytes += part[1].length;
+        this.#deadlines.push(claimDeadlineOf(before.summary));
+      }
       parts.push(...page);
       this.isContended = hasOnlyClaims(before.summary);
       if (page.length >= before.summary.size) break;
@@ -77,8 +77,8 @@ export class ClaimedElements {
   }
 
   #releaseStep(at: number): MutationStep {
- return releaseStep(this.parts[at]![0], this.#deadlines[at]!);
-}
+    return releaseStep(this.parts[at]![0], this.#deadlines[at]!);
+  }
 
   #putBack(): Promise<unknown> {
     const claims = this.parts.map(([position], at) => claimed(position, this.#deadlines[at]!));
