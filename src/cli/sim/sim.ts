@@ -65,6 +65,18 @@ const EXIT_BY_VERDICT: Readonly<Record<Verdict, ExitCode>> = {
   liveness: EXIT.simLiveness,
 };
 
+/** The flags that select a kind of run, and the flags with which each cannot be combined. */
+const RUN_KINDS: readonly (readonly [flag: string, description: string, conflicts?: string[]])[] = [
+  ["--full", "use five nodes, clock skew, disk loss, and at least 30 s and 40 faults"],
+  ["--elastic", "like --full, while members join, leave and are replaced"],
+  ["--ordered", "use tuple keys and check ranges and atomic batches", ["cas"]],
+  ["--cas", "use only cas buckets and check linearizability"],
+  ["--cache", "limit the size of buckets and check eviction", ["cas", "ordered"]],
+  ["--batched", "give nodes their requests in batches, as under load"],
+  ["--collections", "also check large collections", ["cas", "ordered", "cache"]],
+  ["--blocking", "also check blocking pops", ["cas", "ordered", "cache", "collections"]],
+];
+
 export function defineSim(command: Command): void {
   const bug = new Option("--inject-bug <name>", "inject a known bug that the checkers must find");
   bug.choices([...INJECTED_BUGS.keys()]);
@@ -80,38 +92,12 @@ export function defineSim(command: Command): void {
       "worker threads for --seeds",
       integerIn(1, JOBS_MAX),
       Math.min(2, availableParallelism()),
-    )
-    .option("--full", "use five nodes, clock skew, disk loss, and at least 30 s and 40 faults")
-    .option("--elastic", "like --full, while members join, leave and are replaced")
-    .addOption(
-      new Option("--ordered", "use tuple keys and check ranges and atomic batches").conflicts(
-        "cas",
-      ),
-    )
-    .option("--cas", "use only cas buckets and check linearizability")
-    .addOption(
-      new Option("--cache", "limit the size of buckets and check eviction").conflicts([
-        "cas",
-        "ordered",
-      ]),
-    )
-    .option("--batched", "give nodes their requests in batches, as under load")
+    );
+  for (const [flag, description, conflicts = []] of RUN_KINDS) {
+    command.addOption(new Option(flag, description).conflicts(conflicts));
+  }
+  command
     .option("--nodes <count>", "cluster size (default: chosen by the seed)", integerIn(2, 100))
-    .addOption(
-      new Option("--collections", "also check large collections").conflicts([
-        "cas",
-        "ordered",
-        "cache",
-      ]),
-    )
-    .addOption(
-      new Option("--blocking", "also check blocking pops").conflicts([
-        "cas",
-        "ordered",
-        "cache",
-        "collections",
-      ]),
-    )
     .addOption(
       durationOption(
         "--duration",
