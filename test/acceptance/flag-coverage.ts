@@ -512,7 +512,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   [
     "test/end-to-end/large-collections",
     "large collections: the simulator checks them",
-    ["sim --collections"],
+    ["sim --collections", "sim --transactions"],
   ],
   [
     "test/end-to-end/cli-certs",

@@ -93,8 +93,13 @@ test("large collections: a restore treats the header and its chunks as one key",
 });
 
 test("large collections: the simulator checks them", async () => {
-  const { code, stdout } = await gramme(["sim", "--collections", "--seed", "3", "--json"]);
-  assert.equal(code, 0);
-  const { checked } = JSON.parse(stdout) as { checked: Record<string, number> };
-  assert.ok(checked["S50"]! > 0);
+  for (const [flag, checker] of [
+    ["--collections", "S50"],
+    ["--transactions", "S53"],
+  ] as const) {
+    const { code, stdout } = await gramme(["sim", flag, "--seed", "3", "--json"]);
+    assert.equal(code, 0);
+    const { checked } = JSON.parse(stdout) as { checked: Record<string, number> };
+    assert.ok(checked[checker]! > 0);
+  }
 });

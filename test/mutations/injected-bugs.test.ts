@@ -12,6 +12,7 @@ import {
   COUNTER_CHECKERS,
   ORDERED_CHECKERS,
   REGISTER_CHECKERS,
+  TRANSACTION_CHECKERS,
 } from "#src/sim/checks/all.ts";
 import { differencesBetween } from "#src/sim/runner/determinism.ts";
 import { INJECTED_BUGS, type InjectedBug } from "#src/sim/mutations/index.ts";
@@ -44,6 +45,7 @@ test("every checker has an injected bug to find", () => {
     ...COUNTER_CHECKERS,
     ...ORDERED_CHECKERS,
     ...REGISTER_CHECKERS,
+    ...TRANSACTION_CHECKERS,
   ]);
   const checkers = [...[...factories].map((factory) => factory(sim).id), ...others];
   const injected = new Set([...INJECTED_BUGS.values()].map(({ checker }) => checker));

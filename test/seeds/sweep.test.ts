@@ -20,6 +20,7 @@ import { withOrderedKeys } from "#src/sim/runner/ordered-run.ts";
 import { runSeed, type RunResult } from "#src/sim/runner/run.ts";
 import { drawRun, withModel, type RunOptions } from "#src/sim/runner/swarm.ts";
 import { SweepTotals, type SweepSummary } from "#src/sim/runner/sweep.ts";
+import { withTransactions } from "#src/sim/runner/transaction-run.ts";
 
 interface KnownSeed {
   readonly seed: number;
@@ -38,6 +39,7 @@ const MODES = {
   ordered: withOrderedKeys,
   collections: withCollections,
   blocking: withBlocking,
+  transactions: withTransactions,
   cache: withCache,
   cas: withRegisters,
   batched: withBatching,
@@ -46,8 +48,7 @@ const SEED_MAX = 2 ** 31 - 1;
 /** One in this many seeds runs twice to check that the traces match. */
 const TWICE_EVERY = 20;
 const ELASTIC_SEEDS = 20;
-const BATCHED_SEEDS = 10;
-const BLOCKING_SEEDS = 5;
+const MODE_SEEDS = 8;
 const count = Number(process.env["GRAMME_TEST_SEEDS"] ?? 200);
 const first = Number(process.env["GRAMME_TEST_FIRST_SEED"] ?? randomInt(SEED_MAX - count));
 
@@ -78,21 +79,15 @@ test(`${ELASTIC_SEEDS} fresh elastic seeds starting at ${first} violate no invar
   assert.deepEqual(violations, []);
 });
 
-test(`${BATCHED_SEEDS} fresh batched seeds starting at ${first} violate no invariant`, () => {
-  const violations: string[] = [];
-  for (let seed = first; seed < first + BATCHED_SEEDS; seed++) {
-    violations.push(...violationsOf(runSeed(seed, withBatching(drawRun(seed))), " --batched"));
-  }
-  assert.deepEqual(violations, []);
-});
-
-test(`${BLOCKING_SEEDS} fresh blocking seeds starting at ${first} violate no invariant`, () => {
-  const violations: string[] = [];
-  for (let seed = first; seed < first + BLOCKING_SEEDS; seed++) {
-    violations.push(...violationsOf(runSeed(seed, withBlocking(drawRun(seed))), " --blocking"));
-  }
-  assert.deepEqual(violations, []);
-});
+for (const mode of ["batched", "blocking", "transactions"] as const) {
+  test(`${MODE_SEEDS} fresh seeds with --${mode} starting at ${first} violate no invariant`, () => {
+    const violations: string[] = [];
+    for (let seed = first; seed < first + MODE_SEEDS; seed++) {
+      violations.push(...violationsOf(runSeed(seed, MODES[mode](drawRun(seed))), ` --${mode}`));
+    }
+    assert.deepEqual(violations, []);
+  });
+}
 
 for (const known of knownSeeds()) {
   const { seed, checker, description } = known;

@@ -15,6 +15,7 @@ import { drawElasticRun } from "../../sim/runner/elastic-run.ts";
 import { drawFullRun } from "../../sim/runner/full-run.ts";
 import { withOrderedKeys } from "../../sim/runner/ordered-run.ts";
 import { drawRun, type RunOptions } from "../../sim/runner/swarm.ts";
+import { withTransactions } from "../../sim/runner/transaction-run.ts";
 
 export interface SimPlan {
   /** Uses the full fault mix of `full-run.ts`. */
@@ -36,6 +37,8 @@ export interface SimPlan {
   readonly collections?: boolean;
   /** Adds workers that block on lists (`blocking-run.ts`). */
   readonly blocking?: boolean;
+  /** Like `collections`, with scripts (`transaction-run.ts`). */
+  readonly transactions?: boolean;
   /** Gives nodes their requests in batches (`batched-run.ts`). */
   readonly batched?: boolean;
 }
@@ -51,6 +54,7 @@ export function optionsOf(seed: number, plan: SimPlan): RunOptions {
   if (nodes !== undefined) options = withNodes(options, nodes);
   if (collections === true) options = withCollections(options);
   if (plan.blocking === true) options = withBlocking(options);
+  if (plan.transactions === true) options = withTransactions(options);
   if (plan.batched === true) options = withBatching(options);
   if (durationMs === undefined) return options;
   return { ...options, safetyMs: durationMs };

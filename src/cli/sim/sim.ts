@@ -12,6 +12,7 @@
  *     --shrink             minimize the first failing run
  *     --collections        add clients that change large collections
  *     --blocking           add workers that block on lists
+ *     --transactions       like --collections, with scripts
  *     --inject-bug <name>  inject a known bug that the checkers must find
  *
  * A seed produces the same run on every machine. The exit code distinguishes a node crash, a safety
@@ -53,6 +54,7 @@ interface SimFlags {
   readonly listBugs?: true;
   readonly collections?: true;
   readonly blocking?: true;
+  readonly transactions?: true;
   readonly json?: true;
 }
 
@@ -74,6 +76,7 @@ const RUN_KINDS: readonly (readonly [flag: string, description: string, conflict
   ["--cache", "limit the size of buckets and check eviction", ["cas", "ordered"]],
   ["--batched", "give nodes their requests in batches, as under load"],
   ["--collections", "also check large collections", ["cas", "ordered", "cache"]],
+  ["--transactions", "also check scripts", ["cas", "ordered", "cache", "blocking"]],
   ["--blocking", "also check blocking pops", ["cas", "ordered", "cache", "collections"]],
 ];
 
@@ -147,6 +150,7 @@ async function simulate(flags: SimFlags): Promise<void> {
     injected: flags.injectBug,
     collections: flags.collections === true,
     blocking: flags.blocking === true,
+    transactions: flags.transactions === true,
     twice: flags.checkDeterminism === true,
   };
   if (flags.seeds !== undefined) return simulateMany(flags.seeds, plan, flags);
@@ -232,6 +236,7 @@ function replayCommand(plan: SimPlan): string {
   if (durationMs !== undefined) args.push(`--duration ${durationMs / 1_000}s`);
   if (plan.collections === true) args.push("--collections");
   if (plan.blocking === true) args.push("--blocking");
+  if (plan.transactions === true) args.push("--transactions");
   if (injected !== undefined) args.push(`--inject-bug ${injected}`);
   return args.join(" ");
 }

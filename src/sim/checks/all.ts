@@ -33,6 +33,7 @@ import { regularReads } from "./regular-reads.ts";
 import { resurrection } from "./resurrection.ts";
 import { sessions } from "./sessions.ts";
 import { storageDurability } from "./storage-durability.ts";
+import { transactions } from "./transactions.ts";
 
 /** The checkers for a run on `cas` buckets, which have no contexts or siblings to check. */
 export const REGISTER_CHECKERS: readonly CheckerFactory[] = [
@@ -69,6 +70,12 @@ export const COLLECTION_CHECKERS: readonly CheckerFactory[] = [
 export const BLOCKING_CHECKERS: readonly CheckerFactory[] = [
   queues,
   ...COUNTER_CHECKERS.filter((checker) => checker !== counters),
+];
+
+/** The checkers for a collection run with scripts. */
+export const TRANSACTION_CHECKERS: readonly CheckerFactory[] = [
+  ...COLLECTION_CHECKERS,
+  transactions,
 ];
 
 /** The default checkers for all other runs. */

@@ -60,10 +60,10 @@ class CollectionsChecker extends BaseChecker {
   readonly #losses = this.track(new DataLossTracker(this.run));
 
   protected override checkFinalState(run: RunView): void {
-    for (const key of new Set(run.collectionHistory.map(({ entry }) => entry.key))) {
+    for (const key of new Set(run.collectionHistory.map((each) => each.key))) {
       const problem = findUnsettled(run, key);
       if (problem !== undefined) this.violations.push(`${key}: ${problem}`);
-      const history = run.collectionHistory.filter(({ entry }) => entry.key === key);
+      const history = run.collectionHistory.filter((each) => each.key === key);
       const steps = history.flatMap(({ entry, actions }) => {
         return entry.status === "fail" ? [] : actions.map((action) => ({ entry, action }));
       });
@@ -72,10 +72,10 @@ class CollectionsChecker extends BaseChecker {
   }
 
   #checkRead(read: CollectionEntry, all: readonly Step[]): void {
-    const { entry, fields, size } = read;
+    const { key, entry, fields, size } = read;
     const steps = all.filter((step) => step.entry.invokedAt <= entry.completedAt!);
     const report = (problem: string): void => {
-      this.violations.push(`${entry.key}: the read at ${entry.invokedAt} ms ${problem}`);
+      this.violations.push(`${key}: the read at ${entry.invokedAt} ms ${problem}`);
     };
     const writes = steps.filter((step): step is Step<Write> => {
       return step.action.kind === "put" || step.action.kind === "add";
@@ -89,7 +89,7 @@ class CollectionsChecker extends BaseChecker {
       const isKnown = visible[0]?.action.kind === "put" || String(expected) === value;
       if (!isKnown) report(`has ${field} = ${value}, which no writes add up to`);
     }
-    if (this.#losses.durableLosses(entry.key) > 0) return;
+    if (this.#losses.durableLosses(key) > 0) return;
     for (const write of writes) {
       if (!isBefore(write.entry, entry)) continue;
       this.checked++;

@@ -1,4 +1,5 @@
 /** The operations of a collection run, with what each of them was meant to do. */
+import type { Key } from "../../core/model/ring/key.ts";
 import type { HistoryEntry } from "./history.ts";
 
 /**
@@ -22,14 +23,15 @@ export type CollectionAction =
 
 /** One request for a collection. */
 export interface CollectionEntry {
-  /** The times and the status of the request. */
+  readonly key: Key;
+  /** The times and the status of the request. The steps of a script share it. */
   readonly entry: HistoryEntry;
   /** The changes of a write, in order. A read has none, and a pop gets them from its result. */
   actions: readonly CollectionAction[];
   /** The earliest wall time among the key's replicas when the request started. */
   readonly wallMs: number;
-  /** The result of a successful read or pop, in the order of the collection. */
+  /** What a successful read, pop or single addition has seen, in the order of the collection. */
   fields: ReadonlyMap<string, string> | undefined;
-  /** The size that a successful read has reported. A pop has none. */
+  /** The size that a successful read has reported. A write has none. */
   size?: number;
 }

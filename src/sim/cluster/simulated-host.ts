@@ -64,6 +64,7 @@ import {
   onGrid,
   WAKE,
 } from "./scheduler.ts";
+import { runScript, type ScriptRun } from "./script.ts";
 import type { WallClock } from "./wall-clock.ts";
 import { frameOf, messageOf, roundTripOutcome, roundTrip } from "./wire.ts";
 
@@ -118,6 +119,7 @@ const INPUT_MS = 0.05;
 /** The byte that overwrites a frame after use. */
 const POISON_BYTE = 0xdb;
 const GRID_STEP_MS = 1 / 1024;
+const SCRIPT_STEP_MS_MEAN = 0.3;
 const ORIGIN_MS_MAX = 1_000_000;
 export class SimulatedHost implements Effects<Message, CoreEvent> {
   readonly index: number;
@@ -393,6 +395,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   emit(event: CoreEvent): void {
     this.storage.onEvent(event);
     this.#recorder.event(this.id, event);
+    if (event.kind === "program-due") this.#stepScript(event.run, runScript(event.program));
     if (event.kind === "layout-adopted") this.#delegate.onLayout(this.layout);
     if (event.kind === "peer-connected") this.#generations.set(event.peer, event.generation);
     const { generation } = this.storage;
@@ -402,6 +405,21 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     }
     if (event.kind !== "message-dropped" || event.reason !== "old-generation") return;
     this.#delegate.onRejected(event.from, this.#generations.get(event.from)!);
+  }
+
+  /** Each step is an input of its own, so messages and other requests arrive in between. */
+  #stepScript(run: number, script: ScriptRun, outcome?: Outcome): void {
+    const node = this.#node!;
+    const step = (): void => {
+      if (node !== this.#node) return;
+      const now = this.#scheduler.now + this.#originMs;
+      const next = script.next(outcome!);
+      if (next.done === true) node.endProgram(now, run, next.value);
+      else this.#stepScript(run, script, node.step(now, run, this.#stamped(next.value)));
+      this.#scheduleWake(node);
+    };
+    const delayMs = onGrid(this.#turnRandom.exponential(SCRIPT_STEP_MS_MEAN));
+    this.#scheduler.schedule(delayMs, () => this.#storageInput(step));
   }
 
   #onOpened(opened: OpenedStorage): void {

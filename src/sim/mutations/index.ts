@@ -19,6 +19,7 @@ import { LIVENESS_BUGS } from "./liveness-bugs.ts";
 import { RETRY_BUGS, LOAD_BUGS } from "./load-bugs.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { TOMBSTONE_GC_BUGS } from "./tombstone-gc-bugs.ts";
+import { TRANSACTION_BUGS } from "./transaction-bugs.ts";
 import { UPDATE_BUGS } from "./update-bugs.ts";
 import { BATCH_BUGS } from "./batch-bugs.ts";
 import { RANGE_BUGS } from "./range-bugs.ts";
@@ -41,6 +42,7 @@ export const INJECTED_BUGS: ReadonlyMap<string, InjectedBug> = new Map([
   ...BATCH_BUGS,
   ...COLLECTION_BUGS,
   ...BLOCKING_BUGS,
+  ...TRANSACTION_BUGS,
   ...DISK_BUGS,
   ...HANDOFF_BUGS,
   ...EVICTION_BUGS,

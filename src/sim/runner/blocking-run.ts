@@ -285,7 +285,7 @@ export class BlockingWorkload {
     const value = encodeMutation({ dataType: "list", steps });
     const request = clientRequest({ operation: "mutate", key, value, r: "quorum", w: "quorum" });
     const operation = this.#client.send(request, node);
-    const entry = { entry: operation.entry, actions, wallMs: 0, fields: undefined };
+    const entry = { key, entry: operation.entry, actions, wallMs: 0, fields: undefined };
     this.#sim.collectionHistory.push(entry);
     operation.onDone = () => onOutcome(operation.outcome!);
     if (operation.isDone) operation.onDone();

@@ -20,8 +20,10 @@ import type { Selection } from "../../core/model/crdt/selection.ts";
 import { type Key, plainKeyOf } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { type ClientRequest, clientRequest } from "../../core/protocol/requests.ts";
+import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import { findUnsettled } from "../checks/collections.ts";
 import type { Client } from "../cluster/client.ts";
+import type { ClientOperation } from "../cluster/client-operation.ts";
 import { keyIn } from "../cluster/clients.ts";
 import type { CollectionAction, CollectionEntry } from "../cluster/collection-history.ts";
 import type { Simulation } from "../cluster/simulation.ts";
@@ -68,19 +70,28 @@ export function withCollections(drawn: RunOptions): RunOptions {
 
 type Request = Pick<ClientRequest, "operation"> & Partial<ClientRequest>;
 
+export type Levels = Pick<Request, "r" | "pr" | "w" | "pw" | "forwarded">;
+
+/** A request for one collection, with the changes that it is meant to make. */
+export interface DrawnRequest {
+  readonly key: Key;
+  readonly actions: readonly CollectionAction[];
+  readonly request: Request;
+}
+
 export class CollectionWorkload {
+  protected readonly random: Random;
+  readonly #types: Map<Key, DataType> = new Map();
   readonly #sim: Simulation;
-  readonly #random: Random;
   readonly #thinkMsMean: number;
   readonly #reader: Client;
-  readonly #types: Map<Key, DataType> = new Map();
   /** The number of additions to each key. */
   readonly #additions: Map<Key, number> = new Map();
   #steps = 0;
 
   constructor(sim: Simulation, random: Random, safetyMs: number) {
     this.#sim = sim;
-    this.#random = random;
+    this.random = random;
     this.#thinkMsMean = (safetyMs * CLIENTS) / STEPS_MAX / 2;
     this.#reader = sim.client("collection-reader", { bypassThrottle: true });
   }
@@ -117,23 +128,20 @@ export class CollectionWorkload {
 
   #read(key: Key): void {
     for (const node of this.#sim.replicas(key)) {
-      this.#send(this.#reader, key, node, [], {
-        ...queryOf(this.#types.get(key)!),
-        r: "all",
-        forwarded: true,
-      });
+      const read = { key, actions: [], request: queryOf(this.#types.get(key)!) };
+      this.#send(this.#reader, node, read, { r: "all", forwarded: true });
     }
   }
 
   #think(client: Client): void {
-    this.#sim.after(this.#random.exponential(this.#thinkMsMean), () => this.#step(client));
+    this.#sim.after(this.random.exponential(this.#thinkMsMean), () => this.#step(client));
   }
 
   #step(client: Client): void {
     const sim = this.#sim;
-    const random = this.#random;
+    const random = this.random;
     if (sim.phase !== "safety" || this.#steps >= STEPS_MAX) return;
-    const key = keyIn("overwrite", `collection${Math.floor(this.#steps++ / STEPS_PER_KEY)}`);
+    const key = keyIn("overwrite", this.nameOf(Math.floor(this.#steps++ / STEPS_PER_KEY)));
     if (!this.#types.has(key)) this.#types.set(key, random.pick(TYPES));
     const node = random.pick(random.chance(0.7) ? sim.replicas(key) : sim.nodes);
     const [actions, request] = this.#draw(key, node);
@@ -141,12 +149,12 @@ export class CollectionWorkload {
     const forwarded = random.chance(0.2);
     const w = random.chance(0.1) ? "one" : "quorum";
     const levels = { r: "quorum", pr: "quorum", w, pw: w, forwarded } as const;
-    this.#send(client, key, node, actions, { ...request, ...levels });
+    this.submit(client, node, { key, actions, request }, levels);
     this.#think(client);
   }
 
   #draw(key: Key, node: NodeId): readonly [readonly CollectionAction[], Request] {
-    const random = this.#random;
+    const random = this.random;
     const dataType = this.#types.get(key)!;
     const draw = random.integer(100);
     if (draw < 30) return [[], { ...queryOf(dataType), session: random.chance(0.2) }];
@@ -166,13 +174,7 @@ export class CollectionWorkload {
         if (!isRepeated) actions.push(action);
       }
     }
-    return [
-      actions,
-      mutationOf(
-        dataType,
-        actions.map((action) => stepOf(dataType, action)),
-      ),
-    ];
+    return [actions, changeOf(dataType, actions)];
   }
 
   /** Draws a pop, or the removal of a range. */
@@ -180,7 +182,7 @@ export class CollectionWorkload {
     dataType: DataType,
     isRange: boolean,
   ): readonly [readonly CollectionAction[], MutationStep] {
-    const random = this.#random;
+    const random = this.random;
     if (isRange && dataType === "sorted-set" && random.chance(0.7)) {
       const min = { name: random.pick(NAMES) };
       const actions = NAMES.filter((name) => name >= min.name).map(
@@ -211,10 +213,10 @@ export class CollectionWorkload {
         kind: "put",
         field: value,
         value,
-        end: this.#random.pick(["first", "last"] as const),
+        end: this.random.pick(["first", "last"] as const),
       };
     }
-    const field = this.#random.pick(NAMES);
+    const field = this.random.pick(NAMES);
     if (isRemoval) return { kind: "remove", field };
     if (field.startsWith("v")) return { kind: "put", field, value };
     const bit = this.#additions.get(key) ?? 0;
@@ -222,29 +224,51 @@ export class CollectionWorkload {
     return { kind: "add", field, bit };
   }
 
-  #send(
-    client: Client,
-    key: Key,
-    node: string,
-    actions: readonly CollectionAction[],
-    request: Request,
+  protected nameOf(number: number): string {
+    return `collection${number}`;
+  }
+
+  protected submit(client: Client, node: string, drawn: DrawnRequest, levels: Levels): void {
+    this.#send(client, node, drawn, levels);
+  }
+
+  #send(client: Client, node: string, drawn: DrawnRequest, levels: Levels): void {
+    const request = clientRequest({ ...drawn.request, ...levels, key: drawn.key });
+    this.record(client.send(request, node), [drawn], (outcome) => [outcome]);
+  }
+
+  /** Adds the requests that an operation carries to the history, and later their outcomes. */
+  protected record(
+    operation: ClientOperation,
+    requests: readonly DrawnRequest[],
+    split: (outcome: CallOutcome) => readonly CallOutcome[],
   ): void {
     const sim = this.#sim;
-    const wallMs = Math.min(...sim.replicas(key).map((each) => sim.wallMs(each)));
-    const operation = client.send(clientRequest({ ...request, key }), node);
-    const entry: CollectionEntry = { entry: operation.entry, actions, wallMs, fields: undefined };
-    sim.collectionHistory.push(entry);
+    const entries = requests.map(({ key, actions }): CollectionEntry => {
+      const wallMs = Math.min(...sim.replicas(key).map((each) => sim.wallMs(each)));
+      return { key, entry: operation.entry, actions, wallMs, fields: undefined };
+    });
+    sim.collectionHistory.push(...entries);
     const onDone = (): void => {
-      const { outcome } = operation;
-      if (outcome?.kind !== "parts") return;
-      const isRead = request.operation === "query";
-      if (!isRead && decodeMutation(request.value!)!.steps[0]!.kind !== "pop") return;
-      entry.fields = fieldsOf(outcome.parts, this.#types.get(key)!);
-      if (isRead) entry.size = outcome.summary?.size ?? 0;
-      else entry.actions = [...entry.fields.keys()].map((field) => ({ kind: "remove", field }));
+      if (operation.entry.status !== "ok") return;
+      for (const [at, outcome] of split(operation.outcome!).entries()) {
+        this.#recordOutcome(entries[at]!, requests[at]!.request, outcome);
+      }
     };
     if (operation.isDone) onDone();
     else operation.onDone = onDone;
+  }
+
+  #recordOutcome(entry: CollectionEntry, request: Request, outcome: CallOutcome): void {
+    if (outcome.kind === "failed") entry.actions = [];
+    if (outcome.kind !== "parts") return;
+    const isRead = request.operation === "query";
+    const kinds = isRead ? [] : decodeMutation(request.value!)!.steps.map(({ kind }) => kind);
+    if (!isRead && kinds[0] !== "pop" && kinds.join() !== "add") return;
+    entry.fields = fieldsOf(outcome.parts, this.#types.get(entry.key)!);
+    if (isRead) entry.size = outcome.summary?.size ?? 0;
+    if (kinds[0] !== "pop") return;
+    entry.actions = [...entry.fields.keys()].map((field) => ({ kind: "remove", field }));
   }
 }
 
@@ -258,10 +282,17 @@ export function fieldsOf(parts: Uint8Array, dataType: DataType): ReadonlyMap<str
 }
 
 /** A sorted set is read by rank, which uses its index of scores. */
-function queryOf(dataType: DataType): Request {
+export function queryOf(dataType: DataType): Request {
   const select = { kind: "range", range: { by: "rank", start: 0, stop: -1 } } as const;
   const query = dataType === "sorted-set" ? { dataType, select } : { dataType };
   return { operation: "query", value: encodeQuery(query) };
+}
+
+export function changeOf(dataType: DataType, actions: readonly CollectionAction[]): Request {
+  return mutationOf(
+    dataType,
+    actions.map((action) => stepOf(dataType, action)),
+  );
 }
 
 function mutationOf(dataType: DataType, steps: readonly MutationStep[]): Request {

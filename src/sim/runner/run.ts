@@ -31,6 +31,7 @@ import {
   COUNTER_CHECKERS,
   ORDERED_CHECKERS,
   REGISTER_CHECKERS,
+  TRANSACTION_CHECKERS,
 } from "../checks/all.ts";
 import { isCacheRun } from "./cache-run.ts";
 import { startBatches } from "./batch-workload.ts";
@@ -45,6 +46,7 @@ import type { EventName } from "../cluster/recorder.ts";
 import { Simulation } from "../cluster/simulation.ts";
 import type { RunOptions } from "./swarm.ts";
 import { drawRun, SAFETY_EXTENSION_MAX } from "./swarm.ts";
+import { TransactionWorkload } from "./transaction-run.ts";
 import type { WorkloadKey } from "./workload.ts";
 import { RandomWorkload } from "./workload.ts";
 
@@ -184,7 +186,9 @@ class Run {
   #startCollections(random: Random): void {
     const { hasCollections = false, hasBlocking = false, safetyMs } = this.#options;
     if (!hasCollections && !hasBlocking) return;
-    this.#collections = new CollectionWorkload(this.#sim, random.fork("collections"), safetyMs);
+    const Workload =
+      this.#options.hasTransactions === true ? TransactionWorkload : CollectionWorkload;
+    this.#collections = new Workload(this.#sim, random.fork("collections"), safetyMs);
     if (hasCollections) return this.#collections.start();
     this.#blocking = new BlockingWorkload(this.#sim, random.fork("blocking"), this.#collections);
     this.#blocking.start(safetyMs);
@@ -192,6 +196,7 @@ class Run {
 
   get #defaultCheckers(): readonly CheckerFactory[] {
     if (this.#options.hasCounters === true) return COUNTER_CHECKERS;
+    if (this.#options.hasTransactions === true) return TRANSACTION_CHECKERS;
     if (this.#options.hasCollections === true) return COLLECTION_CHECKERS;
     if (this.#options.hasBlocking === true) return BLOCKING_CHECKERS;
     if (this.#isOrderedRun) return ORDERED_CHECKERS;

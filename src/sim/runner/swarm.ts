@@ -43,6 +43,8 @@ export interface RunOptions {
   readonly hasCollections?: boolean;
   /** Whether workers also block on lists. Such a run has its own list of checkers. */
   readonly hasBlocking?: boolean;
+  /** Whether most requests for those collections are steps of scripts. */
+  readonly hasTransactions?: boolean;
 }
 
 export const SAFETY_EXTENSION_MAX = 8;
