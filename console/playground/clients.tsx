@@ -1,5 +1,6 @@
 /** Sends requests from one of several clients, and lists the responses. */
 import { useState } from "preact/hooks";
+import type { Level } from "#src/sim/playground/actions.ts";
 import type { RequestSnapshot, RingSnapshot } from "#src/sim/playground/snapshot.ts";
 import type { Tone } from "../components/badge.tsx";
 import { Button } from "../components/button.tsx";
@@ -10,6 +11,7 @@ import { startOver } from "./session-link.tsx";
 import type { Controls } from "./use-player.ts";
 
 const CLIENTS = ["alice", "bob", "carol"];
+const REGION_LEVELS = ["local-one", "local-quorum", "quorum", "each-quorum"] as const;
 const TONES: Readonly<Record<RequestSnapshot["status"], Tone>> = {
   open: "neutral",
   ok: "good",
@@ -35,7 +37,7 @@ export function Clients(props: Controls & { world: RingSnapshot; choose: (key: s
     event.preventDefault();
     request("put");
   };
-  const levels = oneTo(frame.replicas);
+  const levels: readonly Level[] = world.nodes[0]!.region ? REGION_LEVELS : oneTo(frame.replicas);
   const isSandbox = frame.steps.length === 0;
   const description = "A write replaces only the versions that its client has seen.";
   return (

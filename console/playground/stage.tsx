@@ -93,7 +93,10 @@ export function ClusterStage(
   const { frame, act, world, shown } = props;
   const { nodes, cuts } = world;
   // The polygon rests on a side, which leaves room for captions to its left and right.
-  const turnOf = (index: number) => (index - (nodes.length % 2 === 0 ? 0.5 : 0)) / nodes.length;
+  // Two regions are its left and right halves.
+  const regions = [...new Set(nodes.map(({ region }) => region))].filter((name) => name !== "");
+  const shift = regions.length > 0 ? (nodes.length + 1) / 2 : nodes.length % 2 === 0 ? -0.5 : 0;
+  const turnOf = (index: number) => (index + shift) / nodes.length;
   const points = new Map(nodes.map(({ id }, index) => [id, ringPoint(turnOf(index), 150)]));
   const links = nodes.flatMap(({ id }, at) => nodes.slice(at + 1).map((peer) => [id, peer.id]));
   const heights = [...points.values()].map(({ y }) => y);
@@ -101,6 +104,14 @@ export function ClusterStage(
   const view = `-300 ${top} 600 ${Math.max(...heights) + 45 - top}`;
   return (
     <svg class="stage" viewBox={view} role="group" aria-label="Nodes and links">
+      {regions.map((name, index) => (
+        <g key={name} class="region" transform={translate({ x: 310 * index - 298, y: top + 2 })}>
+          <rect width={286} height={-2 * top - 4} rx={12} />
+          <text x={index === 0 ? 28 : 258} y={22}>
+            {name}
+          </text>
+        </g>
+      ))}
       {links.map(([node = "", peer = ""]) => {
         const isCut = cuts.some(([one, other]) => one === node && other === peer);
         const [from, to] = [points.get(node)!, points.get(peer)!];

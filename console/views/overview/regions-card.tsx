@@ -2,7 +2,7 @@
 import type { ClusterView, RegionOverview } from "#src/core/node/cluster-view.ts";
 import { Badge } from "../../components/badge.tsx";
 import { Card } from "../../components/card.tsx";
-import { formatCount, plural } from "../../components/format.ts";
+import { formatCount, formatDuration, plural } from "../../components/format.ts";
 import { type Column, Table } from "../../components/table.tsx";
 
 /** Returns the number of replicas of a key in all regions together. */
@@ -22,11 +22,16 @@ const COLUMNS: readonly Column<RegionOverview>[] = [
   },
   { header: "Nodes up", isNumeric: true, cell: ({ nodesUp, nodes }) => `${nodesUp} of ${nodes}` },
   { header: "Replicas", isNumeric: true, cell: ({ replicas }) => formatCount(replicas) },
+  {
+    header: "Replication lag",
+    isNumeric: true,
+    cell: ({ lagMs }) => (lagMs === null ? "–" : formatDuration(lagMs)),
+  },
 ];
 
 export function RegionsCard({ cluster }: { readonly cluster: ClusterView }) {
   return (
-    <Card title="Regions" description="Each region has its own replicas of every key.">
+    <Card title="Regions" description="Each region has its own replicas. Its lag is how far it is behind the writes of the others.">
       <Table
         label="All regions"
         columns={COLUMNS}

@@ -69,13 +69,14 @@ function formatSummary(layout: Layout, summary: ClusterSummary): string {
 }
 
 function regionTable({ partitionCount }: Layout, { regions }: ClusterSummary): TextTable {
-  const rows = regions.map(({ name, replicas, nodes, nodesUp, partitionsWithoutQuorum }) => [
+  const rows = regions.map(({ name, replicas, nodes, nodesUp, partitionsWithoutQuorum, lagMs }) => [
     name,
     String(replicas),
     formatProgress(nodesUp, nodes),
     formatProgress(partitionCount - partitionsWithoutQuorum, partitionCount),
+    lagMs === null ? "-" : formatDuration(lagMs),
   ]);
-  return { head: ["REGION", "REPLICAS", "NODES UP", "LOCAL QUORUM"], right: ["REPLICAS"], rows };
+  return { head: ["REGION", "REPLICAS", "NODES UP", "LOCAL QUORUM", "LAG"], right: ["REPLICAS", "LAG"], rows };
 }
 
 function memberTable(nodes: readonly NodeEntry[], { members }: ClusterSummary): TextTable {

@@ -17,6 +17,7 @@ export type MemberSignals = Pick<
   | "quorum"
   | "hints"
   | "blockedHints"
+  | "regionLag"
   | "refillingPartitions"
   | "casRecovering"
   | "certificateExpiresAt"
@@ -82,29 +83,44 @@ export function assessCluster(
   );
   const quorum = Math.max(1, ...responses.map((member) => member.quorum));
   const unavailablePartitions = findUnavailable(layout, quorum, running, missing);
-  const regions = layout.regions.map((name): RegionOverview => {
-    const isLocal = ({ id }: { readonly id: string }): boolean =>
-      layout.regionOf(id as NodeId) === name;
-    return {
-      name,
-      replicas: ownReplicas(layout, name) ?? layout.replicas,
-      nodes: members.filter(isLocal).length,
-      nodesUp: running.filter(isLocal).length,
-      partitionsWithoutQuorum: findUnavailable(layout, name, running, missing).length,
-    };
-  });
+  const regions = layout.regions.map((name) => describeRegion(layout, name, running, missing));
+  const established = regions.length < 2 ? [] : regions.filter(({ name }) => stays(layout, name));
   const reasons = [
-    ...regionReasons(regions, unavailablePartitions.length > 0),
+    ...regionReasons(established, unavailablePartitions.length > 0),
     ...memberReasons(members),
     ...linkReasons(layout, missing, linksDown),
     ...faultReasons(running, isoTime),
     ...hintReasons(running),
   ];
   // Clients leave a region that is down as a whole, so only a partial failure affects requests.
-  const local = regions.map((each) => (each.nodesUp > 0 ? each.partitionsWithoutQuorum : 0));
-  const unavailable = Math.max(unavailablePartitions.length, ...(local.length > 1 ? local : []));
+  const local = established.map((each) => (each.nodesUp > 0 ? each.partitionsWithoutQuorum : 0));
+  const unavailable = Math.max(unavailablePartitions.length, ...local);
   const verdict = verdictOf(layout, unavailable, reasons);
   return { verdict, quorum, unavailablePartitions, regions, members, linksDown };
+}
+
+function describeRegion(
+  layout: Layout,
+  name: string,
+  running: readonly MemberSignals[],
+  missing: ReadonlyMap<string, ReadonlySet<string>>,
+): RegionOverview {
+  const lags = running.flatMap((each) => each.regionLag.filter(({ region }) => region === name));
+  return {
+    name,
+    replicas: ownReplicas(layout, name) ?? layout.replicas,
+    nodes: layout.nodes.filter(({ region }) => region === name).length,
+    nodesUp: running.filter(({ id }) => layout.regionOf(id as NodeId) === name).length,
+    partitionsWithoutQuorum: findUnavailable(layout, name, running, missing).length,
+    lagMs: lags.length === 0 ? null : Math.max(...lags.map(({ lagMs }) => lagMs)),
+  };
+}
+
+/** A region that is joining or leaving lacks some partitions, which is not a failure. */
+function stays({ nodes, change }: Layout, name: string): boolean {
+  const members = nodes.filter(({ region }) => region === name);
+  const sides = [change?.joining ?? [], change?.leaving ?? []];
+  return sides.every((side) => members.some(({ id }) => !side.includes(id)));
 }
 
 /** Lists the first few nodes by name, as in "n0, n1 and n2". */
@@ -155,8 +171,8 @@ function findUnavailable(
   for (let partition = 0; partition < layout.partitionCount; partition++) {
     const holders = layout.holders(partition);
     const isLocal = typeof needed === "string";
-    const owners = isLocal ? layout.localOwners(partition, needed) : holders.owners;
-    const coOwners = holders.coOwners.filter((id) => !isLocal || layout.regionOf(id) === needed);
+    const counts = (id: NodeId): boolean => !isLocal || layout.regionOf(id) === needed;
+    const [owners, coOwners] = [holders.owners.filter(counts), holders.coOwners.filter(counts)];
     const quorum = isLocal ? (owners.length >> 1) + 1 : needed;
     const readers = owners.filter((id) => lacks.get(id)?.has(partition) === false);
     const writers = owners.filter(acceptsWrites);
@@ -196,7 +212,6 @@ function memberReasons(members: ClusterHealth["members"]): readonly string[] {
 }
 
 function regionReasons(regions: readonly RegionOverview[], lacksQuorum: boolean): string[] {
-  if (regions.length < 2) return [];
   return regions.flatMap(({ name, nodesUp, partitionsWithoutQuorum: count }) => {
     if (count === 0) return lacksQuorum ? [`Region ${name} still serves local requests.`] : [];
     if (nodesUp === 0) return [`Region ${name} is down or cut off.`];

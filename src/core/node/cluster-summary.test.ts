@@ -15,6 +15,7 @@ const IDLE = {
   bytes: 0,
   hints: 0,
   blockedHints: 0,
+  regionLag: [],
   certificateExpiresAt: null,
   refillingPartitions: [],
   casRecovering: false,
@@ -175,6 +176,11 @@ test("cluster summary: each region has its own quorum", () => {
     const lacking = regions.map((region) => region.partitionsWithoutQuorum);
     return `${verdict.level} ${lacking.join()} ${verdict.reasons.join(" ")}`;
   };
+  const lagging = [5, 70].map((lagMs, index) => {
+    return { ...IDLE, id: `e${index}`, regionLag: [{ region: "us", lagMs }] };
+  });
+  const lags = summarizeCluster(layout, lagging, NOW).regions.map(({ lagMs }) => lagMs);
+  assert.deepEqual(lags, [null, 70]);
   assert.match(judge("e0 e1 u0 u1", 4), /^degraded 0,0 e2 and u2 are down/);
   assert.match(judge("e0 e1 e2 u0", 4), /^unavailable 0,16 Region us has no local quorum for 16/);
   assert.match(judge("e0 e1 e2", 2), /^degraded 0,16 Region us is down or cut off/);

@@ -42,6 +42,8 @@ export interface RegionOverview {
   readonly nodesUp: number;
   /** The number of partitions for which a request with `local-quorum` fails in this region. */
   readonly partitionsWithoutQuorum: number;
+  /** The largest replication lag toward this region. Null if no node of another one responded. */
+  readonly lagMs: number | null;
 }
 
 export interface ClusterVerdict {

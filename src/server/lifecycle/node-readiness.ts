@@ -11,6 +11,8 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { nodeName } from "../../core/model/ring/node-id.ts";
+import { isLocalLevel } from "../../core/model/ring/level.ts";
+import { regionsOf } from "../../core/model/ring/regions.ts";
 import type { RefillReport } from "../../core/cluster/rebalance/refill.ts";
 import { countPartitionsWithoutQuorum } from "../../core/node/cluster-summary.ts";
 import type { PeerStatus } from "../../core/node/status.ts";
@@ -47,10 +49,14 @@ export class NodeReadiness {
   /** The number of replicas that a request with the default R or W needs. */
   get quorum(): number {
     const { host, config } = this.#deps;
-    const { ownersEach } = host.layout();
-    return Math.max(
-      ...[config.r, config.w].map((each) => levelCount(each, ownersEach) ?? ownersEach),
-    );
+    const layout = host.layout();
+    const regions = regionsOf(layout.nodes, layout);
+    const countOf = (level: NodeConfig["r"]): number => {
+      const own = regions.filter(({ name }) => name === layout.regionOf(host.id));
+      const parts = isLocalLevel(level) ? own : level === "each-quorum" ? regions : [layout];
+      return parts.reduce((sum, { ownersEach }) => sum + (levelCount(level, ownersEach) ?? ownersEach), 0);
+    };
+    return Math.max(countOf(config.r), countOf(config.w));
   }
 
   /** The reasons that the node is not ready. Empty when it is ready. */

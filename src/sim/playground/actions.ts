@@ -2,6 +2,9 @@
  * The actions that a user can take in the playground. They also arrive in links, so every field is
  * validated before an action runs.
  */
+import { isNamedLevel, type NamedLevel } from "../../core/model/ring/level.ts";
+
+export type Level = number | NamedLevel;
 
 interface Request {
   readonly client: string;
@@ -13,7 +16,7 @@ export type PlaygroundAction =
   /** A put or delete passes the context of the client's last response for the key. */
   | ({ readonly kind: "put"; readonly value: string } & Request)
   | ({ readonly kind: "get" | "delete" } & Request)
-  | { readonly kind: "quorum"; readonly r: number; readonly w: number }
+  | { readonly kind: "quorum"; readonly r: Level; readonly w: Level }
   | { readonly kind: "cut" | "heal"; readonly node: string; readonly peer: string }
   | { readonly kind: "isolate" | "crash" | "restart" | "join"; readonly node: string }
   | { readonly kind: "lookup"; readonly node: string; readonly key: string }
@@ -59,8 +62,9 @@ export function checkAction(
 ): void {
   for (const field of ACTION_FIELDS[action.kind]) {
     const value = fieldOf(action, field);
-    if (field === "r" || field === "w") checkInteger(field.toUpperCase(), value, 1, replicas);
-    else if (!TEXT.test(String(value))) {
+    if (field === "r" || field === "w") {
+      if (!isNamedLevel(value)) checkInteger(field.toUpperCase(), value, 1, replicas);
+    } else if (!TEXT.test(String(value))) {
       throw new PlaygroundError(`The ${field} must have 1 to 40 printable characters.`);
     } else if ((field === "node" || field === "peer") && !nodes.includes(String(value))) {
       throw new PlaygroundError(`There is no node ${value}.`);

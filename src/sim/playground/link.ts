@@ -62,7 +62,7 @@ function parseAction(text: string, index: number): TimedAction {
   try {
     const entries = fields.map((field, position) => {
       const value = decodeURIComponent(values[position]!);
-      return [field, kind === "quorum" ? Number(value) : value];
+      return [field, kind === "quorum" && /^\d+$/.test(value) ? Number(value) : value];
     });
     return { at: Number(at), action: { kind, ...Object.fromEntries(entries) } as PlaygroundAction };
   } catch {

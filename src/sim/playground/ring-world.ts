@@ -12,7 +12,7 @@ import type { ClientOperation } from "../cluster/client-operation.ts";
 import type { Partition } from "../cluster/network.ts";
 import type { SimulationOptions } from "../cluster/settings.ts";
 import { Simulation } from "../cluster/simulation.ts";
-import { type PlaygroundAction, PlaygroundError } from "./actions.ts";
+import { type Level, type PlaygroundAction, PlaygroundError } from "./actions.ts";
 import { Activity, PLAYGROUND_NETWORK } from "./activity.ts";
 import { MerkleObserver } from "./merkle-observer.ts";
 import { classify, describeEvent, describeRequest, nameOf } from "./narration.ts";
@@ -38,7 +38,7 @@ export class RingWorld implements World {
   /** The last context that each client has received for each key. */
   readonly #contexts: Map<string, Uint8Array> = new Map();
   readonly #requests: ClientOperation[] = [];
-  #quorum: { readonly r: number; readonly w: number };
+  #quorum: { readonly r: Level; readonly w: Level };
 
   constructor(options: SimulationOptions) {
     this.#sim = new Simulation({
@@ -50,8 +50,9 @@ export class RingWorld implements World {
     });
     this.nodes = this.#sim.nodes;
     for (const node of this.nodes) this.#peers.set(node, new Map());
-    const majority = Math.floor(this.#sim.settings.replicas / 2) + 1;
-    this.#quorum = { r: majority, w: majority };
+    const { regions, replicas } = this.#sim.settings;
+    const level = regions.length > 0 ? "local-quorum" : Math.floor(replicas / 2) + 1;
+    this.#quorum = { r: level, w: level };
     this.#sim.observe({
       onSend: (from, to, message) => this.#onSend(from, to, message),
       onReceive: (_from, to, message) => this.activity.onReceive(message, to),
@@ -195,6 +196,7 @@ export class RingWorld implements World {
     const { isUp, rows, hints } = sim.node(id);
     return {
       id,
+      region: sim.layout.regionOf(id),
       isUp,
       isMember: sim.members.includes(id),
       copies: new Map(rows.map(({ key, row }) => [nameOf(key), this.#copyOf(row)])),

@@ -398,6 +398,59 @@ const DELETE = onRing(
   ],
 );
 
+const EU = ["n1", "n2", "n3"];
+const US = ["n4", "n5", "n6"];
+
+const REGIONS = onRing(
+  {
+    id: "regions",
+    title: "Two regions",
+    summary: "Each region has its own replicas, so a local quorum never waits for the other one.",
+  },
+  { nodes: 6, regions: [...EU.map(() => "eu"), ...US.map(() => "us")] },
+  [
+    {
+      title: "Write in eu",
+      text: "Two replicas in eu are enough. One message goes to us, where a replica passes it on.",
+      actions: () => [put("alice", "n1", "milk")],
+      outcome: FIRST_WRITE.outcome,
+    },
+    {
+      title: "Bob reads in us",
+      text: "A local read queries only the replicas in its own region.",
+      actions: () => [get("bob", "n4")],
+      outcome: (state) => ended(state) && `Bob gets ${state.requests.at(-1)!.result}.`,
+    },
+    {
+      title: "Cut the regions apart and write",
+      text: "Alice adds eggs in eu, and Bob adds tea in us. Each side still has a local quorum.",
+      actions: () => [
+        ...EU.flatMap((node) => US.map((peer) => ({ kind: "cut", node, peer }) as const)),
+        put("alice", "n1", "milk, eggs"),
+        put("bob", "n4", "milk, tea"),
+      ],
+      outcome: (state) =>
+        ended(state) &&
+        holdersOf(state, "milk").length === 0 &&
+        "Both writes have succeeded, and each region has its own cart.",
+    },
+    {
+      title: "Read with each-quorum",
+      text: "This level needs a majority of the replicas in every region.",
+      actions: () => [{ kind: "quorum", r: "each-quorum", w: "local-quorum" }, get("bob", "n4")],
+      outcome: (state) => ended(state, "fail") && "The read fails instead of missing a write.",
+    },
+    {
+      title: "Heal the link",
+      text: "Each region delivers the write that the other has missed.",
+      actions: () => [HEAL, { kind: "quorum", r: "local-quorum", w: "local-quorum" }],
+      outcome: (state) =>
+        state.keys.every(({ isConverged }) => isConverged) &&
+        `Both carts are siblings on ${listed(holdersOf(state, "milk, tea"))}.`,
+    },
+  ],
+);
+
 function lookupOutcome({ lookup, nodes }: OverlaySnapshot): string | false {
   if (lookup?.result === undefined) return false;
   const { closest, hops } = lookup.result;
@@ -445,5 +498,6 @@ export const SCENARIOS: readonly GuidedScenario[] = [
   ANTI_ENTROPY,
   GOSSIP,
   DELETE,
+  REGIONS,
   KADEMLIA,
 ];

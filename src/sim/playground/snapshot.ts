@@ -1,4 +1,5 @@
 /** The state of a playground session as plain data, which a worker can send to the page. */
+import type { Level } from "./actions.ts";
 
 /** The subsystem that a message or log line belongs to. */
 export type Topic = "request" | "hint" | "repair" | "transfer" | "anti-entropy" | "gossip" | "gc";
@@ -31,6 +32,8 @@ export interface KeyCopy {
 
 export interface NodeSnapshot {
   readonly id: string;
+  /** Empty in a cluster without regions. */
+  readonly region: string;
   readonly isUp: boolean;
   readonly isMember: boolean;
   readonly copies: ReadonlyMap<string, KeyCopy>;
@@ -78,8 +81,8 @@ export interface RingSnapshot {
   readonly keys: readonly KeyPlacement[];
   /** The latest requests, oldest first. */
   readonly requests: readonly RequestSnapshot[];
-  readonly r: number;
-  readonly w: number;
+  readonly r: Level;
+  readonly w: Level;
   readonly merkle: MerkleComparison | undefined;
 }
 
