@@ -1,6 +1,6 @@
 /** Sends requests from one of several clients, and lists the responses. */
 import { useState } from "preact/hooks";
-import type { Level } from "#src/sim/playground/actions.ts";
+import type { Level } from "#src/core/protocol/requests.ts";
 import type { RequestSnapshot, RingSnapshot } from "#src/sim/playground/snapshot.ts";
 import type { Tone } from "../components/badge.tsx";
 import { Button } from "../components/button.tsx";
@@ -37,12 +37,13 @@ export function Clients(props: Controls & { world: RingSnapshot; choose: (key: s
     event.preventDefault();
     request("put");
   };
-  const levels: readonly Level[] = world.nodes[0]!.region ? REGION_LEVELS : oneTo(frame.replicas);
+  const hasRegions = world.nodes[0]!.region !== "";
+  const levels: readonly Level[] = hasRegions ? REGION_LEVELS : oneTo(frame.replicas);
   const isSandbox = frame.steps.length === 0;
   const description = "A write replaces only the versions that its client has seen.";
   return (
     <Card title="Clients" description={description + (isSandbox ? " A new N starts over." : "")}>
-      <form class="request" onSubmit={onSubmit}>
+      <form class={hasRegions ? "request named-levels" : "request"} onSubmit={onSubmit}>
         <Choice label="Client" options={CLIENTS} value={client} onChange={setClient} />
         <Choice label="Via" options={members} value={node} onChange={setNode} />
         <Choice

@@ -63,7 +63,9 @@ browserTest(
       }
       await assertSameInNode(page);
       if (id === "anti-entropy") await page.locator(".merkle", { hasText: "cart" }).waitFor();
-      if (["anti-entropy", "gossip", "regions", "kademlia"].includes(id)) await assertAccessible(page);
+      if (["anti-entropy", "gossip", "regions", "kademlia"].includes(id)) {
+        await assertAccessible(page);
+      }
     }
   },
 );

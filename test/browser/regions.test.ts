@@ -14,7 +14,7 @@ browserTest("regions: the overview shows each region, and a cut between them", a
     await dev.perform({ kind: "cut", links: [["n0", "n1"]] });
     await page.getByText("Region eu still serves local requests.").waitFor();
     await dev.fetch("v1/kv/default/key?w=local-quorum", { method: "PUT", body: "value" });
-    await regions.getByRole("row", { name: /^us none for 16 partitions 0 of 1 1 [\d.]+ s$/ }).waitFor();
+    await regions.getByRole("row", { name: /^us unreachable 0 of 1 1 [\d.]+ s$/ }).waitFor();
   } finally {
     await page.close();
     await dev.running.stop();

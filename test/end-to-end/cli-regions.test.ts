@@ -12,7 +12,7 @@ import { Dev, gramme, grammeJson, RunningProcess, SMALL_RING } from "../support/
 import { at, freePorts } from "../support/ports.ts";
 
 test("regions: each region gets its own number of replicas", async (t) => {
-  const ports = await freePorts(9);
+  const ports = await freePorts(12);
   const [e0, e1, u0] = ports.map(at) as [string, string, string];
   const peers = `e0=${e0}@eu/a,e1=${e1}@eu/b,u0=${u0}@us/`;
   const args = ["start", ...SMALL_RING, "--peers", peers, "--replicas", "2"];
@@ -24,7 +24,8 @@ test("regions: each region gets its own number of replicas", async (t) => {
   const nodes = await Promise.all(
     Object.entries({ e0, e1, u0 }).map(([id, listen], index) => {
       const redis = ["--redis", at(ports[3 + index]!), "--redis-cluster", at(ports[6 + index]!)];
-      return RunningProcess.start([...args, "--id", id, "--listen", listen, ...redis]);
+      const http = ["--http", at(ports[9 + index]!)];
+      return RunningProcess.start([...args, "--id", id, "--listen", listen, ...redis, ...http]);
     }),
   );
   t.after(() => nodes.forEach((node) => node.kill("SIGKILL")));
@@ -34,12 +35,21 @@ test("regions: each region gets its own number of replicas", async (t) => {
   const ring = await grammeJson(["ring", "--node", e0]);
   const regions = (ring["nodes"] as readonly { region: string }[]).map(({ region }) => region);
   assert.deepEqual(regions, ["eu", "eu", "us"]);
-  for (const local of [ports.slice(6, 8), ports.slice(8)]) {
+  for (const local of [ports.slice(6, 8), ports.slice(8, 9)]) {
     const redis = new Redis(local[0]!);
     const slots = await redis.cluster("SLOTS").finally(() => redis.disconnect());
     const listed = slots.flatMap(([, , ...owners]) => owners.map(([, port]) => port));
     assert.deepEqual(new Set(listed), new Set(local), "the slot map has only the own region");
   }
+  const plan = async (regionReplicas: object): Promise<string> => {
+    const members = [{ id: "e0" }, { id: "e1" }, { id: "u0" }];
+    const body = JSON.stringify({ desired: { members, regionReplicas } });
+    const init = { method: "POST", headers: { "content-type": "application/json" }, body };
+    return (await fetch(`http://${at(ports[9]!)}/v1/layout/plan`, init)).text();
+  };
+  assert.match(await plan({}), /"isNoop":true/);
+  assert.match(await plan({ eu: 1 }), /2 replicas instead of 3/);
+  assert.match(await plan({ us: 0 }), /in region us, 1 node cannot hold 2 replicas/);
 });
 
 test("regions: a running cluster gains a region, and continues after losing it", async (t) => {
@@ -92,4 +102,35 @@ test("regions: clients use their own region, and another one while it is down", 
   assert.deepEqual(await writes(), [false, false, true, true]);
   for (const id of ["n2", "n3"]) await dev.killNode(id);
   assert.equal(await store.get("1", { r: 1 }), "value");
+});
+
+test("regions: a node restarts and serves local requests while the other region is down", async (t) => {
+  const addresses = (await freePorts(3)).map(at);
+  const directory = mkdtempSync(join(tmpdir(), "gramme-regions-"));
+  const shared = ["--bootstrap-expect", "3", "--seeds", addresses.join(), "--replicas", "1"];
+  const start = (index: number): Promise<RunningProcess> => {
+    const own = [
+      "--id",
+      `n${index}`,
+      "--listen",
+      addresses[index]!,
+      "--region",
+      index ? "us" : "eu",
+    ];
+    const storage = ["--data-dir", join(directory, `${index}`)];
+    return RunningProcess.start(["start", ...own, ...storage, ...shared, ...SMALL_RING]);
+  };
+  const nodes = await Promise.all([0, 1, 2].map(start));
+  t.after(async () => {
+    await Promise.all(nodes.map((node) => node.stop("SIGKILL")));
+    rmSync(directory, { recursive: true });
+  });
+  const local = ["--node", addresses[0]!];
+  await grammeJson(["put", "greeting", "hello", ...local]);
+  for (const node of nodes) await node.stop("SIGKILL");
+  // n0 is only one of three layout voters.
+  nodes[0] = await start(0);
+  const { stdout, stderr } = await gramme(["get", "greeting", "-r", "local-quorum", ...local]);
+  assert.equal(stdout.trim(), "hello", stderr);
+  await grammeJson(["put", "other", "value", "-w", "local-quorum", ...local]);
 });

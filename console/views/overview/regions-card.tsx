@@ -14,9 +14,13 @@ const COLUMNS: readonly Column<RegionOverview>[] = [
   { header: "Region", cell: ({ name }) => <strong>{name}</strong> },
   {
     header: "Local quorum",
-    cell: ({ partitionsWithoutQuorum: count }) => (
+    cell: ({ nodesUp, partitionsWithoutQuorum: count }) => (
       <Badge tone={count === 0 ? "good" : "danger"}>
-        {count === 0 ? "available" : `none for ${plural(count, "partition")}`}
+        {count === 0
+          ? "available"
+          : nodesUp === 0
+            ? "unreachable"
+            : `none for ${plural(count, "partition")}`}
       </Badge>
     ),
   },
@@ -31,7 +35,10 @@ const COLUMNS: readonly Column<RegionOverview>[] = [
 
 export function RegionsCard({ cluster }: { readonly cluster: ClusterView }) {
   return (
-    <Card title="Regions" description="Each region has its own replicas. Its lag is how far it is behind the writes of the others.">
+    <Card
+      title="Regions"
+      description="The lag shows how far a region is behind the writes of the others."
+    >
       <Table
         label="All regions"
         columns={COLUMNS}

@@ -146,7 +146,8 @@ function printKeyLocation(
 ): void {
   const nameOf = (owner: string): string => {
     const node = layout.nodes.find(({ id }) => id === owner)!;
-    return `${letterOf(layout, node.id)} ${nodeName(owner)} (${node.address})`;
+    const region = node.region === undefined ? "" : ` in ${node.region}`;
+    return `${letterOf(layout, node.id)} ${nodeName(owner)} (${node.address})${region}`;
   };
   const names = location.owners.map(nameOf);
   const others = location.coOwners.filter((owner) => !location.owners.includes(owner));

@@ -76,7 +76,11 @@ function regionTable({ partitionCount }: Layout, { regions }: ClusterSummary): T
     formatProgress(partitionCount - partitionsWithoutQuorum, partitionCount),
     lagMs === null ? "-" : formatDuration(lagMs),
   ]);
-  return { head: ["REGION", "REPLICAS", "NODES UP", "LOCAL QUORUM", "LAG"], right: ["REPLICAS", "LAG"], rows };
+  return {
+    head: ["REGION", "REPLICAS", "NODES UP", "LOCAL QUORUM", "LAG"],
+    right: ["REPLICAS", "LAG"],
+    rows,
+  };
 }
 
 function memberTable(nodes: readonly NodeEntry[], { members }: ClusterSummary): TextTable {

@@ -12,6 +12,10 @@
  * removed without one and can confirm each other. A majority therefore counts only at the end of a
  * poll, when every reachable node has had the chance to report a later layout.
  *
+ * With several regions, most nodes of the own region are enough at the end of a poll. The node must
+ * be able to restart while the voters in other regions are unreachable, and an ordinary removal
+ * needs half of the replicas in its region.
+ *
  * Nodes that run this check respond too, which lets a whole cluster restart. They exchange their
  * addresses through the nodes that they can reach, because most of them may have moved.
  */
@@ -120,6 +124,7 @@ class MembershipCheck {
   readonly #responded: Set<string>;
   /** The highest layout epoch that a node has reported during the last poll. */
   #reportedEpoch = 0;
+  #hasPolled = false;
   /** Set if the last poll found a node with which this release cannot work. */
   #versionProblem: string | undefined = undefined;
 
@@ -135,7 +140,7 @@ class MembershipCheck {
     if (this.#isRemoved) return true;
     if (this.#reportedEpoch > epoch) return false;
     // During a handover every step needs both sets of voters, so a majority of one is enough.
-    return voters.some((set) => {
+    return [...voters, this.#localNodes].some((set) => {
       const voting = set.filter((id) => change?.lost.includes(id) !== true);
       return 2 * voting.filter((id) => this.#responded.has(id)).length > voting.length;
     });
@@ -192,11 +197,19 @@ class MembershipCheck {
       return undefined;
     });
     context.signal.removeEventListener("abort", abort);
+    this.#hasPolled = true;
     return uninformed;
   }
 
   get #isRemoved(): boolean {
     return this.layout.node(this.#host.id) === undefined;
+  }
+
+  get #localNodes(): readonly NodeId[] {
+    const { layout } = this;
+    if (!this.#hasPolled || layout.regions.length < 2) return [];
+    const region = layout.regionOf(this.#host.id);
+    return [...layout.workers.keys()].filter((id) => layout.regionOf(id) === region);
   }
 
   get #missingVoters(): readonly NodeId[] {

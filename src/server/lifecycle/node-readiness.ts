@@ -54,7 +54,10 @@ export class NodeReadiness {
     const countOf = (level: NodeConfig["r"]): number => {
       const own = regions.filter(({ name }) => name === layout.regionOf(host.id));
       const parts = isLocalLevel(level) ? own : level === "each-quorum" ? regions : [layout];
-      return parts.reduce((sum, { ownersEach }) => sum + (levelCount(level, ownersEach) ?? ownersEach), 0);
+      return parts.reduce(
+        (sum, { ownersEach }) => sum + (levelCount(level, ownersEach) ?? ownersEach),
+        0,
+      );
     };
     return Math.max(countOf(config.r), countOf(config.w));
   }

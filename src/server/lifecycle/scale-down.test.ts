@@ -82,3 +82,14 @@ test("scale-down: a removed name gets a new id, and no name has two members", ()
   assert.ok(add("db-3~3") instanceof Layout);
   for (const id of ["db-3~2", "db-3~4", "db-2~2"]) assert.ok(!(add(id) instanceof Layout), id);
 });
+
+test("scale-down: a StatefulSet keeps the number of replicas of its own region", () => {
+  const nodes = nodesOf([...THREE, "us-0", "us-1", "us-2"]).map((node) => {
+    return { ...node, region: node.id.slice(0, 2) };
+  });
+  const head = { epoch: 1, clusterId: "shop", replicas: 3, partitionCount: 16, nodes };
+  const strategy = createStrategy("balanced", undefined);
+  const layout = planLayout(strategy, { ...head, regionReplicas: { us: 2 } }) as Layout;
+  assert.equal(planScaleDown(layout, "db", 2, allUp).next, undefined);
+  assert.deepEqual(planScaleDown(layout, "us", 2, allUp).next?.change?.leaving, ["us-2"]);
+});

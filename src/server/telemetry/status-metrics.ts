@@ -89,7 +89,7 @@ function cluster(registry: MetricRegistry): readonly Collector[] {
   );
   const withoutQuorum = registry.gauge(
     "gramme_partitions_without_quorum",
-    "Partitions of which this node reaches too few replicas for the default R and W",
+    "Partitions with too few reachable replicas for the default R and W or a local quorum",
   );
   return [
     ({ layout }) => changing.set(layout.change === undefined ? 0 : 1),

@@ -2,9 +2,8 @@
  * The actions that a user can take in the playground. They also arrive in links, so every field is
  * validated before an action runs.
  */
-import { isNamedLevel, type NamedLevel } from "../../core/model/ring/level.ts";
-
-export type Level = number | NamedLevel;
+import { isNamedLevel } from "../../core/model/ring/level.ts";
+import type { Level } from "../../core/protocol/requests.ts";
 
 interface Request {
   readonly client: string;

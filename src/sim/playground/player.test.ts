@@ -31,7 +31,10 @@ const EVIDENCE: Record<string, readonly [kinds: string, outcomes: RegExp]> = {
   "anti-entropy": ["root-match branches-response sync-request", /transferred 1 of 25 keys/],
   gossip: ["probe indirect-probe gossip", /suspects n5.*dead.*alive/],
   delete: ["gc-collect", /still on n3.*No replica.*no space/],
-  regions: ["write hint", /n5 and n6.*gets "milk".*own cart.*fails.*siblings on n1, .* and n6/],
+  regions: [
+    "write digest-match",
+    /n5 and n6.*gets "milk".*own cart.*fails.*siblings on n1, .* and n6/,
+  ],
   kademlia: ["find-node nodes", /found n22 and n40 .* querying \d of 40.*found n40 and n18/],
 };
 

@@ -413,7 +413,7 @@ const REGIONS = onRing(
       title: "Write in eu",
       text: "Two replicas in eu are enough. One message goes to us, where a replica passes it on.",
       actions: () => [put("alice", "n1", "milk")],
-      outcome: FIRST_WRITE.outcome,
+      outcome: (state, count) => FIRST_WRITE.outcome(state, count),
     },
     {
       title: "Bob reads in us",

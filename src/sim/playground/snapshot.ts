@@ -1,5 +1,5 @@
 /** The state of a playground session as plain data, which a worker can send to the page. */
-import type { Level } from "./actions.ts";
+import type { Level } from "../../core/protocol/requests.ts";
 
 /** The subsystem that a message or log line belongs to. */
 export type Topic = "request" | "hint" | "repair" | "transfer" | "anti-entropy" | "gossip" | "gc";
