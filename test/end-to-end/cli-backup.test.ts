@@ -7,6 +7,8 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { CLI, Dev, gramme } from "../support/cli.ts";
 import { until } from "../support/local-cluster.ts";
+import { freeBasePort } from "../support/ports.ts";
+import { RawRedisClient } from "../support/raw-redis-client.ts";
 
 const root = fs.mkdtempSync(join(tmpdir(), "gramme-cli-backup-"));
 after(() => fs.rmSync(root, { recursive: true, force: true }));
@@ -366,4 +368,18 @@ test("backup: exit codes for a missing directory, an unreachable cluster and bad
   assert.equal(JSON.parse(unreached.stdout).error.code, "UNAVAILABLE");
   assert.equal((await gramme(["backup", nowhere, "--replicas", "some"])).code, 2);
   assert.equal((await gramme(["backup"])).code, 2);
+});
+
+test("backup: restores a stream with its groups and pending entries", async () => {
+  const [dir, port] = [newDirectory(), await freeBasePort(1)];
+  await withDev(["--memory", "--redis-port", `${port}`], 1, async (dev) => {
+    using redis = new RawRedisClient(port);
+    await redis.send("XGROUP CREATE log g 0 MKSTREAM", ...Array<string>(50).fill("XADD log * f v"));
+    await redis.send("XREADGROUP GROUP g c COUNT 3 STREAMS log >");
+    const before = await redis.send("XINFO STREAM log FULL COUNT 0");
+    await dev.json(["backup", dir]);
+    await redis.send("XREADGROUP GROUP g d STREAMS log >", "XTRIM log MAXLEN 1");
+    await dev.json(["restore", dir, "--overwrite"]);
+    assert.equal(await redis.send("XINFO STREAM log FULL COUNT 0"), before);
+  });
 });

@@ -6,10 +6,18 @@ import { connect } from "#src/index.ts";
 import { Dev, gramme } from "../support/cli.ts";
 import { eventually } from "../support/eventually.ts";
 import { at, freeBasePort } from "../support/ports.ts";
+import { RawRedisClient } from "../support/raw-redis-client.ts";
 
 test("http: inspecting data", async (t) => {
   const port = await freeBasePort(3);
-  const dev = await Dev.start(["--memory", "--http-port", `${port}`]);
+  const redisPort = await freeBasePort(3);
+  const dev = await Dev.start([
+    "--memory",
+    "--http-port",
+    `${port}`,
+    "--redis-port",
+    `${redisPort}`,
+  ]);
   t.after(() => dev.stop());
   await using db = await connect(dev.addresses);
   const send = (path: string, init = {}): Promise<Response> =>
@@ -100,6 +108,39 @@ test("http: inspecting data", async (t) => {
     );
     assert.match(await run("show top --member m50 --json"), /"score":49.5\}\],"rank":50/);
     assert.match(await run("change top map.set name"), /map.set takes the arguments: field value/);
+  });
+
+  await t.test("a stream shows only its entries", async () => {
+    using redis = new RawRedisClient(redisPort);
+    const adds = Array.from({ length: 101 }, (_, n) => `XADD log ${n + 1} n "\\xff"`);
+    await redis.send("GRAMME.OPTIONS w all", "XGROUP CREATE log g 0 MKSTREAM", ...adds);
+    const value = '["n",{"base64":"/w=="}]';
+    const { type, memberCount, next } = await json<InspectedKey>("inspect/default/log");
+    assert.deepEqual([type, memberCount], ["stream", 101]);
+    const rest = await json<InspectedKey>(`inspect/default/log?cursor=${next}`);
+    assert.deepEqual(
+      [rest.members.map(({ name }) => name?.value), rest.next],
+      [["101-0"], undefined],
+    );
+    assert.equal((await replicas("default/log"))[0]!.contents!.members[0]!.value!.value, value);
+    assert.deepEqual(await json("collections/default/log?member=7"), {
+      type: "stream",
+      size: 101,
+      members: [{ name: "7-0", value }],
+      rank: 6,
+      next: null,
+    });
+    const { stdout, stderr } = await dev.run([
+      "collection",
+      "show",
+      "log",
+      "--reverse",
+      "--limit",
+      "1",
+    ]);
+    assert.equal(stderr + stdout, `stream of size 101\n101-0\t${value}\n`);
+    assert.equal((await send("kv/default/log")).status, 409);
+    await redis.send("DEL log");
   });
 
   await t.test("a watch continues after a collection changes", async () => {

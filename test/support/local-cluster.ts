@@ -9,6 +9,7 @@ import type { CallOutcome } from "#src/core/retry/call-outcome.ts";
 import type { ClientRequest } from "#src/core/protocol/requests.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
+import { runRedisProgram } from "#src/gateway/redis/lazy-program-runner.ts";
 import type { NodeSettings } from "#src/server/config/node-settings.ts";
 import type { NodeEvent } from "#src/server/runtime/events.ts";
 import type { ServerLimits } from "#src/server/config/server-limits.ts";
@@ -76,7 +77,7 @@ export class LocalCluster {
   async startNode(index: number, changes: Partial<NodeSettings> = {}): Promise<RunningNode> {
     const node = await startNode(
       { ...this.#settings[index]!, ...changes },
-      { onEvent: (event) => this.events[index]!.push(event) },
+      { onEvent: (event) => this.events[index]!.push(event), runProgram: runRedisProgram },
     );
     this.nodes[index] = node;
     return node;

@@ -24,12 +24,14 @@ export function MemberPages({ target, first, onChange }: MemberPagesProps) {
   );
   const page = cursor === undefined ? first : loaded.data;
   const next = page?.next;
+  // Only Redis commands change a stream.
+  const isEditable = onChange !== undefined && page?.type !== "stream";
   return (
     <>
       <ErrorState error={loaded.error} />
       {!page && !loaded.error && <Loading />}
-      {page && !onChange && <Members label="Members" contents={page} />}
-      {page && onChange && <MemberEditor target={target} contents={page} onChange={onChange} />}
+      {page && !isEditable && <Members label="Members" contents={page} />}
+      {page && isEditable && <MemberEditor target={target} contents={page} onChange={onChange} />}
       {(cursor ?? next) !== undefined && (
         <div class="row">
           <Button isSmall disabled={!cursor} onClick={() => setCursors(cursors.slice(0, -1))}>

@@ -61,7 +61,9 @@ export function Members({
     },
   });
   const columns = [
-    ...(type === "list" ? [] : [column(type === "map" ? "Field" : "Member", "name")]),
+    ...(type === "list"
+      ? []
+      : [column(type === "map" ? "Field" : type === "stream" ? "ID" : "Member", "name")]),
     ...(type === "set" ? [] : [column(type === "sorted-set" ? "Score" : "Value", "value")]),
     ...(actions ? [{ header: "Actions", cell: actions }] : []),
   ];

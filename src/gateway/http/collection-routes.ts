@@ -61,7 +61,7 @@ export const COLLECTION_ROUTES: readonly Route[] = [
     path: PATH,
     auth: "token",
     name: "readCollection",
-    description: "Reads one page of a set, map, sorted set or list",
+    description: "Reads one page of a set, map, sorted set, list or stream",
     parameters: [...KEY_PARAMETERS, ...SELECTION, ...READ_PARAMETERS],
     responses: okResponse("The type and size of the collection, the members, and the next cursor"),
     handle: readCollection,

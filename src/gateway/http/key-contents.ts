@@ -1,5 +1,6 @@
 /** Describes a stored record or `cas` value of any type as JSON, with bounded sizes. */
 import type { Part, PartsPage } from "../../client/api/collections/collection-handle.ts";
+import { readableEntries } from "../../client/api/collections/stream-entries.ts";
 import { bytesEqual } from "../../core/base/bytes.ts";
 import { binaryToBytes } from "../../core/base/utf8.ts";
 import type { CasValue } from "../../core/consensus/cas/cas-value.ts";
@@ -67,7 +68,8 @@ function membersOf(
   record: CausalRecord,
   dataType: DataType,
 ): Pick<KeyContents, "members" | "memberCount" | "hasChunks"> {
-  const parts = orderedParts(record, dataType);
+  const stored = orderedParts(record, dataType);
+  const parts = dataType === "stream" ? readableEntries(stored) : stored;
   const members = partDocuments(dataType, parts.slice(0, MEMBERS_MAX));
   return { members, memberCount: parts.length, ...(hasMarker(record) && { hasChunks: true }) };
 }

@@ -37,6 +37,7 @@ import {
   type Selector,
 } from "./page-options.ts";
 import { rangeAfter, restOfRange } from "./range-pages.ts";
+import { ENTRIES, readableEntries, section } from "./stream-entries.ts";
 
 export interface CollectionRef extends KeyRef {
   /** Undefined for a handle that only reads, and accepts any type. */
@@ -105,12 +106,24 @@ export class CollectionHandle {
     selector: Selector,
     options: GetOptions | undefined,
   ): Promise<PartsPage & { readonly cursor: string | undefined }> {
-    const range = pageRangeOf(selector, this.#ref.shape);
-    const { parts, summary } = await this.select({ kind: "range", range }, options);
+    let range = pageRangeOf(selector, this.#ref.shape);
+    let { parts, summary } = await this.select({ kind: "range", range }, options);
+    const isStream = summary.dataType === "stream";
+    if (isStream) {
+      // The groups of a stream are parts too, but not members.
+      if (range.by === "rank") range = { ...range, ...section(ENTRIES) };
+      ({ parts, summary } = await this.select({ kind: "range", range }, options));
+      summary = { ...summary, size: await this.count(section(ENTRIES), options) };
+    }
     const last = parts.at(-1);
     const hasMore = last !== undefined && parts.length < summary.count - (range.offset ?? 0);
     const cursor = hasMore ? encodeCursor(rangeAfter(summary.dataType!, range, last)) : undefined;
-    return { parts, summary, cursor };
+    return { parts: isStream ? readableEntries(parts) : parts, summary, cursor };
+  }
+
+  async count(range: PartRange, options: GetOptions | undefined): Promise<number> {
+    return (await this.select({ kind: "range", range: { ...range, limit: 0 } }, options)).summary
+      .count;
   }
 
   async pageOf<Item>(

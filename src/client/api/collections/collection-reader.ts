@@ -6,14 +6,15 @@ import { type GetOptions, invalidOption } from "../../request/call-options.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
 import type { CollectionHandle, Part } from "./collection-handle.ts";
 import type { CollectionPage, PageOptions, ScoreRange } from "./page-options.ts";
+import { ENTRIES, idRange, matchId } from "./stream-entries.ts";
 
-export type CollectionType = "map" | "set" | "sorted-set" | "list";
+export type CollectionType = "map" | "set" | "sorted-set" | "list" | "stream";
 
 /** A member of a collection. A field is present only for the types that have it. */
 export interface Member {
-  /** The field of a map, or the member of a set or sorted set. */
+  /** The field of a map, the member of a set or sorted set, or the ID of a stream's entry. */
   readonly name?: Uint8Array;
-  /** The encoded value of a map's field or a list's element. */
+  /** The encoded value of a map's field or a list's element, or an entry's fields as JSON. */
   readonly value?: Uint8Array;
   /** The score in a sorted set. */
   readonly score?: number;
@@ -26,7 +27,7 @@ export interface MemberPage extends CollectionPage<Member> {
   readonly rank?: number;
 }
 
-/** Reads a set, map, sorted set or list as bytes. Get one from {@link Bucket.collection}. */
+/** Reads a collection of any type as bytes. Get one from {@link Bucket.collection}. */
 export class CollectionReader {
   readonly #collection: CollectionHandle;
 
@@ -51,7 +52,18 @@ export class CollectionReader {
       options,
     );
     const { dataType, size, rank } = summary;
+    if (dataType === "stream") return this.#findEntry(binary, options);
     return { ...memberPage(dataType, parts), size, cursor: undefined, ...(rank >= 0 && { rank }) };
+  }
+
+  async #findEntry(text: string, options: GetOptions | undefined): Promise<MemberPage> {
+    const id = matchId(text) ?? 0n;
+    const rank = await this.#collection.count(idRange(ENTRIES, 0n, id - 1n), options);
+    const page = { ...(await this.page({ offset: rank, limit: 1 }, options)), cursor: undefined };
+    const found = page.items[0]?.name;
+    return found && matchId(bytesToBinary(found)) === id
+      ? { ...page, rank }
+      : { ...page, items: [] };
   }
 }
 

@@ -20,6 +20,8 @@ export interface Waiter {
   readonly keys: readonly Key[];
   /** Whether the waiter removes what it finds. */
   readonly consumes: boolean;
+  /** Each consumer group of a stream gets every entry, so only the same group takes turns. */
+  readonly group?: string | undefined;
   /** Tries some of the keys. It must lead to a later call of `onMiss` or `remove`. */
   attempt(keys: ReadonlySet<Key>): void;
 }
@@ -33,7 +35,8 @@ interface WaiterState {
 }
 
 interface Queue {
-  readonly consumers: Set<Waiter>;
+  /** The consumers of each group. No set is empty. */
+  readonly consumers: Map<string | undefined, Set<Waiter>>;
   readonly readers: Set<Waiter>;
   isWatched: boolean;
 }
@@ -59,12 +62,14 @@ export class WaitQueues {
     this.#states.set(waiter, { running, changed: new Set(), isBlocked: false });
     for (const key of running) {
       const queue = this.#queues.get(key) ?? {
-        consumers: new Set(),
+        consumers: new Map(),
         readers: new Set(),
         isWatched: false,
       };
       this.#queues.set(key, queue);
-      (waiter.consumes ? queue.consumers : queue.readers).add(waiter);
+      const { consumers, readers } = queue;
+      if (!waiter.consumes) readers.add(waiter);
+      else consumers.set(waiter.group, (consumers.get(waiter.group) ?? new Set()).add(waiter));
     }
     waiter.attempt(running);
   }
@@ -79,7 +84,7 @@ export class WaitQueues {
       queue.isWatched = true;
       if (miss === "later") this.#watch(key, "recheck");
       else if (miss === "other-type" && waiter.consumes) {
-        const consumers = [...queue.consumers];
+        const consumers = [...queue.consumers.get(waiter.group)!];
         this.#wake(consumers[consumers.indexOf(waiter) + 1], key);
       }
     }
@@ -95,7 +100,9 @@ export class WaitQueues {
       const { consumers, readers, isWatched } = this.#queues.get(key)!;
       readers.delete(waiter);
       const hadTurn = changed.has(key) || (isBlocked && running?.has(key) === true);
-      if (consumers.delete(waiter) && hadTurn) this.#wake(consumers.values().next().value, key);
+      const group = consumers.get(waiter.group);
+      if (group?.delete(waiter) === true && hadTurn) this.#wake(group.values().next().value, key);
+      if (group?.size === 0) consumers.delete(waiter.group);
       if (consumers.size + readers.size > 0) continue;
       this.#queues.delete(key);
       if (isWatched) this.#watch(key, "unwatch");
@@ -106,7 +113,7 @@ export class WaitQueues {
     const queue = this.#queues.get(key);
     if (queue === undefined) return;
     for (const reader of queue.readers) this.#wake(reader, key);
-    this.#wake(queue.consumers.values().next().value, key);
+    for (const group of queue.consumers.values()) this.#wake(group.values().next().value, key);
   }
 
   #wake(waiter: Waiter | undefined, key: Key): void {

@@ -4,7 +4,7 @@ import type { DataSession } from "../session/data-session.ts";
 import type { RedisSession } from "../session/session.ts";
 
 export interface RedisCommand extends RunnableCommand<RedisSession> {
-  /** Replaces `run` where a command may block: on a connection, outside `MULTI`. */
+  /** Replaces `run` on a connection outside `MULTI`, where a command may block or take its time. */
   readonly runBlocking?: RunnableCommand<RedisSession>["run"];
 }
 export type CommandRunner = RedisCommand["run"];

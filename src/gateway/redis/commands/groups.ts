@@ -18,6 +18,9 @@ import { BIT_COMMANDS } from "./bits.ts";
 import { HYPERLOGLOG_COMMANDS } from "./hyperloglog.ts";
 import { COMBINING_COMMANDS } from "./sorted-set-algebra.ts";
 import { LIST_COMMANDS } from "./lists.ts";
+import { STREAM_GROUP_COMMANDS } from "./stream-groups.ts";
+import { STREAM_INFO_COMMANDS } from "./stream-info.ts";
+import { PENDING_COMMANDS } from "./stream-pending.ts";
 import { STREAM_READ_COMMANDS } from "./stream-reads.ts";
 import { STREAM_COMMANDS } from "./streams.ts";
 import { SUBSCRIPTION_COMMANDS } from "./subscriptions.ts";
@@ -35,7 +38,16 @@ export const COMMAND_GROUPS: readonly CommandGroup[] = [
   { name: "sets", commands: SET_COMMANDS },
   { name: "sorted sets", commands: [...SORTED_SET_COMMANDS, ...COMBINING_COMMANDS] },
   { name: "lists", commands: LIST_COMMANDS },
-  { name: "streams", commands: [...STREAM_COMMANDS, ...STREAM_READ_COMMANDS] },
+  {
+    name: "streams",
+    commands: [
+      ...STREAM_COMMANDS,
+      ...STREAM_READ_COMMANDS,
+      ...STREAM_GROUP_COMMANDS,
+      ...PENDING_COMMANDS,
+      ...STREAM_INFO_COMMANDS,
+    ],
+  },
   { name: "blocking pops", commands: BLOCKING_COMMANDS },
   { name: "pub/sub", commands: SUBSCRIPTION_COMMANDS },
   { name: "scripts", commands: SCRIPT_COMMANDS },

@@ -1,22 +1,64 @@
 /** XREAD and XREADGROUP, which read several streams, one after the other. */
+import { ENTRIES, ID_MAX, matchId } from "../../../client/api/collections/stream-entries.ts";
+import { GrammeError } from "../../../client/request/gramme-error.ts";
 import { bytesToBinary } from "../../../core/base/utf8.ts";
 import { parseInteger, parseOption } from "../resp/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
-import { NullArray, type RespReply } from "../resp/reply.ts";
+import { RedisError, SYNTAX_ERROR, toErrorReply } from "../resp/redis-error.ts";
+import { ErrorReply, NullArray, type RespReply } from "../resp/reply.ts";
 import { STREAM_KEYS } from "../session/command-spec.ts";
 import type { DataSession } from "../session/data-session.ts";
-import { type DataCommand, readCommand } from "./command.ts";
+import type { RedisSession } from "../session/session.ts";
+import { type BlockingCommand, BLOCKS, readCommand, writeCommand } from "./command.ts";
+import { ConsumerGroup } from "./support/consumer-group.ts";
 import { pagedReply } from "./support/paged-reply.ts";
-import { ID_MAX, parseId } from "./support/stream-id.ts";
-import { ENTRIES, entryReply, Stream } from "./support/stream.ts";
+import { parseId } from "./support/stream-id.ts";
+import { entryReply, idReply, Stream } from "./support/stream.ts";
 
-export const STREAM_READ_COMMANDS: readonly DataCommand[] = [
-  readCommand("xread", -4, "Returns the entries after an ID in each stream.", read, {
-    keys: STREAM_KEYS,
-    concurrencyNote: "Misses an entry of another coordinator that arrives after a greater ID.",
-  }),
+/** One command delivers at most this many entries of a stream, so that its transaction is short. */
+export const READ_ENTRIES_MAX = 2_000;
+
+/** The entries of one delivery have at most this size, unless there is only one. */
+export function readBytesMax({ valueBytesMax }: DataSession): number {
+  return valueBytesMax / 8;
+}
+
+export const STREAM_READ_COMMANDS: readonly BlockingCommand[] = [
+  {
+    ...readCommand(
+      "xread",
+      -4,
+      "Returns the entries after an ID in each stream. Supports BLOCK.",
+      read,
+      {
+        keys: STREAM_KEYS,
+        concurrencyNote: "Misses an entry of another coordinator that arrives after a greater ID.",
+      },
+    ),
+    ...BLOCKS,
+    flags: ["readonly", "blocking"],
+    runBlocking: readOrWait,
+  },
+  {
+    ...writeCommand(
+      "xreadgroup",
+      -7,
+      "Delivers entries to a consumer of a group. Supports BLOCK and NOACK.",
+      readGroup,
+      {
+        keys: STREAM_KEYS,
+        needsIsolation: true,
+        concurrencyNote:
+          "Every entry is delivered at least once, and in a partition possibly twice.",
+      },
+    ),
+    ...BLOCKS,
+    runBlocking: readGroupOrWait,
+  },
 ];
+
+/** The streams that have entries to return. */
+type Found = (readonly [key: RespReply, entries: RespReply])[];
 
 interface ReadOptions {
   count: number;
@@ -41,8 +83,8 @@ function parseOptions(args: CommandArgs, hasGroup: boolean): ReadOptions {
     } else if (option === "STREAMS" && left > 0) {
       if (left % 2 === 1) {
         throw new RedisError(
-          "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be " +
-            "specified.",
+          `ERR Unbalanced '${hasGroup ? "xreadgroup" : "xread"}' list of streams: for each ` +
+            `stream key an ID or '${hasGroup ? ">" : "$"}' must be specified.`,
         );
       }
       options.keys = args.slice(at + 1, -left / 2);
@@ -56,26 +98,176 @@ function parseOptions(args: CommandArgs, hasGroup: boolean): ReadOptions {
     } else if (option === "NOACK") options.isNoAck = true;
     else [options.group, options.consumer] = [args[++at]!, args[++at]!];
   }
+  if (hasGroup && options.group === undefined) {
+    throw new RedisError("ERR Missing GROUP option for XREADGROUP");
+  }
   return options;
 }
 
+function replyOf({ protocol }: DataSession, found: Found): RespReply | undefined {
+  if (found.length === 0) return undefined;
+  return protocol === 3 ? new Map(found) : found;
+}
+
+/** Runs `attempt` on the positions of the keys. With BLOCK, it runs again for keys that change. */
+async function attemptOrWait(
+  session: RedisSession,
+  { keys, blockMs, group }: ReadOptions,
+  attempt: (positions: readonly number[]) => Promise<RespReply | undefined>,
+): Promise<RespReply> {
+  if (blockMs === undefined) return (await attempt([...keys.keys()])) ?? new NullArray();
+  const positions = new Map(keys.map((key, at) => [key, at]));
+  return session.server.blocked.wait(session, {
+    keys,
+    timeoutMs: blockMs,
+    consumes: group !== undefined,
+    group: group && bytesToBinary(group),
+    attempt: (changed) => attempt(changed.map((key) => positions.get(key)!)),
+  });
+}
+
 async function read(session: DataSession, args: CommandArgs): Promise<RespReply> {
-  const { keys, ids, count } = parseOptions(args, false);
-  const found: [Uint8Array, RespReply][] = [];
-  for (const [at, key] of keys.entries()) {
-    const stream = new Stream(session, key);
+  const options = parseOptions(args, false);
+  const attempt = await readerOf(session, options);
+  return (await attempt([...options.keys.keys()])) ?? new NullArray();
+}
+
+async function readOrWait(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+  const options = parseOptions(args, false);
+  return attemptOrWait(session, options, await readerOf(session, options));
+}
+
+/** Resolves the IDs once, so that `$` keeps its meaning while the client waits. */
+async function readerOf(
+  session: DataSession,
+  { keys, ids, count }: ReadOptions,
+): Promise<(positions: readonly number[]) => Promise<RespReply | undefined>> {
+  const streams = keys.map((key) => new Stream(session, key));
+  const starts: bigint[] = [];
+  for (const [at, stream] of streams.entries()) {
     const text = bytesToBinary(ids[at]!);
-    if (text === ">") {
-      throw new RedisError(
-        "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> " +
-          "<consumer> option.",
-      );
+    const id = text === "$" ? (await stream.head()).lastId : matchId(text);
+    if (id === undefined) {
+      // As in Redis, a key of the wrong type is reported first.
+      for (const earlier of streams.slice(0, at + 1)) await earlier.head();
+      if (text === ">") {
+        throw new RedisError(
+          "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> " +
+            "<consumer> option.",
+        );
+      }
     }
-    const after = text === "$" ? ID_MAX : parseId(text);
-    const pages = stream.byId(ENTRIES, after + 1n, ID_MAX, count);
-    const entries = await pagedReply(session, "array", pages, (entry) => [entryReply(entry)]);
-    if (entries.length > 0) found.push([key, entries]);
+    starts.push((id ?? parseId(text)) + 1n);
   }
-  if (found.length === 0) return new NullArray();
-  return session.protocol === 3 ? new Map(found) : found;
+  return async (positions) => {
+    const found: Found = [];
+    for (const at of positions) {
+      const pages = streams[at]!.byId(ENTRIES, starts[at]!, ID_MAX, count);
+      const entries = await pagedReply(session, "array", pages, (entry) => [entryReply(entry)]);
+      if (entries.length > 0) found.push([keys[at]!, entries]);
+    }
+    return replyOf(session, found);
+  };
+}
+
+/**
+ * Returns the group of one key, and the ID after which its history starts, or undefined for `>`.
+ */
+async function openGroup(
+  session: DataSession,
+  { keys, ids, group }: ReadOptions,
+  at: number,
+): Promise<[ConsumerGroup, bigint | undefined]> {
+  const opened = await ConsumerGroup.open(
+    session,
+    keys[at]!,
+    group!,
+    " in XREADGROUP with GROUP option",
+  );
+  const text = bytesToBinary(ids[at]!);
+  if (text === "$") {
+    throw new RedisError(
+      "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of " +
+        "this consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID " +
+        "would just return an empty result set.",
+    );
+  }
+  const after = text === ">" ? ID_MAX : parseId(text);
+  return [opened, after === ID_MAX ? undefined : after];
+}
+
+/** An error for one of several keys must not follow a delivery from another. */
+async function checkGroups(session: DataSession, options: ReadOptions): Promise<void> {
+  if (options.keys.length === 1) return;
+  for (const at of options.keys.keys()) await openGroup(session, options, at);
+}
+
+async function readGroup(session: DataSession, args: CommandArgs): Promise<RespReply> {
+  const options = parseOptions(args, true);
+  const consumer = bytesToBinary(options.consumer!);
+  const count = Math.min(options.count, READ_ENTRIES_MAX);
+  const bytesMax = readBytesMax(session);
+  await checkGroups(session, options);
+  const found: Found = [];
+  for (const [at, key] of options.keys.entries()) {
+    const [group, after] = await openGroup(session, options, at);
+    const entries =
+      after === undefined
+        ? (await group.deliver(options.isNoAck ? undefined : consumer, count, bytesMax)).map(
+            entryReply,
+          )
+        : await readHistory(group, consumer, after, count, bytesMax);
+    if (entries.length > 0 || after !== undefined) found.push([key, entries]);
+    await group.touch(consumer, entries.length > 0 && after === undefined && !options.isNoAck);
+    await group.stream.save();
+  }
+  return replyOf(session, found) ?? new NullArray();
+}
+
+/** Delivers the consumer's pending entries again. */
+async function readHistory(
+  group: ConsumerGroup,
+  consumer: string,
+  after: bigint,
+  count: number,
+  bytesMax: number,
+): Promise<readonly RespReply[]> {
+  const entries: RespReply[] = [];
+  let bytes = 0;
+  for await (const page of group.pendingOf(consumer, after + 1n, ID_MAX, count)) {
+    for (const pending of page) {
+      const [part] = await group.stream.values(ENTRIES, [pending.entry]);
+      if (bytes > 0 && bytes + (part?.[1].length ?? 0) > bytesMax) return entries;
+      entries.push(part ? entryReply(part) : [idReply(pending.entry), new NullArray()]);
+      if (part === undefined) continue;
+      bytes += part[1].length;
+      group.putPending({ ...pending, deliveredMs: Date.now(), deliveries: pending.deliveries + 1 });
+    }
+  }
+  return entries;
+}
+
+/** Each key gets its own transaction, so the keys may be in different slots. */
+async function readGroupOrWait(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+  const options = parseOptions(args, true);
+  const { keys, ids } = options;
+  const start = args.slice(0, -2 * keys.length);
+  await checkGroups(session, options);
+  return attemptOrWait(session, options, async (positions) => {
+    const found: Found = [];
+    for (const at of positions) {
+      let reply: RespReply;
+      try {
+        reply = await session.isolated([...start, keys[at]!, ids[at]!]);
+      } catch (error) {
+        // Another attempt would hide that entries may have become pending.
+        if (found.length === 0 && !GrammeError.is(error, "OUTCOME_UNKNOWN")) throw error;
+        reply = toErrorReply(error);
+      }
+      // An error would lose the entries of the earlier keys.
+      if (reply instanceof ErrorReply) return replyOf(session, found) ?? reply;
+      if (!(reply instanceof NullArray)) found.push(...(reply as Found));
+    }
+    return replyOf(session, found);
+  });
 }

@@ -1,6 +1,16 @@
 /** Commands that add, read and remove the entries of a stream. */
+import {
+  decodeId,
+  encodeId,
+  ENTRIES,
+  formatId,
+  ID_MAX,
+  idRange,
+  section,
+  SEQUENCES,
+} from "../../../client/api/collections/stream-entries.ts";
 import { ByteWriter } from "../../../core/base/bytes.ts";
-import { bytesToBinary } from "../../../core/base/utf8.ts";
+import { binaryToBytes, bytesToBinary } from "../../../core/base/utf8.ts";
 import { parseChoice, parseInteger, parseOption } from "../resp/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
@@ -8,7 +18,7 @@ import { NullArray, OK, type RespReply } from "../resp/reply.ts";
 import type { DataSession } from "../session/data-session.ts";
 import {
   type CommandOverrides,
-  type DataCommand,
+  type BlockingCommand,
   type DataRunner,
   readCommand,
   writeCommand,
@@ -16,24 +26,14 @@ import {
 import { CollectionOps } from "./support/collection-ops.ts";
 import { pagedReply } from "./support/paged-reply.ts";
 import { COORDINATOR_NOTE } from "./support/read-modify-write.ts";
+import { ConsumerGroup } from "./support/consumer-group.ts";
+import { greater, parseId, parseInterval } from "./support/stream-id.ts";
 import {
-  decodeId,
-  encodeId,
-  formatId,
-  greater,
-  ID_MAX,
-  parseId,
-  parseInterval,
-  SEQUENCES,
-} from "./support/stream-id.ts";
-import {
-  ENTRIES,
+  ENTRY_NAME_BYTES,
   entryReply,
-  type Group,
   groupPrefix,
-  idRange,
-  section,
   Stream,
+  type StreamHead,
 } from "./support/stream.ts";
 
 export const ISOLATED: CommandOverrides = {
@@ -43,13 +43,15 @@ export const ISOLATED: CommandOverrides = {
 /** Trimming with `~` removes multiples of this many entries, as Redis does by default. */
 export const BLOCK_ENTRIES = 100;
 const TRIM_LIMIT_DEFAULT = 100 * BLOCK_ENTRIES;
-const SUFFIX_LENGTH = 6;
+/** A trim of this many entries fits in a transaction, even if each of them has its own row. */
+const TRIM_STEP = 20 * BLOCK_ENTRIES;
+const FIRST_SEQUENCES = 1e12;
 const streams = new CollectionOps("stream");
 
-export const STREAM_COMMANDS: readonly DataCommand[] = [
+export const STREAM_COMMANDS: readonly BlockingCommand[] = [
   writeCommand("xadd", -5, "Appends an entry. Supports NOMKSTREAM, MAXLEN and MINID.", add, {
     ...ISOLATED,
-    concurrencyNote: "Two coordinators may assign the same ID. Both entries are kept.",
+    concurrencyNote: "Every entry is kept, even if two coordinators accept the same ID.",
   }),
   readCommand("xlen", 2, "Returns the number of entries.", (session, args) => {
     const range = { ...section(ENTRIES), limit: 0 };
@@ -58,7 +60,11 @@ export const STREAM_COMMANDS: readonly DataCommand[] = [
   readCommand("xrange", -4, "Returns the entries in a range of IDs.", readRange(false)),
   readCommand("xrevrange", -4, "Like XRANGE, in descending order.", readRange(true)),
   writeCommand("xdel", -3, "Removes entries by ID.", remove, ISOLATED),
-  writeCommand("xtrim", -4, "Removes the oldest entries by MAXLEN or MINID.", trim, ISOLATED),
+  {
+    ...writeCommand("xtrim", -4, "Removes the oldest entries by MAXLEN or MINID.", trim, ISOLATED),
+    isExclusive: true,
+    runBlocking: trimInSteps,
+  },
   writeCommand("xsetid", -3, "Sets the last ID and the counters of a stream.", setId, ISOLATED),
 ];
 
@@ -133,20 +139,19 @@ async function add(session: DataSession, args: CommandArgs): Promise<RespReply> 
   const head = await stream.head();
   if (!head.exists && options.mustExist) return null;
   const id = nextId(head.lastId, options);
-  const groups = await stream.groups(head);
+  const groups = await stream.groupNames(head);
+  options.limit = Math.min(options.limit || TRIM_STEP, TRIM_STEP);
+  const excess = await excessOf(stream, options, head.length + 1, id);
+  await removeOldest(stream, head, groups, Math.min(excess, head.length));
   // The metadata comes first, so that it stays in the header, which every write changes anyway.
   stream.putState({ ...head, lastId: id, entriesAdded: head.entriesAdded + 1n });
-  const excess = await excessOf(stream, options, head.length + 1, id);
-  await removeOldest(stream, groups, Math.min(excess, head.length));
   if (excess <= head.length) {
     let name = encodeId(id);
-    for (let i = 0; i < SUFFIX_LENGTH; i++) name += String.fromCharCode(Math.random() * 256);
+    while (name.length < ENTRY_NAME_BYTES) name += String.fromCharCode(Math.random() * 256);
     const writer = new ByteWriter();
     for (const field of fields) writer.blob(field);
     stream.put(ENTRIES + name, writer.finish());
-    for (const group of groups) {
-      if (id > group.startId) stream.put(groupPrefix(group.name, "u") + name);
-    }
+    for (const group of groups) stream.put(groupPrefix(group, "u") + name);
   }
   await stream.save();
   return formatId(id);
@@ -159,7 +164,11 @@ function nextId(lastId: bigint, { id, isSequenceOpen }: AddOptions): bigint {
     );
   }
   const least = lastId + 1n;
-  if (id === undefined) return greater(BigInt(Date.now()) * SEQUENCES, least);
+  if (id === undefined) {
+    const now = BigInt(Date.now()) * SEQUENCES;
+    // Two coordinators that both started at sequence 0 would assign the same ID.
+    return now < least ? least : now + BigInt(Math.floor(Math.random() * FIRST_SEQUENCES));
+  }
   if (id >= least) return id;
   if (isSequenceOpen === true && least - id < SEQUENCES) return least;
   throw new RedisError(
@@ -185,13 +194,15 @@ async function excessOf(
 
 async function removeOldest(
   stream: Stream,
-  groups: readonly Group[],
+  head: StreamHead,
+  groups: readonly string[],
   count: number,
 ): Promise<void> {
   if (count === 0) return;
   const [last] = await stream.list(ENTRIES, { offset: count - 1, limit: 1 });
   if (last === undefined) return;
-  for (const prefix of [ENTRIES, ...groups.map(({ name }) => groupPrefix(name, "u"))]) {
+  head.trimmedId = greater(head.trimmedId, decodeId(last[0]));
+  for (const prefix of [ENTRIES, ...groups.map((name) => groupPrefix(name, "u"))]) {
     stream.removeRange({ ...section(prefix), max: { name: prefix + last[0] } });
   }
 }
@@ -202,10 +213,31 @@ async function trim(session: DataSession, args: CommandArgs): Promise<RespReply>
   const head = await stream.head();
   const excess = await excessOf(stream, options, head.length);
   if (excess === 0) return 0;
+  await removeOldest(stream, head, await stream.groupNames(head), excess);
   stream.putState(head);
-  await removeOldest(stream, await stream.groups(head), excess);
   await stream.save();
   return excess;
+}
+
+/** Outside of scripts and `MULTI`, a long trim takes several transactions. */
+async function trimInSteps(session: DataSession, args: CommandArgs): Promise<RespReply> {
+  const options = parseOptions(args, false);
+  const { maxLength, minId, isApproximate } = options;
+  const stream = new Stream(session, args[1]!);
+  const excess = await excessOf(stream, options, (await stream.head()).length);
+  const strategy = minId === undefined ? `MAXLEN ~ ${maxLength}` : `MINID ~ ${formatId(minId)}`;
+  const limitedTo = (limit: number): CommandArgs => {
+    return [args[0]!, args[1]!, ...`${strategy} LIMIT ${limit}`.split(" ").map(binaryToBytes)];
+  };
+  let removed = 0;
+  for (let left = excess; ; left -= TRIM_STEP) {
+    const isLast = left <= TRIM_STEP;
+    const isAsSent = isLast && (left === excess || isApproximate !== true);
+    const reply = await session.isolated(isAsSent ? args : limitedTo(Math.min(left, TRIM_STEP)));
+    if (typeof reply !== "number") return reply;
+    removed += reply;
+    if (isLast) return removed;
+  }
 }
 
 async function remove(session: DataSession, args: CommandArgs): Promise<RespReply> {
@@ -213,16 +245,12 @@ async function remove(session: DataSession, args: CommandArgs): Promise<RespRepl
   const head = await stream.head();
   if (!head.exists) return 0;
   const ids = new Set(args.slice(2).map((arg) => parseId(arg)));
-  const groups = await stream.groups(head);
+  const groups = await stream.groupNames(head);
   let count = 0;
   for (const id of ids) {
     for (const [name] of await stream.list(ENTRIES, idRange(ENTRIES, id, id))) {
-      stream.removeRange({
-        by: "name",
-        min: { name: ENTRIES + name },
-        max: { name: ENTRIES + name },
-      });
-      for (const group of groups) stream.remove(groupPrefix(group.name, "u") + name);
+      stream.remove(ENTRIES + name);
+      for (const group of groups) stream.remove(groupPrefix(group, "u") + name);
       head.maxDeletedId = greater(head.maxDeletedId, id);
       count++;
     }
@@ -267,6 +295,7 @@ async function setId(session: DataSession, args: CommandArgs): Promise<RespReply
   const stream = new Stream(session, args[1]!);
   const head = await stream.head();
   if (!head.exists) throw new RedisError("ERR no such key");
+  if (lastId < head.maxDeletedId) throw tooSmall("current max_deleted_entry_id");
   if (head.lastEntry !== undefined && lastId < decodeId(head.lastEntry[0])) {
     throw tooSmall("the target stream top item");
   }
@@ -275,8 +304,8 @@ async function setId(session: DataSession, args: CommandArgs): Promise<RespReply
   maxDeletedId ||= head.maxDeletedId;
   stream.putState({ ...head, lastId, entriesAdded, maxDeletedId });
   // A group does not return to IDs that it has passed.
-  for (const group of lastId < head.lastId ? await stream.groups(head) : []) {
-    stream.putGroup({ ...group, startId: group.lastId });
+  for (const group of lastId < head.lastId ? await ConsumerGroup.all(stream, head) : []) {
+    group.moveTo(group.lastId, group.entriesRead);
   }
   await stream.save();
   return OK;

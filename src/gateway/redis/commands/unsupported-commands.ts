@@ -5,10 +5,6 @@
 import { ErrorReply } from "../resp/reply.ts";
 
 export const UNSUPPORTED_COMMANDS: readonly (readonly [names: string, reason: string])[] = [
-  [
-    "xreadgroup xack xgroup xinfo xpending xclaim",
-    "a stream needs a total order of writes, which requires a leader",
-  ],
   ["fcall fcall_ro function|load", "a function must run in isolation, which requires a leader"],
   [
     "client|tracking client|caching monitor",

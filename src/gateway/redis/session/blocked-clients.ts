@@ -26,6 +26,7 @@ export interface BlockingCall {
   readonly timeoutMs: number;
   /** Whether an attempt removes what it finds, so that the clients of a key take turns. */
   readonly consumes: boolean;
+  readonly group?: Waiter["group"];
   /** Tries all keys at first, and later those that have changed. */
   attempt(keys: readonly Uint8Array[], isFirst: boolean): Promise<Attempted>;
 }
@@ -99,6 +100,7 @@ export class BlockedClients {
 class Wait implements Waiter {
   readonly keys: readonly Key[];
   readonly consumes: boolean;
+  readonly group: Waiter["group"];
   readonly #queues: WaitQueues;
   readonly #session: BlockingSession;
   readonly #call: BlockingCall;
@@ -120,6 +122,7 @@ class Wait implements Waiter {
   ) {
     this.keys = keys;
     this.consumes = call.consumes;
+    this.group = call.group;
     this.#queues = queues;
     this.#session = session;
     this.#call = call;

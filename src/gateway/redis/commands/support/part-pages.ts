@@ -224,3 +224,9 @@ export async function firstOf<Item>(pages: Pages<Item>): Promise<Item | undefine
   for await (const page of pages) if (page.length > 0) return page[0];
   return undefined;
 }
+
+export async function allOf<Item>(pages: Pages<Item>): Promise<readonly Item[]> {
+  const items: Item[] = [];
+  for await (const page of pages) items.push(...page);
+  return items;
+}

@@ -1,34 +1,7 @@
-/** Stream IDs. The ID `ms-seq` is one 128-bit integer, with the milliseconds in its upper half. */
+/** Parses the stream IDs and intervals in command arguments. */
+import { ID_MAX, matchId, SEQUENCES } from "../../../../client/api/collections/stream-entries.ts";
 import { bytesToBinary } from "../../../../core/base/utf8.ts";
 import { RedisError } from "../../resp/redis-error.ts";
-
-export const SEQUENCES: bigint = 2n ** 64n;
-export const ID_MAX: bigint = SEQUENCES * SEQUENCES - 1n;
-const ID_BYTES = 16;
-const ID_TEXT_MAX = 127;
-const ID_TEXT = /^\s*\+?(\d+)(?:-\s*\+?(\d+))?$/;
-
-export function formatId(id: bigint): string {
-  return `${id / SEQUENCES}-${id % SEQUENCES}`;
-}
-
-/** Returns a binary string that sorts like the ID. */
-export function encodeId(id: bigint): string {
-  return Buffer.from(id.toString(16).padStart(2 * ID_BYTES, "0"), "hex").toString("latin1");
-}
-
-/** Reads the ID at the start of a binary string. */
-export function decodeId(name: string): bigint {
-  return BigInt(`0x${Buffer.from(name, "latin1").toString("hex", 0, ID_BYTES)}`);
-}
-
-/** Returns undefined unless the text is `ms` or `ms-seq`. */
-export function matchId(text: string, missingSequence = 0n): bigint | undefined {
-  const match = text.length > ID_TEXT_MAX ? null : ID_TEXT.exec(text);
-  if (match === null) return undefined;
-  const [ms, sequence] = [BigInt(match[1]!), BigInt(match[2] ?? missingSequence)];
-  return ms < SEQUENCES && sequence < SEQUENCES ? ms * SEQUENCES + sequence : undefined;
-}
 
 export function parseId(arg: Uint8Array | string, missingSequence = 0n): bigint {
   const id = matchId(typeof arg === "string" ? arg : bytesToBinary(arg), missingSequence);
@@ -59,4 +32,8 @@ function parseBound(arg: Uint8Array, missingSequence: bigint, step: bigint): big
 
 export function greater(left: bigint, right: bigint): bigint {
   return left > right ? left : right;
+}
+
+export function lesser(left: bigint, right: bigint): bigint {
+  return left < right ? left : right;
 }

@@ -1,19 +1,29 @@
 /**
  * A stream, stored as the parts of one collection. The first byte of a name selects its section.
  *
- *     e entry                  the fields and values of an entry
- *     g group                  last delivered ID, start ID, entries read
- *     m                        last ID, greatest deleted ID, entries added
- *     s ‹group› c consumer     the time at which the consumer was last seen
- *     s ‹group› o ‹consumer› entry     nothing; lists the pending entries of one consumer
- *     s ‹group› p entry        delivery time, delivery count, consumer
- *     s ‹group› u entry        nothing; the entry has not been delivered to the group
+ *     e entry                         the fields and values of an entry
+ *     g group                         the position of a consumer group
+ *     m                               last ID, greatest deleted ID, entries added, last trimmed ID
+ *     s ‹group› c consumer            the times at which the consumer was last seen and active
+ *     s ‹group› o ‹consumer› entry    nothing; lists the pending entries of one consumer
+ *     s ‹group› p entry consumer      delivery time, delivery count
+ *     s ‹group› u entry               nothing; the entry has not been delivered to the group
  *
  * `‹name›` is a name after its length, and `entry` is an ID and a random suffix. If two
- * coordinators assign the same ID, the suffix keeps both entries. See decision 61.
+ * coordinators assign the same ID, the suffix keeps both entries. See
+ * docs/internals/decisions/0061-streams.md.
  */
-import { toFullKey } from "../../../../client/request/user-key.ts";
-import { ByteReader, EMPTY_BYTES } from "../../../../core/base/bytes.ts";
+import {
+  decodeId,
+  ENTRIES,
+  fieldsOf,
+  formatId,
+  ID_BYTES,
+  idRange,
+  type NameRange,
+  section,
+} from "../../../../client/api/collections/stream-entries.ts";
+import { EMPTY_BYTES } from "../../../../core/base/bytes.ts";
 import { binaryToBytes, bytesToBinary } from "../../../../core/base/utf8.ts";
 import { siblingsOf } from "../../../../core/model/causality/register.ts";
 import { partPath } from "../../../../core/model/crdt/data-type.ts";
@@ -26,10 +36,12 @@ import type { RespReply } from "../../resp/reply.ts";
 import type { DataSession } from "../../session/data-session.ts";
 import { KeySnapshot, mutationRequest, type Part } from "../../session/key-snapshot.ts";
 import type { Keyspace } from "../../session/keyspace.ts";
-import { mapPages, type Pages, PartPages } from "./part-pages.ts";
-import { decodeId, encodeId, formatId, greater, ID_MAX } from "./stream-id.ts";
+import { redisKey } from "../../session/redis-key.ts";
+import { allOf, mapPages, type Pages, PartPages } from "./part-pages.ts";
+import { greater } from "./stream-id.ts";
 
-export const ENTRIES = "e";
+/** The length of an ID with its suffix. */
+export const ENTRY_NAME_BYTES: number = ID_BYTES + 6;
 export const GROUPS = "g";
 const METADATA = "m";
 const WRITE_STEPS_MAX = 1_024;
@@ -38,27 +50,17 @@ export interface StreamState {
   lastId: bigint;
   maxDeletedId: bigint;
   entriesAdded: bigint;
-  length: number;
+  trimmedId: bigint;
 }
 
 export interface StreamHead extends StreamState {
   readonly exists: boolean;
+  readonly length: number;
   readonly lastEntry: Part | undefined;
   /** False if the stream certainly has no group. */
   readonly mayHaveGroups: boolean;
   readonly snapshot: KeySnapshot;
 }
-
-export interface Group {
-  readonly name: string;
-  lastId: bigint;
-  /** The last ID as a client has set it. The group is owed every new entry above it. */
-  startId: bigint;
-  /** -1 if it is unknown. */
-  entriesRead: bigint;
-}
-
-type NameRange = Extract<PartRange, { by: "name" }>;
 
 /** Reads one stream, and collects changes until `save` writes them. */
 export class Stream {
@@ -68,7 +70,7 @@ export class Stream {
 
   constructor({ keyspace, bucket }: DataSession, key: Uint8Array) {
     this.#keyspace = keyspace;
-    this.#key = toFullKey(bucket, key);
+    this.#key = redisKey(bucket, key);
   }
 
   /** Reads the named parts and one page of a range in one request. */
@@ -91,12 +93,13 @@ export class Stream {
     const lastEntry: Part | undefined = entry && [entry[0].slice(ENTRIES.length), entry[1]];
     const versions = versionsOf(snapshot, METADATA);
     const greatest = (at: number, least: bigint): bigint => {
-      return versions.reduce((most, words) => greater(most, BigInt(words[at]!)), least);
+      return versions.reduce((most, words) => greater(most, words[at]!), least);
     };
     return {
       lastId: greatest(0, lastEntry === undefined ? 0n : decodeId(lastEntry[0])),
       maxDeletedId: greatest(1, 0n),
       entriesAdded: greatest(2, BigInt(length)),
+      trimmedId: greatest(3, 0n),
       length,
       exists: dataType !== undefined,
       lastEntry,
@@ -116,10 +119,8 @@ export class Stream {
     return mapPages(all, ([name, value]) => [name.slice(prefix.length), value]);
   }
 
-  async list(prefix: string, range?: Partial<NameRange>): Promise<readonly Part[]> {
-    const parts: Part[] = [];
-    for await (const page of this.pages(prefix, range)) parts.push(...page);
-    return parts;
+  list(prefix: string, range?: Partial<NameRange>): Promise<readonly Part[]> {
+    return allOf(this.pages(prefix, range));
   }
 
   /**
@@ -143,24 +144,35 @@ export class Stream {
     }
   }
 
-  async groups({ mayHaveGroups }: StreamHead): Promise<readonly Group[]> {
-    return mayHaveGroups ? (await this.list(GROUPS)).map(groupOf) : [];
+  async firstEntry(): Promise<Part | undefined> {
+    return (await this.list(ENTRIES, { limit: 1 }))[0];
+  }
+
+  /** Returns the values of those named parts of a section that exist. */
+  async values(prefix: string, names: readonly string[]): Promise<ReadonlyMap<string, Uint8Array>> {
+    const values = new Map<string, Uint8Array>();
+    if (names.length === 0) return values;
+    const snapshot = await this.query(names.map((name) => prefix + name));
+    for (const [name, value] of snapshot.parts("stream")) {
+      values.set(name.slice(prefix.length), value);
+    }
+    return values;
+  }
+
+  async groupNames({ mayHaveGroups }: StreamHead): Promise<readonly string[]> {
+    return mayHaveGroups ? (await this.list(GROUPS)).map(([name]) => name) : [];
   }
 
   put(name: string, value: Uint8Array = EMPTY_BYTES): void {
     this.#steps.push({ kind: "put", path: partPath("stream", name), value, when: "always" });
   }
 
-  putWords(name: string, ...words: readonly (bigint | number | string)[]): void {
+  putWords(name: string, ...words: readonly (bigint | number)[]): void {
     this.put(name, binaryToBytes(words.join(" ")));
   }
 
-  putState({ lastId, maxDeletedId, entriesAdded }: StreamState): void {
-    this.putWords(METADATA, lastId, maxDeletedId, entriesAdded);
-  }
-
-  putGroup({ name, lastId, startId, entriesRead }: Group): void {
-    this.putWords(GROUPS + name, lastId, startId, entriesRead);
+  putState({ lastId, maxDeletedId, entriesAdded, trimmedId }: StreamState): void {
+    this.putWords(METADATA, lastId, maxDeletedId, entriesAdded, trimmedId);
   }
 
   remove(name: string): void {
@@ -181,19 +193,6 @@ export class Stream {
   }
 }
 
-/** Returns the range of all names with a prefix, which must end with a letter. */
-export function section(prefix: string): NameRange {
-  const end = prefix.slice(0, -1) + String.fromCharCode(prefix.charCodeAt(prefix.length - 1) + 1);
-  return { by: "name", min: { name: prefix }, max: { name: end, isOpen: true } };
-}
-
-/** Returns the range of a section's entries with `from <= ID <= to`. */
-export function idRange(prefix: string, from: bigint, to: bigint): NameRange {
-  const all = section(prefix);
-  const boundAt = (id: bigint) => (id > ID_MAX ? all.max!.name : prefix + encodeId(id));
-  return { ...all, min: { name: boundAt(from) }, max: { name: boundAt(to + 1n), isOpen: true } };
-}
-
 export function delimited(name: string): string {
   return `${name.length}:${name}:`;
 }
@@ -207,15 +206,10 @@ export function wordsOf(value: Uint8Array): readonly string[] {
   return bytesToBinary(value).split(" ");
 }
 
-/** Returns the words of each concurrent version of a part, newest first. */
-export function versionsOf({ record }: KeySnapshot, name: string): readonly (readonly string[])[] {
+/** Returns the numbers of each concurrent version of a part, newest first. */
+export function versionsOf({ record }: KeySnapshot, name: string): readonly (readonly bigint[])[] {
   const siblings = siblingsOf(record, NO_EXPIRY_CHECK, partPath("stream", name));
-  return siblings.map(({ value }) => wordsOf(value));
-}
-
-export function groupOf([name, value]: Part): Group {
-  const [lastId = 0n, startId = 0n, entriesRead = 0n] = wordsOf(value).map(BigInt);
-  return { name, lastId, startId, entriesRead };
+  return siblings.map(({ value }) => wordsOf(value).map(BigInt));
 }
 
 export function idReply(name: string): string {
@@ -223,8 +217,5 @@ export function idReply(name: string): string {
 }
 
 export function entryReply([name, value]: Part): RespReply {
-  const reader = new ByteReader(value);
-  const fields: Uint8Array[] = [];
-  while (reader.remaining > 0 && !reader.failed) fields.push(reader.blob());
-  return [idReply(name), fields];
+  return [idReply(name), fieldsOf(value)];
 }

@@ -930,7 +930,7 @@ export const CollectionsReadRequestSchema: GenMessage<CollectionsReadRequest> = 
  */
 export type CollectionsReadResponse = Message<"gramme.v1.CollectionsReadResponse"> & {
   /**
-   * One of set, map, sorted-set and list, or empty if the key does not exist.
+   * One of set, map, sorted-set, list and stream, or empty if the key does not exist.
    *
    * @generated from field: string type = 1;
    */

@@ -1,0 +1,144 @@
+/** XGROUP, which manages the consumer groups of a stream and their consumers. */
+import { section } from "../../../client/api/collections/stream-entries.ts";
+import { bytesToBinary } from "../../../core/base/utf8.ts";
+import { parseInteger, parseOption, textOf } from "../resp/arguments.ts";
+import type { CommandArgs } from "../resp/command-reader.ts";
+import { RedisError } from "../resp/redis-error.ts";
+import { OK, type RespReply } from "../resp/reply.ts";
+import type { DataSession } from "../session/data-session.ts";
+import { type BlockingCommand, type CommandOverrides, writeCommand } from "./command.ts";
+import { ISOLATED } from "./streams.ts";
+import { ConsumerGroup, UNKNOWN } from "./support/consumer-group.ts";
+import { parseId, parseIdOrEdge } from "./support/stream-id.ts";
+import { groupPrefix, GROUPS } from "./support/stream.ts";
+
+export const SUBCOMMAND_KEY: CommandOverrides = { keys: { first: 2, last: 2, step: 1 } };
+const OVERRIDES = { ...ISOLATED, ...SUBCOMMAND_KEY };
+/** A group with more parts than this may not fit in the transaction that destroys it. */
+const DESTROYED_PARTS_MAX = 4_096;
+
+export const STREAM_GROUP_COMMANDS: readonly BlockingCommand[] = [
+  writeCommand(
+    "xgroup|create",
+    -5,
+    "Creates a consumer group. Supports MKSTREAM and ENTRIESREAD.",
+    create,
+    {
+      ...OVERRIDES,
+      concurrencyNote: "Groups that two coordinators create with the same name become one.",
+    },
+  ),
+  writeCommand("xgroup|setid", -5, "Sets the position of a group.", setId, OVERRIDES),
+  {
+    ...writeCommand("xgroup|destroy", 4, "Removes a group.", destroy, OVERRIDES),
+    isExclusive: true,
+    runBlocking: destroyInSteps,
+  },
+  writeCommand("xgroup|createconsumer", 5, "Creates a consumer.", createConsumer, OVERRIDES),
+  writeCommand(
+    "xgroup|delconsumer",
+    5,
+    "Removes a consumer and its pending entries.",
+    removeConsumer,
+    OVERRIDES,
+  ),
+];
+
+export function subcommandSyntaxError([command, subcommand]: CommandArgs): RedisError {
+  return new RedisError(
+    `ERR unknown subcommand or wrong number of arguments for '${textOf(subcommand!)}'. ` +
+      `Try ${parseOption(command)} HELP.`,
+  );
+}
+
+export function noSuchGroup([, , key, group]: CommandArgs): never {
+  throw new RedisError(
+    `NOGROUP No such consumer group '${textOf(group!)}' for key name '${textOf(key!)}'`,
+  );
+}
+
+function parseOptions(
+  args: CommandArgs,
+  isCreate: boolean,
+): { createsStream: boolean; entriesRead: bigint } {
+  const options = { createsStream: false, entriesRead: UNKNOWN };
+  for (let at = 5; at < args.length; at++) {
+    const option = parseOption(args[at]);
+    if (option === "MKSTREAM" && isCreate) options.createsStream = true;
+    else if (option !== "ENTRIESREAD" || ++at === args.length) throw subcommandSyntaxError(args);
+    else options.entriesRead = BigInt(parseInteger(args[at]));
+    if (options.entriesRead < UNKNOWN) {
+      throw new RedisError("ERR value for ENTRIESREAD must be positive or -1");
+    }
+  }
+  return options;
+}
+
+async function find(
+  session: DataSession,
+  args: CommandArgs,
+  createsStream = false,
+): ReturnType<typeof ConsumerGroup.find> {
+  const found = await ConsumerGroup.find(session, args[2]!, args[3]!);
+  if (found.head.exists || createsStream) return found;
+  throw new RedisError(
+    "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to " +
+      "use the MKSTREAM option to create an empty stream automatically.",
+  );
+}
+
+async function create(session: DataSession, args: CommandArgs): Promise<RespReply> {
+  const { createsStream, entriesRead } = parseOptions(args, true);
+  const { stream, head, group } = await find(session, args, createsStream);
+  if (args.length > 8) throw subcommandSyntaxError(args);
+  const id = parseOption(args[4]) === "$" ? head.lastId : parseId(args[4]!);
+  if (group !== undefined) throw new RedisError("BUSYGROUP Consumer Group name already exists");
+  // The metadata keeps an empty stream alive after its last group is destroyed.
+  stream.putState(head);
+  new ConsumerGroup(stream, head, bytesToBinary(args[3]!)).moveTo(id, entriesRead);
+  await stream.save();
+  return OK;
+}
+
+async function setId(session: DataSession, args: CommandArgs): Promise<RespReply> {
+  const { entriesRead } = parseOptions(args, false);
+  const { stream, head, group = noSuchGroup(args) } = await find(session, args);
+  if (args.length > 7) throw subcommandSyntaxError(args);
+  group.moveTo(parseOption(args[4]) === "$" ? head.lastId : parseIdOrEdge(args[4]!), entriesRead);
+  await stream.save();
+  return OK;
+}
+
+async function destroy(session: DataSession, args: CommandArgs): Promise<RespReply> {
+  const { stream, group } = await find(session, args);
+  if (group === undefined) return 0;
+  stream.remove(GROUPS + group.name);
+  stream.removeRange(section(groupPrefix(group.name)));
+  await stream.save();
+  return 1;
+}
+
+/** Outside of scripts and `MULTI`, a large group is emptied before its transaction. */
+async function destroyInSteps(session: DataSession, args: CommandArgs): Promise<RespReply> {
+  const { stream } = await find(session, args);
+  const parts = section(groupPrefix(bytesToBinary(args[3]!)));
+  if ((await stream.count(parts)) > DESTROYED_PARTS_MAX) stream.removeRange(parts);
+  await stream.save();
+  return session.isolated(args);
+}
+
+async function createConsumer(session: DataSession, args: CommandArgs): Promise<RespReply> {
+  const { stream, group = noSuchGroup(args) } = await find(session, args);
+  const name = bytesToBinary(args[4]!);
+  if ((await group.consumer(name)) !== undefined) return 0;
+  await group.touch(name, false);
+  await stream.save();
+  return 1;
+}
+
+async function removeConsumer(session: DataSession, args: CommandArgs): Promise<RespReply> {
+  const { stream, group = noSuchGroup(args) } = await find(session, args);
+  const count = await group.removeConsumer(bytesToBinary(args[4]!));
+  await stream.save();
+  return count;
+}
