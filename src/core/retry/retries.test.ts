@@ -4,6 +4,7 @@ import { utf8Encode } from "../base/utf8.ts";
 import { failed } from "../protocol/outcomes.ts";
 import type { BucketMode, ClientRequest, OperationKind } from "../protocol/requests.ts";
 import { clientRequest } from "../protocol/requests.ts";
+import { type CrdtMutation, encodeMutation } from "../model/crdt/mutation.ts";
 import { keyOf } from "../model/ring/key.ts";
 import { encodeSince, encodeCasOptions, decodeCasOptions } from "../protocol/cas-options.ts";
 import { asConnectionLoss, lostResponse, unavailable } from "./call-outcome.ts";
@@ -129,6 +130,21 @@ test("isRetryable: after OUTCOME_UNKNOWN, only deletes and blind overwrites are 
       expected,
       `${operation} ${mode} ${context}`,
     );
+  }
+});
+
+test("isRetryable: after OUTCOME_UNKNOWN, a mutation is retryable if it only overwrites", () => {
+  const put = { kind: "put", path: "f", value: utf8Encode("v"), when: "always" } as const;
+  const table: readonly [CrdtMutation, boolean][] = [
+    [{ dataType: "hash", steps: [put, put] }, true],
+    [{ dataType: undefined, steps: [{ kind: "expire-at", untilMs: 9 }] }, true],
+    [{ dataType: "set", steps: [put] }, false],
+    [{ dataType: "hash", steps: [{ ...put, when: "if-absent" }] }, false],
+    [{ dataType: "hash", steps: [put, { kind: "remove", path: "g" }] }, false],
+  ];
+  for (const [mutation, expected] of table) {
+    const request = clientRequest({ operation: "mutate", key: KEY, value: encodeMutation(mutation) });
+    assert.equal(isRetryable("OUTCOME_UNKNOWN", request), expected, JSON.stringify(mutation));
   }
 });
 

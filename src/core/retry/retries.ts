@@ -16,6 +16,7 @@ import { decodeBatch } from "../protocol/atomic-batch.ts";
 import { assert } from "../base/assert.ts";
 import type { Instant } from "../base/instant.ts";
 import { RatioBudget } from "../base/ratio-budget.ts";
+import { type CrdtMutation, decodeMutation } from "../model/crdt/mutation.ts";
 import { casOptionsForRetry, decodeCasOptions } from "../protocol/cas-options.ts";
 import type { FailureCode } from "../protocol/outcomes.ts";
 import { type ClientRequest, withEnvelope } from "../protocol/requests.ts";
@@ -142,7 +143,7 @@ const NO_EFFECT_CODES: ReadonlySet<FailureCode> = new Set<FailureCode>([
  * replaces any existing value: a delete, or an overwrite without a context. A put with a context,
  * or a put into a bucket that keeps siblings, is not retried, because another client may have read
  * and then deleted or merged its value, and the retry would bring that value back. A collection
- * mutation or a transaction is not retried, because it may be an increment. A `cas` register
+ * mutation is retried only if it overwrites too, and a transaction never is. A `cas` register
  * deduplicates operations by their ID. An atomic batch is retried if each of its items could be.
  */
 export function isRetryable(code: FailureCode, request: ClientRequest): boolean {
@@ -152,10 +153,24 @@ export function isRetryable(code: FailureCode, request: ClientRequest): boolean 
   if (mode === "cas") {
     return operation === "get" || (decodeCasOptions(context)?.operation ?? 0) !== 0;
   }
-  if (operation === "mutate" || operation === "transaction") return false;
+  if (operation === "transaction") return false;
+  if (operation === "mutate") return onlyOverwrites(decodeMutation(request.value));
   const writes = operation === "batch" ? (decodeBatch(request.value) ?? []) : [request];
   const overwrites = mode === "overwrite" || mode === "lww";
   return writes.every(
     (each) => each.operation !== "put" || (overwrites && each.context.length === 0),
   );
+}
+
+const OVERWRITTEN_TYPES: ReadonlySet<unknown> = new Set([undefined, "hash", "sorted-set"]);
+
+/**
+ * Whether a mutation only overwrites fields, scores or the expiry. Adding to a set and removing are
+ * also repeatable, but applications use their results to decide who owns a piece of work.
+ */
+function onlyOverwrites(mutation: CrdtMutation | undefined): boolean {
+  if (mutation === undefined || !OVERWRITTEN_TYPES.has(mutation.dataType)) return false;
+  return mutation.steps.every((step) => {
+    return step.kind === "expire-at" || (step.kind === "put" && step.when === "always");
+  });
 }
