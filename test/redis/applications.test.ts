@@ -19,7 +19,7 @@ import { RedisCluster } from "../support/redis-cluster.ts";
 
 const JOBS = 60;
 const VICTIM = 2;
-const WITHIN_MS = 120_000;
+const WITHIN_MS = 60_000;
 const python = pythonWith(
   "celery, rq, django_redis",
   "python3-celery python3-rq python3-django-redis",

@@ -143,7 +143,11 @@ test("isRetryable: after OUTCOME_UNKNOWN, a mutation is retryable if it only ove
     [{ dataType: "hash", steps: [put, { kind: "remove", path: "g" }] }, false],
   ];
   for (const [mutation, expected] of table) {
-    const request = clientRequest({ operation: "mutate", key: KEY, value: encodeMutation(mutation) });
+    const request = clientRequest({
+      operation: "mutate",
+      key: KEY,
+      value: encodeMutation(mutation),
+    });
     assert.equal(isRetryable("OUTCOME_UNKNOWN", request), expected, JSON.stringify(mutation));
   }
 });

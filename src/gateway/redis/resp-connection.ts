@@ -10,6 +10,7 @@
  * backpressure slows the client. All buffers count toward the node's `BufferBudget`.
  */
 import type { Socket } from "node:net";
+import { GrammeError } from "../../client/request/gramme-error.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
 import { slotOf } from "../../core/model/ring/slot.ts";
 import { formatAddress } from "../../net/tcp/address.ts";
@@ -315,11 +316,25 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     session.lastCommand = invocation.command.name;
     session.lastCommandAt = this.#servedAt ??= performance.now();
     try {
-      this.#enqueueReply(this.#run(invocation), invocation.command.flags.includes("blocking"));
+      const { isScript, flags } = invocation.command;
+      const result = this.#run(invocation);
+      if (isScript && result instanceof Promise) result.catch(this.#onScriptFailed);
+      this.#enqueueReply(result, flags.includes("blocking"));
     } catch (error) {
       this.#enqueueReply(toErrorReply(error));
     }
   }
+
+  /**
+   * Libraries take an error reply to mean that a script had no effect, and some then fall back to
+   * commands that are not atomic. They handle a lost connection correctly. The connection stays
+   * open if that would lose other replies, because a client may send those commands again.
+   */
+  readonly #onScriptFailed = (error: unknown): void => {
+    if (!GrammeError.is(error) || error.code !== "OUTCOME_UNKNOWN") return;
+    if (this.#replies.length > 1 || this.#socket.outboundBytes > 0) return;
+    this.destroy("the outcome of a script is unknown");
+  };
 
   #run(invocation: Invocation<RedisCommand>): CommandResult {
     const session = this.#session;
