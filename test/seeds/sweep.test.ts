@@ -28,8 +28,10 @@ interface KnownSeed {
   readonly description: string;
   /** Set if the seed failed on model storage and may now draw log storage. */
   readonly storage?: "model";
-  /** The flag of `gramme sim` with which the seed failed. */
-  readonly mode?: keyof typeof MODES;
+  /**
+   * The flags of `gramme sim` with which the seed failed, in the order in which it applies them.
+   */
+  readonly mode?: keyof typeof MODES | readonly (keyof typeof MODES)[];
   /** Set if the seed failed with `--elastic`. */
   readonly isElastic?: true;
   readonly options?: RunOptions;
@@ -99,7 +101,7 @@ for (const known of knownSeeds()) {
 function optionsOf(known: KnownSeed): RunOptions {
   const { seed, storage, mode, isElastic } = known;
   const options = known.options ?? (isElastic ? drawElasticRun(seed) : drawRun(seed));
-  if (mode !== undefined) return MODES[mode](options);
+  if (mode !== undefined) return [mode].flat().reduce((run, each) => MODES[each](run), options);
   return storage === "model" ? withModel(options) : options;
 }
 

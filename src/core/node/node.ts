@@ -41,6 +41,7 @@ import {
   type WriteRelay,
   writeRelay,
 } from "../protocol/messages.ts";
+import type { AntiEntropyMessage } from "../replication/anti-entropy/messages.ts";
 import type { ProgramEnd } from "../protocol/transaction.ts";
 import type { Failed, LocalValue, Outcome } from "../protocol/outcomes.ts";
 import type { BucketMode, ClientRequest } from "../protocol/requests.ts";
@@ -340,7 +341,7 @@ export class Node {
       case "membership":
         return this.#membership.receive(now, from, message.payload);
       case "anti-entropy":
-        return this.#antiEntropy.receive(now, from, message.payload);
+        return this.#onAntiEntropy(now, from, message.payload);
       case "tombstone-gc":
         return this.#tombstoneGc.receive(now, from, message.payload);
       case "size-limit":
@@ -774,6 +775,12 @@ export class Node {
   #isGcEpochExpired(from: NodeId, gcEpoch: number): boolean {
     if (this.#tombstoneGc.isGcEpochExpired(this.#now, from, gcEpoch)) return true;
     return !this.#peers.hasConnection(from) && this.layout.node(from) !== undefined;
+  }
+
+  /** An idle node that has missed a layout gets no other message with a newer epoch. */
+  #onAntiEntropy(now: Instant, from: NodeId, message: AntiEntropyMessage): void {
+    if (message.kind === "round-rejected") this.#layouts.onPeerEpoch(now, from, message.epoch);
+    this.#antiEntropy.receive(now, from, message);
   }
 
   #drop(from: NodeId, reason: DropReason): void {

@@ -3,6 +3,7 @@
  *
  *     in flight   at most `inFlightMax` requests without a response
  *     open        at most three times as many, including completed ones that await late replicas
+ *                and, in a run with transactions, one read for each request in flight
  *
  * An unbounded queue eventually fails. The check runs whenever a node sends a read, write or
  * forwarded request, because the counts have just increased at that point.
@@ -24,10 +25,12 @@ export function requestBounds(run: RunView): Checker {
 class RequestBoundsChecker extends BaseChecker {
   readonly id = "B2";
   readonly rule = "a node's in-flight and open requests stay within their limits";
+  #hasTransactions = false;
 
   constructor(run: RunView) {
     super(run);
     this.observe({
+      onInvoke: ({ operation }) => void (this.#hasTransactions ||= operation === "transaction"),
       onSend: (from, _to, message) => {
         if (
           message.kind === "read" ||
@@ -45,7 +48,8 @@ class RequestBoundsChecker extends BaseChecker {
     const { inFlightMax } = this.run.config;
     const inFlight = this.run.requestsInFlight(node);
     const open = this.run.openRequests(node);
-    if (inFlight <= inFlightMax && open <= OPEN_FACTOR * inFlightMax) return;
+    const reads = this.#hasTransactions ? inFlight : 0;
+    if (inFlight <= inFlightMax && open - reads <= OPEN_FACTOR * inFlightMax) return;
     if (this.violations.length >= VIOLATIONS_MAX) return;
     this.violations.push(
       `${node} has ${inFlight} requests in flight and ${open} open, but the limits are ` +

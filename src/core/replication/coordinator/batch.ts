@@ -38,7 +38,7 @@ import { MultiRowWrite } from "./multi-row-write.ts";
 import { type AdmittedRequest, CoordinatorOperation, emptyReceipt } from "./operation.ts";
 import { RefillRead } from "./refill-read.ts";
 
-/** The number of keys that one batch reads at the same time. */
+/** The number of keys that one request reads at the same time. */
 const READS_MAX = 16;
 
 interface Item extends Omit<AtomicItem, "context"> {
@@ -59,6 +59,11 @@ type OnRead = (now: Instant, result: CausalRecord | Failed) => void;
  * is not a request, so it must end with `retire`.
  */
 export type StartPart = (now: Instant, create: (id: number) => CoordinatorOperation) => void;
+
+/** On a busy node, a request has only one part open at a time. */
+export function mayStartPart({ isBusy, openCount, config }: CoordinatorEnv, open: number): boolean {
+  return open < (isBusy || openCount >= config.inFlightMax ? 1 : READS_MAX);
+}
 
 export class BatchRead extends CoordinatorOperation {
   readonly #startPart: StartPart;
@@ -128,14 +133,9 @@ export class BatchRead extends CoordinatorOperation {
       this.#isRead = true;
       return this.env.restart(now, this.admitted.id);
     }
-    while (!this.isClosed && this.#unread.length > 0 && this.#mayRead) {
+    while (!this.isClosed && this.#unread.length > 0 && mayStartPart(this.env, this.#reads.size)) {
       this.#read(now, this.#unread.pop()!);
     }
-  }
-
-  get #mayRead(): boolean {
-    const { isBusy, openCount, config } = this.env;
-    return this.#reads.size < (isBusy || openCount >= config.inFlightMax ? 1 : READS_MAX);
   }
 
   #read(now: Instant, item: Item): void {

@@ -23,7 +23,7 @@ import type { ClientRequest } from "../../protocol/requests.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
 import type { ProgramEnd } from "../../protocol/transaction.ts";
 import { DAMAGED } from "../../storage/engine.ts";
-import type { StartPart } from "./batch.ts";
+import { mayStartPart, type StartPart } from "./batch.ts";
 import { CollectionRead } from "./collection-read.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import { GetOperation } from "./get.ts";
@@ -34,7 +34,6 @@ import { RUN_AGAIN, TransactionBuffer } from "./transaction-buffer.ts";
 
 /** The write needs the rest of the timeout. A failure before it has no effect. */
 const COMMIT_TIMEOUT_RATIO = 3 / 4;
-const READS_MAX = 64;
 const SUMMARY = encodeQuery({ dataType: undefined, select: { kind: "summary" } });
 
 type OnRead = (now: Instant, failure: Failed | undefined) => void;
@@ -175,7 +174,7 @@ export class TransactionOperation extends CoordinatorOperation {
     // A read may finish at once, and then calls this method again.
     if (this.#isStartingReads) return;
     this.#isStartingReads = true;
-    while (!this.isClosed && this.#unread.length > 0 && this.#reads.size < READS_MAX) {
+    while (!this.isClosed && this.#unread.length > 0 && mayStartPart(this.env, this.#reads.size)) {
       this.#startRead(now, ...this.#unread.pop()!);
     }
     this.#isStartingReads = false;
