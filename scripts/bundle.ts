@@ -3,6 +3,7 @@
  *
  *     bundle/              the entry points in "exports" of package.json, and the shared chunks
  *     bin/gramme.js        the CLI, which uses the same chunks
+ *     types/               the declarations that the entry points refer to
  *     gramme-console/      the web console, from the sources in console/
  *     gramme-playground/   the page of the playground, whose worker is in bundle/
  *     gramme.schema.json   the JSON Schema of the configuration file
@@ -26,10 +27,11 @@ import {
   writeFileSync,
 } from "node:fs";
 import { builtinModules } from "node:module";
-import { basename, join, posix, resolve } from "node:path";
+import { basename, dirname, join, posix, resolve } from "node:path";
 import { type Plugin, rolldown } from "rolldown";
 import { esmExternalRequirePlugin } from "rolldown/plugins";
 import { settingsJsonSchema } from "#src/server/config/json-schema.ts";
+import { pruneDeclarations } from "./declarations.ts";
 
 interface PackageManifest {
   readonly name: string;
@@ -38,7 +40,6 @@ interface PackageManifest {
 }
 
 const FOLDERS = ["bin", "bundle", "gramme-console", "gramme-playground"];
-const RELATIVE_IMPORT = /(?:\bfrom |\bimport[ (])"(\.[^"]*)\.[jt]s"/g;
 const PACKAGE = /^.*[/\\]node_modules[/\\](@[^/\\]+[/\\])?[^/\\]+/;
 
 /** Chains the compiler's source maps, so that stack traces point to the TypeScript sources. */
@@ -75,13 +76,6 @@ function reachable(roots: readonly string[], importsOf: (id: string) => string[]
   const found = new Set(roots);
   for (const id of found) for (const imported of importsOf(id)) found.add(imported);
   return found;
-}
-
-function importedDeclarations(path: string): string[] {
-  const code = readFileSync(join("dist", path), "utf8").replace(/^\s*\/\*[^]*?\*\//gm, "");
-  return [...code.matchAll(RELATIVE_IMPORT)].map(([, stem]) =>
-    posix.join(posix.dirname(path), `${stem}.d.ts`),
-  );
 }
 
 function formatJson(value: unknown): string {
@@ -123,13 +117,13 @@ async function bundlePages(): Promise<Record<string, string>> {
 }
 
 const manifest = JSON.parse(readFileSync("package.json", "utf8")) as PackageManifest;
-/** The source of an entry point is the compiled module next to its types. Paths start in dist/. */
+/** The source of an entry point has the same path in dist/ as its types have in dist/types/. */
 const entryPoints = Object.entries(manifest.exports).flatMap(([subpath, target]) => {
   if (typeof target === "string") return [];
   if (posix.dirname(target.default) !== "./dist/bundle") {
     throw new Error(`package.json: the default of "${subpath}" must be a file in ./dist/bundle`);
   }
-  const types = posix.relative("dist", target.types);
+  const types = posix.relative("dist/types", target.types);
   const name = posix.relative("dist", target.default).replace(/\.js$/, "");
   return [{ subpath, types, name, source: types.replace(/\.d\.ts$/, ".js") }];
 });
@@ -226,12 +220,16 @@ for (const folder of FOLDERS) {
 chmodSync("dist/bin/gramme.js", 0o755);
 replace("dist/gramme.schema.json", formatJson(settingsJsonSchema()));
 
-const declarations = reachable(
+const declarations = pruneDeclarations(
   entryPoints.map(({ types }) => types),
-  importedDeclarations,
+  (path) => readFileSync(join("dist", path), "utf8"),
 );
+for (const [path, content] of declarations) {
+  mkdirSync(dirname(join("dist/types", path)), { recursive: true });
+  replace(join("dist/types", path), content);
+}
 const shipped = ["/gramme.schema.json", "/bin/gramme.js", "/bundle/*.js", "/gramme-*/*"];
-shipped.push(...[...declarations].map((path) => `/${path}`));
+shipped.push(...[...declarations.keys()].map((path) => `/types/${path}`));
 replace("dist/.npmignore", ["*", "!*/", ...shipped.map((path) => `!${path}`), ""].join("\n"));
 
 // Node.js resolves "gramme" and "#src/" with the nearest package.json. A test that imports both
