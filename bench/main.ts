@@ -16,7 +16,8 @@ import { benchCollections, COLLECTION_TYPES, formatCollections } from "./collect
 import { benchMemory, formatMemory } from "./memory.ts";
 import { benchEmbedded, formatEmbedded } from "./embedded.ts";
 import { benchScaling, formatScaling } from "./scaling.ts";
-import { benchMicro } from "./micro.ts";
+import { benchLua } from "./lua.ts";
+import { benchMicro, type MicroResult } from "./micro.ts";
 import { benchDrain, formatDrain } from "./drain.ts";
 import { benchExpiry, formatExpiry } from "./expiry.ts";
 import { benchFailures, type FailureEngine, type FailureName } from "./failures.ts";
@@ -67,7 +68,10 @@ switch (name) {
     await stores(positionals.slice(1));
     break;
   case "micro":
-    micro();
+    micro(benchMicro());
+    break;
+  case "lua":
+    micro(await benchLua());
     break;
   case "package":
     npmPackage();
@@ -133,7 +137,7 @@ switch (name) {
     console.error(
       `unknown benchmark ${name}; use stores, drain, failures, changes, storage, ` +
         "attacks, cache, collections, embedded, memory, pauses, ranges, workers, " +
-        "updates, refill, scaling, console, expiry, gateways, package, micro or simulation",
+        "updates, refill, scaling, console, expiry, gateways, package, lua, micro or simulation",
     );
     process.exitCode = 2;
 }
@@ -301,14 +305,13 @@ function npmPackage(): void {
   record("package", [result]);
 }
 
-function micro(): void {
-  const results = benchMicro();
+function micro(results: readonly MicroResult[]): void {
   const rows = results.map((result) => [
     result.name,
     `${result.nanosecondsPerOperation.toFixed(0)} ns`,
   ]);
   console.log(columns(rows));
-  record("micro", results);
+  record(name, results);
 }
 
 /** Runs in a child process because the module starts measuring when it is loaded. */

@@ -93,7 +93,9 @@ function bindingsOf(
         ? declaration.declarations
         : [declaration];
   return named.flatMap((node) => {
-    const names = node as Partial<Record<"id" | "local" | "imported" | "exported", { name: string }>>;
+    const names = node as Partial<
+      Record<"id" | "local" | "imported" | "exported", { name: string }>
+    >;
     const local = (names.exported ?? names.local ?? names.id)?.name;
     const imported = (names.exported === undefined ? names.imported : names.local)?.name ?? ALL;
     return local === undefined ? [] : [{ local, imported, start: node.start, end: node.end }];
