@@ -102,7 +102,8 @@ test("region changes: a replacement waits for the replicas that have the local w
 });
 
 test("region changes: a region that is cut off leaves only after it has handed over its writes", () => {
-  const sim = started(6);
+  // With two replicas in us, eu has a majority of all replicas.
+  const sim = started(5);
   sim.network.partition(US);
   sim.runFor(3_000);
   write(sim, "n4");
