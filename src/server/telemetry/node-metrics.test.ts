@@ -184,7 +184,13 @@ function report(n: number): MetricsSnapshot {
     traffic.onSent("write", 10);
     traffic.onReceived("write-ack", 10);
   }
-  const layout = { partitionCount: 1, owners: () => [N2], change: isUp ? {} : undefined };
+  const layout = {
+    partitionCount: 1,
+    owners: () => [N2],
+    regionOf: () => "",
+    hasLocalQuorum: () => true,
+    change: isUp ? {} : undefined,
+  };
   return { status, layout: layout as unknown as Layout, hints, traffic };
 }
 
