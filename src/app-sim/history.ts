@@ -87,6 +87,7 @@ function describeStep(step: MutationStep, type: DataType | undefined, key: strin
     case "replace":
       return [`writes ${key}: ${formatValue(step.value)}`];
     case "put":
+    case "put-member":
       if (type === "hash") return [`sets ${part} in ${key} to ${formatValue(step.value)}`];
       return [part === undefined ? `writes ${key}` : `adds ${part} to ${key}`];
     case "add":

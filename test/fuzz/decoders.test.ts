@@ -39,7 +39,8 @@ const MUTATION: CrdtMutation = {
   dataType: "hash",
   steps: [
     { kind: "put", path: "fa", value: utf8Encode("12"), when: "always" },
-    { kind: "add", path: "fb", amount: 2, isInteger: true },
+    { kind: "add", path: "fb", amount: 2, arithmetic: "integer" },
+    { kind: "add", path: "fb", amount: "9007199254740993", arithmetic: "exact" },
     { kind: "expire-after", ms: 5_000 },
     { kind: "require", when: "if-present" },
     { kind: "remove", path: "fa" },

@@ -1,57 +1,241 @@
 /**
- * A differential test: it sends the same random commands to a node and to a real Redis server, and
- * expects identical reply bytes.
+ * A differential fuzzer. It sends the same random commands to Gramme and to a real Redis server,
+ * on their own, in transactions and from scripts. It compares the replies, and the contents of the
+ * keys after each write. For a longer run, raise GRAMME_TEST_SEEDS from its default of 200, which
+ * also changes the commands.
  */
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
-import { tmpdir } from "node:os";
-import { test } from "node:test";
+import { test, type TestContext } from "node:test";
 import { Random } from "#src/core/base/random.ts";
-import { until } from "../support/local-cluster.ts";
-import { freePorts } from "../support/ports.ts";
-import { redisProgram } from "../support/programs.ts";
-import { drawCommand, drawLargeCommand } from "../support/redis-commands.ts";
+import { COMMAND_GROUPS } from "#src/gateway/redis/commands/groups.ts";
+import { commandKeys } from "#src/gateway/redis/session/command-spec.ts";
 import { redisNode, RawRedisClient } from "../support/raw-redis-client.ts";
+import { RedisCluster } from "../support/redis-cluster.ts";
+import { drawCommand, FORMS, LARGE_FORMS } from "../support/redis-commands.ts";
+import {
+  EXPIRY_MS_MAX,
+  isComparable,
+  isSameReply,
+  parseReplies,
+  type Reply,
+  skip,
+  startRedis,
+} from "../support/redis-reference.ts";
 
-const COMMANDS = 25 * Number(process.env["GRAMME_TEST_SEEDS"] ?? 200);
-const LARGE_COMMANDS = COMMANDS / 10;
-/** The commands whose replies have no defined order. */
-const UNORDERED = /^(HGETALL|HKEYS|HVALS|SMEMBERS|SINTER|SUNION|SDIFF) /;
-const { path, skip } = redisProgram("redis-server");
+const SEEDS = Number(process.env["GRAMME_TEST_SEEDS"] ?? 200);
+const STEPS = 300;
+const SHRUNK_MAX = 3;
+const TAG = "{t}";
+const COMMANDS = COMMAND_GROUPS.flatMap(({ commands }) => commands);
+const BY_NAME = new Map(COMMANDS.map((command) => [command.name.toUpperCase(), command]));
+const READ_ALL: Readonly<Record<string, string>> = {
+  "+string": "GET %",
+  "+hash": "HGETALL %",
+  "+set": "SMEMBERS %",
+  "+zset": "ZRANGE % 0 -1 WITHSCORES",
+  "+list": "LRANGE % 0 -1",
+};
+/** These leave different data in the two servers, or abort a `WATCH` in Redis without a change. */
+const NOT_IN_TRANSACTIONS = /^(SPOP|PF|LTRIM)/;
 
-/** Reduces an error to its first word, and normalizes the negative zero that Redis can return. */
-function normal(command: string, reply: string): string {
-  if (UNORDERED.test(command)) return reply.split("\r\n").sort().join(" ");
-  return reply
-    .replace(/^(-\w+).*/, "$1")
-    .replaceAll("$2\r\n-0\r", "$1\r\n0\r")
-    .replaceAll(",-0\r", ",0\r");
+type Args = readonly string[];
+
+/** A command, and the line that sends it directly or through a script. */
+interface Call {
+  readonly args: Args;
+  readonly line: string;
+}
+type Step = readonly Call[];
+
+interface Difference {
+  readonly kind: string;
+  readonly text: string;
+}
+
+class Comparison {
+  readonly #clients: readonly RawRedisClient[];
+
+  constructor(ours: RawRedisClient, theirs: RawRedisClient) {
+    this.#clients = [ours, theirs];
+  }
+
+  async sendBoth(...lines: readonly string[]): Promise<readonly (readonly Reply[])[]> {
+    const replies = await Promise.all(this.#clients.map((client) => client.send(...lines)));
+    return replies.map(parseReplies);
+  }
+
+  /** Runs the commands, and then reads the keys that they may have written. */
+  async run(step: Step): Promise<Difference | undefined> {
+    const keys = [...new Set(step.flatMap(({ args }) => writtenKeys(args)))];
+    const types = await this.#compare([...step, ...keys.map((key) => direct(["TYPE", key]))]);
+    if ("kind" in types) return types;
+    if (keys.length === 0) return undefined;
+    if (step[0]!.args[0] === "SPOP") return void (await this.sendBoth(`DEL ${keys[0]}`));
+    const reads = keys.flatMap((key, at) => [
+      direct(
+        (READ_ALL[String(types[step.length + at])] ?? "EXISTS %").replace("%", key).split(" "),
+      ),
+      direct(["PEXPIRETIME", key]),
+    ]);
+    const contents = await this.#compare(reads);
+    if ("kind" in contents) return { ...contents, kind: `${step[0]!.args[0]} ${contents.kind}` };
+    // Later commands would expose the format of a HyperLogLog and the limit of an expiry time.
+    for (const [at, key] of keys.entries()) {
+      const isStray = String(contents[2 * at]).startsWith('"HYLL') && !key.includes("hll");
+      const isFar = Number(contents[2 * at + 1]!.slice(1)) > EXPIRY_MS_MAX;
+      if (isStray || isFar) await this.sendBoth(`DEL ${key}`);
+    }
+    return undefined;
+  }
+
+  /** Leaves out ever shorter runs of steps, as long as the last step still shows a difference. */
+  async shrink(history: readonly Step[]): Promise<readonly Step[]> {
+    let steps = history;
+    for (let size = steps.length - 1; size > 0; size >>= 1) {
+      for (let at = 0; at + size < steps.length;) {
+        const fewer = steps.toSpliced(at, size);
+        await this.sendBoth("FLUSHALL");
+        let ran = 0;
+        while (ran < fewer.length && (await this.run(fewer[ran]!)) === undefined) ran++;
+        if (ran === fewer.length - 1) steps = fewer;
+        else at += size;
+      }
+    }
+    return steps;
+  }
+
+  /** Returns the replies of Redis, or the first difference. */
+  async #compare(calls: Step): Promise<readonly Reply[] | Difference> {
+    const [got = [], expected = []] = await this.sendBoth(...calls.map(({ line }) => line));
+    const names = calls.map(({ args }) => args[0]!);
+    const isSame = (name: string, one: Reply, other: Reply): boolean => {
+      if (name !== "EXEC" || typeof one === "string") return isSameReply(name, one, other);
+      const queued = names.slice(names.indexOf("MULTI"));
+      return one.every((each, at) => isSameReply(queued[at]!, each, other[at] ?? ""));
+    };
+    const at = names.findIndex((name, index) => !isSame(name, got[index]!, expected[index]!));
+    if (at < 0) return expected;
+    const [ours, theirs] = [got[at], expected[at]].map((reply) => JSON.stringify(reply));
+    return {
+      kind: `${names[at]} ${/^"-.{0,30}/.exec(theirs!)?.[0]}`,
+      text: `  ${names[at]} returned ${ours!.slice(0, 300)}\n  and not ${theirs!.slice(0, 300)}`,
+    };
+  }
+}
+
+function keysOf(args: Args): Args {
+  const command = BY_NAME.get(args[0]!) ?? BY_NAME.get(args.slice(0, 2).join("|"));
+  if (command === undefined) return [];
+  return commandKeys({ command, args: args.map((arg) => Buffer.from(arg)) }).map(String);
+}
+
+function writtenKeys(args: Args): Args {
+  return BY_NAME.get(args[0]!)?.flags.includes("write") === true ? keysOf(args) : [];
+}
+
+function direct(args: Args): Call {
+  return { args, line: args.join(" ") };
+}
+
+/** Sends every third command through a script, if its keys share a slot. */
+function drawCall(random: Random, args: Args): Call {
+  const keys = keysOf(args);
+  const isInSlot = keys.length > 0 && keys.every((key) => key.startsWith(TAG));
+  if (!isInSlot || random.integer(3) > 0 || !isComparable(args, true)) return direct(args);
+  const script = `"redis.setresp(${random.between(2, 3)}) return redis.pcall(unpack(ARGV))"`;
+  return { args, line: ["EVAL", script, keys.length, ...keys, ...args].join(" ") };
+}
+
+/** Draws one command, or a transaction that watches the keys of an earlier command. */
+function drawStep(random: Random, draw: () => Call): Step {
+  if (random.integer(5) > 0) return [draw()];
+  const [first, ...queued] = [draw(), draw(), draw()];
+  if ([first, ...queued].some(({ args }) => NOT_IN_TRANSACTIONS.test(args[0]!))) return [first];
+  // Most writes change nothing when they are repeated.
+  const before = random.pick([[], [first]]);
+  const watch = direct(["WATCH", ...keysOf(first.args)]);
+  return [...before, watch, first, direct(["MULTI"]), ...queued, direct(["EXEC"])];
+}
+
+async function fuzz(t: TestContext, port: number, protocol: number, rounds: number): Promise<void> {
+  using theirs = new RawRedisClient(await startRedis(t));
+  using ours = new RawRedisClient(port);
+  const comparison = new Comparison(ours, theirs);
+  await comparison.sendBoth(`HELLO ${protocol}`);
+  const random = new Random(`${t.name} ${SEEDS}`);
+  const examples = new Map<string, string>();
+  for (let round = 1; round <= rounds; round++) {
+    // With a hash tag, the keys of a transaction share a slot.
+    const tag = round % 2 === 0 ? TAG : "";
+    const draw = (): Call => {
+      const args = round % 7 === 4 ? drawCommand(random, LARGE_FORMS, 0) : drawCommand(random);
+      if (!isComparable(args, false)) return draw();
+      return drawCall(
+        random,
+        args.map((arg) => arg.replace(/^(?=[a-z]{3,4}[\d*])/, tag)),
+      );
+    };
+    let history: Step[] = [];
+    for (let count = 1; count <= STEPS; count++) {
+      history.push(drawStep(random, draw));
+      const difference = await comparison.run(history.at(-1)!);
+      if (difference !== undefined && !examples.has(difference.kind)) {
+        const steps =
+          examples.size < SHRUNK_MAX ? await comparison.shrink(history) : history.slice(-1);
+        const lines = steps.flat().map(({ line }) => line.slice(0, 200));
+        examples.set(difference.kind, `${lines.join("; ")}\n${difference.text}`);
+      }
+      if (difference === undefined && count < STEPS) continue;
+      await comparison.sendBoth("FLUSHALL");
+      history = [];
+    }
+  }
+  assert.ok(examples.size === 0, [...examples.values()].join("\n"));
 }
 
 for (const protocol of [2, 3]) {
   test(
-    `redis: replies to ${COMMANDS + LARGE_COMMANDS} random commands in RESP${protocol} as Redis does`,
+    `redis: replies to random commands in RESP${protocol} as Redis does`,
     { skip },
     async (t) => {
-      const [port = 0] = await freePorts(1);
-      const redis = spawn(path, ["--port", `${port}`, "--bind", "127.0.0.1", "--save", ""], {
-        cwd: tmpdir(),
-      });
-      t.after(() => redis.kill());
-      let output = "";
-      redis.stdout.on("data", (chunk) => (output += String(chunk)));
-      await until("redis-server is ready", () => output.includes("Ready to accept"));
       await using node = await redisNode();
-      using ours = new RawRedisClient(node.port);
-      using theirs = new RawRedisClient(port);
-      for (const client of [ours, theirs]) await client.send(`HELLO ${protocol}`);
-      const random = new Random(protocol);
-      for (let count = 0; count < COMMANDS + LARGE_COMMANDS; count++) {
-        if (count === COMMANDS) await Promise.all([ours.send("FLUSHALL"), theirs.send("FLUSHALL")]);
-        const command = count < COMMANDS ? drawCommand(random) : drawLargeCommand(random);
-        const [got, expected] = await Promise.all([ours.send(command), theirs.send(command)]);
-        assert.deepEqual([command, normal(command, got)], [command, normal(command, expected)]);
-      }
+      await fuzz(t, node.port, protocol, SEEDS / 20);
     },
   );
 }
+
+test("redis: three nodes reply to random commands as Redis does", { skip }, async (t) => {
+  await using cluster = await RedisCluster.start();
+  await fuzz(t, cluster.ports[0]!, 2, SEEDS / 50);
+});
+
+test("redis: the fuzzer's grammar has every command that takes a key", () => {
+  const heads = new Set(FORMS.flatMap((form) => form.split(" ")[0]!.split(/[|~]/)));
+  const missing = COMMANDS.filter(({ name, isData, keys }) => {
+    // Streams have a fuzzer of their own.
+    if (!isData || /^(gramme\.|x)/.test(name) || (keys.first === 0 && !keys.countAt)) return false;
+    return !heads.has(name.split("|")[0]!.toUpperCase());
+  });
+  assert.deepEqual(
+    missing.map(({ name }) => name),
+    [],
+  );
+});
+
+test("redis: serves every command of Redis, or refuses it with a reason", { skip }, async (t) => {
+  using theirs = new RawRedisClient(await startRedis(t));
+  await using node = await redisNode();
+  using ours = new RawRedisClient(node.port);
+  const [[, ...listed] = []] = parseReplies(await theirs.send("COMMAND LIST"));
+  const names = listed.map((name) => String(name).slice(1).toUpperCase());
+  assert.ok(names.length > 300);
+  const unknown: string[] = [];
+  for (const name of names) {
+    if (BY_NAME.has(name) || names.some((other) => other.startsWith(`${name}|`))) continue;
+    const reply = await ours.send(name.replace("|", " "));
+    if (!/^-ERR [-A-Z_ ]+ is not supported: \w|^\*.*Subcommands are/s.test(reply)) {
+      unknown.push(name);
+    }
+  }
+  assert.deepEqual(unknown.sort().join(" "), "");
+});

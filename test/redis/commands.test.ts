@@ -174,7 +174,7 @@ test("redis commands: hashes support field reads, writes and increments", async 
     HDEL h a b no                → :2
     HINCRBY h c 6                → :10
     HINCRBYFLOAT h c 0.5         → 10.5
-    HINCRBY h c 1                → -ERR value is not an integer or out of range
+    HINCRBY h c 1                → -ERR hash value is not an integer
     HDEL h d e                   → :2
     HGETALL h                    → *2 c 10.5
     HKEYS h                      → *1 c

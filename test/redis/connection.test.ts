@@ -28,7 +28,7 @@ test("redis connection: handles PING, SELECT, HELLO, CLIENT and RESET", async ()
     [
       "-ERR wrong number of arguments for 'get' command\r\n",
       "-ERR wrong number of arguments for 'client' command\r\n",
-      "-ERR unknown subcommand 'NO'.\r\n",
+      "-ERR unknown subcommand 'NO'. Try CLIENT HELP.\r\n",
     ].join(""),
   );
   assert.equal(await client.send("CLIENT GETNAME"), "$-1\r\n");

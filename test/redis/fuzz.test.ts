@@ -32,7 +32,7 @@ for (const mode of ["overwrite", "cas"]) {
       const made = name.split("|");
       const length = arity > 0 ? arity : random.integer(4) - arity;
       while (made.length < length) made.push(random.pick(ARGS));
-      const mutated = drawCommand(random).split(" ");
+      const mutated = drawCommand(random);
       mutated[random.between(1, mutated.length)] = random.pick(ARGS);
       const lines = [made.join(" "), mutated.join(" ")];
       assert.doesNotMatch(await client.send(...lines), /internal error|DAMAGED/, lines.join("; "));

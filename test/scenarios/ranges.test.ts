@@ -129,7 +129,7 @@ test("ranges: chunk keys, members of tuple keys and unsupported ranges are rejec
   const sim = clusterWith(0);
   const client = sim.client("c1");
   const key = chunkKeyOf(keyOf("b", "k"), "\x01");
-  const steps = [{ kind: "add", path: "hfield", amount: 1, isInteger: true }] as const;
+  const steps = [{ kind: "add", path: "hfield", amount: 1, arithmetic: "integer" }] as const;
   const value = encodeMutation({ dataType: undefined, steps });
   const tuple = keyIn("overwrite", nameOf(1));
   const rejected = [

@@ -9,6 +9,7 @@ const ADDS_DATA: Readonly<Record<MutationStep["kind"], boolean>> = {
   replace: true,
   push: true,
   "put-score": true,
+  "put-member": true,
   pop: false,
   "remove-range": false,
   remove: false,

@@ -67,7 +67,7 @@ export class Client implements ClientState {
 
   /** Adds to a counter. */
   add(key: string, amount: number, options?: OperationOptions): ClientOperation {
-    return this.#change(key, { kind: "add", path: "", amount, isInteger: true }, options);
+    return this.#change(key, { kind: "add", path: "", amount, arithmetic: "integer" }, options);
   }
 
   /** Resets a counter. */

@@ -311,5 +311,5 @@ function stepOf(dataType: DataType, action: CollectionAction): MutationStep {
       ? { kind: "put", path, value, when: "always" }
       : { kind: "push", end, value };
   }
-  return { kind: "add", path, amount: Number(1n << BigInt(action.bit)), isInteger: true };
+  return { kind: "add", path, amount: Number(1n << BigInt(action.bit)), arithmetic: "integer" };
 }

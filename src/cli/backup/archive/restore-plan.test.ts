@@ -27,7 +27,7 @@ function put(path: string, text: string): MutationStep {
 }
 
 function add(amount: number): MutationStep {
-  return { kind: "add", path: "", amount, isInteger: true };
+  return { kind: "add", path: "", amount, arithmetic: "integer" };
 }
 
 function plan(saved: CausalRecord, current: CausalRecord, overwriteAs?: number) {

@@ -28,7 +28,7 @@ export class Counter {
    * network partition or a failover, two callers may get the same total.
    */
   async add(amount = 1, options?: ChangeOptions): Promise<number> {
-    const step = { kind: "add", path: "", amount, isInteger: false } as const;
+    const step = { kind: "add", path: "", amount, arithmetic: "double" } as const;
     return counterValue(await this.#collection.mutate([step], options)) + amount;
   }
 

@@ -44,7 +44,7 @@ export class FieldMap<V> {
   /** Adds to a numeric field and returns the new total, like {@link Counter.add}. */
   async add(field: string, amount = 1, options?: ChangeOptions): Promise<number> {
     const path = this.#collection.path(field);
-    const step = { kind: "add", path, amount, isInteger: false } as const;
+    const step = { kind: "add", path, amount, arithmetic: "double" } as const;
     const [before] = (await this.#collection.mutate([step], options)).values();
     return (before === undefined ? 0 : (parseNumber(before) ?? Number.NaN)) + amount;
   }

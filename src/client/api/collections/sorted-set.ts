@@ -48,7 +48,7 @@ export class SortedSet {
   /** Adds to a member's score and returns the new score, like {@link Counter.add}. */
   async add(member: string, amount: number, options?: ChangeOptions): Promise<number> {
     const path = this.#collection.path(member);
-    const step = { kind: "add", path, amount, isInteger: false } as const;
+    const step = { kind: "add", path, amount, arithmetic: "double" } as const;
     const [before] = (await this.#collection.mutate([step], options)).values();
     return (before === undefined ? 0 : scoreOf(before)) + amount;
   }

@@ -18,9 +18,16 @@
  * An actor starts a new chain when its last chain was removed. It also does so when it lacks one of
  * its own later dots because its disk was full, since it cannot know the sum in that dot.
  *
- *     payload of a COUNT dot       since varint | sum f64
+ *     payload of a COUNT dot       since varint | sum decimal
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
+import {
+  addDecimals,
+  type Decimal,
+  DECIMAL_BYTES_MAX,
+  readDecimal,
+  writeDecimal,
+} from "../../base/decimal.ts";
 import { utf8Decode, utf8Encode } from "../../base/utf8.ts";
 import type { Actor } from "./actor.ts";
 import { compareActors } from "./actor.ts";
@@ -32,17 +39,16 @@ import { compareResets, COUNT, isLaterReset } from "./record.ts";
 export interface CounterChain {
   /** The number of the first dot of the chain. */
   readonly since: number;
-  readonly sum: number;
+  readonly sum: Decimal;
 }
 
 const COUNT_BYTES_MAX = 16;
-const DIGITS_MAX = 32;
-const NUMBER = /^[+-]?(\d+\.?\d*|\.\d+)(e[+-]?\d+)?$/i;
+const NUMBER = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i;
 
 export function encodeCount({ since, sum }: CounterChain): Uint8Array {
   const writer = new ByteWriter(COUNT_BYTES_MAX);
   writer.varint(since);
-  writer.f64(sum);
+  writeDecimal(writer, sum);
   return writer.finish();
 }
 
@@ -50,13 +56,13 @@ export function encodeCount({ since, sum }: CounterChain): Uint8Array {
 export function decodeCount({ payload, n }: Dot): CounterChain {
   const reader = new ByteReader(payload);
   const since = reader.varint();
-  const sum = reader.f64();
+  const sum = readDecimal(reader);
   return reader.failed ? { since: n, sum: 0 } : { since, sum };
 }
 
 /** Returns the value of the counter at `path`, or undefined if there is no counter. */
-export function counterValueAt({ dots, resets }: CausalRecord, path: string): number | undefined {
-  let total: number | undefined = undefined;
+export function counterValueAt({ dots, resets }: CausalRecord, path: string): Decimal | undefined {
+  let total: Decimal | undefined = undefined;
   for (const [index, dot] of dots.entries()) {
     if (dot.kind !== COUNT || dot.path !== path) continue;
     const { since, sum } = decodeCount(dot);
@@ -68,14 +74,15 @@ export function counterValueAt({ dots, resets }: CausalRecord, path: string): nu
     const isReset = reset?.since === since;
     // If this replica missed the last write instead, the reset covers this whole dot.
     if (isReset && reset.n >= dot.n) continue;
-    total = (total ?? 0) + sum - (isReset ? reset.sum : 0);
+    const kept = isReset ? addDecimals(sum, reset.sum, -1) : sum;
+    total = total === undefined ? kept : addDecimals(total, kept);
   }
   return total;
 }
 
 /** Parses a decimal number. Returns undefined for any other text. */
 export function parseNumber(value: Uint8Array): number | undefined {
-  if (value.length > DIGITS_MAX) return undefined;
+  if (value.length > DECIMAL_BYTES_MAX) return undefined;
   const text = utf8Decode(value);
   return text !== undefined && NUMBER.test(text) ? Number(text) : undefined;
 }

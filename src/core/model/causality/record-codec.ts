@@ -8,7 +8,7 @@
  *     │ dots     varint   count, then each: entry index varint, n varint, kind u8,
  *     │                   path (varint length, bytes)
  *     │ resets   varint   version 2 only: count, then each: entry index varint, since varint,
- *     │                   n varint, sum f64, path (varint length, bytes)
+ *     │                   n varint, sum decimal, path (varint length, bytes)
  *     └ flags    u8       version 2 only: bit 0 if any dot is KEY_TTL or EXPIRING, bit 1 if MARKER
  *     payloads            per dot: varint length, bytes
  *
@@ -27,6 +27,7 @@
  * returns `undefined` for a malformed record.
  */
 import { ByteReader, ByteWriter, allocTransient, varintBytes } from "../../base/bytes.ts";
+import { readDecimal, writeDecimal } from "../../base/decimal.ts";
 import { hash64 } from "../../base/hash.ts";
 import { EPOCH_MAX, compareActors } from "./actor.ts";
 import type { CausalContext, ContextEntry } from "./context.ts";
@@ -138,7 +139,8 @@ function extensionSize({ context, resets }: CausalRecord): number {
   let index = 0;
   for (const reset of resets) {
     while (compareActors(context[index]!, reset) !== 0) index++;
-    const { since, n, path } = reset;
+    const { since, n, sum, path } = reset;
+    if (typeof sum === "string") bytes += varintBytes(sum.length) + sum.length;
     bytes += varintBytes(index) + varintBytes(since) + varintBytes(n) + 8;
     bytes += varintBytes(path.length) + path.length;
   }
@@ -322,7 +324,7 @@ function writeExtension(writer: ByteWriter, { context, dots, resets }: CausalRec
     writer.varint(index);
     writer.varint(reset.since);
     writer.varint(reset.n);
-    writer.f64(reset.sum);
+    writeDecimal(writer, reset.sum);
     writer.binary(reset.path);
   }
   writer.u8(flagsOf(dots));
@@ -344,9 +346,9 @@ function readExtension(
     const entry = context[reader.varint()];
     const since = reader.varint();
     const n = reader.varint();
-    const sum = reader.f64();
+    const sum = readDecimal(reader);
     const path = reader.binary();
-    if (reader.failed || !Number.isFinite(sum)) return undefined;
+    if (reader.failed) return undefined;
     if (entry === undefined || n === 0 || !contains(context, entry, n)) return undefined;
     const { high, low, epoch } = entry;
     resets[i] = { high, low, epoch, path, since, n, sum };

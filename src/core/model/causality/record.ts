@@ -23,6 +23,7 @@
  * The design combines a dotted version vector set (Almeida et al., "Scalable and Accurate Causality
  * Tracking") with a causal delta store whose dots have paths.
  */
+import type { Decimal } from "../../base/decimal.ts";
 import type { Actor } from "./actor.ts";
 import { compareActors } from "./actor.ts";
 import type { CausalContext } from "./context.ts";
@@ -64,7 +65,7 @@ export interface CounterReset extends Actor {
   readonly path: string;
   readonly since: number;
   readonly n: number;
-  readonly sum: number;
+  readonly sum: Decimal;
 }
 
 export const NO_RESETS: readonly CounterReset[] = [];

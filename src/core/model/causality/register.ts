@@ -22,8 +22,10 @@
  * number, plus all increments, formatted as decimal text.
  */
 import { ByteReader, ByteWriter, bytesEqual, allocTransient } from "../../base/bytes.ts";
+import { addDecimals, decimalText, parseDecimal } from "../../base/decimal.ts";
+import { utf8Encode } from "../../base/utf8.ts";
 import { type CausalContext, contains, contextOf, joinContexts } from "./context.ts";
-import { counterValueAt, encodeNumber, parseNumber } from "./counter.ts";
+import { counterValueAt } from "./counter.ts";
 import { type HybridTime, compareTimes, TIME_ZERO, timeAfter } from "./hybrid-time.ts";
 import {
   type CausalRecord,
@@ -109,6 +111,11 @@ export function distinctPayload(
 
 function isDistinct(payload: Uint8Array): boolean {
   return ((payload[TICK_AT] ?? 0) & DISTINCT) !== 0;
+}
+
+/** Returns the last bytes of a distinct payload. A member or a marker has a key version there. */
+export function originOf({ kind, payload }: Dot): Uint8Array | undefined {
+  return kind !== COUNT && isDistinct(payload) ? payload.subarray(-ORIGIN_BYTES) : undefined;
 }
 
 export function registerValue({ kind, payload }: Dot): Uint8Array {
@@ -203,10 +210,11 @@ function applyCounter(
   const count = counterValueAt(record, path);
   if (count === undefined) return siblings;
   const newest = siblings[0];
-  const start = newest === undefined ? 0 : parseNumber(newest.value);
+  const start = newest === undefined ? 0 : parseDecimal(newest.value);
   if (start === undefined) return siblings;
-  const total = Math.min(Math.max(start + count, -Number.MAX_VALUE), Number.MAX_VALUE);
-  return [{ value: encodeNumber(total), writtenMs: newest?.writtenMs ?? 0 }];
+  const sum = start === 0 ? count : addDecimals(start, count);
+  const total = Number.isFinite(Number(sum)) ? sum : Math.sign(Number(sum)) * Number.MAX_VALUE;
+  return [{ value: utf8Encode(decimalText(total)), writtenMs: newest?.writtenMs ?? 0 }];
 }
 
 function valuesAt(record: CausalRecord, wallMs: number, path: string): readonly Sibling[] {

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { Decimal } from "../../base/decimal.ts";
 import { Random } from "../../base/random.ts";
 import { utf8Decode, utf8Encode } from "../../base/utf8.ts";
 import type { Actor } from "../causality/actor.ts";
@@ -9,7 +10,8 @@ import { EMPTY_RECORD, type CausalRecord } from "../causality/record.ts";
 import { isDead } from "../causality/register.ts";
 import { applyMutation } from "./apply-mutation.ts";
 import type { DataType } from "./data-type.ts";
-import { decodeMutation, encodeMutation, type MutationStep } from "./mutation.ts";
+import { keyVersionOf } from "./key-version.ts";
+import { type Arithmetic, decodeMutation, encodeMutation, type MutationStep } from "./mutation.ts";
 import { effectiveExpiryOf, visibleParts, visibleText } from "./query.ts";
 
 const NOW = 1_000_000;
@@ -173,27 +175,76 @@ test("crdt: a relative TTL starts now, and the expiry is capped at 2^48 - 1", ()
   assert.equal(effectiveExpiryOf(copies.sync(), NOW), 2 ** 48 - 1);
 });
 
-test("crdt: rejects an increment of a non-number or beyond the safe integer range", () => {
+test("crdt: rejects an increment of a non-number or beyond 64 bits", () => {
   const copies = new Replicas();
   copies.change(0, "text", put("", "word"));
   assert.equal(copies.rejection("text", add("", 1)), "NOT_A_NUMBER");
   copies.change(0, "text", put("", "1.5"));
   assert.equal(copies.rejection("text", add("", 1)), "NOT_A_NUMBER");
-  copies.change(0, "text", { kind: "add", path: "", amount: 1, isInteger: false });
+  copies.change(0, "text", { kind: "add", path: "", amount: 1, arithmetic: "double" });
   assert.equal(copies.text(), "2.5");
-  copies.change(0, "text", put("", String(Number.MAX_SAFE_INTEGER)));
+  copies.change(0, "text", put("", "007"));
+  assert.equal(copies.rejection("text", add("", 1)), "NOT_A_NUMBER");
+  copies.change(0, "text", put("", "9223372036854775807"));
   assert.equal(copies.rejection("text", add("", 1)), "NOT_A_NUMBER");
 });
 
 test("crdt: rejects an increment that overflows, and clamps concurrent ones", () => {
   const copies = new Replicas();
-  const more = { kind: "add", path: "", amount: 1.7e308, isInteger: false } as const;
+  const more = { kind: "add", path: "", amount: 1.7e308, arithmetic: "double" } as const;
   copies.change(0, "text", put("", "-1.7e308"));
   copies.change(0, "text", more);
   assert.equal(copies.rejection("text", more), "NOT_A_NUMBER");
   copies.change(1, "text", { ...more, amount: Number.MAX_VALUE });
   copies.change(2, "text", { ...more, amount: Number.MAX_VALUE });
-  assert.equal(copies.text(), String(Number.MAX_VALUE));
+  assert.equal(Number(copies.text()), Number.MAX_VALUE);
+});
+
+test("crdt: concurrent 64-bit increments and a concurrent reset merge exactly", () => {
+  const copies = new Replicas();
+  copies.change(0, "text", add("", "4611686018427387905"));
+  copies.change(1, "text", add("", "4611686018427387901"));
+  copies.change(2, "text", add("", 1));
+  assert.equal(copies.text(), "9223372036854775807");
+  copies.change(2, "text", { kind: "clear" });
+  copies.change(0, "text", add("", -3));
+  assert.equal(copies.text(), "-3");
+  assert.deepEqual(decodeRecord(encodeRecord(copies.sync())), copies.sync());
+});
+
+test("crdt: one coordinator rounds each increment, and concurrent ones add up exactly", () => {
+  const totals = (arithmetic: Arithmetic, ...replicas: readonly number[]): string | undefined => {
+    const copies = new Replicas();
+    for (const at of replicas) {
+      copies.change(at, "text", { kind: "add", path: "", amount: 0.1, arithmetic });
+    }
+    return copies.text();
+  };
+  assert.equal(totals("double", 0, 0, 0), "0.30000000000000004");
+  assert.equal(totals("double", 0, 1, 2), "0.3");
+  assert.equal(totals("extended", 0, 0, 0), "0.3");
+});
+
+test("crdt: adding a member again keeps the key's version, and wins over a concurrent removal", () => {
+  const copies = new Replicas();
+  const member = (path: string): MutationStep => {
+    return { kind: "put-member", path, value: utf8Encode(""), when: "always" };
+  };
+  const version = (): unknown => keyVersionOf(copies.records[0]!);
+  copies.change(0, "set", member("ma"), member("mb"));
+  copies.sync();
+  const first = version();
+  for (const path of ["ma", "mb", "mb"]) copies.change(0, "set", member(path));
+  assert.deepEqual(version(), first);
+  copies.change(0, "set", member("mc"));
+  assert.notDeepEqual(version(), first);
+  copies.change(0, "set", { kind: "remove", path: "mc" });
+  const last = version();
+  assert.notDeepEqual(last, first);
+  copies.change(0, "set", member("ma"));
+  copies.change(1, "set", { kind: "remove", path: "ma" });
+  assert.deepEqual(copies.parts("set"), ["a", "b"]);
+  assert.notDeepEqual(version(), last);
 });
 
 test("crdt: a counter sums the unremoved increments despite lost, duplicated and late deltas", () => {
@@ -254,8 +305,8 @@ function put(path: string, value = ""): MutationStep {
   return { kind: "put", path, value: utf8Encode(value), when: "always" };
 }
 
-function add(path: string, amount: number): MutationStep {
-  return { kind: "add", path, amount, isInteger: true };
+function add(path: string, amount: Decimal): MutationStep {
+  return { kind: "add", path, amount, arithmetic: "integer" };
 }
 
 function actorOf(at: number): Actor {
@@ -281,13 +332,13 @@ test("crdt: a condition on the key applies to all following steps", () => {
   assert.equal(copies.text(), "c");
 });
 
-test("mutation: an integer flag other than 0 or 1 is malformed", () => {
-  const step = { kind: "add", path: "", amount: 1, isInteger: true } as const;
+test("mutation: an unknown arithmetic is malformed", () => {
+  const step = { kind: "add", path: "", amount: 1, arithmetic: "integer" } as const;
   const bytes = encodeMutation({ dataType: undefined, steps: [step] });
   assert.deepEqual(decodeMutation(bytes)?.steps, [step]);
-  // The flag follows the data type, the step count and the step kind.
+  // The arithmetic follows the data type, the step count and the step kind.
   bytes[3] = 0;
-  assert.deepEqual(decodeMutation(bytes)?.steps, [{ ...step, isInteger: false }]);
-  bytes[3] = 2;
+  assert.deepEqual(decodeMutation(bytes)?.steps, [{ ...step, arithmetic: "double" }]);
+  bytes[3] = 5;
   assert.equal(decodeMutation(bytes), undefined);
 });

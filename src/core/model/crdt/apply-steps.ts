@@ -10,13 +10,13 @@
  * key survive.
  */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
+import { addDecimals } from "../../base/decimal.ts";
 import type { Actor } from "../causality/actor.ts";
 import { contextOf, joinContexts } from "../causality/context.ts";
 import {
   activeChain,
   decodeCount,
   encodeCount,
-  parseNumber,
   resetsForOtherActors,
 } from "../causality/counter.ts";
 import { type HybridTime, timeAfter } from "../causality/hybrid-time.ts";
@@ -44,6 +44,8 @@ import {
   siblingsOf,
   withoutExpiry,
 } from "../causality/register.ts";
+import { exactStep, incrementError } from "./increment.ts";
+import { keepingVersion } from "./key-version.ts";
 import type { MutationStep } from "./mutation.ts";
 import { effectiveExpiryOf } from "./query.ts";
 import { type DataType, isMarker, markerPath } from "./data-type.ts";
@@ -56,7 +58,9 @@ export type RowStep =
     >
   /** Replaces the header's markers with a new one. */
   | { readonly kind: "mark"; readonly dataType: DataType }
-  | { readonly kind: "unmark" };
+  | { readonly kind: "unmark" }
+  /** The last step of the header in a renewal. */
+  | { readonly kind: "keep-version" };
 
 /** The actor that applies the mutation, the number of its next dot, and its wall-clock time. */
 export interface MutationAuthor extends Actor {
@@ -65,10 +69,6 @@ export interface MutationAuthor extends Actor {
   /** The default TTL of the key's bucket. Only the author of a plan needs it. */
   readonly defaultTtlMs?: number | undefined;
 }
-
-/** The detail of NOT_A_NUMBER for an integer increment. The Redis gateway matches on it. */
-export const NOT_AN_INTEGER_DETAIL =
-  "the value is not an integer, or the result is outside ±9007199254740991";
 
 export interface MutationError {
   readonly code: "WRONG_TYPE" | "NOT_A_NUMBER";
@@ -89,7 +89,8 @@ export function applySteps(
     const problem = builder.apply(step);
     if (problem !== undefined) return problem;
   }
-  return builder.delta();
+  const delta = builder.delta();
+  return steps.at(-1)?.kind === "keep-version" ? keepingVersion(record, delta) : delta;
 }
 
 /**
@@ -140,6 +141,8 @@ class DeltaBuilder {
         return undefined;
       case "unmark":
         return this.#coverMarkers();
+      case "keep-version":
+        return undefined;
     }
   }
 
@@ -191,31 +194,20 @@ class DeltaBuilder {
     this.#time = timeAfter(wallMs, this.#time);
   }
 
-  #add({
-    path,
-    amount,
-    isInteger,
-  }: Extract<MutationStep, { kind: "add" }>): MutationError | undefined {
+  #add(step: Extract<MutationStep, { kind: "add" }>): MutationError | undefined {
+    const { path } = step;
     if (path === "") this.#promoteValueTtl();
     const dots = this.#dotsAt(path);
     const parts = new CausalRecord(this.#record.context, dots, this.#record.resets);
-    const text = siblingsOf(parts, this.#author.wallMs, path)[0];
-    const before = text === undefined ? 0 : parseNumber(text.value);
-    const after = (before ?? Number.NaN) + amount;
+    const exact = exactStep(siblingsOf(parts, this.#author.wallMs, path)[0]?.value, step);
+    if ("code" in exact) return exact;
+    if (exact.kind === "put") return this.#put(exact);
     const last = activeChain(parts, dots, this.#author);
-    const { since, sum } = last === undefined ? { since: this.#n, sum: 0 } : decodeCount(last);
-    if (
-      !Number.isFinite(after) ||
-      !Number.isFinite(sum + amount) ||
-      (isInteger && !isSafe(before!, after))
-    ) {
-      const detail = isInteger
-        ? NOT_AN_INTEGER_DETAIL
-        : "the value is not a number, or the result is not finite";
-      return { code: "NOT_A_NUMBER", detail };
-    }
+    const chain = last === undefined ? { since: this.#n, sum: 0 } : decodeCount(last);
+    const sum = addDecimals(chain.sum, exact.amount);
+    if (!Number.isFinite(Number(sum))) return incrementError("notFinite");
     if (last !== undefined) this.#coverDot(path, last);
-    this.#mint(path, COUNT, encodeCount({ since, sum: sum + amount }));
+    this.#mint(path, COUNT, encodeCount({ since: chain.since, sum }));
     return undefined;
   }
 
@@ -282,8 +274,4 @@ class DeltaBuilder {
     }
     return dots;
   }
-}
-
-function isSafe(before: number, after: number): boolean {
-  return Number.isSafeInteger(before) && Number.isSafeInteger(after);
 }

@@ -133,7 +133,7 @@ function randomStep(random: Random, dataType: DataType): MutationStep {
   const when = random.pick(["always", "always", "always", "if-absent", "if-present"] as const);
   const roll = random.integer(100);
   if (roll < 45) return { kind: "put", path, value, when };
-  if (roll < 65) return { kind: "add", path, amount: random.between(1, 5), isInteger: true };
+  if (roll < 65) return { kind: "add", path, amount: random.between(1, 5), arithmetic: "integer" };
   if (roll < 80) return { kind: "remove", path };
   if (roll < 87) return { kind: "put-score", path, value, when, only: "greater" };
   if (roll < 92) return { kind: "pop", select: { kind: "range", range: randomRange(random) } };

@@ -7,7 +7,7 @@
  *     data type u8 │ count varint │ count × step
  *
  *     0 put                when u8 │ path │ value           replaces the dots seen at the path
- *     1 add                integer u8 │ amount f64 │ path   increments a counter
+ *     1 add                arithmetic u8 │ decimal │ path   increments a counter
  *     2 remove             path                             removes the dots seen at the path
  *     3 clear                                               removes all seen dots
  *     4 expire-at          until varint                     sets the key TTL; 0 clears it
@@ -19,12 +19,14 @@
  *    10 pop                claim varint │ selection         removes and returns the selected parts
  *    11 remove-range       range                            removes and counts a range of parts
  *    12 put-score          less u8 │ when u8 │ path │ value puts a score if it is greater or less
+ *    13 put-member         when u8 │ path │ value           a put that may keep the key's version
  *
  *     ttl                  0 keeps the key's expiry · 1 never expires · 1 + n expires after n ms
  *
  * Conditions on the key, selections and ranges see the state before the mutation.
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
+import { type Decimal, readDecimal, writeDecimal } from "../../base/decimal.ts";
 import { type DataType, DATA_TYPES } from "./data-type.ts";
 import {
   type PartRange,
@@ -39,6 +41,18 @@ import {
 export const MUTATION_CONDITIONS = ["always", "if-absent", "if-present"] as const;
 export type MutationCondition = (typeof MUTATION_CONDITIONS)[number];
 
+/**
+ * How an increment is rounded and checked. The index is the wire code.
+ *
+ *     double     rounds to a double, which must be finite
+ *     integer    requires the value and the result to be 64-bit integers without leading zeros
+ *     extended   rounds like Redis's `INCRBYFLOAT`
+ *     score      rounds to a double, which may be infinite
+ *     exact      does not round
+ */
+const ARITHMETICS = ["double", "integer", "extended", "score", "exact"] as const;
+export type Arithmetic = (typeof ARITHMETICS)[number];
+
 export type MutationStep =
   | {
       readonly kind: "put";
@@ -49,9 +63,8 @@ export type MutationStep =
   | {
       readonly kind: "add";
       readonly path: string;
-      readonly amount: number;
-      /** Requires both the current value and the result to be safe integers. */
-      readonly isInteger: boolean;
+      readonly amount: Decimal;
+      readonly arithmetic: Arithmetic;
     }
   | { readonly kind: "remove"; readonly path: string }
   | { readonly kind: "clear" }
@@ -73,6 +86,13 @@ export type MutationStep =
       readonly value: Uint8Array;
       readonly when: MutationCondition;
       readonly only: "greater" | "less";
+    }
+  /** A put. A mutation of only such steps that changes no value is a renewal (`key-version.ts`). */
+  | {
+      readonly kind: "put-member";
+      readonly path: string;
+      readonly value: Uint8Array;
+      readonly when: MutationCondition;
     };
 
 export interface CrdtMutation {
@@ -96,6 +116,7 @@ const KINDS = [
   "pop",
   "remove-range",
   "put-score",
+  "put-member",
 ] as const satisfies readonly MutationStep["kind"][];
 const ENDS = ["first", "last"] as const;
 const COMPARISONS = ["greater", "less"] as const;
@@ -116,13 +137,13 @@ export function encodeMutation({ dataType, steps }: CrdtMutation): Uint8Array {
   writer.varint(steps.length);
   for (const step of steps) {
     writer.u8(KINDS.indexOf(step.kind));
-    if (step.kind === "put") {
+    if (step.kind === "put" || step.kind === "put-member") {
       writer.u8(MUTATION_CONDITIONS.indexOf(step.when));
       writer.binary(step.path);
       writer.blob(step.value);
     } else if (step.kind === "add") {
-      writer.u8(step.isInteger ? 1 : 0);
-      writer.f64(step.amount);
+      writer.u8(ARITHMETICS.indexOf(step.arithmetic));
+      writeDecimal(writer, step.amount);
       writer.binary(step.path);
     } else if (step.kind === "remove") writer.binary(step.path);
     else if (step.kind === "expire-at") writer.varint(step.untilMs);
@@ -180,19 +201,19 @@ export function decodeMutation(
 }
 
 function readStep(reader: ByteReader): MutationStep | undefined {
-  switch (KINDS[reader.u8()]) {
-    case "put": {
+  const kind = KINDS[reader.u8()];
+  switch (kind) {
+    case "put":
+    case "put-member": {
       const when = MUTATION_CONDITIONS[reader.u8()];
       const path = reader.binary();
       const value = reader.blob();
-      return when === undefined ? undefined : { kind: "put", path, value, when };
+      return when === undefined ? undefined : { kind, path, value, when };
     }
     case "add": {
-      const integerFlag = reader.u8();
-      const amount = reader.f64();
-      const path = reader.binary();
-      if (integerFlag > 1 || !Number.isFinite(amount)) return undefined;
-      return { kind: "add", path, amount, isInteger: integerFlag === 1 };
+      const arithmetic = ARITHMETICS[reader.u8()];
+      const amount = readDecimal(reader);
+      return arithmetic && { kind, path: reader.binary(), amount, arithmetic };
     }
     case "remove":
       return { kind: "remove", path: reader.binary() };

@@ -39,7 +39,7 @@ export interface MutationPlan {
 
 const REMOVAL_ROWS_MAX = 32;
 
-type NamedStep = Exclude<RowStep, { kind: "mark" | "unmark" }>;
+type NamedStep = Exclude<RowStep, { kind: "mark" | "unmark" | "keep-version" }>;
 /** A step whose conditions and ranks are resolved. */
 type ResolvedStep = NamedStep | { readonly kind: "remove-span"; readonly span: RankSpan };
 
@@ -192,7 +192,22 @@ class Planner {
         if (problem !== undefined) return problem;
       }
     }
+    if (this.#isRenewal()) router.add({ kind: "keep-version" });
     return { changes: router.finish(view.dataType ?? dataType), answer, rest: undefined };
+  }
+
+  /** Returns true if the mutation stores some members again, and changes nothing else. */
+  #isRenewal(): boolean {
+    if (this.#view.dataType === undefined) return false;
+    let isWriting = false;
+    for (const step of this.#mutation.steps) {
+      if (step.kind !== "put-member") return false;
+      const stored = this.#collection.value(step.path);
+      if (step.when === (stored === undefined ? "if-present" : "if-absent")) continue;
+      if (stored === undefined || !bytesEqual(stored, step.value)) return false;
+      isWriting = true;
+    }
+    return isWriting;
   }
 
   /** Removes the header's parts of other types, and the TTL of a key that has become empty. */
@@ -240,7 +255,8 @@ class Planner {
       } else if (step.kind === "put-score") {
         const { path, value, when } = step;
         if (this.#improvesScore(step)) resolved.push({ kind: "put", path, value, when });
-      } else resolved.push(step);
+      } else if (step.kind === "put-member") resolved.push({ ...step, kind: "put" });
+      else if (step.kind !== "add" || !this.#keepsScore(step)) resolved.push(step);
     }
     const { defaultTtlMs } = this.#author;
     return defaultTtlMs === undefined
@@ -278,6 +294,13 @@ class Planner {
       const untilMs = (this.#claimedUntilMs ??= Math.floor(this.#author.wallMs) + claimMs);
       resolved.push({ kind: "put", path: claimed(path, untilMs), value, when: "always" });
     }
+  }
+
+  /** An increment that is zero, or too small for the score, does not count as a write. */
+  #keepsScore({ path, amount, arithmetic }: Extract<MutationStep, { kind: "add" }>): boolean {
+    if (arithmetic !== "score" || this.#view.dataType === undefined) return false;
+    const stored = this.#collection.value(path);
+    return stored !== undefined && scoreOf(stored) + Number(amount) === scoreOf(stored);
   }
 
   #improvesScore(step: Extract<MutationStep, { kind: "put-score" }>): boolean {

@@ -10,6 +10,7 @@ import {
 } from "./apply-steps.ts";
 import { type Collection, HEADER_ROW, type RowUsage } from "./collection.ts";
 import { type DataType, dataTypeOfPath, isMarker } from "./data-type.ts";
+import { exactStep } from "./increment.ts";
 
 export interface RowSteps {
   readonly row: number;
@@ -106,13 +107,13 @@ export class RowRouter {
     step: Extract<RowStep, { kind: "add" }>,
     rows: readonly number[],
   ): MutationError | undefined {
-    const checked = applySteps(this.#collection.parts([step.path]), [step], this.#author);
-    if ("code" in checked) return checked;
-    const unchecked = { ...step, isInteger: false };
+    const exact = exactStep(this.#collection.value(step.path), step);
+    if ("code" in exact) return exact;
+    if (exact.kind === "put") return this.#addPartStep(exact);
     const row = rows.findLast((id) => {
-      return !("code" in applySteps(this.#collection.record(id), [unchecked], this.#author));
+      return !("code" in applySteps(this.#collection.record(id), [exact], this.#author));
     });
-    this.#stepsOf(row ?? rows[0]!).push(unchecked);
+    this.#stepsOf(row ?? rows[0]!).push(exact);
     return undefined;
   }
 

@@ -10,8 +10,11 @@ const codes = Array.from({ length: SCORE_KEY_BYTES }, () => 0);
 
 /** Parses a decimal number or an infinity. Returns undefined for any other text. */
 export function parseScore(value: Uint8Array): number | undefined {
-  const number = parseNumber(value);
-  if (number !== undefined || value.length > INFINITY_BYTES_MAX) return number;
+  return parseNumber(value) ?? parseInfinity(value);
+}
+
+export function parseInfinity(value: Uint8Array): number | undefined {
+  if (value.length > INFINITY_BYTES_MAX) return undefined;
   const text = utf8Decode(value) ?? "";
   if (!INFINITY.test(text)) return undefined;
   return text.startsWith("-") ? -Infinity : Infinity;

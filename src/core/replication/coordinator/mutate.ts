@@ -122,7 +122,8 @@ export class MutationRead extends GetOperation {
   static isNeeded({ request }: AdmittedRequest): boolean {
     const steps = decodeMutation(request.value)?.steps ?? [];
     return steps.some((step) => {
-      return step.kind !== "add" && (step.kind !== "put" || step.when !== "always");
+      const isPut = step.kind === "put" || step.kind === "put-member";
+      return isPut ? step.when !== "always" : step.kind !== "add";
     });
   }
 

@@ -1,8 +1,9 @@
 /** The bitmap commands, which treat a string value as an array of bits. */
-import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
+import { bytesEqual, EMPTY_BYTES } from "../../../core/base/bytes.ts";
+import { bytesToBinary } from "../../../core/base/utf8.ts";
 import { bitCount } from "../../../core/replication/coordinator/quorum.ts";
-import { parseInteger, parseOption, parseChoice } from "../resp/arguments.ts";
-import { RedisError, NOT_AN_INTEGER, SYNTAX_ERROR } from "../resp/redis-error.ts";
+import { optionValue, parseInteger, parseLong, parseChoice } from "../resp/arguments.ts";
+import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import type { RespReply } from "../resp/reply.ts";
 import type { CommandResult } from "../session/command-spec.ts";
@@ -49,46 +50,42 @@ export const BIT_COMMANDS: readonly DataCommand[] = [
   ),
   writeCommand("bitfield", -2, "Reads, sets and increments integer bit fields.", fields, REWRITTEN),
   readCommand("bitfield_ro", -2, "Reads integer bit fields.", (session, args) =>
-    fields(session, args, ["GET"]),
+    fields(session, args, true),
   ),
 ];
 
-function parseBit(arg: Uint8Array | undefined): number {
-  return Number(parseChoice(arg, ["0", "1"]));
-}
-
 function set(session: DataSession, args: CommandArgs): CommandResult {
-  const [offset, bit] = [parseBitOffset(args[2]), parseBit(args[3])];
+  const offset = parseBitOffset(args[2]);
+  const bit = parseChoice(args[3], ["0", "1"], "ERR bit is not an integer or out of range");
   return rewrite(session, args[1]!, (before = EMPTY_BYTES) => {
     const value = growValue(session, before, Math.floor(offset / 8) + 1);
-    setBit(value, offset, bit);
-    return { value, reply: bitAt(before, offset) };
+    setBit(value, offset, Number(bit));
+    const reply = bitAt(before, offset);
+    return bytesEqual(value, before) ? { reply } : { value, reply };
   });
 }
 
-/**
- * Parses `start end [BYTE|BIT]` into a function that returns the half-open bit range for a value.
- */
-function rangeOf([first, last, unit, ...more]: CommandArgs): (
-  value: Uint8Array,
-) => [number, number] {
+/** Parses `start end [BYTE|BIT]` into a half-open range of the value's bits. */
+function rangeOf(
+  [first, last, unit, ...more]: CommandArgs,
+  { length }: Uint8Array,
+): [number, number] {
   if (more.length > 0) throw new RedisError(SYNTAX_ERROR);
-  const [start, end] = [first ? parseInteger(first) : 0, last ? parseInteger(last) : -1];
+  const start = first ? parseInteger(first) : 0;
   const bits = unit !== undefined && parseChoice(unit, ["BYTE", "BIT"]) === "BIT" ? 1 : 8;
-  return ({ length }) => {
-    const toBitIndex = (at: number): number => Math.max(0, at * bits + (at < 0 ? length * 8 : 0));
-    return [toBitIndex(start), Math.min(length * 8, toBitIndex(end) + bits)];
-  };
+  const end = last ? parseInteger(last) : -1;
+  const toBitIndex = (at: number): number => Math.max(0, at * bits + (at < 0 ? length * 8 : 0));
+  return [toBitIndex(start), Math.min(length * 8, toBitIndex(end) + bits)];
 }
 
 function count(session: DataSession, args: CommandArgs): CommandResult {
-  if (args.length === 3) throw new RedisError(SYNTAX_ERROR);
-  const range = rangeOf(args.slice(2));
-  const [start = 0, end = 0] = args.slice(2, 4).map((arg) => parseInteger(arg));
   return texts.query(session, args, (parts) => {
     const value = parts.get("");
-    if (value === undefined || (start < 0 && start > end)) return 0;
-    const [from, to] = range(value);
+    if (value === undefined) return 0;
+    if (args.length === 3 || args.length > 5) throw new RedisError(SYNTAX_ERROR);
+    const [start = 0n, end = 0n] = args.slice(2, 4).map((arg) => parseLong(arg));
+    if (start < 0 && start > end) return 0;
+    const [from, to] = rangeOf(args.slice(2), value);
     let ones = 0;
     for (let at = from; at < to;) {
       const isByte = at % 8 === 0 && at + 8 <= to;
@@ -100,12 +97,13 @@ function count(session: DataSession, args: CommandArgs): CommandResult {
 }
 
 function find(session: DataSession, args: CommandArgs): CommandResult {
-  const [bit, range] = [parseBit(args[2]), rangeOf(args.slice(3))];
+  const bit = parseInteger(args[2]);
+  if (bit !== 0 && bit !== 1) throw new RedisError("ERR The bit argument must be 1 or 0.");
   const without = bit === 1 ? 0 : 0xff;
   return texts.query(session, args, (parts) => {
     const value = parts.get("");
     if (value === undefined) return bit === 1 ? -1 : 0;
-    const [from, to] = range(value);
+    const [from, to] = rangeOf(args.slice(3), value);
     for (let at = from; at < to; at += at % 8 === 0 && value[at / 8] === without ? 8 : 1) {
       if (bitAt(value, at) === bit) return at;
     }
@@ -125,10 +123,10 @@ async function combine(
   session: DataSession,
   [, arg, into, first, ...others]: CommandArgs,
 ): Promise<RespReply> {
-  const name = parseChoice(
-    arg,
-    others.length === 0 ? ["AND", "OR", "XOR", "NOT"] : ["AND", "OR", "XOR"],
-  );
+  const name = parseChoice(arg, ["AND", "OR", "XOR", "NOT"]);
+  if (name === "NOT" && others.length > 0) {
+    throw new RedisError("ERR BITOP NOT must be called with a single source key.");
+  }
   const valueOf = async (key: Uint8Array): Promise<Uint8Array> =>
     (await readText(session, key)) ?? EMPTY_BYTES;
   let result = await valueOf(first!);
@@ -155,42 +153,40 @@ interface FieldStep {
   readonly overflow: Overflow;
 }
 
-function fields(
-  session: DataSession,
-  args: CommandArgs,
-  subcommands: readonly FieldStep["subcommand"][] = SUBCOMMANDS,
-): CommandResult {
-  const steps = parseFieldSteps(args, subcommands);
+function fields(session: DataSession, args: CommandArgs, isReadOnly = false): CommandResult {
+  const steps = parseFieldSteps(args);
   const written = steps.filter(({ subcommand }) => subcommand !== "GET");
+  if (isReadOnly && written.length > 0) {
+    throw new RedisError("ERR BITFIELD_RO only supports the GET subcommand");
+  }
   const length = written.reduce((most, { field }) => Math.max(most, field.bytesNeeded), 0);
   return rewrite(session, args[1]!, (before = EMPTY_BYTES) => {
     const value = growValue(session, before, length);
     const reply = steps.map(({ subcommand, field, number, overflow }) => {
       const old = field.read(value);
       if (subcommand === "GET") return old;
-      if (!field.write(value, subcommand === "SET" ? number : old + number, overflow)) return null;
+      const requested = subcommand === "SET" ? field.cast(number) : old + number;
+      if (!field.write(value, requested, overflow)) return null;
       return subcommand === "SET" ? old : field.read(value);
     });
-    return written.length === 0 ? { reply } : { value, reply };
+    return bytesEqual(value, before) ? { reply } : { value, reply };
   });
 }
 
-function parseFieldSteps(
-  args: CommandArgs,
-  subcommands: readonly FieldStep["subcommand"][],
-): readonly FieldStep[] {
+function parseFieldSteps(args: CommandArgs): readonly FieldStep[] {
   const steps: FieldStep[] = [];
   let overflow: Overflow = "WRAP";
   for (let at = 2; at < args.length;) {
-    const subcommand = parseChoice(args[at++], [...subcommands, "OVERFLOW"]);
+    const subcommand = parseChoice(args[at++], [...SUBCOMMANDS, "OVERFLOW"]);
     if (subcommand === "OVERFLOW") {
-      overflow = parseChoice(args[at++], ["WRAP", "SAT", "FAIL"]);
+      const problem = "ERR Invalid OVERFLOW type specified";
+      overflow = parseChoice(optionValue(args, at++), ["WRAP", "SAT", "FAIL"], problem);
       continue;
     }
-    const field = new BitField(args[at++] ?? EMPTY_BYTES, args[at++] ?? EMPTY_BYTES);
-    const digits = subcommand === "GET" ? "0" : parseOption(args[at++]);
-    if (!/^-?\d{1,19}$/.test(digits)) throw new RedisError(NOT_AN_INTEGER);
-    steps.push({ subcommand, field, number: BigInt(digits), overflow });
+    optionValue(args, at + (subcommand === "GET" ? 1 : 2));
+    const field = new BitField(args[at++]!, args[at++]!);
+    const number = subcommand === "GET" ? 0n : parseLong(args[at++]);
+    steps.push({ subcommand, field, number, overflow });
   }
   return steps;
 }
@@ -209,21 +205,29 @@ class BitField {
   readonly #offset: number;
 
   constructor(type: Uint8Array, offsetArg: Uint8Array) {
-    const [, sign, width] = /^([IU])([1-9]\d?)$/.exec(parseOption(type)) ?? [];
-    this.#isSigned = sign === "I";
+    const [, sign, width] = /^([iu])([1-9]\d?)$/.exec(bytesToBinary(type.subarray(0, 4))) ?? [];
+    this.#isSigned = sign === "i";
     this.#width = Number(width);
     if (!(this.#width <= (this.#isSigned ? 64 : 63))) {
-      throw new RedisError("ERR Invalid bitfield type. Use i1 to i64, or u1 to u63.");
+      throw new RedisError(
+        "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported " +
+          "but i64 is.",
+      );
     }
     const isNumbered = offsetArg[0] === NUMBER_SIGN;
     this.#offset = isNumbered
-      ? parseBitOffset(offsetArg.subarray(1)) * this.#width
+      ? parseBitOffset(offsetArg.subarray(1), this.#width)
       : parseBitOffset(offsetArg);
   }
 
   /** The minimum length of a value that contains this field. */
   get bytesNeeded(): number {
     return Math.ceil((this.#offset + this.#width) / 8);
+  }
+
+  /** As in Redis, a negative number is too large for an unsigned field. */
+  cast(number: bigint): bigint {
+    return this.#isSigned ? number : BigInt.asUintN(64, number);
   }
 
   read(value: Uint8Array): bigint {
@@ -255,8 +259,8 @@ class BitField {
   }
 }
 
-function parseBitOffset(arg: Uint8Array | undefined): number {
-  const offset = parseInteger(arg, BAD_OFFSET);
+function parseBitOffset(arg: Uint8Array | undefined, unitBits = 1): number {
+  const offset = parseInteger(arg, BAD_OFFSET) * unitBits;
   if (offset < 0 || offset >= 2 ** 32) throw new RedisError(BAD_OFFSET);
   return offset;
 }

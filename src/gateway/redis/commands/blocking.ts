@@ -4,8 +4,8 @@
  */
 import { GrammeError } from "../../../client/request/gramme-error.ts";
 import { PAGE_PARTS_MAX } from "../../../core/model/crdt/answer-query.ts";
-import { parseScore, scoreOf } from "../../../core/model/crdt/score.ts";
-import { parseChoice } from "../resp/arguments.ts";
+import { scoreOf } from "../../../core/model/crdt/score.ts";
+import { parseChoice, parseDouble } from "../resp/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError, toErrorReply, WRONG_TYPE } from "../resp/redis-error.ts";
 import { DoubleReply, NullArray, type RespReply } from "../resp/reply.ts";
@@ -72,8 +72,7 @@ function summaryOf(name: string): string {
 }
 
 function parseTimeoutMs(arg: Uint8Array): number {
-  const seconds = parseScore(arg);
-  if (seconds === undefined) throw new RedisError("ERR timeout is not a float or out of range");
+  const seconds = parseDouble(arg, "ERR timeout is not a float or out of range");
   if (seconds < 0) throw new RedisError("ERR timeout is negative");
   if (seconds * 1000 >= 2 ** 63) throw new RedisError("ERR timeout is out of range");
   return Math.ceil(seconds * 1000);

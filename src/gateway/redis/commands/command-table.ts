@@ -1,11 +1,11 @@
 /** Looks up commands and subcommands by name, and checks the number of arguments. */
 import { decodeBinaryString } from "../../../core/base/bytes.ts";
 import { binaryToBytes } from "../../../core/base/utf8.ts";
-import type { RedisCommand } from "./command.ts";
+import { keylessCommand, type RedisCommand } from "./command.ts";
 import { hasMovableKeys } from "../session/command-spec.ts";
 import type { CommandLookup } from "../session/session.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { ErrorReply } from "../resp/reply.ts";
+import { ErrorReply, StatusReply } from "../resp/reply.ts";
 import { textOf } from "../resp/arguments.ts";
 import { unsupportedError } from "./unsupported-commands.ts";
 
@@ -39,7 +39,8 @@ export class CommandTable implements CommandLookup {
       const [container = "", subcommand] = name.split("|");
       if (subcommand !== undefined) this.#containers.set(container, undefined);
     }
-    for (const command of commands) {
+    const helps = [...this.#containers.keys()].map((name) => helpCommand(name, commands));
+    for (const command of [...helps, ...commands]) {
       const { name } = command;
       if (this.#containers.has(name)) this.#containers.set(name, command);
       else this.#byName.set(name, command).set(name.toUpperCase(), command);
@@ -87,11 +88,22 @@ export class CommandTable implements CommandLookup {
     if (args.length > 1) {
       const full = `${name}|${commandName(args[1]!).toLowerCase()}`;
       const command = this.#byName.get(full) ?? unsupportedError(full);
-      return command ?? new ErrorReply(`ERR unknown subcommand '${truncate(args[1]!)}'.`);
+      const problem = `unknown subcommand '${truncate(args[1]!)}'`;
+      return command ?? new ErrorReply(`ERR ${problem}. Try ${name.toUpperCase()} HELP.`);
     }
     const bare = this.#containers.get(name);
     return bare ?? new ErrorReply(`ERR wrong number of arguments for '${name}' command`);
   }
+}
+
+function helpCommand(container: string, commands: readonly RedisCommand[]): RedisCommand {
+  return keylessCommand(`${container}|help`, 2, "Lists the subcommands.", () => {
+    const lines = commands
+      .filter(({ name }) => name.startsWith(`${container}|`))
+      .flatMap(({ name, summary }) => [name.split("|")[1]!.toUpperCase(), `    ${summary}`]);
+    const title = `${container.toUpperCase()} <subcommand> [<arg> ...]. Subcommands are:`;
+    return [title, ...lines].map((line) => new StatusReply(line));
+  });
 }
 
 /** Packs a name of up to six letters into an integer, ignoring case. */

@@ -2,7 +2,7 @@
 import { NO_KEYS } from "../session/command-spec.ts";
 import type { RedisCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { bucketOf, DATABASES } from "../session/keyspace.ts";
+import { bucketOf, parseDatabase } from "../session/keyspace.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { OK, type RespReply, StatusReply } from "../resp/reply.ts";
 import { DEFAULT_USER, type RedisSession } from "../session/session.ts";
@@ -97,10 +97,7 @@ export const CONNECTION_COMMANDS: readonly RedisCommand[] = [
     summary: "Selects a database: 0 is the default bucket, and N is the bucket `dbN`.",
     isExclusive: true,
     run: (session, args) => {
-      const database = parseInteger(args[1]);
-      if (database < 0 || database >= DATABASES) {
-        throw new RedisError("ERR DB index is out of range");
-      }
+      const database = parseDatabase(args[1]);
       if (database !== 0 && session.server.slots !== undefined) {
         // Redis's text. The listener emulates Redis Cluster, which has only database 0.
         throw new RedisError("ERR SELECT is not allowed in cluster mode");
@@ -133,7 +130,10 @@ function logIn(session: RedisSession, user: string, password: string): void {
 }
 
 function hello(session: RedisSession, args: CommandArgs): RespReply {
-  const protocol = args.length === 1 ? session.protocol : parseInteger(args[1], NO_PROTOCOL);
+  const protocol =
+    args.length === 1
+      ? session.protocol
+      : parseInteger(args[1], "ERR Protocol version is not an integer or out of range");
   if (protocol !== 2 && protocol !== 3) throw new RedisError(NO_PROTOCOL);
   let name: string | undefined;
   for (let at = 2; at < args.length;) {

@@ -4,12 +4,14 @@ import { BLOCKING_COMMANDS } from "./blocking.ts";
 import { CLIENT_COMMANDS } from "./clients.ts";
 import { CLUSTER_COMMANDS } from "./cluster.ts";
 import { CONNECTION_COMMANDS } from "./connection.ts";
+import { GEO_COMMANDS } from "./geo.ts";
 import { HASH_COMMANDS } from "./hashes.ts";
 import { KEY_COMMANDS } from "./keys.ts";
 import { NUMBER_COMMANDS } from "./numbers.ts";
 import { SCANNING_COMMANDS } from "./scanning.ts";
 import { SERVER_COMMANDS } from "./server.ts";
 import { SET_COMMANDS } from "./sets.ts";
+import { SORT_COMMANDS } from "./sort.ts";
 import { SORTED_SET_COMMANDS } from "./sorted-sets.ts";
 import { STRING_COMMANDS } from "./strings.ts";
 import { TRANSACTION_COMMANDS } from "./transactions.ts";
@@ -31,12 +33,16 @@ export const COMMAND_GROUPS: readonly CommandGroup[] = [
   { name: "connection", commands: [...CONNECTION_COMMANDS, ...CLIENT_COMMANDS] },
   { name: "server", commands: SERVER_COMMANDS },
   { name: "cluster", commands: CLUSTER_COMMANDS },
-  { name: "keys", commands: [...KEY_COMMANDS, ...WHOLE_KEY_COMMANDS, ...SCANNING_COMMANDS] },
+  {
+    name: "keys",
+    commands: [...KEY_COMMANDS, ...WHOLE_KEY_COMMANDS, ...SORT_COMMANDS, ...SCANNING_COMMANDS],
+  },
   { name: "strings", commands: [...STRING_COMMANDS, ...NUMBER_COMMANDS] },
   { name: "bitmaps and HyperLogLog", commands: [...BIT_COMMANDS, ...HYPERLOGLOG_COMMANDS] },
   { name: "hashes", commands: HASH_COMMANDS },
   { name: "sets", commands: SET_COMMANDS },
   { name: "sorted sets", commands: [...SORTED_SET_COMMANDS, ...COMBINING_COMMANDS] },
+  { name: "geospatial indexes", commands: GEO_COMMANDS },
   { name: "lists", commands: LIST_COMMANDS },
   {
     name: "streams",

@@ -6,13 +6,18 @@ import { bytesToBinary } from "../../../core/base/utf8.ts";
 import type { CommandResult, StoreCall } from "../session/command-spec.ts";
 import { type DataCommand, readCommand, writeCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { firstName, nameElements, nameReply, CollectionOps } from "./support/collection-ops.ts";
+import {
+  firstName,
+  nameElements,
+  nameReply,
+  CollectionOps,
+  parseSampleCount,
+} from "./support/collection-ops.ts";
 import { pagedReply, pairElements } from "./support/paged-reply.ts";
-import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
+import { arityError } from "../resp/redis-error.ts";
 import { OK, type RespReply } from "../resp/reply.ts";
 import type { DataSession } from "../session/data-session.ts";
-import { parseDouble, parseInteger, parseOption } from "../resp/arguments.ts";
-import { ADDED, sumOf } from "./numbers.ts";
+import { FIELD_NUMBER_COMMANDS } from "./numbers.ts";
 
 const hash = new CollectionOps("hash");
 const NEWEST = {
@@ -21,7 +26,6 @@ const NEWEST = {
 const SEEN = {
   concurrencyNote: "A field that is written concurrently survives.",
 };
-const MORE = { concurrencyNote: ADDED };
 
 export const HASH_COMMANDS: readonly DataCommand[] = [
   writeCommand("hset", -4, "Sets fields and returns the number of new fields.", setFields, NEWEST),
@@ -78,24 +82,7 @@ export const HASH_COMMANDS: readonly DataCommand[] = [
       value,
     ]);
   }),
-  writeCommand(
-    "hincrby",
-    4,
-    "Increments a field by an integer.",
-    (session, args) => {
-      return add(session, args, parseInteger(args[3]), true);
-    },
-    MORE,
-  ),
-  writeCommand(
-    "hincrbyfloat",
-    4,
-    "Increments a field by a floating-point number.",
-    (session, args) => {
-      return add(session, args, parseDouble(args[3]!), false);
-    },
-    MORE,
-  ),
+  ...FIELD_NUMBER_COMMANDS,
   readCommand("hrandfield", -2, "Returns random fields.", randomFields),
   readCommand(
     "hscan",
@@ -117,10 +104,7 @@ function queryField(
 }
 
 function setFields(session: DataSession, args: CommandArgs, isOld = false): StoreCall {
-  if (args.length % 2 !== 0) {
-    const name = isOld ? "hmset" : "hset";
-    throw new RedisError(`ERR wrong number of arguments for '${name}' command`);
-  }
+  if (args.length % 2 !== 0) throw arityError(isOld ? "hmset" : "hset");
   const fields = new Map<string, Uint8Array>();
   for (let at = 2; at < args.length; at += 2) {
     fields.set(bytesToBinary(args[at]!), args[at + 1]!);
@@ -136,24 +120,11 @@ function setNewField(session: DataSession, args: CommandArgs): StoreCall {
   return hash.mutate(session, args[1]!, [step], (before) => (before.size === 0 ? 1 : 0));
 }
 
-function add(
-  session: DataSession,
-  args: CommandArgs,
-  amount: number,
-  isInteger: boolean,
-): StoreCall {
-  const name = bytesToBinary(args[2]!);
-  return hash.mutate(session, args[1]!, [hash.add(name, amount, isInteger)], (before) => {
-    return sumOf(before.get(name), amount, isInteger);
-  });
-}
-
 function randomFields(session: DataSession, args: CommandArgs): CommandResult {
   const pages = hash.pages(session, args[1]!);
   if (args.length === 2) return firstName(pages.random(1));
-  const count = parseInteger(args[2]);
-  const hasValues = args.length === 4 && parseOption(args[3]) === "WITHVALUES";
-  if (args.length > 3 && !hasValues) throw new RedisError(SYNTAX_ERROR);
+  const count = parseSampleCount(args, "WITHVALUES");
+  const hasValues = args.length === 4;
   return pagedReply(session, "array", pages.random(count), ([name, value]) => {
     return hasValues ? pairElements(session, [nameReply(name), value]) : [nameReply(name)];
   });

@@ -127,12 +127,12 @@ function ttlCommand(format: (expiresAtMs: number) => number): DataRunner {
 
 function expire(option: ExpiryOption): DataRunner {
   return (session, args): CommandResult => {
-    const expiresAtMs = parseExpiry(option, args[2], parseOption(args[0]).toLowerCase());
     const conditions = args.slice(3).map((arg) => parseOption(arg));
-    if (conditions.length === 0) return setExpiry(session, args[1]!, expiresAtMs);
     const unknown = conditions.findIndex((each) => !EXPIRE_CONDITIONS.includes(each));
     if (unknown >= 0) throw new RedisError(`ERR Unsupported option ${textOf(args[unknown + 3]!)}`);
     assertCompatible(conditions);
+    const expiresAtMs = parseExpiry(option, args[2], parseOption(args[0]).toLowerCase());
+    if (conditions.length === 0) return setExpiry(session, args[1]!, expiresAtMs);
     const key = redisKey(session.bucket, args[1]!);
     return readModifyWrite(session.keyspace, key, undefined, (snapshot) => {
       const isAllowed = conditions.every((each) => allows(each, snapshot.expiresAtMs, expiresAtMs));

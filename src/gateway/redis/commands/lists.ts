@@ -25,12 +25,18 @@ import { ClaimedElements } from "./support/claimed-elements.ts";
 import { CollectionOps, popFirst } from "./support/collection-ops.ts";
 import { pagedReply } from "./support/paged-reply.ts";
 import { firstOf, type Pages, PartPages } from "./support/part-pages.ts";
-import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
-import { type EncodedList, NullArray, OK, type RespReply } from "../resp/reply.ts";
+import { arityError, RedisError } from "../resp/redis-error.ts";
+import { type EncodedList, ErrorReply, NullArray, OK, type RespReply } from "../resp/reply.ts";
 import { mutationRequest, KeySnapshot, type Part } from "../session/key-snapshot.ts";
 import type { Keyspace } from "../session/keyspace.ts";
 import type { DataSession } from "../session/data-session.ts";
-import { parseChoice, parseCount, parseInteger } from "../resp/arguments.ts";
+import {
+  optionValue,
+  parseBetween,
+  parseChoice,
+  parseCount,
+  parseInteger,
+} from "../resp/arguments.ts";
 
 const SIDES = ["LEFT", "RIGHT"] as const;
 const ENDS = { LEFT: "first", RIGHT: "last" } as const;
@@ -48,6 +54,7 @@ const CLAIMED = {
     "One client gets the element. If its node dies mid-move, the element reappears " +
     "after 10 s and may be duplicated.",
 };
+const NO_SUCH_KEY = new ErrorReply("ERR no such key");
 const DECIDED = { concurrencyNote: COORDINATOR_NOTE };
 
 export const LIST_COMMANDS: readonly DataCommand[] = [
@@ -89,13 +96,10 @@ export const LIST_COMMANDS: readonly DataCommand[] = [
     return elements.size(session, args);
   }),
   readCommand("lindex", 3, "Returns the element at an index.", (session, args) => {
-    const index = parseInteger(args[2]);
-    return elements.select(
-      session,
-      args,
-      elementAt(index),
-      (found) => onlyElement(found)?.[1] ?? null,
-    );
+    return elements.lookupFirst(session, args, null, () => {
+      const selection = elementAt(parseInteger(args[2]));
+      return elements.select(session, args, selection, (found) => onlyElement(found)?.[1] ?? null);
+    });
   }),
   readCommand("lrange", 4, "Returns a range of elements.", (session, args) => {
     const range = indexes(parseInteger(args[2]), parseInteger(args[3]));
@@ -188,7 +192,7 @@ function holds(snapshot: KeySnapshot, position: string, value: Uint8Array): bool
 
 function pop(end: End): DataRunner {
   return async (session, args) => {
-    if (args.length > 3) throw new RedisError(SYNTAX_ERROR);
+    if (args.length > 3) throw arityError(end === "first" ? "lpop" : "rpop");
     const count = args[2] && parseCount(args[2]);
     const pages = elements.pages(session, args[1]!).pop(end, count ?? 1);
     if (count === undefined) return (await firstOf(pages))?.[1] ?? null;
@@ -242,14 +246,19 @@ function rotate(locked: Keyspace, key: Key, select: Selection, end: End): Promis
 }
 
 function set(session: DataSession, args: CommandArgs): CommandResult {
-  const index = parseInteger(args[2]);
+  return elements.lookupFirst(session, args, NO_SUCH_KEY, () =>
+    setAt(session, args, parseInteger(args[2])),
+  );
+}
+
+function setAt(session: DataSession, args: CommandArgs, index: number): CommandResult {
   return withList(session, args[1]!, (pages, locked, key) =>
     retryConflicts<RespReply>(async () => {
       const found = await pages.select(elementAt(index));
       const position = onlyElement(found)?.[0];
       if (position === undefined) {
         const isEmpty = found.summary.size === 0;
-        throw new RedisError(isEmpty ? "ERR no such key" : "ERR index out of range");
+        throw new RedisError(isEmpty ? NO_SUCH_KEY.text : "ERR index out of range");
       }
       const step = elements.put(position, args[3]!, "if-present");
       const before = new KeySnapshot(await locked.send(mutationRequest(key, "list", [step])));
@@ -293,10 +302,19 @@ async function find(session: DataSession, args: CommandArgs): Promise<RespReply>
   const provided: Partial<Record<"RANK" | "COUNT" | "MAXLEN", number>> = {};
   for (let at = 3; at < args.length; at += 2) {
     const option = parseChoice(args[at], ["RANK", "COUNT", "MAXLEN"]);
-    provided[option] = option === "RANK" ? parseInteger(args[at + 1]) : parseCount(args[at + 1]);
+    const value = optionValue(args, at + 1);
+    provided[option] =
+      option === "RANK"
+        ? parseBetween(value)
+        : parseCount(value, `ERR ${option} can't be negative`);
+    if (provided.RANK === 0) {
+      throw new RedisError(
+        "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or " +
+          "use negative to start from the end of the list",
+      );
+    }
   }
   const { RANK: rank = 1, COUNT: count, MAXLEN: maxLength = 0 } = provided;
-  if (rank === 0) throw new RedisError("ERR RANK can't be zero");
   async function* matches(): Pages<number> {
     const range = { by: "name", reverse: rank < 0, limit: maxLength || Infinity } as const;
     let [skipped, wanted, compared] = [Math.abs(rank) - 1, (count ?? 1) || Infinity, 0];

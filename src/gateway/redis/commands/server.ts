@@ -1,7 +1,7 @@
 /** The server introspection commands: `INFO`, `TIME`, `CONFIG` and `COMMAND`. */
 import { VERSION } from "../../../server/version.ts";
 import { commandKeys, hasMovableKeys, NO_KEYS } from "../session/command-spec.ts";
-import type { RedisCommand } from "./command.ts";
+import { keylessCommand, type RedisCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError } from "../resp/redis-error.ts";
 import { ErrorReply, OK, type RespReply, VerbatimReply, StatusReply } from "../resp/reply.ts";
@@ -31,6 +31,12 @@ export const SERVER_COMMANDS: readonly RedisCommand[] = [
       return [String(Math.floor(ms / 1000)), String((ms % 1000) * 1000)];
     },
   },
+  keylessCommand("role", 1, "Returns master, because every node accepts writes.", () => [
+    "master",
+    0,
+    [],
+  ]),
+  keylessCommand("module|list", 2, "Returns an empty list.", () => []),
   {
     name: "config|get",
     arity: -3,

@@ -19,7 +19,7 @@ import {
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import type { RespReply } from "../resp/reply.ts";
 import type { DataSession } from "../session/data-session.ts";
-import { parseInteger, parseLimit } from "../resp/arguments.ts";
+import { parseBetween, parseCount, parseLimit } from "../resp/arguments.ts";
 import {
   readModifyWrite,
   withBothKeysLocked,
@@ -30,7 +30,7 @@ import { pagedReply } from "./support/paged-reply.ts";
 import { mapPages } from "./support/part-pages.ts";
 import { combine, countMembers, type SetOperation } from "./support/set-algebra.ts";
 import { STORE_OVERRIDES } from "./support/replacement.ts";
-import { mutationRequest } from "../session/key-snapshot.ts";
+import { mutationRequest, queryRequest } from "../session/key-snapshot.ts";
 
 const members = new CollectionOps("set");
 const ADDED = { concurrencyNote: "An add wins over a concurrent remove." };
@@ -42,7 +42,7 @@ export const SET_COMMANDS: readonly DataCommand[] = [
     "Adds members and returns the number of new members.",
     (session, args) => {
       const names = uniqueNames(args, 2);
-      const steps = names.map((name) => members.put(name, EMPTY_BYTES));
+      const steps = names.map((name) => members.putMember(name, EMPTY_BYTES));
       return members.mutate(session, args[1]!, steps, (before) => names.length - before.size);
     },
     ADDED,
@@ -81,7 +81,7 @@ export const SET_COMMANDS: readonly DataCommand[] = [
   }),
   writeCommand("spop", -2, "Removes and returns random members.", pop, POP_OVERRIDES),
   readCommand("srandmember", -2, "Returns random members.", (session, args) => {
-    const count = parseRandomCount(args);
+    const count = parseRandomCount(args, parseBetween);
     const pages = members.pages(session, args[1]!).random(count ?? 1);
     return count === undefined
       ? firstName(pages)
@@ -136,16 +136,16 @@ export const SET_COMMANDS: readonly DataCommand[] = [
   writeCommand("smove", 4, "Moves a member to another set.", move, MOVE_OVERRIDES),
 ];
 
-function parseRandomCount(args: CommandArgs): number | undefined {
+function parseRandomCount(
+  args: CommandArgs,
+  parse: (arg: Uint8Array) => number,
+): number | undefined {
   if (args.length > 3) throw new RedisError(SYNTAX_ERROR);
-  return args[2] && parseInteger(args[2]);
+  return args[2] && parse(args[2]);
 }
 
 function pop(session: DataSession, args: CommandArgs): CommandResult {
-  const count = parseRandomCount(args);
-  if (count !== undefined && count < 0) {
-    throw new RedisError("ERR value is out of range, must be positive");
-  }
+  const count = parseRandomCount(args, parseCount);
   const pages = members.pages(session, args[1]!).pop("random", count ?? 1);
   return count === undefined ? firstName(pages) : pagedReply(session, "set", pages, nameElements);
 }
@@ -168,7 +168,7 @@ function store(operation: SetOperation): DataRunner {
 }
 
 function countCommon(session: DataSession, args: CommandArgs): Promise<RespReply> {
-  const keys = countedKeys(args, 1);
+  const keys = countedKeys(args, 1, "ERR Number of keys can't be greater than number of args");
   const limit = parseLimit(args.slice(2 + keys.length));
   return countMembers(combine(session, { operation: "inter", keys }), limit);
 }
@@ -182,10 +182,14 @@ function move(session: DataSession, args: CommandArgs): Promise<RespReply> {
       "set",
       async (snapshot) => {
         const isMember = snapshot.parts("set").has(name);
+        // Redis checks the type of the destination whenever the source exists.
+        if (!isMember && snapshot.dataType !== undefined) {
+          await locked.send(queryRequest(to, "set", [name]));
+        }
         if (!isMember || from === to) return { steps: [], reply: isMember ? 1 : 0 };
         // The copy stays even if this client loses the race, because the winner may have moved the
         // member to the same set.
-        await locked.send(mutationRequest(to, "set", [members.put(name, EMPTY_BYTES)]));
+        await locked.send(mutationRequest(to, "set", [members.putMember(name, EMPTY_BYTES)]));
         return { steps: [members.remove(name)], reply: 1 };
       },
       [name],

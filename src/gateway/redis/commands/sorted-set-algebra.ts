@@ -13,6 +13,7 @@ import {
   type Combination,
   combine,
   countMembers,
+  operandsOf,
   type Scored,
   type SetOperation,
 } from "./support/set-algebra.ts";
@@ -20,7 +21,14 @@ import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { STORE_OVERRIDES } from "./support/replacement.ts";
 import type { RespReply } from "../resp/reply.ts";
 import type { DataSession } from "../session/data-session.ts";
-import { parseChoice, parseDouble, parseLimit } from "../resp/arguments.ts";
+import {
+  optionValue,
+  parseChoice,
+  parseDouble,
+  parseInteger,
+  parseLimit,
+  parseOption,
+} from "../resp/arguments.ts";
 import { membersReply } from "./sorted-sets.ts";
 
 const members = new CollectionOps("sorted-set");
@@ -86,8 +94,8 @@ export const COMBINING_COMMANDS: readonly DataCommand[] = [
 ];
 
 function show(operation: SetOperation): DataRunner {
-  return (session, args) => {
-    const combination = parseCombination(operation, args, 1);
+  return async (session, args) => {
+    const combination = await parseCombination(session, operation, args, 1, ["WITHSCORES"]);
     return membersReply(session, byScore(combine(session, combination)), combination.hasScores);
   };
 }
@@ -101,40 +109,54 @@ async function* byScore(pages: Pages<Scored>): Pages<Scored> {
 }
 
 function store(operation: SetOperation): DataRunner {
-  return (session, args) => {
-    const combination = parseCombination(operation, args, 2);
-    if (combination.hasScores) throw new RedisError(SYNTAX_ERROR);
-    const result = combine(session, combination);
+  return async (session, args) => {
+    const result = combine(session, await parseCombination(session, operation, args, 2, []));
     const parts = mapPages(result, ([name, score]) => [name, encodeScore(score)] as const);
     return members.replace(session, args[1]!, parts);
   };
 }
 
-function countCommon(session: DataSession, args: CommandArgs): Promise<RespReply> {
-  const end = 2 + countedKeys(args, 1).length;
-  const limit = parseLimit(args.slice(end));
-  return countMembers(combine(session, parseCombination("inter", args.slice(0, end), 1)), limit);
+async function countCommon(session: DataSession, args: CommandArgs): Promise<RespReply> {
+  const combination = await parseCombination(session, "inter", args, 1, ["LIMIT"]);
+  return countMembers(combine(session, combination), combination.limit);
 }
 
-function parseCombination(
+/** As in Redis, a key of the wrong type takes precedence over an invalid option. */
+async function parseCombination(
+  session: DataSession,
   operation: SetOperation,
   args: CommandArgs,
   countAt: number,
-): Combination & { readonly hasScores: boolean } {
-  const keys = countedKeys(args, countAt);
-  let weights: readonly number[] = [];
-  let aggregate = AGGREGATES.SUM;
-  let hasScores = false;
-  for (let at = countAt + 1 + keys.length; at < args.length;) {
-    const option = parseChoice(args[at++], ["WITHSCORES", "WEIGHTS", "AGGREGATE"]);
-    if (option === "WITHSCORES") hasScores = true;
-    else if (operation === "diff") throw new RedisError(SYNTAX_ERROR);
-    else if (option === "AGGREGATE") {
-      aggregate = AGGREGATES[parseChoice(args[at++], ["SUM", "MIN", "MAX"])];
-    } else {
-      weights = args.slice(at, (at += keys.length)).map((arg) => parseDouble(arg));
-      if (at > args.length) throw new RedisError(SYNTAX_ERROR);
-    }
+  extras: readonly ("WITHSCORES" | "LIMIT")[],
+): Promise<Combination & { readonly hasScores: boolean; readonly limit: number }> {
+  if (parseInteger(args[countAt]) < 1) {
+    const name = parseOption(args[0]).toLowerCase();
+    throw new RedisError(`ERR at least 1 input key is needed for '${name}' command`);
   }
-  return { operation, keys, scoring: { weights, aggregate }, hasScores };
+  const keys = countedKeys(args, countAt, SYNTAX_ERROR);
+  const scoring = { weights: [] as readonly number[], aggregate: AGGREGATES.SUM };
+  const combination = { operation, keys, scoring, hasScores: false, limit: Infinity };
+  const isWeighted = operation !== "diff" && !extras.includes("LIMIT");
+  try {
+    for (let at = countAt + 1 + keys.length; at < args.length;) {
+      const option = parseChoice(
+        args[at++],
+        isWeighted ? [...extras, "WEIGHTS", "AGGREGATE"] : extras,
+      );
+      if (option === "WITHSCORES") combination.hasScores = true;
+      else if (option === "LIMIT") combination.limit = parseLimit(args.slice(at - 1, ++at));
+      else if (option === "AGGREGATE") {
+        scoring.aggregate = AGGREGATES[parseChoice(args[at++], ["SUM", "MIN", "MAX"])];
+      } else {
+        optionValue(args, at + keys.length - 1);
+        scoring.weights = keys.map(() =>
+          parseDouble(args[at++]!, "ERR weight value is not a float"),
+        );
+      }
+    }
+  } catch (error) {
+    await operandsOf(session, combination);
+    throw error;
+  }
+  return combination;
 }

@@ -21,14 +21,15 @@ import {
   nameReply,
   uniqueNames,
   CollectionOps,
+  parseSampleCount,
   popFirst,
 } from "./support/collection-ops.ts";
 import { pagedReply, pairElements } from "./support/paged-reply.ts";
 import { firstOf, mapPages, type Pages } from "./support/part-pages.ts";
 import { parseBounds, type RangeBy } from "./support/range-bounds.ts";
 import type { Scored } from "./support/set-algebra.ts";
-import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
-import { DoubleReply, type RespReply } from "../resp/reply.ts";
+import { arityError, RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
+import { DoubleReply, NullArray, type RespReply } from "../resp/reply.ts";
 import { floatText } from "../resp/reply-writer.ts";
 import type { KeySnapshot } from "../session/key-snapshot.ts";
 import type { DataSession } from "../session/data-session.ts";
@@ -182,10 +183,16 @@ function increase(
   if (!Number.isFinite(amount)) {
     return increaseIf(session, arg, [name, amount], new Set());
   }
-  return members.mutate(session, arg, [members.add(name, amount, false)], (before) => {
-    const value = before.get(name);
-    return new DoubleReply((value === undefined ? 0 : scoreOf(value)) + amount);
-  });
+  const path = partPath("sorted-set", name);
+  return members.mutate(
+    session,
+    arg,
+    [{ kind: "add", path, amount, arithmetic: "score" }],
+    (before) => {
+      const value = before.get(name);
+      return new DoubleReply((value === undefined ? 0 : scoreOf(value)) + amount);
+    },
+  );
 }
 
 const ADD_OPTIONS = ["NX", "XX", "GT", "LT", "CH", "INCR"];
@@ -194,11 +201,7 @@ function add(session: DataSession, args: CommandArgs): CommandResult {
   const options = new Set<string>();
   let at = 2;
   while (ADD_OPTIONS.includes(parseOption(args[at]))) options.add(parseOption(args[at++]));
-  const scores: Scored[] = [];
   if ((args.length - at) % 2 !== 0 || at === args.length) throw new RedisError(SYNTAX_ERROR);
-  for (; at < args.length; at += 2) {
-    scores.push([bytesToBinary(args[at + 1]!), parseDouble(args[at]!)]);
-  }
   const limits = ["NX", "GT", "LT"].filter((option) => options.has(option));
   if (options.has("NX") && options.has("XX")) {
     throw new RedisError("ERR XX and NX options at the same time are not compatible");
@@ -206,17 +209,21 @@ function add(session: DataSession, args: CommandArgs): CommandResult {
   if (limits.length > 1) {
     throw new RedisError("ERR GT, LT, and/or NX options at the same time are not compatible");
   }
-  if (!options.has("INCR")) return setScores(session, args[1]!, scores, options);
-  if (scores.length > 1) {
+  if (options.has("INCR") && args.length - at > 2) {
     throw new RedisError("ERR INCR option supports a single increment-element pair");
   }
+  const scores: Scored[] = [];
+  for (; at < args.length; at += 2) {
+    scores.push([bytesToBinary(args[at + 1]!), parseDouble(args[at]!)]);
+  }
+  if (!options.has("INCR")) return setScores(session, args[1]!, scores, options);
   return limits.length === 0 && !options.has("XX")
     ? increase(session, args[1]!, ...scores[0]!)
     : increaseIf(session, args[1]!, scores[0]!, options);
 }
 
 /** The coordinator evaluates the conditions. The reply repeats that on the previous scores. */
-function setScores(
+export function setScores(
   session: DataSession,
   arg: Uint8Array,
   scores: readonly Scored[],
@@ -226,7 +233,7 @@ function setScores(
   const only = options.has("GT") ? "greater" : options.has("LT") ? "less" : undefined;
   const steps = scores.map(([name, score]): MutationStep => {
     const value = encodeScore(score);
-    if (only === undefined) return members.put(name, value, when);
+    if (only === undefined) return members.putMember(name, value, when);
     return { kind: "put-score", path: partPath("sorted-set", name), value, when, only };
   });
   return members.mutate(session, arg, steps, (parts) => {
@@ -287,12 +294,13 @@ function removeBetween(order: RangeBy): DataRunner {
 
 function rank(isReverse: boolean): DataRunner {
   return (session, args) => {
+    if (args.length > 4) throw arityError(isReverse ? "zrevrank" : "zrank");
     const hasScore = args.length === 4 && parseOption(args[3]) === "WITHSCORE";
     if (args.length > 3 && !hasScore) throw new RedisError(SYNTAX_ERROR);
     const name = bytesToBinary(args[2]!);
     return members.select(session, args, { kind: "rank", name }, (snapshot) => {
       const { size, rank: index } = snapshot.summary;
-      if (index < 0) return null;
+      if (index < 0) return hasScore ? new NullArray() : null;
       const position = isReverse ? size - 1 - index : index;
       return hasScore ? [position, scoreReply(snapshot.parts("sorted-set").get(name))] : position;
     });
@@ -319,8 +327,7 @@ function listRange(order?: RangeBy, isReverse = false): DataRunner {
 }
 
 function storeRange(session: DataSession, [, ...args]: CommandArgs): Promise<RespReply> {
-  const options = parseRangeOptions(args, undefined, false);
-  if (options.hasScores) throw new RedisError(SYNTAX_ERROR);
+  const options = parseRangeOptions(args, undefined, false, true);
   const pages = members.pages(session, args[1]!).range(rangeOf(args, options));
   return members.replace(session, args[0]!, pages);
 }
@@ -336,26 +343,29 @@ function parseRangeOptions(
   args: CommandArgs,
   order: RangeBy | undefined,
   isReverse: boolean,
+  isStored = false,
 ): RangeOptions {
   const provided = new Set<string>();
   let [offset, count] = [0, -1];
   for (let at = 4; at < args.length; at++) {
     const option = parseOption(args[at]);
-    if (option === "LIMIT") {
+    if (option === "LIMIT" && at + 2 < args.length) {
       [offset, count] = [parseInteger(args[++at]), parseInteger(args[++at])];
-    } else if (option !== "WITHSCORES") {
-      const isKnown = ["BYSCORE", "BYLEX", "REV"].includes(option);
-      if (order !== undefined || !isKnown) throw new RedisError(SYNTAX_ERROR);
+    } else if (option !== "WITHSCORES" || isStored) {
+      const rivals = option === "REV" ? ["REV"] : ["BYSCORE", "BYLEX"];
+      const isNew = rivals.includes(option) && !rivals.some((each) => provided.has(each));
+      if (order !== undefined || !isNew) throw new RedisError(SYNTAX_ERROR);
     }
     provided.add(option);
   }
   const chosen = provided.has("BYSCORE") ? "score" : provided.has("BYLEX") ? "name" : "rank";
   const by = order ?? chosen;
-  if (provided.has("LIMIT") && by === "rank") {
+  if (count !== -1 && by === "rank") {
     throw new RedisError(
       "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX",
     );
   }
+  if (by === "rank") offset = 0;
   const hasScores = provided.has("WITHSCORES");
   if (hasScores && by === "name") {
     throw new RedisError("ERR syntax error, WITHSCORES not supported in combination with BYLEX");
@@ -382,9 +392,8 @@ function popMany(session: DataSession, args: CommandArgs): Promise<RespReply> {
 }
 
 function randomMembers(session: DataSession, args: CommandArgs): CommandResult {
-  const hasScores = args.length === 4 && parseOption(args[3]) === "WITHSCORES";
-  if (args.length > 3 && !hasScores) throw new RedisError(SYNTAX_ERROR);
-  const count = args[2] && parseInteger(args[2]);
+  const hasScores = args.length === 4;
+  const count = args[2] && parseSampleCount(args, "WITHSCORES");
   const pages = members.pages(session, args[1]!).random(count ?? 1);
   return count === undefined ? firstName(pages) : membersReply(session, scored(pages), hasScores);
 }

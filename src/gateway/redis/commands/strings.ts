@@ -3,7 +3,7 @@ import type { SuccessOutcome } from "../../../client/request/call.ts";
 import { GrammeError } from "../../../client/request/gramme-error.ts";
 import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
 import type { MutationStep } from "../../../core/model/crdt/mutation.ts";
-import { clientRequest } from "../../../core/protocol/requests.ts";
+import { clientRequest, TTL_MS_MAX } from "../../../core/protocol/requests.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import {
   ALL_KEYS,
@@ -15,16 +15,29 @@ import { type DataCommand, type DataRunner, readCommand, writeCommand } from "./
 import type { CommandArgs } from "../resp/command-reader.ts";
 import type { Keyspace } from "../session/keyspace.ts";
 import { redisKey } from "../session/redis-key.ts";
-import { parseFutureExpiry, isExpiryOption, expiryStep, ttlUntil } from "./support/expiry.ts";
-import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
+import {
+  parseFutureExpiry,
+  isExpiryOption,
+  expiryStep,
+  type ExpiryOption,
+} from "./support/expiry.ts";
+import { arityError, RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { OK, type RespReply } from "../resp/reply.ts";
 import { mutationRequest, summaryRequest, KeySnapshot } from "../session/key-snapshot.ts";
 import type { DataSession } from "../session/data-session.ts";
-import { parseInteger, parseOption } from "../resp/arguments.ts";
+import {
+  optionValue,
+  parseChoice,
+  parseInteger,
+  parseLong,
+  parseOption,
+} from "../resp/arguments.ts";
 import { COORDINATOR_NOTE, readModifyWrite } from "./support/read-modify-write.ts";
+import { CollectionOps } from "./support/collection-ops.ts";
 import { growValue, rewrite, textSteps, WHOLE_VALUE_NOTE } from "./support/replacement.ts";
 
 const NEWEST = "The newest of concurrent values wins.";
+const texts = new CollectionOps("text");
 const EMPTY = new Uint8Array(0);
 
 export const STRING_COMMANDS: readonly DataCommand[] = [
@@ -99,10 +112,14 @@ function getRequest({ bucket }: DataSession, key: Uint8Array): StoreCall["reques
 
 /** Builds the write for an unconditional `SET`. An expiry in the past deletes the key instead. */
 function putCall(key: Key, value: Uint8Array, expiresAtMs = Infinity): StoreCall {
-  if (expiresAtMs !== Infinity && expiresAtMs <= Date.now()) {
-    return new StoreCall(clientRequest({ operation: "delete", key }), okReply);
+  let ttlMs = 0;
+  if (expiresAtMs !== Infinity) {
+    ttlMs = expiresAtMs - Date.now();
+    if (ttlMs <= 0) return new StoreCall(clientRequest({ operation: "delete", key }), okReply);
+    if (ttlMs > TTL_MS_MAX) {
+      return new StoreCall(mutationRequest(key, undefined, textSteps(value, expiresAtMs)), okReply);
+    }
   }
-  const ttlMs = ttlUntil(expiresAtMs);
   const request = clientRequest({ operation: "put", key, value, ttlMs, ignoresContext: true });
   return new StoreCall(request, okReply);
 }
@@ -132,23 +149,30 @@ function set(session: DataSession, args: CommandArgs): CommandResult {
   });
 }
 
-function parseSetOptions(args: CommandArgs): SetOptions {
+/** Parses the options of `SET` and `GETEX`. At most one of them, which may repeat, sets the TTL. */
+function parseOptions(
+  args: CommandArgs,
+  from: number,
+  flags: readonly string[],
+): { provided: ReadonlySet<string>; expiry: readonly [ExpiryOption, Uint8Array] | undefined } {
   const provided = new Set<string>();
-  let expiresAtMs = Infinity;
-  for (let at = 3; at < args.length; at++) {
+  let expiry: readonly [ExpiryOption, Uint8Array] | undefined;
+  for (let at = from; at < args.length; at++) {
     const option = parseOption(args[at]);
-    const isExpiry = isExpiryOption(option);
-    if (!isExpiry && !["NX", "XX", "GET", "KEEPTTL"].includes(option)) {
-      throw new RedisError(SYNTAX_ERROR);
-    }
-    if (isExpiry || option === "KEEPTTL") {
-      if (provided.has("expiry")) throw new RedisError(SYNTAX_ERROR);
-      provided.add("expiry");
-    }
-    if (isExpiry) expiresAtMs = parseFutureExpiry(option, args[++at], "set");
+    if (isExpiryOption(option)) expiry = [option, optionValue(args, ++at)];
+    else parseChoice(args[at], flags);
     provided.add(option);
   }
-  if (provided.has("NX") && provided.has("XX")) throw new RedisError(SYNTAX_ERROR);
+  const ttls = [...provided].filter((option) => !["NX", "XX", "GET"].includes(option));
+  if (ttls.length > 1 || (provided.has("NX") && provided.has("XX"))) {
+    throw new RedisError(SYNTAX_ERROR);
+  }
+  return { provided, expiry };
+}
+
+function parseSetOptions(args: CommandArgs): SetOptions {
+  const { provided, expiry } = parseOptions(args, 3, ["NX", "XX", "GET", "KEEPTTL"]);
+  const expiresAtMs = expiry ? parseFutureExpiry(...expiry, "set") : Infinity;
   return {
     when: provided.has("NX") ? "if-absent" : provided.has("XX") ? "if-present" : "always",
     returnsOld: provided.has("GET"),
@@ -196,16 +220,14 @@ function getDelete({ bucket }: DataSession, args: CommandArgs): StoreCall {
   return mutateReturningOld(redisKey(bucket, args[1]!), [{ kind: "clear" }]);
 }
 
-function getAndExpire(session: DataSession, args: CommandArgs): StoreCall {
+function getAndExpire(session: DataSession, args: CommandArgs): CommandResult {
   const key = redisKey(session.bucket, args[1]!);
   if (args.length === 2) return new StoreCall(getRequest(session, args[1]!), valueReply);
-  const option = parseOption(args[2]);
-  if (option === "PERSIST" && args.length === 3) {
-    return mutateReturningOld(key, [{ kind: "expire-at", untilMs: 0 }]);
-  }
-  if (!isExpiryOption(option) || args.length !== 4) throw new RedisError(SYNTAX_ERROR);
-  const expiresAtMs = parseFutureExpiry(option, args[3], "getex");
-  return mutateReturningOld(key, [expiryStep(expiresAtMs)]);
+  const { expiry } = parseOptions(args, 2, ["PERSIST"]);
+  if (expiry === undefined) return mutateReturningOld(key, [{ kind: "expire-at", untilMs: 0 }]);
+  return texts.lookupFirst(session, args, null, () => {
+    return mutateReturningOld(key, [expiryStep(parseFutureExpiry(...expiry, "getex"))]);
+  });
 }
 
 /** Applies the steps and replies with the previous string value. */
@@ -236,9 +258,7 @@ interface Pair {
 }
 
 function parsePairs({ bucket }: DataSession, args: CommandArgs, name: string): readonly Pair[] {
-  if (args.length % 2 === 0) {
-    throw new RedisError(`ERR wrong number of arguments for '${name}' command`);
-  }
+  if (args.length % 2 === 0) throw arityError(name);
   return Array.from({ length: (args.length - 1) / 2 }, (_, index) => {
     return { key: redisKey(bucket, args[2 * index + 1]!), value: args[2 * index + 2]! };
   });
@@ -278,7 +298,7 @@ function getRange(session: DataSession, args: CommandArgs): StoreCall {
   return new StoreCall(getRequest(session, args[1]!), (done) => {
     const value = newestValue(done) ?? EMPTY;
     const toIndex = (at: number): number => Math.max(0, at < 0 ? value.length + at : at);
-    const isInverted = start < 0 && end < 0 && start > end;
+    const isInverted = start < 0 && end < 0 && parseLong(args[2]) > parseLong(args[3]);
     return isInverted ? EMPTY : value.subarray(toIndex(start), toIndex(end) + 1);
   });
 }

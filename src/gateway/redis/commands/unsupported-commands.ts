@@ -5,32 +5,59 @@
 import { ErrorReply } from "../resp/reply.ts";
 
 export const UNSUPPORTED_COMMANDS: readonly (readonly [names: string, reason: string])[] = [
-  ["fcall fcall_ro function|load", "a function must run in isolation, which requires a leader"],
   [
-    "client|tracking client|caching monitor",
+    `fcall fcall_ro ${subcommands("function", "load delete dump restore kill list stats")}`,
+    "scripts are not stored in the cluster; use EVAL",
+  ],
+  ["script|debug", "a script runs on another node, and cannot pause there; debug it on Redis"],
+  [subcommands("module", "load loadex unload"), "modules need the C API of Redis"],
+  [
+    `monitor ${subcommands("client", "tracking trackinginfo caching getredir pause unpause")}`,
     "a node does not see the commands that other nodes serve",
   ],
-  ["swapdb move", "databases are buckets spread over many nodes; use COPY with DB"],
+  ["swapdb", "databases are buckets spread over many nodes; use MOVE"],
+  ["lcs", "its quadratic cost would stall the node; compare the values in the client"],
   [
-    "replicaof slaveof psync sync failover sentinel waitaof",
+    "replicaof slaveof replconf psync sync failover sentinel waitaof",
     "replication is leaderless; see WAIT and GRAMME.OPTIONS",
   ],
   [
-    "migrate cluster|meet cluster|forget cluster|addslots cluster|setslot cluster|failover",
+    `migrate restore-asking ${subcommands(
+      "cluster",
+      "meet forget reset replicate failover addslots addslotsrange delslots delslotsrange " +
+        "setslot flushslots bumpepoch set-config-epoch saveconfig",
+    )}`,
     "the cluster layout determines key placement; see gramme layout",
   ],
   [
-    "save bgsave bgrewriteaof dump restore",
+    subcommands("cluster", "replicas slaves myshardid links count-failure-reports"),
+    "each node is a replica in many shards; see CLUSTER SHARDS and gramme status",
+  ],
+  [
+    subcommands("cluster", "countkeysinslot getkeysinslot"),
+    "keys are not indexed by slot; use SCAN",
+  ],
+  [
+    "save bgsave lastsave bgrewriteaof dump restore",
     "Gramme does not use the RDB or AOF formats; see gramme backup",
   ],
   ["config|rewrite", "settings cannot change while a node runs; see gramme config"],
-  ["acl", "access is controlled by tokens; see gramme tokens"],
+  ["acl command|getkeysandflags", "access is controlled by tokens; see gramme tokens"],
   [
     "shutdown debug",
     "nodes are managed outside the Redis protocol; see gramme status and gramme locate",
   ],
+  ["slowlog latency", "a node logs slow requests and exports metrics; see --log-slow"],
+  [
+    `lolwut pfdebug pfselftest ${subcommands("memory", "doctor stats malloc-stats purge")}`,
+    "it concerns the internals of Redis; see INFO",
+  ],
   ["object|freq object|idletime", "only the preferred coordinator of a key tracks its use"],
 ];
+
+function subcommands(command: string, names: string): string {
+  return names.replaceAll(/\S+/g, `${command}|$&`);
+}
 
 const REASONS: ReadonlyMap<string, string> = new Map(
   UNSUPPORTED_COMMANDS.flatMap(([names, reason]) =>

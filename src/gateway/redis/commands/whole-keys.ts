@@ -6,11 +6,11 @@ import type { MutationCondition } from "../../../core/model/crdt/mutation.ts";
 import { ConditionalWrite } from "../../../core/model/crdt/conditional-write.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { RedisError } from "../resp/redis-error.ts";
+import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { OK, type RespReply } from "../resp/reply.ts";
-import { parseChoice, parseCount } from "../resp/arguments.ts";
+import { optionValue, parseChoice, parseInteger } from "../resp/arguments.ts";
 import { StoreCall, TWO_KEYS } from "../session/command-spec.ts";
-import { bucketOf, DATABASES, type Keyspace } from "../session/keyspace.ts";
+import { bucketOf, type Keyspace, parseDatabase } from "../session/keyspace.ts";
 import { mutationRequest, queryRequest, KeySnapshot } from "../session/key-snapshot.ts";
 import type { DataSession } from "../session/data-session.ts";
 import { type DataCommand, readCommand, type DataRunner, writeCommand } from "./command.ts";
@@ -19,9 +19,11 @@ import {
   readModifyWrite,
   withBothKeysLocked,
   MOVE_OVERRIDES,
+  type WritePlan,
 } from "./support/read-modify-write.ts";
 import { ReplacementParts } from "./support/replacement-parts.ts";
 
+const SAME_KEYS = "ERR source and destination objects are the same";
 const RENAME_CONTENDED =
   "OVERLOADED the rename conflicted with concurrent writes; the source key was copied " +
   "but not deleted, so check both keys before you retry";
@@ -56,6 +58,9 @@ export const WHOLE_KEY_COMMANDS: readonly DataCommand[] = [
     keys: TWO_KEYS,
     concurrencyNote: COORDINATOR_NOTE,
   }),
+  writeCommand("move", 3, "Moves a key to another database, unless it exists there.", move, {
+    concurrencyNote: MOVE_OVERRIDES.concurrencyNote!,
+  }),
   keyInfoCommand(
     "memory|usage",
     -3,
@@ -83,12 +88,34 @@ function keyInfoCommand(
   summary: string,
   format: (snapshot: KeySnapshot) => RespReply,
 ): DataCommand {
-  const run: DataRunner = ({ bucket }, args) =>
-    new StoreCall(queryRequest(redisKey(bucket, args[2]!)), (done) => {
+  const run: DataRunner = ({ bucket }, args) => {
+    for (let at = 3; at < args.length; at += 2) {
+      parseChoice(args[at], ["SAMPLES"]);
+      if (parseInteger(optionValue(args, at + 1)) < 0) throw new RedisError(SYNTAX_ERROR);
+    }
+    return new StoreCall(queryRequest(redisKey(bucket, args[2]!)), (done) => {
       const snapshot = new KeySnapshot(done);
       return snapshot.dataType === undefined ? null : format(snapshot);
     });
+  };
   return readCommand(name, arity, summary, run, { keys: { first: 2, last: 2, step: 1 } });
+}
+
+function rename(when: MutationCondition): DataRunner {
+  return (session, args) =>
+    withBothKeysLocked(session, args, async (locked, from, to) => {
+      const result = await transfer(locked, from, to, when);
+      if (result === "missing") throw new RedisError("ERR no such key");
+      return when === "always" ? OK : Number(result === "moved");
+    });
+}
+
+function move({ bucket, keyspace }: DataSession, [, name, database]: CommandArgs): Promise<number> {
+  const [from, to] = [redisKey(bucket, name!), redisKey(bucketOf(parseDatabase(database)), name!)];
+  if (from === to) throw new RedisError(SAME_KEYS);
+  return keyspace.withLocks([from, to], async (locked) => {
+    return Number((await transfer(locked, from, to, "if-absent")) === "moved");
+  });
 }
 
 /**
@@ -96,37 +123,35 @@ function keyInfoCommand(
  * before the source was read, and the source is deleted only if it has not changed since the copy.
  * Concurrent writes to either key are therefore not lost.
  */
-function rename(when: MutationCondition): DataRunner {
-  const [done, undone] = when === "always" ? [OK, OK] : [1, 0];
-  return (session, args) =>
-    withBothKeysLocked(session, args, async (locked, from, to) => {
-      const endsAt = performance.now() + RENAME_TIMEOUT_MS;
-      let own: ReplacementParts | undefined = undefined;
-      do {
-        const copied: Copied | undefined = await readModifyWrite(
-          locked,
-          to,
-          undefined,
-          async (existing) => {
-            const source = new KeySnapshot(await locked.send(queryRequest(from)));
-            if (source.dataType === undefined) throw new RedisError("ERR no such key");
-            if (own !== undefined && !(await isCopy(locked, to, existing, own))) {
-              throw new RedisError(RENAME_CONTENDED);
-            }
-            const isFree =
-              when === "always" || existing.dataType === undefined || own !== undefined;
-            if (from === to || !isFree) return { steps: [], reply: undefined };
-            const contents = await ReplacementParts.read(locked, from, source);
-            return { steps: contents.firstSteps, reply: { source, contents } };
-          },
-        );
-        if (copied === undefined) return undone;
-        own = copied.contents;
-        await own.writeRest(locked, to);
-        if (await clearIfUnchanged(locked, from, copied.source)) return done;
-      } while (performance.now() < endsAt);
+async function transfer(
+  locked: Keyspace,
+  from: Key,
+  to: Key,
+  when: MutationCondition,
+): Promise<"moved" | "missing" | "exists"> {
+  const endsAt = performance.now() + RENAME_TIMEOUT_MS;
+  let own: ReplacementParts | undefined = undefined;
+  const compute = async (
+    existing: KeySnapshot,
+  ): Promise<WritePlan<Copied | "missing" | "exists">> => {
+    const source = new KeySnapshot(await locked.send(queryRequest(from)));
+    if (source.dataType === undefined) return { steps: [], reply: "missing" };
+    if (own !== undefined && !(await isCopy(locked, to, existing, own))) {
       throw new RedisError(RENAME_CONTENDED);
-    });
+    }
+    const isFree = when === "always" || existing.dataType === undefined || own !== undefined;
+    if (from === to || !isFree) return { steps: [], reply: "exists" };
+    const contents = await ReplacementParts.read(locked, from, source);
+    return { steps: contents.firstSteps, reply: { source, contents } };
+  };
+  do {
+    const copied = await readModifyWrite(locked, to, undefined, compute);
+    if (typeof copied === "string") return copied;
+    own = copied.contents;
+    await own.writeRest(locked, to);
+    if (await clearIfUnchanged(locked, from, copied.source)) return "moved";
+  } while (performance.now() < endsAt);
+  throw new RedisError(RENAME_CONTENDED);
 }
 
 interface Copied {
@@ -160,11 +185,10 @@ async function copy({ bucket, keyspace }: DataSession, args: CommandArgs): Promi
   let into = bucket;
   for (let at = 3; at < args.length; at++) {
     if (parseChoice(args[at], ["DB", "REPLACE"]) === "REPLACE") when = "always";
-    else if (parseCount(args[++at]) < DATABASES) into = bucketOf(parseCount(args[at]));
-    else throw new RedisError("ERR DB index is out of range");
+    else into = bucketOf(parseDatabase(optionValue(args, ++at)));
   }
   const [from, to] = [redisKey(bucket, args[1]!), redisKey(into, args[2]!)];
-  if (from === to) throw new RedisError("ERR source and destination objects are the same");
+  if (from === to) throw new RedisError(SAME_KEYS);
   const snapshot = new KeySnapshot(await keyspace.send(queryRequest(from)));
   if (snapshot.dataType === undefined) return 0;
   const contents = await ReplacementParts.read(keyspace, from, snapshot);

@@ -6,7 +6,7 @@
  */
 import { GrammeError } from "../../../client/request/gramme-error.ts";
 import { ScanFailure } from "../../../client/scan/scan-failure.ts";
-import { NOT_AN_INTEGER_DETAIL } from "../../../core/model/crdt/apply-steps.ts";
+import { INCREMENT_PROBLEMS } from "../../../core/model/crdt/increment.ts";
 import { throwLater } from "../../../net/tcp/throw-later.ts";
 import { ErrorReply } from "./reply.ts";
 
@@ -17,6 +17,18 @@ export class RedisError extends Error {
 export const SYNTAX_ERROR = "ERR syntax error";
 export const NOT_AN_INTEGER = "ERR value is not an integer or out of range";
 export const NOT_A_FLOAT = "ERR value is not a valid float";
+export const NOT_FINITE = "ERR increment would produce NaN or Infinity";
+const INCREMENT_ERRORS: readonly (readonly [detail: string, text: string])[] = [
+  [INCREMENT_PROBLEMS.notInteger, NOT_AN_INTEGER],
+  [INCREMENT_PROBLEMS.fieldNotInteger, "ERR hash value is not an integer"],
+  [INCREMENT_PROBLEMS.notNumber, NOT_A_FLOAT],
+  [INCREMENT_PROBLEMS.fieldNotNumber, "ERR hash value is not a float"],
+  [INCREMENT_PROBLEMS.overflow, "ERR increment or decrement would overflow"],
+];
+
+export function arityError(name: string): RedisError {
+  return new RedisError(`ERR wrong number of arguments for '${name}' command`);
+}
 
 export const WRONG_TYPE: ErrorReply = new ErrorReply(
   "WRONGTYPE Operation against a key holding the wrong kind of value",
@@ -32,7 +44,8 @@ export function toErrorReply(error: unknown): ErrorReply {
     }
     if (code === "WRONG_TYPE") return WRONG_TYPE;
     if (code === "NOT_A_NUMBER") {
-      return new ErrorReply(message.includes(NOT_AN_INTEGER_DETAIL) ? NOT_AN_INTEGER : NOT_A_FLOAT);
+      const known = INCREMENT_ERRORS.find(([detail]) => message.includes(detail));
+      return new ErrorReply(known?.[1] ?? NOT_FINITE);
     }
     const prefix = code === "INVALID_ARGUMENT" || code === "INVALID_REQUEST" ? "ERR" : code;
     return new ErrorReply(`${prefix}${message.slice(code.length + 1)}`);

@@ -33,7 +33,11 @@ import {
   decodeVersion,
   encodeCasOptions,
 } from "../../../core/protocol/cas-options.ts";
-import type { ClientRequest, OperationKind } from "../../../core/protocol/requests.ts";
+import {
+  type ClientRequest,
+  type OperationKind,
+  TTL_MS_MAX,
+} from "../../../core/protocol/requests.ts";
 import { RedisError } from "../resp/redis-error.ts";
 
 type SendRequest = (request: ClientRequest) => Promise<SuccessOutcome>;
@@ -136,9 +140,7 @@ class RegisterCopy {
       const parts = encodeRecord(selectParts(record, undefined, wallMs));
       return { kind: "parts", parts, ...shared };
     }
-    const change = mutationOf(request);
-    // Redis's text. The gateway encoded the mutation, so only a non-finite amount can be invalid.
-    if (change === undefined) throw new RedisError("ERR increment would produce NaN or Infinity");
+    const change = mutationOf(request)!;
     const author = { high: 0, low: 0, epoch: ++this.#writes, n: 1, wallMs };
     const result = applyMutation(record, change, author);
     if ("code" in result) return failed(result.code, result.detail);
@@ -165,7 +167,7 @@ function ttlFor(before: CausalRecord, after: CausalRecord): RegisterTtl {
   const expiresAtMs = effectiveExpiryOf(after, NO_TIME);
   if (expiresAtMs === Number.POSITIVE_INFINITY) return { ttlMs: 0 };
   if (expiresAtMs === effectiveExpiryOf(before, NO_TIME)) return { ttlMs: 0, keepsTtl: true };
-  return { ttlMs: Math.max(1, expiresAtMs - Date.now()) };
+  return { ttlMs: Math.min(Math.max(1, expiresAtMs - Date.now()), TTL_MS_MAX) };
 }
 
 function textOf(record: CausalRecord, wallMs: number): Uint8Array | undefined {

@@ -8,7 +8,7 @@ import type { ClientRequest } from "../../../core/protocol/requests.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import type { RespReply } from "../resp/reply.ts";
 import { RedisError } from "../resp/redis-error.ts";
-import { parseOption } from "../resp/arguments.ts";
+import { parseCount, parseOption } from "../resp/arguments.ts";
 
 /** Command flags, with the Redis names that clients read from `COMMAND`. */
 export type CommandFlag =
@@ -33,6 +33,8 @@ export interface KeySpec {
   readonly countAt?: number;
   /** The keys are the first half of the arguments after `STREAMS`. */
   readonly followsStreams?: true;
+  /** Returns the keys that options such as `STORE` name. */
+  readonly inOptions?: (args: CommandArgs) => CommandArgs;
 }
 
 export const NO_KEYS: KeySpec = { first: 0, last: 0, step: 0 };
@@ -98,15 +100,16 @@ export class StoreCall {
 }
 
 /** Returns true if the positions of some keys depend on the arguments. */
-export function hasMovableKeys({ countAt, followsStreams }: KeySpec): boolean {
-  return countAt !== undefined || followsStreams === true;
+export function hasMovableKeys({ countAt, followsStreams, inOptions }: KeySpec): boolean {
+  return (countAt ?? followsStreams ?? inOptions) !== undefined;
 }
 
 /** Extracts the keys from a command's arguments. */
 export function commandKeys({ command: { keys }, args }: Invocation): readonly Uint8Array[] {
   if (keys.followsStreams) return streamKeys(args);
   const { first, step, countAt } = keys;
-  const counted = countAt === undefined ? [] : (keysAfterCount(args, countAt) ?? []);
+  const counted =
+    (countAt === undefined ? keys.inOptions?.(args) : keysAfterCount(args, countAt)) ?? [];
   if (first === 0) return counted;
   const last = keys.last < 0 ? args.length + keys.last : keys.last;
   const found: Uint8Array[] = [];
@@ -127,17 +130,16 @@ function streamKeys(args: CommandArgs): CommandArgs {
  * Returns the keys that follow the `numkeys` argument at `countAt`, or undefined if that argument
  * is not a number or exceeds the remaining arguments.
  */
-export function keysAfterCount(args: CommandArgs, countAt: number): CommandArgs | undefined {
+function keysAfterCount(args: CommandArgs, countAt: number): CommandArgs | undefined {
   const count = Number(/^\d+$/.exec(parseOption(args[countAt]))?.[0]);
   const end = countAt + 1 + count;
   return end <= args.length ? args.slice(countAt + 1, end) : undefined;
 }
 
 /** Like `keysAfterCount`, but throws unless there is at least one key. */
-export function countedKeys(args: CommandArgs, countAt: number): CommandArgs {
-  const keys = keysAfterCount(args, countAt) ?? [];
-  if (keys.length > 0) return keys;
-  throw new RedisError(
-    "ERR numkeys should be greater than 0 and at most the number of remaining arguments",
-  );
+export function countedKeys(args: CommandArgs, countAt: number, tooMany: string): CommandArgs {
+  parseCount(args[countAt], "ERR numkeys should be greater than 0", 1);
+  const keys = keysAfterCount(args, countAt);
+  if (keys === undefined) throw new RedisError(tooMany);
+  return keys;
 }

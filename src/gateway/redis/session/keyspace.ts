@@ -24,6 +24,8 @@ import type { Failed, Outcome } from "../../../core/protocol/outcomes.ts";
 import type { CallOutcome } from "../../../core/retry/call-outcome.ts";
 import type { Host, Requester } from "../../../server/runtime/host.ts";
 import { type CommandResult, StoreCall } from "./command-spec.ts";
+import { parseBetween } from "../resp/arguments.ts";
+import { RedisError } from "../resp/redis-error.ts";
 import type { RespReply } from "../resp/reply.ts";
 import type { Receipts } from "./receipts.ts";
 import { executeOnRegister } from "./cas-strings.ts";
@@ -43,6 +45,12 @@ const RETRY_OPTIONS: AnyOptions = { retries: 4 };
 
 export function bucketOf(database: number): string {
   return BUCKETS[database]!;
+}
+
+export function parseDatabase(arg: Uint8Array | undefined): number {
+  const database = parseBetween(arg, -(2n ** 31n), 2n ** 31n - 1n);
+  if (database < 0 || database >= DATABASES) throw new RedisError("ERR DB index is out of range");
+  return database;
 }
 
 export type GatewayHost = Pick<Host, "layout" | "submitFor">;

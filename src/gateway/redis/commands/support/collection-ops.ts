@@ -9,7 +9,7 @@ import type { MutationCondition, MutationStep } from "../../../../core/model/crd
 import { partPath, type DataType } from "../../../../core/model/crdt/data-type.ts";
 import type { Selection } from "../../../../core/model/crdt/selection.ts";
 import type { KeySummary } from "../../../../core/model/crdt/summary.ts";
-import { StoreCall, countedKeys } from "../../session/command-spec.ts";
+import { type CommandResult, StoreCall, countedKeys } from "../../session/command-spec.ts";
 import type { CommandArgs } from "../../resp/command-reader.ts";
 import { Glob } from "../../session/glob.ts";
 import { RedisError, SYNTAX_ERROR } from "../../resp/redis-error.ts";
@@ -21,7 +21,16 @@ import {
   KeySnapshot,
 } from "../../session/key-snapshot.ts";
 import type { DataSession } from "../../session/data-session.ts";
-import { parseChoice, parseInteger, parseOption } from "../../resp/arguments.ts";
+import {
+  LONG_MAX,
+  optionValue,
+  parseBetween,
+  parseChoice,
+  parseCount,
+  parseInteger,
+  parseLong,
+  parseOption,
+} from "../../resp/arguments.ts";
 import { ReplacementParts } from "./replacement-parts.ts";
 import { firstOf, type Pages, PartPages } from "./part-pages.ts";
 
@@ -95,8 +104,29 @@ export class CollectionOps {
     return { kind: "put", path: partPath(this.#dataType, name), value, when };
   }
 
-  add(name: string, amount: number, isInteger: boolean): MutationStep {
-    return { kind: "add", path: partPath(this.#dataType, name), amount, isInteger };
+  /** Like `put`, but `WATCH` does not count it as a change if the member has this value. */
+  putMember(name: string, value: Uint8Array, when: MutationCondition = "always"): MutationStep {
+    return { kind: "put-member", path: partPath(this.#dataType, name), value, when };
+  }
+
+  /**
+   * Runs a command in which Redis looks up the key in `args[1]` before it checks some arguments. If
+   * `run` rejects them, a wrong type takes precedence, and a missing key yields `ifMissing`.
+   */
+  lookupFirst(
+    session: DataSession,
+    args: CommandArgs,
+    ifMissing: RespReply | undefined,
+    run: () => CommandResult,
+  ): CommandResult {
+    try {
+      return run();
+    } catch (error) {
+      return this.select(session, args, { kind: "summary" }, ({ dataType }) => {
+        if (dataType === undefined && ifMissing !== undefined) return ifMissing;
+        throw error;
+      });
+    }
   }
 
   remove(name: string): MutationStep {
@@ -114,13 +144,15 @@ export class CollectionOps {
     session: DataSession,
     args: CommandArgs,
     format: (name: string, value: Uint8Array) => readonly RespReply[],
-  ): StoreCall {
+  ): CommandResult {
     const cursor = parseCursor(args[2]!);
-    const { glob, count } = parseScanOptions(args, 3);
-    return this.select(session, args, { kind: "page", cursor, count }, (page) => {
-      const parts = [...page.parts(this.#dataType)];
-      const matching = parts.filter(([name]) => glob?.matches(name) !== false);
-      return [`${page.summary.cursor}`, matching.flatMap(([name, value]) => format(name, value))];
+    return this.lookupFirst(session, args, ["0", []], () => {
+      const { glob, count } = parseScanOptions(args, 3, ["MATCH", "COUNT"]);
+      return this.select(session, args, { kind: "page", cursor, count }, (page) => {
+        const parts = [...page.parts(this.#dataType)];
+        const matching = parts.filter(([name]) => glob?.matches(name) !== false);
+        return [`${page.summary.cursor}`, matching.flatMap(([name, value]) => format(name, value))];
+      });
     });
   }
 }
@@ -146,12 +178,13 @@ export function parseMultiPop<const End extends string>(
   args: CommandArgs,
   ends: readonly End[],
 ): { keys: CommandArgs; side: End; count: number } {
-  const keys = countedKeys(args, 1);
-  const [side, option, number, ...more] = args.slice(2 + keys.length);
-  const end = parseChoice(side, ends);
-  const count =
-    option === undefined ? 1 : parseOption(option) === "COUNT" ? parseInteger(number) : 0;
-  if (count < 1 || more.length > 0) throw new RedisError(SYNTAX_ERROR);
+  const keys = countedKeys(args, 1, SYNTAX_ERROR);
+  const options = args.slice(2 + keys.length);
+  const end = parseChoice(options[0], ends);
+  if (options.length > 1) parseChoice(options[1], ["COUNT"]);
+  const problem = "ERR count should be greater than 0";
+  const count = options.length > 1 ? parseCount(optionValue(options, 2), problem, 1) : 1;
+  if (options.length > 3) throw new RedisError(SYNTAX_ERROR);
   return { keys, side: end, count };
 }
 
@@ -177,10 +210,22 @@ export async function firstName(pages: Pages): Promise<RespReply> {
   return part === undefined ? null : nameReply(part[0]);
 }
 
+/** Parses the `count [option]` of `HRANDFIELD` and `ZRANDMEMBER`. Returns the count. */
+export function parseSampleCount(args: CommandArgs, option: string): number {
+  const count = parseBetween(args[2]);
+  if (args.length === 3) return count;
+  parseChoice(args.length === 4 ? args[3] : undefined, [option]);
+  const doubled = 2n * parseLong(args[2]);
+  if (doubled > LONG_MAX || doubled < -LONG_MAX) throw new RedisError("ERR value is out of range");
+  return count;
+}
+
+/** Like Redis, it accepts any unsigned 64-bit integer that C's `strtoul` does. */
 export function parseCursor(arg: Uint8Array): number {
-  const cursor = parseInteger(arg, "ERR invalid cursor");
-  if (cursor < 0) throw new RedisError("ERR invalid cursor");
-  return cursor;
+  const isValid = arg.length === 0 || /^[+-]?\d+$/.test(parseOption(arg));
+  const cursor = isValid ? BigInt(parseOption(arg)) : undefined;
+  if (cursor === undefined || cursor >= 2n ** 64n) throw new RedisError("ERR invalid cursor");
+  return Math.min(Number(BigInt.asUintN(64, cursor)), Number.MAX_SAFE_INTEGER);
 }
 
 interface ScanOptions {
@@ -192,19 +237,21 @@ interface ScanOptions {
 
 const SCAN_COUNT_DEFAULT = 10;
 
-export function parseScanOptions(args: CommandArgs, from: number): ScanOptions {
+export function parseScanOptions(
+  args: CommandArgs,
+  from: number,
+  options: readonly string[] = ["MATCH", "COUNT", "TYPE"],
+): ScanOptions {
   let glob: Glob | undefined;
   let count = SCAN_COUNT_DEFAULT;
   let type = "";
   for (let at = from; at < args.length; at += 2) {
-    const option = parseOption(args[at]);
-    const value = args[at + 1];
-    if (value === undefined) throw new RedisError(SYNTAX_ERROR);
+    const option = parseChoice(args[at], options);
+    const value = optionValue(args, at + 1);
     if (option === "MATCH") glob = new Glob(bytesToBinary(value));
     else if (option === "COUNT") count = parseInteger(value);
-    else if (option === "TYPE") type = parseOption(value).toLowerCase();
-    else throw new RedisError(SYNTAX_ERROR);
+    else type = parseOption(value).toLowerCase();
+    if (count < 1) throw new RedisError(SYNTAX_ERROR);
   }
-  if (count < 1) throw new RedisError(SYNTAX_ERROR);
   return { glob, count, type };
 }

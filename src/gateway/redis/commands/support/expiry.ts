@@ -1,12 +1,12 @@
 /**
- * Parses the expiry options of Redis commands and converts them to TTLs and mutation steps.
+ * Parses the expiry options of Redis commands and converts them to mutation steps.
  *
  *     EX 10, PX 10000         relative to now, in seconds or milliseconds
  *     EXAT 1790000000         a Unix time in seconds; PXAT takes milliseconds
  */
-import { TTL_MS_MAX } from "../../../../core/protocol/requests.ts";
+import { EXPIRY_MS_MAX } from "../../../../core/model/causality/register.ts";
 import { RedisError } from "../../resp/redis-error.ts";
-import { parseInteger } from "../../resp/arguments.ts";
+import { parseInteger, parseLong } from "../../resp/arguments.ts";
 import type { MutationStep } from "../../../../core/model/crdt/mutation.ts";
 
 export type ExpiryOption = "EX" | "PX" | "EXAT" | "PXAT";
@@ -24,8 +24,11 @@ export function parseExpiry(
   name: string,
 ): number {
   const provided = parseInteger(arg) * UNITS_MS[option];
-  const expiresAtMs = option === "EX" || option === "PX" ? Date.now() + provided : provided;
-  if (Number.isSafeInteger(expiresAtMs)) return expiresAtMs;
+  const startMs = option === "EX" || option === "PX" ? Date.now() : 0;
+  if (Math.abs(provided) < EXPIRY_MS_MAX) return startMs + provided;
+  const ms = parseLong(arg) * BigInt(UNITS_MS[option]);
+  const isValid = [ms, ms + BigInt(startMs)].every((each) => each === BigInt.asIntN(64, each));
+  if (isValid) return startMs + provided;
   throw new RedisError(`ERR invalid expire time in '${name}' command`);
 }
 
@@ -39,17 +42,9 @@ export function parseFutureExpiry(
   throw new RedisError(`ERR invalid expire time in '${name}' command`);
 }
 
-/** Converts an expiry time to a TTL in milliseconds. Returns 0 (no expiry) beyond a century. */
-export function ttlUntil(expiresAtMs: number): number {
-  if (expiresAtMs === Infinity) return 0;
-  const ttlMs = expiresAtMs - Date.now();
-  return ttlMs > TTL_MS_MAX ? 0 : Math.max(1, ttlMs);
-}
-
 /** Returns the step that sets the key's expiry, or deletes the key if that time has passed. */
 export function expiryStep(expiresAtMs: number): MutationStep {
-  const remainingMs = expiresAtMs - Date.now();
-  return remainingMs <= 0
+  return expiresAtMs <= Date.now()
     ? { kind: "clear" }
-    : { kind: "expire-at", untilMs: remainingMs > TTL_MS_MAX ? 0 : expiresAtMs };
+    : { kind: "expire-at", untilMs: Math.min(expiresAtMs, EXPIRY_MS_MAX) };
 }

@@ -6,9 +6,8 @@
  *     by name      [a (c            `-` and `+` sort before and after all names
  */
 import { bytesToBinary } from "../../../../core/base/utf8.ts";
-import { parseScore } from "../../../../core/model/crdt/score.ts";
 import type { NameBound, RangeBounds, ScoreBound } from "../../../../core/model/crdt/selection.ts";
-import { parseInteger } from "../../resp/arguments.ts";
+import { parseInteger, parseLenientDouble } from "../../resp/arguments.ts";
 import { RedisError } from "../../resp/redis-error.ts";
 
 export type RangeBy = RangeBounds["by"];
@@ -27,8 +26,7 @@ export function parseBounds(by: RangeBy, from: Uint8Array, to: Uint8Array): Rang
 
 function parseScoreBound(arg: Uint8Array): ScoreBound {
   const isOpen = arg[0] === PARENTHESIS;
-  const score = parseScore(isOpen ? arg.subarray(1) : arg);
-  if (score === undefined) throw new RedisError("ERR min or max is not a float");
+  const score = parseLenientDouble(arg.subarray(isOpen ? 1 : 0), "ERR min or max is not a float");
   return { score, isOpen };
 }
 

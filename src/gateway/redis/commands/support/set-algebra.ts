@@ -69,7 +69,8 @@ export async function countMembers(pages: Pages<Scored>, limit: number): Promise
   return count;
 }
 
-function operandsOf(
+/** Throws if a key has the wrong type. */
+export function operandsOf(
   { keyspace, bucket }: DataSession,
   { keys, scoring }: Combination,
 ): Promise<readonly Operand[]> {

@@ -1,0 +1,76 @@
+/**
+ * The arithmetic of increments. The coordinator rounds the result as the step requests, and stores
+ * the exact difference in the counter. One client therefore gets the results of that arithmetic,
+ * and concurrent increments add up without further rounding, in any order.
+ */
+import { addDecimals, addExtended, type Decimal, parseDecimal } from "../../base/decimal.ts";
+import { decodeBinaryString } from "../../base/bytes.ts";
+import type { MutationStep } from "./mutation.ts";
+import { encodeScore, parseInfinity } from "./score.ts";
+
+type AddStep = Extract<MutationStep, { kind: "add" }>;
+
+interface IncrementError {
+  readonly code: "NOT_A_NUMBER";
+  readonly detail: string;
+}
+
+/** The details of `NOT_A_NUMBER`. The Redis gateway matches on them. */
+export const INCREMENT_PROBLEMS = {
+  notInteger: "the value is not a 64-bit integer",
+  fieldNotInteger: "the field is not a 64-bit integer",
+  notNumber: "the value is not a number",
+  fieldNotNumber: "the field is not a number",
+  overflow: "the result does not fit in a 64-bit integer",
+  notFinite: "the result is not finite",
+} as const;
+const INTEGER = /^(?:0|-?[1-9]\d*)$/;
+
+/** Returns the value after the step. Only a score can become infinite. */
+export function incremented(
+  text: Uint8Array | undefined,
+  { path, amount, arithmetic }: AddStep,
+): Decimal | IncrementError {
+  const before = text === undefined ? 0 : parseDecimal(text);
+  if (arithmetic === "integer") {
+    const isCanonical =
+      text === undefined || decodeBinaryString(text, 0, text.length) === `${before}`;
+    if (before === undefined || !isCanonical || !isInt64(before)) {
+      return incrementError(path === "" ? "notInteger" : "fieldNotInteger");
+    }
+    const after = addDecimals(before, amount);
+    return isInt64(after) ? after : incrementError("overflow");
+  }
+  const double = Number(before ?? parseInfinity(text!)) + Number(amount);
+  if (Number.isNaN(double)) return incrementError(path === "" ? "notNumber" : "fieldNotNumber");
+  if (arithmetic === "score") return double;
+  if (!Number.isFinite(double)) return incrementError("notFinite");
+  if (arithmetic === "double" || before === undefined) return double;
+  return arithmetic === "extended" ? addExtended(before, amount) : addDecimals(before, amount);
+}
+
+/** Returns the step that adds the exact difference, or that stores a score outside a counter. */
+export function exactStep(
+  text: Uint8Array | undefined,
+  step: AddStep,
+): AddStep | Extract<MutationStep, { kind: "put" }> | IncrementError {
+  const after = incremented(text, step);
+  if (typeof after === "object") return after;
+  const { path, arithmetic } = step;
+  if (arithmetic === "integer" || arithmetic === "exact") return { ...step, arithmetic: "exact" };
+  const before = text === undefined ? 0 : parseDecimal(text);
+  if (before === undefined || !Number.isFinite(Number(after))) {
+    return { kind: "put", path, value: encodeScore(Number(after)), when: "always" };
+  }
+  return { kind: "add", path, amount: addDecimals(after, before, -1), arithmetic: "exact" };
+}
+
+export function incrementError(problem: keyof typeof INCREMENT_PROBLEMS): IncrementError {
+  return { code: "NOT_A_NUMBER", detail: INCREMENT_PROBLEMS[problem] };
+}
+
+function isInt64(value: Decimal): boolean {
+  if (Number.isSafeInteger(value)) return true;
+  const text = `${value}`;
+  return INTEGER.test(text) && BigInt.asIntN(64, BigInt(text)) === BigInt(text);
+}

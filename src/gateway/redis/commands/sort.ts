@@ -1,0 +1,195 @@
+/** `SORT` and `SORT_RO`. They hold the whole collection in memory while they sort it. */
+import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
+import { GrammeError } from "../../../client/request/gramme-error.ts";
+import { BTree } from "../../../core/base/b-tree.ts";
+import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
+import { binaryToBytes, bytesToBinary } from "../../../core/base/utf8.ts";
+import { positionBetween } from "../../../core/model/crdt/list-positions.ts";
+import { scoreKey } from "../../../core/model/crdt/score.ts";
+import {
+  isOutOfRange,
+  optionValue,
+  parseChoice,
+  parseInteger,
+  parseLenientDouble,
+  parseOption,
+} from "../resp/arguments.ts";
+import type { CommandArgs } from "../resp/command-reader.ts";
+import { RedisError, WRONG_TYPE } from "../resp/redis-error.ts";
+import type { RespReply } from "../resp/reply.ts";
+import { ONE_KEY } from "../session/command-spec.ts";
+import type { DataSession } from "../session/data-session.ts";
+import { KeySnapshot, queryRequest, summaryRequest } from "../session/key-snapshot.ts";
+import { redisKey } from "../session/redis-key.ts";
+import { type DataCommand, readCommand, writeCommand } from "./command.ts";
+import { CollectionOps } from "./support/collection-ops.ts";
+import { pagedReply } from "./support/paged-reply.ts";
+import { inPages, mapPages, type Pages, PartPages } from "./support/part-pages.ts";
+import { STORE_OVERRIDES } from "./support/replacement.ts";
+
+const NOT_A_SCORE = "ERR One or more scores can't be converted into double";
+const READ_OPTIONS = ["ASC", "DESC", "ALPHA", "LIMIT", "BY", "GET"];
+const OVERRIDES = {
+  ...STORE_OVERRIDES,
+  keys: { ...ONE_KEY, inOptions: keysInOptions },
+  // A pattern can name any key.
+  isExclusive: true,
+} as const;
+
+export const SORT_COMMANDS: readonly DataCommand[] = [
+  writeCommand(
+    "sort",
+    -2,
+    "Sorts a list, set or sorted set. Supports BY, LIMIT, GET, DESC, ALPHA and STORE.",
+    (session, args) => sort(session, args, [...READ_OPTIONS, "STORE"]),
+    OVERRIDES,
+  ),
+  readCommand(
+    "sort_ro",
+    -2,
+    "Like SORT, without STORE.",
+    (session, args) => sort(session, args, READ_OPTIONS),
+    OVERRIDES,
+  ),
+];
+
+interface SortOptions {
+  isAlpha: boolean;
+  isDescending: boolean;
+  isSorted: boolean;
+  offset: number;
+  count: number;
+  by?: string;
+  store?: Uint8Array;
+  readonly gets: string[];
+}
+
+/** A pattern counts as a key, so that `MULTI` is isolated only if its hash tag is the block's. */
+function keysInOptions(args: CommandArgs): CommandArgs {
+  const patterns: Uint8Array[] = [];
+  let store: CommandArgs = [];
+  for (let at = 2; at + 1 < args.length; at++) {
+    const option = parseOption(args[at]);
+    if (option === "STORE") store = [args[++at]!];
+    else if (/^(BY|GET)$/.test(option) && args[++at]!.includes(0x2a)) patterns.push(args[at]!);
+  }
+  return [...store, ...patterns];
+}
+
+function parseOptions(args: CommandArgs, allowed: readonly string[]): SortOptions {
+  const options: SortOptions = {
+    isAlpha: false,
+    isDescending: false,
+    isSorted: true,
+    offset: 0,
+    count: -1,
+    gets: [],
+  };
+  for (let at = 2; at < args.length; at++) {
+    const option = parseChoice(args[at], allowed);
+    if (option === "ALPHA") options.isAlpha = true;
+    else if (option === "STORE") options.store = optionValue(args, ++at);
+    else if (option === "GET") options.gets.push(bytesToBinary(optionValue(args, ++at)));
+    else if (option === "BY") {
+      options.by = bytesToBinary(optionValue(args, ++at));
+      options.isSorted &&= options.by.includes("*");
+    } else if (option === "LIMIT") {
+      optionValue(args, at + 2);
+      [options.offset, options.count] = [parseInteger(args[++at]), parseInteger(args[++at])];
+    } else options.isDescending = option === "DESC";
+  }
+  return options;
+}
+
+async function sort(
+  session: DataSession,
+  args: CommandArgs,
+  allowed: readonly string[],
+): Promise<RespReply> {
+  const options = parseOptions(args, allowed);
+  const { offset, count, store, gets } = options;
+  const all = await sortedElements(session, args[1]!, options);
+  const start = Math.max(0, offset);
+  async function* values(): Pages<Uint8Array | null> {
+    for await (const page of inPages(all.slice(start, count < 0 ? Infinity : start + count))) {
+      for (const element of page) {
+        yield await mapConcurrent(gets.length > 0 ? gets : ["#"], (pattern) =>
+          lookUp(session, pattern, element),
+        );
+      }
+    }
+  }
+  if (store === undefined) return pagedReply(session, "array", values(), (value) => [value]);
+  const origin = crypto.randomUUID();
+  let position: string | undefined;
+  return session.buildReply((size) => {
+    const parts = mapPages(values(), (value) => {
+      position = positionBetween(position, undefined, origin);
+      return [position, size.add(value ?? EMPTY_BYTES)] as const;
+    });
+    return new CollectionOps("list").replace(session, store, parts);
+  });
+}
+
+/**
+ * Returns the elements as binary strings. A set has no order of its own, so it is always sorted.
+ */
+async function sortedElements(
+  session: DataSession,
+  arg: Uint8Array,
+  { isAlpha, isDescending, isSorted, by = "#" }: SortOptions,
+): Promise<readonly string[]> {
+  const { keyspace, bucket } = session;
+  const key = redisKey(bucket, arg);
+  const { dataType = "list" } = new KeySnapshot(await keyspace.send(summaryRequest(key)));
+  if (!["list", "set", "sorted-set"].includes(dataType)) throw new RedisError(WRONG_TYPE.text);
+  // A tree sorts a page at a time, so other clients are served in between.
+  const sorted = new BTree<string>();
+  for await (const page of new PartPages(keyspace, key, dataType).range({
+    by: "rank",
+    start: 0,
+    stop: -1,
+  })) {
+    const elements = page.map(([name, value]) =>
+      dataType === "list" ? bytesToBinary(value) : name,
+    );
+    const weights = isSorted
+      ? await mapConcurrent(elements, (each) => lookUp(session, by, each))
+      : [];
+    for (const [at, element] of elements.entries()) {
+      const order = isSorted ? orderOf(weights[at]!, element, isAlpha) : "";
+      sorted.set(order + scoreKey(sorted.size, ""), element);
+    }
+  }
+  const elements = Array.from(sorted.range(), ([, element]) => element);
+  return isDescending ? elements.reverse() : elements;
+}
+
+/** Returns a binary string that sorts like the element, and is not a prefix of another one. */
+function orderOf(weight: Uint8Array | null, element: string, isAlpha: boolean): string {
+  const ended = (text: string): string => `${text.replaceAll("\0", "\0\u0001")}\0\0`;
+  if (isAlpha) return weight === null ? "0" : `1${ended(bytesToBinary(weight))}`;
+  const score = parseLenientDouble(weight ?? EMPTY_BYTES, NOT_A_SCORE);
+  if (isOutOfRange(weight ?? EMPTY_BYTES, score)) throw new RedisError(NOT_A_SCORE);
+  return scoreKey(score, ended(element));
+}
+
+/** Reads the string, or the hash field after `->`, whose key has the element in place of `*`. */
+async function lookUp(
+  { keyspace, bucket }: DataSession,
+  pattern: string,
+  element: string,
+): Promise<Uint8Array | null> {
+  if (pattern === "#") return binaryToBytes(element);
+  const [, prefix, suffix, field] = /^([^*]*)\*(.*?)(?:->(.+))?$/s.exec(pattern) ?? [];
+  if (prefix === undefined) return null;
+  const dataType = field === undefined ? "text" : "hash";
+  const key = redisKey(bucket, binaryToBytes(prefix + element + suffix!));
+  try {
+    const done = await keyspace.send(queryRequest(key, dataType, [field ?? ""]));
+    return new KeySnapshot(done).parts(dataType).get(field ?? "") ?? null;
+  } catch (error) {
+    if (GrammeError.is(error, "WRONG_TYPE")) return null;
+    throw error;
+  }
+}
