@@ -278,6 +278,10 @@ class ProgramSession implements DataSession, Keyspace {
   #mayCall(args: CommandArgs): boolean | undefined {
     const command = this.#commands.find(args);
     if (command instanceof ErrorReply) return undefined;
+    if (command.name.endsWith("publish")) {
+      return this.#isAllowed("write", CHANNELS + bytesToBinary(args[1]!));
+    }
+    if (!isDataCommand(command)) return command.name === "ping";
     const permission = command.flags.includes("write") ? "write" : "read";
     return commandKeys({ command, args }).every((key) => {
       return this.#isAllowed(permission, redisKey(this.bucket, key));

@@ -1,0 +1,75 @@
+/** Tests the loading, the grants and the limits of scripts through the Redis port. */
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import type { Grant } from "#src/net/auth/grant.ts";
+import { generateToken, hashToken } from "#src/net/auth/token.ts";
+import { writeTokens } from "#src/net/auth/token-file.ts";
+import { RawRedisClient, redisNode } from "../support/raw-redis-client.ts";
+
+declare const WebAssembly: { Module: () => object };
+
+test("scripts: only the first one loads the interpreter", async (t) => {
+  const { mock } = t.mock.method(WebAssembly, "Module");
+  await using node = await redisNode();
+  using client = new RawRedisClient(node.port);
+  await client.send("MULTI", "SET a 1", "INCR a", "EXEC", "SCRIPT EXISTS 0", "EVALSHA 0 0");
+  assert.equal(mock.callCount(), 0);
+  assert.equal(await client.send('EVAL "return 1" 0', 'EVAL "return 2" 1 a'), ":1\r\n:2\r\n");
+  // These are the interpreter and its callbacks.
+  assert.equal(mock.callCount(), 2);
+});
+
+test("scripts: each command needs the grants of the caller", async (t) => {
+  const dir = mkdtempSync(join(tmpdir(), "gramme-tokens-"));
+  t.after(() => rmSync(dir, { recursive: true }));
+  const tokens = join(dir, "tokens");
+  const secrets = { owner: generateToken("owner"), guest: generateToken("guest") };
+  const token = (name: keyof typeof secrets, ...grants: Grant[]) => {
+    return { name, hash: hashToken(secrets[name]), grants, expiresMs: undefined };
+  };
+  writeTokens(tokens, [
+    token("owner", { permission: "read", prefix: "" }, { permission: "write", prefix: "" }),
+    token("guest", { permission: "read", prefix: "default/{s}open" }),
+  ]);
+  await using node = await redisNode({ tokens });
+  using owner = new RawRedisClient(node.port);
+  using guest = new RawRedisClient(node.port);
+  await owner.send(`AUTH ${secrets.owner}`, "MSET {s}open a {s}secret b", "RPUSH {s}list c");
+  await guest.send(`AUTH ${secrets.guest}`);
+  for (const keys of ["0", "1 {s}open"]) {
+    const run = (client: RawRedisClient, name: string, args: string): Promise<string> =>
+      client.send(`EVAL "return redis.${name}(unpack(ARGV))" ${keys} ${args}`);
+    assert.equal(await run(guest, "call", "GET {s}open"), "$1\r\na\r\n");
+    assert.equal(await run(guest, "acl_check_cmd", "GET {s}open"), ":1\r\n");
+    assert.equal(await run(owner, "call", "GET {s}secret"), "$1\r\nb\r\n");
+    for (const args of ["GET {s}secret", "LRANGE {s}list 0 -1", "DEL {s}open", "PUBLISH c m"]) {
+      assert.match(await run(guest, "pcall", args), /^-NOPERM/, args);
+      assert.equal(await run(guest, "acl_check_cmd", args), "$-1\r\n", args);
+      assert.equal(await run(owner, "acl_check_cmd", args), ":1\r\n", args);
+    }
+    for (const args of [
+      `AUTH ${secrets.owner}`,
+      "SELECT 1",
+      "FLUSHALL",
+      "KEYS *",
+      "CONFIG GET *",
+    ]) {
+      assert.match(await run(guest, "pcall", args), /^-ERR .* not allowed from script/, args);
+      assert.equal(await run(guest, "acl_check_cmd", args), "$-1\r\n", args);
+    }
+  }
+});
+
+test("scripts: cyclic and huge replies fail, and the connection stays usable", async () => {
+  await using node = await redisNode({}, { request: { valueBytesMax: 1_000_000 } });
+  using client = new RawRedisClient(node.port);
+  const run = (script: string): Promise<string> =>
+    client.send(`EVAL "redis.call('INCR', KEYS[1]) ${script}" 1 n`, "GET n");
+  assert.match(await run("local t = {} t[1] = t return t"), /-ERR reached lua stack.*\s+\$1\s+1/);
+  assert.match(await run("return ('a'):rep(2e6)"), /^-VALUE_TOO_LARGE .*\s+\$1\s+1/);
+  assert.match(await run("return ('a'):rep(1e9)"), /^-ERR .* memory limit .*\s+\$1\s+1/);
+  assert.equal(await run("return 7"), ":7\r\n$1\r\n2\r\n");
+});
