@@ -24,6 +24,7 @@ import { benchFailures, type FailureEngine, type FailureName } from "./failures.
 import { benchPackage, formatPackage } from "./package.ts";
 import { columns, recordResults } from "./record.ts";
 import { benchRefill, formatRefill, type RefillResult } from "./refill.ts";
+import { benchRegions, formatRegions } from "./regions.ts";
 import { benchStorage, formatStorage } from "./storage.ts";
 import { benchPauses, formatPauses } from "./pauses.ts";
 import { benchRanges, formatRanges } from "./ranges.ts";
@@ -94,6 +95,9 @@ switch (name) {
   case "refill":
     await refill();
     break;
+  case "regions":
+    await regions();
+    break;
   case "console":
     await openConsole();
     break;
@@ -136,7 +140,7 @@ switch (name) {
   default:
     console.error(
       `unknown benchmark ${name}; use stores, drain, failures, changes, storage, ` +
-        "attacks, cache, collections, embedded, memory, pauses, ranges, workers, " +
+        "attacks, cache, collections, embedded, memory, pauses, ranges, regions, workers, " +
         "updates, refill, scaling, console, expiry, gateways, package, lua, micro or simulation",
     );
     process.exitCode = 2;
@@ -270,6 +274,12 @@ async function refill(): Promise<void> {
   }
   console.log(formatRefill(results));
   record("refill", results);
+}
+
+async function regions(): Promise<void> {
+  const results = await benchRegions();
+  console.log(formatRegions(results));
+  record("regions", results);
 }
 
 async function expiry(): Promise<void> {

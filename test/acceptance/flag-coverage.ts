@@ -509,6 +509,7 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   ["test/end-to-end/cli-sim", "cli: sim --cache evicts keys", ["sim --cache"]],
   ["test/end-to-end/cli-sim", "cli: sim --blocking checks blocking pops", ["sim --blocking"]],
   ["test/end-to-end/cli-sim", "cli: sim --batched combines requests", ["sim --batched"]],
+  ["test/end-to-end/cli-sim", "cli: sim --regions destroys a region", ["sim --regions"]],
   [
     "test/end-to-end/large-collections",
     "large collections: the simulator checks them",

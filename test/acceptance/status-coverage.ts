@@ -176,6 +176,11 @@ export const STATUS_FIELDS: Readonly<Record<string, CoveringTest>> = byName([
     ["nodes[].blockedHints"],
   ],
   [
+    "test/end-to-end/cluster-regions",
+    "two regions: local requests survive a cut link, and the regions catch up",
+    ["nodes[].regionLag"],
+  ],
+  [
     "test/end-to-end/cli-tombstones",
     "tombstones: stay while a member is down, and status names that member",
     [

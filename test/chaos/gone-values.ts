@@ -105,7 +105,7 @@ class GoneValues extends BaseChecker {
       if (shows(seen.read, value)) continue;
       this.violations.push(
         `${read.key}: ${nameOf(read)} returned ${value.trim()}, which the earlier ` +
-          `${nameOf(seen.read)} saw removed on ${seen.replicaCount} replicas`,
+          `${nameOf(seen.read)} saw removed on ${seen.holders[0]} replicas`,
       );
     }
   }

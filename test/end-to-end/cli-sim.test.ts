@@ -88,6 +88,19 @@ test("cli: sim --batched combines requests", async () => {
   assert.notEqual(await run("--batched"), await run());
 });
 
+test("cli: sim --regions destroys a region", async () => {
+  const { code, stdout, stderr } = await gramme([
+    "sim",
+    "--seed",
+    "2",
+    "--regions",
+    "--duration",
+    "3s",
+  ]);
+  assert.equal(code, 0, stderr);
+  assert.match(stdout, /restart-lost/);
+});
+
 test("cli: sim detects, names and shrinks an injected bug", async () => {
   const args = ["sim", "--inject-bug", "newest-only", "--seeds", "1..2", "--shrink", ...QUICK];
   const { code, stdout, stderr } = await gramme(args, { withinMs: 120_000 });

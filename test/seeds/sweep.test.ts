@@ -17,6 +17,7 @@ import { withCollections } from "#src/sim/runner/collection-run.ts";
 import { differencesBetween } from "#src/sim/runner/determinism.ts";
 import { drawElasticRun } from "#src/sim/runner/elastic-run.ts";
 import { withOrderedKeys } from "#src/sim/runner/ordered-run.ts";
+import { withRegions } from "#src/sim/runner/region-run.ts";
 import { runSeed, type RunResult } from "#src/sim/runner/run.ts";
 import { drawRun, withModel, type RunOptions } from "#src/sim/runner/swarm.ts";
 import { SweepTotals, type SweepSummary } from "#src/sim/runner/sweep.ts";
@@ -45,6 +46,7 @@ const MODES = {
   cache: withCache,
   cas: withRegisters,
   batched: withBatching,
+  regions: withRegions,
 };
 const SEED_MAX = 2 ** 31 - 1;
 /** One in this many seeds runs twice to check that the traces match. */
@@ -81,7 +83,7 @@ test(`${ELASTIC_SEEDS} fresh elastic seeds starting at ${first} violate no invar
   assert.deepEqual(violations, []);
 });
 
-for (const mode of ["batched", "blocking", "transactions"] as const) {
+for (const mode of ["batched", "blocking", "transactions", "regions"] as const) {
   test(`${MODE_SEEDS} fresh seeds with --${mode} starting at ${first} violate no invariant`, () => {
     const violations: string[] = [];
     for (let seed = first; seed < first + MODE_SEEDS; seed++) {

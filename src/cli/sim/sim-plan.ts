@@ -14,6 +14,7 @@ import { withRegisters } from "../../sim/runner/cas-run.ts";
 import { drawElasticRun } from "../../sim/runner/elastic-run.ts";
 import { drawFullRun } from "../../sim/runner/full-run.ts";
 import { withOrderedKeys } from "../../sim/runner/ordered-run.ts";
+import { withRegions } from "../../sim/runner/region-run.ts";
 import { drawRun, type RunOptions } from "../../sim/runner/swarm.ts";
 import { withTransactions } from "../../sim/runner/transaction-run.ts";
 
@@ -41,6 +42,8 @@ export interface SimPlan {
   readonly transactions?: boolean;
   /** Gives nodes their requests in batches (`batched-run.ts`). */
   readonly batched?: boolean;
+  /** Spreads the cluster over regions (`region-run.ts`). */
+  readonly regions?: boolean;
 }
 
 export function optionsOf(seed: number, plan: SimPlan): RunOptions {
@@ -56,6 +59,7 @@ export function optionsOf(seed: number, plan: SimPlan): RunOptions {
   if (plan.blocking === true) options = withBlocking(options);
   if (plan.transactions === true) options = withTransactions(options);
   if (plan.batched === true) options = withBatching(options);
+  if (plan.regions === true) options = withRegions(options);
   if (durationMs === undefined) return options;
   return { ...options, safetyMs: durationMs };
 }

@@ -7,6 +7,7 @@
  *     --elastic            like --full, while members join, leave and are replaced
  *     --ordered            use tuple keys and ranges; combines with any of the above
  *     --cas                use only `cas` buckets; combines with any of the above
+ *     --regions            use several regions, cut the links and destroy a region
  *     --batched            give nodes their requests in batches, as under load
  *     --cache              give every bucket a size limit with eviction
  *     --shrink             minimize the first failing run
@@ -45,6 +46,7 @@ interface SimFlags {
   readonly ordered?: true;
   readonly cache?: true;
   readonly batched?: true;
+  readonly regions?: true;
   readonly nodes?: number;
   readonly duration?: number;
   readonly injectBug?: string;
@@ -75,6 +77,7 @@ const RUN_KINDS: readonly (readonly [flag: string, description: string, conflict
   ["--cas", "use only cas buckets and check linearizability"],
   ["--cache", "limit the size of buckets and check eviction", ["cas", "ordered"]],
   ["--batched", "give nodes their requests in batches, as under load"],
+  ["--regions", "use several regions, with cut links and a lost region", ["nodes"]],
   ["--collections", "also check large collections", ["cas", "ordered", "cache"]],
   ["--transactions", "also check scripts", ["cas", "ordered", "cache", "blocking"]],
   ["--blocking", "also check blocking pops", ["cas", "ordered", "cache", "collections"]],
@@ -145,6 +148,7 @@ async function simulate(flags: SimFlags): Promise<void> {
     ordered: flags.ordered === true,
     cache: flags.cache === true,
     batched: flags.batched === true,
+    regions: flags.regions === true,
     nodes: flags.nodes,
     durationMs: flags.duration,
     injected: flags.injectBug,
@@ -232,6 +236,7 @@ function replayCommand(plan: SimPlan): string {
   if (cas) args.push("--cas");
   if (cache) args.push("--cache");
   if (plan.batched === true) args.push("--batched");
+  if (plan.regions === true) args.push("--regions");
   if (nodes !== undefined) args.push(`--nodes ${nodes}`);
   if (durationMs !== undefined) args.push(`--duration ${durationMs / 1_000}s`);
   if (plan.collections === true) args.push("--collections");

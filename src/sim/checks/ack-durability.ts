@@ -8,6 +8,8 @@
  * primary replicas. A receipt must not name a replica that lacks the write, or claim a hint that no
  * fallback stores.
  *
+ * With a regional level, this applies within each of its regions.
+ *
  * A node holds the write if its record covers the context of the response: the dot of the put and
  * everything that the put or delete replaced. A delete that found nothing has nothing to hold.
  *
@@ -24,7 +26,7 @@ import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
 import { BaseChecker } from "./base-checker.ts";
-import { primariesRequired, writeQuorumOf } from "./quorum-sizes.ts";
+import { writeQuorumsOf } from "./quorum-sizes.ts";
 import { DataLossTracker } from "./data-loss-tracker.ts";
 import { CollectedTombstones } from "./collected-tombstones.ts";
 import { hintOf, recordOf } from "./stored-records.ts";
@@ -66,8 +68,8 @@ class AckDurabilityChecker extends BaseChecker {
     if (receipt.epoch !== layout.epochOf(layout.partitioner.of(key))) {
       // The key has moved since, along with all acknowledged writes, so check its current replicas.
       const owners = this.run.replicas(key);
-      const { length } = this.#fallbacksOf(owners, key, context);
-      return this.#checkReplicaSet(entry, label, owners, length);
+      const fallbacks = [...this.#fallbacksOf(owners, key, context).keys()];
+      return this.#checkReplicaSet(entry, label, owners, fallbacks, fallbacks);
     }
     const { owners, coOwners, all } = this.run.holders(key);
     for (const [index, node] of all.entries()) {
@@ -78,16 +80,16 @@ class AckDurabilityChecker extends BaseChecker {
     const missing = all.filter((replica, index) => {
       return (receipt.hinted & (1 << index)) !== 0 && !this.#holds(replica, key, context);
     });
-    const fallbacks = missing.length === 0 ? [] : this.#fallbacksOf(all, key, context);
+    const fallbacks = new Map(missing.length === 0 ? [] : this.#fallbacksOf(all, key, context));
     for (const replica of missing) {
-      if (fallbacks.some((names) => names.has(replica))) continue;
+      if ([...fallbacks.values()].some((names) => names.has(replica))) continue;
       this.violations.push(
         `${label}: its receipt claims a hint for ${replica}, but no fallback stores one`,
       );
     }
     // While the key moves, the old and the new replica set must each reach the quorum.
     for (const replicaSet of coOwners.length === 0 ? [owners] : [owners, coOwners]) {
-      this.#checkReplicaSet(entry, label, replicaSet, Math.min(missing.length, fallbacks.length));
+      this.#checkReplicaSet(entry, label, replicaSet, missing, [...fallbacks.keys()]);
     }
   }
 
@@ -95,21 +97,25 @@ class AckDurabilityChecker extends BaseChecker {
     entry: HistoryEntry,
     label: string,
     owners: readonly NodeId[],
-    fallbacks: number,
+    replaced: readonly NodeId[],
+    fallbacks: readonly NodeId[],
   ): void {
-    const holders = owners.filter((replica) =>
-      this.#holds(replica, entry.key, entry.context!),
-    ).length;
-    const needed = writeQuorumOf(this.run, entry);
-    const primaries = Math.min(primariesRequired(this.run, entry), needed);
-    if (holders < primaries) {
-      this.violations.push(
-        `${label} needed ${primaries} primary replicas, but only ${holders} hold it`,
-      );
+    const holding = owners.filter((replica) => this.#holds(replica, entry.key, entry.context!));
+    for (const { region, needed, primaries } of writeQuorumsOf(this.run, entry)) {
+      const count = (nodes: readonly NodeId[]): number =>
+        nodes.filter((node) => region === undefined || this.run.layout.regionOf(node) === region)
+          .length;
+      const where = region === undefined ? "" : ` in ${region}`;
+      const holders = count(holding);
+      if (holders < primaries) {
+        this.violations.push(
+          `${label} needed ${primaries} primary replicas${where}, but only ${holders} hold it`,
+        );
+      }
+      const nodes = holders + Math.min(count(replaced), count(fallbacks));
+      if (nodes >= needed) continue;
+      this.violations.push(`${label} needed ${needed} nodes${where}, but only ${nodes} hold it`);
     }
-    const nodes = holders + fallbacks;
-    if (nodes >= needed) return;
-    this.violations.push(`${label} needed ${needed} nodes, but only ${nodes} hold it`);
   }
 
   #holds(replica: NodeId, key: Key, context: CausalContext): boolean {
@@ -122,11 +128,13 @@ class AckDurabilityChecker extends BaseChecker {
     owners: readonly NodeId[],
     key: Key,
     context: CausalContext,
-  ): readonly ReadonlySet<NodeId>[] {
-    const found: ReadonlySet<NodeId>[] = [];
+  ): ReadonlyMap<NodeId, ReadonlySet<NodeId>> {
+    const found = new Map<NodeId, ReadonlySet<NodeId>>();
     for (const node of this.run.nodes) {
       const hint = owners.includes(node) ? undefined : hintOf(this.run.durableHint(node, key));
-      if (hint !== undefined && descends(hint.record.context, context)) found.push(hint.targets);
+      if (hint !== undefined && descends(hint.record.context, context)) {
+        found.set(node, hint.targets);
+      }
     }
     return found;
   }

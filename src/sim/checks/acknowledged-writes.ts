@@ -8,21 +8,22 @@ import type { Key } from "../../core/model/ring/key.ts";
 import type { RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
 import type { DataLossTracker } from "./data-loss-tracker.ts";
-import { minReplicasWritten, readQuorumOf } from "./quorum-sizes.ts";
+import { overlap, type ReplicaCounts, replicasRead, replicasWritten } from "./quorum-sizes.ts";
 import type { RefillTracker } from "./refill-tracker.ts";
 
 /** Writes with the same number of holders, and the join of their contexts. */
 interface WriteGroup {
+  readonly holders: ReplicaCounts;
   readonly writes: HistoryEntry[];
   context: CausalContext;
 }
 
-/** The writes of a key since the last loss, indexed by their number of holders. */
+/** The writes of a key since the last loss. */
 interface Acknowledged {
   readonly lost: number;
   /** All losses so far, including the refilled ones. */
   durableLosses: number;
-  readonly groups: WriteGroup[];
+  groups: WriteGroup[];
 }
 
 export class AcknowledgedWrites {
@@ -39,9 +40,9 @@ export class AcknowledgedWrites {
 
   add(write: HistoryEntry): void {
     const { groups } = this.#acknowledgedOf(write.key);
-    const replicaCount = minReplicasWritten(this.#run, write);
-    while (groups.length <= replicaCount) groups.push(emptyGroup());
-    const group = groups[replicaCount]!;
+    const holders = replicasWritten(this.#run, write);
+    let group = groups.find((each) => each.holders.join() === holders.join());
+    if (group === undefined) groups.push((group = { holders, writes: [], context: EMPTY_CONTEXT }));
     group.writes.push(write);
     group.context = joinContexts(group.context, write.context!);
   }
@@ -58,8 +59,9 @@ export class AcknowledgedWrites {
   }
 
   #overlapping(read: HistoryEntry, key: Key): readonly WriteGroup[] {
-    const overlapMin = this.#run.replicas(key).length + 1 - readQuorumOf(this.#run, read);
-    return this.#acknowledgedOf(key).groups.slice(Math.max(0, overlapMin));
+    const queried = replicasRead(this.#run, read);
+    const { groups } = this.#acknowledgedOf(key);
+    return groups.filter(({ holders }) => overlap(this.#run, key, holders, queried));
   }
 
   #acknowledgedOf(key: Key): Acknowledged {
@@ -72,13 +74,9 @@ export class AcknowledgedWrites {
     }
     // A write with a single copy may have been on the lost disk.
     if (acknowledged.durableLosses !== durableLosses) {
-      acknowledged.groups.splice(0, 2, emptyGroup(), emptyGroup());
+      acknowledged.groups = acknowledged.groups.filter(({ holders }) => holders[0]! > 1);
     }
     acknowledged.durableLosses = durableLosses;
     return acknowledged;
   }
-}
-
-function emptyGroup(): WriteGroup {
-  return { writes: [], context: EMPTY_CONTEXT };
 }

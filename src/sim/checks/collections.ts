@@ -124,9 +124,13 @@ function isOutOfOrder(write: Step<Write>, all: readonly Step<Write>[], order: st
   });
 }
 
-/** Whether a majority had acknowledged `first` when `second` started. */
+/**
+ * Whether a majority of the replicas that `second` uses had acknowledged `first` when it started.
+ */
 function isBefore(first: HistoryEntry, second: HistoryEntry): boolean {
-  return first.status === "ok" && first.w === "quorum" && first.completedAt! < second.invokedAt;
+  const isLocal = first.w === "local-quorum" && first.region === second.region;
+  const isSeen = first.w === "quorum" || first.w === "each-quorum" || isLocal;
+  return first.status === "ok" && isSeen && first.completedAt! < second.invokedAt;
 }
 
 function removes(action: CollectionAction, { field }: Write): boolean {

@@ -13,7 +13,13 @@ import type { CausalContext } from "../../core/model/causality/context.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
-import { storedCount, hintedCount, readQuorumOf } from "./quorum-sizes.ts";
+import {
+  hintedCount,
+  overlap,
+  type ReplicaCounts,
+  replicasRead,
+  replicasStored,
+} from "./quorum-sizes.ts";
 import type { DataLossTracker } from "./data-loss-tracker.ts";
 
 /** The number of reads retained per key. The latest ones impose the strongest constraints. */
@@ -23,7 +29,7 @@ const READS_MAX = 8;
 export interface ObservedRead {
   readonly read: HistoryEntry;
   readonly context: CausalContext;
-  readonly replicaCount: number;
+  readonly holders: ReplicaCounts;
   readonly anyLosses: number;
 }
 
@@ -41,19 +47,18 @@ export class ReadHistory {
   add(read: HistoryEntry): readonly ObservedRead[] {
     const { key, context, status } = read;
     if (status !== "ok" || context === undefined || this.#losses.anyLossSince(read)) return [];
-    const queried = readQuorumOf(this.#run, read) - hintedCount(read);
-    const replicas = this.#run.replicas(key).length;
+    const queried = replicasRead(this.#run, read, hintedCount(read));
     const comparable = this.sinceLastLoss(key).filter((seen) => {
       const isSameEpoch = seen.read.receipt?.epoch === read.receipt?.epoch;
       const isBefore = seen.read.completedAt! < read.invokedAt;
-      return isSameEpoch && isBefore && seen.replicaCount + queried > replicas;
+      return isSameEpoch && isBefore && overlap(this.#run, key, seen.holders, queried);
     });
     const all = this.#readsByKey.get(key) ?? [];
     this.#readsByKey.set(key, all);
     all.push({
       read,
       context,
-      replicaCount: storedCount(this.#run, read),
+      holders: replicasStored(this.#run, read),
       anyLosses: this.#losses.anyLosses(key),
     });
     if (all.length > READS_MAX) all.shift();

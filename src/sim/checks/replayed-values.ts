@@ -24,7 +24,13 @@ import type { Key } from "../../core/model/ring/key.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import { type HistoryEntry, executionsMax } from "../cluster/history.ts";
 import { BaseChecker } from "./base-checker.ts";
-import { hintedCount, minReplicasWritten, readQuorumOf } from "./quorum-sizes.ts";
+import {
+  hintedCount,
+  overlap,
+  type ReplicaCounts,
+  replicasRead,
+  replicasWritten,
+} from "./quorum-sizes.ts";
 import { DataLossTracker } from "./data-loss-tracker.ts";
 import { mergedRecord, valueOf } from "./stored-records.ts";
 
@@ -33,18 +39,18 @@ import { mergedRecord, valueOf } from "./stored-records.ts";
  */
 const CONTEXTS_MAX = 4;
 
-/** Records that write `by` replaced the value on `replicaCount` replicas. */
+/** Records that write `by` replaced the value on `holders`. */
 interface Replacement {
   readonly by: number;
   readonly at: Instant;
-  readonly replicaCount: number;
+  readonly holders: ReplicaCounts;
   readonly lossCount: number;
 }
 
 interface TrackedValue {
   readonly put: HistoryEntry;
   readonly contexts: CausalContext[];
-  /** In order of increasing replica count. */
+  /** Each one has more holders than the earlier ones, in total or in some region. */
   replaced: Replacement[];
 }
 
@@ -109,31 +115,36 @@ class ReplayedValuesChecker extends BaseChecker {
   }
 
   #check(read: HistoryEntry, name: string, value: TrackedValue, lossCount: number): void {
-    const overlapMin = this.run.replicas(read.key).length + 1 - readQuorumOf(this.run, read);
+    const queried = replicasRead(this.run, read);
     const replaced = value.replaced.find((each) => {
       return (
-        each.lossCount === lossCount && each.replicaCount >= overlapMin && each.at < read.invokedAt
+        each.lossCount === lossCount &&
+        overlap(this.run, read.key, each.holders, queried) &&
+        each.at < read.invokedAt
       );
     });
     if (replaced === undefined || mayReappear(value.put)) return;
     this.violations.push(
       `${read.key}: get ${read.sequence} returned ${name}, which write ${replaced.by} ` +
-        `had replaced on ${replaced.replicaCount} replicas`,
+        `had replaced on ${replaced.holders[0]} replicas`,
     );
   }
 
   /** Marks every value that an acknowledged write covers as replaced, except its own. */
   #replace(write: HistoryEntry, context: CausalContext, lossCount: number): void {
-    const replicaCount = minReplicasWritten(this.run, write);
+    const holders = replicasWritten(this.run, write);
     for (const value of this.#valuesOf(write.key).values()) {
       if (value.put === write || value.contexts.length === 0) continue;
       const latest = value.replaced.at(-1);
       const isKnown = latest !== undefined && latest.lossCount === lossCount;
-      if (isKnown && latest.replicaCount >= replicaCount) continue;
+      const isImplied = value.replaced.some((earlier) => {
+        return earlier.holders.every((count, at) => count >= holders[at]!);
+      });
+      if (isKnown && isImplied) continue;
       if (!value.contexts.some((valueContext) => descends(context, valueContext))) continue;
       this.checked++;
       if (!isKnown) value.replaced = [];
-      value.replaced.push({ by: write.sequence, at: write.completedAt!, replicaCount, lossCount });
+      value.replaced.push({ by: write.sequence, at: write.completedAt!, holders, lossCount });
     }
   }
 

@@ -161,7 +161,7 @@ class ResurrectionChecker extends BaseChecker {
       if (executionsMax(put) > 1 || put.ttlMs > 0) continue;
       this.violations.push(
         `${read.key}: get ${read.sequence} returned ${value}, which the earlier get ` +
-          `${seen.read.sequence} showed as removed on ${seen.replicaCount} replicas`,
+          `${seen.read.sequence} showed as removed on ${seen.holders[0]} replicas`,
       );
     }
   }

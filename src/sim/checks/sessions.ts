@@ -8,8 +8,8 @@
  * The first two hold only if the quorums overlap: the replicas that held the write, or exactly the
  * earlier result, plus the R of the later read must exceed N. (A quorum read can return a value
  * that only one replica holds. Read repair does not block, so a second read may miss it.) The third
- * is unconditional, because a session read queries a majority and responds only once a majority
- * holds its result.
+ * always holds, because a session read queries a majority and responds only once a majority holds
+ * its result. With regions, those majorities must overlap too.
  *
  * Applies to writes while no replica of the key loses durable rows. For reads, no replica may crash
  * either, since a read can return data that is not durable yet. Reads outside a session must also
@@ -17,20 +17,26 @@
  */
 import type { CausalContext } from "../../core/model/causality/context.ts";
 import { descends, EMPTY_CONTEXT, joinContexts } from "../../core/model/causality/context.ts";
-import type { Key } from "../../core/model/ring/key.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
 import { BaseChecker } from "./base-checker.ts";
-import { storedCount, hintedCount, minReplicasWritten, readQuorumOf } from "./quorum-sizes.ts";
+import {
+  hintedCount,
+  overlap,
+  type ReplicaCounts,
+  replicasRead,
+  replicasStored,
+  replicasWritten,
+} from "./quorum-sizes.ts";
 import { DataLossTracker } from "./data-loss-tracker.ts";
 import { CollectedTombstones } from "./collected-tombstones.ts";
 
-/** The contexts that a client has seen for a key, indexed by their guaranteed number of holders. */
+/** The contexts that a client has seen for a key, joined by their guaranteed holders. */
 interface ClientView {
   losses: number;
   /** The layout epoch of the partition at the time of the read. */
   epoch: number;
-  readonly contexts: CausalContext[];
+  readonly contexts: { readonly holders: ReplicaCounts; context: CausalContext }[];
 }
 
 interface Expectation {
@@ -38,12 +44,6 @@ interface Expectation {
   readonly reads: CausalContext;
   readonly readsEpoch: number;
   readonly sessions: CausalContext;
-}
-
-/** The joined results of a key's session reads since a replica last lost any rows. */
-interface SessionReadState {
-  readonly losses: number;
-  readonly context: CausalContext;
 }
 
 /** Used for acknowledged writes, which must be visible in every layout epoch. */
@@ -61,7 +61,8 @@ class SessionsChecker extends BaseChecker {
   readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #written: Map<string, ClientView> = new Map();
   readonly #read: Map<string, ClientView> = new Map();
-  readonly #sessionState: Map<Key, SessionReadState> = new Map();
+  /** The results of the session reads of all clients, by key. */
+  readonly #sessionReads: Map<string, ClientView> = new Map();
   readonly #expected: Map<HistoryEntry, Expectation> = new Map();
   readonly #collected: CollectedTombstones = this.track(new CollectedTombstones());
 
@@ -76,14 +77,18 @@ class SessionsChecker extends BaseChecker {
   #onInvoke(entry: HistoryEntry): void {
     const lost = this.#losses.durableLosses(entry.key);
     const anyLosses = this.#losses.anyLosses(entry.key);
-    const replicas = this.run.replicas(entry.key).length;
-    const overlapMin =
-      entry.operation === "get" ? replicas + 1 - readQuorumOf(this.run, entry) : Infinity;
+    if (entry.operation !== "get") return;
+    const queried = replicasRead(this.run, entry);
+    /** Joins the contexts whose holders overlap the read, and have not lost them since. */
+    const required = (view: ClientView | undefined, losses: number): CausalContext =>
+      (view?.losses === losses ? view.contexts : [])
+        .filter(({ holders }) => overlap(this.run, entry.key, holders, queried))
+        .reduce((joined, { context }) => joinContexts(joined, context), EMPTY_CONTEXT);
     this.#expected.set(entry, {
-      writes: requiredContext(this.#written, entry, lost, overlapMin),
-      reads: requiredContext(this.#read, entry, anyLosses, overlapMin),
+      writes: required(this.#written.get(nameOf(entry)), lost),
+      reads: required(this.#read.get(nameOf(entry)), anyLosses),
       readsEpoch: this.#read.get(nameOf(entry))?.epoch ?? ANY_EPOCH,
-      sessions: entry.session ? this.#sessionContextOf(entry.key, anyLosses) : EMPTY_CONTEXT,
+      sessions: required(entry.session ? this.#sessionReads.get(entry.key) : undefined, anyLosses),
     });
   }
 
@@ -91,48 +96,37 @@ class SessionsChecker extends BaseChecker {
     const expected = this.#expected.get(entry);
     this.#expected.delete(entry);
     const { context } = entry;
-    if (expected === undefined || entry.status !== "ok" || context === undefined) return;
+    if (entry.status !== "ok" || context === undefined) return;
     const isLost = this.#losses.durableLossSince(entry);
-    if (entry.operation !== "get") {
+    if (expected === undefined) {
       if (isLost) return;
-      const losses = this.#losses.durableLosses(entry.key);
-      recordContext(
-        this.#written,
-        entry,
-        { losses, epoch: ANY_EPOCH },
-        minReplicasWritten(this.run, entry),
-      );
-      return;
+      const since = { losses: this.#losses.durableLosses(entry.key), epoch: ANY_EPOCH };
+      const holders = replicasWritten(this.run, entry);
+      return recordContext(this.#written, nameOf(entry), since, { holders, context });
     }
     if (entry.session) this.#onSessionRead(entry, expected.sessions);
     if (hintedCount(entry) > 0) return;
     if (!isLost) this.#expect(entry, expected.writes, "the client's own write");
     if (this.#losses.anyLossSince(entry)) return;
     const { epoch } = entry.receipt!;
-    const replicaCount = storedCount(this.run, entry);
+    const holders = replicasStored(this.run, entry);
     if (epoch === expected.readsEpoch) {
       this.#expect(entry, expected.reads, "the result of the client's earlier read");
     }
-    recordContext(
-      this.#read,
-      entry,
-      { losses: this.#losses.anyLosses(entry.key), epoch },
-      replicaCount,
-    );
+    const since = { losses: this.#losses.anyLosses(entry.key), epoch };
+    recordContext(this.#read, nameOf(entry), since, { holders, context });
   }
 
   /** A session read always has a quorum of primary replicas, even if fallbacks also responded. */
   #onSessionRead(entry: HistoryEntry, expected: CausalContext): void {
     if (this.#losses.anyLossSince(entry)) return;
     this.#expect(entry, expected, "the result of an earlier session read");
-    const losses = this.#losses.anyLosses(entry.key);
-    const context = joinContexts(this.#sessionContextOf(entry.key, losses), entry.context!);
-    this.#sessionState.set(entry.key, { losses, context });
-  }
-
-  #sessionContextOf(key: Key, losses: number): CausalContext {
-    const sessionState = this.#sessionState.get(key);
-    return sessionState?.losses === losses ? sessionState.context : EMPTY_CONTEXT;
+    const since = { losses: this.#losses.anyLosses(entry.key), epoch: ANY_EPOCH };
+    // Only a majority has to store the result, even if more replicas were read.
+    const level = entry.r === "default" ? this.run.config.r : entry.r;
+    const r = typeof level === "number" || level === "all" ? "quorum" : level;
+    const holders = replicasRead(this.run, { ...entry, r });
+    recordContext(this.#sessionReads, entry.key, since, { holders, context: entry.context! });
   }
 
   #expect(read: HistoryEntry, context: CausalContext, description: string): void {
@@ -146,35 +140,20 @@ class SessionsChecker extends BaseChecker {
   }
 }
 
-/** Joins the client's contexts that at least `overlapMin` replicas hold and have not lost since. */
-function requiredContext(
-  views: ReadonlyMap<string, ClientView>,
-  entry: HistoryEntry,
-  losses: number,
-  overlapMin: number,
-): CausalContext {
-  const known = views.get(nameOf(entry));
-  if (known === undefined || known.losses !== losses) return EMPTY_CONTEXT;
-  let context = EMPTY_CONTEXT;
-  for (let replicaCount = overlapMin; replicaCount < known.contexts.length; replicaCount++) {
-    context = joinContexts(context, known.contexts[replicaCount]!);
-  }
-  return context;
-}
-
 function recordContext(
   views: Map<string, ClientView>,
-  entry: HistoryEntry,
+  name: string,
   since: Pick<ClientView, "losses" | "epoch">,
-  replicaCount: number,
+  seen: ClientView["contexts"][number],
 ): void {
-  let known = views.get(nameOf(entry));
+  let known = views.get(name);
   if (known === undefined || known.losses !== since.losses || known.epoch !== since.epoch) {
     known = { ...since, contexts: [] };
-    views.set(nameOf(entry), known);
+    views.set(name, known);
   }
-  while (known.contexts.length <= replicaCount) known.contexts.push(EMPTY_CONTEXT);
-  known.contexts[replicaCount] = joinContexts(known.contexts[replicaCount]!, entry.context!);
+  const same = known.contexts.find(({ holders }) => holders.join() === seen.holders.join());
+  if (same === undefined) known.contexts.push(seen);
+  else same.context = joinContexts(same.context, seen.context);
 }
 
 function nameOf(entry: HistoryEntry): string {

@@ -28,6 +28,7 @@ import {
   encodeBatch,
 } from "../../core/protocol/atomic-batch.ts";
 import { encodeCasOptions, decodeVersion } from "../../core/protocol/cas-options.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
 import {
@@ -93,6 +94,7 @@ export interface ClientsDeps {
   readonly hosts: readonly SimulatedHost[];
   readonly config: NodeConfig;
   readonly layout: () => Layout;
+  readonly regionOf: (node: NodeId) => string;
   readonly secret: SipKey;
 }
 
@@ -315,7 +317,7 @@ export class Clients {
     const { client, entry, retries } = operation;
     const request = retries.next(this.#deps.scheduler.now);
     if (request === undefined || client.isClosed) return this.#finish(operation, retries.failure);
-    this.#attempt(operation, this.#preferredCoordinator(entry.key), request);
+    this.#attempt(operation, this.#preferredCoordinator(entry), request);
   }
 
   #finish(operation: ClientOperation, outcome: CallOutcome): void {
@@ -365,6 +367,7 @@ export class Clients {
       client,
       sequence: recorder.history.length + recorder.registerHistory.length,
       node: (host ?? hosts[0]!).id,
+      region: this.#deps.regionOf((host ?? hosts[0]!).id),
       operation,
       key,
       mode: options.mode ?? "overwrite",
@@ -403,16 +406,15 @@ export class Clients {
 
   /**
    * Routes like the client library: to the first replica that is up, or else to any node that is
-   * up.
+   * up. A client stays in its region.
    */
-  #preferredCoordinator(key: Key): SimulatedHost | undefined {
-    const { hosts, layout } = this.#deps;
+  #preferredCoordinator({ key, region }: RecordedEntry): SimulatedHost | undefined {
+    const { hosts, layout, regionOf } = this.#deps;
+    const isUsable = ({ id, isUp }: SimulatedHost): boolean => isUp && regionOf(id) === region;
     const coordinator = layout()
       .ownersOf(key)
-      .find((owner) => this.#hosts.get(owner)!.isUp);
-    return coordinator === undefined
-      ? hosts.find(({ isUp }) => isUp)
-      : this.#hosts.get(coordinator);
+      .find((owner) => isUsable(this.#hosts.get(owner)!));
+    return coordinator === undefined ? hosts.find(isUsable) : this.#hosts.get(coordinator);
   }
 
   #hostFor(name: string | undefined): SimulatedHost | undefined {

@@ -45,6 +45,9 @@ const CLUSTER_FAULTS = [
   "members-changed",
   "change-reverted",
   "change-paused",
+  // Faults of runs with regions.
+  "region-cut",
+  "region-down",
 ] as const;
 
 /** The name under which an injected fault is counted. */

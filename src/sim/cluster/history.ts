@@ -46,6 +46,8 @@ export interface HistoryEntry {
   readonly sequence: number;
   /** The node that received the first attempt. */
   readonly node: NodeId;
+  /** The region of that node and of all later attempts, in a cluster with regions. */
+  readonly region?: string;
   /** All attempts, oldest first. */
   readonly attempts: readonly RequestAttempt[];
   /** The kind of operation. */
@@ -113,6 +115,7 @@ interface Invocation {
   readonly client: string;
   readonly sequence: number;
   readonly node: NodeId;
+  readonly region?: string;
   readonly operation: OperationKind;
   readonly key: Key;
   readonly mode: BucketMode;
@@ -132,6 +135,7 @@ export class RecordedEntry implements HistoryEntry {
   readonly client: string;
   readonly sequence: number;
   readonly node: NodeId;
+  readonly region: string;
   readonly operation: OperationKind;
   readonly key: Key;
   readonly mode: BucketMode;
@@ -161,6 +165,7 @@ export class RecordedEntry implements HistoryEntry {
     this.client = invocation.client;
     this.sequence = invocation.sequence;
     this.node = invocation.node;
+    this.region = invocation.region ?? "";
     this.operation = invocation.operation;
     this.key = invocation.key;
     this.mode = invocation.mode;

@@ -83,6 +83,8 @@ export interface NetworkDeps {
   readonly random: Random;
   readonly nodes: readonly NodeId[];
   readonly options: NetworkOptions;
+  /** Returns the delay between two node indexes that is added to that of `options`. */
+  distanceMs?(source: number, target: number): number;
   onFault(kind: FaultKind): void;
   /** Called when links are cut or healed. */
   onChange(): void;
@@ -235,6 +237,7 @@ export class Network {
     const { delayMs, delayMsMean, spikeRate, spikeMsMax, inOrder } = this.options;
     const { random } = link;
     let wait = delayMs + random.exponential(delayMsMean);
+    wait += this.#deps.distanceMs?.(source, target) ?? 0;
     if (spikeRate > 0 && random.chance(spikeRate)) {
       this.#deps.onFault("message-delayed");
       wait += random.fraction() * spikeMsMax;

@@ -12,6 +12,7 @@ import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
 import type { WatchAction } from "../../core/replication/key-watch/key-watches.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { RegionLag } from "../../core/node/region-lag.ts";
 import { DAMAGED, type RowEntry } from "../../core/storage/engine.ts";
 import type { CasRecoveryCommand, CasRecoveryReport } from "../../core/consensus/cas/admin.ts";
 import type { Clients } from "./clients.ts";
@@ -63,6 +64,11 @@ export class NodeHandle {
   /** The status of tombstone GC, or undefined if the node is not running. */
   get tombstoneGc(): TombstoneGcReport | undefined {
     return this.#deps.host.tombstoneGc;
+  }
+
+  /** The replication lag to each other region. Empty if the node is not running. */
+  get regionLag(): readonly RegionLag[] {
+    return this.#deps.host.regionLag;
   }
 
   /** How much the node slows down client writes, from 0 to 2. */

@@ -66,6 +66,8 @@ export interface SimulationSettings {
   readonly rebalance: LayoutConfig;
   /** The latency and fault rates of the network. */
   readonly network: NetworkOptions;
+  /** The time that a message takes in addition if it goes to another region. */
+  readonly regionDelayMs: number;
   /** The timing of connections between nodes. */
   readonly connections: SimulatedConnectionOptions;
   /** The storage of the nodes: an in-memory model, or the log engine on simulated disks. */
@@ -158,6 +160,7 @@ export function resolveSettings(options: SimulationOptions): SimulationSettings 
     collections: options.collections ?? {},
     rebalance: { ...DEFAULT_LAYOUT_CONFIG, ...options.rebalance },
     network: { ...RELIABLE_NETWORK, ...options.network },
+    regionDelayMs: options.regionDelayMs ?? 0,
     connections: { ...DEFAULT_CONNECTIONS, ...options.connections },
     storage: options.storage ?? "model",
     disk: { ...FAST_DISK, ...options.disk },

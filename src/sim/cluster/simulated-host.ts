@@ -26,6 +26,7 @@ import type { RegisterGcConfig } from "../../core/consensus/cas/register-gc.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { RegionLag } from "../../core/node/region-lag.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import type { Message } from "../../core/node/messages.ts";
 import { Node } from "../../core/node/node.ts";
@@ -243,6 +244,10 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   /** The node's current layout, or the initial one if it is down. */
   get layout(): Layout {
     return this.#node?.layout ?? this.#deps.layout;
+  }
+
+  get regionLag(): readonly RegionLag[] {
+    return this.#node?.regionLag(this.#scheduler.now + this.#originMs) ?? [];
   }
 
   get layoutReport(): ChangeReport | undefined {

@@ -147,6 +147,7 @@ export class Simulation implements RunView {
       hosts: this.#hosts,
       config: this.config,
       layout: () => this.layout,
+      regionOf: (node) => this.regionOf(node),
       secret: this.secret,
     });
     this.#handles = this.#hosts.map((host) => this.#createHandle(host));
@@ -352,6 +353,11 @@ export class Simulation implements RunView {
     return this.#hosts.every(({ isUp }) => isUp);
   }
 
+  /** Returns the region of a node, even if it is not a member, or "" without regions. */
+  regionOf(node: NodeId): string {
+    return this.settings.regions[this.nodes.indexOf(node)] ?? "";
+  }
+
   /** Returns true if the node is running, even if it is paused. */
   isUp(node: NodeId): boolean {
     return this.#host(node).isUp;
@@ -531,6 +537,10 @@ export class Simulation implements RunView {
       random,
       nodes: this.nodes,
       options: this.settings.network,
+      distanceMs: (source, target) => {
+        const { regions, regionDelayMs } = this.settings;
+        return regions[source] === regions[target] ? 0 : regionDelayMs;
+      },
       onFault: (kind) => this.#recorder.fault(kind),
       onChange: () => this.#connections.refresh(),
     });

@@ -23,6 +23,7 @@ import { TRANSACTION_BUGS } from "./transaction-bugs.ts";
 import { UPDATE_BUGS } from "./update-bugs.ts";
 import { BATCH_BUGS } from "./batch-bugs.ts";
 import { RANGE_BUGS } from "./range-bugs.ts";
+import { REGION_BUGS } from "./region-bugs.ts";
 import { QUORUM_BUGS } from "./quorum-bugs.ts";
 import { DISK_BUGS, STORAGE_BUGS } from "./storage-bugs.ts";
 
@@ -51,4 +52,5 @@ export const INJECTED_BUGS: ReadonlyMap<string, InjectedBug> = new Map([
   ...LIVENESS_BUGS,
   ...RETRY_BUGS,
   ...LOAD_BUGS,
+  ...REGION_BUGS,
 ]);

@@ -283,7 +283,8 @@ export class BlockingWorkload {
     onOutcome: (outcome: CallOutcome) => void,
   ): CollectionEntry {
     const value = encodeMutation({ dataType: "list", steps });
-    const request = clientRequest({ operation: "mutate", key, value, r: "quorum", w: "quorum" });
+    const { r, w } = this.#sim.config;
+    const request = clientRequest({ operation: "mutate", key, value, r, w });
     const operation = this.#client.send(request, node);
     const entry = { key, entry: operation.entry, actions, wallMs: 0, fields: undefined };
     this.#sim.collectionHistory.push(entry);

@@ -147,8 +147,8 @@ export class CollectionWorkload {
     const [actions, request] = this.#draw(key, node);
     // A request that counts as forwarded runs on this replica, so that coordinators compete.
     const forwarded = random.chance(0.2);
-    const w = random.chance(0.1) ? "one" : "quorum";
-    const levels = { r: "quorum", pr: "quorum", w, pw: w, forwarded } as const;
+    const w = random.chance(0.1) ? "one" : sim.config.w;
+    const levels = { r: sim.config.r, pr: "quorum", w, pw: w, forwarded } as const;
     this.submit(client, node, { key, actions, request }, levels);
     this.#think(client);
   }

@@ -127,7 +127,7 @@ export class HealthySubset {
     const quorum = Math.floor(owners.length / 2) + 1;
     const available = owners.filter((replica) => this.members.includes(replica));
     const readable = available.filter((replica) => this.#sim.row(replica, id) !== DAMAGED).length;
-    const read = Math.max(quorum, resolveLevel("default", config.pr, owners.length));
+    const read = Math.max(quorum, resolveLevel(config.pr, owners.length));
     const waiting =
       available.length < owners.length
         ? available.filter((replica) => {
@@ -137,7 +137,7 @@ export class HealthySubset {
     const copies = readable - waiting.length;
     if (goal !== "write" && copies < read) return `${copies} of ${read} copies are left`;
     if (goal === "read") return undefined;
-    const primaries = Math.min(quorum, resolveLevel("default", config.pw, owners.length));
+    const primaries = Math.min(quorum, resolveLevel(config.pw, owners.length));
     // A replica that has to read its own row first does not forward the write.
     const areAllReadable = readable === available.length;
     if (readable < primaries || !areAllReadable) {
@@ -156,7 +156,16 @@ export class HealthySubset {
     const hasMoved = change?.stages.every((stage) => stage === MOVED) === true;
     const leaving = hasMoved ? change.leaving : [];
     const staying = this.#sim.members.filter((id) => !leaving.includes(id));
-    return this.members.filter((id) => !holders.includes(id) && staying.includes(id));
+    const { layout } = this.#sim;
+    // A fallback replaces only a replica of its own region.
+    const regions = holders
+      .filter((id, at) => !this.members.includes(id) && holders.indexOf(id) === at)
+      .map((id) => layout.regionOf(id));
+    return this.members.filter((id) => {
+      if (holders.includes(id) || !staying.includes(id)) return false;
+      const at = regions.indexOf(layout.regionOf(id));
+      return layout.regions.length === 0 || (at >= 0 && regions.splice(at, 1).length > 0);
+    });
   }
 
   #exclude(id: NodeId): void {

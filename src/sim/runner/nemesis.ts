@@ -57,6 +57,8 @@ export interface NemesisOptions {
   readonly changes?: (FaultPlan & { readonly waitsForDownNodes: boolean }) | undefined;
   /** Temporary pauses of the layout change in progress. */
   readonly changePauses?: FaultPlan | undefined;
+  /** One region is cut off, or all of its nodes crash. */
+  readonly regionFaults?: FaultPlan | undefined;
   readonly wallJumps: (FaultPlan & { readonly jumpMsMax: number }) | undefined;
   /** The probability that a crash is a power loss. */
   readonly powerLossRate: number;
@@ -84,6 +86,7 @@ export const PLANS = [
   "changes",
   "changePauses",
   "wallJumps",
+  "regionFaults",
 ] as const;
 
 /** The disks that a node may find after a swap: one without rows, or an older copy. */
@@ -139,6 +142,9 @@ export class Nemesis {
     this.#plan("changePauses", changePauses, (random, _plan, ms) => this.#pauseChange(random, ms));
     this.#plan("wallJumps", this.#options.wallJumps, (random, plan) =>
       this.#jumpClock(random, plan.jumpMsMax),
+    );
+    this.#plan("regionFaults", this.#options.regionFaults, (random, _plan, ms) =>
+      this.#failRegion(random, ms),
     );
   }
 
@@ -218,6 +224,25 @@ export class Nemesis {
       ? this.#sim.network.partition(left, right, { direction })
       : this.#sim.network.partition(right, left, { direction });
     this.#later(durationMs, () => partition.heal());
+  }
+
+  #failRegion(random: Random, durationMs: number): void {
+    const sim = this.#sim;
+    const region = random.pick(sim.layout.regions);
+    const inside = sim.nodes.filter((id) => sim.regionOf(id) === region);
+    const isVariant = random.chance(0.3);
+    if (random.chance(0.7)) {
+      sim.countFault("region-cut");
+      const cut = sim.network.partition(inside, undefined, {
+        direction: isVariant ? "one-way" : "both",
+      });
+      return this.#later(durationMs, () => cut.heal());
+    }
+    sim.countFault("region-down");
+    for (const node of inside.map((id) => sim.node(id)).filter(({ isDown }) => !isDown)) {
+      node.crash({ silent: isVariant });
+      this.#later(durationMs, () => node.isDown && node.restart());
+    }
   }
 
   #clog(random: Random, durationMs: number): void {
@@ -378,7 +403,9 @@ export class Nemesis {
     const next = members.filter((node) => node !== leaver);
     if (joiner !== undefined) next.push(joiner);
     const isSame = joiner === undefined && leaver === undefined;
-    if (isSame || next.length < sim.settings.replicas) return;
+    const isTooSmall = (id: NodeId): boolean =>
+      next.filter((each) => sim.regionOf(each) === sim.regionOf(id)).length < sim.settings.replicas;
+    if (isSame || members.some(isTooSmall)) return;
     sim.changeMembers(next, at, (agreement) => {
       if (agreement.kind === "agreed" && agreement.isOurs) sim.countFault("members-changed");
     });

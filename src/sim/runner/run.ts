@@ -6,6 +6,7 @@
  *     liveness   all faults are healed. Every quorum operation must succeed within 5 s. After late
  *                messages have drained, all hints must be delivered and all replicas must converge
  *                within 2 min. Then all tombstones must be collected within 2 min.
+ *     regions    in a run with regions, one is cut off and then destroyed (`region-outage.ts`)
  *     done       the cluster is idle and every checker reports its violations
  *
  * The verdict is the most severe finding: a node exception, then a safety violation, then a
@@ -37,6 +38,7 @@ import { isCacheRun } from "./cache-run.ts";
 import { startBatches } from "./batch-workload.ts";
 import { startCounting } from "./counter-run.ts";
 import { startRanges } from "./ordered-run.ts";
+import { RegionOutage } from "./region-outage.ts";
 import { HealthySubset } from "./healthy-subset.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { FaultKind } from "../cluster/faults.ts";
@@ -231,8 +233,22 @@ class Run {
       this.#expectRebalanced();
       this.#expectConvergence();
     }
+    this.#expectRegionOutage();
     this.#settleCollections();
     this.#expectIdle();
+  }
+
+  #expectRegionOutage(): void {
+    const sim = this.#sim;
+    if (sim.layout.regions.length < 2 || this.#findings.length > 0 || !this.#isHealthy) return;
+    const outage = new RegionOutage(sim, new Random(this.#seed).fork("outage"), {
+      hasCounters: this.#options.hasCollections === true,
+      losesDisks: !this.#isCasRun && this.#options.hasCollections !== true,
+    });
+    this.#findings.push(...outage.run());
+    this.#runFor(this.#drainMs());
+    this.#expectConvergence();
+    this.#runFor(this.#drainMs());
   }
 
   /** Returns the time after which all late messages have arrived and all timeouts have fired. */

@@ -168,6 +168,7 @@ export class SweepTotals {
   /** Runs on `cas` buckets emit few of the required events, so their coverage is not checked. */
   #isCasRun = false;
   #isElastic = false;
+  #hasRegions = false;
   #hits = 0;
   #fewestHits = Infinity;
   #runs = 0;
@@ -179,6 +180,7 @@ export class SweepTotals {
     this.#runs++;
     if (result.options.workload.modes.includes("cas")) this.#isCasRun = true;
     if (result.options.nemesis.changes !== undefined) this.#isElastic = true;
+    this.#hasRegions ||= result.options.nemesis.regionFaults !== undefined;
     this.#events += result.events;
     this.#virtualMs += result.virtualMs;
     this.#hits += result.hits;
@@ -223,6 +225,7 @@ export class SweepTotals {
     const isLong = this.#runs >= RARE_COVERAGE_SEEDS_MIN;
     const faults = FAULT_KINDS.filter((kind) => {
       if (this.#faults.has(kind) || kind === EXEMPT_FAULT) return false;
+      if (kind.startsWith("region-") && !this.#hasRegions) return false;
       if (!this.#isElastic && CHANGE_FAULTS.has(kind)) return false;
       return isLong || !RARE_FAULTS.has(kind);
     });

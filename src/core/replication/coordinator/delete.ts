@@ -152,6 +152,7 @@ export class DeleteOperation extends CoordinatorOperation {
     if (!this.hasResponded) {
       this.respond(now, this.#failure("too few replicas responded before the timeout"));
     }
+    this.#quorumWrite.hintCurrentRows(now);
     this.close(now);
   }
 

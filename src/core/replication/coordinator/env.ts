@@ -66,7 +66,7 @@ export interface Liveness {
 
 /** This node's store of hints for unavailable replicas. */
 export interface LocalHints {
-  storeLocalHint(now: Instant, rows: readonly RowDelta[], target: NodeId): void;
+  storeLocalHint(now: Instant, rows: readonly RowDelta[], target: NodeId, writtenAt: Instant): void;
 }
 
 /**

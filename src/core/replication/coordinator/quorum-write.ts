@@ -224,6 +224,23 @@ export class QuorumWrite {
     for (const region of this.#admitted.regions?.remote ?? []) this.hintUnacknowledged(now, region);
   }
 
+  /**
+   * Like `hintRemote`, at the end of the operation's GC epoch. The deltas could then resurrect a
+   * deleted value, so the hints get the current local rows instead.
+   */
+  hintCurrentRows(now: Instant): void {
+    const { regions, rowId, epoch } = this.#admitted;
+    if (regions === undefined || (this.pending & ~this.#hintedLocally) === 0) return;
+    if (this.#env.layout().epochOf(rowId.partition) !== epoch) return;
+    const [first, ...more] = [this.#key, ...this.#more.map(({ key }) => key)].flatMap((key) => {
+      const delta = this.#env.localReplica.recordBytes(rowId.partition, key);
+      return typeof delta === "object" ? [{ key, delta: delta.slice() }] : [];
+    });
+    if (first === undefined) return;
+    [this.#key, this.#delta, this.#more] = [first.key, first.delta, more];
+    this.hintRemote(now);
+  }
+
   onWriteAck(now: Instant, replica: number): void {
     this.#onReply(now, replica);
     this.tracker.accept(replica);
@@ -323,7 +340,7 @@ export class QuorumWrite {
     if (target === this.#env.self || (this.#hintedLocally & (1 << replica)) !== 0) return;
     this.#hintedLocally |= 1 << replica;
     const rows = [{ key: this.#key, delta: this.#delta }, ...this.#more];
-    this.#env.hints.storeLocalHint(now, rows, target);
+    this.#env.hints.storeLocalHint(now, rows, target, this.#admitted.startedAt);
   }
 
   #onReply(now: Instant, replica: number): void {

@@ -133,6 +133,7 @@ export abstract class WriteOperation extends CoordinatorOperation {
     if (!this.hasResponded) {
       this.#unknown(now, "too few replicas acknowledged the write before the timeout");
     }
+    this.quorumWrite.hintCurrentRows(now);
     this.close(now);
   }
 

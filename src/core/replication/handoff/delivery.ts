@@ -102,6 +102,8 @@ const WINDOW = {
 const WINDOW_BYTES: number = 4 * 1024 * 1024;
 const ACK_TIMEOUT_MS = 5_000;
 const BACKOFF_MS = 10_000;
+/** A timeout in another region more likely means a cut link than an overloaded target. */
+const REMOTE_BACKOFF_MS = 1_000;
 
 export class HintDelivery implements DeadlineTarget {
   readonly target: NodeId;
@@ -167,7 +169,9 @@ export class HintDelivery implements DeadlineTarget {
 
   /** Runs one slice. It does not check `readyAt` again, so that several deliveries take turns. */
   onDeadline(now: Instant): void {
-    if (now >= this.#timeoutAt) return this.#backOff(now);
+    if (now >= this.#timeoutAt) {
+      return this.#backOff(now, this.#isRemote ? REMOTE_BACKOFF_MS : BACKOFF_MS);
+    }
     this.#state = "delivering";
     const next = this.#runSlice(now);
     if (!this.#deadline.isSet) {
@@ -335,13 +339,10 @@ export class HintDelivery implements DeadlineTarget {
 
   #adjustWindow(now: Instant, elapsedMs: number): void {
     this.#fastestMs = Math.min(this.#fastestMs, elapsedMs);
-    const { job, self } = this.#deps;
-    const layout = this.#deps.layout();
-    const limits = job.isThrottled(now) ? WINDOW.throttled : WINDOW.idle;
+    const limits = this.#deps.job.isThrottled(now) ? WINDOW.throttled : WINDOW.idle;
     const { slowMs, slowFactor } = limits;
     // Hints for another region spend most of their time on the link, and not in the target's queue.
-    const isRemote = layout.regionOf(this.target) !== layout.regionOf(self);
-    const factor = isRemote ? Math.ceil(this.#fastestMs / slowMs) || 1 : 1;
+    const factor = this.#isRemote ? Math.ceil(this.#fastestMs / slowMs) || 1 : 1;
     const rowsMax = Math.min(limits.rowsMax * factor, WINDOW.idle.rowsMax);
     const isSlow = elapsedMs > slowMs && elapsedMs > slowFactor * this.#fastestMs;
     if (isSlow) this.#windowRows = Math.max(1, Math.min(this.#inFlight.size >> 1, rowsMax));
@@ -361,8 +362,13 @@ export class HintDelivery implements DeadlineTarget {
     return Number.POSITIVE_INFINITY;
   }
 
-  #backOff(now: Instant): void {
-    this.#wait(now + BACKOFF_MS, "backing-off");
+  get #isRemote(): boolean {
+    const layout = this.#deps.layout();
+    return layout.regionOf(this.target) !== layout.regionOf(this.#deps.self);
+  }
+
+  #backOff(now: Instant, ms: number = BACKOFF_MS): void {
+    this.#wait(now + ms, "backing-off");
   }
 
   #wait(until: Instant, state: "waiting" | "backing-off"): void {

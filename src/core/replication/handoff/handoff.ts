@@ -138,10 +138,18 @@ export class Handoff implements DeadlineTarget {
   }
 
   /** Stores a hint for a locally coordinated write that has no fallback. It is not acknowledged. */
-  storeLocalHint(now: Instant, rows: readonly RowDelta[], target: NodeId): void {
-    if (this.#store(now, rows, target, () => {}) === undefined) return;
-    const since = this.#unhinted.get(target)?.since ?? this.#missingSince(now, target);
-    this.#unhinted.set(target, { since, until: now });
+  storeLocalHint(
+    now: Instant,
+    rows: readonly RowDelta[],
+    target: NodeId,
+    writtenAt: Instant,
+  ): void {
+    const since = Math.min(writtenAt, this.#missingSince(now, target));
+    if (this.#store(now, rows, target, () => {}) === undefined) {
+      this.#hintedSince.set(target, since);
+    } else {
+      this.#unhinted.set(target, { since: this.#unhinted.get(target)?.since ?? since, until: now });
+    }
   }
 
   /**

@@ -1,0 +1,197 @@
+/**
+ * The last phase of a run with regions. It starts on a healthy, converged cluster.
+ *
+ *     connected   S57   a write crosses the link to each other region exactly once
+ *     cut         L6    every local request succeeds without a retry or a wait, and the lag grows
+ *     healed      L6    local requests still succeed; the regions catch up without any read
+ *     destroyed   S56   a region is lost just as it acknowledges an `each-quorum` write, and a
+ *                       local read in every other region returns that write
+ *
+ * The rules do not apply to a key that is evicted, or that a replica reports as damaged because of
+ * disk corruption in the fault phase.
+ */
+import type { Random } from "../../core/base/random.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { ClientOperation } from "../cluster/client-operation.ts";
+import type { Client } from "../cluster/client.ts";
+import { keyIn } from "../cluster/clients.ts";
+import type { Simulation } from "../cluster/simulation.ts";
+
+const LOCAL = { r: "local-quorum", w: "local-quorum" } as const;
+const ROUND_MS = 500;
+const CATCH_UP_MS = 10_000;
+const REPLY_WITHIN_MS = 10_000;
+const BOOT_WITHIN_MS = 60_000;
+const KEYS = 4;
+
+export interface OutageFinding {
+  readonly verdict: "safety" | "liveness";
+  readonly checker: "S56" | "S57" | "L6";
+  readonly detail: string;
+}
+
+export interface OutageOptions {
+  /** Whether the checkers of the run accept counters. */
+  readonly hasCounters: boolean;
+  /** Whether the lost region returns without its disks. `cas` buckets would not survive that. */
+  readonly losesDisks: boolean;
+}
+
+export class RegionOutage {
+  readonly #findings: OutageFinding[] = [];
+  readonly #sim: Simulation;
+  readonly #random: Random;
+  readonly #options: OutageOptions;
+  readonly #client: Client;
+  /** The region that is cut off and later destroyed. */
+  readonly #region: string;
+  readonly #keys: Set<Key> = new Set();
+  readonly #excused: Set<Key> = new Set();
+  #values = 0;
+
+  constructor(sim: Simulation, random: Random, options: OutageOptions) {
+    this.#sim = sim;
+    this.#random = random;
+    this.#options = options;
+    this.#client = sim.client("regions", { bypassThrottle: true });
+    this.#region = random.pick(sim.layout.regions);
+    sim.observe({
+      onEvent: (_node, event) => {
+        if (event.kind === "row-damaged" || event.kind === "key-evicted") {
+          this.#excused.add(event.key);
+        }
+      },
+    });
+  }
+
+  run(): readonly OutageFinding[] {
+    this.#expectSingleCrossing();
+    this.#expectLocalService();
+    this.#expectSurvival();
+    return this.#findings;
+  }
+
+  #expectSingleCrossing(): void {
+    const sim = this.#sim;
+    const node = this.#random.pick(sim.members);
+    const names = ["crossing-1", "crossing-2"];
+    const crossings = new Map(names.map((name) => [keyIn("overwrite", name), [] as string[]]));
+    sim.observe({
+      onSend: (from, to, message) => {
+        if (message.kind !== "write" || sim.regionOf(from) === sim.regionOf(to)) return;
+        crossings.get(message.key)?.push(sim.regionOf(to));
+      },
+    });
+    // Two writes at once can take the fast path.
+    this.#complete(...names.map((name) => this.#client.put(name, name, { ...LOCAL, node })));
+    sim.runFor(sim.config.requestTimeoutMs + 3 * sim.config.hintDeliveryDelayMs);
+    const others = sim.layout.regions.filter((region) => region !== sim.regionOf(node));
+    for (const [key, regions] of crossings) {
+      if (this.#excused.has(key)) continue;
+      if (regions.toSorted().join() === others.join() && sim.isConverged(key)) continue;
+      const detail = `${key} was sent to [${regions.join()}], but must reach ${others.join()} once`;
+      this.#findings.push({ verdict: "safety", checker: "S57", detail });
+    }
+  }
+
+  #expectLocalService(): void {
+    const sim = this.#sim;
+    const cut = sim.network.partition(this.#nodesIn(this.#region, sim.nodes));
+    const cutMs = this.#random.pick([2_000, 10_000, 30_000]);
+    const node = this.#random.pick(this.#nodesIn(this.#region));
+    this.#complete(this.#client.put("unsent", "unsent", { ...LOCAL, node }));
+    this.#keys.add(keyIn("overwrite", "unsent"));
+    this.#serveFor(cutMs);
+    const lags = (): number[] =>
+      sim.members.flatMap((id) => sim.node(id).regionLag.map(({ lagMs }) => lagMs));
+    if (Math.max(...lags()) < cutMs) this.#fail(`the lag is ${lags().join()} after ${cutMs} ms`);
+    cut.heal();
+    const healedAt = sim.now;
+    this.#serveFor(4 * ROUND_MS);
+    const differing = (): Key[] =>
+      [...this.#keys].filter((key) => !this.#excused.has(key) && !sim.isConverged(key));
+    const hasExcusedHint = (): boolean => sim.hints.some(({ key }) => this.#excused.has(key));
+    const isCaughtUp = (): boolean =>
+      differing().length === 0 && (Math.max(...lags()) === 0 || hasExcusedHint());
+    while (!isCaughtUp() && sim.now < healedAt + CATCH_UP_MS) sim.runFor(ROUND_MS);
+    if (isCaughtUp()) return;
+    const keys = differing().join();
+    this.#fail(
+      `${CATCH_UP_MS} ms after healing, [${keys}] differ, and the lags are ${lags().join()}`,
+    );
+  }
+
+  #serveFor(ms: number): void {
+    const sim = this.#sim;
+    const endsAt = sim.now + ms;
+    while (sim.now < endsAt && this.#findings.length === 0) {
+      for (const region of sim.layout.regions) {
+        const operation = this.#sendLocal(this.#random.pick(this.#nodesIn(region)));
+        this.#complete(operation);
+        const { key, node, status, code, invokedAt } = operation.entry;
+        this.#keys.add(key);
+        const elapsedMs = sim.now - invokedAt;
+        if (this.#excused.has(key)) continue;
+        if (status === "ok" && elapsedMs < sim.config.fallbackDelayMs) continue;
+        const request = `the local ${operation.entry.operation} of ${key} through ${node}`;
+        this.#fail(`${request} ended with ${code ?? status} after ${Math.round(elapsedMs)} ms`);
+      }
+      sim.runFor(ROUND_MS);
+    }
+  }
+
+  #sendLocal(node: NodeId): ClientOperation {
+    const random = this.#random;
+    const key = `local-${random.integer(KEYS)}`;
+    const options = { ...LOCAL, node, session: random.chance(0.2) };
+    const draw = random.integer(this.#options.hasCounters ? 7 : 5);
+    if (draw < 2) return this.#client.put(key, `local.${++this.#values}`, options);
+    if (draw < 4) return this.#client.get(key, options);
+    if (draw < 5) return this.#client.delete(key, options);
+    return this.#client.add("local-count", 1, options);
+  }
+
+  #expectSurvival(): void {
+    const sim = this.#sim;
+    const lost = this.#nodesIn(this.#region, sim.nodes);
+    const node = this.#random.pick(this.#nodesIn(this.#region));
+    const options = {
+      r: "local-quorum",
+      w: "each-quorum",
+      timeoutMs: REPLY_WITHIN_MS,
+      node,
+    } as const;
+    const put = this.#client.put("survivor", "survivor", options);
+    this.#complete(put);
+    if (this.#excused.has(put.entry.key)) return;
+    if (put.entry.status !== "ok") {
+      return this.#fail(`an each-quorum put failed: ${put.entry.code}`);
+    }
+    // The cut drops the messages in flight.
+    const cut = sim.network.partition(lost);
+    for (const id of lost) if (sim.isUp(id)) sim.node(id).crash({ crashScope: "machine" });
+    for (const reader of sim.members.filter((id) => !lost.includes(id))) {
+      const get = this.#client.get("survivor", { ...LOCAL, node: reader });
+      this.#complete(get);
+      if (get.entry.returned?.[0] === "survivor" || this.#excused.has(put.entry.key)) continue;
+      const detail = `${reader} lacks an each-quorum write after the loss of ${this.#region}`;
+      this.#findings.push({ verdict: "safety", checker: "S56", detail });
+    }
+    cut.heal();
+    for (const id of lost) sim.node(id).restart(this.#options.losesDisks ? "lost" : "default");
+    sim.runUntil(() => sim.areAllUp, { within: BOOT_WITHIN_MS });
+  }
+
+  #nodesIn(region: string, nodes: readonly NodeId[] = this.#sim.members): readonly NodeId[] {
+    return nodes.filter((node) => this.#sim.regionOf(node) === region);
+  }
+
+  #complete(...operations: readonly ClientOperation[]): void {
+    this.#sim.runUntil(() => operations.every(({ isDone }) => isDone), { within: REPLY_WITHIN_MS });
+  }
+
+  #fail(detail: string): void {
+    this.#findings.push({ verdict: "liveness", checker: "L6", detail });
+  }
+}

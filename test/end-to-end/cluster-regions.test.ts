@@ -1,0 +1,105 @@
+/** Tests two regions of real processes, with 80 ms between them, through a cut of their link. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { eventually } from "../support/eventually.ts";
+import { RawRedisClient } from "../support/raw-redis-client.ts";
+import { TwoRegions } from "../support/two-regions.ts";
+
+const ROUND_TRIP_MS = 80;
+const CUT_MS = 60_000;
+const CATCH_UP_MS = 10_000;
+/** The pause of each of the six clients between two rounds of three writes. */
+const PAUSE_MS = 50;
+const COUNTERS = Array.from({ length: 8 }, (_, index) => `count:${index}`);
+
+test("two regions: local requests survive a cut link, and the regions catch up", async (t) => {
+  using cluster = await TwoRegions.start(ROUND_TRIP_MS);
+  const clients = cluster.nodes.map(({ redisPort }) => new RawRedisClient(redisPort));
+  t.after(() => clients.forEach((client) => client[Symbol.dispose]()));
+  const setLevel = (client: RawRedisClient, level: string): Promise<string> =>
+    client.send(`GRAMME.OPTIONS r ${level} w ${level} timeoutMs 5000`);
+  const lags = async (): Promise<number[]> =>
+    (await cluster.statuses()).map(({ id, regionLag }) => {
+      assert.deepEqual(
+        regionLag.map(({ region }) => region),
+        [id.startsWith("eu") ? "us" : "eu"],
+      );
+      return regionLag[0]!.lagMs;
+    });
+
+  await setLevel(clients[0]!, "each-quorum");
+  assert.ok((await medianMs(clients[0]!, "SET probe 1", 5)) >= ROUND_TRIP_MS - 2);
+  for (const client of clients) await setLevel(client, "local-quorum");
+  assert.equal(await clients[5]!.send("GET probe"), "$1\r\n1\r\n");
+  for (const command of ["SET probe 2", "GET probe", "INCR hits", "SADD tags a", "DEL probe"]) {
+    for (const client of [clients[0]!, clients[5]!]) {
+      assert.ok((await medianMs(client, command, 21)) < ROUND_TRIP_MS / 2, command);
+    }
+  }
+
+  const members: string[] = [];
+  const failures: string[] = [];
+  let isWriting = true;
+  const writers = clients.map(async (client, index) => {
+    for (let round = 0; isWriting; round++) {
+      const counter = COUNTERS[members.length % COUNTERS.length]!;
+      const name = `${index}.${round}`;
+      members.push(name);
+      const replies = await client.send(`SET ${name} v`, `INCR ${counter}`, `SADD all ${name}`);
+      if (!/^\+OK\r\n:\d+\r\n:1\r\n$/.test(replies)) failures.push(replies);
+      await sleep(PAUSE_MS);
+    }
+  });
+  await sleep(1_000);
+  cluster.cut();
+  await sleep(CUT_MS);
+  const cutLags = await lags();
+  using strict = new RawRedisClient(cluster.nodes[0]!.redisPort);
+  await setLevel(strict, "each-quorum");
+  const rejection = await strict.send("SET probe 3");
+  cluster.heal();
+  const healedAt = performance.now();
+  // The writes continue while the regions reconnect and exchange their suspicions.
+  await sleep(3_000);
+  isWriting = false;
+  await Promise.all(writers);
+  assert.deepEqual(failures, []);
+  assert.match(rejection, /^-.*too few nodes are reachable/);
+  assert.ok(Math.min(...cutLags) > CUT_MS - 5_000, `lags during the cut: ${cutLags.join()}`);
+
+  const counts = COUNTERS.map((_, at) => Math.ceil((members.length - at) / COUNTERS.length));
+  const expected = [
+    ...counts.map((count) => `$${String(count).length}\r\n${count}\r\n`),
+    `:${members.length}\r\n`,
+  ].join("");
+  const reads = [...COUNTERS.map((counter) => `GET ${counter}`), "SCARD all"];
+  // A local read cannot repair its region from the other one.
+  await eventually("exact counters and sets in both regions", async () => {
+    for (const client of clients) assert.equal(await client.send(...reads), expected);
+  });
+  const elapsedMs = Math.round(performance.now() - healedAt);
+  t.diagnostic(`${3 * members.length} writes; exact ${elapsedMs} ms after healing`);
+  assert.ok(elapsedMs < CATCH_UP_MS, `the regions caught up after ${elapsedMs} ms`);
+  await eventually("a lag of about zero", async () => {
+    assert.ok(Math.max(...(await lags())) < 1_000);
+  });
+  for (const client of [clients[0]!, clients[5]!]) {
+    const stored = (await client.send("SMEMBERS all")).match(/^\d\.\d+/gm);
+    assert.deepEqual(stored?.toSorted(), members.toSorted());
+    for (let from = 0; from < members.length; from += 500) {
+      const keys = members.slice(from, from + 500);
+      assert.equal(await client.send(`EXISTS ${keys.join(" ")}`), `:${keys.length}\r\n`);
+    }
+  }
+});
+
+async function medianMs(client: RawRedisClient, command: string, times: number): Promise<number> {
+  const samples: number[] = [];
+  while (samples.length < times) {
+    const startedAt = performance.now();
+    assert.doesNotMatch(await client.send(command), /^-/);
+    samples.push(performance.now() - startedAt);
+  }
+  return samples.toSorted((one, other) => one - other)[times >> 1]!;
+}
