@@ -30,6 +30,7 @@ import { benchPauses, formatPauses } from "./pauses.ts";
 import { benchRanges, formatRanges } from "./ranges.ts";
 import { benchCache, formatCache } from "./cache.ts";
 import { benchUpdates, formatUpdates } from "./updates.ts";
+import { benchJobs, formatJobs } from "./jobs.ts";
 import { benchWorkers, formatWorkers } from "./workers.ts";
 import { benchGateways, formatGateways } from "./gateways.ts";
 import { benchConsole, type ConsoleResult, formatConsole } from "./console.ts";
@@ -131,6 +132,9 @@ switch (name) {
   case "workers":
     await workers();
     break;
+  case "jobs":
+    await jobs();
+    break;
   case "updates":
     await updates();
     break;
@@ -140,7 +144,7 @@ switch (name) {
   default:
     console.error(
       `unknown benchmark ${name}; use stores, drain, failures, changes, storage, ` +
-        "attacks, cache, collections, embedded, memory, pauses, ranges, regions, workers, " +
+        "attacks, cache, collections, embedded, memory, pauses, ranges, regions, workers, jobs, " +
         "updates, refill, scaling, console, expiry, gateways, package, lua, micro or simulation",
     );
     process.exitCode = 2;
@@ -246,6 +250,12 @@ async function workers(): Promise<void> {
   const cells = await benchWorkers(rounds());
   console.log(formatWorkers(cells));
   record("workers", cells);
+}
+
+async function jobs(): Promise<void> {
+  const cells = await benchJobs(rounds().rounds);
+  console.log(formatJobs(cells));
+  record("jobs", cells);
 }
 
 async function updates(): Promise<void> {

@@ -3,18 +3,19 @@ import { bytes, connect } from "#src/client/index.ts";
 import { type Nodes, redisPortsOf, startNodes } from "../nodes.ts";
 import { Connections } from "./connection.ts";
 import { RespClient } from "./resp-client.ts";
-import { type Client, NODE_COUNT, type Store, VALUE } from "./store.ts";
+import { type Client, NODE_COUNT, type RedisStore, type Store, VALUE } from "./store.ts";
 
 /** Without `dir`, the nodes use the memory engine. */
-export async function startGrammeRedis(dir?: string): Promise<Store> {
+export async function startGrammeRedis(dir?: string): Promise<RedisStore> {
   const nodes = await startNodes(dir, ["--redis", "127.0.0.1:0"]);
   const ports = await redisPortsOf(nodes);
   const connections = new Connections<RespClient>();
-  return storeOf(
+  const store = storeOf(
     nodes,
     (slot) => connections.get(slot, () => new RespClient(ports[slot % NODE_COUNT]!)),
     async () => connections.close(),
   );
+  return { ...store, port: ports[0]! };
 }
 
 export async function startGrammeNative(mode: "overwrite" | "cas", dir?: string): Promise<Store> {

@@ -5,12 +5,12 @@ import { freePorts } from "../nodes.ts";
 import { Connections } from "./connection.ts";
 import { type Servers, startServers } from "./processes.ts";
 import { RespClient } from "./resp-client.ts";
-import { eventually, NODE_COUNT, type Store } from "./store.ts";
+import { eventually, NODE_COUNT, type RedisStore } from "./store.ts";
 
 /** The default of 30 s would hide the duration of the failover itself. */
 const DOWN_AFTER_MS = 1_000;
 
-export async function startRedis(dir: string, isDurable: boolean): Promise<Store> {
+export async function startRedis(dir: string, isDurable: boolean): Promise<RedisStore> {
   const ports = await freePorts(NODE_COUNT);
   const servers = startServers(
     "redis-server",
@@ -36,6 +36,7 @@ export async function startRedis(dir: string, isDurable: boolean): Promise<Store
   let sentinelPort: number | undefined;
   return {
     pids: servers.pids,
+    port: ports[0]!,
     async client(slot) {
       const primary =
         sentinelPort === undefined

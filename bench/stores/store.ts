@@ -14,6 +14,12 @@ export interface Store {
   stop(): Promise<void>;
 }
 
+/** A store with the Redis protocol. */
+export interface RedisStore extends Store {
+  /** The port of the primary, or of the first node. */
+  readonly port: number;
+}
+
 /** Every put stores `VALUE`. A get rejects unless it returns a value of that length. */
 export interface Client {
   put(key: string): Promise<unknown>;

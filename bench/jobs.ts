@@ -1,0 +1,78 @@
+/**
+ * Compares BullMQ on three in-memory nodes with BullMQ on a Redis primary that has two replicas.
+ * One producer adds empty jobs, and then one worker completes them. Redis replicates
+ * asynchronously here, because BullMQ does not send `WAIT`.
+ */
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { Queue, Worker } from "bullmq";
+import { columns, measuredOf } from "./record.ts";
+import { startGrammeRedis } from "./stores/gramme.ts";
+import { cpuMicroseconds } from "./stores/processes.ts";
+import { startRedis } from "./stores/redis.ts";
+import type { RedisStore } from "./stores/store.ts";
+
+export interface JobsCell {
+  readonly name: string;
+  /** Jobs that are added and completed per second. */
+  readonly rate: number;
+  /** Microseconds of CPU time per job, summed over the servers. */
+  readonly cpuUs: number;
+}
+
+const JOBS = 3_000;
+const CONCURRENCY = 64;
+
+export async function benchJobs(rounds: number): Promise<readonly JobsCell[]> {
+  const dir = mkdtempSync(join(tmpdir(), "gramme-jobs-"));
+  const stores = [await startGrammeRedis(), await startRedis(dir, false)];
+  const results = stores.map((): Omit<JobsCell, "name">[] => []);
+  try {
+    // The first round is the warm-up. Each queue may have another coordinator.
+    for (let round = 0; round <= rounds; round++) {
+      for (const [at, store] of stores.entries()) {
+        const result = await runJobs(store, `{jobs${round}}`);
+        if (round > 0) results[at]!.push(result);
+      }
+    }
+  } finally {
+    await Promise.all(stores.map((store) => store.stop()));
+    rmSync(dir, { recursive: true });
+  }
+  return ["Gramme", "Redis"].map((name, at) => ({
+    name,
+    rate: measuredOf(results[at]!.map(({ rate }) => rate)).median,
+    cpuUs: measuredOf(results[at]!.map(({ cpuUs }) => cpuUs)).median,
+  }));
+}
+
+export function formatJobs(cells: readonly JobsCell[]): string {
+  const rows = cells.map(({ name, rate, cpuUs }) => {
+    return [name, rate.toFixed(0), (rate / cells.at(-1)!.rate).toFixed(2), cpuUs.toFixed(0)];
+  });
+  return columns([["", "jobs/s", "ratio", "server CPU per job, µs"], ...rows]);
+}
+
+async function runJobs({ port, pids }: RedisStore, name: string): Promise<Omit<JobsCell, "name">> {
+  const connection = { host: "127.0.0.1", port };
+  const queue = new Queue(name, { connection });
+  const options = { connection, concurrency: CONCURRENCY, autorun: false };
+  const worker = new Worker(name, async () => {}, options);
+  await Promise.all([queue.waitUntilReady(), worker.waitUntilReady()]);
+  const [startedAt, cpuBefore] = [performance.now(), cpuMicroseconds(pids)];
+  let [added, completed] = [0, 0];
+  await Promise.all(
+    Array.from({ length: CONCURRENCY }, async () => {
+      while (added++ < JOBS) await queue.add("job", {});
+    }),
+  );
+  await new Promise<void>((resolve, reject) => {
+    worker.on("error", reject).on("completed", () => ++completed === JOBS && resolve());
+    worker.run().catch(reject);
+  });
+  const rate = (JOBS * 1_000) / (performance.now() - startedAt);
+  const cpuUs = (cpuMicroseconds(pids) - cpuBefore) / JOBS;
+  await Promise.all([queue.close(), worker.close()]);
+  return { rate, cpuUs };
+}
