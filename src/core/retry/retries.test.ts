@@ -138,6 +138,7 @@ test("isRetryable: after OUTCOME_UNKNOWN, a mutation is retryable if it only ove
   const table: readonly [CrdtMutation, boolean][] = [
     [{ dataType: "hash", steps: [put, put] }, true],
     [{ dataType: undefined, steps: [{ kind: "expire-at", untilMs: 9 }] }, true],
+    [{ dataType: "sorted-set", steps: [{ ...put, kind: "put-member" }] }, true],
     [{ dataType: "set", steps: [put] }, false],
     [{ dataType: "hash", steps: [{ ...put, when: "if-absent" }] }, false],
     [{ dataType: "hash", steps: [put, { kind: "remove", path: "g" }] }, false],

@@ -171,6 +171,7 @@ const OVERWRITTEN_TYPES: ReadonlySet<unknown> = new Set([undefined, "hash", "sor
 function onlyOverwrites(mutation: CrdtMutation | undefined): boolean {
   if (mutation === undefined || !OVERWRITTEN_TYPES.has(mutation.dataType)) return false;
   return mutation.steps.every((step) => {
-    return step.kind === "expire-at" || (step.kind === "put" && step.when === "always");
+    if (step.kind === "put" || step.kind === "put-member") return step.when === "always";
+    return step.kind === "expire-at";
   });
 }
