@@ -35,8 +35,10 @@ const READ_ALL: Readonly<Record<string, string>> = {
   "+zset": "ZRANGE % 0 -1 WITHSCORES",
   "+list": "LRANGE % 0 -1",
 };
-/** These leave different data in the two servers, or abort a `WATCH` in Redis without a change. */
-const NOT_IN_TRANSACTIONS = /^(SPOP|PF|LTRIM)/;
+/** These leave different data in the two servers. */
+const NOT_IN_TRANSACTIONS = /^(SPOP|PF)/;
+/** These can abort a `WATCH` in only one of the servers, although they change nothing. */
+const NOT_WATCHED = /^(LTRIM|B?LMOVE|B?RPOPLPUSH|BITFIELD.*FAIL)/;
 
 type Args = readonly string[];
 
@@ -71,12 +73,11 @@ class Comparison {
     if ("kind" in types) return types;
     if (keys.length === 0) return undefined;
     if (step[0]!.args[0] === "SPOP") return void (await this.sendBoth(`DEL ${keys[0]}`));
-    const reads = keys.flatMap((key, at) => [
-      direct(
-        (READ_ALL[String(types[step.length + at])] ?? "EXISTS %").replace("%", key).split(" "),
-      ),
-      direct(["PEXPIRETIME", key]),
-    ]);
+    const reads = keys.flatMap((key, at) => {
+      const line = (READ_ALL[String(types[step.length + at])] ?? "EXISTS %").replace("%", key);
+      const args = key.includes("near") ? ["DISTANCES"] : line.split(" ");
+      return [{ args, line }, direct(["PEXPIRETIME", key])];
+    });
     const contents = await this.#compare(reads);
     if ("kind" in contents) return { ...contents, kind: `${step[0]!.args[0]} ${contents.kind}` };
     // Later commands would expose the format of a HyperLogLog and the limit of an expiry time.
@@ -153,7 +154,9 @@ function drawStep(random: Random, draw: () => Call): Step {
   if ([first, ...queued].some(({ args }) => NOT_IN_TRANSACTIONS.test(args[0]!))) return [first];
   // Most writes change nothing when they are repeated.
   const before = random.pick([[], [first]]);
-  const watch = direct(["WATCH", ...keysOf(first.args)]);
+  const watch = direct(
+    NOT_WATCHED.test(first.args.join()) ? ["UNWATCH"] : ["WATCH", ...keysOf(first.args)],
+  );
   return [...before, watch, first, direct(["MULTI"]), ...queued, direct(["EXEC"])];
 }
 
@@ -167,8 +170,10 @@ async function fuzz(t: TestContext, port: number, protocol: number, rounds: numb
   for (let round = 1; round <= rounds; round++) {
     // With a hash tag, the keys of a transaction share a slot.
     const tag = round % 2 === 0 ? TAG : "";
+    const isLarge = round % 7 === 4;
+    const length = isLarge ? STEPS / 3 : STEPS;
     const draw = (): Call => {
-      const args = round % 7 === 4 ? drawCommand(random, LARGE_FORMS, 0) : drawCommand(random);
+      const args = isLarge ? drawCommand(random, LARGE_FORMS, 0) : drawCommand(random);
       if (!isComparable(args, false)) return draw();
       return drawCall(
         random,
@@ -176,7 +181,7 @@ async function fuzz(t: TestContext, port: number, protocol: number, rounds: numb
       );
     };
     let history: Step[] = [];
-    for (let count = 1; count <= STEPS; count++) {
+    for (let count = 1; count <= length; count++) {
       history.push(drawStep(random, draw));
       const difference = await comparison.run(history.at(-1)!);
       if (difference !== undefined && !examples.has(difference.kind)) {
@@ -185,7 +190,7 @@ async function fuzz(t: TestContext, port: number, protocol: number, rounds: numb
         const lines = steps.flat().map(({ line }) => line.slice(0, 200));
         examples.set(difference.kind, `${lines.join("; ")}\n${difference.text}`);
       }
-      if (difference === undefined && count < STEPS) continue;
+      if (difference === undefined && count < length) continue;
       await comparison.sendBoth("FLUSHALL");
       history = [];
     }

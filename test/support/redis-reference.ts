@@ -61,6 +61,8 @@ export const EXPIRY_MS_MAX: number = 2 ** 48 - 1;
 export function isComparable([name, ...args]: readonly string[], isScripted: boolean): boolean {
   // Redis overflows while it checks this value, and saturates to the maximum.
   if (name === "BITFIELD" && args.some((arg) => /^-9\d{18}$/.test(arg))) return false;
+  // Redis 7.2 truncates this index to 32 bits.
+  if (name === "LSET" && /\d{10}/.test(args[1] ?? "")) return false;
   if (version !== "7.0") return true;
   if (/^B[LRZ]/.test(name!)) return !isScripted && !args.some((arg) => /^(inf|1e30)$/.test(arg));
   return !/^Z(REV)?RANK$/.test(name!) || args.length <= 2;
@@ -89,6 +91,8 @@ function normalScalar(name: string, reply: string): string {
   if (UNSPECIFIED.test(name)) return reply[0]!;
   if (reply.startsWith('"HYLL')) return "HYLL";
   const number = Number(reply.slice(1));
+  // The two servers have different implementations of the sine.
+  if (name === "DISTANCES" && !Number.isNaN(number)) return number.toPrecision(10);
   if (!/^B?Z/.test(name) || Number.isNaN(number) || reply.length === 1) return reply;
   // Redis 7.0 prints 17 digits of a score. Gramme follows 7.2, but has no negative zero.
   return version === "7.0" || number === 0 ? `${reply[0]}${number}` : reply;

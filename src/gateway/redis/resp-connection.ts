@@ -11,7 +11,6 @@
  */
 import type { Socket } from "node:net";
 import { GrammeError } from "../../client/request/gramme-error.ts";
-import { toFullKey } from "../../client/request/user-key.ts";
 import { slotOf } from "../../core/model/ring/slot.ts";
 import { formatAddress } from "../../net/tcp/address.ts";
 import {
@@ -35,6 +34,7 @@ import {
 } from "./session/command-spec.ts";
 import { InFlightKeys } from "./session/in-flight-keys.ts";
 import { bucketOf } from "./session/keyspace.ts";
+import { redisKey } from "./session/redis-key.ts";
 import type { RedisSession } from "./session/session.ts";
 import type { BufferAccount, BufferBudget } from "../../server/runtime/buffer-budget.ts";
 
@@ -423,7 +423,7 @@ function movedRedirect(session: RedisSession, invocation: Invocation): ErrorRepl
   }
   const [key] = commandKeys(invocation);
   if (key === undefined) return undefined;
-  const slot = slotOf(toFullKey(bucketOf(0), key));
+  const slot = slotOf(redisKey(bucketOf(0), key));
   const target = slots.redirectTarget(slot);
   if (target === undefined) return undefined;
   session.redirectedAt = performance.now();

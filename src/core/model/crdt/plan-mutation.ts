@@ -8,6 +8,7 @@
  */
 import { bytesEqual } from "../../base/bytes.ts";
 import { KEY_TTL } from "../causality/record.ts";
+import { keyExpiryOf } from "../causality/register.ts";
 import { CollectionView, type RankSpan } from "./answer-query.ts";
 import type { MutationAuthor, MutationError, RowStep } from "./apply-steps.ts";
 import { type Collection, HEADER_ROW } from "./collection.ts";
@@ -256,7 +257,7 @@ class Planner {
         const { path, value, when } = step;
         if (this.#improvesScore(step)) resolved.push({ kind: "put", path, value, when });
       } else if (step.kind === "put-member") resolved.push({ ...step, kind: "put" });
-      else if (step.kind !== "add" || !this.#keepsScore(step)) resolved.push(step);
+      else if (!this.#hasNoEffect(step)) resolved.push(step);
     }
     const { defaultTtlMs } = this.#author;
     return defaultTtlMs === undefined
@@ -296,11 +297,15 @@ class Planner {
     }
   }
 
-  /** An increment that is zero, or too small for the score, does not count as a write. */
-  #keepsScore({ path, amount, arithmetic }: Extract<MutationStep, { kind: "add" }>): boolean {
-    if (arithmetic !== "score" || this.#view.dataType === undefined) return false;
-    const stored = this.#collection.value(path);
-    return stored !== undefined && scoreOf(stored) + Number(amount) === scoreOf(stored);
+  /** These steps would only change the key's version, which would abort a `WATCH`. */
+  #hasNoEffect(step: NamedStep): boolean {
+    if (this.#mutation.steps.length > 1 || this.#view.dataType === undefined) return false;
+    if (step.kind === "expire-at" && step.untilMs === 0) {
+      return this.#view.isChunked && keyExpiryOf(this.#collection.header) === Infinity;
+    }
+    if (step.kind !== "add" || step.arithmetic !== "score") return false;
+    const stored = this.#collection.value(step.path);
+    return stored !== undefined && scoreOf(stored) + Number(step.amount) === scoreOf(stored);
   }
 
   #improvesScore(step: Extract<MutationStep, { kind: "put-score" }>): boolean {

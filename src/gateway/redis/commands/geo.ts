@@ -1,6 +1,6 @@
 /** The geospatial commands. An index is a sorted set (see `support/geohash.ts`). */
 import { BTree } from "../../../core/base/b-tree.ts";
-import { bytesToBinary } from "../../../core/base/utf8.ts";
+import { bytesToBinary, utf8Encode } from "../../../core/base/utf8.ts";
 import { encodeScore, scoreKey, scoreOf } from "../../../core/model/crdt/score.ts";
 import {
   optionValue,
@@ -12,7 +12,7 @@ import {
 } from "../resp/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
-import { DoubleReply, NullArray, type RespReply } from "../resp/reply.ts";
+import { EncodedList, NullArray, type RespReply } from "../resp/reply.ts";
 import { floatText } from "../resp/reply-writer.ts";
 import { type CommandResult, ONE_KEY, TWO_KEYS } from "../session/command-spec.ts";
 import type { DataSession } from "../session/data-session.ts";
@@ -130,9 +130,14 @@ function parseUnit(arg: Uint8Array | undefined): number {
   return UNIT_METERS[parseChoice(arg, Object.keys(UNIT_METERS), problem)]!;
 }
 
+/** RESP3 has doubles here, but with 17 decimal places, unlike a `DoubleReply`. */
 function positionReply({ protocol }: DataSession, position: Position): RespReply {
-  return position.map((each) =>
-    protocol === 3 ? new DoubleReply(each) : each.toFixed(17).replace(/\.?0+$/, ""),
+  const texts = position.map((each) => each.toFixed(17).replace(/\.?0+$/, ""));
+  if (protocol === 2) return texts;
+  return new EncodedList(
+    "array",
+    2,
+    texts.map((text) => utf8Encode(`,${text}\r\n`)),
   );
 }
 

@@ -34,7 +34,7 @@ async function count(session: DataSession, args: CommandArgs): Promise<RespReply
 }
 
 async function merge(session: DataSession, args: CommandArgs): Promise<RespReply> {
-  const { bytes } = await unionOf(session, args.slice(2));
+  const { bytes } = await unionOf(session, args.slice(1));
   return rewrite(session, args[1]!, (before) => {
     return { value: new HyperLogLog([before, bytes]).bytes, reply: OK };
   });
