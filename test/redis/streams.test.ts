@@ -110,6 +110,24 @@ test("streams: trims and destroys more than one transaction can hold", async () 
   assert.equal(await call("XGROUP DELCONSUMER long g c"), 2003);
 });
 
+test("streams: a group's lag follows reads and trims, and is unknown behind a deletion", async () => {
+  await fill("lagging", 6);
+  await call("XGROUP CREATE lagging g 0");
+  const read = "XREADGROUP GROUP g c COUNT 1 STREAMS lagging >";
+  for (const [line, entriesRead, lag] of [
+    [read, 1, 5],
+    ["XTRIM lagging MAXLEN 4", 1, 4],
+    [read, 3, 3],
+    ["XDEL lagging 1-4", 3, null],
+    [read, null, null],
+    [read, 6, 0],
+  ] as const) {
+    await call(line);
+    const [group] = (await call("XINFO GROUPS lagging")) as unknown[][];
+    assert.deepEqual(group!.slice(-4), ["entries-read", entriesRead, "lag", lag], line);
+  }
+});
+
 test("streams: a delivery of large entries stops before it exceeds its size", async () => {
   await call("XGROUP CREATE large g 0 MKSTREAM");
   for (const size of [10, 3_000_000, 10]) await fill("large", 1, "v".repeat(size));

@@ -178,7 +178,7 @@ export class ConsumerGroup {
             this.putPending(delivered);
             pending.set(id, [delivered]);
           }
-          this.entriesRead = progress.afterReading(id, this.entriesRead);
+          this.entriesRead = progress.afterReading(id, this.lastId, this.entriesRead);
           entries.push(part);
           bytes += value.length;
         }
@@ -332,19 +332,21 @@ class ReadProgress {
     return new ReadProgress(head, decodeId((await stream.firstEntry())?.[0] ?? ""));
   }
 
-  afterReading(id: bigint, entriesRead: bigint): bigint {
-    return this.#isExact(id, entriesRead) ? entriesRead + 1n : this.#addedThrough(id);
+  /** `lastId` is the group's position before it read the entry. */
+  afterReading(id: bigint, lastId: bigint, entriesRead: bigint): bigint {
+    const isNext = lastId >= this.#firstId && this.#isExact(lastId, entriesRead);
+    return isNext ? entriesRead + 1n : this.#addedThrough(greater(id, lastId));
   }
 
   lag(lastId: bigint, entriesRead: bigint): bigint | null {
-    const { entriesAdded } = this.#head;
-    if (entriesAdded === 0n) return 0n;
+    const { entriesAdded, length, maxDeletedId } = this.#head;
+    if (length === 0 || greater(lastId, maxDeletedId) < this.#firstId) return BigInt(length);
     const read = this.#isExact(lastId, entriesRead) ? entriesRead : this.#addedThrough(lastId);
     return read === UNKNOWN ? null : entriesAdded - read;
   }
 
-  #isExact(id: bigint, entriesRead: bigint): boolean {
-    return entriesRead !== UNKNOWN && !this.#hasGapFrom(greater(id, this.#firstId));
+  #isExact(lastId: bigint, entriesRead: bigint): boolean {
+    return entriesRead !== UNKNOWN && !this.#hasGapFrom(greater(lastId, this.#firstId));
   }
 
   #hasGapFrom(id: bigint): boolean {
