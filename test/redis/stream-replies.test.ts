@@ -7,7 +7,21 @@ import { parseReplies, type Reply, skip, startRedis } from "../support/redis-ref
 
 const COMMANDS = 10 * Number(process.env["GRAMME_TEST_SEEDS"] ?? 200);
 const HOUR_MS = 3_600_000;
-const ODD_ARGUMENTS = ["-", "+", "$", ">", "0", "-1", "x", "1-x", "(1", "(-", "COUNT", "FORCE", '""'];
+const ODD_ARGUMENTS = [
+  "-",
+  "+",
+  "$",
+  ">",
+  "0",
+  "-1",
+  "x",
+  "1-x",
+  "(1",
+  "(-",
+  "COUNT",
+  "FORCE",
+  '""',
+];
 /** Redis 7.0 lacks the last two fields, and the first two describe its memory layout. */
 const IGNORED_FIELDS = /^"(radix-tree-keys|radix-tree-nodes|inactive|active-time)$/;
 /** Older versions of Redis miscount these after a trim or a deletion. */
@@ -39,8 +53,10 @@ class StreamCommands {
     const random = this.#random;
     const one = this.#one.bind(this);
     const maybe = (text: string): string => (random.chance(0.3) ? text : "");
-    const key = (): string => (random.chance(0.03) ? one("text", "none") : one("{s}a", "{s}a", "{s}b"));
-    const ms = (): number => Math.max(0, this.#ms + 1 - random.integer(random.chance(0.8) ? 8 : 40));
+    const key = (): string =>
+      random.chance(0.03) ? one("text", "none") : one("{s}a", "{s}a", "{s}b");
+    const ms = (): number =>
+      Math.max(0, this.#ms + 1 - random.integer(random.chance(0.8) ? 8 : 40));
     const id = (): string => `${ms()}${one("", "-0", "-0", "-1")}`;
     const ids = (): string => Array.from({ length: 1 + random.integer(5) }, id).join(" ");
     const [low, high] = [one("-", "-", id(), `(${id()}`), one("+", "+", id(), `(${id()}`)];
@@ -54,10 +70,23 @@ class StreamCommands {
       return `XADD ${k} ${maybe(maybe("NOMKSTREAM"))} ${maybe(trim)} ${added} f v ${maybe("f w")}`;
     };
     const readGroup = `XREADGROUP GROUP ${group} ${consumer} ${count()} ${maybe(maybe("NOACK"))} STREAMS`;
-    const claimOptions = [`IDLE ${2 * HOUR_MS}`, "RETRYCOUNT 7", "FORCE", "JUSTID", maybe(`LASTID ${id()}`)];
+    const pendingRange = `${maybe(`IDLE ${idle}`)} ${low} ${high} ${random.integer(9)}`;
+    const claimOptions = [
+      `IDLE ${2 * HOUR_MS}`,
+      "RETRYCOUNT 7",
+      "FORCE",
+      "JUSTID",
+      maybe(`LASTID ${id()}`),
+    ];
     if (random.chance(0.3)) return add();
     if (random.chance(0.01)) {
-      return one(`DEL ${k}`, "COPY {s}a {s}b REPLACE", "RENAME {s}b {s}a", `XGROUP DESTROY ${k} ${group}`, `XTRIM ${k} MAXLEN 0`);
+      return one(
+        `DEL ${k}`,
+        "COPY {s}a {s}b REPLACE",
+        "RENAME {s}b {s}a",
+        `XGROUP DESTROY ${k} ${group}`,
+        `XTRIM ${k} MAXLEN 0`,
+      );
     }
     return one(
       one(`XLEN ${k}`, `TYPE ${k}`, `XTRIM ${k} ${trim}`, `XDEL ${k} ${id()} ${id()}`),
@@ -72,7 +101,7 @@ class StreamCommands {
       `${readGroup} ${k} >`,
       `${readGroup} ${k} ${one(">", "0", id(), `${key()} > ${one(">", id())}`)}`,
       `XACK ${k} ${group} ${ids()}`,
-      `XPENDING ${k} ${group} ${one("", `${maybe(`IDLE ${idle}`)} ${low} ${high} ${random.integer(9)} ${maybe(consumer)}`)}`,
+      `XPENDING ${k} ${group} ${one("", `${pendingRange} ${maybe(consumer)}`)}`,
       `XCLAIM ${k} ${group} ${consumer} ${idle} ${ids()} ${claimOptions.map(maybe).join(" ")}`,
       `XAUTOCLAIM ${k} ${group} ${consumer} ${idle} ${low} ${count()} ${maybe("JUSTID")}`,
       `XINFO ${one(`STREAM ${k}`, `STREAM ${k} FULL ${count()}`, `GROUPS ${k}`, `CONSUMERS ${k} ${group}`)}`,
@@ -87,44 +116,68 @@ function normal(command: string, reply: Reply, ignored: readonly RegExp[]): Repl
     if (number > 1e12) return `${Math.round((Date.now() - number) / HOUR_MS)} hours ago`;
     return reply.replace(/^(-ERR Unbalanced).*/, "$1");
   }
-  const isPendingRow = command.startsWith("XPENDING") && reply.length === 5 && String(reply[1]).startsWith('"');
+  const isPendingRow =
+    command.startsWith("XPENDING") && reply.length === 5 && String(reply[1]).startsWith('"');
   const [head, ...elements] = reply.flatMap((each, at): Reply[] => {
-    if ([each, reply[at - 1]].some((name) => ignored.some((fields) => fields.test(String(name))))) return [];
+    if ([each, reply[at - 1]].some((name) => ignored.some((fields) => fields.test(String(name))))) {
+      return [];
+    }
     const isIdle = reply[at - 1] === '"idle' || (isPendingRow && at === 3);
-    return [isIdle ? `${Math.round(Number(each.slice(1)) / HOUR_MS)} hours` : normal(command, each, ignored)];
+    return [
+      isIdle
+        ? `${Math.round(Number(each.slice(1)) / HOUR_MS)} hours`
+        : normal(command, each, ignored),
+    ];
   });
   return [String(head)[0]!, ...elements];
 }
 
 for (const protocol of [2, 3]) {
-  test(`streams: replies to ${COMMANDS} random commands in RESP${protocol} as Redis does`, { skip }, async (t) => {
-    await using node = await redisNode();
-    using ours = new RawRedisClient(node.port);
-    using theirs = new RawRedisClient(await startRedis(t));
-    const send = (line: string) => Promise.all([ours.send(line), theirs.send(line)]);
-    const [, hello] = await send(`HELLO ${protocol}`);
-    const isOldRedis = hello.includes("\n7.0.");
-    const ignored = /\n7\.2\.[1-9]\d/.test(hello) ? [IGNORED_FIELDS] : [IGNORED_FIELDS, COUNTERS];
-    await send("SET text value");
-    const commands = new StreamCommands(protocol);
-    const recent: string[] = [];
-    const withEntries = new Set<string>();
-    for (let count = 0; count < COMMANDS; count++) {
-      const command = commands.next();
-      if (recent.push(command) > 20) recent.shift();
-      const [got, expected] = (await send(command)).map((text) => normal(command, parseReplies(text)[0]!, ignored));
-      assert.deepEqual(got, expected, `${recent.join("\n")}\n${JSON.stringify(got)}\n${JSON.stringify(expected)}`);
-      if (String(got).includes('"f,"v')) withEntries.add(command.split(" ")[0]!);
-      // Redis 7.0 creates a consumer only if there is something to deliver or claim.
-      if (!isOldRedis || String(expected).startsWith("-")) continue;
-      const words = command.split(" ");
-      if (/^X(AUTO)?CLAIM/.test(command)) await send(`XGROUP CREATECONSUMER ${words.slice(1, 4).join(" ")}`);
-      if (words[0] !== "XREADGROUP") continue;
-      for (const key of words.filter((word) => word.startsWith("{s}")).filter((word) => words.indexOf(word) > 3)) {
-        await send(`XGROUP CREATECONSUMER ${key} ${words[2]} ${words[3]}`);
+  test(
+    `streams: replies to ${COMMANDS} random commands in RESP${protocol} as Redis does`,
+    { skip },
+    async (t) => {
+      await using node = await redisNode();
+      using ours = new RawRedisClient(node.port);
+      using theirs = new RawRedisClient(await startRedis(t));
+      const send = (line: string) => Promise.all([ours.send(line), theirs.send(line)]);
+      const [, hello] = await send(`HELLO ${protocol}`);
+      const isOldRedis = hello.includes("\n7.0.");
+      const ignored = /\n7\.2\.[1-9]\d/.test(hello) ? [IGNORED_FIELDS] : [IGNORED_FIELDS, COUNTERS];
+      await send("SET text value");
+      const commands = new StreamCommands(protocol);
+      const recent: string[] = [];
+      const withEntries = new Set<string>();
+      for (let count = 0; count < COMMANDS; count++) {
+        const command = commands.next();
+        if (recent.push(command) > 20) recent.shift();
+        const [got, expected] = (await send(command)).map((text) =>
+          normal(command, parseReplies(text)[0]!, ignored),
+        );
+        assert.deepEqual(
+          got,
+          expected,
+          `${recent.join("\n")}\n${JSON.stringify(got)}\n${JSON.stringify(expected)}`,
+        );
+        if (String(got).includes('"f,"v')) withEntries.add(command.split(" ")[0]!);
+        // Redis 7.0 creates a consumer only if there is something to deliver or claim.
+        if (!isOldRedis || String(expected).startsWith("-")) continue;
+        const words = command.split(" ");
+        if (/^X(AUTO)?CLAIM/.test(command)) {
+          await send(`XGROUP CREATECONSUMER ${words.slice(1, 4).join(" ")}`);
+        }
+        if (words[0] !== "XREADGROUP") continue;
+        for (const key of words
+          .filter((word) => word.startsWith("{s}"))
+          .filter((word) => words.indexOf(word) > 3)) {
+          await send(`XGROUP CREATECONSUMER ${key} ${words[2]} ${words[3]}`);
+        }
       }
-    }
-    // These are the commands that can return entries.
-    assert.equal([...withEntries].sort().join(), "XAUTOCLAIM,XCLAIM,XINFO,XRANGE,XREAD,XREADGROUP,XREVRANGE");
-  });
+      // These are the commands that can return entries.
+      assert.equal(
+        [...withEntries].sort().join(),
+        "XAUTOCLAIM,XCLAIM,XINFO,XRANGE,XREAD,XREADGROUP,XREVRANGE",
+      );
+    },
+  );
 }

@@ -38,8 +38,7 @@ async function blocked(line: string): Promise<{ reply: Promise<unknown> }> {
 }
 
 function fill(key: string, count: number, value = "v"): Promise<unknown> {
-  const script = "for i = 1, ARGV[1] do redis.call('XADD', KEYS[1], '1-*', 'f', ARGV[2]) end";
-  return redis.eval(script, 1, key, count, value);
+  return Promise.all(Array.from({ length: count }, () => redis.xadd(key, "1-*", "f", value)));
 }
 
 test("streams: an entry wakes every reader, and the first consumer of each group", async () => {
@@ -88,26 +87,26 @@ test("streams: generated IDs increase, and start with the time", async () => {
   assert.equal(await call("XADD ids * f v"), "99999999999999-6");
 });
 
-test("streams: trims and destroys more than one transaction can hold", async () => {
+test("streams: trims a long stream and destroys a large group in steps", async () => {
   await call("XGROUP CREATE long g 0 MKSTREAM");
   await call("XGROUP CREATE long h 0");
-  for (let step = 0; step < 23; step++) await fill("long", 200);
-  assert.equal(await call("XTRIM long MAXLEN ~ 4550"), 0);
-  await call("XADD long MAXLEN ~ 4450 1-* f v");
-  assert.equal(await call("XLEN long"), 4501);
+  await fill("long", 2600);
+  assert.equal(await call("XTRIM long MAXLEN ~ 2550"), 0);
+  await call("XADD long MAXLEN ~ 2450 1-* f v");
+  assert.equal(await call("XLEN long"), 2501);
   assert.equal(await call("XGROUP DESTROY long h"), 1);
   const [[, entries]] = (await call("XREADGROUP GROUP g c STREAMS long >")) as [
     [string, unknown[]],
   ];
-  assert.equal(entries.length, 2000);
-  assert.equal(await call("XTRIM long MAXLEN ~ 0 LIMIT 2100"), 2100);
-  assert.equal(await call("XTRIM long MINID 1-4598"), 2398);
+  assert.equal(entries.length, 1000);
+  assert.equal(await call("XTRIM long MAXLEN ~ 0 LIMIT 1100"), 1100);
+  assert.equal(await call("XTRIM long MINID 1-2598"), 1398);
   const rest = (await call("XREADGROUP GROUP g c STREAMS long >")) as [[string, [string][]]];
   assert.deepEqual(
     rest[0][1].map(([id]) => id),
-    ["1-4598", "1-4599", "1-4600"],
+    ["1-2598", "1-2599", "1-2600"],
   );
-  assert.equal(await call("XGROUP DELCONSUMER long g c"), 2003);
+  assert.equal(await call("XGROUP DELCONSUMER long g c"), 1003);
 });
 
 test("streams: a group's lag follows reads and trims, and is unknown behind a deletion", async () => {

@@ -1,7 +1,7 @@
 /** XGROUP, which manages the consumer groups of a stream and their consumers. */
 import { section } from "../../../client/api/collections/stream-entries.ts";
 import { bytesToBinary } from "../../../core/base/utf8.ts";
-import { parseInteger, parseOption, textOf } from "../resp/arguments.ts";
+import { parseLong, parseOption, textOf } from "../resp/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError } from "../resp/redis-error.ts";
 import { OK, type RespReply } from "../resp/reply.ts";
@@ -15,7 +15,7 @@ import { groupPrefix, GROUPS } from "./support/stream.ts";
 export const SUBCOMMAND_KEY: CommandOverrides = { keys: { first: 2, last: 2, step: 1 } };
 const OVERRIDES = { ...ISOLATED, ...SUBCOMMAND_KEY };
 /** A group with more parts than this may not fit in the transaction that destroys it. */
-const DESTROYED_PARTS_MAX = 4_096;
+const DESTROYED_PARTS_MAX = 2_048;
 
 export const STREAM_GROUP_COMMANDS: readonly BlockingCommand[] = [
   writeCommand(
@@ -66,7 +66,7 @@ function parseOptions(
     const option = parseOption(args[at]);
     if (option === "MKSTREAM" && isCreate) options.createsStream = true;
     else if (option !== "ENTRIESREAD" || ++at === args.length) throw subcommandSyntaxError(args);
-    else options.entriesRead = BigInt(parseInteger(args[at]));
+    else options.entriesRead = parseLong(args[at]);
     if (options.entriesRead < UNKNOWN) {
       throw new RedisError("ERR value for ENTRIESREAD must be positive or -1");
     }

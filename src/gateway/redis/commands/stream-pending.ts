@@ -8,7 +8,7 @@ import {
   matchId,
 } from "../../../client/api/collections/stream-entries.ts";
 import { binaryToBytes, bytesToBinary } from "../../../core/base/utf8.ts";
-import { parseChoice, parseInteger, parseOption, textOf } from "../resp/arguments.ts";
+import { parseChoice, parseInteger, parseLong, parseOption, textOf } from "../resp/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { NullArray, type RespReply } from "../resp/reply.ts";
@@ -206,7 +206,8 @@ async function claimIdle(session: DataSession, args: CommandArgs): Promise<RespR
   for (let at = 6; at < args.length; at++) {
     if (parseChoice(args[at], ["COUNT", "JUSTID"]) === "JUSTID") claim.isIdOnly = true;
     else if (++at === args.length) throw new RedisError(SYNTAX_ERROR);
-    else if ((count = parseInteger(args[at], BAD_COUNT)) < 1) throw new RedisError(BAD_COUNT);
+    else count = Number(parseLong(args[at], BAD_COUNT));
+    if (count < 1 || count >= 2 ** 59) throw new RedisError(BAD_COUNT);
   }
   count = Math.min(count, READ_ENTRIES_MAX);
   const group = await ConsumerGroup.open(session, args[1]!, args[2]!);

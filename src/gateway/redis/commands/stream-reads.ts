@@ -16,7 +16,7 @@ import { parseId } from "./support/stream-id.ts";
 import { entryReply, idReply, Stream } from "./support/stream.ts";
 
 /** One command delivers at most this many entries of a stream, so that its transaction is short. */
-export const READ_ENTRIES_MAX = 2_000;
+export const READ_ENTRIES_MAX = 1_000;
 
 /** The entries of one delivery have at most this size, unless there is only one. */
 export function readBytesMax({ valueBytesMax }: DataSession): number {

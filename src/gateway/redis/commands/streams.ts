@@ -11,7 +11,7 @@ import {
 } from "../../../client/api/collections/stream-entries.ts";
 import { ByteWriter } from "../../../core/base/bytes.ts";
 import { binaryToBytes, bytesToBinary } from "../../../core/base/utf8.ts";
-import { parseChoice, parseInteger, parseOption } from "../resp/arguments.ts";
+import { parseChoice, parseInteger, parseLong, parseOption } from "../resp/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { NullArray, OK, type RespReply } from "../resp/reply.ts";
@@ -44,7 +44,7 @@ export const ISOLATED: CommandOverrides = {
 export const BLOCK_ENTRIES = 100;
 const TRIM_LIMIT_DEFAULT = 100 * BLOCK_ENTRIES;
 /** A trim of this many entries fits in a transaction, even if each of them has its own row. */
-const TRIM_STEP = 20 * BLOCK_ENTRIES;
+const TRIM_STEP = 10 * BLOCK_ENTRIES;
 const FIRST_SEQUENCES = 1e12;
 const streams = new CollectionOps("stream");
 
@@ -285,7 +285,7 @@ async function setId(session: DataSession, args: CommandArgs): Promise<RespReply
   for (let at = 3; at < args.length; at += 2) {
     const value = args[at + 1];
     if (parseChoice(value && args[at], ["ENTRIESADDED", "MAXDELETEDID"]) === "ENTRIESADDED") {
-      entriesAdded = BigInt(parseInteger(value));
+      entriesAdded = parseLong(value);
       if (entriesAdded < 0n) throw new RedisError("ERR entries_added must be positive");
     } else {
       maxDeletedId = parseId(value!);
