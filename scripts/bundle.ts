@@ -177,7 +177,7 @@ const { output } = await bundle.generate({
   comments: { jsdoc: false },
   // Parsing dominates the import time. Public names and line breaks stay for readable errors.
   minify: {
-    compress: false,
+    compress: { target: "es2023", sequences: false, keepNames: { function: true, class: true } },
     mangle: { keepNames: true },
     codegen: { removeWhitespace: false, asciiOnly: true },
   },

@@ -1,6 +1,7 @@
 /**
- * Records the commands of a BullMQ session that uses all its scripts, and replays them on a node and on
- * a real Redis server. The replies must be equal, apart from times and the order of hash fields.
+ * Records the commands of a BullMQ session that uses all its scripts, and replays them on a node
+ * and on a real Redis server. The replies must be equal, apart from times and the order of hash
+ * fields.
  */
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
@@ -33,9 +34,9 @@ async function useQueue({ options, runScript }: Session): Promise<void> {
   const limiter = { max: 1_000, duration: HOUR };
   const metrics = { maxDataPoints: 5 };
   const worker = new Worker(NAME, null, { ...options, limiter, metrics, lockDuration: HOUR });
-  const take = (): Promise<Job> => worker.getNextJob("token", { block: false }) as Promise<Job>;
+  const take = (): Promise<Job> => worker.getNextJob("token", { block: false });
   const finishAll = async (): Promise<void> => {
-    for (let job; (job = await take()) !== undefined; ) {
+    for (let job; (job = await take()) !== undefined;) {
       if (job.name === "bad") await job.moveToFailed(new Error("bad"), "token");
       else await job.moveToCompleted({ sum: 1.5 }, "token", false);
     }
@@ -132,7 +133,10 @@ function normal(value: unknown, isUnordered: boolean): unknown {
     return (isUnordered ? elements.sort() : elements).map((each): unknown => JSON.parse(each));
   }
   // A time, a stream ID, or a TTL of almost an hour.
-  const text = JSON.stringify(value).replaceAll(/\b(\d{13}(-\d+)?|[12]\d{15}|3[56]\d{5})\b/g, "TIME");
+  const text = JSON.stringify(value).replaceAll(
+    /\b(\d{13}(-\d+)?|[12]\d{15}|3[56]\d{5})\b/g,
+    "TIME",
+  );
   // `cjson.encode` writes the fields of an object in the order of `pairs`.
   return text.startsWith('"{') ? text.split(/[{,}]/).sort().join() : text;
 }
@@ -151,7 +155,7 @@ test("BullMQ: its scripts give the same replies as on Redis", { skip }, async (t
   };
   await useQueue(session);
   await useRelay(session);
-  const commands = new Set(sent.mock.calls.map((call) => call.arguments[0] as Command));
+  const commands = new Set(sent.mock.calls.map((call) => call.arguments[0]));
   sent.mock.restore();
 
   await using node = await redisNode();

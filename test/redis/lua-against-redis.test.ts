@@ -44,17 +44,23 @@ function evaluate(name: string, script: string): string {
 }
 
 for (const protocol of [2, 3]) {
-  test(`lua: ${commands.length} scripts reply in RESP${protocol} as on Redis`, { skip }, async (t) => {
-    await using node = await redisNode();
-    using ours = new RawRedisClient(node.port);
-    using theirs = new RawRedisClient(await startRedis(t));
-    for (const client of [ours, theirs]) await client.send(`HELLO ${protocol}`);
-    const differences: string[] = [];
-    for (const command of commands) {
-      const replies = [ours, theirs].map((client) => client.send(command, "DEL {k}a {k}b"));
-      const [got, expected] = (await Promise.all(replies)).map((reply) => JSON.stringify(reply));
-      if (got !== expected) differences.push(`${command}\n  Gramme: ${got}\n  Redis:  ${expected}`);
-    }
-    assert.ok(differences.length === 0, differences.join("\n"));
-  });
+  test(
+    `lua: ${commands.length} scripts reply in RESP${protocol} as on Redis`,
+    { skip },
+    async (t) => {
+      await using node = await redisNode();
+      using ours = new RawRedisClient(node.port);
+      using theirs = new RawRedisClient(await startRedis(t));
+      for (const client of [ours, theirs]) await client.send(`HELLO ${protocol}`);
+      const differences: string[] = [];
+      for (const command of commands) {
+        const replies = [ours, theirs].map((client) => client.send(command, "DEL {k}a {k}b"));
+        const [got, expected] = (await Promise.all(replies)).map((reply) => JSON.stringify(reply));
+        if (got !== expected) {
+          differences.push(`${command}\n  Gramme: ${got}\n  Redis:  ${expected}`);
+        }
+      }
+      assert.ok(differences.length === 0, differences.join("\n"));
+    },
+  );
 }
