@@ -9,7 +9,7 @@ import { createRequire } from "node:module";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { FlowProducer, type Job, Queue, RedisRelayBackend, Worker } from "bullmq";
-import { type Command, Redis } from "ioredis";
+import { Redis } from "ioredis";
 import { redisNode } from "../support/raw-redis-client.ts";
 import { skip, startRedis } from "../support/redis-reference.ts";
 

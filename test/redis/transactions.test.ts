@@ -126,3 +126,44 @@ for (const [kind, tag] of [
     }
   });
 }
+
+test("WATCH: a block in one slot and a block across slots of the same node exclude each other", async () => {
+  await repeat(4, async (_, at) => {
+    const client = cluster.connect(0);
+    for (let done = 0; done < 10;) {
+      await client.watch("mixed");
+      const next = Number(await client.get("mixed")) + 1;
+      const block = at % 2 ? client.multi().set("elsewhere", at) : client.multi().get("mixed");
+      if (await block.set("mixed", next).exec()) done++;
+    }
+  });
+  assert.equal(await second.get("mixed"), "40");
+});
+
+test("MULTI: a block whose command reads other slots runs in order", async () => {
+  await first.mset("weight1", 9, "weight2", 3);
+  const replies = await first.multi().rpush("ids", 1, 2).sort("ids", "BY", "weight*").exec();
+  assert.deepEqual(replies, [
+    [null, 2],
+    [null, ["2", "1"]],
+  ]);
+});
+
+test("scripts: a pipeline that takes longer than one transaction may is split, in order", async () => {
+  const slow = `local function ms() local t = redis.call("TIME") return t[1] * 1e3 + t[2] / 1e3 end
+    local ends = ms() + 130 while ms() < ends do end
+    return redis.call("INCR", KEYS[1])`;
+  const counts = await repeat(26, () => first.eval(slow, 1, "slow"));
+  assert.deepEqual(
+    counts,
+    Array.from({ length: 26 }, (_, at) => at + 1),
+  );
+});
+
+test("scripts: the writes of one count toward the limit of its bucket", async () => {
+  const client = cluster.connect(0);
+  await client.call("GRAMME.BUCKET", "limited");
+  await client.config("SET", "maxmemory", "20kb", "maxmemory-policy", "noeviction");
+  const script = `for i = 1, 500 do redis.call("SET", KEYS[1] .. i, string.rep("v", 200)) end`;
+  await assert.rejects(client.eval(script, 1, "{q}"), /maxBytes/);
+});

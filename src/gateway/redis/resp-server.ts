@@ -209,6 +209,7 @@ export class RespServer implements RespServerState {
     const onClosed = (): void => {
       this.#admitted.delete(socket);
       this.channels.unsubscribeAll(session);
+      this.batches.cancel(session);
       this.sessions.delete(session.id);
       this.#connections.delete(session);
     };

@@ -108,7 +108,12 @@ export interface LocalRegisters {
 /** The size limit of a bucket, as implemented by `LimitedBucket`. */
 export interface BucketLimit {
   /** Returns the failure of a write that the limit does not allow. */
-  check(request: ClientRequest, partition: number): Failed | undefined;
+  check(
+    request: ClientRequest,
+    partition: number,
+    uncommittedKeys?: number,
+    uncommittedBytes?: number,
+  ): Failed | undefined;
   /** Whether the bucket is in a write stall. */
   readonly isStalled: boolean;
   /** Whether this write must wait for eviction. */

@@ -75,6 +75,8 @@ export class TransactionBuffer {
   #wallMs = 0;
   #changedRows = 0;
   #changedBytes = 0;
+  #addedKeys = 0;
+  #addedBytes = 0;
   #isReleased = false;
 
   constructor(env: CoordinatorEnv, admitted: AdmittedRequest) {
@@ -203,13 +205,21 @@ export class TransactionBuffer {
     }
     const answer = isReadOnly(operation)
       ? this.#query(opened, decodeQuery(value))
-      : (env.sizeLimits.of(key)?.check(request, this.#admitted.rowId.partition) ??
-        this.#mutate(opened, mutationOf(request)));
+      : (this.#checkQuota(opened, request) ?? this.#mutate(opened, mutationOf(request)));
     if ("kind" in answer) return answer;
     if (operation === "put") return { kind: "stored", context: EMPTY_BYTES, receipt };
     if (operation !== "delete") return partsOutcome(answer, receipt);
     const existed = (answer.summary ?? impliedSummary(answer.record)).dataType !== undefined;
     return { kind: "deleted", existed, context: EMPTY_BYTES, receipt };
+  }
+
+  /** The keys and bytes that earlier steps have added count toward the bucket's limit. */
+  #checkQuota(opened: BufferedKey, request: ClientRequest): Failed | undefined {
+    const limit = this.#env.sizeLimits.of(request.key);
+    if (limit === undefined) return undefined;
+    const { stored, current } = opened.rows.get(HEADER_ROW)!;
+    const otherKeys = this.#addedKeys - keyCount(current) + keyCount(stored);
+    return limit.check(request, this.#admitted.rowId.partition, otherKeys, this.#addedBytes);
   }
 
   #query({ index }: BufferedKey, query: CrdtQuery | undefined): PartsAnswer | Failed {
@@ -260,7 +270,12 @@ export class TransactionBuffer {
     for (const [number, row, change] of planned) {
       if (row.current === row.stored) this.#changedRows++;
       this.#changedBytes += row.key.length + recordBytes(change.delta);
-      row.current = { ...row.current, record: row.current.record.join(change.delta) };
+      const before = row.current;
+      row.current = { ...before, record: before.record.join(change.delta) };
+      if (env.sizeLimits.of(key) !== undefined) {
+        this.#addedBytes += recordBytes(row.current.record) - recordBytes(before.record);
+        if (number === HEADER_ROW) this.#addedKeys += keyCount(row.current) - keyCount(before);
+      }
       row.change = combined(row.change, change);
       index.setRow(number, row.current.record);
     }
@@ -276,6 +291,10 @@ export class TransactionBuffer {
       "collections outside of it";
     return failed("VALUE_TOO_LARGE", detail);
   }
+}
+
+function keyCount({ record }: LocalRow): number {
+  return record.dots.length > 0 ? 1 : 0;
 }
 
 function isWritten({ rows }: BufferedKey): boolean {

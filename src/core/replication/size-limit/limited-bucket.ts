@@ -114,8 +114,15 @@ export class LimitedBucket {
   }
 
   /** Returns the failure of a write that the limit does not allow. */
-  check(request: ClientRequest, partition: number): Failed | undefined {
-    const { keys, bytes, index } = this.usage;
+  check(
+    request: ClientRequest,
+    partition: number,
+    uncommittedKeys = 0,
+    uncommittedBytes = 0,
+  ): Failed | undefined {
+    const { index } = this.usage;
+    const keys = this.usage.keys + uncommittedKeys;
+    const bytes = this.usage.bytes + uncommittedBytes;
     const { key, value, operation } = request;
     const written = key.length + value.length;
     if (this.#isLru) {

@@ -17,6 +17,7 @@ import {
 import { keysInOneSlot, runIsolated } from "../session/isolation.ts";
 import { redisKey } from "../session/redis-key.ts";
 import type { Program } from "../session/program.ts";
+import { CROSS_SLOT } from "../session/program-session.ts";
 import { modeIn } from "../session/session-options.ts";
 import type { RedisSession } from "../session/session.ts";
 import { Transaction } from "../session/transaction.ts";
@@ -26,6 +27,8 @@ import { byDigest } from "./scripts.ts";
 
 type Queued = readonly Invocation<RedisCommand>[];
 type Watched = Program["watched"];
+/** Null if a watched key has changed. */
+type Replies = RespReply[] | null;
 
 const WATCHED_MAX = 4_096;
 /** These commands use no keys. In an isolated block, they run on this node after the commit. */
@@ -116,10 +119,42 @@ async function execute(session: RedisSession): Promise<RespReply> {
     throw new RedisError("EXECABORT Transaction discarded because of previous errors.");
   }
   const { queued } = transaction;
-  const replies = await (canIsolate(session, queued, watched)
-    ? runInIsolation(session, queued, watched)
-    : runInOrder(session, queued, watched));
-  return replies ?? new NullArray();
+  const run = (): Promise<Replies> => runBlock(session, queued, watched);
+  return (
+    (await (watched.length === 0 ? run() : withKeysLocked(session, queued, watched, run))) ??
+    new NullArray()
+  );
+}
+
+/** The locks order the blocks of this node's clients. They do not affect other nodes. */
+function withKeysLocked(
+  session: RedisSession,
+  queued: Queued,
+  watched: Watched,
+  run: () => Promise<Replies>,
+): Promise<Replies> {
+  const { keyspace, bucket } = session;
+  const named = queued.flatMap((each) => commandKeys(each).map((arg) => redisKey(bucket, arg)));
+  // Lock all keys up front, so that two transactions cannot deadlock until the lock timeout.
+  return keyspace.withLocks([...watched.map(([key]) => key), ...named], (locked) => {
+    session.keyspace = locked;
+    return run().finally(() => (session.keyspace = keyspace));
+  });
+}
+
+async function runBlock(session: RedisSession, queued: Queued, watched: Watched): Promise<Replies> {
+  try {
+    if (canIsolate(session, queued, watched)) return await runInIsolation(session, queued, watched);
+  } catch (error) {
+    // A command such as `SORT … BY` can use keys that are not among its arguments.
+    if (!(error instanceof RedisError) || error.message !== CROSS_SLOT) throw error;
+  }
+  const versions = await watchVersions(
+    session,
+    watched.map(([key]) => key),
+  );
+  const isSame = watched.every(([, version], at) => bytesEqual(version, versions[at]!));
+  return isSame ? runEach(session, queued) : null;
 }
 
 function canIsolate(session: RedisSession, queued: Queued, watched: Watched): boolean {
@@ -143,7 +178,7 @@ async function runInIsolation(
   session: RedisSession,
   queued: Queued,
   watched: Watched,
-): Promise<RespReply[] | null> {
+): Promise<Replies> {
   const prepared = queued.map((invocation): Invocation | ErrorReply | undefined => {
     const { command, args } = invocation;
     if (STATELESS.has(command.name)) return undefined;
@@ -163,29 +198,6 @@ async function runInIsolation(
     else replies.push("command" in each ? stored[next++]! : each);
   }
   return replies;
-}
-
-/** The locks order the blocks of this node's clients. They do not affect other nodes. */
-async function runInOrder(
-  session: RedisSession,
-  queued: Queued,
-  watched: Watched,
-): Promise<RespReply[] | null> {
-  if (watched.length === 0) return runEach(session, queued);
-  const { keyspace, bucket } = session;
-  const watchedKeys = watched.map(([key]) => key);
-  const named = queued.flatMap((each) => commandKeys(each).map((arg) => redisKey(bucket, arg)));
-  // Lock all keys up front, so that two transactions cannot deadlock until the lock timeout.
-  return keyspace.withLocks([...watchedKeys, ...named], async (locked) => {
-    const versions = await watchVersions(session, watchedKeys);
-    if (!watched.every(([, version], at) => bytesEqual(version, versions[at]!))) return null;
-    session.keyspace = locked;
-    try {
-      return await runEach(session, queued);
-    } finally {
-      session.keyspace = keyspace;
-    }
-  });
 }
 
 /** A command starts once the previous one is acknowledged, so readers see them in order. */

@@ -19,7 +19,7 @@ import type { ErrorReply, RespReply } from "../resp/reply.ts";
 import { updateRegister } from "./cas-strings.ts";
 import { commandKeys, type CommandSpec, type Invocation } from "./command-spec.ts";
 import type { DataSession } from "./data-session.ts";
-import { sendRequest } from "./keyspace.ts";
+import { sendRequest, type SessionKeyspace } from "./keyspace.ts";
 import type { Program, ProgramBatch, ProgramResult } from "./program.ts";
 import { CROSS_SLOT, runPrograms } from "./program-session.ts";
 import type { Receipts } from "./receipts.ts";
@@ -37,6 +37,7 @@ export interface IsolatingSession extends DataSession {
     readonly batches: SlotBatches;
   };
   readonly scope: CallScope;
+  readonly keyspace: SessionKeyspace;
   readonly options: SessionOptions;
   readonly receipts: Receipts;
   readonly grants: readonly Grant[] | undefined;
@@ -85,6 +86,8 @@ export async function runIsolated(
   const request = requestOf(session, batch.key);
   const rejection = session.checkRequest(request);
   if (rejection !== undefined) throw toGrammeError(rejection, request);
+  const unlocked = session.keyspace.whenUnlocked(keys);
+  if (unlocked !== undefined) await unlocked;
   const { replies, deferred } = await (keys.length === 0
     ? runWithoutKeys(session, batch)
     : runInSlot(session, batch));
@@ -111,7 +114,13 @@ async function runInSlot(session: IsolatingSession, batch: ProgramBatch): Promis
       return result;
     });
   }
-  const submission = { request, options, program: batch.programs[0]!, sources: batch.sources };
+  const submission = {
+    request,
+    options,
+    session,
+    program: batch.programs[0]!,
+    sources: batch.sources,
+  };
   const { result, outcome } = await server.batches.submit(submission);
   receipts.last = outcome.receipt;
   for (const key of result.writtenKeys) receipts.add(outcome, { ...request, key });

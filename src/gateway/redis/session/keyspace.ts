@@ -90,6 +90,7 @@ export class SessionKeyspace implements Keyspace {
   readonly #session: KeyspaceSession;
   /** The keys whose locks the caller already holds. */
   readonly #lockedKeys: ReadonlySet<Key>;
+  #lastWait: Promise<void> | undefined = undefined;
 
   constructor(session: KeyspaceSession, lockedKeys: ReadonlySet<Key> = new Set()) {
     this.#session = session;
@@ -144,6 +145,20 @@ export class SessionKeyspace implements Keyspace {
     } finally {
       for (const key of toLock.slice(0, entered)) this.#keyLocks().release(key);
     }
+  }
+
+  /** Returns a promise if other commands hold locks on the keys. Callers continue in order. */
+  whenUnlocked(keys: readonly Key[]): Promise<void> | undefined {
+    const earlier = this.#lastWait;
+    if (earlier === undefined && !keys.some((key) => this.#keyLocks().isLocked(key))) return;
+    const wait = async (): Promise<void> => {
+      await earlier?.catch(() => {});
+      await this.withLocks(keys, async () => {});
+    };
+    const waited = wait().finally(() => {
+      if (this.#lastWait === waited) this.#lastWait = undefined;
+    });
+    return (this.#lastWait = waited);
   }
 
   #keyLocks(): KeyQueue {

@@ -5,7 +5,6 @@
  * As in Redis, a command that fails does not undo earlier ones. A program that exceeds a limit or
  * leaves its slot is aborted instead, and nothing is written.
  */
-import { setImmediate as nextTurn } from "node:timers/promises";
 import type { SuccessOutcome } from "../../../client/request/call.ts";
 import { toGrammeError } from "../../../client/request/gramme-error.ts";
 import { bytesEqual } from "../../../core/base/bytes.ts";
@@ -18,6 +17,7 @@ import { abortsProgram } from "../../../core/protocol/transaction.ts";
 import { allows, type Permission, requiredPermissions } from "../../../net/auth/grant.ts";
 import type { ProgramStore } from "../../../server/runtime/program-runner.ts";
 import { loadLuaEngine, type LuaEngine, ScriptLimitError } from "../lua/lua-engine.ts";
+import { isSliceOver, nextSlice } from "../lua/time-slice.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError, toErrorReply } from "../resp/redis-error.ts";
 import { ErrorReply, type RespReply, StatusReply } from "../resp/reply.ts";
@@ -38,13 +38,13 @@ import { redisKey } from "./redis-key.ts";
 import { scriptDigestOf } from "./script-cache.ts";
 import { watchVersions } from "./watch-version.ts";
 
-/** A command or script occupies its slot for at most this long. */
-const COMMAND_MS_MAX = 2_000;
-/** A long `MULTI` block lets other work run after this many commands. */
-const COMMANDS_PER_TURN = 512;
+/** A program occupies its slot for at most this long. */
+const PROGRAM_MS_MAX = 2_000;
+/** After this time, a batch commits, and leaves its remaining programs to the next one. */
+const BATCH_MS_MAX = 100;
 const PONG = new StatusReply("PONG");
 const TOO_SLOW =
-  `ERR the command or script ran for more than ${COMMAND_MS_MAX} ms in its transaction; ` +
+  `ERR the transaction ran for more than ${PROGRAM_MS_MAX} ms; ` +
   "nothing was written, so do less at a time";
 export const CROSS_SLOT: string =
   "CROSSSLOT Keys in request don't hash to the same slot. A script runs in isolation, so its " +
@@ -77,8 +77,10 @@ export async function runPrograms(
     for (const [sha, source] of sources) if (!lua!.has(sha)) lua!.compile(sha, source);
     if (!digests.every((sha) => lua!.has(sha))) return { status: "needs-sources" };
     const results: ProgramResult[] = [];
+    const endsAt = performance.now() + BATCH_MS_MAX;
     for (const program of programs) {
       results.push(await new ProgramSession(commands, program, slotOf(key), store, lua).run());
+      if (performance.now() > endsAt) break;
     }
     return { status: "done", results };
   } catch (error) {
@@ -101,7 +103,8 @@ class ProgramSession implements DataSession, Keyspace {
   readonly #lua: LuaEngine | undefined;
   readonly #deferred: CommandArgs[] = [];
   readonly #writtenKeys: Set<Key> = new Set();
-  #deadlineAt = Infinity;
+  /** Set at the first step, so that the wait for a sandbox does not count. */
+  #deadlineAt: number | undefined = undefined;
   /** A command may catch the exception, so it is kept here too. */
   #aborted: Aborted | undefined = undefined;
 
@@ -135,8 +138,7 @@ class ProgramSession implements DataSession, Keyspace {
     const replies: RespReply[] = [];
     const size = new ReplySize();
     for (const args of commands) {
-      if (replies.length % COMMANDS_PER_TURN === COMMANDS_PER_TURN - 1) await nextTurn();
-      this.#deadlineAt = performance.now() + COMMAND_MS_MAX;
+      if (isSliceOver()) await nextSlice();
       this.protocol = protocol;
       const sha = scriptDigestOf(args);
       replies.push(
@@ -166,9 +168,9 @@ class ProgramSession implements DataSession, Keyspace {
     return run(this);
   }
 
-  /** A write by another client during a pause would make the program run again. */
-  pause(): Promise<void> {
-    return Promise.resolve();
+  /** Pauses are rare, because a write by another client can make the program run again. */
+  async pause(): Promise<void> {
+    if (isSliceOver()) await nextSlice();
   }
 
   #step(request: ClientRequest): SuccessOutcome {
@@ -179,7 +181,8 @@ class ProgramSession implements DataSession, Keyspace {
     const outcome = this.#store.step(request);
     if (outcome.kind === "failed" && abortsProgram(outcome)) this.#abort(outcome);
     if (slotOf(key) !== this.#slot) this.#abort(CROSS_SLOT);
-    if (performance.now() > this.#deadlineAt) this.#abort(TOO_SLOW);
+    const now = performance.now();
+    if (now > (this.#deadlineAt ??= now + PROGRAM_MS_MAX)) this.#abort(TOO_SLOW);
     if (outcome.kind === "failed") throw toGrammeError(outcome, request);
     if (!isReadOnly(operation)) this.#writtenKeys.add(key);
     return outcome;
@@ -233,7 +236,7 @@ class ProgramSession implements DataSession, Keyspace {
       return new ErrorReply("ERR Can not execute a script with write flag using *_ro command.");
     }
     return lua.run(sha, keys, args.slice(3 + keys.length), {
-      timeMsMax: COMMAND_MS_MAX,
+      timeMsMax: PROGRAM_MS_MAX,
       call: (called, protocol) => {
         this.protocol = protocol;
         return this.#callFromScript(called, mayWrite);

@@ -45,7 +45,7 @@ export interface ProgramResult {
   readonly writtenKeys: readonly Key[];
 }
 
-/** Unless the status is `done`, nothing was written. */
+/** Unless the status is `done`, nothing was written. Programs without a result have not run. */
 export type ProgramBatchResult =
   | { readonly status: "done"; readonly results: readonly ProgramResult[] }
   | { readonly status: "needs-sources" }

@@ -35,6 +35,7 @@ export interface Submission {
   readonly request: ClientRequest;
   /** Only programs with the same object here share a request. */
   readonly options: object;
+  readonly session: object;
   readonly program: Program;
   readonly sources: ProgramBatch["sources"];
 }
@@ -70,6 +71,16 @@ export class SlotBatches {
     });
   }
 
+  /** Drops the waiting programs of a closed connection, whose memory no longer has a budget. */
+  cancel(session: object): void {
+    for (const queue of this.#queues.values()) {
+      for (const waiter of queue.splice(0)) {
+        if (waiter.session !== session) queue.push(waiter);
+        else waiter.reject(new RedisError("ERR the connection is closed"));
+      }
+    }
+  }
+
   async #drain(slot: number): Promise<void> {
     const queue = this.#queues.get(slot)!;
     while (queue.length > 0) await this.#settle(queue.splice(0, batchLength(queue)));
@@ -79,7 +90,8 @@ export class SlotBatches {
   async #settle(batch: readonly Waiter[]): Promise<void> {
     try {
       const { results, outcome } = await this.#send(batch, []);
-      for (const [at, { resolve }] of batch.entries()) resolve({ result: results[at]!, outcome });
+      for (const [at, result] of results.entries()) batch[at]!.resolve({ result, outcome });
+      if (results.length < batch.length) await this.#settle(batch.slice(results.length));
     } catch (error) {
       const isFault = !GrammeError.is(error) || PROGRAM_FAULTS.has(error.code);
       for (const waiter of batch) {
