@@ -18,6 +18,7 @@ import { CAS_RECOVERY_WAIT_REASONS, type CasRecoveryReport } from "../core/conse
 import {
   type BucketSettingsChange,
   DECLARED_MODES,
+  KEYSPACE_EVENT_FLAGS,
   LIMIT_POLICIES,
 } from "../core/model/ring/catalogue.ts";
 import { VIRTUAL_NODES_MAX } from "../core/model/ring/desired-layout.ts";
@@ -76,6 +77,14 @@ interface AdminApi {
     readonly bucket: string;
     readonly change: BucketSettingsChange;
   }) => LayoutCommandResult;
+  "keyspace-events.change": (params: { readonly flags: string }) => LayoutCommandResult;
+  "subscribers.report": (params: {
+    readonly node: NodeId;
+    readonly listener: string;
+    /** Counts the listener's reports. 0 replaces all earlier ones. */
+    readonly sequence: number;
+    readonly counts: readonly (readonly [name: string, count: number])[];
+  }) => { readonly isApplied: boolean };
   "upgrade.finalize": (params: NoParams) => UpgradeFinalized | LayoutRejection;
 }
 
@@ -298,6 +307,21 @@ const METHODS: {
     permission: "admin",
     params: v.strictObject({ bucket: v.string(), change: BUCKET_SETTINGS_CHANGE }),
     result: LAYOUT_RESULT,
+  },
+  "keyspace-events.change": {
+    permission: "admin",
+    params: v.strictObject({ flags: v.pipe(v.string(), v.regex(KEYSPACE_EVENT_FLAGS)) }),
+    result: LAYOUT_RESULT,
+  },
+  "subscribers.report": {
+    permission: "admin",
+    params: v.strictObject({
+      node: NODE_ID,
+      listener: v.string(),
+      sequence: COUNT,
+      counts: list(v.tuple([v.pipe(v.string(), v.regex(/^[cps]/), v.maxLength(1_025)), COUNT])),
+    }),
+    result: v.object({ isApplied: v.boolean() }),
   },
   "upgrade.finalize": { permission: "admin", params: NO_PARAMS, result: FINALIZE_RESULT },
 };

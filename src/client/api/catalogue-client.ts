@@ -73,10 +73,15 @@ export class CatalogueClient {
     if ("problem" in planned) throw invalid(planned.problem);
     const [before = {}, after = {}] = [catalogue.get(bucket), planned.get(bucket)];
     if (!force) await assertNothingHidden(before.mode, after.mode, hasKeys);
-    const epoch = await this.#agree(checked.params);
+    const epoch = await this.#agree("bucket.change", checked.params);
     if (!force) await this.#undoIfHiding(bucket, before, after, hasKeys);
     const layout = this.#backend.layout();
     return { ...(layout.epoch >= epoch ? layout.catalogue.get(bucket) : after) };
+  }
+
+  /** Sets `Catalogue.keyspaceEvents`. */
+  async changeKeyspaceEvents(flags: string): Promise<void> {
+    await this.#agree("keyspace-events.change", { flags });
   }
 
   /** Checks again after a change of mode, because a key may have been written meanwhile. */
@@ -93,7 +98,7 @@ export class CatalogueClient {
       if (!isHiding) throw unverified(error);
       const names = SETTING_NAMES.filter((name) => before[name] !== after[name]);
       const change = Object.fromEntries(names.map((name) => [name, before[name] ?? null]));
-      await this.#agree({ bucket, change }).catch((cause: unknown) => {
+      await this.#agree("bucket.change", { bucket, change }).catch((cause: unknown) => {
         throw unverified(cause);
       });
       throw error;
@@ -101,9 +106,9 @@ export class CatalogueClient {
   }
 
   /** Returns the epoch of the change, once the reachable members have adopted it. */
-  async #agree(params: AdminParams<"bucket.change">): Promise<number> {
+  async #agree<Method extends "bucket.change" | "keyspace-events.change">(method: Method, params: AdminParams<Method>): Promise<number> {
     const backend = this.#backend;
-    const result = await backend.admin(undefined, "bucket.change", params, CHANGE_TIMEOUT_MS);
+    const result: LayoutCommandResult | CallFailure = await backend.admin(undefined, method, params, CHANGE_TIMEOUT_MS);
     if (result.kind !== "agreed") throw toError(result);
     const adoption = { epoch: result.epoch };
     await Promise.all(

@@ -6,6 +6,7 @@ import type { AntiEntropyEvent } from "../replication/anti-entropy/events.ts";
 import type { WatchedKeyChanged } from "../replication/key-watch/events.ts";
 import type { KeyEvicted } from "../replication/size-limit/events.ts";
 import type { GcEvent } from "../replication/tombstone-gc/events.ts";
+import type { KeyDropped } from "./dropped-keys.ts";
 
 /** An event from a node's deterministic core. Use its `kind` field to narrow the type. */
 export type CoreEvent =
@@ -13,6 +14,7 @@ export type CoreEvent =
   | AntiEntropyEvent
   | GcEvent
   | KeyEvicted
+  | KeyDropped
   | WatchedKeyChanged
   | LayoutEvent
   | ReplicationEvent;

@@ -74,6 +74,7 @@ import {
   transferStore,
 } from "./subsystems.ts";
 import { PeerEventDispatcher } from "./peer-events.ts";
+import { dropsExpiredValue } from "./dropped-keys.ts";
 import type { CoreEvent } from "./events.ts";
 import type { Message } from "./messages.ts";
 import { LostKeys } from "./lost-keys.ts";
@@ -641,6 +642,10 @@ export class Node {
       onWritten: ({ partition, key }, before, after) => {
         this.#antiEntropy.onWritten(this.#now, partition, key, before, after);
         if (after !== before) this.#keyWatches.onWritten(key);
+        const { layout } = this;
+        if (!layout.catalogue.notifies("x") || layout.owners(partition)[0] !== this.id) return;
+        if (!dropsExpiredValue(before, after, this.#wall.lastReadingMs)) return;
+        deps.effects.emit({ kind: "key-dropped", key, cause: "expired" });
       },
     });
   }

@@ -123,7 +123,12 @@ export function createSizeLimits(
       coordinator().requestInternal(now, request, {
         context,
         isWanted,
-        onOutcome: (at, outcome) => done(at, outcome.kind === "deleted"),
+        onOutcome: (at, outcome) => {
+          if (outcome.kind === "deleted" && outcome.existed && layout().catalogue.notifies("e")) {
+            deps.effects.emit({ kind: "key-dropped", key, cause: "evicted" });
+          }
+          done(at, outcome.kind === "deleted");
+        },
       });
     },
   });

@@ -1,7 +1,7 @@
 /**
  * The binary encoding of the bucket catalogue, which ends a layout that has declared buckets.
  *
- *     │ count u16 │ buckets, sorted by name … │
+ *     │ count u16 │ buckets, sorted by name … │ keyspace event flags, if 0x8000 is added to count │
  *
  *     bucket    name · mode u8 · r u8 · w u8 · ttlMs · maxBytes · maxKeys (varints) · policy u8
  *
@@ -16,13 +16,16 @@ import {
   checkCatalogue,
   DECLARED_MODES,
   type DeclaredLevel,
+  KEYSPACE_EVENT_FLAGS,
   LIMIT_POLICIES,
 } from "../model/ring/catalogue.ts";
 import { readName } from "./field-codec.ts";
 import { NAMED_LEVELS } from "../model/ring/level.ts";
 
-export function writeCatalogue(writer: ByteWriter, { entries }: Catalogue): void {
-  writer.u16(entries.length);
+const HAS_EVENTS = 0x8000;
+
+export function writeCatalogue(writer: ByteWriter, { entries, keyspaceEvents }: Catalogue): void {
+  writer.u16(entries.length + (keyspaceEvents === "" ? 0 : HAS_EVENTS));
   for (const [bucket, { mode, r, w, ttlMs, maxBytes, maxKeys, policy }] of entries) {
     writer.binary(bucket);
     writer.u8(codeOf(DECLARED_MODES, mode));
@@ -33,12 +36,14 @@ export function writeCatalogue(writer: ByteWriter, { entries }: Catalogue): void
     writer.varint(maxKeys ?? 0);
     writer.u8(codeOf(LIMIT_POLICIES, policy));
   }
+  if (keyspaceEvents !== "") writer.binary(keyspaceEvents);
 }
 
 /** Returns undefined if the bytes are malformed. An empty catalogue is never encoded. */
 export function readCatalogue(reader: ByteReader): Catalogue | undefined {
   const entries: CatalogueEntry[] = [];
-  for (let left = reader.u16(); left > 0 && !reader.failed; left--) {
+  const count = reader.u16();
+  for (let left = count % HAS_EVENTS; left > 0 && !reader.failed; left--) {
     const bucket = readName(reader);
     const fields = {
       mode: readChoice(reader, DECLARED_MODES),
@@ -51,8 +56,10 @@ export function readCatalogue(reader: ByteReader): Catalogue | undefined {
     };
     entries.push([bucket, changedSettings({}, fields)]);
   }
-  const isValid = !reader.failed && entries.length > 0 && checkCatalogue(entries) === undefined;
-  return isValid ? new Catalogue(entries) : undefined;
+  const flags = count < HAS_EVENTS ? "" : reader.binary();
+  const hasFlags = flags !== "" && KEYSPACE_EVENT_FLAGS.test(flags);
+  const isValid = !reader.failed && (count < HAS_EVENTS ? count > 0 : hasFlags) && checkCatalogue(entries) === undefined;
+  return isValid ? new Catalogue(entries, flags) : undefined;
 }
 
 function codeOf(names: readonly string[], name: string | undefined): number {

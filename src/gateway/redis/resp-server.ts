@@ -28,6 +28,7 @@ import { ConcurrencyLimit } from "./session/concurrency-limit.ts";
 import { RespConnection } from "./resp-connection.ts";
 import { resolveRespConfig, type RespConfig, type RespSettings } from "./resp-settings.ts";
 import { RedisSession, type RespServerState } from "./session/session.ts";
+import { SubscriberReports } from "./session/subscriber-reports.ts";
 import { CLUSTER_LISTENER, SlotMap } from "./session/slot-map.ts";
 import type { ResolvedSettings } from "../../server/config/node-settings.ts";
 import type { GatewayHost } from "./session/keyspace.ts";
@@ -109,7 +110,8 @@ export class RespServer implements RespServerState {
     const { clientConnectionsMax } = node.settings.limits;
     this.#admitted = new FairSlots(clientConnectionsMax, (socket) => socket.destroy());
     this.#changeFeed = new ChangeFeedClient(this.#rows);
-    this.channels = new PubSub(node.changeFeed, this.#changeFeed, (session, pushes) => {
+    const reports = new SubscriberReports(this.#rows, node.host.id);
+    this.channels = new PubSub(node, this.#changeFeed, reports, (session, pushes) => {
       this.#connections.get(session)?.push(pushes);
     });
     this.blocked = new BlockedClients(node.host);
@@ -154,6 +156,7 @@ export class RespServer implements RespServerState {
   async close(): Promise<void> {
     this.#changeFeed.close();
     this.blocked.close();
+    this.channels.reports.close();
     for (const connection of this.#connections.values()) connection.drain();
     await closeWithin(this.#server, this.#node.settings.limits.drainMs, () => {
       for (const connection of this.#connections.values()) connection.destroy("the node is closed");

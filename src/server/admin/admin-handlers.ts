@@ -12,7 +12,7 @@ import {
   type CasRecoveryReport,
   EMPTY_CAS_RECOVERY_REPORT,
 } from "../../core/consensus/cas/admin.ts";
-import { revertChange, withBucketSettings, withPause } from "../../core/model/ring/change-steps.ts";
+import { revertChange, withBucketSettings, withKeyspaceEvents, withPause } from "../../core/model/ring/change-steps.ts";
 import { changeIdOf } from "../../core/model/ring/layout-change.ts";
 import { stepTowards } from "../../core/model/ring/desired-layout.ts";
 import { survivorsOf } from "../../core/model/ring/layout-change.ts";
@@ -23,7 +23,6 @@ import type { HintReport } from "../../core/replication/handoff/admin.ts";
 import { FORMAT_MAX } from "../../core/wire/format-version.ts";
 import {
   type AdminHandlers,
-  type AdminParams,
   type AdminResult,
   EVENTS_MAX,
   PROBLEM_LENGTH_MAX,
@@ -71,7 +70,9 @@ export function createAdminHandlers(host: Host): AdminHandlers {
     "layout.pause": () => controlChange(host, "pause"),
     "layout.resume": () => controlChange(host, "resume"),
     "layout.await": async ({ epoch }) => ({ epoch: await awaitEpoch(host, epoch) }),
-    "bucket.change": (request) => changeBucket(host, request),
+    "bucket.change": ({ bucket, change }) => changeCatalogue(host, (layout) => withBucketSettings(layout, bucket, change)),
+    "keyspace-events.change": ({ flags }) => changeCatalogue(host, (layout) => withKeyspaceEvents(layout, flags)),
+    "subscribers.report": (report) => ({ isApplied: host.subscribers.apply(report) }),
     "upgrade.finalize": () => counted(finalizeUpgrade(host)),
   };
 }
@@ -105,6 +106,8 @@ export function createSuspendedAdminHandlers(generation: number, problem: string
     "layout.resume": layout,
     "layout.await": () => ({ epoch: 0 }),
     "bucket.change": layout,
+    "keyspace-events.change": layout,
+    "subscribers.report": () => ({ isApplied: false }),
     "upgrade.finalize": layout,
   };
 }
@@ -219,15 +222,15 @@ async function controlChange(
 }
 
 /** Each attempt applies the change to the latest settings, so concurrent changes are not lost. */
-async function changeBucket(
+async function changeCatalogue(
   host: Host,
-  { bucket, change }: AdminParams<"bucket.change">,
+  plan: (layout: Layout) => Layout | { readonly problem: string },
 ): Promise<LayoutCommandResult> {
   if (host.isLayoutBehind) await awaitEpoch(host, host.layout().epoch + 1);
   const waitsForVotersUntil = performance.now() + VOTERS_WAIT_MS;
   for (let retries = 0; ; retries++) {
     const layout = host.layout();
-    const next = withBucketSettings(layout, bucket, change);
+    const next = plan(layout);
     if ("problem" in next) return rejection(next.problem);
     // The voters also confirm a change without effect, because this node's layout may be outdated.
     const result = await propose(host, next);

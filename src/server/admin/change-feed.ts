@@ -14,6 +14,8 @@
  */
 import { randomInt } from "node:crypto";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
+import { utf8Encode } from "../../core/base/utf8.ts";
+import type { Key } from "../../core/model/ring/key.ts";
 import { prefixSubject } from "../../core/model/ring/tuple.ts";
 import { isFailureCode } from "../../core/protocol/outcomes.ts";
 import { isReadOnly } from "../../core/protocol/requests.ts";
@@ -42,6 +44,13 @@ const POLLS_MAX = 4_096;
 /** Waiting polls get a response at least this often, which shows that the node is alive. */
 const HEARTBEAT_MS = 1_000;
 const IDLE_HEARTBEATS_MAX = 30;
+
+/** The topic of a keyspace event is this prefix and the key, and its body is the event's name. */
+export const KEY_EVENT_TOPICS = "#k";
+
+export function keyEventItem(key: Key, event: string): ChangeFeedItem {
+  return { topic: KEY_EVENT_TOPICS + key, body: utf8Encode(event) };
+}
 
 export class ChangeFeed {
   readonly #host: Pick<Host, "layout" | "onEveryEvent">;
@@ -98,6 +107,7 @@ export class ChangeFeed {
 
   /** Publishes a write when it finishes, so that a quorum read after the notification sees it. */
   #onEvent(event: NodeEvent): void {
+    if (event.kind === "key-dropped") this.publish(keyEventItem(event.key, event.cause));
     if (event.kind === "batch-written") {
       for (const key of event.keys) this.publish({ topic: key, body: EMPTY_BYTES });
     }

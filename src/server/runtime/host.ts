@@ -74,6 +74,7 @@ import { recordSpan } from "../../net/telemetry.ts";
 import type { NodeEvent } from "./events.ts";
 import type { ProgramRunner } from "./program-runner.ts";
 import { RecentEvents } from "./recent-events.ts";
+import { SubscriberCounts } from "./subscriber-counts.ts";
 import { RequestStats } from "./request-stats.ts";
 import { MemoryBudget } from "./memory-budget.ts";
 import { type GatedRequest, RequestGate } from "./request-gate.ts";
@@ -177,6 +178,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   readonly recentEvents: RecentEvents;
   readonly requests: RequestStats = new RequestStats();
   readonly memory: MemoryBudget;
+  readonly subscribers: SubscriberCounts = new SubscriberCounts();
   /** Grows with each admin command, so that cached reports can be discarded. */
   adminCommandCount = 0;
   /** The approximate total size of the stored rows that all requests so far have loaded. */
@@ -591,6 +593,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       return;
     }
     this.recentEvents.onEvent(event);
+    if (event.kind === "peer-lost") this.subscribers.onPeerLost(event.peer);
     for (const listener of this.#eventListeners) listener(event);
   }
 
@@ -692,7 +695,9 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
         this.#rejection()
       );
     };
-    const store = { step, valueBytesMax: this.#valueBytesMax };
+    const { subscribers } = this;
+    const { catalogue } = this.layout();
+    const store = { step, valueBytesMax: this.#valueBytesMax, subscribers, catalogue };
     let end: Awaited<ReturnType<ProgramRunner>>;
     try {
       end =

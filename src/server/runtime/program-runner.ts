@@ -2,13 +2,17 @@
  * The interface of the code that runs the programs of transactions
  * (`core/protocol/transaction.ts`).
  */
+import type { Catalogue } from "../../core/model/ring/catalogue.ts";
 import type { Failed, Outcome } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import type { ProgramEnd } from "../../core/protocol/transaction.ts";
+import type { SubscriberCounts } from "./subscriber-counts.ts";
 
 /** The store as one run of a program sees it. */
 export interface ProgramStore {
   readonly valueBytesMax: number;
+  readonly subscribers: SubscriberCounts;
+  readonly catalogue: Catalogue;
   step(request: ClientRequest): Outcome;
 }
 

@@ -49,6 +49,8 @@ export const DECLARED_BUCKETS_MAX = 1_024;
 export const TTL_MS_MAX: number = 36_525 * 24 * 60 * 60 * 1000;
 export const REPLICAS_MAX = 16;
 
+export const KEYSPACE_EVENT_FLAGS: RegExp = /^g?\$?l?s?h?z?x?e?t?d?K?E?$/;
+
 export type CatalogueEntry = readonly [bucket: string, settings: BucketSettings];
 
 /** An immutable catalogue. Layouts that have the same settings may share one object. */
@@ -56,10 +58,13 @@ export class Catalogue {
   static readonly EMPTY: Catalogue = new Catalogue([]);
   /** The declared buckets, sorted by name. */
   readonly entries: readonly CatalogueEntry[];
+  /** The flags of Redis' `notify-keyspace-events` for all buckets, with `A` spelled out. */
+  readonly keyspaceEvents: string;
   readonly #byBucket: ReadonlyMap<string, BucketSettings>;
 
   /** Takes trusted entries. Use `checkCatalogue` first for other input. */
-  constructor(entries: readonly CatalogueEntry[]) {
+  constructor(entries: readonly CatalogueEntry[], keyspaceEvents = "") {
+    this.keyspaceEvents = keyspaceEvents;
     const problem = checkCatalogue(entries);
     assert(problem === undefined, problem ?? "");
     this.entries = entries.map(([bucket, settings]) => [bucket, changedSettings(settings, {})]);
@@ -67,7 +72,12 @@ export class Catalogue {
   }
 
   get isEmpty(): boolean {
-    return this.entries.length === 0;
+    return this.entries.length === 0 && this.keyspaceEvents === "";
+  }
+
+  /** Whether keyspace events of this class are published. */
+  notifies(eventClass: string): boolean {
+    return this.keyspaceEvents.includes(eventClass) && /[KE]/.test(this.keyspaceEvents);
   }
 
   get(bucket: string): BucketSettings | undefined {
@@ -86,7 +96,7 @@ export class Catalogue {
     if (Object.keys(settings).length > 0) entries.push([bucket, settings]);
     entries.sort(([one], [other]) => (one < other ? -1 : 1));
     const problem = checkKey(bucket, "any") ?? checkCatalogue(entries);
-    return problem === undefined ? new Catalogue(entries) : { problem };
+    return problem === undefined ? new Catalogue(entries, this.keyspaceEvents) : { problem };
   }
 
   /** Returns an error message if a bucket's default quorum needs more replicas than these. */
@@ -107,7 +117,7 @@ export class Catalogue {
 
   /** Equal catalogues have equal texts. The text has no line breaks. */
   toString(): string {
-    return JSON.stringify(this.entries);
+    return JSON.stringify(this.entries) + this.keyspaceEvents;
   }
 }
 

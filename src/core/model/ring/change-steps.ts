@@ -10,7 +10,7 @@
  * leader decides when a step is safe, based on the progress that nodes report.
  */
 import { assert } from "../../base/assert.ts";
-import type { BucketSettingsChange } from "./catalogue.ts";
+import { type BucketSettingsChange, Catalogue } from "./catalogue.ts";
 import type { LayoutChange, MoveStage } from "./layout-change.ts";
 import { TRANSFERRING, MOVED, WAITING } from "./layout-change.ts";
 import type { LayoutData, LayoutNode } from "./layout.ts";
@@ -119,6 +119,13 @@ export function withBucketSettings(
   if (catalogue.equals(layout.catalogue)) return layout;
   const problem = catalogue.checkQuorums(Math.min(layout.ownersEach, layout.nextOwners(0).length));
   if (problem !== undefined) return { problem };
+  return new Layout({ ...layout.data, epoch: layout.epoch + 1, catalogue });
+}
+
+/** Returns the same layout if it has these flags already. */
+export function withKeyspaceEvents(layout: Layout, flags: string): Layout {
+  if (flags === layout.catalogue.keyspaceEvents) return layout;
+  const catalogue = new Catalogue(layout.catalogue.entries, flags);
   return new Layout({ ...layout.data, epoch: layout.epoch + 1, catalogue });
 }
 

@@ -1,6 +1,6 @@
 /**
  * `CONFIG GET` and `CONFIG SET`. `maxmemory` and `maxmemory-policy` are the size limit of the
- * selected database's bucket. Nodes are configured at startup, so any other setting can only be set
+ * selected database's bucket, and `notify-keyspace-events` applies to the cluster. Nodes are configured at startup, so any other setting can only be set
  * to the value that is already in effect.
  */
 import type { BucketSettingsChange, LimitPolicy } from "../../../core/model/ring/catalogue.ts";
@@ -20,13 +20,14 @@ const ALTERNATIVES: ReadonlyMap<string, string> = new Map([
   ["dir", "start the node with --data-dir"],
   ["loglevel", "start the node with --log"],
   ["maxclients", "start the node with --set limits.clientConnectionsMax=N"],
-  ["notify-keyspace-events", "use a watch of the TypeScript, HTTP or gRPC API"],
   ["port", "start the node with --redis"],
   ["proto-max-bulk-len", "start the node with --set request.valueBytesMax=N"],
   ["requirepass", "start the node with --tokens"],
   ["save", "use gramme backup for snapshots"],
   ["slowlog-log-slower-than", "start the node with --log-slow"],
 ]);
+/** The classes of keyspace events that the flag `A` stands for. */
+const ALL_CLASSES = "g$lshzxetd";
 const NAME_LENGTH_MAX = 64;
 const POLICIES: ReadonlyMap<string, LimitPolicy> = new Map([
   ["noeviction", "reject"],
@@ -58,7 +59,7 @@ function effectiveSettings(session: RedisSession): ReadonlyMap<string, string> {
     ["maxclients", String(limits.clientConnectionsMax)],
     ["maxmemory", String(maxmemory.bytes)],
     ["maxmemory-policy", maxmemory.policy],
-    ["notify-keyspace-events", ""],
+    ["notify-keyspace-events", server.layout().catalogue.keyspaceEvents.replace(ALL_CLASSES, "A")],
     ["port", String(server.port)],
     ["proto-max-bulk-len", String(server.valueBytesMax)],
     ["replica-read-only", "no"],
@@ -73,20 +74,22 @@ export function configGet(session: RedisSession, args: CommandArgs): RespReply {
   return new Map(settings.filter(([name]) => globs.some((glob) => glob.matches(name))));
 }
 
-export function configSet(
-  session: RedisSession,
-  args: CommandArgs,
-): RespReply | Promise<RespReply> {
+export async function configSet(session: RedisSession, args: CommandArgs): Promise<RespReply> {
   if (args.length % 2 !== 0) {
     throw new RedisError("ERR wrong number of arguments for 'config|set' command");
   }
   const settings = effectiveSettings(session);
   let change: BucketSettingsChange | undefined;
+  let flags: string | undefined;
   for (let at = 2; at < args.length; at += 2) {
     const name = textOf(args[at]!.subarray(0, NAME_LENGTH_MAX)).toLowerCase();
     const value = textOf(args[at + 1]!).toLowerCase();
     if (name === "maxmemory") {
       change = { ...change, maxBytes: parseMaxmemory(value) };
+      continue;
+    }
+    if (name === "notify-keyspace-events") {
+      flags = parseEventFlags(textOf(args[at + 1]!));
       continue;
     }
     if (settings.get(name) === value) continue;
@@ -98,10 +101,23 @@ export function configSet(
     const alternative = ALTERNATIVES.get(name) ?? "see gramme config for the settings of a node";
     throw new RedisError(`ERR CONFIG SET cannot change '${name}' in Gramme: ${alternative}`);
   }
-  if (change === undefined) return OK;
+  const { catalogue } = session.server;
   // The mode does not change, so there is no need to look for keys that it would hide.
-  const changed = session.server.catalogue.change(session.bucket, change, async () => false, {});
-  return changed.then(() => OK);
+  if (change !== undefined) await catalogue.change(session.bucket, change, async () => false, {});
+  if (flags !== undefined) await catalogue.changeKeyspaceEvents(flags);
+  return OK;
+}
+
+function parseEventFlags(text: string): string {
+  const failure = "ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') -";
+  if (/[^Ag$lshzxeKEtmdn]/.test(text)) {
+    throw new RedisError(`${failure} Invalid event class character. Use 'Ag$lshzxeKEtmdn'.`);
+  }
+  if (/[mn]/.test(text)) {
+    throw new RedisError(`${failure} Gramme has no key miss or new key events; remove 'm' and 'n'`);
+  }
+  const flags = text.includes("A") ? ALL_CLASSES + text : text;
+  return `${ALL_CLASSES}KE`.replace(/./g, (flag) => (flags.includes(flag) ? flag : ""));
 }
 
 /** Returns null for 0, which removes the limit. As in Redis, `k` is 1000 and `kb` is 1024. */

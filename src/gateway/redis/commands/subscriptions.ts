@@ -1,6 +1,6 @@
 /** The pub/sub commands. `session/pubsub.ts` tracks subscriptions and delivers messages. */
 import { binaryToBytes, bytesToBinary } from "../../../core/base/utf8.ts";
-import { type ChannelKind, CHANNELS } from "../session/pubsub.ts";
+import { type ChannelKind, CHANNELS, countReceivers, messageItem } from "../session/pubsub.ts";
 import { type RedisCommand, keylessCommand, type CommandRunner } from "./command.ts";
 import { Glob } from "../session/glob.ts";
 import { RedisError } from "../resp/redis-error.ts";
@@ -26,7 +26,7 @@ export const SUBSCRIPTION_COMMANDS: readonly RedisCommand[] = [
   keylessCommand(
     "publish",
     3,
-    "Publishes a message and returns the number of subscribers on this node.",
+    "Publishes a message and returns the number of subscribers in the cluster.",
     publish(""),
     PUBLISHES,
   ),
@@ -64,13 +64,13 @@ export const SUBSCRIPTION_COMMANDS: readonly RedisCommand[] = [
   keylessCommand(
     "pubsub|channels",
     -2,
-    "Lists the channels that have subscribers on this node.",
+    "Lists the channels that have subscribers in the cluster.",
     listed(""),
   ),
   keylessCommand(
     "pubsub|numsub",
     -2,
-    "Returns the number of subscribers per channel on this node.",
+    "Returns the number of subscribers per channel in the cluster.",
     counted(""),
   ),
   keylessCommand(
@@ -83,9 +83,9 @@ export const SUBSCRIPTION_COMMANDS: readonly RedisCommand[] = [
   keylessCommand(
     "pubsub|numpat",
     2,
-    "Returns the number of subscribed patterns on this node.",
+    "Returns the number of subscribed patterns in the cluster.",
     ({ server }) => {
-      return server.channels.names("p").length;
+      return server.host.subscribers.totals.p.size;
     },
   ),
 ];
@@ -94,7 +94,9 @@ function publish(kind: "" | "s"): CommandRunner {
   return (session, args) => {
     const channel = nameIn(args[1]!);
     session.assertAllowed("write", CHANNELS + channel);
-    return session.server.channels.publish(kind, channel, args[2]!);
+    const { channels, host } = session.server;
+    channels.publish(messageItem(kind, channel, args[2]!));
+    return countReceivers(host.subscribers, kind, channel);
   };
 }
 
@@ -104,7 +106,7 @@ function subscribe(kind: ChannelKind): CommandRunner {
     if (session.transaction !== undefined) {
       throw new RedisError("ERR subscribing is not allowed inside MULTI; subscribe after EXEC");
     }
-    const before = kind === "p" ? channels.names(kind).length : session.subscriptions[kind].size;
+    const before = kind === "p" ? channels.patternCount : session.subscriptions[kind].size;
     const [count, max] = [before + args.length - 1, SUBSCRIPTIONS_MAX[kind]];
     if (count > max) {
       const scope =
@@ -125,17 +127,19 @@ function subscribe(kind: ChannelKind): CommandRunner {
       if (!session.isClosing) channels.add(session, kind, name);
       return confirmation(session, kind, "subscribe", name);
     });
+    await channels.reports.flush();
     return new PushReply(confirmations);
   };
 }
 
 function unsubscribe(kind: ChannelKind): CommandRunner {
-  return (session, args) => {
+  return async (session, args) => {
     const names = args.length > 1 ? args.slice(1).map(nameIn) : [...session.subscriptions[kind]];
     const confirmations = names.map((name) => {
       session.server.channels.remove(session, kind, name);
       return confirmation(session, kind, "unsubscribe", name);
     });
+    await session.server.channels.reports.flush();
     return new PushReply(
       confirmations.length > 0 ? confirmations : [confirmation(session, kind, "unsubscribe")],
     );
@@ -158,8 +162,7 @@ function listed(kind: ChannelKind): CommandRunner {
     const glob = new Glob(args[2] === undefined ? "*" : nameIn(args[2]));
     const isShown = (name: string): boolean =>
       glob.matches(name) && session.isAllowed("read", CHANNELS + name);
-    return session.server.channels
-      .names(kind)
+    return [...session.server.host.subscribers.totals[kind || "c"].keys()]
       .filter(isShown)
       .map((name) => binaryToBytes(name));
   };
@@ -170,7 +173,7 @@ function counted(kind: ChannelKind): CommandRunner {
     args.slice(2).flatMap((arg): RespReply[] => {
       const name = nameIn(arg);
       session.assertAllowed("read", CHANNELS + name);
-      return [arg, session.server.channels.countOf(kind, name)];
+      return [arg, session.server.host.subscribers.totals[kind || "c"].get(name)?.count ?? 0];
     });
 }
 

@@ -19,9 +19,10 @@ import type { ErrorReply, RespReply } from "../resp/reply.ts";
 import { updateRegister } from "./cas-strings.ts";
 import { commandKeys, type CommandSpec, type Invocation } from "./command-spec.ts";
 import type { DataSession } from "./data-session.ts";
-import { sendRequest, type SessionKeyspace } from "./keyspace.ts";
+import { type GatewayHost, sendRequest, type SessionKeyspace } from "./keyspace.ts";
 import type { Program, ProgramBatch, ProgramResult } from "./program.ts";
 import { CROSS_SLOT, runPrograms } from "./program-session.ts";
+import type { PubSub } from "./pubsub.ts";
 import type { Receipts } from "./receipts.ts";
 import { redisKey } from "./redis-key.ts";
 import { type ScriptCache, scriptDigestOf } from "./script-cache.ts";
@@ -33,6 +34,8 @@ export interface IsolatingSession extends DataSession {
   readonly server: {
     readonly scope: CallScope;
     readonly commands: { find(args: CommandArgs): CommandSpec | ErrorReply };
+    readonly host: GatewayHost;
+    readonly channels: PubSub;
     readonly scripts: ScriptCache;
     readonly batches: SlotBatches;
   };
@@ -42,8 +45,6 @@ export interface IsolatingSession extends DataSession {
   readonly receipts: Receipts;
   readonly grants: readonly Grant[] | undefined;
   checkRequest(request: ClientRequest): Failed | undefined;
-  /** Runs a command that a program has deferred until its commit. */
-  runDeferred(args: CommandArgs): void;
 }
 
 /** Returns the keys of the commands, if they are all in one slot. */
@@ -88,10 +89,10 @@ export async function runIsolated(
   if (rejection !== undefined) throw toGrammeError(rejection, request);
   const unlocked = session.keyspace.whenUnlocked(keys);
   if (unlocked !== undefined) await unlocked;
-  const { replies, deferred } = await (keys.length === 0
+  const { replies, messages } = await (keys.length === 0
     ? runWithoutKeys(session, batch)
     : runInSlot(session, batch));
-  for (const args of deferred) session.runDeferred(args);
+  for (const item of messages) server.channels.publish(item);
   return replies;
 }
 
@@ -149,7 +150,9 @@ async function runHere(
   step: ProgramStore["step"],
 ): Promise<ProgramResult> {
   const { server, valueBytesMax } = session;
-  const ended = await runPrograms(server.commands, batch, { step, valueBytesMax });
+  const { subscribers } = server.host;
+  const store = { step, valueBytesMax, subscribers, catalogue: server.host.layout().catalogue };
+  const ended = await runPrograms(server.commands, batch, store);
   if ("kind" in ended) throw toGrammeError(ended, requestOf(session, batch.key));
   if (ended.status === "done") return ended.results[0]!;
   throw new RedisError(ended.status === "aborted" ? ended.error : "ERR too many scripts");

@@ -53,7 +53,7 @@ export function parseDatabase(arg: Uint8Array | undefined): number {
   return database;
 }
 
-export type GatewayHost = Pick<Host, "layout" | "submitFor">;
+export type GatewayHost = Pick<Host, "layout" | "subscribers" | "submitFor">;
 
 /** The part of a session that a keyspace uses. */
 interface KeyspaceSession {
@@ -67,6 +67,7 @@ interface KeyspaceSession {
   readonly scope: CallScope;
   readonly options: SessionOptions;
   readonly receipts: Receipts;
+  readonly events: { onOutcome(done: SuccessOutcome, request: ClientRequest): void };
 }
 
 /** The store, as commands see it. */
@@ -111,6 +112,7 @@ export class SessionKeyspace implements Keyspace {
     return new Promise((resolve, reject) => {
       const read = (done: SuccessOutcome, original: ClientRequest): SuccessOutcome => {
         this.#session.receipts.add(done, original);
+        this.#session.events.onOutcome(done, original);
         return done;
       };
       this.start(request, { read, resolve, reject });

@@ -14,6 +14,7 @@ import { slotOf } from "../../../core/model/ring/slot.ts";
 import type { Failed } from "../../../core/protocol/outcomes.ts";
 import { type ClientRequest, isReadOnly } from "../../../core/protocol/requests.ts";
 import { abortsProgram } from "../../../core/protocol/transaction.ts";
+import type { ChangeFeedItem } from "../../../core/wire/change-feed-codec.ts";
 import { allows, type Permission, requiredPermissions } from "../../../net/auth/grant.ts";
 import type { ProgramStore } from "../../../server/runtime/program-runner.ts";
 import { loadLuaEngine, type LuaEngine, ScriptLimitError } from "../lua/lua-engine.ts";
@@ -31,9 +32,10 @@ import {
   StoreCall,
 } from "./command-spec.ts";
 import { type DataSession, isDataCommand } from "./data-session.ts";
+import { KeyspaceEvents } from "./keyspace-events.ts";
 import type { Keyspace } from "./keyspace.ts";
 import type { ProgramBatchResult, Program, ProgramBatch, ProgramResult } from "./program.ts";
-import { CHANNELS } from "./pubsub.ts";
+import { CHANNELS, countReceivers, messageItem } from "./pubsub.ts";
 import { redisKey } from "./redis-key.ts";
 import { scriptDigestOf } from "./script-cache.ts";
 import { watchVersions } from "./watch-version.ts";
@@ -101,7 +103,8 @@ class ProgramSession implements DataSession, Keyspace {
   readonly #slot: number;
   readonly #store: ProgramStore;
   readonly #lua: LuaEngine | undefined;
-  readonly #deferred: CommandArgs[] = [];
+  readonly #messages: ChangeFeedItem[] = [];
+  readonly #events: KeyspaceEvents = new KeyspaceEvents(() => this.#store.catalogue, (item) => this.#messages.push(item));
   readonly #writtenKeys: Set<Key> = new Set();
   /** Set at the first step, so that the wait for a sandbox does not count. */
   #deadlineAt: number | undefined = undefined;
@@ -133,7 +136,7 @@ class ProgramSession implements DataSession, Keyspace {
         watched.map(([key]) => key),
       );
       const isSame = watched.every(([, version], at) => bytesEqual(version, versions[at]!));
-      if (!isSame) return { replies: null, deferred: [], writtenKeys: [] };
+      if (!isSame) return { replies: null, messages: [], writtenKeys: [] };
     }
     const replies: RespReply[] = [];
     const size = new ReplySize();
@@ -145,7 +148,7 @@ class ProgramSession implements DataSession, Keyspace {
         size.add(await (sha === undefined ? this.isolated(args) : this.#eval(sha, args))),
       );
     }
-    return { replies, deferred: this.#deferred, writtenKeys: [...this.#writtenKeys] };
+    return { replies, messages: this.#messages, writtenKeys: [...this.#writtenKeys] };
   }
 
   async isolated(args: CommandArgs): Promise<RespReply> {
@@ -185,6 +188,7 @@ class ProgramSession implements DataSession, Keyspace {
     if (now > (this.#deadlineAt ??= now + PROGRAM_MS_MAX)) this.#abort(TOO_SLOW);
     if (outcome.kind === "failed") throw toGrammeError(outcome, request);
     if (!isReadOnly(operation)) this.#writtenKeys.add(key);
+    this.#events.onOutcome(outcome, request);
     return outcome;
   }
 
@@ -208,7 +212,7 @@ class ProgramSession implements DataSession, Keyspace {
 
   #call(command: RunnableCommand<DataSession>, args: CommandArgs): RespReply | Promise<RespReply> {
     try {
-      const result = command.run(this, args);
+      const result = this.#events.run(this, { command, args }, command.run);
       if (result instanceof StoreCall) return result.read(this.#step(result.request));
       if (!(result instanceof Promise)) return result;
       return result.then(
@@ -257,7 +261,7 @@ class ProgramSession implements DataSession, Keyspace {
     }
     const { name, flags } = command;
     if (name === "ping") return args[1] ?? PONG;
-    if (name === "publish" || name === "spublish") return this.#publish(args);
+    if (name === "publish" || name === "spublish") return this.#publish(name === "publish" ? "" : "s", args);
     if (!isDataCommand(command)) {
       return new ErrorReply("ERR This Redis command is not allowed from script");
     }
@@ -267,15 +271,16 @@ class ProgramSession implements DataSession, Keyspace {
     return this.#call(command, args);
   }
 
-  /** The message is published after the commit, so the number of its receivers is not known. */
-  #publish(args: CommandArgs): RespReply {
+  /** The message is published after the commit. */
+  #publish(kind: "" | "s", args: CommandArgs): RespReply {
+    const channel = bytesToBinary(args[1]!);
     try {
-      this.#assertAllowed("write", CHANNELS + bytesToBinary(args[1]!));
+      this.#assertAllowed("write", CHANNELS + channel);
     } catch (error) {
       return toErrorReply(error);
     }
-    this.#deferred.push(args);
-    return 0;
+    this.#messages.push(messageItem(kind, channel, args[2]!));
+    return countReceivers(this.#store.subscribers, kind, channel);
   }
 
   #mayCall(args: CommandArgs): boolean | undefined {

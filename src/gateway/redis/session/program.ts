@@ -5,6 +5,7 @@
 import { ByteReader, ByteWriter } from "../../../core/base/bytes.ts";
 import { fromBinary, toBinary } from "../../../core/base/utf8.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
+import type { ChangeFeedItem } from "../../../core/wire/change-feed-codec.ts";
 import { type Grant, PERMISSIONS } from "../../../net/auth/grant.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import {
@@ -40,8 +41,8 @@ export interface ProgramBatch {
 export interface ProgramResult {
   /** One reply for each command, or null if a watched key has changed. */
   readonly replies: readonly RespReply[] | null;
-  /** The commands that the gateway runs after the commit, such as a script's `PUBLISH`. */
-  readonly deferred: readonly CommandArgs[];
+  /** The messages and keyspace events that the gateway publishes after the commit. */
+  readonly messages: readonly ChangeFeedItem[];
   readonly writtenKeys: readonly Key[];
 }
 
@@ -93,9 +94,9 @@ export function encodeResults(batch: ProgramBatchResult): Uint8Array {
   writer.u8(STATUSES.indexOf(batch.status));
   if (batch.status === "aborted") writer.binary(toBinary(batch.error));
   if (batch.status !== "done") return writer.finish();
-  writeList(writer, batch.results, ({ replies, deferred, writtenKeys }) => {
+  writeList(writer, batch.results, ({ replies, messages, writtenKeys }) => {
     writeValue(writer, replies);
-    writeCommands(writer, deferred);
+    writePairs(writer, messages.map(({ topic, body }) => [topic, body]));
     writeList(writer, writtenKeys, (key) => writer.binary(key));
   });
   return writer.finish();
@@ -108,7 +109,7 @@ export function decodeResults(bytes: Uint8Array): ProgramBatchResult {
   if (status === "aborted") return { status, error: fromBinary(reader.binary()) };
   const results = readList(reader, () => ({
     replies: readValue(reader) as ProgramResult["replies"],
-    deferred: readCommands(reader),
+    messages: readPairs(reader).map(([topic, body]) => ({ topic, body: new Uint8Array(body) })),
     writtenKeys: readList(reader, () => reader.binary() as Key),
   }));
   return { status, results };

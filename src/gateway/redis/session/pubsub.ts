@@ -7,11 +7,17 @@
  * published through the same node arrive in order.
  */
 import type { ChangeFeedSource } from "../../../client/api/change-feed.ts";
-import { binaryToBytes } from "../../../core/base/utf8.ts";
+import { binaryToBytes, bytesToBinary } from "../../../core/base/utf8.ts";
+import { bucketOf, type Key, kindOf } from "../../../core/model/ring/key.ts";
 import type { ChangeFeedItem } from "../../../core/wire/change-feed-codec.ts";
-import type { ChangeFeed } from "../../../server/admin/change-feed.ts";
+import { type ChangeFeed, KEY_EVENT_TOPICS } from "../../../server/admin/change-feed.ts";
+import type { Host } from "../../../server/runtime/host.ts";
+import type { SubscriberCounts } from "../../../server/runtime/subscriber-counts.ts";
 import { Glob } from "./glob.ts";
 import { PushReply } from "../resp/reply.ts";
+import { BUCKETS } from "./keyspace.ts";
+import { redisNameOf } from "./redis-key.ts";
+import type { SubscriberReports } from "./subscriber-reports.ts";
 
 /**
  * The prefix of the command and message names: none for channels, `p` for patterns, and `s` for
@@ -22,6 +28,7 @@ export type ChannelKind = "" | "p" | "s";
 /** The part of a session that pub/sub uses. */
 export interface Subscriber {
   readonly subscriptions: Readonly<Record<ChannelKind, Set<string>>>;
+  readonly isSubscriber: boolean;
   isAllowed(permission: "read", prefix: string): boolean;
 }
 
@@ -39,7 +46,28 @@ const TOPICS = "#";
 const SHARD_TOPICS = "#s";
 const PLAIN_TOPICS = "#c";
 
+const GLOBS = new WeakMap<object, Glob>();
+
+export function messageItem(kind: "" | "s", channel: string, message: Uint8Array): ChangeFeedItem {
+  const topic = (kind === "s" ? SHARD_TOPICS : PLAIN_TOPICS) + channel;
+  // Copy the message, because the argument is a view that retains the whole received chunk.
+  return { topic, body: new Uint8Array(message) };
+}
+
+/** Returns the number of subscriptions in the cluster that match a channel. */
+export function countReceivers({ totals }: SubscriberCounts, kind: "" | "s", channel: string): number {
+  let count = totals[kind || "c"].get(channel)?.count ?? 0;
+  if (kind === "s") return count;
+  for (const [pattern, total] of totals.p) {
+    if (!GLOBS.has(total)) GLOBS.set(total, new Glob(pattern));
+    if (GLOBS.get(total)!.tryMatch(channel) === true) count += total.count;
+  }
+  return count;
+}
+
 export class PubSub {
+  readonly reports: SubscriberReports;
+  readonly #host: Pick<Host, "layout">;
   readonly #feed: ChangeFeed;
   readonly #feedSource: ChangeFeedSource;
   readonly #push: Push;
@@ -50,8 +78,10 @@ export class PubSub {
   };
   #listening: Promise<unknown> | undefined = undefined;
 
-  constructor(feed: ChangeFeed, feedSource: ChangeFeedSource, push: Push) {
-    this.#feed = feed;
+  constructor(node: { readonly host: Pick<Host, "layout">; readonly changeFeed: ChangeFeed }, feedSource: ChangeFeedSource, reports: SubscriberReports, push: Push) {
+    this.reports = reports;
+    this.#host = node.host;
+    this.#feed = node.changeFeed;
     this.#feedSource = feedSource;
     this.#push = push;
   }
@@ -61,19 +91,12 @@ export class PubSub {
    * subscriber.
    */
   listen(): Promise<unknown> {
-    this.#listening ??= this.#feedSource.listen(TOPICS, { onItem: (item) => this.#deliver(item) });
+    this.#listening ??= this.#feedSource.listen(TOPICS, { onItem: (item) => this.#onItem(item) });
     return this.#listening;
   }
 
-  /** Publishes a message and returns the number of subscribers on this server. */
-  publish(kind: "" | "s", channel: string, message: Uint8Array): number {
-    const topic = (kind === "s" ? SHARD_TOPICS : PLAIN_TOPICS) + channel;
-    // Copy the message, because the argument is a view that retains the whole received chunk.
-    this.#feed.publish({ topic, body: new Uint8Array(message) });
-    return this.#matchingSubscriptions(kind, channel).reduce(
-      (sum, [, { sessions }]) => sum + sessions.size,
-      0,
-    );
+  publish(item: ChangeFeedItem): void {
+    this.#feed.publish(item);
   }
 
   add(session: Subscriber, kind: ChannelKind, name: string): void {
@@ -83,6 +106,7 @@ export class PubSub {
     byKind.set(name, subscription);
     subscription.sessions.add(session);
     session.subscriptions[kind].add(name);
+    this.reports.set((kind || "c") + name, subscription.sessions.size);
   }
 
   remove(session: Subscriber, kind: ChannelKind, name: string): void {
@@ -90,29 +114,46 @@ export class PubSub {
     const { sessions } = this.#byKind[kind].get(name)!;
     sessions.delete(session);
     if (sessions.size === 0) this.#byKind[kind].delete(name);
+    this.reports.set((kind || "c") + name, sessions.size);
   }
 
   unsubscribeAll(session: Subscriber): void {
+    if (!session.isSubscriber) return;
     for (const kind of ["", "p", "s"] as const) {
       for (const name of session.subscriptions[kind]) this.remove(session, kind, name);
     }
+    void this.reports.flush();
   }
 
-  names(kind: ChannelKind): readonly string[] {
-    return [...this.#byKind[kind].keys()];
+  /** The number of distinct patterns on this listener. */
+  get patternCount(): number {
+    return this.#byKind.p.size;
   }
 
-  countOf(kind: ChannelKind, name: string): number {
-    return this.#byKind[kind].get(name)?.sessions.size ?? 0;
+  #onItem({ topic, body }: ChangeFeedItem): void {
+    const name = topic.slice(PLAIN_TOPICS.length);
+    if (topic.startsWith(KEY_EVENT_TOPICS)) this.#deliverEvent(name as Key, body);
+    else this.#deliver(topic.startsWith(SHARD_TOPICS) ? "s" : "", name, body);
   }
 
-  #deliver({ topic, body }: ChangeFeedItem): void {
-    const kind = topic.startsWith(SHARD_TOPICS) ? "s" : "";
-    const channel = topic.slice(PLAIN_TOPICS.length);
+  /** A bucket that is not a numbered database appears under its name. */
+  #deliverEvent(key: Key, event: Uint8Array): void {
+    if (kindOf(key) !== "plain") return;
+    const flags = this.#host.layout().catalogue.keyspaceEvents;
+    const [bucket, name] = [bucketOf(key), redisNameOf(key)];
+    const database = BUCKETS.includes(bucket) ? BUCKETS.indexOf(bucket) : bucket;
+    if (flags.includes("K")) this.#deliver("", `__keyspace@${database}__:${name}`, event, key);
+    if (!flags.includes("E")) return;
+    this.#deliver("", `__keyevent@${database}__:${bytesToBinary(event)}`, binaryToBytes(name), key);
+  }
+
+  /** A message about a key reaches only the sessions that may read that key. */
+  #deliver(kind: "" | "s", channel: string, body: Uint8Array, key?: Key): void {
     for (const [name, { glob, sessions }] of this.#matchingSubscriptions(kind, channel)) {
       const head = glob === undefined ? [`${kind}message`] : ["pmessage", binaryToBytes(name)];
       const pushes = new PushReply([[...head, binaryToBytes(channel), body]]);
       for (const session of sessions) {
+        if (key !== undefined && !session.isAllowed("read", key)) continue;
         if (session.isAllowed("read", CHANNELS + channel)) this.#push(session, pushes);
       }
     }

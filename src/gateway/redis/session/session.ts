@@ -13,6 +13,7 @@ import type { Key } from "../../../core/model/ring/key.ts";
 import type { KeyPages } from "../../../client/scan/key-pages.ts";
 import type { CommandResult, Invocation, RunnableCommand } from "./command-spec.ts";
 import { type IsolatingSession, runIsolated } from "./isolation.ts";
+import { KeyspaceEvents } from "./keyspace-events.ts";
 import type { ScriptCache } from "./script-cache.ts";
 import type { SlotBatches } from "./slot-batches.ts";
 import type { BlockedClients, BlockingSession } from "./blocked-clients.ts";
@@ -120,6 +121,7 @@ export class RedisSession implements IsolatingSession {
   /** The time of the last `MOVED` redirect. */
   redirectedAt: number = Number.NEGATIVE_INFINITY;
   readonly receipts: Receipts = new Receipts();
+  readonly events: KeyspaceEvents = new KeyspaceEvents(() => this.server.host.layout().catalogue, (item) => this.server.channels.publish(item));
   /** The subscribed channels and patterns. */
   readonly subscriptions: Record<ChannelKind, Set<string>> = {
     "": new Set(),
@@ -144,17 +146,14 @@ export class RedisSession implements IsolatingSession {
   }
 
   /** Starts a command, outside of any transaction of `MULTI` or a script. */
-  run({ command, args }: Invocation<SessionCommand>): CommandResult {
-    return command.needsIsolation ? this.isolated(args) : command.run(this, args);
+  run(invocation: Invocation<SessionCommand>): CommandResult {
+    const { command, args } = invocation;
+    return command.needsIsolation ? this.isolated(args) : this.events.run(this, invocation, command.run);
   }
 
   async isolated(args: CommandArgs): Promise<RespReply> {
     const command = this.server.commands.find(args) as SessionCommand;
     return (await runIsolated(this, [{ command, args }]))![0]!;
-  }
-
-  runDeferred(args: CommandArgs): void {
-    void this.run({ command: this.server.commands.find(args) as SessionCommand, args });
   }
 
   /**
