@@ -35,6 +35,7 @@ test("blocking: a write through any node wakes a client on any node", async () =
       ["BRPOPLPUSH e to 0", "RPUSH e 1 2", "2"],
       ["BZPOPMIN f 0", "ZADD f 1 x 2 y", ["f", "x", "1"]],
       ["BZPOPMAX g 0", "ZADD g 1 x 2 y", ["g", "y", "2"]],
+      ["BZPOPMIN i 9.5", "EVAL redis.call('ZADD',KEYS[1],0,0,1,1) 1 i", ["i", "0", "0"]],
       ["BZMPOP 0 1 h MIN", "ZADD h 1 x 2 y", ["h", [["x", "1"]]]],
     ];
     for (const [wait, write, reply] of cases) {
@@ -43,7 +44,7 @@ test("blocking: a write through any node wakes a client on any node", async () =
       await call(writer, write);
       assert.deepEqual(await waiting, reply, wait);
     }
-    assert.equal(await waiter.del("a", "b", "c", "d", "e", "f", "g", "h", "to"), 8);
+    assert.equal(await waiter.del("a", "b", "c", "d", "e", "f", "g", "h", "i", "to"), 9);
   }
 });
 
@@ -63,6 +64,13 @@ test("blocking: the clients of a node are served in order of arrival", async () 
     (await Promise.all(waits)).map((reply) => reply![1]),
     ["0", "1", "2", "3", "4"],
   );
+});
+
+test("blocking: a MULTI block wakes a client only with what it has committed", async () => {
+  const waiting = cluster.connect(0).blpop("{m}list", 0);
+  await untilBlocked(1);
+  await second.multi().rpush("{m}list", "gone").del("{m}list").rpush("{m}list", "kept").exec();
+  assert.deepEqual(await waiting, ["{m}list", "kept"]);
 });
 
 test("blocking: a key of another type neither ends a wait nor hides later clients", async () => {

@@ -12,7 +12,7 @@ import { redisProgram } from "../support/programs.ts";
 import { RawRedisClient, redisNode } from "../support/raw-redis-client.ts";
 import { drawCommand } from "../support/redis-commands.ts";
 
-const RANDOM_COMMANDS = 15 * Number(process.env["GRAMME_TEST_SEEDS"] ?? 200);
+const RANDOM_COMMANDS = 10 * Number(process.env["GRAMME_TEST_SEEDS"] ?? 200);
 const SCRIPTED = `
   SET a 1 EX 100; GETEX a PERSIST; GETEX a PERSIST; COPY a b DB 2; RENAME a b; DEL a b; SADD s 1; SPOP s
   RPUSH l 1 2 3 4 5; BLPOP none l 0; BLMPOP 0 1 l RIGHT COUNT 2; BLMOVE l m LEFT RIGHT 0

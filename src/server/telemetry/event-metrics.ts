@@ -46,6 +46,7 @@ export class EventMetrics {
       ...antiEntropy(registry),
       ...tombstoneGc(registry),
       ...evictions(registry),
+      ...keyWatches(registry),
       ...layouts(registry),
       ...connections(registry),
     };
@@ -271,6 +272,14 @@ function evictions(registry: MetricRegistry): Handlers {
     "Keys that this node evicted to keep a bucket within its size limit",
   );
   return { "key-evicted": () => evicted.add(1) };
+}
+
+function keyWatches(registry: MetricRegistry): Handlers {
+  const wakeups = registry.counter(
+    "gramme_key_watch_wakeups_total",
+    "Times that the Redis clients which are blocked on a key were woken to try it again",
+  );
+  return { "watched-key-changed": () => wakeups.add(1) };
 }
 
 function tombstoneGc(registry: MetricRegistry): Handlers {

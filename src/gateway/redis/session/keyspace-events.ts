@@ -54,7 +54,12 @@ const deleted = (key: Written): Event | false => key.isRemoved && ["g", "del", k
 const always = (): boolean => true;
 const isPositive = (command: Completed): boolean => command.isPositive;
 const isNotNull = ({ reply }: Completed): boolean => reply !== null;
-const hasNewPart = ({ key }: Completed): boolean => key.hasNewPart;
+
+/** A write that overflows may extend the string, but is no event. */
+function changesField({ args, reply, key }: Completed): boolean {
+  const operations = args.slice(2).map((arg) => parseOption(arg)).filter((word) => /^(GET|SET|INCRBY)$/.test(word));
+  return key.hasNewPart && operations.some((word, at) => word !== "GET" && (reply as RespReply[])[at] !== null);
+}
 
 /** One event for the first key, by default with the command's name, and `del` if it is emptied. */
 function one(eventClass: string, when: (command: Completed) => boolean, event?: string): Rule {
@@ -111,7 +116,7 @@ const movedElement: Rule = ({ name, args, reply, key, keys }) => {
 
 const movedKey: Rule = ({ name, key, keys: [, to], isPositive: isDone }) => {
   const event = name.replace("nx", "");
-  if (!isDone || to === undefined) return [];
+  if (!isDone || to === undefined || to === key) return [];
   return [name !== "copy" && ["g", `${event}_from`, key], ["g", `${event}_to`, to]];
 };
 
@@ -123,7 +128,7 @@ const addedScores: Rule = (command) => {
 };
 
 const RULE_TABLE: readonly (readonly [commands: string, rule: Rule])[] = [
-  ["del unlink getdel", ({ keys }) => keys.map(deleted)],
+  ["del unlink getdel", ({ keys }) => [...new Set(keys)].map(deleted)],
   ["expire pexpire expireat pexpireat getex", expiry],
   ["persist", one("g", isPositive)],
   ["rename renamenx move copy", movedKey],
@@ -134,7 +139,8 @@ const RULE_TABLE: readonly (readonly [commands: string, rule: Rule])[] = [
   ["setnx mset msetnx", (command) => command.keys.map((key) => command.isPositive && ["$", "set", key])],
   ["append setrange incrbyfloat", one("$", always)],
   ["incr decr incrby decrby", one("$", always, "incrby")],
-  ["setbit bitfield", one("$", hasNewPart, "setbit")],
+  ["setbit", one("$", ({ key }) => key.hasNewPart)],
+  ["bitfield", one("$", changesField, "setbit")],
   ["bitop", stored("$", "set")],
   ["pfadd pfmerge", one("$", isPositive, "pfadd")],
   ["hset hmset", one("h", always, "hset")],
@@ -146,7 +152,7 @@ const RULE_TABLE: readonly (readonly [commands: string, rule: Rule])[] = [
   [
     "smove",
     ({ key, keys: [, to], isPositive: isDone }) =>
-      isDone && to ? [["s", "srem", key], deleted(key), to.hasNewPart && ["s", "sadd", to]] : [],
+      isDone && to && to !== key ? [["s", "srem", key], deleted(key), to.hasNewPart && ["s", "sadd", to]] : [],
   ],
   ["zadd", addedScores],
   ["zincrby", one("z", always, "zincr")],
@@ -225,7 +231,7 @@ export class KeyspaceEvents {
   }
 }
 
-/** Returns the distinct keys in order. The destination of `MOVE` or `COPY` is the second one. */
+/** A repeated key has one object. The destination of `MOVE` or `COPY` is the second key. */
 function keysOf(bucket: string, invocation: Invocation): readonly Written[] {
   const { command, args } = invocation;
   const keys = commandKeys(invocation).map((arg) => redisKey(bucket, arg));
@@ -235,7 +241,8 @@ function keysOf(bucket: string, invocation: Invocation): readonly Written[] {
   const into = at === 0 ? undefined : BUCKETS[Number(parseOption(args[at]))];
   if (into !== undefined) keys[1] = redisKey(into, args[option < 0 ? 1 : 2]!);
   const unwritten = { isWritten: false, isRemoved: false, hasNewPart: false, isTrimmed: false };
-  return [...new Set(keys)].map((key) => ({ key, ...unwritten, before: undefined }));
+  const distinct = new Map(keys.map((key) => [key, { key, ...unwritten, before: undefined }]));
+  return keys.map((key) => distinct.get(key)!);
 }
 
 function isPositiveReply(reply: RespReply): boolean {
