@@ -256,6 +256,25 @@ test("gateways: a token's rate limit and channel grants are enforced", async () 
   }
 });
 
+test("gateways: a keyspace event reaches only the tokens that may read its key", async () => {
+  const file = join(certificates.dir, "events");
+  const create = async (name: string, ...grants: string[]): Promise<string> => {
+    const { stdout } = await gramme(["tokens", "create", name, "--allow", ...grants, "--file", file]);
+    return `HELLO 3 AUTH ${name} ${stdout.trim()}`;
+  };
+  const asReader = await create("reader", "read default/open*", "read channels/*");
+  const asWriter = await create("writer", "admin *", "read *", "write default/*");
+  await using node = await redisNode({ tokens: file });
+  using reader = new RawRedisClient(node.port);
+  using writer = new RawRedisClient(node.port);
+  let received = await reader.send(asReader, "PSUBSCRIBE *");
+  assert.match(await reader.send("CONFIG SET notify-keyspace-events KEA"), /^-NOPERM/);
+  await writer.send(asWriter, "CONFIG SET notify-keyspace-events KEA", "SET secret 1");
+  await writer.send("SET open 1");
+  while (!received.includes("set\r\n$4\r\nopen")) received += await reader.send("PING");
+  assert.doesNotMatch(received, /secret/);
+});
+
 test("gateways: a grant matches the UTF-8 bytes of its pattern", () => {
   const grant = parseGrant("write a/é*") as Grant;
   assert.deepEqual(

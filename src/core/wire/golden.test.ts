@@ -16,7 +16,7 @@ import {
 import { casEnvelope } from "../consensus/cas/messages.ts";
 import { PING } from "../kademlia/messages.ts";
 import { overlayIdOfNode } from "../kademlia/overlay-id.ts";
-import { withPause } from "../model/ring/change-steps.ts";
+import { withKeyspaceEvents, withPause } from "../model/ring/change-steps.ts";
 import { tupleKeyOf } from "../model/ring/tuple.ts";
 import { keyOf } from "../model/ring/key.ts";
 import { Catalogue } from "../model/ring/catalogue.ts";
@@ -428,6 +428,7 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   ["layout-told", layoutResponse(smallLayout())],
   ["layout-told-changing", layoutResponse(changingLayout())],
   ["layout-told-catalogue", layoutResponse(declaredLayout())],
+  ["layout-told-events", layoutResponse(withKeyspaceEvents(smallLayout(), "$xE"))],
   ["layout-told-paused", layoutResponse(withPause(changingLayout(), true))],
 ];
 
