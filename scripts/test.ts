@@ -34,7 +34,8 @@ const LONG_SUITE = [
   /^test\/conformance\/(log|level|lmdb|file|custom)-engine\./,
   /^test\/end-to-end\/(backup-|cli-|cluster-|durable-|grpc|host-joining|overlay-kills|rolling-)/,
   /^test\/end-to-end\/(memory-attacks|tutorials)\./,
-  /^test\/redis\/(.*against-redis|applications|clients|keyspace-events|libraries|overload|socket-io)\./,
+  /^test\/redis\/(.*against-redis|applications|clients|libraries|overload)\./,
+  /^test\/redis\/(keyspace-events|socket-io)\./,
   /^test\/redis\/stream-/,
 ];
 /** These take minutes. They start first so that they do not run alone at the end. */

@@ -129,7 +129,16 @@ test("auth: every admin method needs a grant, and raw rows need data grants too"
     const change = { baseEpoch: epoch, target: targetLayoutOf(layout) };
     const settings = { bucket: "carts", change: { ttlMs: 1_000 } };
     for (const method of ADMIN_METHODS) {
-      const valid = [{}, { target: node }, { from: 0 }, { epoch }, change, settings, { flags: "" }, { node, listener: "a", sequence: 0, counts: [] }]
+      const valid = [
+        {},
+        { target: node },
+        { from: 0 },
+        { epoch },
+        change,
+        settings,
+        { flags: "" },
+        { node, listener: "a", sequence: 0, counts: [] },
+      ]
         .map((params) => checkAdminParams(method, params))
         .find((checked) => "params" in checked);
       assert.ok(valid !== undefined, `add parameters for ${method}`);

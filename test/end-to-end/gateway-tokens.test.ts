@@ -24,6 +24,7 @@ import { Certificates } from "../support/certificates.ts";
 import { gramme, RunningProcess } from "../support/cli.ts";
 import { at, freePorts } from "../support/ports.ts";
 import { Redis } from "ioredis";
+import { eventually } from "../support/eventually.ts";
 import { redisNode, RawRedisClient } from "../support/raw-redis-client.ts";
 import { toFullKey } from "#src/client/request/user-key.ts";
 import { Catalogue } from "#src/gateway/grpc/generated/gramme/v1/catalogue_pb.ts";
@@ -259,19 +260,30 @@ test("gateways: a token's rate limit and channel grants are enforced", async () 
 test("gateways: a keyspace event reaches only the tokens that may read its key", async () => {
   const file = join(certificates.dir, "events");
   const create = async (name: string, ...grants: string[]): Promise<string> => {
-    const { stdout } = await gramme(["tokens", "create", name, "--allow", ...grants, "--file", file]);
+    const { stdout } = await gramme([
+      "tokens",
+      "create",
+      name,
+      "--allow",
+      ...grants,
+      "--file",
+      file,
+    ]);
     return `HELLO 3 AUTH ${name} ${stdout.trim()}`;
   };
   const asReader = await create("reader", "read default/open*", "read channels/*");
-  const asWriter = await create("writer", "admin *", "read *", "write default/*");
+  const asWriter = await create("writer", "admin", "read *", "write default/*");
   await using node = await redisNode({ tokens: file });
   using reader = new RawRedisClient(node.port);
   using writer = new RawRedisClient(node.port);
-  let received = await reader.send(asReader, "PSUBSCRIBE *");
+  await reader.send(asReader, "PSUBSCRIBE *");
   assert.match(await reader.send("CONFIG SET notify-keyspace-events KEA"), /^-NOPERM/);
-  await writer.send(asWriter, "CONFIG SET notify-keyspace-events KEA", "SET secret 1");
-  await writer.send("SET open 1");
-  while (!received.includes("set\r\n$4\r\nopen")) received += await reader.send("PING");
+  let received = "";
+  reader.socket.on("data", (text: string) => (received += text));
+  await writer.send(asWriter);
+  const writes = ["CONFIG SET notify-keyspace-events KEA", "SET secret 1", "SET open 1"];
+  for (const line of writes) assert.equal(await writer.send(line), "+OK\r\n");
+  await eventually("the event arrives", async () => assert.match(received, /set\r\n\$4\r\nopen/));
   assert.doesNotMatch(received, /secret/);
 });
 

@@ -1,20 +1,20 @@
-/** Sends the same commands to a node and to a real Redis server, and compares their notifications. */
+/**
+ * Sends the same commands to a node and to a real Redis server, and compares their notifications.
+ */
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
-import { tmpdir } from "node:os";
 import { test } from "node:test";
 import { Redis } from "ioredis";
 import { Random } from "#src/core/base/random.ts";
 import { COMMAND_GROUPS } from "#src/gateway/redis/commands/groups.ts";
 import { EVENT_RULES } from "#src/gateway/redis/session/keyspace-events.ts";
-import { freePorts } from "../support/ports.ts";
-import { redisProgram } from "../support/programs.ts";
 import { RawRedisClient, redisNode } from "../support/raw-redis-client.ts";
 import { drawCommand } from "../support/redis-commands.ts";
+import { isComparable, skip, startRedis } from "../support/redis-reference.ts";
 
 const RANDOM_COMMANDS = 10 * Number(process.env["GRAMME_TEST_SEEDS"] ?? 200);
 const SCRIPTED = `
-  SET a 1 EX 100; GETEX a PERSIST; GETEX a PERSIST; COPY a b DB 2; RENAME a b; DEL a b; SADD s 1; SPOP s
+  SET a 1 EX 100; GETEX a PERSIST; GETEX a PERSIST; COPY a b DB 2; RENAME a b; MOVE b 3; DEL a b
+  SADD s 1; SPOP s
   RPUSH l 1 2 3 4 5; BLPOP none l 0; BLMPOP 0 1 l RIGHT COUNT 2; BLMOVE l m LEFT RIGHT 0
   BRPOPLPUSH l m 0; BRPOP m 0; BRPOP m 0; BLPOP m 0.01; ZADD z 1 a 2 b; BZPOPMAX z 0; BZMPOP 0 1 z MIN
   XADD x 1 a b; XADD x MAXLEN 1 2 a b; XADD x 3 a b; XDEL x 2; XDEL x 2; XTRIM x MAXLEN 5
@@ -22,16 +22,22 @@ const SCRIPTED = `
   MULTI + SET {t}a 1 + RPUSH {t}l 1 + BLPOP {t}l 0 + INCR {t}a + EXEC
   MULTI + SET c 1 + HSET d f 1 + EXEC
   EVAL "redis.call('HSET',KEYS[1],1,2) redis.call('HDEL',KEYS[1],1)" 1 h`;
-const { path, skip } = redisProgram("redis-server");
 
 /** Returns a function that runs a command and returns its notifications. */
-async function observe(port: number, stack: (() => void)[]): Promise<(command: string) => Promise<string[]>> {
+async function observe(
+  port: number,
+  stack: (() => void)[],
+): Promise<(command: string) => Promise<string[]>> {
   const [subscriber, publisher] = [new Redis(port), new Redis(port)];
   for (const each of [subscriber, publisher]) each.on("error", () => {});
   await publisher.config("SET", "notify-keyspace-events", "KEA");
   await subscriber.psubscribe("*");
   const client = new RawRedisClient(port);
-  stack.push(() => subscriber.disconnect(), () => publisher.disconnect(), () => client[Symbol.dispose]());
+  stack.push(
+    () => subscriber.disconnect(),
+    () => publisher.disconnect(),
+    () => client[Symbol.dispose](),
+  );
   return async (command) => {
     const events: string[] = [];
     const ended = new Promise<void>((resolve) => {
@@ -48,27 +54,39 @@ async function observe(port: number, stack: (() => void)[]): Promise<(command: s
 }
 
 test("notifications: the events of a command are those of Redis", { skip }, async (t) => {
-  const [port = 0] = await freePorts(1);
-  const redis = spawn(path, ["--port", `${port}`, "--bind", "127.0.0.1", "--save", ""], {
-    cwd: tmpdir(),
-  });
-  const cleanups: (() => void)[] = [() => redis.kill()];
+  const port = await startRedis(t);
+  const cleanups: (() => void)[] = [];
   t.after(() => cleanups.forEach((cleanup) => cleanup()));
   await using node = await redisNode();
   const [ours, theirs] = [await observe(node.port, cleanups), await observe(port, cleanups)];
   const random = new Random(1);
-  const drawn = Array.from({ length: RANDOM_COMMANDS }, () => drawCommand(random));
+  const drawn = Array.from({ length: RANDOM_COMMANDS }, () => drawCommand(random, undefined, 0))
+    .filter((args) => isComparable(args, false))
+    // The servers pop different members.
+    .map((args) => args.join(" ") + (args[0] === "SPOP" ? `\r\nDEL ${args[1]}` : ""));
   const differences: string[] = [];
-  for (const command of [...SCRIPTED.trim().replaceAll(" + ", "\r\n").split(/; |\n +/), ...drawn]) {
+  for (const command of [
+    ...SCRIPTED.trim()
+      .replaceAll(" + ", "\r\n")
+      .split(/; |\n +/),
+    ...drawn,
+  ]) {
     const [got, expected] = await Promise.all([ours(command), theirs(command)]);
-    if (got.join() !== expected.join()) differences.push(`${command}: [${got.join()}], not [${expected.join()}]`);
+    if (got.join() !== expected.join()) {
+      differences.push(`${command}: [${got.join()}], not [${expected.join()}]`);
+    }
   }
   assert.deepEqual(differences, []);
 });
 
 test("notifications: every write command has a rule for its events", () => {
   const without = COMMAND_GROUPS.flatMap(({ commands }) => commands)
-    .filter(({ name, flags, isScript }) => flags.includes("write") && !isScript && !EVENT_RULES.has(name))
+    .filter(
+      ({ name, flags, isScript }) => flags.includes("write") && !isScript && !EVENT_RULES.has(name),
+    )
     .map(({ name }) => name);
-  assert.deepEqual(without.filter((name) => !/^(flush(db|all)|x(ack|(auto)?claim|readgroup))$/.test(name)), []);
+  assert.deepEqual(
+    without.filter((name) => !/^(flush(db|all)|x(ack|(auto)?claim|readgroup))$/.test(name)),
+    [],
+  );
 });

@@ -50,7 +50,10 @@ test("notifications: one CONFIG SET enables them on all nodes and databases", as
   await subscriber.psubscribe("__key*");
   const expect = async (...expected: string[]): Promise<void> => {
     await eventually("the events", async () => assert.ok(events.length >= expected.length), 20_000);
-    assert.deepEqual(events.splice(0).sort(), expected.map((each) => `__keyevent@${each}`));
+    assert.deepEqual(
+      events.splice(0).sort(),
+      expected.map((each) => `__keyevent@${each}`),
+    );
   };
   await second.set("before", 1);
   await first.config("SET", "notify-keyspace-events", "Exe$");

@@ -46,7 +46,10 @@ async function exchange(sites: readonly Site[]): Promise<void> {
     const all = await server.fetchSockets();
     assert.deepEqual(new Set(all.map(({ id }) => id)), new Set(ids));
     const inRoom = await server.in(`room${other}`).fetchSockets();
-    assert.deepEqual(inRoom.map(({ id }) => id), [ids[other]]);
+    assert.deepEqual(
+      inRoom.map(({ id }) => id),
+      [ids[other]],
+    );
     server.to(`room${other}`).emit("news", "room");
     server.emit("news", "all");
     await eventually("the messages arrive", async () => {
@@ -65,10 +68,14 @@ test("socket.io: broadcasts, rooms and fetchSockets span nodes, also after one i
   await cluster.connect(2).subscribe(requests);
   assert.deepEqual(await cluster.clients[0].pubsub("NUMSUB", requests), [requests, 3]);
   await cluster.kill(2);
-  await eventually("the dead node's subscriber is dropped", async () => {
-    for (const client of cluster.clients.slice(0, 2)) {
-      assert.deepEqual(await client.pubsub("NUMSUB", requests), [requests, 2]);
-    }
-  }, 5_000);
+  await eventually(
+    "the dead node's subscriber is dropped",
+    async () => {
+      for (const client of cluster.clients.slice(0, 2)) {
+        assert.deepEqual(await client.pubsub("NUMSUB", requests), [requests, 2]);
+      }
+    },
+    5_000,
+  );
   await exchange(sites);
 });

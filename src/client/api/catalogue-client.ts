@@ -106,9 +106,17 @@ export class CatalogueClient {
   }
 
   /** Returns the epoch of the change, once the reachable members have adopted it. */
-  async #agree<Method extends "bucket.change" | "keyspace-events.change">(method: Method, params: AdminParams<Method>): Promise<number> {
+  async #agree<Method extends "bucket.change" | "keyspace-events.change">(
+    method: Method,
+    params: AdminParams<Method>,
+  ): Promise<number> {
     const backend = this.#backend;
-    const result: LayoutCommandResult | CallFailure = await backend.admin(undefined, method, params, CHANGE_TIMEOUT_MS);
+    const result: LayoutCommandResult | CallFailure = await backend.admin(
+      undefined,
+      method,
+      params,
+      CHANGE_TIMEOUT_MS,
+    );
     if (result.kind !== "agreed") throw toError(result);
     const adoption = { epoch: result.epoch };
     await Promise.all(

@@ -58,7 +58,10 @@ export function readCatalogue(reader: ByteReader): Catalogue | undefined {
   }
   const flags = count < HAS_EVENTS ? "" : reader.binary();
   const hasFlags = flags !== "" && KEYSPACE_EVENT_FLAGS.test(flags);
-  const isValid = !reader.failed && (count < HAS_EVENTS ? count > 0 : hasFlags) && checkCatalogue(entries) === undefined;
+  const isValid =
+    !reader.failed &&
+    (count < HAS_EVENTS ? count > 0 : hasFlags) &&
+    checkCatalogue(entries) === undefined;
   return isValid ? new Catalogue(entries, flags) : undefined;
 }
 

@@ -346,7 +346,10 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     if (transaction === undefined || flags.includes("no_multi")) {
       const moved = movedRedirect(session, invocation);
       return (
-        moved ?? (runBlocking ? session.events.run(session, invocation, runBlocking) : session.run(invocation))
+        moved ??
+        (runBlocking
+          ? session.events.run(session, invocation, runBlocking)
+          : session.run(invocation))
       );
     }
     transaction.enqueue(invocation);

@@ -12,7 +12,12 @@ import {
   type CasRecoveryReport,
   EMPTY_CAS_RECOVERY_REPORT,
 } from "../../core/consensus/cas/admin.ts";
-import { revertChange, withBucketSettings, withKeyspaceEvents, withPause } from "../../core/model/ring/change-steps.ts";
+import {
+  revertChange,
+  withBucketSettings,
+  withKeyspaceEvents,
+  withPause,
+} from "../../core/model/ring/change-steps.ts";
 import { changeIdOf } from "../../core/model/ring/layout-change.ts";
 import { stepTowards } from "../../core/model/ring/desired-layout.ts";
 import { survivorsOf } from "../../core/model/ring/layout-change.ts";
@@ -70,8 +75,10 @@ export function createAdminHandlers(host: Host): AdminHandlers {
     "layout.pause": () => controlChange(host, "pause"),
     "layout.resume": () => controlChange(host, "resume"),
     "layout.await": async ({ epoch }) => ({ epoch: await awaitEpoch(host, epoch) }),
-    "bucket.change": ({ bucket, change }) => changeCatalogue(host, (layout) => withBucketSettings(layout, bucket, change)),
-    "keyspace-events.change": ({ flags }) => changeCatalogue(host, (layout) => withKeyspaceEvents(layout, flags)),
+    "bucket.change": ({ bucket, change }) =>
+      changeCatalogue(host, (layout) => withBucketSettings(layout, bucket, change)),
+    "keyspace-events.change": ({ flags }) =>
+      changeCatalogue(host, (layout) => withKeyspaceEvents(layout, flags)),
     "subscribers.report": (report) => ({ isApplied: host.subscribers.apply(report) }),
     "upgrade.finalize": () => counted(finalizeUpgrade(host)),
   };

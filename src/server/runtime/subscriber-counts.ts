@@ -1,7 +1,7 @@
 /**
- * The number of pub/sub subscribers of every channel and pattern in the cluster. Each Redis listener
- * reports its changes to all members (`gateway/redis/session/subscriber-reports.ts`), so `PUBLISH`
- * and `PUBSUB` need no round trip.
+ * The number of pub/sub subscribers of every channel and pattern in the cluster. Each Redis
+ * listener reports its changes to all members (`gateway/redis/session/subscriber-reports.ts`), so
+ * `PUBLISH` and `PUBSUB` need no round trip.
  */
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { AdminParams } from "../../net/admin-methods.ts";

@@ -50,7 +50,8 @@ export const SERVER_COMMANDS: readonly RedisCommand[] = [
     arity: -4,
     flags: ["admin"],
     keys: NO_KEYS,
-    summary: "Sets maxmemory and maxmemory-policy for the selected database, and notify-keyspace-events.",
+    summary:
+      "Sets maxmemory and maxmemory-policy for the selected database, and notify-keyspace-events.",
     run: configSet,
   },
   {

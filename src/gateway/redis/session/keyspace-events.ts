@@ -15,7 +15,7 @@ import type { ChangeFeedItem } from "../../../core/wire/change-feed-codec.ts";
 import { keyEventItem } from "../../../server/admin/change-feed.ts";
 import { parseOption } from "../resp/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { EncodedList, ErrorReply, NullArray, type RespReply } from "../resp/reply.ts";
+import { DoubleReply, EncodedList, ErrorReply, NullArray, type RespReply } from "../resp/reply.ts";
 import { commandKeys, type CommandResult, type Invocation, StoreCall } from "./command-spec.ts";
 import { KeySnapshot } from "./key-snapshot.ts";
 import { BUCKETS } from "./keyspace.ts";
@@ -53,12 +53,22 @@ type Rule = (command: Completed) => readonly (Event | false)[];
 const deleted = (key: Written): Event | false => key.isRemoved && ["g", "del", key];
 const always = (): boolean => true;
 const isPositive = (command: Completed): boolean => command.isPositive;
-const isNotNull = ({ reply }: Completed): boolean => reply !== null;
+
+function changesScore({ reply, key }: Completed): boolean {
+  const [before] = key.before!.parts("sorted-set").values();
+  return reply instanceof DoubleReply && (before === undefined || scoreOf(before) !== reply.value);
+}
 
 /** A write that overflows may extend the string, but is no event. */
 function changesField({ args, reply, key }: Completed): boolean {
-  const operations = args.slice(2).map((arg) => parseOption(arg)).filter((word) => /^(GET|SET|INCRBY)$/.test(word));
-  return key.hasNewPart && operations.some((word, at) => word !== "GET" && (reply as RespReply[])[at] !== null);
+  const operations = args
+    .slice(2)
+    .map((arg) => parseOption(arg))
+    .filter((word) => /^(GET|SET|INCRBY)$/.test(word));
+  return (
+    key.hasNewPart &&
+    operations.some((word, at) => word !== "GET" && (reply as RespReply[])[at] !== null)
+  );
 }
 
 /** One event for the first key, by default with the command's name, and `del` if it is emptied. */
@@ -71,9 +81,10 @@ function one(eventClass: string, when: (command: Completed) => boolean, event?: 
 
 /** An empty result deletes the destination. */
 function stored(eventClass: string, event?: string): Rule {
-  return ({ name, key, isPositive: hasResult }) => [
-    hasResult ? [eventClass, event ?? name, key] : deleted(key),
-  ];
+  return ({ name, keys, isPositive: hasResult }) => {
+    const key = keys.find(({ isWritten }) => isWritten)!;
+    return [hasResult ? [eventClass, event ?? name, key] : deleted(key)];
+  };
 }
 
 function hasOption(args: CommandArgs, from: number, pattern: RegExp): boolean {
@@ -124,7 +135,11 @@ const addedScores: Rule = (command) => {
   const { args, key } = command;
   const first = args.findIndex((arg, at) => at > 1 && !/^[A-Z]{2}$|^INCR$/.test(parseOption(arg)));
   const isIncrement = hasOption(args.slice(0, first), 2, /^INCR$/);
-  return [isIncrement ? isNotNull(command) && ["z", "zincr", key] : key.hasNewPart && ["z", "zadd", key]];
+  return [
+    isIncrement
+      ? changesScore(command) && ["z", "zincr", key]
+      : key.hasNewPart && ["z", "zadd", key],
+  ];
 };
 
 const RULE_TABLE: readonly (readonly [commands: string, rule: Rule])[] = [
@@ -133,10 +148,19 @@ const RULE_TABLE: readonly (readonly [commands: string, rule: Rule])[] = [
   ["persist", one("g", isPositive)],
   ["rename renamenx move copy", movedKey],
   ["set", set],
-  ["setex psetex", ({ key }) => [["$", "set", key], ["g", "expire", key]]],
+  [
+    "setex psetex",
+    ({ key }) => [
+      ["$", "set", key],
+      ["g", "expire", key],
+    ],
+  ],
   ["getset gramme.put", one("$", always, "set")],
   ["gramme.del", ({ key }) => [deleted(key)]],
-  ["setnx mset msetnx", (command) => command.keys.map((key) => command.isPositive && ["$", "set", key])],
+  [
+    "setnx mset msetnx",
+    (command) => command.keys.map((key) => command.isPositive && ["$", "set", key]),
+  ],
   ["append setrange incrbyfloat", one("$", always)],
   ["incr decr incrby decrby", one("$", always, "incrby")],
   ["setbit", one("$", ({ key }) => key.hasNewPart)],
@@ -152,20 +176,32 @@ const RULE_TABLE: readonly (readonly [commands: string, rule: Rule])[] = [
   [
     "smove",
     ({ key, keys: [, to], isPositive: isDone }) =>
-      isDone && to && to !== key ? [["s", "srem", key], deleted(key), to.hasNewPart && ["s", "sadd", to]] : [],
+      isDone && to && to !== key
+        ? [["s", "srem", key], deleted(key), to.hasNewPart && ["s", "sadd", to]]
+        : [],
   ],
   ["zadd", addedScores],
-  ["zincrby", one("z", always, "zincr")],
+  ["zincrby", one("z", changesScore, "zincr")],
   ["zrem zremrangebyrank zremrangebyscore zremrangebylex zpopmin zpopmax", one("z", isPositive)],
-  ["zrangestore zunionstore zinterstore zdiffstore", stored("z")],
+  ["zrangestore zunionstore zinterstore zdiffstore geosearchstore", stored("z")],
+  ["geoadd", one("z", ({ key }) => key.hasNewPart, "zadd")],
+  ["georadius georadiusbymember", stored("z", "georadiusstore")],
+  ["sort", stored("l", "sortstore")],
   ["lpush lpushx", one("l", isPositive, "lpush")],
   ["rpush rpushx", one("l", isPositive, "rpush")],
   ["linsert lset lrem lpop rpop", one("l", isPositive)],
   ["ltrim", one("l", ({ key }) => key.before?.dataType !== undefined)],
   ["blpop brpop lmpop blmpop bzpopmin bzpopmax zmpop bzmpop", popped],
   ["lmove blmove rpoplpush brpoplpush", movedElement],
-  ["xadd", ({ key, reply }) => reply === null ? [] : [["t", "xadd", key], key.isTrimmed && ["t", "xtrim", key]]],
-  ["xdel xtrim xsetid xgroup|create xgroup|setid xgroup|destroy xgroup|createconsumer", one("t", isPositive)],
+  [
+    "xadd",
+    ({ key, reply }) =>
+      reply === null ? [] : [["t", "xadd", key], key.isTrimmed && ["t", "xtrim", key]],
+  ],
+  [
+    "xdel xtrim xsetid xgroup|create xgroup|setid xgroup|destroy xgroup|createconsumer",
+    one("t", isPositive),
+  ],
   ["xgroup|delconsumer", one("t", always)],
 ];
 
@@ -192,7 +228,8 @@ export class KeyspaceEvents {
     run: (session: Session, args: CommandArgs) => CommandResult,
   ): CommandResult {
     const { command, args } = invocation;
-    const rule = this.#catalogue().keyspaceEvents === "" ? undefined : EVENT_RULES.get(command.name);
+    const rule =
+      this.#catalogue().keyspaceEvents === "" ? undefined : EVENT_RULES.get(command.name);
     if (rule === undefined) return run(session, args);
     const { bucket } = session;
     const keys = keysOf(bucket, invocation);
@@ -220,7 +257,11 @@ export class KeyspaceEvents {
     if (!(result instanceof StoreCall)) return finish(result);
     const { request, read } = result;
     return new StoreCall(request, (done) => {
-      record(keys.find(({ key }) => key === request.key), done, request);
+      record(
+        keys.find(({ key }) => key === request.key),
+        done,
+        request,
+      );
       return finish(read(done));
     });
   }
@@ -269,7 +310,9 @@ function record(written: Written | undefined, done: SuccessOutcome, request: Cli
   else if (size > 0 && dataType !== "stream") {
     const names = steps.flatMap((step) => (step.kind === "remove" ? [partName(step.path)] : []));
     // A claimed element left its list when it was claimed.
-    const named = names.filter((name) => parts.has(name) && !(dataType === "list" && isClaim(name)));
+    const named = names.filter(
+      (name) => parts.has(name) && !(dataType === "list" && isClaim(name)),
+    );
     const isPop = steps.some(({ kind }) => kind === "pop");
     if (isPop || count + named.length > 0) {
       written.isRemoved = count + (isPop ? parts.size : new Set(named).size) >= size;
@@ -278,10 +321,10 @@ function record(written: Written | undefined, done: SuccessOutcome, request: Cli
 }
 
 function changesPart(step: MutationStep, parts: ReadonlyMap<string, Uint8Array>): boolean {
-  if (step.kind !== "put" && step.kind !== "put-score") return false;
+  if (!("when" in step && "path" in step)) return false;
   const before = parts.get(step.path === "" ? "" : partName(step.path));
   if (before === undefined) return step.when !== "if-present";
   if (step.when === "if-absent" || bytesEqual(before, step.value)) return false;
-  if (step.kind === "put") return true;
+  if (step.kind !== "put-score") return true;
   return scoreOf(step.value) > scoreOf(before) === (step.only === "greater");
 }

@@ -104,7 +104,10 @@ class ProgramSession implements DataSession, Keyspace {
   readonly #store: ProgramStore;
   readonly #lua: LuaEngine | undefined;
   readonly #messages: ChangeFeedItem[] = [];
-  readonly #events: KeyspaceEvents = new KeyspaceEvents(() => this.#store.catalogue, (item) => this.#messages.push(item));
+  readonly #events: KeyspaceEvents = new KeyspaceEvents(
+    () => this.#store.catalogue,
+    (item) => this.#messages.push(item),
+  );
   readonly #writtenKeys: Set<Key> = new Set();
   /** Set at the first step, so that the wait for a sandbox does not count. */
   #deadlineAt: number | undefined = undefined;
@@ -261,7 +264,9 @@ class ProgramSession implements DataSession, Keyspace {
     }
     const { name, flags } = command;
     if (name === "ping") return args[1] ?? PONG;
-    if (name === "publish" || name === "spublish") return this.#publish(name === "publish" ? "" : "s", args);
+    if (name === "publish" || name === "spublish") {
+      return this.#publish(name === "publish" ? "" : "s", args);
+    }
     if (!isDataCommand(command)) {
       return new ErrorReply("ERR This Redis command is not allowed from script");
     }

@@ -96,7 +96,10 @@ export function encodeResults(batch: ProgramBatchResult): Uint8Array {
   if (batch.status !== "done") return writer.finish();
   writeList(writer, batch.results, ({ replies, messages, writtenKeys }) => {
     writeValue(writer, replies);
-    writePairs(writer, messages.map(({ topic, body }) => [topic, body]));
+    writePairs(
+      writer,
+      messages.map(({ topic, body }) => [topic, body]),
+    );
     writeList(writer, writtenKeys, (key) => writer.binary(key));
   });
   return writer.finish();

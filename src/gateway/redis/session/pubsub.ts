@@ -55,7 +55,11 @@ export function messageItem(kind: "" | "s", channel: string, message: Uint8Array
 }
 
 /** Returns the number of subscriptions in the cluster that match a channel. */
-export function countReceivers({ totals }: SubscriberCounts, kind: "" | "s", channel: string): number {
+export function countReceivers(
+  { totals }: SubscriberCounts,
+  kind: "" | "s",
+  channel: string,
+): number {
   let count = totals[kind || "c"].get(channel)?.count ?? 0;
   if (kind === "s") return count;
   for (const [pattern, total] of totals.p) {
@@ -78,7 +82,12 @@ export class PubSub {
   };
   #listening: Promise<unknown> | undefined = undefined;
 
-  constructor(node: { readonly host: Pick<Host, "layout">; readonly changeFeed: ChangeFeed }, feedSource: ChangeFeedSource, reports: SubscriberReports, push: Push) {
+  constructor(
+    node: { readonly host: Pick<Host, "layout">; readonly changeFeed: ChangeFeed },
+    feedSource: ChangeFeedSource,
+    reports: SubscriberReports,
+    push: Push,
+  ) {
     this.reports = reports;
     this.#host = node.host;
     this.#feed = node.changeFeed;

@@ -121,7 +121,10 @@ export class RedisSession implements IsolatingSession {
   /** The time of the last `MOVED` redirect. */
   redirectedAt: number = Number.NEGATIVE_INFINITY;
   readonly receipts: Receipts = new Receipts();
-  readonly events: KeyspaceEvents = new KeyspaceEvents(() => this.server.host.layout().catalogue, (item) => this.server.channels.publish(item));
+  readonly events: KeyspaceEvents = new KeyspaceEvents(
+    () => this.server.host.layout().catalogue,
+    (item) => this.server.channels.publish(item),
+  );
   /** The subscribed channels and patterns. */
   readonly subscriptions: Record<ChannelKind, Set<string>> = {
     "": new Set(),
@@ -148,7 +151,9 @@ export class RedisSession implements IsolatingSession {
   /** Starts a command, outside of any transaction of `MULTI` or a script. */
   run(invocation: Invocation<SessionCommand>): CommandResult {
     const { command, args } = invocation;
-    return command.needsIsolation ? this.isolated(args) : this.events.run(this, invocation, command.run);
+    return command.needsIsolation
+      ? this.isolated(args)
+      : this.events.run(this, invocation, command.run);
   }
 
   async isolated(args: CommandArgs): Promise<RespReply> {
