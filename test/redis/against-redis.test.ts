@@ -152,12 +152,20 @@ function drawStep(random: Random, draw: () => Call): Step {
   if (random.integer(5) > 0) return [draw()];
   const [first, ...queued] = [draw(), draw(), draw()];
   if ([first, ...queued].some(({ args }) => NOT_IN_TRANSACTIONS.test(args[0]!))) return [first];
-  // Most writes change nothing when they are repeated.
-  const before = random.pick([[], [first]]);
+  // Most writes change nothing when they are repeated. For a TTL, that depends on the clock.
+  const before = random.pick([[], /^P?EXPIRE$/.test(first.args[0]!) ? [] : [first]]);
   const watch = direct(
     NOT_WATCHED.test(first.args.join()) ? ["UNWATCH"] : ["WATCH", ...keysOf(first.args)],
   );
   return [...before, watch, first, direct(["MULTI"]), ...queued, direct(["EXEC"])];
+}
+
+/**
+ * In Redis, `SORT` fails if an earlier overflow has left `errno` set. Parsing a cursor clears it.
+ */
+function withClearErrno(call: Call): Step {
+  const [name, key = "none"] = call.args;
+  return name!.startsWith("SORT") ? [direct(["SSCAN", key, "0", "COUNT", "0"]), call] : [call];
 }
 
 async function fuzz(t: TestContext, port: number, protocol: number, rounds: number): Promise<void> {
@@ -182,7 +190,7 @@ async function fuzz(t: TestContext, port: number, protocol: number, rounds: numb
     };
     let history: Step[] = [];
     for (let count = 1; count <= length; count++) {
-      history.push(drawStep(random, draw));
+      history.push(drawStep(random, draw).flatMap(withClearErrno));
       const difference = await comparison.run(history.at(-1)!);
       if (difference !== undefined && !examples.has(difference.kind)) {
         const steps =

@@ -94,6 +94,9 @@ function normalScalar(name: string, reply: string): string {
   // The two servers have different implementations of the sine.
   if (name === "DISTANCES" && !Number.isNaN(number)) return number.toPrecision(10);
   if (!/^B?Z/.test(name) || Number.isNaN(number) || reply.length === 1) return reply;
-  // Redis 7.0 prints 17 digits of a score. Gramme follows 7.2, but has no negative zero.
-  return version === "7.0" || number === 0 ? `${reply[0]}${number}` : reply;
+  // Redis 7.0 prints 17 digits of a score. Gramme follows 7.2, but has no negative zero, and may
+  // choose other final digits for the same double.
+  return version === "7.0" || number === 0 || /\d{16}/.test(reply.replace(".", ""))
+    ? `${reply[0]}${number}`
+    : reply;
 }

@@ -5,6 +5,7 @@ import { Glob } from "./glob.ts";
 test("glob: matches patterns as Redis does", () => {
   const cases: readonly [string, readonly string[], readonly string[]][] = [
     ["*", ["", "a", "a\nb"], []],
+    ["**", ["a"], [""]],
     ["h?llo", ["hello", "hxllo"], ["hllo", "heello"]],
     ["h*llo*", ["hllo", "heeello!"], ["ello"]],
     ["h[ae]llo", ["hello", "hallo"], ["hillo"]],

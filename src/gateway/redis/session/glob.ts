@@ -19,6 +19,8 @@ export class Glob {
   /** The literal prefix that every matching string starts with. */
   readonly prefix: string;
   readonly #pieces: readonly (Piece | typeof STAR)[];
+  /** As in Redis, several stars do not match the empty text. */
+  readonly #matchesEmpty: boolean;
 
   /**
    * The pattern is a binary string (one character per byte), as is the text that it is matched
@@ -32,6 +34,7 @@ export class Glob {
     }
     this.prefix = /^[^*?[\\]*/.exec(pattern)![0];
     this.#pieces = piecesOf(pattern);
+    this.#matchesEmpty = pattern === "" || pattern === "*";
   }
 
   /** Tests the text against the pattern. Throws if the step budget runs out. */
@@ -47,6 +50,7 @@ export class Glob {
 
   /** Like `matches`, but returns undefined if the step budget runs out. */
   tryMatch(text: string): boolean | undefined {
+    if (text === "") return this.#matchesEmpty;
     const pieces = this.#pieces;
     let at = 0;
     let next = 0;
