@@ -24,7 +24,11 @@ import { orderedParts } from "../../core/model/crdt/query.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
-import { WaitQueues, type Waiter } from "../../core/replication/key-watch/wait-queues.ts";
+import {
+  type Miss,
+  WaitQueues,
+  type Waiter,
+} from "../../core/replication/key-watch/wait-queues.ts";
 import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import { storedElements } from "../checks/queues.ts";
 import type { Client } from "../cluster/client.ts";
@@ -97,7 +101,7 @@ export class BlockingWorkload {
       onEvent: (node, event) => {
         const gateway = this.#gateways.get(node);
         if (event.kind !== "watched-key-changed" || gateway === undefined) return;
-        this.#later(gateway, 0, () => gateway.queues.onChanged(event.key));
+        this.#later(gateway, 0, () => gateway.queues.onChanged(event));
       },
     });
     for (const [at, key] of LISTS.entries()) {
@@ -201,7 +205,7 @@ export class BlockingWorkload {
       gateway,
       isRunning: false,
       isTimedOut: false,
-      attempt: (changed) => this.#attempt(wait, [...changed], false),
+      attempt: (changed) => this.#attempt(wait, [...changed], "empty"),
     };
     gateway.waits.add(wait);
     gateway.queues.add(wait);
@@ -209,24 +213,25 @@ export class BlockingWorkload {
     this.#later(gateway, this.#random.exponential(TIMEOUT_MS_MEAN), () => this.#timeOut(wait));
   }
 
-  #attempt(wait: Wait, [key, ...rest]: readonly Key[], mustRecheck: boolean): void {
+  #attempt(wait: Wait, [key, ...rest]: readonly Key[], miss: Miss): void {
     const { gateway } = wait;
     wait.isRunning = key !== undefined;
     if (key === undefined) {
       if (wait.isTimedOut) return this.#end(wait);
-      return gateway.queues.onMiss(wait, mustRecheck ? "later" : "empty");
+      return gateway.queues.onMiss(wait, miss);
     }
     // Requests without a quorum would take the few in-flight slots that this phase's probes need.
     if (this.#sim.phase === "subset") {
-      return this.#later(gateway, RETRY_MS, () => this.#attempt(wait, [key, ...rest], mustRecheck));
+      return this.#later(gateway, RETRY_MS, () => this.#attempt(wait, [key, ...rest], miss));
     }
     this.#triedAt.set(key, this.#sim.now);
     const onOutcome = (outcome: CallOutcome): void => {
-      if (outcome.kind !== "parts") return this.#attempt(wait, rest, true);
+      if (outcome.kind !== "parts") return this.#attempt(wait, rest, "failed");
       const { parts, summary } = outcome;
       const [taken] = orderedParts(decodeRecord(parts)!, "list");
       if (taken === undefined) {
-        return this.#attempt(wait, rest, mustRecheck || (!!summary && hasOnlyClaims(summary)));
+        const isContended = miss === "empty" && !!summary && hasOnlyClaims(summary);
+        return this.#attempt(wait, rest, isContended ? "later" : miss);
       }
       // Some workers are gone before the reply, and their claim must expire.
       if (this.#sim.phase !== "safety" || !this.#random.chance(0.05)) {

@@ -25,7 +25,8 @@ export class Counter {
    * coordinator.
    *
    * Concurrent increments return distinct totals while one coordinator serves the key. During a
-   * network partition or a failover, two callers may get the same total.
+   * network partition or a failover, two callers may get the same total. A total beyond 2^53 is
+   * stored exactly, but returned as the nearest number.
    */
   async add(amount = 1, options?: ChangeOptions): Promise<number> {
     const step = { kind: "add", path: "", amount, arithmetic: "double" } as const;

@@ -212,6 +212,26 @@ test("crdt: concurrent 64-bit increments and a concurrent reset merge exactly", 
   assert.deepEqual(decodeRecord(encodeRecord(copies.sync())), copies.sync());
 });
 
+test("crdt: a double increment does not round a 64-bit counter", () => {
+  const copies = new Replicas();
+  copies.change(0, "text", add("", "1798329600000000001"));
+  copies.change(0, "text", { kind: "add", path: "", amount: 1, arithmetic: "double" });
+  assert.equal(copies.text(), "1798329600000000002");
+  copies.change(0, "text", { kind: "add", path: "", amount: 0.5, arithmetic: "double" });
+  assert.equal(copies.text(), "1798329600000000002.5");
+});
+
+test("crdt: a counter that a merge has taken beyond 64 bits can be decremented", () => {
+  const copies = new Replicas();
+  for (const at of [0, 1]) copies.change(at, "text", add("", 5e18));
+  copies.sync();
+  assert.equal(copies.rejection("text", add("", 1)), "NOT_A_NUMBER");
+  copies.change(0, "text", add("", -5e18));
+  assert.equal(copies.text(), "5000000000000000000");
+  copies.change(0, "text", put("", "9223372036854775808"));
+  assert.equal(copies.rejection("text", add("", -1)), "NOT_A_NUMBER");
+});
+
 test("crdt: one coordinator rounds each increment, and concurrent ones add up exactly", () => {
   const totals = (arithmetic: Arithmetic, ...replicas: readonly number[]): string | undefined => {
     const copies = new Replicas();

@@ -199,7 +199,7 @@ class DeltaBuilder {
     if (path === "") this.#promoteValueTtl();
     const dots = this.#dotsAt(path);
     const parts = new CausalRecord(this.#record.context, dots, this.#record.resets);
-    const exact = exactStep(siblingsOf(parts, this.#author.wallMs, path)[0]?.value, step);
+    const exact = exactStep(siblingsOf(parts, this.#author.wallMs, path)[0]?.value, step, dots);
     if ("code" in exact) return exact;
     if (exact.kind === "put") return this.#put(exact);
     const last = activeChain(parts, dots, this.#author);

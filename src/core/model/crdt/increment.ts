@@ -5,6 +5,7 @@
  */
 import { addDecimals, addExtended, type Decimal, parseDecimal } from "../../base/decimal.ts";
 import { decodeBinaryString } from "../../base/bytes.ts";
+import { COUNT, type Dot } from "../causality/record.ts";
 import type { MutationStep } from "./mutation.ts";
 import { encodeScore, parseInfinity } from "./score.ts";
 
@@ -26,16 +27,19 @@ export const INCREMENT_PROBLEMS = {
 } as const;
 const INTEGER = /^(?:0|-?[1-9]\d*)$/;
 
-/** Returns the value after the step. Only a score can become infinite. */
+/**
+ * Returns the value after the step. Only a score can become infinite. A value that `isMerged` from
+ * concurrent increments may exceed 64 bits, and an integer step can bring it back.
+ */
 export function incremented(
   text: Uint8Array | undefined,
   { path, amount, arithmetic }: AddStep,
+  isMerged: boolean,
 ): Decimal | IncrementError {
   const before = text === undefined ? 0 : parseDecimal(text);
   if (arithmetic === "integer") {
-    const isCanonical =
-      text === undefined || decodeBinaryString(text, 0, text.length) === `${before}`;
-    if (before === undefined || !isCanonical || !isInt64(before)) {
+    const isInteger = text === undefined || INTEGER.test(decodeBinaryString(text, 0, text.length));
+    if (before === undefined || !isInteger || !(isMerged || isInt64(before))) {
       return incrementError(path === "" ? "notInteger" : "fieldNotInteger");
     }
     const after = addDecimals(before, amount);
@@ -45,7 +49,9 @@ export function incremented(
   if (Number.isNaN(double)) return incrementError(path === "" ? "notNumber" : "fieldNotNumber");
   if (arithmetic === "score") return double;
   if (!Number.isFinite(double)) return incrementError("notFinite");
-  if (arithmetic === "double" || before === undefined) return double;
+  // Beyond the safe integers, rounding could undo earlier increments of a 64-bit counter.
+  const isSafe = Math.max(Math.abs(Number(before)), Math.abs(double)) <= Number.MAX_SAFE_INTEGER;
+  if (before === undefined || (arithmetic === "double" && isSafe)) return double;
   return arithmetic === "extended" ? addExtended(before, amount) : addDecimals(before, amount);
 }
 
@@ -53,8 +59,10 @@ export function incremented(
 export function exactStep(
   text: Uint8Array | undefined,
   step: AddStep,
+  dots: readonly Dot[],
 ): AddStep | Extract<MutationStep, { kind: "put" }> | IncrementError {
-  const after = incremented(text, step);
+  const counts = dots.filter((dot) => dot.kind === COUNT && dot.path === step.path);
+  const after = incremented(text, step, counts.length > 1);
   if (typeof after === "object") return after;
   const { path, arithmetic } = step;
   if (arithmetic === "integer" || arithmetic === "exact") return { ...step, arithmetic: "exact" };

@@ -107,7 +107,8 @@ export class RowRouter {
     step: Extract<RowStep, { kind: "add" }>,
     rows: readonly number[],
   ): MutationError | undefined {
-    const exact = exactStep(this.#collection.value(step.path), step);
+    const dots = rows.flatMap((id) => this.#collection.record(id).dots);
+    const exact = exactStep(this.#collection.value(step.path), step, dots);
     if ("code" in exact) return exact;
     if (exact.kind === "put") return this.#addPartStep(exact);
     const row = rows.findLast((id) => {

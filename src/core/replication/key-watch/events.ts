@@ -5,4 +5,6 @@ import type { Key } from "../../model/ring/key.ts";
 export interface WatchedKeyChanged {
   readonly kind: "watched-key-changed";
   readonly key: Key;
+  /** Whether this is the wake-up that a `recheck` has asked for. */
+  readonly isRecheck: boolean;
 }

@@ -105,9 +105,10 @@ export class KeyWatches {
 
   #add(key: Key): Watch {
     const onDeadline = (now: Instant): void => {
-      if (watch.users === 0 || watch.isRecheckDue) {
+      const { isRecheckDue } = watch;
+      if (watch.users === 0 || isRecheckDue) {
         watch.isRecheckDue = false;
-        if (!this.#wake(key, watch)) return;
+        if (!this.#wake(key, watch, isRecheckDue)) return;
       }
       this.#renew(now, key, watch);
     };
@@ -118,8 +119,8 @@ export class KeyWatches {
   }
 
   /** Returns false if the watch had no users, and has been removed instead. */
-  #wake(key: Key, watch: Watch): boolean {
-    if (watch.users > 0) this.#deps.effects.emit({ kind: "watched-key-changed", key });
+  #wake(key: Key, watch: Watch, isRecheck = false): boolean {
+    if (watch.users > 0) this.#deps.effects.emit({ kind: "watched-key-changed", key, isRecheck });
     else {
       this.#watches.delete(key);
       this.#deps.deadlines.cancel(watch.deadline);

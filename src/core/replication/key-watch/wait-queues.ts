@@ -7,14 +7,16 @@
  * attempt more than the elements that the node gets, however many clients are blocked there.
  */
 import type { Key } from "../../model/ring/key.ts";
+import type { WatchedKeyChanged } from "./events.ts";
 import type { WatchAction } from "./key-watches.ts";
 
 /**
  * Why an attempt yielded nothing. `later` means that the next one may succeed without a write, as
- * after a failure or while an element is claimed. `other-type` means that the key may have
- * something for other consumers.
+ * while an element is claimed. After `other-type` and `failed`, the key may have something for
+ * other consumers. A waiter that has failed is skipped until the recheck, because the writes of
+ * its own attempt would wake it at once.
  */
-export type Miss = "empty" | "later" | "other-type";
+export type Miss = "empty" | "later" | "other-type" | "failed";
 
 export interface Waiter {
   readonly keys: readonly Key[];
@@ -38,6 +40,8 @@ interface Queue {
   /** The consumers of each group. No set is empty. */
   readonly consumers: Map<string | undefined, Set<Waiter>>;
   readonly readers: Set<Waiter>;
+  /** The waiters that are skipped until the next recheck. */
+  readonly failed: Set<Waiter>;
   isWatched: boolean;
 }
 
@@ -64,6 +68,7 @@ export class WaitQueues {
       const queue = this.#queues.get(key) ?? {
         consumers: new Map(),
         readers: new Set(),
+        failed: new Set(),
         isWatched: false,
       };
       this.#queues.set(key, queue);
@@ -82,10 +87,14 @@ export class WaitQueues {
       const queue = this.#queues.get(key)!;
       if (!queue.isWatched) this.#watch(key, "watch");
       queue.isWatched = true;
-      if (miss === "later") this.#watch(key, "recheck");
-      else if (miss === "other-type" && waiter.consumes) {
+      if (miss === "later" || miss === "failed") this.#watch(key, "recheck");
+      if (miss === "failed") {
+        queue.failed.add(waiter);
+        state.changed.delete(key);
+      }
+      if ((miss === "other-type" || miss === "failed") && waiter.consumes) {
         const consumers = [...queue.consumers.get(waiter.group)!];
-        this.#wake(consumers[consumers.indexOf(waiter) + 1], key);
+        this.#wakeFirst(consumers.slice(consumers.indexOf(waiter) + 1), key);
       }
     }
     state.running = undefined;
@@ -97,11 +106,12 @@ export class WaitQueues {
     this.#states.delete(waiter);
     if (isBlocked) this.blockedCount--;
     for (const key of new Set(waiter.keys)) {
-      const { consumers, readers, isWatched } = this.#queues.get(key)!;
+      const { consumers, readers, failed, isWatched } = this.#queues.get(key)!;
+      failed.delete(waiter);
       readers.delete(waiter);
       const hadTurn = changed.has(key) || (isBlocked && running?.has(key) === true);
       const group = consumers.get(waiter.group);
-      if (group?.delete(waiter) === true && hadTurn) this.#wake(group.values().next().value, key);
+      if (group?.delete(waiter) === true && hadTurn) this.#wakeFirst(group, key);
       if (group?.size === 0) consumers.delete(waiter.group);
       if (consumers.size + readers.size > 0) continue;
       this.#queues.delete(key);
@@ -109,18 +119,22 @@ export class WaitQueues {
     }
   }
 
-  onChanged(key: Key): void {
+  onChanged({ key, isRecheck }: WatchedKeyChanged): void {
     const queue = this.#queues.get(key);
     if (queue === undefined) return;
-    for (const reader of queue.readers) this.#wake(reader, key);
-    for (const group of queue.consumers.values()) this.#wake(group.values().next().value, key);
+    if (isRecheck) queue.failed.clear();
+    for (const reader of queue.readers) this.#wakeFirst([reader], key);
+    for (const group of queue.consumers.values()) this.#wakeFirst(group, key);
   }
 
-  #wake(waiter: Waiter | undefined, key: Key): void {
-    if (waiter === undefined) return;
-    const state = this.#states.get(waiter)!;
-    state.changed.add(key);
-    this.#start(waiter, state);
+  #wakeFirst(waiters: Iterable<Waiter>, key: Key): void {
+    const { failed } = this.#queues.get(key)!;
+    for (const waiter of waiters) {
+      if (failed.has(waiter)) continue;
+      const state = this.#states.get(waiter)!;
+      state.changed.add(key);
+      return this.#start(waiter, state);
+    }
   }
 
   #start(waiter: Waiter, state: WaiterState): void {

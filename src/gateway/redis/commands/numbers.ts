@@ -101,7 +101,7 @@ function add(
   const name = field === undefined ? "" : bytesToBinary(field);
   const step = { kind: "add", path: partPath(field ? "hash" : "text", name), ...amount } as const;
   return (field ? hashes : texts).mutate(session, args[1]!, [step], (before) => {
-    const after = incremented(before.get(name), step) as Amount["amount"];
+    const after = incremented(before.get(name), step, true) as Amount["amount"];
     if (step.arithmetic !== "integer") return decimalText(after);
     return Number.isSafeInteger(after) ? after : BigInt(`${after}`);
   });

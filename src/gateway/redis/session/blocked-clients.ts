@@ -58,7 +58,7 @@ export class BlockedClients {
     this.#queues = new WaitQueues((key, action) => host.watchKey(key, action));
     this.close = host.onEvent((event) => {
       if (event.kind !== "watched-key-changed") return;
-      queueMicrotask(() => this.#queues.onChanged(event.key));
+      queueMicrotask(() => this.#queues.onChanged(event));
     });
   }
 
@@ -142,14 +142,14 @@ class Wait implements Waiter {
 
   async #run(keys: readonly Uint8Array[]): Promise<void> {
     const isFirst = this.#attempts++ === 0;
-    let miss: Miss = "later";
+    let miss: Miss = "failed";
     this.#isRunning = true;
     try {
       const reply = await this.#call.attempt(keys, isFirst);
       // A client may half-close right after any command, and still expect its immediate reply.
       const isGone = this.#ending === NO_REPLY && !isFirst;
       if (reply !== undefined && reply !== TRY_LATER) return await this.#serve(reply, isGone);
-      if (reply === undefined) miss = "empty";
+      miss = reply === undefined ? "empty" : "later";
       this.#timeoutReply = TIMED_OUT;
     } catch (error) {
       if (GrammeError.is(error, "WRONG_TYPE") && !isFirst) miss = "other-type";
