@@ -11,8 +11,9 @@
  * disk corruption in the fault phase.
  */
 import type { Random } from "../../core/base/random.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import { bucketOf, type Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { clientRequest } from "../../core/protocol/requests.ts";
 import type { ClientOperation } from "../cluster/client-operation.ts";
 import type { Client } from "../cluster/client.ts";
 import { keyIn } from "../cluster/clients.ts";
@@ -70,6 +71,16 @@ export class RegionOutage {
     this.#expectLocalService();
     this.#expectSurvival();
     return this.#findings;
+  }
+
+  /** Reads the excused keys that differ, because only a read repairs a damaged row without copies. */
+  readDivergent(): void {
+    const sim = this.#sim;
+    for (const key of this.#excused) {
+      if (!sim.keys.includes(key) || bucketOf(key) !== "overwrite" || sim.isConverged(key)) continue;
+      const request = clientRequest({ operation: "get", key, ...LOCAL });
+      for (const node of sim.replicas(key)) this.#client.send(request, node);
+    }
   }
 
   #expectSingleCrossing(): void {

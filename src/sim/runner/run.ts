@@ -141,6 +141,7 @@ class Run {
   readonly #findings: Finding[] = [];
   readonly #reader: Client;
   #collections: CollectionWorkload | undefined = undefined;
+  #outage: RegionOutage | undefined = undefined;
   #blocking: BlockingWorkload | undefined = undefined;
 
   constructor(seed: number, options: RunOptions, hooks: RunHooks) {
@@ -245,6 +246,7 @@ class Run {
       hasCounters: this.#options.hasCollections === true,
       losesDisks: !this.#isCasRun && this.#options.hasCollections !== true,
     });
+    this.#outage = outage;
     this.#findings.push(...outage.run());
     this.#runFor(this.#drainMs());
     this.#expectConvergence();
@@ -476,6 +478,7 @@ class Run {
   #readDivergentKeys(): void {
     const sim = this.#sim;
     this.#collections?.readDivergent();
+    this.#outage?.readDivergent();
     for (const { key, mode, id } of this.#targets) {
       if (sim.isConverged(id)) continue;
       for (const node of sim.replicas(id)) {

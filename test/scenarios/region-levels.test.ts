@@ -1,0 +1,133 @@
+/** The regional levels and the relay, with n1 to n3 in eu and the other nodes in us. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
+import { Simulation, type SimulationOptions } from "#src/sim/index.ts";
+
+const DELAY_MS = 40;
+const EU = ["n1", "n2", "n3"];
+const US = ["n4", "n5", "n6"];
+const LOCAL = { r: "local-quorum", w: "local-quorum", node: "n1" } as const;
+
+function cluster(options: Partial<SimulationOptions> = {}): Simulation {
+  const regions = ["eu", "eu", "eu", "us", "us", "us", "us"];
+  const sim = new Simulation({ seed: 1, nodes: 6, regions, regionDelayMs: DELAY_MS, ...options });
+  sim.runFor(3_000);
+  return sim;
+}
+
+/** Runs until the operation ends, and returns its failure code or status. */
+function complete(sim: Simulation, operation: ClientOperation): string {
+  assert.ok(sim.runUntil(() => operation.isDone, { within: 5_000 }));
+  return operation.entry.code ?? operation.entry.status;
+}
+
+/** Returns a list that receives the recipient of every write that crosses the link. */
+function crossings(sim: Simulation): NodeId[] {
+  const recipients: NodeId[] = [];
+  sim.observe({
+    onSend: (from, to, { kind }) => {
+      if (kind === "write" && sim.regionOf(from) !== sim.regionOf(to)) recipients.push(to);
+    },
+  });
+  return recipients;
+}
+
+function lagMs(sim: Simulation): number {
+  return sim.node("n1").regionLag[0]!.lagMs;
+}
+
+for (const silent of [false, true]) {
+  test(`regions: a relay that crashes${silent ? " silently" : ""} loses no write`, () => {
+    const sim = cluster();
+    const recipients = crossings(sim);
+    const client = sim.client("c1");
+    const put = client.put("k", "v", { node: "n1", w: "each-quorum" });
+    assert.ok(sim.runUntil(() => recipients.length > 0, { within: 10 }));
+    const [relay, ...others] = recipients;
+    assert.deepEqual(others, []);
+    sim.node(relay!).crash({ silent });
+    assert.equal(complete(sim, put), "ok");
+    assert.deepEqual(recipients.toSorted(), US);
+    recipients.length = 0;
+    assert.equal(complete(sim, client.put("k", "w", { node: "n1", w: "each-quorum" })), "ok");
+    assert.equal(recipients.length, 1, "the next write uses another relay");
+    sim.node(relay!).restart();
+    assert.ok(sim.runUntil(() => sim.converged, { within: 10_000 }));
+  });
+}
+
+test("regions: a timeout below the round trip does not make a local write cross again", () => {
+  const sim = cluster();
+  const recipients = crossings(sim);
+  const put = sim.client("c1").put("k", "v", { ...LOCAL, timeoutMs: DELAY_MS / 2 });
+  assert.equal(complete(sim, put), "ok");
+  assert.ok(lagMs(sim) < 2 * DELAY_MS);
+  sim.runFor(5_000);
+  assert.deepEqual([recipients.length, sim.converged, lagMs(sim)], [1, true, 0]);
+});
+
+test("regions: a spare node does not stand in for a replica of another region", () => {
+  const sim = cluster({ nodes: 7, connections: { timeoutMs: 100 } });
+  sim.network.partition(EU);
+  sim.runFor(1_000);
+  const client = sim.client("c1", { node: "n4" });
+  assert.equal(complete(sim, client.put("k", "v", { w: "quorum" })), "QUORUM_NOT_MET");
+  assert.equal(complete(sim, client.put("k", "v", { w: "each-quorum" })), "QUORUM_NOT_MET");
+  assert.equal(complete(sim, client.get("k", { r: "each-quorum" })), "QUORUM_NOT_MET");
+  assert.equal(complete(sim, client.put("k", "v", { w: "local-quorum" })), "ok");
+});
+
+test("regions: a bucket's local default applies, but the node's does not apply to cas", () => {
+  const config = { r: "local-one", w: "local-one" } as const;
+  const sim = cluster({ config, buckets: { lww: { r: "local-quorum", w: "local-quorum" } } });
+  const client = sim.client("c1", { node: "n1" });
+  sim.network.partition(EU);
+  const put = client.put("k", "v", { mode: "lww" });
+  assert.equal(complete(sim, put), "ok");
+  assert.equal(put.entry.receipt!.needed, 2);
+  assert.equal(complete(sim, client.get("k", { mode: "cas" })), "QUORUM_NOT_MET");
+});
+
+test("regions: a region without replicas rejects local requests", () => {
+  const sim = cluster({ nodes: 7, members: 6 });
+  const get = sim.client("c1").get("k", { ...LOCAL, node: "n7" });
+  assert.equal(complete(sim, get), "QUORUM_NOT_MET");
+});
+
+test("regions: the suspicions of the other region do not affect local peers after a cut", () => {
+  const sim = cluster();
+  const accused: string[] = [];
+  sim.observe({
+    onEvent: (node, event) => {
+      if (event.kind !== "member-changed" || event.state === "alive") return;
+      if (sim.regionOf(node) === sim.regionOf(event.member)) accused.push(event.member);
+    },
+  });
+  for (const cutMs of [3_000, 12_000, 60_000]) {
+    const cut = sim.network.partition(EU);
+    sim.runFor(cutMs);
+    cut.heal();
+    assert.ok(sim.runUntil(() => lagMs(sim) === 0, { within: 10_000 }), `after ${cutMs} ms`);
+    sim.runFor(20_000);
+  }
+  assert.deepEqual(accused, []);
+});
+
+test("regions: the lag ignores one node, and without hints it waits for anti-entropy", () => {
+  const sim = cluster({ config: { hintedHandoff: false, antiEntropyIntervalMs: 60_000 } });
+  sim.node("n6").crash();
+  sim.runFor(5_000);
+  assert.equal(lagMs(sim), 0);
+  sim.node("n6").restart();
+  sim.runFor(5_000);
+  const cut = sim.network.partition(EU);
+  assert.equal(complete(sim, sim.client("c1").put("k", "v", LOCAL)), "ok");
+  sim.runFor(2_000);
+  cut.heal();
+  assert.ok(lagMs(sim) >= 2_000);
+  assert.ok(sim.runUntil(() => lagMs(sim) === 0, { within: 180_000 }));
+  const holders = US.filter((node) => sim.node(node).rows.length > 0);
+  assert.ok(holders.length >= 2);
+});
