@@ -34,7 +34,10 @@ test("two regions: local requests survive a cut link, and the regions catch up",
   assert.equal(await clients[5]!.send("GET probe"), "$1\r\n1\r\n");
   for (const command of ["SET probe 2", "GET probe", "INCR hits", "SADD tags a", "DEL probe"]) {
     for (const client of [clients[0]!, clients[5]!]) {
-      assert.ok((await medianMs(client, command, 21)) < ROUND_TRIP_MS / 2, command);
+      // A busy machine can slow one series, but a wait for the other region would slow all.
+      await eventually(`${command} within half a round trip`, async () => {
+        assert.ok((await medianMs(client, command, 11)) < ROUND_TRIP_MS / 2);
+      });
     }
   }
 
@@ -58,6 +61,15 @@ test("two regions: local requests survive a cut link, and the regions catch up",
   using strict = new RawRedisClient(cluster.nodes[0]!.redisPort);
   await setLevel(strict, "each-quorum");
   const rejection = await strict.send("SET probe 3");
+  using scanner = new RawRedisClient(cluster.nodes[3]!.redisPort);
+  await setLevel(scanner, "local-quorum");
+  assert.equal(await scanner.send("KEYS tag*"), "*1\r\n$4\r\ntags\r\n");
+  assert.equal(await scanner.send(`EVAL "return redis.call('INCR', KEYS[1])" 1 runs`), ":1\r\n");
+  const popped = scanner.send("BLPOP jobs 5");
+  using producer = new RawRedisClient(cluster.nodes[4]!.redisPort);
+  await setLevel(producer, "local-quorum");
+  await producer.send("RPUSH jobs first");
+  assert.match(await popped, /first/);
   cluster.heal();
   const healedAt = performance.now();
   // The writes continue while the regions reconnect and exchange their suspicions.

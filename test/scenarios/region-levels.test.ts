@@ -109,7 +109,10 @@ test("regions: the suspicions of the other region do not affect local peers afte
     const cut = sim.network.partition(EU);
     sim.runFor(cutMs);
     cut.heal();
-    assert.ok(sim.runUntil(() => lagMs(sim) === 0, { within: 10_000 }), `after ${cutMs} ms`);
+    assert.ok(
+      sim.runUntil(() => lagMs(sim) === 0, { within: 10_000 }),
+      `after ${cutMs} ms`,
+    );
     sim.runFor(20_000);
   }
   assert.deepEqual(accused, []);

@@ -113,6 +113,10 @@ export class ConnectionPool {
     return remote;
   }
 
+  get region(): string {
+    return this.#region;
+  }
+
   /** Resolves when a node of the own region is connected, or when none of them can be reached. */
   reachRegion(): Promise<void> {
     if ([...this.#byNode.keys()].some((node) => this.#isLocal(node))) return Promise.resolve();

@@ -51,6 +51,10 @@ export class MemberRows implements StoreRows {
     this.#local = local;
   }
 
+  get region(): string {
+    return this.layout().regionOf(this.#local.host.id);
+  }
+
   layout(): Layout {
     return this.#local.layout();
   }

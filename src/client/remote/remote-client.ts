@@ -147,6 +147,10 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget, Tick
     return "response" in reply ? (JSON.parse(reply.response) as NodeStatus) : reply;
   }
 
+  get region(): string {
+    return this.#pool.region;
+  }
+
   /** Sends a bulk request to one node. Scans, watches, backups and restores use it. */
   async copy(
     node: NodeId,

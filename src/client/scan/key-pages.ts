@@ -22,6 +22,7 @@ import { KeyUnion, HASH_END, hashOf, type ListingStart } from "./key-union.ts";
 import { type KeyLister, type KeyRange, PartitionKeys } from "./partition-keys.ts";
 import { RegisterKeys } from "./register-keys.ts";
 import { RetryingCalls } from "./retrying-calls.ts";
+import { isLocalLevel } from "../../core/model/ring/level.ts";
 import type { RowBackend } from "./row-backend.ts";
 import { ScanFailure } from "./scan-failure.ts";
 
@@ -214,8 +215,13 @@ export class KeyPages {
   }
 
   #listing(query: KeyQuery): ListKeys {
-    const { isCoordinator, r = "default", isCas = false, withTuples = false } = query;
+    const { isCoordinator, isCas = false, withTuples = false } = query;
     const keyPrefix = keyPrefixOf(query);
+    const layout = this.#backend.layout();
+    const declared = query.isBucketPrefix ? undefined : layout.catalogue.get(query.bucket)?.r;
+    const isLocalBucket = layout.regions.length > 1 && isLocalLevel(declared);
+    const isDefault = (query.r ?? "default") === "default";
+    const r = isDefault ? (isLocalBucket ? "local-quorum" : "default") : query.r!;
     // The lister caches which nodes have no registers, so it must not be reused by a later query.
     const all = isCas ? new RegisterLister(this.#calls) : this.#partitions;
     const lister =

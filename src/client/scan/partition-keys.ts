@@ -16,6 +16,7 @@ import { failed } from "../../core/protocol/outcomes.ts";
 import type { Level } from "../../core/protocol/requests.ts";
 import { boundAfter, isOrdered, userKeyOf } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
+import { isLocalLevel } from "../../core/model/ring/level.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { NO_TUPLES } from "../../core/wire/bulk-codec.ts";
 import { sleep } from "../request/clock.ts";
@@ -61,17 +62,21 @@ export class PartitionKeys implements KeyLister {
     const deadlineAt = performance.now() + this.#retryWindowMs;
     for (;;) {
       const layout = this.#calls.backend.layout();
-      const owners = layout.owners(range.partition);
+      const owners = isLocalLevel(range.r)
+        ? layout.localOwners(range.partition, this.#calls.backend.region ?? "")
+        : layout.owners(range.partition);
       const isAnyDown = owners.some((owner) => this.#unresponsive.has(owner));
       const union = new KeyUnion(range);
-      const hintFailures = isAnyDown ? await this.#readHints(layout, range, union) : [];
-      const failures = await this.#read(owners, range, union);
+      const hintFailures = isAnyDown ? await this.#readHints(layout, owners, range, union) : [];
+      const results = await this.#read(owners, range, union);
+      const failures = failuresOf(results);
       if (failures.length === 0) return union;
-      if (range.r !== "default" && owners.length - failures.length >= neededOf(range.r, owners)) {
-        return union;
-      }
+      const responded = owners.filter((_, at) => results[at] === undefined);
+      if (range.r !== "default" && isMet(layout, range.r, owners, responded)) return union;
       const allUnresponsive = failures.every(({ isUnresponsive }) => isUnresponsive);
-      const isEnough = failures.length + hintFailures.length < (owners.length >> 1) + 1;
+      const isEnough =
+        failures.length + hintFailures.length < (owners.length >> 1) + 1 &&
+        (range.r !== "each-quorum" || layout.regions.length < 2);
       if (isAnyDown && allUnresponsive && isEnough) return union;
       // A replica has just become unresponsive. Start again, this time including hints.
       if (!isAnyDown && allUnresponsive) continue;
@@ -87,14 +92,14 @@ export class PartitionKeys implements KeyLister {
     owners: readonly NodeId[],
     range: KeyRange,
     union: KeyUnion,
-  ): Promise<readonly ReadFailure[]> {
+  ): Promise<readonly (ReadFailure | undefined)[]> {
     const reading = async (owner: NodeId): Promise<ReadFailure | undefined> => {
       const failures = await this.#readOne(owner, range, union, false);
       if (failures?.isUnresponsive === true) this.#unresponsive.add(owner);
       else this.#unresponsive.delete(owner);
       return failures;
     };
-    return failuresOf(await Promise.all(owners.map(reading)));
+    return Promise.all(owners.map(reading));
   }
 
   /**
@@ -102,11 +107,14 @@ export class PartitionKeys implements KeyLister {
    */
   async #readHints(
     layout: Layout,
+    owners: readonly NodeId[],
     range: KeyRange,
     union: KeyUnion,
   ): Promise<readonly ReadFailure[]> {
-    const owners = layout.owners(range.partition);
-    const others = layout.nodes.filter(({ id }) => !owners.includes(id));
+    const others = layout.nodes.filter(({ id, region = "" }) => {
+      const isInScope = !isLocalLevel(range.r) || region === layout.regionOf(owners[0]!);
+      return isInScope && !owners.includes(id);
+    });
     const reading = others.map(({ id }) => this.#readOne(id, range, union, true));
     return failuresOf(await Promise.all(reading));
   }
@@ -141,8 +149,18 @@ function tuplesFromOf({ from, after, withTuples }: KeyRange): string {
   return isOrdered(after) ? boundAfter(userKeyOf(after)) : NO_TUPLES;
 }
 
-function neededOf(r: Exclude<Level, "default">, owners: readonly NodeId[]): number {
-  return levelCount(r, owners.length) ?? owners.length;
+function isMet(
+  layout: Layout,
+  r: Exclude<Level, "default">,
+  owners: readonly NodeId[],
+  responded: readonly NodeId[],
+): boolean {
+  return owners.every((owner) => {
+    const count = (nodes: readonly NodeId[]): number =>
+      nodes.filter((id) => r !== "each-quorum" || layout.regionOf(id) === layout.regionOf(owner))
+        .length;
+    return count(responded) >= (levelCount(r, count(owners)) ?? count(owners));
+  });
 }
 
 function failuresOf(responses: readonly (ReadFailure | undefined)[]): readonly ReadFailure[] {

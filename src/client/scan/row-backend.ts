@@ -5,6 +5,8 @@ import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { BulkResponse, BulkRequestBody } from "../../core/wire/bulk-codec.ts";
 
 export interface RowBackend {
+  /** The region to which the local levels refer. */
+  readonly region?: string;
   layout(): Layout;
   /** Rejects with FORBIDDEN if the token of a remote client does not allow the request. */
   copy(

@@ -58,6 +58,9 @@ export class RegionOutage {
     this.#client = sim.client("regions", { bypassThrottle: true });
     this.#region = random.pick(sim.layout.regions);
     sim.observe({
+      onFault: (kind, _node, key) => {
+        if (kind === "row-damaged" && key !== undefined) this.#excused.add(key);
+      },
       onEvent: (_node, event) => {
         if (event.kind === "row-damaged" || event.kind === "key-evicted") {
           this.#excused.add(event.key);
@@ -73,11 +76,15 @@ export class RegionOutage {
     return this.#findings;
   }
 
-  /** Reads the excused keys that differ, because only a read repairs a damaged row without copies. */
+  /**
+   * Reads the excused keys that differ, because only a read repairs a damaged row without copies.
+   */
   readDivergent(): void {
     const sim = this.#sim;
     for (const key of this.#excused) {
-      if (!sim.keys.includes(key) || bucketOf(key) !== "overwrite" || sim.isConverged(key)) continue;
+      if (!sim.keys.includes(key) || bucketOf(key) !== "overwrite" || sim.isConverged(key)) {
+        continue;
+      }
       const request = clientRequest({ operation: "get", key, ...LOCAL });
       for (const node of sim.replicas(key)) this.#client.send(request, node);
     }

@@ -17,6 +17,7 @@ import { OK, type RespReply } from "../resp/reply.ts";
 import { summaryRequest, KeySnapshot } from "../session/key-snapshot.ts";
 import type { RedisSession } from "../session/session.ts";
 import { parseOption } from "../resp/arguments.ts";
+import { isLocalLevel } from "../../../core/model/ring/level.ts";
 import { TYPES } from "./keys.ts";
 import { modeIn } from "../session/session-options.ts";
 
@@ -27,7 +28,7 @@ const FLUSH_CONCURRENCY = 256;
 
 type Listing = Pick<
   KeyPageQuery,
-  "bucket" | "isBucketPrefix" | "prefix" | "isCas" | "isCoordinator"
+  "bucket" | "isBucketPrefix" | "prefix" | "isCas" | "isCoordinator" | "r"
 >;
 const EXCLUSIVE = { keys: NO_KEYS, isExclusive: true } as const;
 const MEANWHILE = {
@@ -188,10 +189,16 @@ async function listing(
   const { slots } = session.server;
   const isCas = modeIn(session, bucket) === "cas";
   session.assertAllowed("read", `${bucket}/${prefix}`);
+  const layout = session.server.layout();
+  const { r } = session.options;
+  const declared = layout.catalogue.get(bucket)?.r;
+  const level = r === "default" ? (declared ?? session.server.settings.config.r) : r;
   return {
     bucket,
     prefix,
     isCas,
+    // Any other level could miss keys that a listing of all replicas finds.
+    r: layout.regions.length > 1 && isLocalLevel(level) ? "local-quorum" : "default",
     ...(slots !== undefined && {
       isCoordinator: await slots.preferredCoordinatorRule(cursor === 0),
     }),
