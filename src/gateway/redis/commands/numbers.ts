@@ -6,7 +6,9 @@ import { incremented } from "../../../core/model/crdt/increment.ts";
 import type { MutationStep } from "../../../core/model/crdt/mutation.ts";
 import { partPath } from "../../../core/model/crdt/data-type.ts";
 import { bytesToBinary, utf8Encode } from "../../../core/base/utf8.ts";
-import type { CommandResult, StoreCall } from "../session/command-spec.ts";
+import { type CommandResult, StoreCall } from "../session/command-spec.ts";
+import { KeySnapshot, mutationRequest } from "../session/key-snapshot.ts";
+import { redisKey } from "../session/redis-key.ts";
 import { type DataCommand, writeCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { NOT_A_FLOAT, NOT_FINITE, RedisError } from "../resp/redis-error.ts";
@@ -22,7 +24,6 @@ export const ADDED: string =
 const MORE = { concurrencyNote: ADDED };
 
 const texts = new CollectionOps("text");
-const hashes = new CollectionOps("hash");
 const [UP, DOWN] = [integerAmount(1n), integerAmount(-1n)];
 
 export const NUMBER_COMMANDS: readonly DataCommand[] = [
@@ -93,16 +94,19 @@ function addFloat(session: DataSession, args: CommandArgs): CommandResult {
 
 /** The reply repeats the coordinator's arithmetic on the previous value. */
 function add(
-  session: DataSession,
+  { bucket }: DataSession,
   args: CommandArgs,
-  amount: Amount,
+  { amount, arithmetic }: Amount,
   field?: Uint8Array,
 ): StoreCall {
-  const name = field === undefined ? "" : bytesToBinary(field);
-  const step = { kind: "add", path: partPath(field ? "hash" : "text", name), ...amount } as const;
-  return (field ? hashes : texts).mutate(session, args[1]!, [step], (before) => {
-    const after = incremented(before.get(name), step, true) as Amount["amount"];
-    if (step.arithmetic !== "integer") return decimalText(after);
+  const [dataType, name] = field
+    ? (["hash", bytesToBinary(field)] as const)
+    : (["text", ""] as const);
+  const step = { kind: "add", path: partPath(dataType, name), amount, arithmetic } as const;
+  return new StoreCall(mutationRequest(redisKey(bucket, args[1]!), dataType, [step]), (done) => {
+    const before = new KeySnapshot(done).parts(dataType).get(name);
+    const after = incremented(before, step, true) as Amount["amount"];
+    if (arithmetic !== "integer") return decimalText(after);
     return Number.isSafeInteger(after) ? after : BigInt(`${after}`);
   });
 }
