@@ -1,6 +1,7 @@
 /** Layout changes and refills in a cluster with regions. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { DRAINING, MOVED, TRANSFERRING } from "#src/core/model/ring/layout-change.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { Simulation } from "#src/sim/index.ts";
 import { done } from "../support/answered.ts";
@@ -133,4 +134,32 @@ for (const [lost, left] of [
     const read = done(sim, sim.client("reader", { node: left[0]! }).get("k1"));
     assert.deepEqual(read.entry.returned, ["k1"]);
   });
+}
+
+for (const [change, members, left] of [
+  ["a replacement in the lost region", ["n1", "n2", ...US, "n7"], US],
+  ["a replacement in the other region", ["n1", "n2", ...US, "n7"], ["n1", "n2", "n7"]],
+  ["the removal of a replica", [...EU, "n4", "n5"], ["n4", "n5"]],
+] as const) {
+  for (const stage of [TRANSFERRING, DRAINING, MOVED]) {
+    test(`region changes: a region is declared lost at stage ${stage} of ${change}`, () => {
+      const sim = started(6);
+      write(sim, left[0]);
+      sim.changeMembers(members, "n1", () => {});
+      // A loss while a surviving voter is being replaced can leave too few voters.
+      const hasVoters = (): boolean =>
+        left[0] !== "n1" || !sim.layout.voters.flat().includes("n3" as NodeId);
+      const hasStage = (): boolean =>
+        hasVoters() && sim.layout.change?.stages.includes(stage) === true;
+      assert.ok(sim.runUntil(hasStage, { within: 10_000 }));
+      const region = sim.regionOf(left[0] as NodeId);
+      const survivors = sim.nodes.filter((node) => sim.regionOf(node) === region);
+      for (const node of sim.nodes) if (!survivors.includes(node)) sim.node(node).crash();
+      sim.runFor(3_000);
+      sim.abandonMembers(survivors, left[0], () => {});
+      assert.ok(completes(sim, left), sim.layoutBlockers);
+      assertHaveAllKeys(sim, left);
+      write(sim, left[0]);
+    });
+  }
 }

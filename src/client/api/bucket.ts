@@ -2,6 +2,7 @@
  * The `Bucket` class, which has all of the public API's operations on keys. Each method validates
  * its options, builds a request, runs it as a `Call`, and decodes the outcome.
  */
+import { isLocalLevel } from "../../core/model/ring/level.ts";
 import { AssertionFailure } from "../../core/base/assert.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import type { DataType, KeyType } from "../../core/model/crdt/data-type.ts";
@@ -574,7 +575,8 @@ export class Bucket<V> implements SingleKeyOps<V> {
     const { prefix, ...deleteOptions }: ClearOptions = checkOptions("clear", options);
     const { signal } = options;
     let count = 0;
-    const cleared = this.#scan({ prefix, signal }, async (key) => {
+    const r = this.#localLevel(deleteOptions);
+    const cleared = this.#scan({ prefix, signal, r }, async (key) => {
       return (await this.delete(toUserKey(key), deleteOptions)) ? key : GONE;
     });
     for await (const _key of cleared) count++;
@@ -594,7 +596,7 @@ export class Bucket<V> implements SingleKeyOps<V> {
   /**
    * Deletes the keys of all modes like `clear`, removes the bucket's settings, and returns the
    * number of keys deleted. A bucket with settings needs the `admin` grant. Stop its writers first,
-   * and repeat the call if it fails. The deletes use majorities, whatever quorums are declared.
+   * and repeat the call if it fails. The deletes use `each-quorum`, whatever levels are declared.
    */
   async drop(options: DropOptions = {}): Promise<number> {
     checkNames("drop", options, DROP_OPTIONS);
@@ -602,7 +604,8 @@ export class Bucket<V> implements SingleKeyOps<V> {
       const stated = mode === "merge" ? "siblings" : mode;
       const bucket = new Bucket(this.#scope, this.name, this.#codec, { mode: stated });
       // With a declared R of 1, a delete would miss a value that its coordinator lacks.
-      return bucket.clear(mode === "cas" ? options : { ...options, r: "quorum", w: "quorum" });
+      const levels = { r: "each-quorum", w: "each-quorum" } as const;
+      return bucket.clear(mode === "cas" ? options : { ...options, ...levels });
     };
     const isDeclared = Object.keys(this.settings()).length > 0;
     // An empty change checks the grant before any key is deleted.
@@ -710,8 +713,17 @@ export class Bucket<V> implements SingleKeyOps<V> {
     });
   }
 
+  /** Returns the read level of a call or of the bucket, if it excludes other regions. */
+  #localLevel({ r, consistency }: Pick<GetOptions, "r" | "consistency">): GetOptions["r"] {
+    const layout = this.#scope.backend.layout?.();
+    if (layout === undefined || layout.regions.length < 2 || this.mode === "cas") return undefined;
+    const level = r ?? consistency ?? layout.catalogue.get(this.name)?.r;
+    return isLocalLevel(level) ? level : undefined;
+  }
+
   #valueOf(key: Key, options: GetOptions): Promise<V | typeof GONE> {
-    return readListedValue(options, (getOptions) => {
+    const r = this.#localLevel(options);
+    return readListedValue(r === undefined ? options : { ...options, r }, (getOptions) => {
       return new Promise<ListedRead<V>>((resolve, reject) => {
         const request = keyRequest(this.#scope, this.mode, "get", key, EMPTY_BYTES, getOptions);
         new Call(this.#scope, request, getOptions, {

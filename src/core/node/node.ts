@@ -505,8 +505,7 @@ export class Node {
   regionLag(now: Instant): readonly RegionLag[] {
     const waiting = this.#coordinator.unacknowledgedSince();
     return regionLag(now, this.layout, this.id, (peer) => {
-      const repairedAt = (): Instant => this.#antiEntropy.peerVerifiedAt(peer);
-      return Math.min(waiting.get(peer) ?? now, this.#handoff.behindSince(now, peer, repairedAt));
+      return Math.min(waiting.get(peer) ?? now, this.#handoff.behindSince(now, peer));
     });
   }
 
@@ -661,6 +660,7 @@ export class Node {
       layout: () => this.layout,
       gcEpoch: () => this.#tombstoneGc.gcEpoch,
       isConnected: (node) => this.#peers.isConnected(node),
+      repairedAt: (peer) => this.#antiEntropy.peerVerifiedAt(peer),
       onHintStored: (key) => this.#tombstoneGc.onHintStored(key),
       job: this.background.job("hints"),
       onStored: (now, to, id, answer) => this.onStored(now, to, id, answer),

@@ -25,6 +25,7 @@ import {
   startChange,
   revertChange,
   withLost,
+  withLostRegions,
   withPause,
   withBucketSettings,
 } from "../../core/model/ring/change-steps.ts";
@@ -233,7 +234,7 @@ export class Simulation implements RunView {
     done: (agreement: LayoutAgreement) => void,
   ): void {
     const names = this.nodes.filter((node) => members.includes(node));
-    this.#host(at as NodeId).change(planLoss(planMembers(this.settings, names)), done);
+    this.#host(at as NodeId).change(planLoss(this.settings, names), done);
   }
 
   /** Makes node `at` propose to revert the layout change in progress. */
@@ -728,10 +729,13 @@ function planMembers(settings: SimulationSettings, members: readonly NodeId[]): 
 }
 
 /** Plans to declare the leaving members lost, in the change in progress or else in a new one. */
-function planLoss(start: LayoutPlan): LayoutPlan {
+function planLoss(settings: SimulationSettings, members: readonly NodeId[]): LayoutPlan {
   return (layout) => {
-    const next = start(layout) ?? layout;
-    const declared = withLost(layout, next.change!.leaving, next);
+    const next = planMembers(settings, members)(layout) ?? layout;
+    const lost = layout.nodes.map(({ id }) => id).filter((id) => !members.includes(id));
+    const declared =
+      (layout.change && withLostRegions(layout, lost)) ??
+      withLost(layout, next.change!.leaving, next);
     return "problem" in declared ? undefined : declared;
   };
 }

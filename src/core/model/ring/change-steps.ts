@@ -4,6 +4,7 @@
  *     startChange ─▶ withStages ─▶ withStages … ─▶ completeChange
  *                        ├─ revertChange: reverses the direction of the change
  *                        ├─ withLost: continues without members that are gone for good
+ *                        ├─ withLostRegions: also removes regions that are gone for good
  *                        └─ withPause: pauses or resumes the change
  *
  * Every step increments the epoch. These functions define which steps are possible. The rebalance
@@ -16,6 +17,7 @@ import { TRANSFERRING, MOVED, WAITING } from "./layout-change.ts";
 import type { LayoutData, LayoutNode } from "./layout.ts";
 import { Layout, layoutFrom } from "./layout.ts";
 import type { NodeId } from "./node-id.ts";
+import { replicasOfMembers } from "./regions.ts";
 import type { LayoutVoters } from "./voters.ts";
 
 /** Starts a change from a stable layout to the planned layout `to`. */
@@ -103,6 +105,46 @@ export function withLost(
     return isSame ? each : epoch;
   });
   return new Layout({ ...declared.data, epochs });
+}
+
+/**
+ * Declares members lost in the change in progress, and removes each region that has no other member
+ * from its target. Returns undefined if the target has no such region. Such a change could neither
+ * finish nor be reverted, and the remaining regions keep their planned owners.
+ *
+ * A partition whose surviving owners do not change starts again, so that they copy each other's
+ * rows. The others keep their stage, because their old owners may have deleted the rows.
+ */
+export function withLostRegions(
+  layout: Layout,
+  nodes: readonly NodeId[],
+): Layout | { readonly problem: string } | undefined {
+  const change = changeOf(layout);
+  const lost = [...change.lost, ...nodes];
+  const survivors = layout.nodes.filter(({ id }) => !lost.includes(id));
+  const regions = new Set(survivors.map(({ region }) => region));
+  const remains = (index: number): boolean => regions.has(layout.nodes[index]!.region);
+  if (change.ownerIndexes.every(remains)) return undefined;
+  const ownerIndexes = change.ownerIndexes.filter(remains);
+  const stages = change.stages.map((stage, partition) => {
+    const [before, after] = [layout.ownerIndexes, ownerIndexes].map((table) => {
+      const width = table.length / layout.partitionCount;
+      const row = table.subarray(partition * width, (partition + 1) * width).filter(remains);
+      return Array.from(row, (index) => layout.nodes[index]!.id);
+    });
+    return isSameSet(before!, after!) ? WAITING : stage;
+  });
+  const gone = layout.nodes.filter((_, index) => !remains(index)).map(({ id }) => id);
+  const leaving = [...new Set([...change.leaving, ...gone])].sort();
+  const regionReplicas = replicasOfMembers(survivors, change.regionReplicas);
+  const epoch = layout.epoch + 1;
+  const next = layoutFrom({
+    ...layout.data,
+    epoch,
+    epochs: layout.epochs.map(() => epoch),
+    change: { ...change, regionReplicas, ownerIndexes, stages, leaving },
+  });
+  return "problem" in next ? next : withLost(layout, nodes, next);
 }
 
 /**

@@ -7,7 +7,7 @@
  * An impossible or unsafe request is rejected with a reason. Planning changes nothing;
  * `change-steps.ts` turns the plan into the first step of a change.
  */
-import { changeFrom, startChange, withLost } from "./change-steps.ts";
+import { changeFrom, startChange, withLost, withLostRegions } from "./change-steps.ts";
 import { type Layout, layoutFrom } from "./layout.ts";
 import { type NodeId, nodeName, nodeOf } from "./node-id.ts";
 import { type NodeSpec, nodesOf } from "./node-layout.ts";
@@ -103,6 +103,16 @@ export function stepTowards(
   if (unknown !== undefined) return { problem: `${unknown} is not a member of the cluster` };
   const members = from.nodes.map(({ id }) => id).filter((id) => newlyLost.includes(nodeOf(id)));
   if (matchesTarget(from, target)) return newlyLost.length === 0 ? from : withLost(from, members);
+  if (from.change !== undefined && from.regions.length > 1 && members.length > 0) {
+    const next = withLostRegions(from, members);
+    if (next !== undefined && ("problem" in next || matchesTarget(next, target))) return next;
+    return {
+      problem:
+        `a layout change is in progress at epoch ${from.epoch}: if a region is lost, remove all ` +
+        "of its members, including joining and leaving ones, declare them lost, and change " +
+        "nothing else; otherwise wait for the change to finish, or revert it",
+    };
+  }
   const planned = planChange(from, target);
   if ("problem" in planned) return planned;
   const started = startChange(from, planned);

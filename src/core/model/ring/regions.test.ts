@@ -5,7 +5,7 @@ import { readLayout, writeLayout } from "../../protocol/layout-codec.ts";
 import { balanceOf } from "./balance.ts";
 import { balancedPlacement } from "./balanced-placement.ts";
 import { revertChange, startChange } from "./change-steps.ts";
-import { planChange, type TargetLayout, targetLayoutOf } from "./desired-layout.ts";
+import { planChange, stepTowards, type TargetLayout, targetLayoutOf } from "./desired-layout.ts";
 import { type Layout, layoutFrom } from "./layout.ts";
 import type { NodeId } from "./node-id.ts";
 import type { NodeSpec } from "./node-layout.ts";
@@ -105,4 +105,19 @@ test("regions survive the encoding and are part of the fingerprint", () => {
     assert.deepEqual(readLayout(new ByteReader(writer.finish()))?.data, layout.data);
   }
   assert.equal(new Set(layouts.map((layout) => layout.fingerprint())).size, layouts.length);
+});
+
+test("a whole region can be declared lost while another change is in progress", () => {
+  const [eu, us] = [nodesIn("eu", 4), nodesIn("us", 3)];
+  const stable = create([...eu.slice(0, 3), ...us]);
+  const from = startChange(stable, valid(plan(stable, { nodes: [...eu, ...us] })));
+  const lose = (lost: readonly NodeSpec[]): Layout | { readonly problem: string } => {
+    const nodes = [...eu, ...us].filter((node) => !lost.includes(node));
+    const ids = lost.map(({ id }) => id);
+    return stepTowards(from, { ...targetLayoutOf(from), nodes }, ids);
+  };
+  assert.match(problemOf(lose(eu.slice(0, 3))), /including joining and leaving ones/);
+  const next = valid(lose(eu));
+  assert.equal(next.epoch, from.epoch + 1);
+  assert.deepEqual(next.owners(0).toSorted(), ["us0", "us1", "us2"]);
 });

@@ -73,6 +73,7 @@ export class Collections implements SyncRegistry {
     if (!this.#deadline.isSet || checkAt < this.#deadline.dueMs - 1) {
       deadlines.set(this.#deadline, checkAt);
     }
+    this.#repair(now, collection);
     return collection;
   }
 
@@ -143,6 +144,21 @@ export class Collections implements SyncRegistry {
     if (syncs.size === 0) this.#syncs.delete(collection);
   }
 
+  /** Starts the syncs that a damaged row needs in the background. Returns true if any remain. */
+  #repair(now: Instant, collection: LoadedCollection): boolean {
+    const { unsynced, partition, hasDigests } = collection;
+    if (unsynced === undefined) return false;
+    const { layout, isConnected, self } = this.#env;
+    for (const peer of unsynced) {
+      if (!layout().isOwner(peer, partition) || !layout().isHolder(self, partition)) {
+        unsynced.delete(peer);
+      } else if (hasDigests && isConnected(peer) && !this.#syncs.get(collection)?.has(peer)) {
+        this.sync(now, collection, peer, () => {});
+      }
+    }
+    return unsynced.size > 0;
+  }
+
   #dropUnused(now: Instant): void {
     const { config, deadlines } = this.#env;
     let visited = 0;
@@ -153,7 +169,8 @@ export class Collections implements SyncRegistry {
         return deadlines.set(this.#deadline, dropAt);
       }
       this.#loaded.delete(collection.key);
-      if (collection.isBusy(now) || this.#syncs.has(collection) || now < collection.keptUntil) {
+      const isSyncing = this.#repair(now, collection) || this.#syncs.has(collection);
+      if (collection.isBusy(now) || isSyncing || now < collection.keptUntil) {
         collection.usedAt = now;
         this.#loaded.set(collection.key, collection);
       } else this.#memoryBytes -= collection.memoryBytes;

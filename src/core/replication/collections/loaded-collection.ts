@@ -18,6 +18,7 @@ import { EMPTY_RECORD } from "../../model/causality/record.ts";
 import { Collection, HEADER_ROW } from "../../model/crdt/collection.ts";
 import { chunkNumberOf, rowKeyOf } from "../../model/ring/collection-row.ts";
 import { type Key, chunkPrefix, prefixBounds } from "../../model/ring/key.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
 import { DAMAGED, type RowRead } from "../../storage/engine.ts";
 import type { CollectionsEnv } from "./env.ts";
@@ -46,6 +47,11 @@ export class LoadedCollection {
   rollbacks = 0;
   /** The chunks that the last step of a removal has emptied, until enough replicas store that. */
   unconfirmed: readonly RowChange[] = [];
+  /**
+   * With several regions, the replicas that have not been synchronized since a row was damaged. The
+   * first sync replaces that row, but no majority has every write of every level.
+   */
+  unsynced: Set<NodeId> | undefined = undefined;
   readonly #env: CollectionsEnv;
   readonly #onResize: (bytes: number) => void;
   readonly #deadline: Deadline = new Deadline({ onDeadline: (now) => this.#proceed(now) });
@@ -77,7 +83,12 @@ export class LoadedCollection {
 
   /** Whether a row is unreadable or may be missing, so that this replica cannot count. */
   get isDamaged(): boolean {
+    if (this.unsynced !== undefined && this.unsynced.size > 0) return true;
     return this.digests.damaged.size > 0 || this.#env.store.hasLostKeys(this.partition);
+  }
+
+  get hasDigests(): boolean {
+    return this.#hasDigests;
   }
 
   /** Empties the rows that are still unreadable. Call it only if no other replica has them. */
@@ -267,6 +278,16 @@ export class LoadedCollection {
   }
 
   #setRow(row: number, bytes: RowRead, isIndexing: boolean): void {
+    const { damaged } = this.digests;
+    const damagedBefore = damaged.size;
+    this.#indexRow(row, bytes, isIndexing);
+    if (damaged.size <= damagedBefore) return;
+    const layout = this.#env.layout();
+    if (layout.regions.length < 2) return;
+    this.unsynced = new Set(layout.owners(this.partition).filter((id) => id !== this.#env.self));
+  }
+
+  #indexRow(row: number, bytes: RowRead, isIndexing: boolean): void {
     const isReadable = typeof bytes === "object";
     const missing = bytes === DAMAGED ? DAMAGED_DIGEST : ABSENT_DIGEST;
     const isChanged = this.digests.set(row, isReadable ? digestOf(bytes) : missing);

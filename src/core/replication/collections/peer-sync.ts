@@ -41,6 +41,8 @@ export class PeerSync {
   #sends = 0;
   #epoch = 0;
   #hasFailed = false;
+  /** The set from the start of the round, because later damage needs another round. */
+  #unsynced: Set<NodeId> | undefined = undefined;
   /** The groups that differ, last first, and the next row of the first one. */
   #groups: number[] = [];
   #from = 0;
@@ -99,6 +101,7 @@ export class PeerSync {
     this.#current = this.#next;
     this.#next = [];
     this.#hasFailed = false;
+    this.#unsynced = this.collection.unsynced;
     this.#groups = [];
     this.#from = 0;
     this.#rowsToPush = [];
@@ -121,8 +124,11 @@ export class PeerSync {
       const page = { group, from: this.#from, digests: digests.rowsOf(group) };
       const id = this.#registry.register(this);
       this.#start(now, { kind: "collection-pull", id, epoch, key, ...page });
-    } else if (epoch === this.#env.layout().epochOf(partition)) this.#endRound(now);
-    else this.fail(now);
+    } else if (epoch === this.#env.layout().epochOf(partition)) {
+      // A damaged peer counts too, or two damaged replicas would wait for each other.
+      this.#unsynced?.delete(this.peer);
+      this.#endRound(now);
+    } else this.fail(now);
   }
 
   #merge({ gcEpoch, rows, hasMore }: RowsResponse): boolean {

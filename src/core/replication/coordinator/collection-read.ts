@@ -147,7 +147,10 @@ export class CollectionRead extends CoordinatorOperation {
     const { env, admitted } = this;
     const { replicas, rowId } = admitted;
     const self = replicas.indexOf(env.self);
-    if (this.#result === undefined && this.#wasDamaged) {
+    // With regions, a collection stays damaged until it is synchronized with all other replicas.
+    const isDamaged =
+      this.#wasDamaged && (admitted.regions === undefined || this.#collection(now).isDamaged);
+    if (this.#result === undefined && isDamaged) {
       const others = bitCount(this.#tracker.acked & ~(1 << self));
       if (others === 0 || others < replicas.length - 1) return;
       this.#collection(now).resetDamagedRows();

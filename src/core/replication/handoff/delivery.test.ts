@@ -1,6 +1,7 @@
 /** Tests of hint delivery: pacing, rejections, timeouts and termination. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { BACKLOG_URGENT } from "../../base/background-scheduler.ts";
 import { keyOf } from "../../model/ring/key.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
 import { HINT_PARTITIONS } from "./hint-store.ts";
@@ -363,3 +364,37 @@ test("hint delivery: a local replica that rejects the hint does not count", () =
   fixture.handoff.onWriteAck(fixture.now, SELF, fixture.ownStored.at(-1)!.id);
   assert.deepEqual(fixture.count("a"), [0, 0]);
 });
+
+/** Puts this node in eu and the owners in us. */
+function separateRegions(fixture: HandoffFixture): void {
+  fixture.layout.regionOf = (id) => (id === SELF ? "eu" : "us");
+}
+
+test("hint delivery: the backlog of another region does not reach the write stall", () => {
+  const fixture = withHints(100, { config: { hintBytesPerTargetMax: 4_000 } });
+  separateRegions(fixture);
+  fixture.connect("a");
+  fixture.pass(1_000);
+  assert.ok(fixture.count("a")[1] > 3_000);
+  const report = fixture.scheduler.report(fixture.now).find(({ kind }) => kind === "hints")!;
+  assert.equal(report.backlog, BACKLOG_URGENT);
+});
+
+for (const cause of ["dropped", "expired"]) {
+  test(`hint delivery: a target stays behind after its hints are ${cause}`, () => {
+    const fixture = HandoffFixture.ready({ config: { hintExpiryMs: 2_000 } });
+    const lagMs = (): number => fixture.now - fixture.handoff.behindSince(fixture.now, nodeId("a"));
+    for (const node of ["a", "b", "c"]) fixture.connect(node);
+    assert.ok(lagMs() > 0, "an earlier boot may have had writes without hints");
+    fixture.repairedAt = fixture.now;
+    assert.equal(lagMs(), 0);
+    fixture.disconnect("a");
+    fixture.store("k", "a", RECORD);
+    if (cause === "dropped") fixture.drop("a");
+    fixture.serve(3_000);
+    fixture.connect("a");
+    assert.deepEqual([fixture.count("a")[0], lagMs()], [0, 3_000]);
+    fixture.repairedAt = fixture.now;
+    assert.equal(lagMs(), 0);
+  });
+}

@@ -54,6 +54,7 @@ export class HandoffFixture {
   readonly ownStored: OwnStored[] = [];
   layout: Layout;
   sent: Sent[] = [];
+  repairedAt: Instant = 0;
   /** The result of subsequent disk writes. */
   disk: DiskWriteResult = "durable";
   ownRejection: RejectReason | undefined = undefined;
@@ -82,6 +83,7 @@ export class HandoffFixture {
       deadlines: this.deadlines,
       layout: () => this.layout,
       gcEpoch: () => 0,
+      repairedAt: () => this.repairedAt,
       onHintStored: () => {},
       isConnected: (node) => this.connected.has(node),
       job: this.scheduler.job("hints"),

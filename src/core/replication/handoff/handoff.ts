@@ -11,7 +11,12 @@
  *
  * The target of a hint is the replica for which it is stored.
  */
-import { type BackgroundJob, RECORD_ROWS, SLICE_ROWS } from "../../base/background-scheduler.ts";
+import {
+  BACKLOG_URGENT,
+  type BackgroundJob,
+  RECORD_ROWS,
+  SLICE_ROWS,
+} from "../../base/background-scheduler.ts";
 import { Deadline, type DeadlineWheel, type DeadlineTarget } from "../../base/deadlines.ts";
 import { IdTable } from "../../base/id-table.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -55,6 +60,8 @@ export interface HandoffDeps {
   layout(): Layout;
   gcEpoch(): number;
   isConnected(node: NodeId): boolean;
+  /** Returns the time at which anti-entropy had verified all rows that the peer shares. */
+  repairedAt(peer: NodeId): Instant;
   /** Called when a hint is stored for this key, however briefly it will exist. */
   onHintStored(key: Key): void;
   /** Reports to the coordinator `to` that its hint is durable, or that the disk was full. */
@@ -65,6 +72,8 @@ export interface HandoffDeps {
    */
   storeLocal(id: number, key: Key, record: Uint8Array): RejectReason | "malformed" | undefined;
 }
+
+const BURST_MS = 1_000;
 
 export class Handoff implements DeadlineTarget {
   readonly #deps: HandoffDeps;
@@ -82,7 +91,7 @@ export class Handoff implements DeadlineTarget {
   readonly #expired: Set<NodeId> = new Set();
   /** For each target with hints from this boot, the time from which it has missed writes. */
   readonly #hintedSince: Map<NodeId, Instant> = new Map();
-  /** For each target, the period in which it missed writes for which no hint could be stored. */
+  /** For each target, the period in which it may have missed writes that have no hint. */
   readonly #unhinted: Map<NodeId, { readonly since: Instant; readonly until: Instant }> = new Map();
   #startedAt: Instant = 0;
 
@@ -115,6 +124,8 @@ export class Handoff implements DeadlineTarget {
   /** Starts counting the hints left by previous boots. */
   start(now: Instant): void {
     this.#startedAt = now;
+    // A previous boot may have had writes without hints.
+    for (const { id } of this.#deps.layout().nodes) this.#markUnhinted(now, id, now);
     this.#deps.deadlines.set(this.#counting, now);
   }
 
@@ -145,21 +156,30 @@ export class Handoff implements DeadlineTarget {
     writtenAt: Instant,
   ): void {
     const since = Math.min(writtenAt, this.#missingSince(now, target));
-    if (this.#store(now, rows, target, () => {}) === undefined) {
-      this.#hintedSince.set(target, since);
-    } else {
-      this.#unhinted.set(target, { since: this.#unhinted.get(target)?.since ?? since, until: now });
-    }
+    const rejection = this.#store(now, rows, target, (at, result) => {
+      if (result === "full") this.#markUnhinted(at, target, since);
+    });
+    if (rejection === undefined) this.#hintedSince.set(target, since);
+    else this.#markUnhinted(now, target, since);
   }
 
   /**
    * Returns the time from which the peer may lack writes of this node, or `now`. After a write
-   * without a hint, the peer is behind until `repairedAt`, which anti-entropy advances.
+   * without a hint, the peer is behind until anti-entropy has verified it.
    */
-  behindSince(now: Instant, peer: NodeId, repairedAt: () => Instant): Instant {
-    const unhinted = this.#unhinted.get(peer);
-    if (unhinted !== undefined && repairedAt() > unhinted.until) this.#unhinted.delete(peer);
+  behindSince(now: Instant, peer: NodeId): Instant {
+    const until = this.#unhinted.get(peer)?.until;
+    if (until !== undefined && this.#deps.repairedAt(peer) > until) this.#unhinted.delete(peer);
     return Math.min(this.#missingSince(now, peer), this.#unhinted.get(peer)?.since ?? now);
+  }
+
+  #markUnhinted(now: Instant, peer: NodeId, since: Instant = this.#missingSince(now, peer)): void {
+    const before = this.#unhinted.get(peer);
+    // `repairedAt` visits every partition, so a burst of writes does not call it each time.
+    const isOpen =
+      before !== undefined &&
+      (now - before.until < BURST_MS || this.#deps.repairedAt(peer) <= before.until);
+    this.#unhinted.set(peer, { since: isOpen ? Math.min(before.since, since) : since, until: now });
   }
 
   #missingSince(now: Instant, peer: NodeId): Instant {
@@ -248,15 +268,21 @@ export class Handoff implements DeadlineTarget {
     }
   }
 
-  /** Only hints that are being delivered count. The others cannot be reduced by this node. */
+  /**
+   * Only hints that are being delivered count. The others cannot be reduced by this node. Hints for
+   * another region raise the share of delivery, but a slow link must not stall local writes.
+   */
   #reportBacklog(): void {
-    let bytes = 0;
+    const { job, config, self } = this.#deps;
+    const layout = this.#deps.layout();
+    let backlog = 0;
     for (const { target, state } of this.#deliveries.values()) {
       if (state !== "delivering" || !this.#deps.isConnected(target)) continue;
-      bytes = Math.max(bytes, this.#hints.countFor(target).bytes);
+      const level = this.#hints.countFor(target).bytes / Math.max(1, config.hintBytesPerTargetMax);
+      const isRemote = layout.regionOf(target) !== layout.regionOf(self);
+      backlog = Math.max(backlog, isRemote ? Math.min(level, BACKLOG_URGENT) : level);
     }
-    const { job, config } = this.#deps;
-    job.setBacklog(bytes / Math.max(1, config.hintBytesPerTargetMax));
+    job.setBacklog(backlog);
   }
 
   #store(
@@ -313,6 +339,7 @@ export class Handoff implements DeadlineTarget {
       if (now < expiresAt) return deadlines.set(this.#expiry, expiresAt);
       if (this.#expired.has(target) || this.#deps.isConnected(target)) continue;
       this.#expired.add(target);
+      if (this.#hints.mayHaveHintsFor(target)) this.#markUnhinted(now, target);
       this.#deliveries.get(target)?.stop();
       if (this.#hints.mayHaveHintsFor(target)) this.#scheduleDelivery(now, target);
     }
@@ -347,10 +374,13 @@ export class Handoff implements DeadlineTarget {
     if (isNone || this.#drops.has(target)) return;
     this.#deliveries.get(target)?.stop();
     const { deadlines, job } = this.#deps;
+    const since = this.#missingSince(now, target);
     const drop = new HintDrop(target, { hints: this.#hints, deadlines, job }, (at) => {
+      this.#markUnhinted(at, target, since);
       this.#drops.delete(target);
       if (this.#hints.mayHaveHintsFor(target)) this.#scheduleDelivery(at, target);
     });
+    this.#markUnhinted(now, target, since);
     this.#drops.set(target, drop);
     drop.start(now);
   }
