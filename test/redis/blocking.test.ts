@@ -2,6 +2,9 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import type { Redis } from "ioredis";
+import { GrammeError } from "#src/client/request/gramme-error.ts";
+import type { ClientRequest } from "#src/core/protocol/requests.ts";
+import { SessionKeyspace } from "#src/gateway/redis/session/keyspace.ts";
 import { eventually } from "../support/eventually.ts";
 import { RawRedisClient, redisNode } from "../support/raw-redis-client.ts";
 import { RedisCluster } from "../support/redis-cluster.ts";
@@ -111,6 +114,43 @@ test("blocking: a client that has gone takes nothing", async () => {
     await second.rpush("left", "kept");
     assert.deepEqual(await first.blpop("left", 5), ["left", "kept"]);
   }
+});
+
+test("blocking: a disconnect is noticed behind a long pipeline", async () => {
+  using raw = new RawRedisClient(cluster.ports[0]!);
+  raw.socket.write(`BLPOP piped 0\r\n${"PING\r\n".repeat(100_000)}`);
+  await untilBlocked(1);
+  raw.socket.end();
+  await untilBlocked(0);
+  await second.rpush("piped", "kept");
+  assert.deepEqual(await first.blpop("piped", 5), ["piped", "kept"]);
+});
+
+test("blocking: the limit on keys applies to one client, and only if it must wait", async () => {
+  await using node = await redisNode();
+  using raw = new RawRedisClient(node.port);
+  const pop = `BLPOP ${Array.from({ length: 1_025 }, (_, at) => `k${at}`).join(" ")} 0`;
+  assert.equal(await raw.send(pop), "-ERR a client can block on at most 1024 keys\r\n");
+  assert.equal(await raw.send("RPUSH k0 a", pop), ":1\r\n*2\r\n$2\r\nk0\r\n$1\r\na\r\n");
+});
+
+test("blocking: BLMOVE does not repeat a push whose outcome is unknown", async (t) => {
+  await using node = await redisNode();
+  using raw = new RawRedisClient(node.port);
+  await raw.send("RPUSH source a");
+  const send = Reflect.get(SessionKeyspace.prototype, "send");
+  t.mock.method(
+    SessionKeyspace.prototype,
+    "send",
+    async function (this: SessionKeyspace, request: ClientRequest) {
+      const done = await send.call(this, request);
+      if (!request.key.includes("target")) return done;
+      throw new GrammeError("OUTCOME_UNKNOWN", "the response was lost");
+    },
+  );
+  assert.match(await raw.send("BLMOVE source target LEFT LEFT 1"), /OUTCOME_UNKNOWN/);
+  t.mock.restoreAll();
+  assert.equal(await raw.send("LLEN source", "LLEN target"), ":1\r\n:1\r\n");
 });
 
 test("blocking: an element goes back if its client leaves during the pop", async () => {

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
 import { Redis } from "ioredis";
+import { ConsumerGroup } from "#src/gateway/redis/commands/support/consumer-group.ts";
 import { RespServer } from "#src/gateway/redis/resp-server.ts";
 import { eventually } from "../support/eventually.ts";
 import { LocalCluster, until } from "../support/local-cluster.ts";
@@ -60,7 +61,7 @@ describe("streams: after a network partition", async () => {
   const many = (side: string) => Array.from({ length: 100 }, (_, at) => `${side}${at}`);
 
   await onBoth("GRAMME.OPTIONS r all w all");
-  for (const key of ["behind", "same", "taken", "shared", "busy"]) {
+  for (const key of ["behind", "same", "taken", "shared", "busy", "apart"]) {
     await call(left, `XGROUP CREATE ${key} g $ MKSTREAM`);
   }
   await add(left, "shared", "1-0=old");
@@ -76,6 +77,9 @@ describe("streams: after a network partition", async () => {
   await add(left, "behind", "10-0=left");
   await drain(left, "behind");
   await add(right, "behind", "5-0=early", "20-0=late");
+  await add(left, "apart", "2-0=pending", "4-0=pending");
+  await read(left, "g c STREAMS apart >");
+  await add(right, "apart", "1-0=first", "3-0=second");
   for (const [client, side] of [
     [left, "left"],
     [right, "right"],
@@ -103,6 +107,13 @@ describe("streams: after a network partition", async () => {
     assert.deepEqual(valuesOf(await left.xrange("behind", "-", "+")), ["early", "left", "late"]);
     assert.equal(((await call(left, "XINFO GROUPS behind")) as unknown[][])[0]!.at(-1), 2);
     assert.deepEqual(await drain(left, "behind"), ["early", "late"]);
+  });
+
+  test("late entries are delivered without reading the pending entries between them", async (t) => {
+    const pending = t.mock.method(ConsumerGroup.prototype, "pending");
+    assert.deepEqual(valuesOf(await read(left, "g c STREAMS apart >")), ["first", "second"]);
+    assert.ok(pending.mock.callCount() > 0);
+    for (const { arguments: range } of pending.mock.calls) assert.equal(range[0], range[1]);
   });
 
   test("two entries with one ID are read together, and delivered one after the other", async () => {

@@ -113,6 +113,7 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
   readonly #isSocketWritable: () => boolean;
   /** Whether `session.afterReply` is running. */
   #isSettling = false;
+  #isBlocked = false;
   #isAdmitted = false;
   #isServing = false;
   #isPaused = false;
@@ -131,6 +132,10 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
       this.#partialBytes += bytes;
       this.#updateAccount();
       return !this.#account.isClosed;
+    };
+    session.setBlocked = (isBlocked) => {
+      this.#isBlocked = isBlocked;
+      this.#updatePause();
     };
     this.#isSocketWritable = () => socket.writable;
     socket.once("end", () => {
@@ -248,7 +253,12 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     this.#servedAt = undefined;
     this.#updateAccount();
     this.#endWhenDone();
-    const isWaiting = this.#socket.reader.waitingBytes >= WAITING_BYTES_MAX;
+    this.#updatePause();
+  }
+
+  /** A blocked client is never paused, because a paused socket does not report a disconnect. */
+  #updatePause(): void {
+    const isWaiting = !this.#isBlocked && this.#socket.reader.waitingBytes >= WAITING_BYTES_MAX;
     if (isWaiting === this.#isPaused) return;
     this.#isPaused = isWaiting;
     if (isWaiting) this.#socket.pause();

@@ -56,10 +56,6 @@ export class WaitQueues {
     this.#watch = watch;
   }
 
-  get keyCount(): number {
-    return this.#queues.size;
-  }
-
   /** Starts the first attempt. The keys are watched only if it yields nothing. */
   add(waiter: Waiter): void {
     const running = new Set(waiter.keys);

@@ -250,10 +250,13 @@ function moveCommand(name: string, arity: number): BlockingCommand {
 }
 
 async function attemptMove(session: RedisSession, args: CommandArgs): Promise<Attempted> {
+  let hasPushed = false;
   try {
-    const moved = await session.keyspace.resolve(move(session, args));
+    const moved = await session.keyspace.resolve(move(session, args, () => (hasPushed = true)));
     return moved ?? ((await isList(session, args[1]!)) ? TRY_LATER : undefined);
   } catch (error) {
+    // Each further attempt could add another copy to the destination.
+    if (hasPushed && GrammeError.is(error, "OUTCOME_UNKNOWN")) return toErrorReply(error);
     // A destination of the wrong type ends the wait, but a source of the wrong type does not.
     if (GrammeError.is(error, "WRONG_TYPE") && (await isList(session, args[1]!))) return WRONG_TYPE;
     throw error;

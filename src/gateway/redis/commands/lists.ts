@@ -211,15 +211,21 @@ function popMany(session: DataSession, args: CommandArgs): CommandResult {
  * Implements `LMOVE` and `RPOPLPUSH` in three writes: claim the element (hide it in the source list
  * for `CLAIM_MS`), copy it to the destination, and remove the claimed element. Only one client gets
  * the element, and it is not lost if the node dies between the writes.
+ *
+ * `onPush` is called before the write to the destination, which is not safe to repeat.
  */
-export function move(session: DataSession, args: CommandArgs): CommandResult {
+export function move(session: DataSession, args: CommandArgs, onPush?: () => void): CommandResult {
   const [out = "RIGHT", into = "LEFT"] = args.slice(3).map((arg) => parseChoice(arg, SIDES));
   return withBothKeysLocked(session, args, async (locked, from, to) => {
     const select = elementAt(out === "LEFT" ? 0 : -1);
-    if (from === to) return rotate(locked, from, select, ENDS[into]);
+    if (from === to) {
+      onPush?.();
+      return rotate(locked, from, select, ENDS[into]);
+    }
     const claim = await new ClaimedElements(locked, from).claim(ENDS[out], 1);
     const value = claim.parts[0]?.[1];
     if (value === undefined) return null;
+    onPush?.();
     try {
       await locked.send(mutationRequest(to, "list", [{ kind: "push", end: ENDS[into], value }]));
     } catch (error) {

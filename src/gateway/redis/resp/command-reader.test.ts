@@ -120,7 +120,8 @@ test("command reader: counts queued bytes and parses them in order", () => {
   const reader = new CommandReader(LIMITS);
   for (const text of ["PING 1\r\nPI", "NG 2\r\n", "PING 3\r\n"]) reader.push(binaryToBytes(text));
   assert.equal(reader.waitingBytes, 24);
-  assert.equal(reader.bufferedBytes, 24);
+  // Each of the two chunks behind the first is also charged for its object.
+  assert.equal(reader.bufferedBytes, 24 + 2 * 256);
   const seen = Array.from({ length: 3 }, () => bytesToBinary(reader.next()![1]!));
   assert.deepEqual([seen, reader.next(), reader.waitingBytes], [["1", "2", "3"], undefined, 0]);
 });

@@ -28,6 +28,8 @@ const PARTIAL_BYTES_MIN = 1024;
  * The memory charged per argument on top of its bytes, so that a million empty ones are not free.
  */
 export const ARG_OVERHEAD_BYTES = 64;
+/** The same for each queued chunk, which may have a single byte. */
+const CHUNK_OVERHEAD_BYTES = 256;
 const DIGITS_MAX = 9;
 const NOT_READY = -1;
 const NO_BUFFER: ArrayBufferLike = EMPTY_BYTES.buffer;
@@ -94,7 +96,8 @@ export class CommandReader {
 
   /** The number of bytes held in memory: unparsed input plus the incomplete command. */
   get bufferedBytes(): number {
-    return this.waitingBytes + this.#partial.length + this.#arrivedBytes;
+    const overheadBytes = this.#queuedChunks.length * CHUNK_OVERHEAD_BYTES;
+    return this.waitingBytes + overheadBytes + this.#partial.length + this.#arrivedBytes;
   }
 
   /** Returns the next complete command, or undefined if more data is needed or `problem` is set. */

@@ -10,8 +10,8 @@ import {
   WaitQueues,
 } from "../../../core/replication/key-watch/wait-queues.ts";
 import type { Host } from "../../../server/runtime/host.ts";
-import { RedisError, toErrorReply } from "../resp/redis-error.ts";
-import { NullArray, PushReply, type RespReply } from "../resp/reply.ts";
+import { toErrorReply } from "../resp/redis-error.ts";
+import { ErrorReply, NullArray, PushReply, type RespReply } from "../resp/reply.ts";
 import { redisKey } from "./redis-key.ts";
 
 /** An attempt found nothing, but the next one may succeed even if the keys are not written. */
@@ -36,6 +36,8 @@ export interface BlockingSession {
   readonly bucket: string;
   isClosing: boolean;
   readonly isInputEnded: boolean;
+  /** Called with true when the first attempt has yielded nothing, and with false at the end. */
+  readonly setBlocked: (isBlocked: boolean) => void;
   /**
    * Set by an attempt that has taken something. It runs once the reply is written to the socket or
    * the client is gone, and the next command waits for it. It never rejects.
@@ -43,7 +45,8 @@ export interface BlockingSession {
   afterReply: ((isDelivered: boolean) => Promise<void>) | undefined;
 }
 
-const KEYS_MAX = 65_536;
+const LISTENER_KEYS_MAX = 65_536;
+const CLIENT_KEYS_MAX = 1_024;
 const TIMER_MS_MAX = 2 ** 31 - 1;
 /** A wait that ends with this closes its connection without a reply, as in Redis. */
 const NO_REPLY = new PushReply([]);
@@ -52,10 +55,15 @@ export class BlockedClients {
   readonly #queues: WaitQueues;
   /** Ends the wait of a session with a reply. */
   readonly #enders: Map<BlockingSession, (reply: RespReply) => void> = new Map();
+  readonly #watched: Set<Key> = new Set();
   readonly close: () => void;
 
   constructor(host: Pick<Host, "onEvent" | "watchKey">) {
-    this.#queues = new WaitQueues((key, action) => host.watchKey(key, action));
+    this.#queues = new WaitQueues((key, action) => {
+      if (action === "watch") this.#watched.add(key);
+      else if (action === "unwatch") this.#watched.delete(key);
+      host.watchKey(key, action);
+    });
     this.close = host.onEvent((event) => {
       if (event.kind !== "watched-key-changed") return;
       queueMicrotask(() => this.#queues.onChanged(event));
@@ -73,14 +81,9 @@ export class BlockedClients {
   /** Makes attempts until one yields a reply. Resolves to a null array after the timeout. */
   wait(session: BlockingSession, call: BlockingCall): Promise<RespReply> {
     const keys = call.keys.map((key) => redisKey(session.bucket, key));
-    if (this.#queues.keyCount + keys.length > KEYS_MAX) {
-      throw new RedisError(
-        `ERR the clients of a listener can block on at most ${KEYS_MAX} keys; use another node`,
-      );
-    }
     return new Promise((resolve) => {
       this.#enders.set(session, (reply) => wait.end(reply));
-      const wait = new Wait(this.#queues, session, call, keys, (reply) => {
+      const wait = new Wait(this.#queues, session, call, keys, this.#watched, (reply) => {
         this.#enders.delete(session);
         if (reply === NO_REPLY) session.isClosing = true;
         resolve(reply);
@@ -104,6 +107,7 @@ class Wait implements Waiter {
   readonly #queues: WaitQueues;
   readonly #session: BlockingSession;
   readonly #call: BlockingCall;
+  readonly #watched: ReadonlySet<Key>;
   readonly #onDone: (reply: RespReply) => void;
   #timer: NodeJS.Timeout | undefined = undefined;
   #isRunning = false;
@@ -118,6 +122,7 @@ class Wait implements Waiter {
     session: BlockingSession,
     call: BlockingCall,
     keys: readonly Key[],
+    watched: ReadonlySet<Key>,
     onDone: (reply: RespReply) => void,
   ) {
     this.keys = keys;
@@ -126,6 +131,7 @@ class Wait implements Waiter {
     this.#queues = queues;
     this.#session = session;
     this.#call = call;
+    this.#watched = watched;
     this.#onDone = onDone;
     if (call.timeoutMs > 0) this.#expireAfter(call.timeoutMs);
     queues.add(this);
@@ -157,8 +163,24 @@ class Wait implements Waiter {
       else return this.#finish(toErrorReply(error));
     }
     this.#isRunning = false;
-    if (this.#ending === undefined) this.#queues.onMiss(this, miss);
-    else this.#finish(this.#ending === TIMED_OUT ? this.#timeoutReply! : this.#ending);
+    if (isFirst) this.#ending ??= this.#checkKeyLimits();
+    if (this.#ending !== undefined) {
+      return this.#finish(this.#ending === TIMED_OUT ? this.#timeoutReply! : this.#ending);
+    }
+    this.#queues.onMiss(this, miss);
+    if (isFirst) this.#session.setBlocked(true);
+  }
+
+  #checkKeyLimits(): ErrorReply | undefined {
+    const keys = [...new Set(this.keys)];
+    if (keys.length > CLIENT_KEYS_MAX) {
+      return new ErrorReply(`ERR a client can block on at most ${CLIENT_KEYS_MAX} keys`);
+    }
+    const added = keys.filter((key) => !this.#watched.has(key));
+    if (this.#watched.size + added.length <= LISTENER_KEYS_MAX) return undefined;
+    return new ErrorReply(
+      `ERR clients can block on at most ${LISTENER_KEYS_MAX} keys per listener; use another node`,
+    );
   }
 
   async #serve(reply: RespReply, isGone: boolean): Promise<void> {
@@ -181,6 +203,7 @@ class Wait implements Waiter {
     clearTimeout(this.#timer);
     this.#queues.remove(this);
     this.#onDone(reply);
+    this.#session.setBlocked(false);
   }
 }
 

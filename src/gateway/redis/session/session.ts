@@ -116,6 +116,8 @@ export class RedisSession implements IsolatingSession {
   afterReply: BlockingSession["afterReply"] = undefined;
   /** Set by the connection. Adds to its buffered bytes, and returns false once it is closed. */
   holdBytes: (bytes: number) => boolean = () => true;
+  /** Set by the connection. */
+  setBlocked: BlockingSession["setBlocked"] = () => {};
   lastCommand = "";
   lastCommandAt: number = this.startedAt;
   /** The time of the last `MOVED` redirect. */

@@ -155,11 +155,15 @@ export class ConsumerGroup {
     const positionBefore = this.lastId;
     let [bytes, isStopped] = [0, false];
     let progress: ReadProgress | undefined;
+    // This includes the deliveries of earlier pages, which are not stored yet.
+    const pending = new Map<bigint, readonly Pending[]>();
     for await (const page of this.#undelivered(count)) {
       if (page.length === 0) continue;
       progress ??= await ReadProgress.of(this);
       const [from, to] = [decodeId(page[0]![0]), decodeId(page.at(-1)![0])];
-      const pending = groupBy(await allOf(this.pending(from, to)), decodeId);
+      for (const [id, stored] of groupBy(await allOf(this.pending(from, to)), decodeId)) {
+        if (!pending.has(id)) pending.set(id, stored);
+      }
       for (const part of page) {
         const [entry, value] = part;
         isStopped = entries.length >= count || (bytes > 0 && bytes + value.length > bytesMax);
@@ -199,17 +203,17 @@ export class ConsumerGroup {
     return entries;
   }
 
-  /** Yields the marked entries behind the position, and then the first `count` after it. */
+  /**
+   * Yields the marked entries behind the position, and then the first `count` after it. Each marked
+   * entry is a page, because it may be large, and any number of pending entries may lie between
+   * two.
+   */
   async *#undelivered(count: number): Pages {
     const { stream, lastId } = this;
     const prefix = this.#prefix("u");
     for await (const marks of stream.pages(prefix, idRange(prefix, this.#startId + 1n, lastId))) {
-      for (let at = 0; at < marks.length; at += count) {
-        const names = marks.slice(at, at + count).map(([name]) => name);
-        const values = await stream.values(ENTRIES, names);
-        // A repair may store a mark before its entry, so such a mark stays.
-        yield names.filter((name) => values.has(name)).map((name) => [name, values.get(name)!]);
-      }
+      // A repair may store a mark before its entry, so such a mark stays.
+      for (const [name] of marks) yield [...(await stream.values(ENTRIES, [name]))];
     }
     yield* stream.pages(ENTRIES, { ...idRange(ENTRIES, lastId + 1n, ID_MAX), limit: count });
   }
