@@ -21,8 +21,7 @@ dataDir: .gramme/node-n0
 # The number of copies of each key. By default, it is 3, or the number of nodes if that is lower.
 # replicas: 3
 # With regions, write each member like n0=db0:7400@eu/. Each region then has that many copies,
-# unless it is listed here.
-# regionReplicas: [us=2]
+# unless you set regionReplicas to a list like [us=2].
 # You cannot change these two after the first start.
 clusterId: gramme
 partitions: 256

@@ -48,6 +48,8 @@ const EXCLUSIVE = /^test\/end-to-end\/cli-faults\./;
 const FILE_TIMEOUT_MS = 600_000;
 /** In CI, the simulation suite has the lowest priority while the long suite runs. */
 const SIMULATION_TIMEOUT_MS = 2_400_000;
+/** A failed test may leave a server open. Its file is stopped after this time without a result. */
+const FAILED_FILE_IDLE_MS = 90_000;
 const SEED_TIMEOUT_MS = 2_500;
 /** Tests of real processes spend about half of their time waiting, so three fit on two cores. */
 const CONCURRENCY = 3;
@@ -123,8 +125,11 @@ async function runJob(job: Job): Promise<void> {
   const startedAt = performance.now();
   const failedBefore = failures.length;
   const timeoutMs = suite === "simulation" ? SIMULATION_TIMEOUT_MS : FILE_TIMEOUT_MS;
+  const stop = new AbortController();
+  let idleTimer: NodeJS.Timeout | undefined;
   const stream = run({
     files: [job.file],
+    signal: stop.signal,
     timeout: timeoutMs + Number(values.seeds) * SEED_TIMEOUT_MS,
   });
   let output = "";
@@ -134,6 +139,7 @@ async function runJob(job: Job): Promise<void> {
     if (file !== undefined) output += `${message}\n`;
   });
   stream.on("test:pass", ({ name, skip, todo, details }) => {
+    idleTimer?.refresh();
     if (details.type === "suite") return;
     if (typeof skip === "string" && skip !== "") {
       counts.skipped += 1;
@@ -153,8 +159,11 @@ async function runJob(job: Job): Promise<void> {
       return;
     }
     fail(job, name, inspect(error.cause ?? error));
+    clearTimeout(idleTimer);
+    idleTimer = setTimeout(() => stop.abort("The file hung after a failure."), FAILED_FILE_IDLE_MS);
   });
   await stream.toArray();
+  clearTimeout(idleTimer);
   const hasFailed = failures.slice(failedBefore).some((each) => each.startsWith(`${job.name}: `));
   if (output !== "" && (hasFailed || values.verbose)) print(`Output of ${job.name}:\n${output}`);
   if (values.verbose) print(`${job.name} took ${seconds(performance.now() - startedAt)}`);

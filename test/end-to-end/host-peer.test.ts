@@ -4,12 +4,13 @@
  */
 import assert from "node:assert/strict";
 import { createServer, type Socket } from "node:net";
-import { test } from "node:test";
+import { test, type TestContext } from "node:test";
 import { ByteWriter } from "#src/core/base/bytes.ts";
 import { Random } from "#src/core/base/random.ts";
 import { membershipEnvelope, probeNack } from "#src/core/cluster/membership/messages.ts";
 import { LAYOUT_REQUEST, layoutResponse } from "#src/core/cluster/rebalance/messages.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
+import { NAMED_LEVELS } from "#src/core/model/ring/level.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
 import type { Message } from "#src/core/node/messages.ts";
 import {
@@ -50,10 +51,9 @@ interface Wire {
   readonly events: NodeEvent[];
   /** The remote end, which sends its handshake and then stops reading. */
   readonly far: Socket;
-  readonly close: () => void;
 }
 
-async function wire(changes: Partial<ServerLimits>): Promise<Wire> {
+async function wire(t: TestContext, changes: Partial<ServerLimits>): Promise<Wire> {
   const sockets: Socket[] = [];
   const server = createServer((socket) => {
     socket.on("error", () => {});
@@ -83,20 +83,20 @@ async function wire(changes: Partial<ServerLimits>): Promise<Wire> {
     emit: (event) => events.push(event),
   });
   peer.addAsMember(`127.0.0.1:${bound.port}`);
-  await until("connected", () => peer.state === "connected" && sockets.length === 1);
-  const close = (): void => {
+  t.after(() => {
     peer.abort("done");
     server.close();
     for (const socket of sockets) socket.destroy();
-  };
-  return { peer, received, events, far: sockets[0]!, close };
+  });
+  await until("connected", () => peer.state === "connected" && sockets.length === 1);
+  return { peer, received, events, far: sockets[0]! };
 }
 
 const endOfTick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-test("peer: read repairs to a slow peer are dropped first, then all messages", async () => {
+test("peer: read repairs to a slow peer are dropped first, then all messages", async (t) => {
   const outboundBytesMax = 256 * KIB;
-  const { peer, events, close } = await wire({ outboundBytesMax });
+  const { peer, events } = await wire(t, { outboundBytesMax });
   const bytes = new Uint8Array(16 * KIB);
   while (peer.outboundBytes < outboundBytesMax / 2) {
     peer.send(write(1, 1, 0, 100, KEY, bytes));
@@ -112,11 +112,10 @@ test("peer: read repairs to a slow peer are dropped first, then all messages", a
   assert.ok(peer.outboundBytes < outboundBytesMax + 2 * bytes.length);
   // A run of drops emits one event, not one per message.
   assert.equal(events.filter(({ kind }) => kind === "sends-dropped").length, 1);
-  close();
 });
 
-test("peer: membership messages overtake megabytes queued for a slow reader", async () => {
-  const { peer, far, close } = await wire({});
+test("peer: membership messages overtake megabytes queued for a slow reader", async (t) => {
+  const { peer, far } = await wire(t, {});
   const bytes = new Uint8Array(256 * KIB);
   const offers = [{ key: KEY, record: bytes }];
   for (let count = 0; count < 60; count++) {
@@ -148,11 +147,10 @@ test("peer: membership messages overtake megabytes queued for a slow reader", as
   assert.ok(before > 0 && before < 61, `the probe arrived at position ${before}`);
   assert.equal(peer.outboundBytes, 0);
   assert.equal(peer.droppedCount, 0);
-  close();
 });
 
-test("peer: a message too large for a frame is dropped, and the connection stays open", async () => {
-  const { peer, far, close } = await wire({ frameBytesMax: 128 * KIB });
+test("peer: a message too large for a frame is dropped, and the connection stays open", async (t) => {
+  const { peer, far } = await wire(t, { frameBytesMax: 128 * KIB });
   let arrived = 0;
   far.on("data", (chunk: Uint8Array) => (arrived += chunk.length));
   far.resume();
@@ -164,11 +162,10 @@ test("peer: a message too large for a frame is dropped, and the connection stays
   await until("arrived", () => arrived - before > 100 * KIB);
   assert.ok(arrived < 110 * KIB);
   assert.equal(peer.state, "connected");
-  close();
 });
 
-test("peer: messages sent in one tick are written together and in order", async () => {
-  const { peer, far, close } = await wire({});
+test("peer: messages sent in one tick are written together and in order", async (t) => {
+  const { peer, far } = await wire(t, {});
   const chunks: Uint8Array[] = [];
   far.on("data", (chunk: Uint8Array) => chunks.push(chunk));
   far.resume();
@@ -183,11 +180,10 @@ test("peer: messages sent in one tick are written together and in order", async 
   );
   assert.deepEqual(new Uint8Array(Buffer.concat(chunks.slice(1))), expected.finish());
   assert.ok(chunks.length <= 3, `${chunks.length} pieces`);
-  close();
 });
 
-test("peer: delivers hello on connect and goodbye on loss, and drops sends while disconnected", async () => {
-  const { peer, received, far, close } = await wire({});
+test("peer: delivers hello on connect and goodbye on loss, and drops sends while disconnected", async (t) => {
+  const { peer, received, far } = await wire(t, {});
   assert.deepEqual(received, [{ kind: "hello", generation: 1, layoutEpoch: 0, gcEpoch: 0 }]);
   far.destroy();
   await until("lost", () => received.length >= 2);
@@ -197,11 +193,11 @@ test("peer: delivers hello on connect and goodbye on loss, and drops sends while
     peer.send(writeAck(1));
     assert.equal(peer.droppedCount, droppedCount + 1);
   }
-  close();
 });
 
-test("peer: no message from a peer can crash a node", async () => {
+test("peer: no message from a peer can crash a node", async (t) => {
   const cluster = await LocalCluster.start({ count: 2 });
+  t.after(() => cluster.stop());
   await cluster.nodes[0]!.stop();
   const { host } = cluster.nodes[1]!;
   const fatal: unknown[] = [];
@@ -213,7 +209,9 @@ test("peer: no message from a peer can crash a node", async () => {
     for (let i = 0; i < some.length; i++) some[i] = random.integer(256);
     return some;
   };
-  const number = (): number => random.pick([0, 1, 2, 7, 1_000, 2 ** 32, 2 ** 53 - 5]);
+  // The encoding of a numeric level starts after the default and the named levels.
+  const largest = Number.MAX_SAFE_INTEGER - 1 - NAMED_LEVELS.length;
+  const number = (): number => random.pick([0, 1, 2, 7, 1_000, 2 ** 32, largest]);
   const digest = { high: 1, low: 2 };
   const kinds: (() => Message)[] = [
     () => write(number(), number(), number(), number(), KEY, bytes()),
@@ -267,7 +265,6 @@ test("peer: no message from a peer can crash a node", async () => {
       host.submit({ ...request, w: "one" }, settle),
   };
   await put(own, "b", new Uint8Array(1));
-  await cluster.stop();
 });
 
 test("peer: an address where another member is connected is not dialed", async () => {

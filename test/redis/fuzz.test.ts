@@ -26,6 +26,8 @@ for (const mode of ["overwrite", "cas"]) {
     await using node = await redisNode();
     using client = new RawRedisClient(node.port);
     await client.send(`GRAMME.OPTIONS mode ${mode}`);
+    using other = new RawRedisClient(node.port);
+    const unblock = `CLIENT UNBLOCK ${(await client.send("CLIENT ID")).slice(1).trim()}`;
     const random = new Random(mode);
     for (let round = 0; round < ROUNDS; round++) {
       const { name, arity } = random.pick(COMMANDS);
@@ -35,7 +37,10 @@ for (const mode of ["overwrite", "cas"]) {
       const mutated = drawCommand(random);
       mutated[random.between(1, mutated.length)] = random.pick(ARGS);
       const lines = [made.join(" "), mutated.join(" ")];
-      assert.doesNotMatch(await client.send(...lines), /internal error|DAMAGED/, lines.join("; "));
+      const replies = client.send(...lines);
+      // A blocking command with a timeout of 0 or of many years needs another client to end it.
+      while ((await Promise.race([replies, sleep(2)])) === undefined) await other.send(unblock);
+      assert.doesNotMatch(await replies, /internal error|DAMAGED/, lines.join("; "));
     }
   });
 }

@@ -80,6 +80,7 @@ const EVENTS: readonly NodeEvent[] = [
   { kind: "vector-pruned", key: KEY, context: [{ high: 1, low: 2, epoch: 3, n: 1, ahead: [] }] },
   { kind: "tombstone-collected", key: KEY, context: new Map() as never },
   { kind: "key-evicted", key: KEY, context: undefined },
+  { kind: "watched-key-changed", key: KEY, isRecheck: false },
   {
     kind: "gc-round-finished",
     result: "collected",

@@ -15,7 +15,7 @@ test("reply writer: encodes every reply type in RESP2 and RESP3", () => {
   const bytes = Uint8Array.of(0xff, 13, 10);
   const replies: readonly [RespReply, string, string?][] = [
     [OK, "+OK\r\n"],
-    [new ErrorReply("ERR no\r\n+OK"), "-ERR no +OK\r\n"],
+    [new ErrorReply("ERR no\r\n+OK"), "-ERR no  +OK\r\n"],
     [bytes, "$3\r\n\xff\r\n\r\n"],
     ["né", "$3\r\nn\xc3\xa9\r\n"],
     ["", "$0\r\n\r\n"],
