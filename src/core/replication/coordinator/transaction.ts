@@ -36,7 +36,9 @@ import { RUN_AGAIN, TransactionBuffer } from "./transaction-buffer.ts";
 const COMMIT_TIMEOUT_RATIO = 3 / 4;
 const SUMMARY = encodeQuery({ dataType: undefined, select: { kind: "summary" } });
 
-type OnRead = (now: Instant, failure: Failed | undefined) => void;
+/** Whether the local rows still have what a read merged into them. A full disk can discard it. */
+type IsStored = () => boolean;
+type OnRead = (now: Instant, result: Failed | IsStored) => void;
 
 /** The transactions that this node coordinates. The first one of each slot is active. */
 export class SlotQueues {
@@ -71,7 +73,7 @@ export class TransactionOperation extends CoordinatorOperation {
   /** The result of the last run, or undefined while the program is running. */
   #result: Uint8Array | undefined = undefined;
   /** The keys that were read from R replicas, and whether that included their chunks. */
-  readonly #read: Map<Key, boolean> = new Map();
+  readonly #read: Map<Key, { hasChunks: boolean; isStored: IsStored }> = new Map();
   #unread: [key: Key, hasChunks: boolean][] = [];
   readonly #reads: Set<CoordinatorOperation> = new Set();
   #isStartingReads = false;
@@ -121,8 +123,9 @@ export class TransactionOperation extends CoordinatorOperation {
     }
     this.#result = "kind" in end ? EMPTY_BYTES : end.result;
     this.#unread = [...used].filter(([key, hasChunks]) => {
-      const withChunks = this.#read.get(key);
-      return withChunks === undefined || (hasChunks && !withChunks) || key === blockedKey;
+      const read = this.#read.get(key);
+      if (read === undefined || key === blockedKey) return true;
+      return (hasChunks && !read.hasChunks) || !read.isStored();
     });
     this.#proceed(now);
   }
@@ -195,10 +198,10 @@ export class TransactionOperation extends CoordinatorOperation {
     const rowId = { partition: admitted.rowId.partition, key };
     this.#startPart(now, (id) => {
       const part = { ...admitted, id, request, rowId, startedAt: now, bytes: 0 };
-      const onRead: OnRead = (at, failure) => {
+      const onRead: OnRead = (at, result) => {
         this.#reads.delete(read);
-        if (failure !== undefined) return this.#finish(at, failure);
-        this.#read.set(key, hasChunks);
+        if (typeof result !== "function") return this.#finish(at, result);
+        this.#read.set(key, { hasChunks, isStored: result });
         this.#proceed(at);
       };
       const read = hasChunks ? new ChunksRead(env, part, onRead) : new RowRead(env, part, onRead);
@@ -230,15 +233,15 @@ class RowRead extends GetOperation {
   protected override onQuorum(now: Instant): void {
     const { env, admitted, quorumRead } = this;
     const { rowId, replicas } = admitted;
-    let isStored = (quorumRead.upToDateMask() & (1 << replicas.indexOf(env.self))) !== 0;
-    if (!isStored) {
-      const record = quorumRead.merged();
-      env.localReplica.repair(rowId, { record, bytes: encodeRecord(record) });
+    const isCurrent = (quorumRead.upToDateMask() & (1 << replicas.indexOf(env.self))) !== 0;
+    const record = quorumRead.merged();
+    const isStored = (): boolean => {
       const row = env.localReplica.load(rowId.partition, rowId.key);
-      isStored = row === DAMAGED || row.record.absorbs(record);
-    }
+      return row === DAMAGED || row.record.absorbs(record);
+    };
+    if (!isCurrent) env.localReplica.repair(rowId, { record, bytes: encodeRecord(record) });
     this.retire(now);
-    this.#onRead(now, isStored ? undefined : cannotStoreRead(env.self));
+    this.#onRead(now, isCurrent || isStored() ? isStored : cannotStoreRead(env.self));
   }
 
   protected override fail(now: Instant, detail: string): void {
@@ -263,7 +266,11 @@ class ChunksRead extends CollectionRead {
 
   protected override respond(now: Instant, outcome: Outcome): void {
     this.retire(now);
-    this.#onRead(now, outcome.kind === "failed" ? outcome : undefined);
+    if (outcome.kind === "failed") return this.#onRead(now, outcome);
+    const { partition, key } = this.admitted.rowId;
+    const collection = this.env.collections.use(now, partition, key);
+    const { rollbacks } = collection;
+    this.#onRead(now, () => collection.rollbacks === rollbacks);
   }
 }
 
