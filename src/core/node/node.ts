@@ -661,6 +661,7 @@ export class Node {
       gcEpoch: () => this.#tombstoneGc.gcEpoch,
       isConnected: (node) => this.#peers.isConnected(node),
       repairedAt: (peer) => this.#antiEntropy.peerVerifiedAt(peer),
+      onWriteMissed: (now, peer) => this.#antiEntropy.onWriteMissed(now, peer),
       onHintStored: (key) => this.#tombstoneGc.onHintStored(key),
       job: this.background.job("hints"),
       onStored: (now, to, id, answer) => this.onStored(now, to, id, answer),

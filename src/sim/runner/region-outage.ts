@@ -22,6 +22,7 @@ import type { Simulation } from "../cluster/simulation.ts";
 const LOCAL = { r: "local-quorum", w: "local-quorum" } as const;
 const ROUND_MS = 500;
 const CATCH_UP_MS = 10_000;
+const VERIFY_WITHIN_MS = 180_000;
 const REPLY_WITHIN_MS = 10_000;
 const BOOT_WITHIN_MS = 60_000;
 const KEYS = 4;
@@ -72,7 +73,7 @@ export class RegionOutage {
   run(): readonly OutageFinding[] {
     this.#expectSingleCrossing();
     this.#expectLocalService();
-    this.#expectSurvival();
+    if (this.#findings.length === 0) this.#expectSurvival();
     return this.#findings;
   }
 
@@ -115,15 +116,22 @@ export class RegionOutage {
 
   #expectLocalService(): void {
     const sim = this.#sim;
+    const lags = (): number[] =>
+      sim.members.flatMap((id) => sim.node(id).regionLag.map(({ lagMs }) => lagMs));
+    // A node that restarted in the fault phase has a lag until anti-entropy has verified its peers.
+    const verifyBy = sim.now + VERIFY_WITHIN_MS;
+    while (Math.max(...lags()) > 0 && sim.now < verifyBy) sim.runFor(ROUND_MS);
+    if (sim.now >= verifyBy) return this.#fail(`the lag stays at ${lags().join()} without faults`);
     const cut = sim.network.partition(this.#nodesIn(this.#region, sim.nodes));
     const cutMs = this.#random.pick([2_000, 10_000, 30_000]);
     const node = this.#random.pick(this.#nodesIn(this.#region));
     this.#complete(this.#client.put("unsent", "unsent", { ...LOCAL, node }));
-    this.#keys.add(keyIn("overwrite", "unsent"));
+    const unsent = keyIn("overwrite", "unsent");
+    this.#keys.add(unsent);
     this.#serveFor(cutMs);
-    const lags = (): number[] =>
-      sim.members.flatMap((id) => sim.node(id).regionLag.map(({ lagMs }) => lagMs));
-    if (Math.max(...lags()) < cutMs) this.#fail(`the lag is ${lags().join()} after ${cutMs} ms`);
+    if (Math.max(...lags()) < cutMs && !this.#excused.has(unsent)) {
+      this.#fail(`the lag is ${lags().join()} after ${cutMs} ms`);
+    }
     cut.heal();
     const healedAt = sim.now;
     this.#serveFor(4 * ROUND_MS);

@@ -236,6 +236,10 @@ class Run {
     }
     this.#expectRegionOutage();
     this.#settleCollections();
+    // Two regions remove a tombstone or an expired value at different times, and the final reads of
+    // the collections can detect a damaged row.
+    const mayDiffer = this.#outage !== undefined || this.#collections !== undefined;
+    if (mayDiffer && this.#findings.length === 0) this.#expectConvergence();
     this.#expectIdle();
   }
 

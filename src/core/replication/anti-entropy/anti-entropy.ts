@@ -249,6 +249,11 @@ export class AntiEntropy {
     return oldestAt;
   }
 
+  /** Compares all partitions with the peer soon, because it may lack a write that has no hint. */
+  onWriteMissed(now: Instant, peer: NodeId): void {
+    this.#schedule.onWriteMissed(now, peer);
+  }
+
   tree(partition: number): MerkleTree | undefined {
     return this.#trees.get(partition);
   }

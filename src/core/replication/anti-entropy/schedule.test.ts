@@ -203,3 +203,18 @@ test("schedule: a long list is paginated by whole partitions", () => {
     pairs(count).map(({ partition }) => partition),
   );
 });
+
+test("schedule: a peer that has missed a write is compared soon, and again after an older round", () => {
+  const schedule = createSchedule(1);
+  for (const pair of [schedule.take(0)!, schedule.take(0)!]) schedule.onInSync(0, pair, 0);
+  schedule.onWriteMissed(100, A);
+  const pair = schedule.take(110)!;
+  assert.equal(pair.peer, A);
+  schedule.onWriteMissed(115, A);
+  schedule.onInSync(120, pair, 110);
+  assert.equal(schedule.take(130), pair);
+  schedule.onInSync(130, pair, 130);
+  assert.ok(schedule.nextDue >= 750);
+  schedule.onWriteMissed(200, A);
+  assert.equal(schedule.nextDue, 210);
+});

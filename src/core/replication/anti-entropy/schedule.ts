@@ -10,6 +10,8 @@
  *     unstable, busy    soon, without backoff, because neither indicates a problem with the pair
  *     any other         soon, with exponential backoff
  *
+ * A pair is also due soon after its peer has missed a write that has no hint.
+ *
  * Pairs whose peer is down are not scheduled. A match in a round that the peer initiated counts for
  * this node too, so an idle cluster compares each pair once and not from both ends.
  *
@@ -76,6 +78,9 @@ export class RepairSchedule {
   readonly #pairs: Map<NodeId, Map<number, ScheduledPair>> = new Map();
   /** The pairs by due time. Entries that no longer match their pair's `dueAt` are skipped. */
   readonly #queue: Heap<DueEntry> = new Heap(isBefore);
+  /** When each peer last missed a write, and the peers whose pairs are all due soon for that. */
+  readonly #missedAt: Map<NodeId, Instant> = new Map();
+  readonly #rescheduled: Set<NodeId> = new Set();
   #nextSequence = 0;
   /** The pair that is being compared. */
   #current: ScheduledPair | undefined = undefined;
@@ -117,6 +122,15 @@ export class RepairSchedule {
       pair.cleanCount = 0;
       pair.failedCount = 0;
       this.#setDue(pair, now);
+    }
+  }
+
+  onWriteMissed(now: Instant, peer: NodeId): void {
+    this.#missedAt.set(peer, now);
+    if (this.#rescheduled.has(peer)) return;
+    this.#rescheduled.add(peer);
+    for (const pair of this.#pairs.get(peer)?.values() ?? []) {
+      if (pair.result === "in-sync") this.#setDue(pair, now + this.#config.retryMs);
     }
   }
 
@@ -173,7 +187,7 @@ export class RepairSchedule {
   onInSync(now: Instant, { partition, peer }: Pair, at: Instant): void {
     const pair = this.#find(partition, peer);
     if (pair === undefined) return;
-    const { intervalMs, intervalsMax } = this.#config;
+    const { intervalMs, intervalsMax, retryMs } = this.#config;
     const rounds = Math.min(1 << Math.min(pair.cleanCount++, 20), intervalsMax);
     pair.failedCount = 0;
     pair.verifiedAt = at;
@@ -181,8 +195,10 @@ export class RepairSchedule {
     if (this.#current === pair) this.#current = undefined;
     if (at >= pair.requestedAt) this.#requested.delete(pair);
     // A verification from before the request does not satisfy it.
-    const isStillRequested = this.#requested.has(pair);
-    this.#setDue(pair, isStillRequested ? now : now + this.#jitter(intervalMs * rounds));
+    if (this.#requested.has(pair)) return this.#setDue(pair, now);
+    if (at <= (this.#missedAt.get(peer) ?? -Infinity)) return this.#setDue(pair, now + retryMs);
+    this.#rescheduled.delete(peer);
+    this.#setDue(pair, now + this.#jitter(intervalMs * rounds));
   }
 
   /** Records the keys transferred by a round that this node initiated. */

@@ -383,6 +383,8 @@ test("hint delivery: the backlog of another region does not reach the write stal
 for (const cause of ["dropped", "expired"]) {
   test(`hint delivery: a target stays behind after its hints are ${cause}`, () => {
     const fixture = HandoffFixture.ready({ config: { hintExpiryMs: 2_000 } });
+    separateRegions(fixture);
+    fixture.handoff.start(fixture.now - 1);
     const lagMs = (): number => fixture.now - fixture.handoff.behindSince(fixture.now, nodeId("a"));
     for (const node of ["a", "b", "c"]) fixture.connect(node);
     assert.ok(lagMs() > 0, "an earlier boot may have had writes without hints");

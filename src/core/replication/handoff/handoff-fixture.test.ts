@@ -84,6 +84,7 @@ export class HandoffFixture {
       layout: () => this.layout,
       gcEpoch: () => 0,
       repairedAt: () => this.repairedAt,
+      onWriteMissed: () => {},
       onHintStored: () => {},
       isConnected: (node) => this.connected.has(node),
       job: this.scheduler.job("hints"),

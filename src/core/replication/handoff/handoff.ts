@@ -62,6 +62,8 @@ export interface HandoffDeps {
   isConnected(node: NodeId): boolean;
   /** Returns the time at which anti-entropy had verified all rows that the peer shares. */
   repairedAt(peer: NodeId): Instant;
+  /** Called when a peer in another region may lack a write that has no hint. */
+  onWriteMissed(now: Instant, peer: NodeId): void;
   /** Called when a hint is stored for this key, however briefly it will exist. */
   onHintStored(key: Key): void;
   /** Reports to the coordinator `to` that its hint is durable, or that the disk was full. */
@@ -91,7 +93,7 @@ export class Handoff implements DeadlineTarget {
   readonly #expired: Set<NodeId> = new Set();
   /** For each target with hints from this boot, the time from which it has missed writes. */
   readonly #hintedSince: Map<NodeId, Instant> = new Map();
-  /** For each target, the period in which it may have missed writes that have no hint. */
+  /** For each target in another region, the period in which it may have missed unhinted writes. */
   readonly #unhinted: Map<NodeId, { readonly since: Instant; readonly until: Instant }> = new Map();
   #startedAt: Instant = 0;
 
@@ -174,6 +176,9 @@ export class Handoff implements DeadlineTarget {
   }
 
   #markUnhinted(now: Instant, peer: NodeId, since: Instant = this.#missingSince(now, peer)): void {
+    const layout = this.#deps.layout();
+    if (layout.regionOf(peer) === layout.regionOf(this.#deps.self)) return;
+    this.#deps.onWriteMissed(now, peer);
     const before = this.#unhinted.get(peer);
     // `repairedAt` visits every partition, so a burst of writes does not call it each time.
     const isOpen =
