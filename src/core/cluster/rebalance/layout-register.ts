@@ -17,6 +17,9 @@
  *
  * If an operator declares most voters lost, the others agree without them (`survivorsOf`).
  *
+ * A node runs one proposal at a time, because each new ballot would reject the accept of the
+ * previous one. The newest waiting proposal runs next, as it has the most time left.
+ *
  * A proposer may be the only node that knows that its layout was chosen, and may then crash. A
  * voter that accepted a layout and receives no confirmation therefore reads the register itself.
  */
@@ -69,6 +72,8 @@ type Change = RegisterOperation["change"];
 
 interface OpenProposal {
   readonly proposal: Proposal;
+  /** The epoch of the layout on which the proposal is based. */
+  readonly epoch: number;
   readonly done: (now: Instant, agreement: LayoutAgreement) => void;
 }
 
@@ -88,6 +93,8 @@ export class LayoutRegister {
   readonly #acceptor: Acceptor = new Acceptor();
   readonly #proposer: Proposer;
   readonly #open: Map<number, OpenProposal> = new Map();
+  /** The ID of the open proposal that has started. The others wait for it. */
+  #running: number | undefined = undefined;
   #state: StoredRegister = { vote: undefined, floor: NO_BALLOT };
   /** The number of acceptor state writes in flight. */
   #storing = 0;
@@ -177,8 +184,19 @@ export class LayoutRegister {
     const parts = { config: DEFAULT_REGISTER_CONFIG, proposer: this.#proposer, random };
     const acceptorSet = { epoch: base.votersSince, voters: countedVoters(base, lost) };
     const proposal = new Proposal({ ...deps, ...parts, isUp, send }, acceptorSet);
-    this.#open.set(id, { proposal, done });
-    proposal.start(now);
+    this.#open.set(id, { proposal, epoch: base.epoch, done });
+    this.#runNext(now);
+  }
+
+  #runNext(now: Instant): void {
+    if (this.#running !== undefined) return;
+    const { epoch } = this.#deps.layout();
+    const [id, next] =
+      [...this.#open].findLast(([, open]) => open.epoch === epoch && now < open.proposal.dueAt) ??
+      [];
+    if (id === undefined) return;
+    this.#running = id;
+    next!.proposal.start(now);
     this.#finishProposal(now, id);
   }
 
@@ -225,9 +243,14 @@ export class LayoutRegister {
     this.#allUpSince = NEVER;
     const layout = this.#deps.layout();
     const acceptorSet = { epoch: layout.votersSince, voters: countedVoters(layout) };
-    for (const [id, { proposal }] of this.#open) {
-      proposal.onAcceptorSet(now, acceptorSet);
-      this.#finishProposal(now, id);
+    for (const [id, { proposal, epoch, done }] of this.#open) {
+      if (id === this.#running) {
+        proposal.onAcceptorSet(now, acceptorSet);
+        this.#finishProposal(now, id);
+      } else if (epoch < layout.epoch) {
+        this.#open.delete(id);
+        done(now, { kind: "agreed", layout, isOurs: false });
+      }
     }
   }
 
@@ -266,13 +289,16 @@ export class LayoutRegister {
     const outcome = open?.proposal.outcome;
     if (open === undefined || outcome === undefined) return;
     this.#open.delete(id);
-    if (outcome.kind === "unavailable" || outcome.kind === "unknown") {
-      return open.done(now, outcome);
-    }
+    if (id === this.#running) this.#running = undefined;
+    open.done(now, this.#agreementOf(outcome));
+    this.#runNext(now);
+  }
+
+  #agreementOf(outcome: RegisterOutcome): LayoutAgreement {
+    if (outcome.kind === "unavailable" || outcome.kind === "unknown") return outcome;
     const layout = outcome.value === undefined ? undefined : decodeLayoutRow(outcome.value);
     const isOurs = outcome.kind === "changed";
-    const agreed = layout ?? this.#deps.layout();
-    open.done(now, { kind: "agreed", layout: agreed, isOurs });
+    return { kind: "agreed", layout: layout ?? this.#deps.layout(), isOurs };
   }
 
   #handleRequest(from: NodeId, request: PaxosRequest): void {
