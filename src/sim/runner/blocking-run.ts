@@ -83,6 +83,7 @@ export class BlockingWorkload {
   readonly #triedAt: Map<Key, number> = new Map();
   #pushes = 0;
   #isStopped = false;
+  #isPaused = false;
 
   constructor(sim: Simulation, random: Random, collections: CollectionWorkload) {
     this.#sim = sim;
@@ -111,6 +112,11 @@ export class BlockingWorkload {
       }
     }
     this.#produce(safetyMs / LISTS.length / PUSHES_PER_LIST);
+  }
+
+  /** Paused workers postpone their attempts. */
+  setPaused(isPaused: boolean): void {
+    this.#isPaused = isPaused;
   }
 
   /**
@@ -221,7 +227,7 @@ export class BlockingWorkload {
       return gateway.queues.onMiss(wait, miss);
     }
     // Requests without a quorum would take the few in-flight slots that this phase's probes need.
-    if (this.#sim.phase === "subset") {
+    if (this.#sim.phase === "subset" || this.#isPaused) {
       return this.#later(gateway, RETRY_MS, () => this.#attempt(wait, [key, ...rest], miss));
     }
     this.#triedAt.set(key, this.#sim.now);

@@ -220,7 +220,10 @@ class Run {
     this.#rewriteLostKeys();
     this.#expectRebalanced();
     const { epoch } = sim.layout;
+    // On a slow link, the workers' requests alone can fill a low in-flight limit.
+    this.#blocking?.setPaused(sim.settings.regionDelayMs > 0);
     this.#expectQuorumOperations();
+    this.#blocking?.setPaused(false);
     if (this.#isCasRun) this.#expectAcceptorRecovery();
     this.#runFor(this.#drainMs());
     this.#expectConvergence();
@@ -330,12 +333,12 @@ class Run {
     // meanwhile.
     const isInfeasible = ({ target, goal }: LivenessProbe): boolean =>
       !sim.members.includes(node) || subset.infeasibleReason(target, goal) !== undefined;
-    this.#untilDone(probes, isInfeasible);
+    const withinMs = this.#untilDone(probes, isInfeasible);
     for (const probe of probes) {
       sim.countEvent(`subset/${probe.goal}`);
       if (probe.isDone || isInfeasible(probe)) continue;
       const detail =
-        `${probe.describe()} did not succeed in ${SUCCEED_WITHIN_MS} ms, ` +
+        `${probe.describe()} did not succeed in ${withinMs} ms, ` +
         `with ${subset.members.join(" ")} left`;
       this.#report("liveness", probe.goal === "write" ? "L2" : "L1", detail);
     }
@@ -404,21 +407,27 @@ class Run {
         (target, index) =>
           new LivenessProbe(sim, node, target, index % 2 === 0 ? "read-write" : "read"),
       );
-      this.#untilDone(probes);
+      const withinMs = this.#untilDone(probes);
       // A late layout change may have removed the node.
       if (!sim.members.includes(node)) continue;
       for (const probe of probes.filter(({ isDone }) => !isDone)) {
-        const detail = `${probe.describe()} did not succeed in ${SUCCEED_WITHIN_MS} ms`;
+        const detail = `${probe.describe()} did not succeed in ${withinMs} ms`;
         this.#report("liveness", "L1", detail);
       }
     }
   }
 
+  /** Runs the probes, and returns the time that they were allowed. */
   #untilDone(
     probes: readonly LivenessProbe[],
     isInfeasible: (probe: LivenessProbe) => boolean = () => false,
-  ): void {
+  ): number {
     const sim = this.#sim;
+    // Requests beyond the in-flight limit take turns. In each turn, a request may cross the link
+    // between regions four times: to its coordinator, to the replicas, and back.
+    const requests = probes.length + probes.filter(({ goal }) => goal === "read-write").length;
+    const turns = Math.floor(requests / sim.config.inFlightMax);
+    const within = SUCCEED_WITHIN_MS + turns * 4 * sim.settings.regionDelayMs;
     const areDone = (): boolean => {
       for (const probe of probes) probe.poll(sim.now, () => isInfeasible(probe));
       return probes.every(({ isDone }) => isDone);
@@ -431,8 +440,9 @@ class Run {
     let before: number;
     do {
       before = feasibilityChanges();
-      if (sim.runUntil(areDone, { within: SUCCEED_WITHIN_MS })) return;
+      if (sim.runUntil(areDone, { within })) break;
     } while (feasibilityChanges() > before && this.#isHealthy);
+    return within;
   }
 
   get #targets(): readonly WorkloadKey[] {
