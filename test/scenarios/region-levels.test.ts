@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
+import { keyIn } from "#src/sim/cluster/clients.ts";
 import { Simulation, type SimulationOptions } from "#src/sim/index.ts";
 
 const DELAY_MS = 40;
@@ -133,4 +134,30 @@ test("regions: the lag ignores one node, and without hints it waits for anti-ent
   assert.ok(sim.runUntil(() => lagMs(sim) === 0, { within: 180_000 }));
   const holders = US.filter((node) => sim.node(node).rows.length > 0);
   assert.ok(holders.length >= 2);
+});
+
+test("regions: a put with a global level needs no local replica, despite a local default", () => {
+  const sim = cluster({ nodes: 7, config: { r: "local-quorum", w: "local-quorum" } });
+  const replicas = sim.replicas(keyIn("overwrite", "k")).filter((id) => sim.regionOf(id) === "us");
+  const node = [...US, "n7"].find((id) => !replicas.includes(id as NodeId))!;
+  for (const id of replicas) sim.node(id).crash();
+  sim.runFor(1_000);
+  const client = sim.client("c1", { node });
+  assert.equal(complete(sim, client.put("k", "v")), "QUORUM_NOT_MET");
+  assert.equal(complete(sim, client.put("k", "v", { w: 3 })), "ok");
+});
+
+test("regions: the overlapping layout proposals of one node do not block each other", () => {
+  const sim = cluster({ regionDelayMs: 100 });
+  // A majority of the voters is in eu, so each round of n4 crosses the link.
+  let [agreed, won] = [0, 0];
+  for (let count = 0; count < 20; count++) {
+    sim.changeBucket(`b${count}`, { mode: "lww" }, "n4", (agreement) => {
+      if (agreement.kind === "agreed") agreed++;
+      if (agreement.kind === "agreed" && agreement.isOurs) won++;
+    });
+    sim.runFor(10);
+  }
+  sim.runFor(1_000);
+  assert.deepEqual([agreed, won], [20, 1]);
 });

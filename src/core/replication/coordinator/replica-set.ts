@@ -41,7 +41,7 @@ interface QuorumSize {
   readonly primaries: number;
 }
 
-type Resolver = Pick<CoordinatorEnv, "config" | "self">;
+type Resolver = Pick<CoordinatorEnv, "config" | "self" | "liveness">;
 
 const ONE: QuorumSize = { all: 1, primaries: 1 };
 
@@ -50,12 +50,13 @@ export function resolveReplicaSet(
   layout: Layout,
   partition: number,
   request: ClientRequest,
-  { config, self }: Resolver,
+  resolver: Resolver,
 ): ReplicaSet | Failed {
+  const { config, self } = resolver;
   const { owners: replicas, coOwners, all: writeReplicas } = layout.holders(partition);
   const hasRegions = layout.regions.length > 1;
   if (hasRegions && levelsOf(request, config).some(isRegional)) {
-    return resolveRegional(layout, partition, request, { config, self });
+    return resolveRegional(layout, partition, request, resolver);
   }
   const reading = readQuorumSize(config, request, replicas.length);
   if ("kind" in reading) return levelFailure(layout, partition, request, config, reading);
@@ -101,7 +102,7 @@ function resolveRegional(
   layout: Layout,
   partition: number,
   request: ClientRequest,
-  { config, self }: Resolver,
+  { config, self, liveness }: Resolver,
 ): ReplicaSet | Failed {
   const { owners, coOwners, all } = layout.holders(partition);
   const [r, w] = levelsOf(request, config);
@@ -113,8 +114,13 @@ function resolveRegional(
       : [nodes];
     return groups.filter((group) => group.length > 0);
   };
-  const isLocal = isLocalLevel(r) || isLocalLevel(w);
-  const coordinators = maskOf(all, isLocal ? inRegion(layout, owners, own) : owners);
+  const local = inRegion(layout, owners, own);
+  // A put has no read phase, so a local read level must not make it unavailable.
+  const mayLeave =
+    request.operation === "put" &&
+    !local.some((id) => id === self || (liveness.isConnected(id) && liveness.isResponsive(id)));
+  const isLocal = isLocalLevel(w) || (isLocalLevel(r) && !mayLeave);
+  const coordinators = maskOf(all, isLocal ? local : owners);
   if (coordinators === 0) {
     const detail =
       `the region of node ${self} has no replicas of this key, because it is joining or leaving ` +
