@@ -120,7 +120,10 @@ export class RegionOutage {
       sim.members.flatMap((id) => sim.node(id).regionLag.map(({ lagMs }) => lagMs));
     // A node that restarted in the fault phase has a lag until anti-entropy has verified its peers.
     const verifyBy = sim.now + VERIFY_WITHIN_MS;
-    while (Math.max(...lags()) > 0 && sim.now < verifyBy) sim.runFor(ROUND_MS);
+    while (Math.max(...lags()) > 0 && sim.now < verifyBy) {
+      this.readDivergent();
+      sim.runFor(ROUND_MS);
+    }
     if (sim.now >= verifyBy) return this.#fail(`the lag stays at ${lags().join()} without faults`);
     const cut = sim.network.partition(this.#nodesIn(this.#region, sim.nodes));
     const cutMs = this.#random.pick([2_000, 10_000, 30_000]);
