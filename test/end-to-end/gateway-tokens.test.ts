@@ -272,6 +272,7 @@ test("gateways: a keyspace event reaches only the tokens that may read its key",
     return `HELLO 3 AUTH ${name} ${stdout.trim()}`;
   };
   const asReader = await create("reader", "read default/open*", "read channels/*");
+  const asOutsider = await create("outsider", "read default/*");
   const asWriter = await create("writer", "admin", "read *", "write default/*");
   await using node = await redisNode({ tokens: file });
   using reader = new RawRedisClient(node.port);
@@ -285,6 +286,11 @@ test("gateways: a keyspace event reaches only the tokens that may read its key",
   for (const line of writes) assert.equal(await writer.send(line), "+OK\r\n");
   await eventually("the event arrives", async () => assert.match(received, /set\r\n\$4\r\nopen/));
   assert.doesNotMatch(received, /secret/);
+  // This pattern exceeds its step limit on the hidden channel.
+  using outsider = new RawRedisClient(node.port);
+  await outsider.send(asOutsider);
+  await reader.send(`SUBSCRIBE ${"a".repeat(400)}`);
+  assert.equal(await outsider.send(`PUBSUB CHANNELS a*${"?".repeat(200)}b`), "*0\r\n");
 });
 
 test("gateways: a grant matches the UTF-8 bytes of its pattern", () => {

@@ -79,6 +79,22 @@ test("notifications: the events of a command are those of Redis", { skip }, asyn
   assert.deepEqual(differences, []);
 });
 
+test("notifications: the events of a script do not repeat its key in the result", async () => {
+  await using node = await redisNode({}, { request: { valueBytesMax: 16_384 } });
+  using client = new RawRedisClient(node.port);
+  await client.send("CONFIG SET notify-keyspace-events KEA");
+  const script = "for i = 1, 100 do redis.call('INCR', KEYS[1]) end return 1";
+  assert.equal(await client.send(`EVAL "${script}" 1 ${"k".repeat(500)}`), ":1\r\n");
+});
+
+test("pub/sub: a subscription does not count toward the concurrency limit", async (t) => {
+  await using node = await redisNode();
+  using client = new RawRedisClient(node.port);
+  const { mock } = t.mock.method(node.server.concurrencyLimit, "onStarted");
+  await client.send("SUBSCRIBE a", "UNSUBSCRIBE a");
+  assert.equal(mock.callCount(), 0);
+});
+
 test("notifications: every write command has a rule for its events", () => {
   const without = COMMAND_GROUPS.flatMap(({ commands }) => commands)
     .filter(

@@ -1,7 +1,9 @@
 /** Tests subscriber counts and keyspace notifications on three nodes. */
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { eventually } from "../support/eventually.ts";
+import { RawRedisClient } from "../support/raw-redis-client.ts";
 import { RedisCluster } from "../support/redis-cluster.ts";
 
 const cluster = await RedisCluster.start();
@@ -41,6 +43,44 @@ test("pub/sub: a node that has missed reports gets all counts again", async () =
     assert.deepEqual(new Set(await third.pubsub("CHANNELS")), new Set(channels));
   });
   subscriber.disconnect();
+});
+
+test("pub/sub: a message does not overtake a confirmation that waits for a node", async () => {
+  using subscriber = new RawRedisClient(cluster.ports[0]!);
+  await subscriber.send("HELLO 3", "SUBSCRIBE first");
+  cluster.nodes[2]!.kill("SIGSTOP");
+  const received = subscriber.send("SUBSCRIBE late");
+  await eventually("a receiver", async () => assert.equal(await first.publish("late", "x"), 1));
+  const text = await received.finally(() => cluster.nodes[2]!.kill("SIGCONT"));
+  assert.match(text, /^>3\r\n\$9\r\nsubscribe[^]*message/);
+});
+
+test("pub/sub: a node that has missed the last unsubscription gets it soon", async () => {
+  const subscriber = cluster.connect(0);
+  const counts = (): Promise<unknown> => third.pubsub("NUMSUB", "one", "two");
+  await subscriber.subscribe("one", "two");
+  await eventually("the counts", async () =>
+    assert.deepEqual(await counts(), ["one", 1, "two", 1]),
+  );
+  cluster.nodes[2]!.kill("SIGSTOP");
+  await subscriber.unsubscribe("one");
+  await subscriber.unsubscribe("two");
+  // The report must time out, which no client can observe.
+  await sleep(2_200);
+  cluster.nodes[2]!.kill("SIGCONT");
+  const isEmpty = async (): Promise<void> => assert.deepEqual(await counts(), ["one", 0, "two", 0]);
+  await eventually("no subscribers, before the lease ends", isEmpty, 6_000);
+});
+
+test("pub/sub: the messages of a script are limited", async () => {
+  const publish = "redis.call('PUBLISH', string.rep('c', 1025), '')";
+  await assert.rejects(first.eval(publish, 0), /the limit is 1024/);
+  const flood = "for i = 1, 100 do pcall(redis.pcall, 'PUBLISH', 'c', ARGV[1]) end";
+  const message = "x".repeat(500_000);
+  await assert.rejects(first.eval(flood, 0, message), /messages of the script exceed/);
+  const script = `redis.call('SET', KEYS[1], 1) ${flood}`;
+  await assert.rejects(first.eval(script, 1, "flood", message), /messages of the script exceed/);
+  assert.equal(await first.exists("flood"), 0);
 });
 
 test("notifications: one CONFIG SET enables them on all nodes and databases", async () => {

@@ -16,7 +16,7 @@ export const runEncodedPrograms: ProgramRunner = async (bytes, store) => {
   const result = encodeResults(ended);
   if (result.length <= store.valueBytesMax) return { result, commits: ended.status === "done" };
   const detail =
-    `the replies of the transaction have ${result.length} bytes, but request.valueBytesMax is ` +
-    `${store.valueBytesMax}; nothing was written, so read less at a time`;
+    `the replies and messages of the transaction have ${result.length} bytes, but ` +
+    `request.valueBytesMax is ${store.valueBytesMax}; nothing was written, so do less at a time`;
   return failed("VALUE_TOO_LARGE", detail);
 };

@@ -203,11 +203,13 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
 
   /**
    * Sends pub/sub messages. Pausing reads cannot slow them down, so a subscriber that falls behind
-   * is disconnected.
+   * is disconnected. A message must not overtake the confirmation of its subscription.
    */
   push(pushes: PushReply): void {
-    if (this.isWritable) this.writeReply(pushes);
-    else this.destroy("the subscriber is not reading its messages");
+    const isHeld = this.#replies.length > 0 && this.#session.lastCommand.endsWith("subscribe");
+    if (!this.isWritable) this.destroy("the subscriber is not reading its messages");
+    else if (isHeld) this.#replies.add(false).resolve(pushes);
+    else this.writeReply(pushes);
     this.#updateAccount();
   }
 
@@ -329,7 +331,9 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
       const { isScript, flags } = invocation.command;
       const result = this.#run(invocation);
       if (isScript && result instanceof Promise) result.catch(this.#onScriptFailed);
-      this.#enqueueReply(result, flags.includes("blocking"));
+      const isBlocking =
+        result instanceof Promise && (flags.includes("blocking") || flags.includes("pubsub"));
+      this.#enqueueReply(result, isBlocking);
     } catch (error) {
       this.#enqueueReply(toErrorReply(error));
     }
@@ -367,8 +371,8 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
   }
 
   /**
-   * Reserves the reply's slot in the queue. Blocking commands bypass the concurrency limit, because
-   * their latency does not reflect load.
+   * Reserves the reply's slot in the queue. Blocking commands and subscriptions bypass the
+   * concurrency limit, because their latency does not reflect load.
    */
   #enqueueReply(result: CommandResult, isBlocking = false): void {
     const isSuppressed = !this.#session.shouldReply();

@@ -1,13 +1,18 @@
 /** The pub/sub commands. `session/pubsub.ts` tracks subscriptions and delivers messages. */
-import { binaryToBytes, bytesToBinary } from "../../../core/base/utf8.ts";
-import { type ChannelKind, CHANNELS, countReceivers, messageItem } from "../session/pubsub.ts";
+import { binaryToBytes } from "../../../core/base/utf8.ts";
+import {
+  type ChannelKind,
+  CHANNELS,
+  countReceivers,
+  messageItem,
+  channelName,
+} from "../session/pubsub.ts";
 import { type RedisCommand, keylessCommand, type CommandRunner } from "./command.ts";
 import { Glob } from "../session/glob.ts";
 import { RedisError } from "../resp/redis-error.ts";
 import { PushReply, type RespReply } from "../resp/reply.ts";
 import type { RedisSession } from "../session/session.ts";
 
-const NAME_BYTES_MAX = 1_024;
 /**
  * Channels are limited per connection. The pattern limit is shared by all clients of the listener,
  * because every message is matched against every pattern.
@@ -92,7 +97,7 @@ export const SUBSCRIPTION_COMMANDS: readonly RedisCommand[] = [
 
 function publish(kind: "" | "s"): CommandRunner {
   return (session, args) => {
-    const channel = nameIn(args[1]!);
+    const channel = channelName(args[1]!);
     session.assertAllowed("write", CHANNELS + channel);
     const { channels, host } = session.server;
     channels.publish(messageItem(kind, channel, args[2]!));
@@ -117,7 +122,7 @@ function subscribe(kind: ChannelKind): CommandRunner {
         `ERR too many subscriptions: ${count} exceeds the limit of ${max} ${scope}`,
       );
     }
-    const names = args.slice(1).map(nameIn);
+    const names = args.slice(1).map(channelName);
     for (const name of names) {
       session.assertAllowed("read", CHANNELS + (kind === "p" ? new Glob(name).prefix : name));
     }
@@ -134,7 +139,8 @@ function subscribe(kind: ChannelKind): CommandRunner {
 
 function unsubscribe(kind: ChannelKind): CommandRunner {
   return async (session, args) => {
-    const names = args.length > 1 ? args.slice(1).map(nameIn) : [...session.subscriptions[kind]];
+    const names =
+      args.length > 1 ? args.slice(1).map(channelName) : [...session.subscriptions[kind]];
     const confirmations = names.map((name) => {
       session.server.channels.remove(session, kind, name);
       return confirmation(session, kind, "unsubscribe", name);
@@ -159,9 +165,10 @@ function confirmation(
 
 function listed(kind: ChannelKind): CommandRunner {
   return (session, args) => {
-    const glob = new Glob(args[2] === undefined ? "*" : nameIn(args[2]));
+    const glob = new Glob(args[2] === undefined ? "*" : channelName(args[2]));
+    // A match can throw, which would reveal a hidden name.
     const isShown = (name: string): boolean =>
-      glob.matches(name) && session.isAllowed("read", CHANNELS + name);
+      session.isAllowed("read", CHANNELS + name) && glob.matches(name);
     return [...session.server.host.subscribers.totals[kind || "c"].keys()]
       .filter(isShown)
       .map((name) => binaryToBytes(name));
@@ -171,15 +178,8 @@ function listed(kind: ChannelKind): CommandRunner {
 function counted(kind: ChannelKind): CommandRunner {
   return (session, args) =>
     args.slice(2).flatMap((arg): RespReply[] => {
-      const name = nameIn(arg);
+      const name = channelName(arg);
       session.assertAllowed("read", CHANNELS + name);
       return [arg, session.server.host.subscribers.totals[kind || "c"].get(name)?.count ?? 0];
     });
-}
-
-function nameIn(arg: Uint8Array): string {
-  if (arg.length <= NAME_BYTES_MAX) return bytesToBinary(arg);
-  throw new RedisError(
-    `ERR the channel name or pattern has ${arg.length} bytes; the limit is ${NAME_BYTES_MAX}`,
-  );
 }

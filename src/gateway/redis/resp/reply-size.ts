@@ -3,7 +3,7 @@
  * use would otherwise be unbounded.
  */
 import { RedisError } from "./redis-error.ts";
-import { EncodedList, type RespReply } from "./reply.ts";
+import { EncodedList, PushReply, type RespReply } from "./reply.ts";
 
 export const REPLY_BYTES_MAX: number = 256 * 1024 * 1024;
 const ELEMENT_BYTES = 16;
@@ -33,8 +33,9 @@ export class ReplySize {
 export function bytesOf(reply: RespReply): number {
   if (reply instanceof Uint8Array || typeof reply === "string") return ELEMENT_BYTES + reply.length;
   if (reply instanceof EncodedList) return ELEMENT_BYTES + reply.bytes;
-  if (typeof reply !== "object" || reply === null || !(Symbol.iterator in reply)) {
-    return ELEMENT_BYTES;
+  if (typeof reply !== "object" || reply === null) return ELEMENT_BYTES;
+  if (!(Symbol.iterator in reply)) {
+    return reply instanceof PushReply ? bytesOf(reply.lists) : ELEMENT_BYTES;
   }
   let bytes = ELEMENT_BYTES;
   for (const each of reply as Iterable<RespReply>) bytes += bytesOf(each);

@@ -22,7 +22,7 @@ import { isSliceOver, nextSlice } from "../lua/time-slice.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError, toErrorReply } from "../resp/redis-error.ts";
 import { ErrorReply, type RespReply, StatusReply } from "../resp/reply.ts";
-import { ReplySize } from "../resp/reply-size.ts";
+import { bytesOf, ReplySize } from "../resp/reply-size.ts";
 import type { RespVersion } from "../resp/reply-writer.ts";
 import {
   type CommandResult,
@@ -35,7 +35,7 @@ import { type DataSession, isDataCommand } from "./data-session.ts";
 import { KeyspaceEvents } from "./keyspace-events.ts";
 import type { Keyspace } from "./keyspace.ts";
 import type { ProgramBatchResult, Program, ProgramBatch, ProgramResult } from "./program.ts";
-import { CHANNELS, countReceivers, messageItem } from "./pubsub.ts";
+import { channelName, CHANNELS, countReceivers, messageItem } from "./pubsub.ts";
 import { redisKey } from "./redis-key.ts";
 import { scriptDigestOf } from "./script-cache.ts";
 import { watchVersions } from "./watch-version.ts";
@@ -48,6 +48,8 @@ const PONG = new StatusReply("PONG");
 const TOO_SLOW =
   `ERR the transaction ran for more than ${PROGRAM_MS_MAX} ms; ` +
   "nothing was written, so do less at a time";
+const TOO_MANY_MESSAGES =
+  "ERR the messages of the script exceed request.valueBytesMax; nothing was written or published";
 export const CROSS_SLOT: string =
   "CROSSSLOT Keys in request don't hash to the same slot. A script runs in isolation, so its " +
   "keys need a common hash tag, as in {user:7}:name; nothing was written";
@@ -104,6 +106,7 @@ class ProgramSession implements DataSession, Keyspace {
   readonly #store: ProgramStore;
   readonly #lua: LuaEngine | undefined;
   readonly #messages: ChangeFeedItem[] = [];
+  #publishedBytes = 0;
   readonly #events: KeyspaceEvents = new KeyspaceEvents(
     () => this.#store.catalogue,
     (item) => this.#messages.push(item),
@@ -278,12 +281,15 @@ class ProgramSession implements DataSession, Keyspace {
 
   /** The message is published after the commit. */
   #publish(kind: "" | "s", args: CommandArgs): RespReply {
-    const channel = bytesToBinary(args[1]!);
+    let channel: string;
     try {
+      channel = channelName(args[1]!);
       this.#assertAllowed("write", CHANNELS + channel);
     } catch (error) {
       return toErrorReply(error);
     }
+    this.#publishedBytes += bytesOf(args[1]!) + args[2]!.length;
+    if (this.#publishedBytes > this.valueBytesMax) this.#abort(TOO_MANY_MESSAGES);
     this.#messages.push(messageItem(kind, channel, args[2]!));
     return countReceivers(this.#store.subscribers, kind, channel);
   }

@@ -96,10 +96,15 @@ export function encodeResults(batch: ProgramBatchResult): Uint8Array {
   if (batch.status !== "done") return writer.finish();
   writeList(writer, batch.results, ({ replies, messages, writtenKeys }) => {
     writeValue(writer, replies);
-    writePairs(
-      writer,
-      messages.map(({ topic, body }) => [topic, body]),
-    );
+    // The size of a result is limited, so the events of one key share its name.
+    const topics = new Map<string, number>();
+    writeList(writer, messages, ({ topic, body }) => {
+      writer.varint(topics.get(topic) ?? topics.size);
+      writer.blob(body);
+      if (topics.has(topic)) return;
+      topics.set(topic, topics.size);
+      writer.binary(topic);
+    });
     writeList(writer, writtenKeys, (key) => writer.binary(key));
   });
   return writer.finish();
@@ -112,10 +117,18 @@ export function decodeResults(bytes: Uint8Array): ProgramBatchResult {
   if (status === "aborted") return { status, error: fromBinary(reader.binary()) };
   const results = readList(reader, () => ({
     replies: readValue(reader) as ProgramResult["replies"],
-    messages: readPairs(reader).map(([topic, body]) => ({ topic, body: new Uint8Array(body) })),
+    messages: readMessages(reader),
     writtenKeys: readList(reader, () => reader.binary() as Key),
   }));
   return { status, results };
+}
+
+function readMessages(reader: ByteReader): ChangeFeedItem[] {
+  const topics: string[] = [];
+  return readList(reader, () => {
+    const [at, body] = [reader.varint(), new Uint8Array(reader.blob())];
+    return { topic: (topics[at] ??= reader.binary()), body };
+  });
 }
 
 /** The replies that hold a text. Their index is their tag, and `TAGS` follow. */

@@ -14,6 +14,7 @@ import { type ChangeFeed, KEY_EVENT_TOPICS } from "../../../server/admin/change-
 import type { Host } from "../../../server/runtime/host.ts";
 import type { SubscriberCounts } from "../../../server/runtime/subscriber-counts.ts";
 import { Glob } from "./glob.ts";
+import { RedisError } from "../resp/redis-error.ts";
 import { PushReply } from "../resp/reply.ts";
 import { BUCKETS } from "./keyspace.ts";
 import { redisNameOf } from "./redis-key.ts";
@@ -46,7 +47,16 @@ const TOPICS = "#";
 const SHARD_TOPICS = "#s";
 const PLAIN_TOPICS = "#c";
 
+const NAME_BYTES_MAX = 1_024;
+
 const GLOBS = new WeakMap<object, Glob>();
+
+export function channelName(arg: Uint8Array): string {
+  if (arg.length <= NAME_BYTES_MAX) return bytesToBinary(arg);
+  throw new RedisError(
+    `ERR the channel name or pattern has ${arg.length} bytes; the limit is ${NAME_BYTES_MAX}`,
+  );
+}
 
 export function messageItem(kind: "" | "s", channel: string, message: Uint8Array): ChangeFeedItem {
   const topic = (kind === "s" ? SHARD_TOPICS : PLAIN_TOPICS) + channel;

@@ -38,7 +38,8 @@ export class SubscriberReports {
     this.#backend = backend;
     this.#node = node;
     this.#timer = setInterval(() => {
-      if (this.#counts.size > 0) void this.flush();
+      // This goes on without subscribers, because a member may have missed the last change.
+      if (this.#members.size > 0) void this.flush();
     }, RENEW_MS).unref();
   }
 
