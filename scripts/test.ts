@@ -39,14 +39,18 @@ const LONG_SUITE = [
   /^test\/redis\/stream-/,
 ];
 /** These take minutes. They start first so that they do not run alone at the end. */
-const SLOWEST = /^test\/(chaos|mutations|package|scenarios|seeds)\//;
+const SLOWEST = [
+  /^test\/(chaos|package|scenarios)\//,
+  /^test\/(mutations\/injected-bugs|seeds\/sweep|redis\/(against-redis|fuzz))\./,
+  /^test\/end-to-end\/(cli-backup|cluster-regions|rolling-upgrade|tutorials)\./,
+];
 /** The files that share one process with the rest of their folder. */
 const SHARED = /^(src|scripts|test\/cluster|test\/scenarios)\//;
 /** These put full load on real processes and limit the latency, so no other test runs meanwhile. */
 const EXCLUSIVE = /^test\/end-to-end\/cli-faults\./;
 
 const FILE_TIMEOUT_MS = 600_000;
-/** In CI, the simulation suite has the lowest priority while the long suite runs. */
+/** In CI, the simulation suite has the lowest priority while the other suites run. */
 const SIMULATION_TIMEOUT_MS = 2_400_000;
 /** A failed test may leave a server open. Its file is stopped after this time without a result. */
 const FAILED_FILE_IDLE_MS = 90_000;
@@ -93,7 +97,7 @@ const jobs = createJobs(
   ["src", "scripts", "test"]
     .flatMap(listTests)
     .filter(isSelected)
-    .toSorted((one, other) => Number(SLOWEST.test(other)) - Number(SLOWEST.test(one))),
+    .toSorted((one, other) => Number(isSlowest(other)) - Number(isSlowest(one))),
 );
 const counts = { finishedJobs: 0, passed: 0, failed: 0, skipped: 0 };
 const failures: string[] = [];
@@ -114,6 +118,10 @@ if (counts.failed > 0 || counts.passed === 0) process.exitCode = 1;
 function isSelected(path: string): boolean {
   if (positionals.length > 0 && !positionals.some((part) => path.includes(part))) return false;
   return suite === "all" || suite === suiteOf(path);
+}
+
+function isSlowest(path: string): boolean {
+  return SLOWEST.some((pattern) => pattern.test(path));
 }
 
 function suiteOf(path: string): string {
@@ -160,7 +168,7 @@ async function runJob(job: Job): Promise<void> {
     }
     fail(job, name, inspect(error.cause ?? error));
     clearTimeout(idleTimer);
-    idleTimer = setTimeout(() => stop.abort("The file hung after a failure."), FAILED_FILE_IDLE_MS);
+    idleTimer = setTimeout(() => stop.abort(new Error("The file hung after a failure.")), FAILED_FILE_IDLE_MS);
   });
   await stream.toArray();
   clearTimeout(idleTimer);

@@ -100,7 +100,8 @@ class Sandbox {
   async save({ name, source }: FileStep): Promise<void> {
     writeFileSync(join(this.#dir, name), source);
     if (!name.endsWith(".js")) return;
-    const flags = "--ignoreConfig --target es2023 --types node --checkJs --noEmit";
+    // test/package/ checks the declaration files, which takes most of the time.
+    const flags = "--ignoreConfig --target es2023 --types node --checkJs --noEmit --skipLibCheck";
     await this.#runToEnd(`node_modules/.bin/tsc ${flags} ${name}`, "");
   }
 
