@@ -168,7 +168,10 @@ async function runJob(job: Job): Promise<void> {
     }
     fail(job, name, inspect(error.cause ?? error));
     clearTimeout(idleTimer);
-    idleTimer = setTimeout(() => stop.abort(new Error("The file hung after a failure.")), FAILED_FILE_IDLE_MS);
+    idleTimer = setTimeout(
+      () => stop.abort(new Error("The file hung after a failure.")),
+      FAILED_FILE_IDLE_MS,
+    );
   });
   await stream.toArray();
   clearTimeout(idleTimer);

@@ -54,7 +54,7 @@ test("workers: a node with several workers is served, seen, stopped and replaced
   other.socket.write("SUBSCRIBE news\r\n");
   await once(other.socket, "data");
   const message = once(other.socket, "data");
-  assert.equal(await one.send("PUBLISH news hello"), ":0\r\n", "its subscriber is elsewhere");
+  assert.equal(await one.send("PUBLISH news hello"), ":1\r\n", "the other worker's subscriber");
   assert.match(String(await message), /hello/);
 
   const cli = ["--node", address(0)];

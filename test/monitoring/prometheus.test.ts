@@ -44,6 +44,8 @@ const VARIABLES: Readonly<Record<string, string>> = {
 };
 const SELECTOR = /\b(?:up|(?:gramme|process|nodejs)_\w+)\b(?:\{[^}]*\})?/g;
 const WITHIN_MS = 60_000;
+/** The lag metric has series only in a cluster with regions. */
+const REGIONS = ["eu", "eu", "us"];
 
 const prometheus = debianProgram("prometheus");
 const promtool = debianProgram("promtool", "prometheus");
@@ -93,9 +95,10 @@ describe("prometheus", { skip: prometheus.skip || promtool.skip }, () => {
     const { dir } = certificates;
     const id = `n${index}`;
     const { ca, cert, key } = certificates.make("node", id);
-    const peers = addresses.map((address, each) => `n${each}=${address}`).join(",");
+    const peers = addresses.map((address, each) => `n${each}=${address}@${REGIONS[each]}/`).join();
     nodes[index] = await RunningProcess.start([
       ...["start", "--id", id, "--listen", addresses[index]!, "--peers", peers],
+      ...["--region-replicas", "eu=2,us=1"],
       ...["--data-dir", join(dir, id), ...SMALL_RING, ...SMALL_RESERVE],
       ...["--tls-ca", ca, "--tls-cert", cert, "--tls-key", key],
       ...["--http", targets[index]!, "--tokens", join(dir, "tokens")],

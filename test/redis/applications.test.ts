@@ -224,14 +224,9 @@ describe("when the coordinator of their keys is killed", { concurrency: true }, 
 
   test("RQ loses no acknowledged job", python, () => {
     const url = `redis://127.0.0.1:${cluster.ports[1]}`;
-    return assertAllRun("rq", [
-      "-c",
-      "from rq.cli import main; main()",
-      "worker",
-      "--url",
-      url,
-      names.rq,
-    ]);
+    // RQ forks for each job, and each fork would otherwise import the application again.
+    const program = "import jobs; from rq.cli import main; main()";
+    return assertAllRun("rq", ["-c", program, "worker", "--url", url, names.rq]);
   });
 
   test("django-redis loses no acknowledged increment of two processes", python, async () => {
