@@ -174,7 +174,7 @@ function tombstoneGcStore(deps: NodeDeps, access: RowAccess): TombstoneGcStore {
   const kindOf = (row: Uint8Array | undefined): Collectable | undefined =>
     row === undefined ? undefined : collectableKind(row, cutoffMs(), deadEntriesMin);
   return {
-    get: (partition, key) => rows.get(partition, key),
+    get: (partition, key) => replica().storedRow(partition, key),
     scan: (partition, from, limit) => rows.scan(partition, from, limit),
     collectableInMs: (row) => Math.max(0, collectableFromMs(row, deadEntriesMin) - cutoffMs()),
     kindOf,

@@ -188,6 +188,13 @@ export class Replica {
     this.#onDamaged?.(partition, key);
   }
 
+  /** Returns the encoded row, and reports it if it is damaged. */
+  storedRow(partition: number, key: Key): RowRead {
+    const row = this.#rows.get(partition, key);
+    if (row === DAMAGED && !this.#isNewChunk(partition, key)) this.reportDamage(partition, key);
+    return row;
+  }
+
   /** Returns the encoded record without decoding it, or undefined if there is no row. */
   recordBytes(partition: number, key: Key): Uint8Array | undefined | typeof DAMAGED {
     const bytes = this.#rows.get(partition, key);
@@ -345,8 +352,7 @@ export class Replica {
 
   /** Returns the key's row if it is readable and has this digest. */
   rowWithDigest({ partition, key }: RowId, digest: RecordDigest): Uint8Array | undefined {
-    const row = this.#rows.get(partition, key);
-    if (row === DAMAGED && !this.#isNewChunk(partition, key)) this.reportDamage(partition, key);
+    const row = this.storedRow(partition, key);
     if (row === undefined || row === DAMAGED) return undefined;
     const { high, low } = rowDigest(row);
     return high === digest.high && low === digest.low ? row : undefined;
