@@ -55,6 +55,10 @@ export class FinalView implements RunView {
     this.#rows = new Map([...rows].map(([node, ofNode]) => [node, readable(ofNode)]));
   }
 
+  regionOf(node: NodeId): string {
+    return this.layout.regionOf(node);
+  }
+
   isUp(): boolean {
     return true;
   }

@@ -103,8 +103,7 @@ class AckDurabilityChecker extends BaseChecker {
     const holding = owners.filter((replica) => this.#holds(replica, entry.key, entry.context!));
     for (const { region, needed, primaries } of writeQuorumsOf(this.run, entry)) {
       const count = (nodes: readonly NodeId[]): number =>
-        nodes.filter((node) => region === undefined || this.run.layout.regionOf(node) === region)
-          .length;
+        nodes.filter((node) => region === undefined || this.run.regionOf(node) === region).length;
       const where = region === undefined ? "" : ` in ${region}`;
       const holders = count(holding);
       if (holders < primaries) {

@@ -100,6 +100,10 @@ class ScriptedRun implements RunView {
     return this.#checker.observer ?? {};
   }
 
+  regionOf(node: NodeId): string {
+    return this.layout.regionOf(node);
+  }
+
   isUp(): boolean {
     return true;
   }

@@ -53,6 +53,8 @@ export interface RunView {
   readonly keys: readonly Key[];
   /** The kind of storage that the nodes use. */
   readonly storage: StorageKind;
+  /** Returns the region of a node, even if it is no longer a member. */
+  regionOf(node: NodeId): string;
   /** Returns true if the node is running, even if it is paused. */
   isUp(node: NodeId): boolean;
   /** Returns `Node.openRequests`, or 0 if the node is down. */

@@ -568,9 +568,12 @@ class Run {
   /** Runs in rounds until the condition holds. Stops early after an exception, which halts time. */
   #until(condition: () => boolean, withinMs: number, beforeRound: () => void = () => {}): void {
     const end = this.#sim.now + withinMs;
+    // Reads in step with tombstone GC could restore a tombstone each time that one region has
+    // removed it and another has not.
+    const roundMs = ROUND_MS + (this.#options.simulation.regionDelayMs ?? 0);
     while (!condition() && this.#sim.now < end && this.#isHealthy) {
       beforeRound();
-      this.#runFor(ROUND_MS);
+      this.#runFor(roundMs);
     }
   }
 
