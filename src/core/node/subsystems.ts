@@ -6,7 +6,7 @@
 import type { Instant } from "../base/instant.ts";
 import type { RowStore } from "../cluster/rebalance/row-store.ts";
 import { decodeRecord } from "../model/causality/record-codec.ts";
-import type { Key } from "../model/ring/key.ts";
+import { type Key, kindOf as keyKindOf } from "../model/ring/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import { isLocalLevel } from "../model/ring/level.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
@@ -174,7 +174,9 @@ function tombstoneGcStore(deps: NodeDeps, access: RowAccess): TombstoneGcStore {
   const kindOf = (row: Uint8Array | undefined): Collectable | undefined =>
     row === undefined ? undefined : collectableKind(row, cutoffMs(), deadEntriesMin);
   return {
-    get: (partition, key) => replica().storedRow(partition, key),
+    // Requests read a collection from its index, so they would not find a damaged chunk.
+    get: (partition, key) =>
+      keyKindOf(key) === "chunk" ? replica().storedRow(partition, key) : rows.get(partition, key),
     scan: (partition, from, limit) => rows.scan(partition, from, limit),
     collectableInMs: (row) => Math.max(0, collectableFromMs(row, deadEntriesMin) - cutoffMs()),
     kindOf,
