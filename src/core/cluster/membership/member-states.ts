@@ -83,7 +83,7 @@ export class MemberStates {
     if (updateAddress(this.#env, member, effective.generation, effective.address)) {
       this.#broadcast(now, member, effective.accuser);
     }
-    if (member.suspicion?.accuse(effective.accuser) === true) {
+    if (member.suspicion?.accuse(now, effective.accuser) === true) {
       this.#broadcast(now, member, effective.accuser);
     }
   }
@@ -187,7 +187,7 @@ export class MemberStates {
       deadlines,
       onExpired,
     });
-    member.suspicion.accuse(accuser);
+    member.suspicion.accuse(now, accuser);
   }
 
   #onSuspicionExpired(now: Instant, member: ClusterMember): void {

@@ -34,23 +34,23 @@ test("two confirmations are required if the cluster is large enough", () => {
 test("accusers are counted by ID, and the first is not a confirmation", () => {
   const { suspicion } = begin(8);
   assert.equal(suspicion.timeoutMs, 24_000);
-  assert.equal(suspicion.accuse(A!), true);
+  assert.equal(suspicion.accuse(0, A!), true);
   assert.equal(suspicion.timeoutMs, 24_000);
-  assert.equal(suspicion.accuse(A!), false);
-  assert.equal(suspicion.accuse(""), false);
-  assert.equal(suspicion.accuse(B!), true);
+  assert.equal(suspicion.accuse(0, A!), false);
+  assert.equal(suspicion.accuse(0, ""), false);
+  assert.equal(suspicion.accuse(0, B!), true);
   assert.equal(Math.round(suspicion.timeoutMs), 11_381);
-  assert.equal(suspicion.accuse(C!), true);
+  assert.equal(suspicion.accuse(0, C!), true);
   assert.equal(suspicion.timeoutMs, 4_000);
-  assert.equal(suspicion.accuse(D!), false);
+  assert.equal(suspicion.accuse(0, D!), false);
 });
 
 test("a confirmation expires the suspicion at once if the shortened timeout has passed", () => {
   const { suspicion, wheel, over } = begin(8);
-  suspicion.accuse(A!);
+  suspicion.accuse(0, A!);
   wheel.advance(9_000);
-  suspicion.accuse(B!);
-  suspicion.accuse(C!);
+  suspicion.accuse(0, B!);
+  suspicion.accuse(0, C!);
   wheel.advance(9_001);
   assert.deepEqual(over, [9_001]);
 });
@@ -72,4 +72,11 @@ test("an ended suspicion never expires, and a restarted one runs for the full ti
   other.suspicion.restart(3_000);
   for (let now = 3_100; now <= 8_000; now += 100) other.wheel.advance(now);
   assert.deepEqual(other.over, [7_000]);
+});
+
+test("a confirmation after the shortened timeout is not taken for a stall", () => {
+  const { suspicion, wheel, over } = begin(8);
+  for (const accuser of [A, B, C]) suspicion.accuse(10_000, accuser!);
+  wheel.advance(10_000);
+  assert.deepEqual(over, [10_000]);
 });

@@ -42,7 +42,7 @@ export class Suspicion implements DeadlineTarget {
     this.#deps = deps;
     this.#minMs = suspicionMsMin(suspicionMult, deps.clusterSize, probeIntervalMs);
     this.#startedAt = now;
-    this.#arm();
+    this.#arm(now);
   }
 
   /** The number of accusers after the first. */
@@ -56,20 +56,20 @@ export class Suspicion implements DeadlineTarget {
   }
 
   /** Returns true if the accuser is new and counts, so that the accusation is worth gossiping. */
-  accuse(accuser: NodeId | ""): boolean {
+  accuse(now: Instant, accuser: NodeId | ""): boolean {
     if (accuser === "" || this.#accusers.has(accuser)) return false;
     if (this.confirmations >= this.#deps.confirmationsNeeded && this.#accusers.size > 0) {
       return false;
     }
     this.#accusers.add(accuser);
-    this.#arm();
+    this.#arm(now);
     return true;
   }
 
   /** Restarts the timer after a stall, during which this node could not receive a refutation. */
   restart(now: Instant): void {
     this.#startedAt = now;
-    this.#arm();
+    this.#arm(now);
   }
 
   end(): void {
@@ -88,7 +88,8 @@ export class Suspicion implements DeadlineTarget {
     return now - this.#deadline.dueMs > this.#deps.config.gossipIntervalMs;
   }
 
-  #arm(): void {
-    this.#deps.deadlines.set(this.#deadline, this.#startedAt + this.timeoutMs);
+  /** A confirmation can move the timeout into the past, which must not count as a stall. */
+  #arm(now: Instant): void {
+    this.#deps.deadlines.set(this.#deadline, Math.max(now, this.#startedAt + this.timeoutMs));
   }
 }

@@ -118,7 +118,7 @@ export class CollectionRead extends CoordinatorOperation {
     this.#isQueued = true;
     const ratio = forwarder === undefined ? QUEUED_TIMEOUT_RATIO : FORWARDED_TIMEOUT_RATIO;
     const failAt = startedAt + (deadlineAt - startedAt) * ratio;
-    this.env.deadlines.set(this.deadline, failAt);
+    this.env.deadlines.set(this.deadline, Math.max(now, failAt));
     this.#collection(now).enqueue(now, (at, index) => {
       if (!this.hasResponded) run(at, index);
     });
