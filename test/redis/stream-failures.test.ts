@@ -110,6 +110,8 @@ describe("streams: after a network partition", async () => {
   });
 
   test("late entries are delivered without reading the pending entries between them", async (t) => {
+    // Otherwise the read may first run on one side's rows, and that discarded run would count too.
+    await left.multi().xlen("apart").exec();
     const pending = t.mock.method(ConsumerGroup.prototype, "pending");
     assert.deepEqual(valuesOf(await read(left, "g c STREAMS apart >")), ["first", "second"]);
     assert.ok(pending.mock.callCount() > 0);
