@@ -1,5 +1,5 @@
 /**
- * Runs fresh random seeds and every seed in `seeds/known.json`.
+ * Runs fresh random seeds.
  *
  * The first seed is random, so each test run covers different seeds. It appears in the test title,
  * and `GRAMME_TEST_FIRST_SEED` overrides it. `npm test -- --seeds` sets the count. The main sweep
@@ -7,47 +7,14 @@
  */
 import assert from "node:assert/strict";
 import { randomInt } from "node:crypto";
-import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { withBatching } from "#src/sim/runner/batched-run.ts";
-import { withBlocking } from "#src/sim/runner/blocking-run.ts";
-import { withCache } from "#src/sim/runner/cache-run.ts";
-import { withRegisters } from "#src/sim/runner/cas-run.ts";
-import { withCollections } from "#src/sim/runner/collection-run.ts";
 import { differencesBetween } from "#src/sim/runner/determinism.ts";
 import { drawElasticRun } from "#src/sim/runner/elastic-run.ts";
-import { withOrderedKeys } from "#src/sim/runner/ordered-run.ts";
-import { withRegions } from "#src/sim/runner/region-run.ts";
-import { runSeed, type RunResult } from "#src/sim/runner/run.ts";
-import { drawRun, withModel, type RunOptions } from "#src/sim/runner/swarm.ts";
+import { runSeed } from "#src/sim/runner/run.ts";
+import { drawRun, type RunOptions } from "#src/sim/runner/swarm.ts";
 import { SweepTotals, type SweepSummary } from "#src/sim/runner/sweep.ts";
-import { withTransactions } from "#src/sim/runner/transaction-run.ts";
+import { MODES, violationsOf } from "./runs.ts";
 
-interface KnownSeed {
-  readonly seed: number;
-  readonly checker: string;
-  readonly description: string;
-  /** Set if the seed failed on model storage and may now draw log storage. */
-  readonly storage?: "model";
-  /**
-   * The flags of `gramme sim` with which the seed failed, in the order in which it applies them.
-   */
-  readonly mode?: keyof typeof MODES | readonly (keyof typeof MODES)[];
-  /** Set if the seed failed with `--elastic`. */
-  readonly isElastic?: true;
-  readonly options?: RunOptions;
-}
-
-const MODES = {
-  ordered: withOrderedKeys,
-  collections: withCollections,
-  blocking: withBlocking,
-  transactions: withTransactions,
-  cache: withCache,
-  cas: withRegisters,
-  batched: withBatching,
-  regions: withRegions,
-};
 const SEED_MAX = 2 ** 31 - 1;
 /** One in this many seeds runs twice to check that the traces match. */
 const TWICE_EVERY = 20;
@@ -93,28 +60,9 @@ for (const mode of ["batched", "blocking", "transactions", "regions"] as const) 
   });
 }
 
-for (const known of knownSeeds()) {
-  const { seed, checker, description } = known;
-  test(`seed ${seed} no longer fails ${checker} (${description})`, () => {
-    assert.deepEqual(violationsOf(runSeed(seed, optionsOf(known))), []);
-  });
-}
-
-function optionsOf(known: KnownSeed): RunOptions {
-  const { seed, storage, mode, isElastic } = known;
-  const options = known.options ?? (isElastic ? drawElasticRun(seed) : drawRun(seed));
-  if (mode !== undefined) return [mode].flat().reduce((run, each) => MODES[each](run), options);
-  return storage === "model" ? withModel(options) : options;
-}
-
 function withFiveNodes(seed: number): RunOptions {
   const drawn = drawRun(seed);
   return { ...drawn, simulation: { ...drawn.simulation, nodes: 5 } };
-}
-
-function violationsOf({ seed, findings }: RunResult, flags = ""): readonly string[] {
-  const command = `gramme sim --seed ${seed}${flags}`;
-  return findings.map(({ checker, detail }) => `${command}: ${checker} ${detail}`);
 }
 
 function reportOf(summary: SweepSummary): readonly string[] {
@@ -130,8 +78,4 @@ function reportOf(summary: SweepSummary): readonly string[] {
 
 function countsOf(counts: ReadonlyMap<string, number>): string {
   return [...counts].map(([name, times]) => `${name} ${times}`).join(", ");
-}
-
-function knownSeeds(): readonly KnownSeed[] {
-  return JSON.parse(readFileSync("seeds/known.json", "utf8")) as KnownSeed[];
 }
