@@ -41,7 +41,7 @@ const LONG_SUITE = [
 /** These take minutes. They start first so that they do not run alone at the end. */
 const SLOWEST = [
   /^test\/(chaos|package|scenarios)\//,
-  /^test\/(mutations\/injected-bugs|seeds\/sweep|redis\/(against-redis|fuzz))\./,
+  /^test\/(mutations\/injected-bugs|seeds\/(known|sweep)|redis\/(against-redis|fuzz))\./,
   /^test\/end-to-end\/(cli-backup|cluster-regions|rolling-upgrade|tutorials)\./,
 ];
 /** The files that share one process with the rest of their folder. */
