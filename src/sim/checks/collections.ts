@@ -162,6 +162,13 @@ function mustBeRemoved(write: Step<Write>, steps: readonly Step[], read: Collect
       return isRelated && !isBefore(other.entry, read.entry);
     });
     if (isUncertain) return false;
-    return action.kind === "expire" ? untilMs < read.wallMs : removes(action, write.action);
+    if (action.kind !== "expire") return removes(action, write.action);
+    // Another region may have the TTL before the write. A mutation there then finds an empty key,
+    // and removes its TTL.
+    const mayEndTtl = steps.some(({ entry: other }) => {
+      const isRemote = other.region !== write.entry.region && !isBefore(write.entry, other);
+      return isRemote && (other.completedAt ?? Infinity) > entry.invokedAt;
+    });
+    return untilMs < read.wallMs && !mayEndTtl;
   });
 }
