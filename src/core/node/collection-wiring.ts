@@ -73,7 +73,10 @@ export function onCollectionRow(
   if (collections.isTracked(key)) {
     const recordBefore = typeof before === "object" ? recordBytesOf(before) : before;
     collections.onRow(now, partition, key, recordBefore, row && recordBytesOf(row));
-  } else if (isMarked(before) || isMarked(row)) collections.checkMarker(now, partition, key);
+  } else if (isMarked(before) || isMarked(row) || (before === DAMAGED && kindOf(key) === "plain")) {
+    // The repair of a damaged header may restore a version without the marker.
+    collections.checkMarker(now, partition, key);
+  }
 }
 
 /** Whether the row is a chunk, or a header with a marker. */
