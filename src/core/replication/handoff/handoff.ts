@@ -244,6 +244,11 @@ export class Handoff implements DeadlineTarget {
     if (this.#inFlight.size === 0) return false;
     const inFlight = this.#inFlight.get(id);
     inFlight?.delivery.onWriteAck(now, from, id, inFlight);
+    const { uncountedTargets } = this.#hints;
+    for (const target of uncountedTargets) {
+      uncountedTargets.delete(target);
+      this.#scheduleDelivery(now, target);
+    }
     return inFlight !== undefined;
   }
 

@@ -79,6 +79,8 @@ export class HintStore {
   readonly #pending: IdTable<Pending> = new IdTable();
   /** Whether some row was unreadable. It may become readable again, and its targets are unknown. */
   #hasUnreadable = false;
+  /** The targets without a count that were found in a row that has become readable again. */
+  readonly uncountedTargets: Set<NodeId> = new Set();
   #scanCost = 0;
 
   constructor(deps: HintStoreDeps) {
@@ -207,6 +209,9 @@ export class HintStore {
     if (before === undefined || !before.targets.includes(target)) return false;
     if (!isUnchanged(before.record)) return false;
     const targets = before.targets.filter((node) => node !== target);
+    for (const other of this.#hasUnreadable ? targets : []) {
+      if (this.countFor(other).keys === 0) this.uncountedTargets.add(other);
+    }
     const after = targets.length === 0 ? undefined : { targets, record: before.record };
     this.#replace(partition, [{ key, before, after }], stored);
     return true;
