@@ -144,7 +144,9 @@ describe("prometheus", { skip: prometheus.skip || promtool.skip }, () => {
     for (const start of await Promise.allSettled([0, 1, 2].map(startNode))) {
       if (start.status === "rejected") throw start.reason;
     }
-    store = await connect(addresses, { token, tls: certificates.make("client", "test") });
+    const tls = certificates.make("client", "test");
+    // By default, the client could choose the region of the node that is killed below.
+    store = await connect(addresses, { token, tls, region: "eu" });
     await sendRequests(store);
     // A rate needs a sample from before the next requests.
     await requireSeries("count(gramme_request_duration_seconds_count) > 1");
