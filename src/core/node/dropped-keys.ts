@@ -1,4 +1,5 @@
 /** Reports the keys that the cluster removes by itself, for Redis keyspace notifications. */
+import { descends } from "../model/causality/context.ts";
 import { dataTypeOf } from "../model/crdt/data-type.ts";
 import { NO_EXPIRY_CHECK } from "../model/crdt/query.ts";
 import type { Key } from "../model/ring/key.ts";
@@ -13,11 +14,13 @@ export interface KeyDropped {
 }
 
 /**
- * Whether a write has replaced an expired value with a tombstone. Replacing it with a live value
- * does not count, because this replica may only have missed a later expiry.
+ * Whether a write has replaced an expired value with a tombstone. It does not count if the new row
+ * has writes that this replica had missed, because one of them may have extended the TTL.
  */
 export function dropsExpiredValue(before: RowRead, after: RowRead, wallMs: number): boolean {
   if (typeof before !== "object" || typeof after !== "object") return false;
   if (!isDeadRow(after, 0) || !isDeadRow(before, wallMs)) return false;
-  return dataTypeOf(decodeRow(before)!.record, NO_EXPIRY_CHECK) !== undefined;
+  const { record } = decodeRow(before)!;
+  if (!descends(record.context, decodeRow(after)!.record.context)) return false;
+  return dataTypeOf(record, NO_EXPIRY_CHECK) !== undefined;
 }
