@@ -61,7 +61,7 @@ describe("streams: after a network partition", async () => {
   const many = (side: string) => Array.from({ length: 100 }, (_, at) => `${side}${at}`);
 
   await onBoth("GRAMME.OPTIONS r all w all");
-  for (const key of ["behind", "same", "taken", "shared", "busy", "apart"]) {
+  for (const key of ["behind", "same", "taken", "shared", "busy", "apart", "split"]) {
     await call(left, `XGROUP CREATE ${key} g $ MKSTREAM`);
   }
   await add(left, "shared", "1-0=old");
@@ -88,6 +88,8 @@ describe("streams: after a network partition", async () => {
     await add(client, "taken", `1-0=${side}`);
     await read(client, `g ${side} STREAMS taken >`);
     await read(client, `g ${side} STREAMS shared >`);
+    await add(client, "split", `${side === "left" ? 1 : 2}-0=${side}`);
+    await drain(client, "split");
     await add(client, "created", `${side === "left" ? 9 : 2}-0=${side}`);
     await call(client, "XGROUP CREATE created g 0");
   }
@@ -110,12 +112,12 @@ describe("streams: after a network partition", async () => {
   });
 
   test("late entries are delivered without reading the pending entries between them", async (t) => {
-    // Otherwise the read may first run on one side's rows, and that discarded run would count too.
-    await left.multi().xlen("apart").exec();
     const pending = t.mock.method(ConsumerGroup.prototype, "pending");
     assert.deepEqual(valuesOf(await read(left, "g c STREAMS apart >")), ["first", "second"]);
-    assert.ok(pending.mock.callCount() > 0);
-    for (const { arguments: range } of pending.mock.calls) assert.equal(range[0], range[1]);
+    // Any earlier calls belong to a run on one side's rows, which the transaction has discarded.
+    const ranges = pending.mock.calls.slice(-2).map(({ arguments: [from, to] }) => [from, to]);
+    const singleIds = [1n << 64n, 3n << 64n].map((id) => [id, id]);
+    assert.deepEqual(ranges, singleIds);
   });
 
   test("two entries with one ID are read together, and delivered one after the other", async () => {
@@ -153,6 +155,14 @@ describe("streams: after a network partition", async () => {
     assert.equal(new Set((await left.xrange("busy", "-", "+")).map(([id]) => id)).size, 200);
     const delivered = [...early, ...(await drain(right, "busy", 7))];
     assert.deepEqual(delivered.sort(), [...many("left"), ...many("right")].sort());
+  });
+
+  test("the lag of a group that both sides have read stays exact", async () => {
+    const lag = async () => ((await call(left, "XINFO GROUPS split")) as unknown[][])[0]!.at(-1);
+    assert.equal(await lag(), 0);
+    await add(left, "split", "5-0=next", "6-0=last");
+    await read(left, "g c COUNT 1 STREAMS split >");
+    assert.equal(await lag(), 1);
   });
 });
 

@@ -56,6 +56,8 @@ export class ConsumerGroup {
   readonly name: string;
   lastId = 0n;
   entriesRead: bigint = UNKNOWN;
+  /** Whether `entriesRead` has lost the reads of a concurrent coordinator. */
+  #hasMissedReads = false;
   /** The position that a client has last set. Marks up to this ID do not count. */
   #startId = 0n;
   /** The stream's last ID at that time. Entries up to this ID may have no mark. */
@@ -119,12 +121,13 @@ export class ConsumerGroup {
     const isSetOnce = this.#startId === merged(2, greater) && this.#setAtId === merged(3, lesser);
     this.lastId = merged(0, isSetOnce ? greater : lesser);
     this.entriesRead = merged(1, greater);
+    this.#hasMissedReads = versions.length > 1 || merged(4, greater) > 0n;
     return this;
   }
 
   #put(): void {
-    const { lastId, entriesRead } = this;
-    this.stream.putWords(GROUPS + this.name, lastId, entriesRead, this.#startId, this.#setAtId);
+    const words = [this.lastId, this.entriesRead, this.#startId, this.#setAtId];
+    this.stream.putWords(GROUPS + this.name, ...words, Number(this.#hasMissedReads));
   }
 
   #prefix(letter: Parameters<typeof groupPrefix>[1]): string {
@@ -227,7 +230,9 @@ export class ConsumerGroup {
 
   /** Returns the number of entries that the group has not read, or null if Redis would not know. */
   async lag(): Promise<bigint | null> {
-    const lag = (await ReadProgress.of(this)).lag(this.lastId, this.entriesRead);
+    const lag = this.#hasMissedReads
+      ? 0n
+      : (await ReadProgress.of(this)).lag(this.lastId, this.entriesRead);
     if (lag === null) return null;
     // The counters miss some of the writes of concurrent coordinators.
     const late = await this.stream.count(
