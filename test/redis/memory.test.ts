@@ -67,6 +67,15 @@ test("memory: at the limit, writes fail with OOM while reads and deletes go on",
   assert.deepEqual(await node.run(["SET again 1"]), ["+OK"]);
 });
 
+test("memory: the replies and writes of a running transaction count toward the budget", async () => {
+  await using node = await serve({ maxMemory: 2 ** 24, request: { valueBytesMax: 2 ** 20 } });
+  for (const command of [`EVAL "return {ok=('a'):rep(3e5)}" 1 k`, "SETRANGE k 900000 x"]) {
+    const block = Array.from({ length: 20 }, () => command);
+    const replies = await node.run(["MULTI", ...block, "EXEC", "EXISTS k"]);
+    assert.match(replies.slice(-2).join(), /^-OOM .* held the most.*,:0$/, command);
+  }
+});
+
 test("memory: multi-key commands wait for capacity instead of failing halfway", async () => {
   await using node = await serve({ request: { inFlightMax: 4 } });
   const keys = Array.from({ length: 200 }, (_, index) => `k${index}`);

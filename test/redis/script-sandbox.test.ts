@@ -4,6 +4,8 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { loadLuaEngine } from "#src/gateway/redis/lua/lua-engine.ts";
+import { isSliceOver } from "#src/gateway/redis/lua/time-slice.ts";
 import type { Grant } from "#src/net/auth/grant.ts";
 import { generateToken, hashToken } from "#src/net/auth/token.ts";
 import { writeTokens } from "#src/net/auth/token-file.ts";
@@ -72,4 +74,29 @@ test("scripts: cyclic and huge replies fail, and the connection stays usable", a
   assert.match(await run("return ('a'):rep(2e6)"), /^-VALUE_TOO_LARGE .*\s+\$1\s+1/);
   assert.match(await run("return ('a'):rep(1e9)"), /^-ERR .* memory limit .*\s+\$1\s+1/);
   assert.equal(await run("return 7"), ":7\r\n$1\r\n2\r\n");
+});
+
+test("scripts: a block of scripts that use no key ends at the time limit", async () => {
+  await using node = await redisNode();
+  using client = new RawRedisClient(node.port);
+  const block = Array.from({ length: 1_000 }, () => 'EVAL "for i = 1, 1e7 do end" 1 k');
+  assert.match(await client.send("MULTI", ...block, "EXEC"), /-ERR the transaction ran for more/);
+});
+
+test("scripts: other work runs between the compilations of a pipeline or a block", async (t) => {
+  await using node = await redisNode();
+  using client = new RawRedisClient(node.port);
+  const engine = await loadLuaEngine();
+  const compile = engine.compile.bind(engine);
+  let sliceEndedAt = 0;
+  const isSameSlice: boolean[] = [];
+  t.mock.method(engine, "compile", (sha: string, source: Uint8Array) => {
+    isSameSlice.push(isSliceOver(sliceEndedAt));
+    do sliceEndedAt = performance.now();
+    while (!isSliceOver(sliceEndedAt));
+    compile(sha, source);
+  });
+  await client.send("SCRIPT LOAD --a", "SCRIPT LOAD --b");
+  await client.send("MULTI", "EVAL --c 1 k", "EVAL --d 1 k", "EXEC");
+  assert.deepEqual(isSameSlice, [false, false, false, false]);
 });

@@ -72,7 +72,7 @@ import { throwLater } from "../../net/tcp/throw-later.ts";
 import type { Tick, TickTask } from "../../net/tcp/tick.ts";
 import { recordSpan } from "../../net/telemetry.ts";
 import type { NodeEvent } from "./events.ts";
-import type { ProgramRunner } from "./program-runner.ts";
+import { type ProgramRunner, RUN_EVICTED } from "./program-runner.ts";
 import { RecentEvents } from "./recent-events.ts";
 import { SubscriberCounts } from "./subscriber-counts.ts";
 import { RequestStats } from "./request-stats.ts";
@@ -686,18 +686,24 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
 
   async #runProgram({ run, program }: { run: number; program: Uint8Array }): Promise<void> {
     if (this.#stopped !== undefined) return;
+    const account = this.memory.buffers.open(() => {});
+    const hold = (bytes: number): Failed | undefined => {
+      account.set(account.bytes + bytes);
+      return account.isClosed ? RUN_EVICTED : undefined;
+    };
     const step = (request: ClientRequest): Outcome => {
       const envelope = { id: 0, timeoutMs: 0, wallMs: Date.now(), forwarded: false };
       const stamped = withEnvelope(request, envelope);
       return (
         this.memory.checkRequest(request) ??
+        hold(isReadOnly(request.operation) ? 0 : request.value.length) ??
         this.#callNode((now) => this.#node.step(now, run, stamped)) ??
         this.#rejection()
       );
     };
     const { subscribers } = this;
     const { catalogue } = this.layout();
-    const store = { step, valueBytesMax: this.#valueBytesMax, subscribers, catalogue };
+    const store = { step, hold, valueBytesMax: this.#valueBytesMax, subscribers, catalogue };
     let end: Awaited<ReturnType<ProgramRunner>>;
     try {
       end =
@@ -710,6 +716,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
         `node ${this.id} could not run the transaction: ${String(error)}`,
       );
     }
+    account.close();
     this.#callNode((now) => this.#node.endProgram(now, run, end));
   }
 

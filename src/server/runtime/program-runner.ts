@@ -3,7 +3,7 @@
  * (`core/protocol/transaction.ts`).
  */
 import type { Catalogue } from "../../core/model/ring/catalogue.ts";
-import type { Failed, Outcome } from "../../core/protocol/outcomes.ts";
+import { type Failed, failed, type Outcome } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import type { ProgramEnd } from "../../core/protocol/transaction.ts";
 import type { SubscriberCounts } from "./subscriber-counts.ts";
@@ -14,7 +14,15 @@ export interface ProgramStore {
   readonly subscribers: SubscriberCounts;
   readonly catalogue: Catalogue;
   step(request: ClientRequest): Outcome;
+  /** Counts memory that the run keeps until it ends. After a failure, the run must end. */
+  hold(bytes: number): Failed | undefined;
 }
+
+export const RUN_EVICTED: Failed = failed(
+  "OUT_OF_MEMORY",
+  "the node's memory for requests and replies is exhausted, and this transaction held the most; " +
+    "nothing was written",
+);
 
 export type ProgramRunner = (
   program: Uint8Array,

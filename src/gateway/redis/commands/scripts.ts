@@ -1,6 +1,7 @@
 /** The scripting commands. `lua/` has the interpreter, and `session/isolation.ts` runs a script. */
 import { utf8Encode } from "../../../core/base/utf8.ts";
 import { loadLuaEngine } from "../lua/lua-engine.ts";
+import { isSliceOver, nextSlice } from "../lua/time-slice.ts";
 import { parseInteger, parseOption } from "../resp/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError } from "../resp/redis-error.ts";
@@ -74,7 +75,8 @@ async function evaluate(session: RedisSession, args: CommandArgs): Promise<RespR
 async function load({ server }: RedisSession, [, , source]: CommandArgs): Promise<RespReply> {
   const lua = await loadLuaEngine();
   const sha = digestOf(source!);
-  if (!lua.has(sha)) lua.compile(sha, source!);
+  if (isSliceOver()) await nextSlice();
+  lua.compile(sha, source!);
   return server.scripts.add(source!);
 }
 

@@ -1,7 +1,7 @@
 /** Tests the sandbox and the limits. test/redis/lua-against-redis.test.ts tests the language. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { setImmediate as nextTurn } from "node:timers/promises";
+import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { ErrorReply, type RespReply } from "../resp/reply.ts";
 import { loadLuaEngine, type ScriptHost } from "./lua-engine.ts";
 
@@ -91,6 +91,13 @@ test("lua: more runs than sandboxes interleave, and each gets its own replies", 
     await Promise.all(ids.map((id) => run(script, { call: () => nextTurn(id) }))),
     ids.map((id) => [id, id]),
   );
+});
+
+test("lua: a run that has waited too long for a sandbox does not start", async () => {
+  const busy = Array.from({ length: 16 }, () => run("redis.call('x')", { call: () => sleep(20, 1) }));
+  await assert.rejects(run("return 1", { timeMsMax: 1 }), /waited more than 2 ms/);
+  await Promise.all(busy);
+  assert.equal(await run("return 1"), 1);
 });
 
 test("lua: no construct evades the time limit, and the next script runs normally", async () => {

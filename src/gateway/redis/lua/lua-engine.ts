@@ -101,10 +101,20 @@ export class LuaEngine {
   ): Promise<RespReply> {
     const script = this.#use(sha);
     if (script === undefined) return NO_SCRIPT;
-    if (this.#running < CONCURRENT_RUNS_MAX) this.#running++;
+    const queuedAt = performance.now();
+    const mustWait = this.#running === CONCURRENT_RUNS_MAX;
+    if (!mustWait) this.#running++;
     else await new Promise<void>((resolve) => this.#waiting.push(resolve));
     let sandbox: ScriptSandbox | undefined;
     try {
+      // Without this limit, runs whose transactions have timed out would pile up.
+      const waitMsMax = 2 * host.timeMsMax;
+      if (mustWait && performance.now() > queuedAt + waitMsMax) {
+        throw new ScriptLimitError(
+          `ERR the script waited more than ${waitMsMax} ms for other scripts; nothing was ` +
+            "written, so try again later",
+        );
+      }
       if (isSliceOver()) await nextSlice();
       sandbox = this.#take();
       return await sandbox.run(script, keys, args, host);

@@ -35,7 +35,8 @@ export function bytesOf(reply: RespReply): number {
   if (reply instanceof EncodedList) return ELEMENT_BYTES + reply.bytes;
   if (typeof reply !== "object" || reply === null) return ELEMENT_BYTES;
   if (!(Symbol.iterator in reply)) {
-    return reply instanceof PushReply ? bytesOf(reply.lists) : ELEMENT_BYTES;
+    if (reply instanceof PushReply) return bytesOf(reply.lists);
+    return ELEMENT_BYTES + ("text" in reply ? reply.text.length : 0);
   }
   let bytes = ELEMENT_BYTES;
   for (const each of reply as Iterable<RespReply>) bytes += bytesOf(each);

@@ -151,7 +151,8 @@ async function runHere(
 ): Promise<ProgramResult> {
   const { server, valueBytesMax } = session;
   const { subscribers } = server.host;
-  const store = { step, valueBytesMax, subscribers, catalogue: server.host.layout().catalogue };
+  const { catalogue } = server.host.layout();
+  const store = { step, hold: () => undefined, valueBytesMax, subscribers, catalogue };
   const ended = await runPrograms(server.commands, batch, store);
   if ("kind" in ended) throw toGrammeError(ended, requestOf(session, batch.key));
   if (ended.status === "done") return ended.results[0]!;

@@ -78,7 +78,14 @@ export async function runPrograms(
   );
   const lua = digests.length === 0 ? undefined : await loadLuaEngine();
   try {
-    for (const [sha, source] of sources) if (!lua!.has(sha)) lua!.compile(sha, source);
+    let compileBy: number | undefined;
+    for (const [sha, source] of sources) {
+      if (lua!.has(sha)) continue;
+      if (isSliceOver()) await nextSlice();
+      const now = performance.now();
+      if (now > (compileBy ??= now + PROGRAM_MS_MAX)) throw new Aborted(TOO_SLOW);
+      lua!.compile(sha, source);
+    }
     if (!digests.every((sha) => lua!.has(sha))) return { status: "needs-sources" };
     const results: ProgramResult[] = [];
     const endsAt = performance.now() + BATCH_MS_MAX;
@@ -112,7 +119,7 @@ class ProgramSession implements DataSession, Keyspace {
     (item) => this.#messages.push(item),
   );
   readonly #writtenKeys: Set<Key> = new Set();
-  /** Set at the first step, so that the wait for a sandbox does not count. */
+  /** Set at the first step or reply, so that the first wait for a sandbox does not count. */
   #deadlineAt: number | undefined = undefined;
   /** A command may catch the exception, so it is kept here too. */
   #aborted: Aborted | undefined = undefined;
@@ -145,8 +152,13 @@ class ProgramSession implements DataSession, Keyspace {
       if (!isSame) return { replies: null, messages: [], writtenKeys: [] };
     }
     const replies: RespReply[] = [];
-    const size = new ReplySize();
+    const size = new ReplySize((bytes) => {
+      const failure = this.#store.hold(bytes);
+      if (failure !== undefined) this.#abort(failure);
+    });
     for (const args of commands) {
+      // A script need not take a step.
+      if (replies.length > 0) this.#checkTime();
       if (isSliceOver()) await nextSlice();
       this.protocol = protocol;
       const sha = scriptDigestOf(args);
@@ -190,12 +202,16 @@ class ProgramSession implements DataSession, Keyspace {
     const outcome = this.#store.step(request);
     if (outcome.kind === "failed" && abortsProgram(outcome)) this.#abort(outcome);
     if (slotOf(key) !== this.#slot) this.#abort(CROSS_SLOT);
-    const now = performance.now();
-    if (now > (this.#deadlineAt ??= now + PROGRAM_MS_MAX)) this.#abort(TOO_SLOW);
+    this.#checkTime();
     if (outcome.kind === "failed") throw toGrammeError(outcome, request);
     if (!isReadOnly(operation)) this.#writtenKeys.add(key);
     this.#events.onOutcome(outcome, request);
     return outcome;
+  }
+
+  #checkTime(): void {
+    const now = performance.now();
+    if (now > (this.#deadlineAt ??= now + PROGRAM_MS_MAX)) this.#abort(TOO_SLOW);
   }
 
   #abort(reason: Failed | string): never {
