@@ -4,6 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { failed } from "#src/core/protocol/outcomes.ts";
 import { loadLuaEngine } from "#src/gateway/redis/lua/lua-engine.ts";
 import { isSliceOver } from "#src/gateway/redis/lua/time-slice.ts";
 import type { Grant } from "#src/net/auth/grant.ts";
@@ -99,4 +100,23 @@ test("scripts: other work runs between the compilations of a pipeline or a block
   await client.send("SCRIPT LOAD --a", "SCRIPT LOAD --b");
   await client.send("MULTI", "EVAL --c 1 k", "EVAL --d 1 k", "EXEC");
   assert.deepEqual(isSameSlice, [false, false, false, false]);
+});
+
+test("scripts: unknown outcomes close the connection, unless another command has run", async (t) => {
+  await using node = await redisNode();
+  const { backend } = node.server.scope;
+  const submit = backend.submit.bind(backend);
+  let transactions = 0;
+  t.mock.method(backend, "submit", (...[request, settle]: Parameters<typeof submit>) => {
+    if (request.operation !== "transaction") return submit(request, settle);
+    setImmediate(() => settle(failed("OUTCOME_UNKNOWN", "the response was lost")));
+    return ++transactions;
+  });
+  const script = 'EVAL "return 1" 1 k';
+  using closed = new RawRedisClient(node.port);
+  // The last eight scripts wait for a second batch, which must not be sent.
+  assert.equal(await closed.readUntilClose(...Array.from({ length: 40 }, () => script)), "");
+  assert.equal(transactions, 1);
+  using open = new RawRedisClient(node.port);
+  assert.match(await open.send(script, script, "INCR n"), /^(-OUTCOME_UNKNOWN .*\s+){2}:1/);
 });

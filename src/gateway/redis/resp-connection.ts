@@ -110,6 +110,8 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
   #partialBytes = 0;
   /** The size of the arguments of `#waiting`. */
   #waitingBytes = 0;
+  /** The scripts with an unknown outcome that are in `#onScriptFailed`. */
+  #unknownScripts = 0;
   readonly #isSocketWritable: () => boolean;
   /** Whether `session.afterReply` is running. */
   #isSettling = false;
@@ -329,8 +331,8 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     session.lastCommandAt = this.#servedAt ??= performance.now();
     try {
       const { isScript, flags } = invocation.command;
-      const result = this.#run(invocation);
-      if (isScript && result instanceof Promise) result.catch(this.#onScriptFailed);
+      let result = this.#run(invocation);
+      if (isScript && result instanceof Promise) result = result.catch(this.#onScriptFailed);
       const isBlocking =
         result instanceof Promise && (flags.includes("blocking") || flags.includes("pubsub"));
       this.#enqueueReply(result, isBlocking);
@@ -342,12 +344,22 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
   /**
    * Libraries take an error reply to mean that a script had no effect, and some then fall back to
    * commands that are not atomic. They handle a lost connection correctly. The connection stays
-   * open if that would lose other replies, because a client may send those commands again.
+   * open if that would lose the reply of another command that has run, because a client may send
+   * that command again.
    */
-  readonly #onScriptFailed = (error: unknown): void => {
-    if (!GrammeError.is(error) || error.code !== "OUTCOME_UNKNOWN") return;
-    if (this.#replies.length > 1 || this.#socket.outboundBytes > 0) return;
-    this.destroy("the outcome of a script is unknown");
+  readonly #onScriptFailed = async (error: unknown): Promise<never> => {
+    if (!GrammeError.is(error, "OUTCOME_UNKNOWN")) throw error;
+    const session = this.#session;
+    const { batches } = session.server;
+    this.#unknownScripts++;
+    // The other scripts of its batch fail in the meantime.
+    await new Promise((resolve) => process.nextTick(resolve));
+    const expendable = this.#unknownScripts-- + batches.countWaiting(session);
+    if (this.#replies.length === expendable && this.#socket.outboundBytes === 0) {
+      batches.cancel(session);
+      this.destroy("the outcome of a script is unknown");
+    }
+    throw error;
   };
 
   #run(invocation: Invocation<RedisCommand>): CommandResult {

@@ -94,7 +94,9 @@ test("lua: more runs than sandboxes interleave, and each gets its own replies", 
 });
 
 test("lua: a run that has waited too long for a sandbox does not start", async () => {
-  const busy = Array.from({ length: 16 }, () => run("redis.call('x')", { call: () => sleep(20, 1) }));
+  const busy = Array.from({ length: 16 }, () =>
+    run("redis.call('x')", { call: () => sleep(20, 1) }),
+  );
   await assert.rejects(run("return 1", { timeMsMax: 1 }), /waited more than 2 ms/);
   await Promise.all(busy);
   assert.equal(await run("return 1"), 1);

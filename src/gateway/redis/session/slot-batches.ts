@@ -5,6 +5,7 @@
  * programs that arrive while a transaction is in flight therefore share the next one. If such a
  * batch is aborted, its programs are sent again one by one, so that only the one at fault fails.
  */
+import { setImmediate as nextTurn } from "node:timers/promises";
 import type { CallScope, SuccessOutcome } from "../../../client/request/call.ts";
 import { GrammeError } from "../../../client/request/gramme-error.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
@@ -71,6 +72,11 @@ export class SlotBatches {
     });
   }
 
+  /** Returns the number of a connection's programs that have not been sent. */
+  countWaiting(session: object): number {
+    return [...this.#queues.values()].flat().filter((each) => each.session === session).length;
+  }
+
   /** Drops the waiting programs of a closed connection, whose memory no longer has a budget. */
   cancel(session: object): void {
     for (const queue of this.#queues.values()) {
@@ -98,6 +104,8 @@ export class SlotBatches {
         if (isFault && batch.length > 1) await this.#settle([waiter]);
         else waiter.reject(error);
       }
+      // A connection may now close, and cancel its programs before the next batch takes them.
+      if (GrammeError.is(error, "OUTCOME_UNKNOWN")) await nextTurn();
     }
   }
 
