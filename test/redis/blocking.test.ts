@@ -93,6 +93,8 @@ test("blocking: timeouts, MULTI, pipelines and CLIENT UNBLOCK", async () => {
   using raw = new RawRedisClient(cluster.ports[0]!);
   assert.equal(await raw.send("BLPOP none 0.05", "BRPOPLPUSH none to 0.01"), "*-1\r\n*-1\r\n");
   assert.equal(await raw.send("BLPOP none -1"), "-ERR timeout is negative\r\n");
+  const forever = "XREAD BLOCK 9223372036854775807 STREAMS none $";
+  assert.equal(await raw.send(forever), "-ERR timeout is out of range\r\n");
   assert.match(await raw.send("MULTI", "BLPOP none 0", "EXEC"), /\*1\r\n\*-1\r\n$/);
   const id = (await raw.send("CLIENT ID")).slice(1, -2);
   const replies = raw.send("BLPOP none 0", "SET behind 1");

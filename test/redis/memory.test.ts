@@ -4,6 +4,7 @@ import { connect } from "node:net";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { RespServer } from "#src/gateway/redis/resp-server.ts";
+import { ValueQuota } from "#src/gateway/redis/session/value-quota.ts";
 import type { NodeSettings } from "#src/server/config/node-settings.ts";
 import { runRedisProgram as runProgram } from "#src/gateway/redis/lazy-program-runner.ts";
 import { startNode } from "#src/server/lifecycle/start-node.ts";
@@ -65,6 +66,17 @@ test("memory: at the limit, writes fail with OOM while reads and deletes go on",
   assert.ok(field("used_memory_dataset") >= field("maxmemory_dataset"));
   assert.deepEqual(await node.run([`DEL ${keys.slice(0, 200).join(" ")}`]), [":200"]);
   assert.deepEqual(await node.run(["SET again 1"]), ["+OK"]);
+});
+
+test("memory: commands that compute large values take turns, and keep their order", async (t) => {
+  await using node = await serve({});
+  const acquire = t.mock.method(ValueQuota.prototype, "acquire");
+  const keys = ["a", "b", "c", "d", "e"];
+  const runs = keys.map((key) => node.run([`SETRANGE ${key} 9000000 x`, `APPEND ${key} y`]));
+  for (const lengths of await Promise.all(runs)) assert.deepEqual(lengths, [":9000001", ":9000002"]);
+  assert.ok(acquire.mock.calls.some(({ result }) => result !== undefined), "no command waited");
+  // A value of the largest size needs the whole quota.
+  assert.deepEqual(await node.run(["SETRANGE f 16777215 x"]), [":16777216"]);
 });
 
 test("memory: the replies and writes of a running transaction count toward the budget", async () => {

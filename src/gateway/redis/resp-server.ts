@@ -38,6 +38,7 @@ import { WaitingBackend } from "./waiting-backend.ts";
 import { CatalogueClient } from "../../client/api/catalogue-client.ts";
 import type { MemoryStatus } from "../../core/node/status.ts";
 import { UNAUTHENTICATED, type UnauthenticatedEntry } from "../../net/tcp/unauthenticated-pool.ts";
+import { ValueQuota } from "./session/value-quota.ts";
 import type { BucketUsageReport } from "../../core/replication/size-limit/admin.ts";
 
 const ARGS_MAX = 1_048_576;
@@ -64,6 +65,7 @@ export class RespServer implements RespServerState {
   commandCount = 0;
   port = 0;
   readonly valueBytesMax: number;
+  readonly valueQuota: ValueQuota;
   readonly slots: SlotMap | undefined;
   /** The bound address, with the actual port. */
   address = "";
@@ -121,6 +123,7 @@ export class RespServer implements RespServerState {
     const { valueBytesMax, inFlightMax } = node.settings.config;
     this.concurrencyLimit = new ConcurrencyLimit(inFlightMax);
     this.valueBytesMax = valueBytesMax;
+    this.valueQuota = new ValueQuota(valueBytesMax);
     this.#limits = {
       argsMax: ARGS_MAX,
       argBytesMax: valueBytesMax,

@@ -2,7 +2,7 @@
 import { ENTRIES, ID_MAX, matchId } from "../../../client/api/collections/stream-entries.ts";
 import { GrammeError } from "../../../client/request/gramme-error.ts";
 import { bytesToBinary } from "../../../core/base/utf8.ts";
-import { parseInteger, parseOption } from "../resp/arguments.ts";
+import { parseInteger, parseLong, parseOption } from "../resp/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError, SYNTAX_ERROR, toErrorReply } from "../resp/redis-error.ts";
 import { ErrorReply, NullArray, type RespReply } from "../resp/reply.ts";
@@ -76,8 +76,9 @@ function parseOptions(args: CommandArgs, hasGroup: boolean): ReadOptions {
     const option = parseOption(args[at]);
     const left = args.length - 1 - at;
     if (option === "BLOCK" && left > 0) {
-      options.blockMs = parseInteger(args[++at], "ERR timeout is not an integer or out of range");
+      options.blockMs = Number(parseLong(args[++at], "ERR timeout is not an integer or out of range"));
       if (options.blockMs < 0) throw new RedisError("ERR timeout is negative");
+      if (options.blockMs + Date.now() >= 2 ** 63) throw new RedisError("ERR timeout is out of range");
     } else if (option === "COUNT" && left > 0) {
       options.count = Math.max(0, parseInteger(args[++at])) || Infinity;
     } else if (option === "STREAMS" && left > 0) {

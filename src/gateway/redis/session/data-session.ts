@@ -8,12 +8,15 @@ import type { ReplySize } from "../resp/reply-size.ts";
 import type { RespVersion } from "../resp/reply-writer.ts";
 import type { CommandSpec, RunnableCommand } from "./command-spec.ts";
 import type { Keyspace } from "./keyspace.ts";
+import type { ValueQuota } from "./value-quota.ts";
 
 export interface DataSession {
   readonly bucket: string;
   readonly keyspace: Keyspace;
   readonly protocol: RespVersion;
   readonly valueBytesMax: number;
+  /** A transaction has none, because its coordinator counts its writes. */
+  readonly valueQuota?: ValueQuota;
   /** Runs a command that builds its reply over time, and limits the size of that reply. */
   buildReply<Reply extends RespReply>(build: (size: ReplySize) => Promise<Reply>): Promise<Reply>;
   /**

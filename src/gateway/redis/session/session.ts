@@ -36,6 +36,7 @@ import type { MemoryStatus } from "../../../core/node/status.ts";
 import type { Failed } from "../../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../../core/protocol/requests.ts";
 import { ReplySize } from "../resp/reply-size.ts";
+import type { ValueQuota } from "./value-quota.ts";
 import type { BucketUsageReport } from "../../../core/replication/size-limit/admin.ts";
 
 export const DEFAULT_USER = "default";
@@ -72,6 +73,7 @@ export interface RespServerState {
   readonly startedAt: number;
   readonly port: number;
   readonly valueBytesMax: number;
+  readonly valueQuota: ValueQuota;
   /** The slot map. It is set only on the Redis Cluster listener. */
   readonly slots: SlotMap | undefined;
   readonly nodeId: NodeId;
@@ -144,6 +146,10 @@ export class RedisSession implements IsolatingSession {
 
   get valueBytesMax(): number {
     return this.server.valueBytesMax;
+  }
+
+  get valueQuota(): ValueQuota {
+    return this.server.valueQuota;
   }
 
   get grants(): readonly Grant[] | undefined {

@@ -6,7 +6,7 @@ import { redisKey } from "../../session/redis-key.ts";
 import type { MutationStep } from "../../../../core/model/crdt/mutation.ts";
 import { ALL_KEYS } from "../../session/command-spec.ts";
 import type { CommandOverrides } from "../command.ts";
-import { readModifyWrite } from "./read-modify-write.ts";
+import { readModifyWrite, type WritePlan } from "./read-modify-write.ts";
 import { expiryStep } from "./expiry.ts";
 import { RedisError } from "../../resp/redis-error.ts";
 import type { RespReply } from "../../resp/reply.ts";
@@ -40,16 +40,39 @@ export async function readText(
 
 /**
  * Replaces a string with the result of `compute`, and keeps the key's expiry. Writes nothing if
- * `compute` returns no value.
+ * `compute` returns no value. If the quota has no room for the value, the command drops it, waits,
+ * and starts again.
  */
 export function rewrite(
-  { bucket, keyspace }: DataSession,
+  { bucket, keyspace, valueBytesMax, valueQuota }: DataSession,
   arg: Uint8Array,
   compute: (before?: Uint8Array) => { readonly value?: Uint8Array; readonly reply: RespReply },
 ): Promise<RespReply> {
-  return readModifyWrite(keyspace, redisKey(bucket, arg), "text", ({ text, expiresAtMs }) => {
+  const key = redisKey(bucket, arg);
+  let heldBytes = 0;
+  let granted: Promise<void> | undefined;
+  const plan = ({ text, expiresAtMs }: KeySnapshot): WritePlan => {
     const { value, reply } = compute(text);
-    return { steps: value === undefined ? [] : textSteps(value, expiresAtMs), reply };
+    const bytes = Math.min(value?.length ?? 0, valueBytesMax);
+    granted = undefined;
+    if (bytes > heldBytes) {
+      valueQuota?.release(heldBytes);
+      heldBytes = bytes;
+      granted = valueQuota?.acquire(bytes);
+    }
+    const writes = value !== undefined && granted === undefined;
+    return { steps: writes ? textSteps(value, expiresAtMs) : [], reply };
+  };
+  return keyspace.withLocks(key, async (locked) => {
+    try {
+      for (;;) {
+        const reply = await readModifyWrite(locked, key, "text", plan);
+        if (granted === undefined) return reply;
+        await granted;
+      }
+    } finally {
+      valueQuota?.release(heldBytes);
+    }
   });
 }
 
