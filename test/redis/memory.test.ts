@@ -73,8 +73,13 @@ test("memory: commands that compute large values take turns, and keep their orde
   const acquire = t.mock.method(ValueQuota.prototype, "acquire");
   const keys = ["a", "b", "c", "d", "e"];
   const runs = keys.map((key) => node.run([`SETRANGE ${key} 9000000 x`, `APPEND ${key} y`]));
-  for (const lengths of await Promise.all(runs)) assert.deepEqual(lengths, [":9000001", ":9000002"]);
-  assert.ok(acquire.mock.calls.some(({ result }) => result !== undefined), "no command waited");
+  for (const lengths of await Promise.all(runs)) {
+    assert.deepEqual(lengths, [":9000001", ":9000002"]);
+  }
+  assert.ok(
+    acquire.mock.calls.some(({ result }) => result !== undefined),
+    "no command waited",
+  );
   // A value of the largest size needs the whole quota.
   assert.deepEqual(await node.run(["SETRANGE f 16777215 x"]), [":16777216"]);
 });

@@ -58,6 +58,11 @@ export class AcknowledgedWrites {
     return this.#overlapping(read, key).flatMap(({ writes }) => writes);
   }
 
+  /** Counts the losses of a key. A read during which it changes may miss what it had to cover. */
+  lossCount(key: Key): number {
+    return this.#losses.durableLosses(key) + this.#refills.unrecoverableLosses(key);
+  }
+
   #overlapping(read: HistoryEntry, key: Key): readonly WriteGroup[] {
     const queried = replicasRead(this.#run, read);
     const { groups } = this.#acknowledgedOf(key);

@@ -34,7 +34,7 @@ interface KeyVersions {
 interface Expected {
   readonly key: Key;
   readonly writes: readonly HistoryEntry[];
-  readonly durableLosses: number;
+  readonly lossCount: number;
 }
 
 export function ranges(run: RunView): Checker {
@@ -98,7 +98,7 @@ class RangesChecker extends BaseChecker {
     const expected = keys.map((key) => ({
       key,
       writes: this.#acknowledged.writesFor(read, key),
-      durableLosses: this.#losses.durableLosses(key),
+      lossCount: this.#acknowledged.lossCount(key),
     }));
     this.#expected.set(read, expected);
   }
@@ -128,11 +128,11 @@ class RangesChecker extends BaseChecker {
         this.#report(read, key, "returns a value that was not written to the key");
       }
     }
-    for (const { key, writes, durableLosses } of this.#expected.get(read)!) {
+    for (const { key, writes, lossCount } of this.#expected.get(read)!) {
       if (!isInPage(key.slice(read.key.length))) continue;
       // An entry without values is left to a get, which S9 checks.
       const values = returned.get(key);
-      if (values?.length === 0 || this.#losses.durableLosses(key) !== durableLosses) continue;
+      if (values?.length === 0 || this.#acknowledged.lossCount(key) !== lossCount) continue;
       for (const write of writes) this.#checkWrite(read, write, values ?? []);
     }
   }

@@ -34,8 +34,8 @@ class RegularReadsChecker extends BaseChecker {
     this.#losses,
     this.track(new RefillTracker(this.run)),
   );
-  /** The context that each pending read must cover. */
-  readonly #expected: Map<HistoryEntry, CausalContext> = new Map();
+  /** The context that each pending read must cover, and the losses of its key at the start. */
+  readonly #expected: Map<HistoryEntry, { context: CausalContext; lossCount: number }> = new Map();
   readonly #collected: CollectedTombstones = this.track(new CollectedTombstones());
 
   constructor(run: RunView) {
@@ -43,15 +43,17 @@ class RegularReadsChecker extends BaseChecker {
     this.observe({
       onInvoke: (entry) => {
         if (entry.operation !== "get") return;
-        this.#expected.set(entry, this.#acknowledged.contextFor(entry));
+        const context = this.#acknowledged.contextFor(entry);
+        this.#expected.set(entry, { context, lossCount: this.#acknowledged.lossCount(entry.key) });
       },
       onReply: (entry) => {
         const expected = this.#expected.get(entry);
         this.#expected.delete(entry);
         if (entry.status !== "ok" || entry.context === undefined) return;
         if (this.#losses.durableLossSince(entry)) return;
-        if (entry.operation !== "get") this.#acknowledged.add(entry);
-        else if (hintedCount(entry) === 0) this.#check(entry, expected!);
+        if (expected === undefined) return this.#acknowledged.add(entry);
+        if (expected.lossCount !== this.#acknowledged.lossCount(entry.key)) return;
+        if (hintedCount(entry) === 0) this.#check(entry, expected.context);
       },
     });
   }

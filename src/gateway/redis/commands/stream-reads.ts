@@ -76,9 +76,13 @@ function parseOptions(args: CommandArgs, hasGroup: boolean): ReadOptions {
     const option = parseOption(args[at]);
     const left = args.length - 1 - at;
     if (option === "BLOCK" && left > 0) {
-      options.blockMs = Number(parseLong(args[++at], "ERR timeout is not an integer or out of range"));
+      options.blockMs = Number(
+        parseLong(args[++at], "ERR timeout is not an integer or out of range"),
+      );
       if (options.blockMs < 0) throw new RedisError("ERR timeout is negative");
-      if (options.blockMs + Date.now() >= 2 ** 63) throw new RedisError("ERR timeout is out of range");
+      if (options.blockMs + Date.now() >= 2 ** 63) {
+        throw new RedisError("ERR timeout is out of range");
+      }
     } else if (option === "COUNT" && left > 0) {
       options.count = Math.max(0, parseInteger(args[++at])) || Infinity;
     } else if (option === "STREAMS" && left > 0) {
