@@ -292,6 +292,7 @@ export class Node {
         this.background.onClientOperation(now);
         return this.#handler.onWrite(from, message);
       case "write-ack":
+      case "write-conflict":
         return this.#onWriteAck(now, from, message.id);
       case "read":
         this.background.onClientOperation(now);

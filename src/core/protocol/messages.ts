@@ -4,7 +4,7 @@
  *
  *     coordinator                          replica
  *        │── write (delta) ──────────────────▶│  merges and persists it
- *        │◀─────────────────────── write-ack ─│
+ *        │◀────── write-ack │ write-conflict ─│
  *        │── read (digest) ──────────────────▶│  compares the digest with its own
  *        │◀──── digest-match │ read-response ─│  returns the record only if it differs
  *        │── range-read (digest) ────────────▶│  like read, for a page of rows
@@ -91,10 +91,21 @@ export interface WriteMessage extends WrittenRows {
   /** The GC epoch in which the operation started. See `replication/tombstone-gc/`. */
   readonly gcEpoch: number;
   readonly remainingMs: number;
+  /** The replica reports it if the row keeps other live dots beside the one of this write. */
+  readonly isOverwrite: boolean;
 }
 
 export interface WriteAck {
   readonly kind: "write-ack";
+  readonly id: number;
+}
+
+/**
+ * Acknowledges an overwrite, like `write-ack`, and reports that the row has live dots that the
+ * write did not replace.
+ */
+export interface WriteConflict {
+  readonly kind: "write-conflict";
   readonly id: number;
 }
 
@@ -243,6 +254,7 @@ export type ReplicationMessage =
   | Located
   | WriteMessage
   | WriteAck
+  | WriteConflict
   | ReadMessage
   | RangeReadMessage
   | DigestMatch
@@ -278,12 +290,17 @@ export function write(
   key: Key,
   delta: Uint8Array,
   more: readonly RowDelta[] = NO_ROWS,
+  isOverwrite = false,
 ): WriteMessage {
-  return { kind: "write", id, epoch, gcEpoch, remainingMs, key, delta, more };
+  return { kind: "write", id, epoch, gcEpoch, remainingMs, key, delta, more, isOverwrite };
 }
 
 export function writeAck(id: number): WriteAck {
   return { kind: "write-ack", id };
+}
+
+export function writeConflict(id: number): WriteConflict {
+  return { kind: "write-conflict", id };
 }
 
 export function read(

@@ -2,7 +2,7 @@
  * The bodies of the frames that combine several writes, reads or acknowledgments.
  *
  *     request-batch   │ lowest id u64 │ entry … │
- *       entry         │ isWrite u8 │ id - lowest id │ epoch │ remainingMs │ key │
+ *       entry         │ flags u8 │ id - lowest id │ epoch │ remainingMs │ key │
  *                       then │ gcEpoch │ delta blob │ or │ digestHigh u32 │ digestLow u32 │
  *     ack-batch       │ runs of written ids │ runs of matched ids │
  *       runs          │ count │ then each: │ first id u64 │ length │
@@ -16,6 +16,7 @@ import {
   type AckBatch,
   ackBatch,
   BATCH_ENTRIES_MAX,
+  NO_ROWS,
   read,
   type ReadMessage,
   type RequestBatch,
@@ -24,12 +25,18 @@ import {
   type WriteMessage,
 } from "../protocol/messages.ts";
 
+const FLAG_WRITE = 1;
+/** Only a write can have this flag. */
+const FLAG_OVERWRITE = 2;
+
 export function writeRequestBatch(writer: ByteWriter, { requests }: RequestBatch): void {
   let lowestId = Infinity;
   for (const { id } of requests) lowestId = Math.min(lowestId, id);
   writer.u64(lowestId);
   for (const request of requests) {
-    writer.u8(request.kind === "write" ? 1 : 0);
+    writer.u8(
+      request.kind === "read" ? 0 : FLAG_WRITE | (request.isOverwrite ? FLAG_OVERWRITE : 0),
+    );
     writer.varint(request.id - lowestId);
     writer.varint(request.epoch);
     writer.varint(Math.ceil(request.remainingMs));
@@ -48,15 +55,26 @@ export function readRequestBatch(reader: ByteReader): RequestBatch | undefined {
   const lowestId = reader.u64();
   const requests: (WriteMessage | ReadMessage)[] = [];
   while (reader.remaining > 0 && requests.length < BATCH_ENTRIES_MAX) {
-    const isWrite = reader.u8();
+    const flags = reader.u8();
+    const isOverwrite = flags === (FLAG_WRITE | FLAG_OVERWRITE);
+    const isWrite = isOverwrite || flags === FLAG_WRITE;
     const id = lowestId + reader.varint();
-    if (isWrite > 1 || id > Number.MAX_SAFE_INTEGER) return undefined;
+    if ((!isWrite && flags !== 0) || id > Number.MAX_SAFE_INTEGER) return undefined;
     const epoch = reader.varint();
     const remainingMs = reader.varint();
     const key = readKey(reader);
     requests.push(
-      isWrite === 1
-        ? write(id, epoch, reader.varint(), remainingMs, key, readBytes(reader))
+      isWrite
+        ? write(
+            id,
+            epoch,
+            reader.varint(),
+            remainingMs,
+            key,
+            readBytes(reader),
+            NO_ROWS,
+            isOverwrite,
+          )
         : read(id, epoch, remainingMs, key, { high: reader.u32(), low: reader.u32() }),
     );
   }

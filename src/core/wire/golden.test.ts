@@ -93,7 +93,9 @@ const RECEIPT: CoreReceipt = {
 };
 
 const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
-  ["write", messages.write(ID, 300, 0, 987, KEY, BYTES)],
+  ["write", messages.write(ID, 300, 7, 987, KEY, BYTES)],
+  ["write-overwrite", messages.write(ID, 300, 0, 987, KEY, BYTES, messages.NO_ROWS, true)],
+  ["write-conflict", messages.writeConflict(7)],
   ["written", messages.writeAck(7)],
   ["read", messages.read(7, 1, 0, KEY, { high: 0x8123_4567, low: 0x0000_0001 })],
   ["same", messages.digestMatch(8)],
@@ -101,11 +103,8 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   ["held-nothing", messages.readResponse(9, EMPTY_BYTES)],
   ["refused-not-owner", messages.rejected(7, "not-owner", 300)],
   ["refused-epochs-exhausted", messages.rejected(7, "epochs-exhausted", 300)],
-  ["repair", messages.readRepair(300, 0, KEY, BYTES)],
+  ["repair", messages.readRepair(300, 7, KEY, BYTES)],
   ["hint", messages.hint(ID, 300, 0, 987, nodeId("n1"), KEY, BYTES)],
-  ["write-in-era", messages.write(ID, 300, 7, 987, KEY, BYTES)],
-  ["repair-in-era", messages.readRepair(300, 300, KEY, BYTES)],
-  ["hint-in-era", messages.hint(ID, 300, 7, 987, nodeId("n1"), KEY, BYTES)],
   ["write-rows", messages.write(ID, 300, 0, 987, KEY, BYTES, MORE_ROWS)],
   ["hint-rows", messages.hint(ID, 300, 7, 987, nodeId("n1"), KEY, BYTES, MORE_ROWS)],
   [
@@ -122,6 +121,7 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
     messages.requestBatch([
       messages.write(9, 300, 7, 987, keyOf("b", "k"), BYTES),
       messages.read(7, 1, 0, keyOf("b", "k"), { high: 0x8123_4567, low: 1 }),
+      messages.write(8, 1, 0, 9, keyOf("b", "k"), BYTES, messages.NO_ROWS, true),
     ]),
   ],
   ["ack-batch", messages.ackBatch([7, 8, 9, 12], [10])],
@@ -130,7 +130,10 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
     messages.writeRelay(
       nodeId("n1"),
       [nodeId("n5")],
-      [messages.write(7, 1, 0, 9, KEY, Uint8Array.of(1))],
+      [
+        messages.write(7, 1, 0, 9, KEY, BYTES, MORE_ROWS),
+        messages.write(8, 1, 0, 9, KEY, BYTES, messages.NO_ROWS, true),
+      ],
     ),
   ],
   ["hinted-ask", messages.hintRead(7, 1, 0, nodeId("n1"), KEY)],
@@ -799,6 +802,6 @@ test("golden bytes: every frame kind has a fixture", () => {
 
 test("golden bytes: a new frame kind needs a new protocol version", () => {
   // An older node closes the connection when it receives a frame of an unknown kind.
-  const kindsByVersion = new Map([[1, 60]]);
+  const kindsByVersion = new Map([[1, 56]]);
   assert.equal(Object.keys(FRAME_KIND).length, kindsByVersion.get(PROTOCOL_MAX));
 });

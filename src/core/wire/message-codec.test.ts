@@ -11,7 +11,7 @@ import * as messages from "../protocol/messages.ts";
 import { FAILURE_CODES, failed, type Outcome } from "../protocol/outcomes.ts";
 import { type Level, clientRequest } from "../protocol/requests.ts";
 import { FRAME_KIND, FRAME_OVERHEAD_BYTES, FrameReader } from "./frame.ts";
-import { decodeMessage, encodeMessage } from "./message-codec.ts";
+import { decodeMessage, encodeMessage, encodeWriteHead } from "./message-codec.ts";
 import { DETAIL_BYTES_MAX, SIBLINGS_MAX } from "./outcome-codec.ts";
 
 const NAME_CHARACTERS = Array.from("ABCXYZabcxyz0189._-");
@@ -42,6 +42,11 @@ const userKey: fc.Arbitrary<string> = fc
   .uint8Array({ minLength: 1, maxLength: 4096 })
   .map((key) => Buffer.from(key).toString("latin1"));
 const key: fc.Arbitrary<Key> = fc.tuple(name, userKey).map(([bucket, rest]) => keyOf(bucket, rest));
+const rows = fc.uniqueArray(fc.record({ key, delta: bytes }, { noNullPrototype: true }), {
+  minLength: 1,
+  maxLength: 3,
+  selector: (row) => row.key,
+});
 const u32: fc.Arbitrary<number> = fc.nat({ max: 0xffff_ffff });
 const level: fc.Arbitrary<Level> = fc.oneof(
   fc.constantFrom<Level>(
@@ -144,9 +149,12 @@ const layout: fc.Arbitrary<Layout> = fc
 
 const BY_KIND: Readonly<Record<string, fc.Arbitrary<Message>>> = {
   write: fc
-    .tuple(integer, integer, integer, integer, key, bytes)
-    .map((args) => messages.write(...args)),
+    .tuple(integer, integer, integer, integer, rows, fc.boolean())
+    .map(([id, epoch, gcEpoch, remainingMs, [first, ...more], isOverwrite]) =>
+      messages.write(id, epoch, gcEpoch, remainingMs, first!.key, first!.delta, more, isOverwrite),
+    ),
   writeAck: integer.map(messages.writeAck),
+  writeConflict: integer.map(messages.writeConflict),
   read: fc
     .tuple(integer, integer, integer, key, fc.record({ high: u32, low: u32 }))
     .map((args) => messages.read(...args)),
@@ -212,7 +220,9 @@ for (const [kind, arbitrary] of Object.entries(BY_KIND)) {
  * The other kinds end in a variable-length field, so truncating them yields another valid message.
  */
 for (const kind of [
+  "write",
   "writeAck",
+  "writeConflict",
   "read",
   "digestMatch",
   "rejected",
@@ -337,6 +347,22 @@ test("message codec: decoded byte fields are views of the frame", () => {
   const message = decodeMessage(FRAME_KIND.write, body, 0, body.length);
   assert.ok(message?.kind === "write");
   assert.equal(message.delta.buffer, body.buffer);
+});
+
+test("message codec: the head of a write and its delta make up the whole frame", () => {
+  const message = messages.write(1, 1, 2, 1, KEY, new Uint8Array(300), messages.NO_ROWS, true);
+  const whole = new ByteWriter();
+  encodeMessage(whole, message);
+  const split = new ByteWriter();
+  encodeWriteHead(split, message);
+  split.raw(message.delta);
+  assert.deepEqual(split.finish(), whole.finish());
+});
+
+test("message codec: rejects a write that names a key twice", () => {
+  const more = [{ key: KEY, delta: EMPTY_BYTES }];
+  const body = bodyOf(messages.write(1, 1, 0, 1, KEY, EMPTY_BYTES, more));
+  assert.equal(decodeMessage(FRAME_KIND.write, body, 0, body.length), undefined);
 });
 
 test("message codec: rejects an impossible sibling count", () => {

@@ -2,20 +2,19 @@
  * Encodes and decodes the core's messages as frames. docs/internals/formats/wire.md specifies every
  * body; update it before changing a format here.
  *
- *     write          │ id u64 │ epoch │ remainingMs │ key │ delta … │
+ *     write          │ flags u8 │ id u64 │ epoch │ gcEpoch │ remainingMs │ rows │
  *     read           │ id u64 │ epoch │ remainingMs │ key │ digestHigh u32 │ digestLow u32 │
  *     range-read     │ the fields of read │ wallMs │ query … │
- *     write-relay    │ origin │ count u8 │ targets │ frames of writes … │
+ *     write-relay    │ origin │ count u8 │ targets │ bodies of writes … │
  *     read-response  │ id u64 │ record … │
- *     write-ack      │ id u64 │                     also digest-match, ping and pong
+ *     write-ack      │ id u64 │         also write-conflict, digest-match, ping and pong
  *     rejected       │ id u64 │ reason u8 │ epoch │
- *     read-repair    │ epoch │ key │ record … │
- *     hint           │ id u64 │ epoch │ remainingMs │ target │ key │ delta … │
+ *     read-repair    │ epoch │ gcEpoch │ key │ record … │
+ *     hint           │ id u64 │ epoch │ gcEpoch │ remainingMs │ target │ rows │
  *     hint-read      │ id u64 │ epoch │ remainingMs │ target │ key │
  *     disk-health    │ latencyMs │ degraded u8 │
  *
- * After GC epoch 0, `write`, `read-repair` and `hint` use other frame kinds and start with the GC
- * epoch. So do a `write` and a `hint` of several rows, which end with a list of keys and deltas.
+ *     rows           │ count │ then each: │ key │ delta blob │
  *
  * Example: the `write-ack` for request 7.
  *
@@ -54,24 +53,25 @@ import {
   type ReadResponse,
   type HintMessage,
   type HintReadMessage,
-  type PingMessage,
-  type PongMessage,
   type RangeReadMessage,
   type ReadMessage,
   type RejectedMessage,
   type ReadRepairMessage,
-  type DigestMatch,
   type WriteMessage,
-  type WriteAck,
   type WriteRelay,
   type WrittenRows,
   type RowDelta,
   BATCH_ENTRIES_MAX,
   NO_ROWS,
+  digestMatch,
   diskHealthMessage,
+  hint,
   ping,
   pong,
   REJECT_REASONS,
+  write,
+  writeAck,
+  writeConflict,
   writeRelay,
 } from "../protocol/messages.ts";
 import { decodeRangeQuery, encodeRangeQuery } from "../protocol/range.ts";
@@ -93,12 +93,16 @@ import { readRequest, writeRequest } from "./request-codec.ts";
 import { readSizeLimit, writeSizeLimit } from "./size-limit-codec.ts";
 import { readTombstoneGc, writeTombstoneGc } from "./tombstone-gc-codec.ts";
 
+const WRITE_FLAG_OVERWRITE = 1;
+
 export function encodeMessage(writer: ByteWriter, message: Message): void {
   switch (message.kind) {
     case "write":
       return encodeWrite(writer, message);
     case "write-ack":
       return encodeId(writer, FRAME_KIND.writeAck, message.id);
+    case "write-conflict":
+      return encodeId(writer, FRAME_KIND.writeConflict, message.id);
     case "read":
     case "range-read":
       return encodeRead(writer, message);
@@ -171,19 +175,19 @@ export function decodeMessage(
   const reader = new ByteReader(bytes, start, end);
   switch (kind) {
     case FRAME_KIND.write:
-    case FRAME_KIND.writeInGcEpoch:
-    case FRAME_KIND.writeRows:
-      return decodeAnyWrite(kind, reader);
+      return decodeWrite(reader);
     case FRAME_KIND.writeRelay:
       return decodeWriteRelay(reader);
     case FRAME_KIND.writeAck:
-      return decodeWriteAck(reader);
+      return decodeId(reader, writeAck);
+    case FRAME_KIND.writeConflict:
+      return decodeId(reader, writeConflict);
     case FRAME_KIND.read:
       return decodeRead(reader);
     case FRAME_KIND.rangeRead:
       return decodeRangeRead(reader);
     case FRAME_KIND.digestMatch:
-      return decodeDigestMatch(reader);
+      return decodeId(reader, digestMatch);
     case FRAME_KIND.readResponse:
       return decodeReadResponse(reader);
     case FRAME_KIND.requestBatch:
@@ -193,21 +197,15 @@ export function decodeMessage(
     case FRAME_KIND.rejected:
       return decodeRejected(reader);
     case FRAME_KIND.repair:
-      return decodeRepair(reader, 0);
-    case FRAME_KIND.repairInGcEpoch:
-      return decodeRepair(reader, readGcEpoch(reader));
+      return decodeRepair(reader);
     case FRAME_KIND.hint:
-      return decodeHint(reader, 0);
-    case FRAME_KIND.hintInGcEpoch:
-      return decodeHint(reader, readGcEpoch(reader));
-    case FRAME_KIND.hintRows:
-      return decodeHintRows(reader);
+      return decodeHint(reader);
     case FRAME_KIND.hintReadRequest:
       return decodeHintRead(reader);
     case FRAME_KIND.ping:
-      return decodePing(reader);
+      return decodeId(reader, ping);
     case FRAME_KIND.pong:
-      return decodePong(reader);
+      return decodeId(reader, pong);
     case FRAME_KIND.clientRequest:
       return decodeClientRequest(reader);
     case FRAME_KIND.clientResponse:
@@ -239,53 +237,75 @@ export function decodeMessage(
   }
 }
 
-/**
- * GC epoch 0 is implied by the frame kind and takes no bytes, because most clusters stay in it for
- * a long time.
- */
-function writeGcEpoch(writer: ByteWriter, gcEpoch: number): void {
-  if (gcEpoch !== 0) writer.varint(gcEpoch);
-}
-
-function readGcEpoch(reader: ByteReader): number {
-  const gcEpoch = reader.varint();
-  if (gcEpoch === 0) reader.fail();
-  return gcEpoch;
-}
-
 function encodeWrite(writer: ByteWriter, message: WriteMessage): void {
-  if (message.more.length > 0) return encodeRows(writer, message);
-  encodeWriteHead(writer, message);
-  writer.raw(message.delta);
+  const frame = beginFrame(writer, FRAME_KIND.write);
+  writeWriteFields(writer, message);
+  writeRows(writer, message);
+  endFrame(writer, frame);
 }
 
 /** Encodes the frame of a single-row write up to its delta, which the caller must send next. */
 export function encodeWriteHead(writer: ByteWriter, message: WriteMessage): void {
-  const { write, writeInGcEpoch } = FRAME_KIND;
-  const frame = beginFrame(writer, message.gcEpoch === 0 ? write : writeInGcEpoch);
-  writeGcEpoch(writer, message.gcEpoch);
-  writer.u64(message.id);
-  writer.varint(message.epoch);
-  writer.varint(Math.ceil(message.remainingMs));
-  writeKey(writer, message.key);
+  const frame = beginFrame(writer, FRAME_KIND.write);
+  writeWriteFields(writer, message);
+  writeRowsHead(writer, message);
   endFrame(writer, frame, message.delta.length);
 }
 
-function decodeWrite(reader: ByteReader, gcEpoch: number): WriteMessage | undefined {
-  const id = reader.u64();
-  const epoch = reader.varint();
-  const remainingMs = reader.varint();
-  const key = readKey(reader);
-  const delta = readRest(reader);
-  return reader.finished
-    ? { kind: "write", id, epoch, gcEpoch, remainingMs, key, delta, more: NO_ROWS }
-    : undefined;
+/** Writes the fields that precede the rows. */
+function writeWriteFields(writer: ByteWriter, message: WriteMessage): void {
+  writer.u8(message.isOverwrite ? WRITE_FLAG_OVERWRITE : 0);
+  writer.u64(message.id);
+  writer.varint(message.epoch);
+  writer.varint(message.gcEpoch);
+  writer.varint(Math.ceil(message.remainingMs));
 }
 
-function decodeAnyWrite(kind: number, reader: ByteReader): WriteMessage | undefined {
-  if (kind === FRAME_KIND.write) return decodeWrite(reader, 0);
-  if (kind === FRAME_KIND.writeInGcEpoch) return decodeWrite(reader, readGcEpoch(reader));
-  return kind === FRAME_KIND.writeRows ? decodeWriteRows(reader) : undefined;
+function decodeWrite(reader: ByteReader): WriteMessage | undefined {
+  const message = readWrite(reader);
+  return reader.finished ? message : undefined;
+}
+
+function readWrite(reader: ByteReader): WriteMessage {
+  const flags = reader.u8();
+  if ((flags & ~WRITE_FLAG_OVERWRITE) !== 0) reader.fail();
+  const id = reader.u64();
+  const epoch = reader.varint();
+  const gcEpoch = reader.varint();
+  const remainingMs = reader.varint();
+  const { key, delta, more } = readRows(reader);
+  const isOverwrite = (flags & WRITE_FLAG_OVERWRITE) !== 0;
+  return write(id, epoch, gcEpoch, remainingMs, key, delta, more, isOverwrite);
+}
+
+function writeRows(writer: ByteWriter, rows: WrittenRows): void {
+  writeRowsHead(writer, rows);
+  writer.raw(rows.delta);
+  for (const { key, delta } of rows.more) {
+    writeKey(writer, key);
+    writer.blob(delta);
+  }
+}
+
+/** Writes the rows up to the bytes of the first delta. */
+function writeRowsHead(writer: ByteWriter, { key, delta, more }: WrittenRows): void {
+  writer.varint(1 + more.length);
+  writeKey(writer, key);
+  writer.varint(delta.length);
+}
+
+/** Fails the reader unless there is at least one row and all keys are distinct. */
+function readRows(reader: ByteReader): WrittenRows {
+  const count = reader.varint();
+  const key = readKey(reader);
+  const delta = readBytes(reader);
+  if (count === 1) return { key, delta, more: NO_ROWS };
+  const more: RowDelta[] = [];
+  while (1 + more.length < count && !reader.failed) {
+    more.push({ key: readKey(reader), delta: readBytes(reader) });
+  }
+  if (new Set(more.map((row) => row.key)).add(key).size !== count) reader.fail();
+  return { key, delta, more };
 }
 
 function encodeWriteRelay(writer: ByteWriter, { origin, targets, writes }: WriteRelay): void {
@@ -293,7 +313,10 @@ function encodeWriteRelay(writer: ByteWriter, { origin, targets, writes }: Write
   writer.binary(origin);
   writer.u8(targets.length);
   for (const target of targets) writer.binary(target);
-  for (const write of writes) encodeWrite(writer, write);
+  for (const message of writes) {
+    writeWriteFields(writer, message);
+    writeRows(writer, message);
+  }
   endFrame(writer, frame);
 }
 
@@ -301,12 +324,8 @@ function decodeWriteRelay(reader: ByteReader): WriteRelay | undefined {
   const origin = readName(reader) as NodeId;
   const targets = Array.from({ length: reader.u8() }, () => readName(reader) as NodeId);
   const writes: WriteMessage[] = [];
-  do {
-    const frame = new ByteReader(reader.raw(reader.u32()));
-    const write = decodeAnyWrite(frame.u8(), frame);
-    if (write === undefined) return undefined;
-    writes.push(write);
-  } while (reader.remaining > 0 && writes.length < BATCH_ENTRIES_MAX);
+  do writes.push(readWrite(reader));
+  while (reader.remaining > 0 && writes.length < BATCH_ENTRIES_MAX);
   return reader.finished ? writeRelay(origin, targets, writes) : undefined;
 }
 
@@ -321,7 +340,7 @@ function encodeBatch(writer: ByteWriter, message: RequestBatch | AckBatch): void
 /** Encodes a message that consists only of a request id. */
 function encodeId(
   writer: ByteWriter,
-  kind: (typeof FRAME_KIND)["writeAck" | "digestMatch" | "ping" | "pong"],
+  kind: (typeof FRAME_KIND)["writeAck" | "writeConflict" | "digestMatch" | "ping" | "pong"],
   id: number,
 ): void {
   const frame = beginFrame(writer, kind);
@@ -329,24 +348,9 @@ function encodeId(
   endFrame(writer, frame);
 }
 
-function decodeWriteAck(reader: ByteReader): WriteAck | undefined {
+function decodeId(reader: ByteReader, create: (id: number) => Message): Message | undefined {
   const id = reader.u64();
-  return reader.finished ? { kind: "write-ack", id } : undefined;
-}
-
-function decodeDigestMatch(reader: ByteReader): DigestMatch | undefined {
-  const id = reader.u64();
-  return reader.finished ? { kind: "digest-match", id } : undefined;
-}
-
-function decodePing(reader: ByteReader): PingMessage | undefined {
-  const id = reader.u64();
-  return reader.finished ? ping(id) : undefined;
-}
-
-function decodePong(reader: ByteReader): PongMessage | undefined {
-  const id = reader.u64();
-  return reader.finished ? pong(id) : undefined;
+  return reader.finished ? create(id) : undefined;
 }
 
 function encodeRead(writer: ByteWriter, message: ReadMessage | RangeReadMessage): void {
@@ -418,89 +422,42 @@ function decodeRejected(reader: ByteReader): RejectedMessage | undefined {
 }
 
 function encodeRepair(writer: ByteWriter, message: ReadRepairMessage): void {
-  const { repair, repairInGcEpoch } = FRAME_KIND;
-  const frame = beginFrame(writer, message.gcEpoch === 0 ? repair : repairInGcEpoch);
-  writeGcEpoch(writer, message.gcEpoch);
+  const frame = beginFrame(writer, FRAME_KIND.repair);
   writer.varint(message.epoch);
+  writer.varint(message.gcEpoch);
   writeKey(writer, message.key);
   writer.raw(message.record);
   endFrame(writer, frame);
 }
 
-function decodeRepair(reader: ByteReader, gcEpoch: number): ReadRepairMessage | undefined {
+function decodeRepair(reader: ByteReader): ReadRepairMessage | undefined {
   const epoch = reader.varint();
+  const gcEpoch = reader.varint();
   const key = readKey(reader);
   const record = readRest(reader);
   return reader.finished ? { kind: "read-repair", epoch, gcEpoch, key, record } : undefined;
 }
 
 function encodeHint(writer: ByteWriter, message: HintMessage): void {
-  if (message.more.length > 0) return encodeRows(writer, message);
-  const { hint, hintInGcEpoch } = FRAME_KIND;
-  const frame = beginFrame(writer, message.gcEpoch === 0 ? hint : hintInGcEpoch);
-  writeGcEpoch(writer, message.gcEpoch);
+  const frame = beginFrame(writer, FRAME_KIND.hint);
   writer.u64(message.id);
   writer.varint(message.epoch);
+  writer.varint(message.gcEpoch);
   writer.varint(Math.ceil(message.remainingMs));
   writer.binary(message.target);
-  writeKey(writer, message.key);
-  writer.raw(message.delta);
+  writeRows(writer, message);
   endFrame(writer, frame);
 }
 
-function decodeHint(reader: ByteReader, gcEpoch: number): HintMessage | undefined {
+function decodeHint(reader: ByteReader): HintMessage | undefined {
   const id = reader.u64();
   const epoch = reader.varint();
+  const gcEpoch = reader.varint();
   const remainingMs = reader.varint();
   const target = readName(reader) as NodeId;
-  const key = readKey(reader);
-  const delta = readRest(reader);
+  const { key, delta, more } = readRows(reader);
   if (!reader.finished) return undefined;
-  return { kind: "hint", id, epoch, gcEpoch, remainingMs, target, key, delta, more: NO_ROWS };
-}
-
-function encodeRows(writer: ByteWriter, message: WriteMessage | HintMessage): void {
-  const isHint = message.kind === "hint";
-  const frame = beginFrame(writer, isHint ? FRAME_KIND.hintRows : FRAME_KIND.writeRows);
-  writer.varint(message.gcEpoch);
-  writer.u64(message.id);
-  writer.varint(message.epoch);
-  writer.varint(Math.ceil(message.remainingMs));
-  if (isHint) writer.binary(message.target);
-  for (const { key, delta } of [message, ...message.more]) {
-    writeKey(writer, key);
-    writer.blob(delta);
-  }
-  endFrame(writer, frame);
-}
-
-function decodeWriteRows(reader: ByteReader): WriteMessage | undefined {
-  const gcEpoch = reader.varint();
-  const id = reader.u64();
-  const epoch = reader.varint();
-  const remainingMs = reader.varint();
-  const rows = readRows(reader);
-  return rows && { kind: "write", id, epoch, gcEpoch, remainingMs, ...rows };
-}
-
-function decodeHintRows(reader: ByteReader): HintMessage | undefined {
-  const gcEpoch = reader.varint();
-  const id = reader.u64();
-  const epoch = reader.varint();
-  const remainingMs = reader.varint();
-  const target = readName(reader) as NodeId;
-  const rows = readRows(reader);
-  return rows && { kind: "hint", id, epoch, gcEpoch, remainingMs, target, ...rows };
-}
-
-/** Reads at least two rows with distinct keys, up to the end of the frame. */
-function readRows(reader: ByteReader): WrittenRows | undefined {
-  const rows: RowDelta[] = [];
-  while (reader.remaining > 0 && !reader.failed) {
-    rows.push({ key: readKey(reader), delta: readBytes(reader) });
-  }
-  const isValid = rows.length >= 2 && new Set(rows.map(({ key }) => key)).size === rows.length;
-  return isValid && reader.finished ? { ...rows[0]!, more: rows.slice(1) } : undefined;
+  return hint(id, epoch, gcEpoch, remainingMs, target, key, delta, more);
 }
 
 function encodeHintRead(writer: ByteWriter, message: HintReadMessage): void {

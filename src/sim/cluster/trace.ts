@@ -70,6 +70,8 @@ export function messageDigest(message: Message): number {
       return rowsDigest(mix(3, message.id), message);
     case "write-ack":
       return mix(4, message.id);
+    case "write-conflict":
+      return mix(36, message.id);
     case "read":
       return mix(mix(mix(5, message.id), textDigest(message.key)), message.digestLow);
     case "range-read":

@@ -99,6 +99,7 @@ function describeMessage(message: Message): string {
     case "forward-response":
       return `forward-response ${message.id} ${describeOutcome(message.outcome)}`;
     case "write-ack":
+    case "write-conflict":
     case "digest-match":
     case "ping":
     case "pong":
