@@ -190,7 +190,7 @@ class CollectionRun {
   }
 
   async #connect(): Promise<void> {
-    this.#client = new Redis((await redisPortsOf(this.#nodes))[0]!);
+    this.#client = new Redis(redisPortsOf(this.#nodes)[0]!);
     await this.#client.ping();
   }
 

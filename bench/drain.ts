@@ -42,7 +42,7 @@ export async function benchDrain(keys: number): Promise<readonly DrainResult[]> 
     };
   const flush = async (nodes: Nodes): Promise<number> => {
     await fill(nodes, keys);
-    const [port] = await redisPortsOf(nodes);
+    const [port] = redisPortsOf(nodes);
     return secondsOf(() => flushAll(port!));
   };
   const results: DrainResult[] = [];

@@ -97,7 +97,7 @@ async function againstNative(plan: Plan): Promise<GatewayCell> {
   try {
     const client = await RemoteClient.connect(nodes.addresses);
     return await compared("redis vs native", plan, [
-      [redisTarget(endpointOf(await redisPortsOf(nodes), 3), REQUEST), () => cpuMsOf(client)],
+      [redisTarget(endpointOf(redisPortsOf(nodes), 3), REQUEST), () => cpuMsOf(client)],
       [nativeTarget(client, REQUEST), () => cpuMsOf(client)],
     ]);
   } finally {

@@ -11,7 +11,7 @@ import { columns, measuredOf } from "./record.ts";
 import { startGrammeRedis } from "./stores/gramme.ts";
 import { cpuMicroseconds } from "./stores/processes.ts";
 import { startRedis } from "./stores/redis.ts";
-import type { RedisStore } from "./stores/store.ts";
+import type { RedisStore } from "./stores/resp-client.ts";
 
 export interface JobsCell {
   readonly name: string;
@@ -24,9 +24,11 @@ export interface JobsCell {
 const JOBS = 3_000;
 const CONCURRENCY = 64;
 
-export async function benchJobs(rounds: number): Promise<readonly JobsCell[]> {
+/** With `profileDir`, one more round runs under the profiler and is not counted. */
+export async function benchJobs(rounds: number, profileDir?: string): Promise<readonly JobsCell[]> {
   const dir = mkdtempSync(join(tmpdir(), "gramme-jobs-"));
-  const stores = [await startGrammeRedis(), await startRedis(dir, false)];
+  const gramme = await startGrammeRedis({ profileDir });
+  const stores = [gramme, await startRedis(dir, false)];
   const results = stores.map((): Omit<JobsCell, "name">[] => []);
   try {
     // The first round is the warm-up. Each queue may have another coordinator.
@@ -36,6 +38,7 @@ export async function benchJobs(rounds: number): Promise<readonly JobsCell[]> {
         if (round > 0) results[at]!.push(result);
       }
     }
+    if (profileDir !== undefined) await gramme.profile("jobs", () => runJobs(gramme, "{profile}"));
   } finally {
     await Promise.all(stores.map((store) => store.stop()));
     rmSync(dir, { recursive: true });

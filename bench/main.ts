@@ -1,8 +1,9 @@
 /**
- * Entry point of `npm run bench`. By default it compares Gramme with other stores. The first
- * argument selects another benchmark; bench/README.md describes them all.
+ * Entry point of `npm run bench`. By default it runs the benchmarks `stores` and `commands`. The
+ * first argument selects one benchmark; bench/README.md describes them all.
  *
  *     npm run bench -- stores durable cas          only these cases of the comparison
+ *     npm run bench -- commands hset hget          only these commands, with SET and GET
  *     npm run bench -- --no-record                 only print the results
  *     npm run bench -- failures --outage 600       full-length outage
  *     npm run bench -- failures --load 30          30 % of peak throughput instead of 70 %
@@ -13,6 +14,7 @@ import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import { benchChanges, formatChanges } from "./changes.ts";
 import { benchCollections, COLLECTION_TYPES, formatCollections } from "./collections.ts";
+import { benchCommands, COMMAND_NAMES, formatCommands, publishCommands } from "./commands.ts";
 import { benchMemory, formatMemory } from "./memory.ts";
 import { benchEmbedded, formatEmbedded } from "./embedded.ts";
 import { benchScaling, formatScaling } from "./scaling.ts";
@@ -42,8 +44,8 @@ const SIMULATION_TIMEOUT_MS = 120_000;
 
 const { values, positionals } = parseArgs({
   options: {
-    rounds: { type: "string", default: "3" },
-    seconds: { type: "string", default: "1" },
+    rounds: { type: "string" },
+    seconds: { type: "string" },
     keys: { type: "string", default: "100000" },
     load: { type: "string", default: "70" },
     outage: { type: "string", default: "60" },
@@ -59,13 +61,23 @@ const { values, positionals } = parseArgs({
     members: { type: "string", default: "100,10000,1000000" },
     churn: { type: "string", default: "600" },
     backlog: { type: "string", default: "200" },
+    baseline: { type: "string" },
+    "cpu-prof": { type: "string" },
+    "no-redis": { type: "boolean", default: false },
     "no-record": { type: "boolean", default: false },
   },
   allowPositionals: true,
 });
-const [name = "stores"] = positionals;
+const [name] = positionals;
 
 switch (name) {
+  case undefined:
+    await stores([]);
+    await commands([]);
+    break;
+  case "commands":
+    await commands(positionals.slice(1).map((command) => command.toUpperCase()));
+    break;
   case "stores":
     await stores(positionals.slice(1));
     break;
@@ -143,7 +155,7 @@ switch (name) {
     break;
   default:
     console.error(
-      `unknown benchmark ${name}; use stores, drain, failures, changes, storage, ` +
+      `unknown benchmark ${name}; use stores, commands, drain, failures, changes, storage, ` +
         "attacks, cache, collections, embedded, memory, pauses, ranges, regions, workers, jobs, " +
         "updates, refill, scaling, console, expiry, gateways, package, lua, micro or simulation",
     );
@@ -157,8 +169,7 @@ async function stores(chosen: readonly string[]): Promise<void> {
     console.error(`unknown case ${unknown}; use ${all.join(", ")}`);
     process.exit(2);
   }
-  // Exiting, unlike the default action of a signal, stops the servers of the other stores.
-  for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => process.exit(1));
+  exitOnSignals();
   const plan = { ...rounds(), keys: Math.ceil(positive("keys", values.keys, 1e8)) };
   const cases: CaseResult[] = [];
   for (const one of chosen.length === 0 ? all : chosen) {
@@ -168,9 +179,34 @@ async function stores(chosen: readonly string[]): Promise<void> {
   }
   console.log(headlineTable(cases));
   record("stores", cases);
-  if (chosen.length === 0 && !values["no-record"]) {
-    console.error(`updated README.md and ${publish(cases)}`);
+  if (chosen.length === 0 && !values["no-record"]) publish(cases);
+}
+
+async function commands(chosen: readonly string[]): Promise<void> {
+  const unknown = chosen.find((one) => !COMMAND_NAMES.includes(one));
+  if (unknown !== undefined) {
+    console.error(`unknown command ${unknown}; use ${COMMAND_NAMES.join(", ")}`);
+    process.exit(2);
   }
+  exitOnSignals();
+  const plan = {
+    ...rounds("5", "0.4"),
+    keys: Math.ceil(positive("keys", values.keys, 1e8)),
+    commands: chosen.length === 0 ? COMMAND_NAMES : chosen,
+    includesRedis: !values["no-redis"],
+    baseline: values.baseline,
+    profileDir: values["cpu-prof"],
+  };
+  const results = await benchCommands(plan);
+  console.log(formatCommands(results));
+  record("commands", results);
+  const isStandard = chosen.length === 0 && plan.includesRedis && plan.baseline === undefined;
+  if (isStandard && !values["no-record"]) publishCommands(results, plan);
+}
+
+/** Exiting, unlike the default action of a signal, stops the servers of the other stores. */
+function exitOnSignals(): void {
+  for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => process.exit(1));
 }
 
 async function collections(types: readonly string[]): Promise<void> {
@@ -253,7 +289,8 @@ async function workers(): Promise<void> {
 }
 
 async function jobs(): Promise<void> {
-  const cells = await benchJobs(rounds().rounds);
+  exitOnSignals();
+  const cells = await benchJobs(rounds().rounds, values["cpu-prof"]);
   console.log(formatJobs(cells));
   record("jobs", cells);
 }
@@ -331,7 +368,7 @@ function micro(results: readonly MicroResult[]): void {
     `${result.nanosecondsPerOperation.toFixed(0)} ns`,
   ]);
   console.log(columns(rows));
-  record(name, results);
+  record(name!, results);
 }
 
 /** Runs in a child process because the module starts measuring when it is loaded. */
@@ -346,10 +383,10 @@ function record(bench: string, results: readonly object[]): void {
   console.error(`\nrecorded in ${recordResults(bench, results)}`);
 }
 
-function rounds(): { readonly rounds: number; readonly seconds: number } {
+function rounds(count = "3", seconds = "1"): { readonly rounds: number; readonly seconds: number } {
   return {
-    rounds: positive("rounds", values.rounds),
-    seconds: positive("seconds", values.seconds),
+    rounds: positive("rounds", values.rounds ?? count),
+    seconds: positive("seconds", values.seconds ?? seconds),
   };
 }
 

@@ -36,7 +36,7 @@ export async function benchMemory(keys: number): Promise<readonly MemoryResult[]
   const args = ["--redis", "127.0.0.1:0", "--set", `request.timeoutMs=${TIMEOUT_MS}`];
   const nodes = await startNodes(undefined, args);
   try {
-    const [port] = await redisPortsOf(nodes);
+    const [port] = redisPortsOf(nodes);
     const empty = await residentBytesOf(nodes);
     const results: MemoryResult[] = [];
     for (const [phase, entryOf] of Object.entries(phases)) {

@@ -10,7 +10,6 @@ import { createServer } from "node:net";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
-import { connect } from "#src/client/index.ts";
 
 export interface Nodes {
   readonly addresses: readonly string[];
@@ -28,6 +27,7 @@ export async function startNodes(
   dir?: string,
   more: readonly string[] = [],
   execArgs: readonly string[] = [],
+  cli: string = CLI,
 ): Promise<Nodes> {
   const ports = await freePorts(NODE_COUNT);
   const members = ports.map((port, index) => ({ id: `n${index}`, address: `127.0.0.1:${port}` }));
@@ -38,7 +38,7 @@ export async function startNodes(
       ...more,
     ];
     const args = ["--id", id, "--listen", address, "--peers", peers, ...extraArgs];
-    return new NodeProcess(id, args, READY_WITHIN_MS, execArgs);
+    return new NodeProcess(id, args, READY_WITHIN_MS, execArgs, cli);
   });
   const stop = async (): Promise<void> => {
     await Promise.all(processes.map((node) => node.stop()));
@@ -53,9 +53,8 @@ export async function startNodes(
 }
 
 /** Returns the Redis ports of nodes that were started with `--redis 127.0.0.1:0`. */
-export async function redisPortsOf({ addresses }: Nodes): Promise<readonly number[]> {
-  await using store = await connect(addresses);
-  return (await store.status()).map(({ listeners }) => Number(listeners["redis"]!.split(":")[1]));
+export function redisPortsOf({ processes }: Nodes): readonly number[] {
+  return processes.map((node) => node.redisPort);
 }
 
 export class NodeProcess {
@@ -64,14 +63,18 @@ export class NodeProcess {
   readonly #readyWithinMs: number;
   /** The arguments for Node.js itself. */
   readonly #execArgs: readonly string[];
+  readonly #cli: string;
   #child: ChildProcess | undefined = undefined;
+  #redisPort: number | undefined = undefined;
 
   constructor(
     id: string,
     args: readonly string[],
     readyWithinMs: number = READY_WITHIN_MS,
     execArgs: readonly string[] = [],
+    cli: string = CLI,
   ) {
+    this.#cli = cli;
     this.#execArgs = execArgs;
     this.#readyWithinMs = readyWithinMs;
     this.id = id;
@@ -84,9 +87,15 @@ export class NodeProcess {
     return pid;
   }
 
+  /** The port is read from the node's output, because another checkout may use another protocol. */
+  get redisPort(): number {
+    if (this.#redisPort === undefined) throw new Error(`${this.id} has printed no Redis port`);
+    return this.#redisPort;
+  }
+
   /** Resolves when the node prints its ready line. */
   start(): Promise<void> {
-    const child = spawn(process.execPath, [...this.#execArgs, CLI, "start", ...this.#args], {
+    const child = spawn(process.execPath, [...this.#execArgs, this.#cli, "start", ...this.#args], {
       stdio: ["ignore", "pipe", "inherit", "ipc"],
     });
     this.#child = child;
@@ -94,6 +103,7 @@ export class NodeProcess {
       const late = (): void => reject(new Error(`${this.id} did not become ready in time`));
       const timer = setTimeout(late, this.#readyWithinMs);
       createInterface({ input: child.stdout! }).on("line", (line) => {
+        if (line.startsWith("redis ")) this.#redisPort = Number(/:(\d+)/.exec(line)?.[1]);
         if (!line.startsWith("ready ")) return;
         clearTimeout(timer);
         resolve();

@@ -80,7 +80,7 @@ export const CASES: Readonly<Record<string, Case>> = {
   durable: {
     title: "Durable",
     contenders: [
-      { name: "Gramme, Redis port", start: startGrammeRedis },
+      { name: "Gramme, Redis port", start: (dir) => startGrammeRedis({ dir }) },
       { name: "Redis, fsync always, WAIT 1", needs: REDIS, start: (dir) => startRedis(dir, true) },
     ],
     loads: { put, "put, 256 connections": { ...put, slots: 256 }, get },

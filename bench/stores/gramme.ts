@@ -1,21 +1,48 @@
 /** Three Gramme nodes with default settings, reached by the Redis port or the native client. */
+import { mkdirSync } from "node:fs";
+import { join, resolve } from "node:path";
 import { bytes, connect } from "#src/client/index.ts";
 import { type Nodes, redisPortsOf, startNodes } from "../nodes.ts";
+import type { ProfileQuery } from "../profile-probe.ts";
 import { Connections } from "./connection.ts";
-import { RespClient } from "./resp-client.ts";
-import { type Client, NODE_COUNT, type RedisStore, type Store, VALUE } from "./store.ts";
+import { type RedisStore, RespClient } from "./resp-client.ts";
+import { type Client, NODE_COUNT, type Store, VALUE } from "./store.ts";
 
-/** Without `dir`, the nodes use the memory engine. */
-export async function startGrammeRedis(dir?: string): Promise<RedisStore> {
-  const nodes = await startNodes(dir, ["--redis", "127.0.0.1:0"]);
-  const ports = await redisPortsOf(nodes);
+export interface GrammeOptions {
+  /** Without a data directory, the nodes use the memory engine. */
+  readonly dir?: string;
+  /** The root of another built checkout, whose nodes run instead of those of this one. */
+  readonly checkout?: string;
+  readonly profileDir?: string | undefined;
+}
+
+export interface GrammeRedisStore extends RedisStore {
+  /** Writes a CPU profile of each node during `run`. It requires the option `profileDir`. */
+  readonly profile: (name: string, run: () => Promise<unknown>) => Promise<void>;
+}
+
+const PROFILE_PROBE = new URL("../profile-probe.js", import.meta.url).href;
+
+export async function startGrammeRedis(options: GrammeOptions = {}): Promise<GrammeRedisStore> {
+  const { dir, checkout, profileDir } = options;
+  const nodes = await startNodes(
+    dir,
+    ["--redis", "127.0.0.1:0"],
+    profileDir === undefined ? [] : ["--import", PROFILE_PROBE],
+    checkout === undefined ? undefined : resolve(checkout, "dist/bin/gramme.js"),
+  );
+  const ports = redisPortsOf(nodes);
   const connections = new Connections<RespClient>();
   const store = storeOf(
     nodes,
     (slot) => connections.get(slot, () => new RespClient(ports[slot % NODE_COUNT]!)),
     async () => connections.close(),
   );
-  return { ...store, port: ports[0]! };
+  return {
+    ...store,
+    port: ports[0]!,
+    profile: (name, run) => profile(nodes, profileDir!, name, run),
+  };
 }
 
 export async function startGrammeNative(mode: "overwrite" | "cas", dir?: string): Promise<Store> {
@@ -36,11 +63,29 @@ export async function startGrammeNative(mode: "overwrite" | "cas", dir?: string)
   );
 }
 
-function storeOf(
+async function profile(
   { processes }: Nodes,
-  client: (slot: number) => Client,
+  dir: string,
+  name: string,
+  run: () => Promise<unknown>,
+): Promise<void> {
+  mkdirSync(dir, { recursive: true });
+  await Promise.all(processes.map((node) => node.ask({ action: "start" } satisfies ProfileQuery)));
+  await run();
+  const pathOf = (id: string): string => join(dir, `${name}-${id}.cpuprofile`);
+  await Promise.all(
+    processes.map((node) =>
+      node.ask({ action: "stop", path: pathOf(node.id) } satisfies ProfileQuery),
+    ),
+  );
+  console.error(`wrote ${pathOf("*")}`);
+}
+
+function storeOf<C extends Client>(
+  { processes }: Nodes,
+  client: (slot: number) => C,
   disconnect: () => Promise<void>,
-): Store {
+): Store<C> {
   const pids = processes.map(({ pid }) => pid);
   return {
     pids,

@@ -4,8 +4,8 @@ import { join } from "node:path";
 import { freePorts } from "../nodes.ts";
 import { Connections } from "./connection.ts";
 import { type Servers, startServers } from "./processes.ts";
-import { RespClient } from "./resp-client.ts";
-import { eventually, NODE_COUNT, type RedisStore } from "./store.ts";
+import { type RedisStore, RespClient } from "./resp-client.ts";
+import { eventually, NODE_COUNT } from "./store.ts";
 
 /** The default of 30 s would hide the duration of the failover itself. */
 const DOWN_AFTER_MS = 1_000;

@@ -3,10 +3,9 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { cpus } from "node:os";
 import { type Measured, measuredOf } from "../record.ts";
 import { type Bar, barChart } from "./bar-chart.ts";
-import type { CaseResult, StoreResult } from "./comparison.ts";
+import type { CaseResult, ComparisonPlan, StoreResult } from "./comparison.ts";
 
 const PAGE = "docs/reference/benchmarks.md";
-const RESULTS = /(<!-- Written by npm run bench. -->\n)[^]*?(<!-- End of the results. -->)/;
 
 /** The summary that the README shows. */
 export function headlineTable(cases: readonly CaseResult[]): string {
@@ -46,8 +45,8 @@ export function detailTable({ stores }: CaseResult): string {
   );
 }
 
-/** Replaces the results in both files, writes the plots, and returns the path of the page. */
-export function publish(cases: readonly CaseResult[]): string {
+/** Replaces the results in both files, and writes the plots. */
+export function publish(cases: readonly CaseResult[]): void {
   const sections = cases.flatMap((one) => {
     const groups = loadsOf(one.stores).map(([load, measured]) => ({
       title: `${load} (operations per second)`,
@@ -56,19 +55,21 @@ export function publish(cases: readonly CaseResult[]): string {
     return [`### ${one.title}`, plot(one.title, barChart(one.title, groups)), detailTable(one)];
   });
   const bars = cases
-    .flatMap(({ stores }) => stores.filter(({ gapMs }) => gapMs !== undefined))
+    .flatMap((one) => one.stores.filter(({ gapMs }) => gapMs !== undefined))
     .map((store) => barOf(store, measuredOf([store.gapMs!]), duration));
   const gaps = barChart("Failover", [{ title: "longest gap after kill -9", bars }]);
-  const summary = [headlineTable(cases), conditions(cases)];
-  replaceResults(PAGE, [...summary, ...sections, "### Failover", plot("Failover", gaps)]);
-  replaceResults("README.md", summary);
-  return PAGE;
+  const stores = cases.flatMap((one) => one.stores);
+  const summary = [headlineTable(cases), conditions(cases[0]!, stores)];
+  const page = [...summary, ...sections, "### Failover", plot("Failover", gaps)];
+  replaceResults("stores", summary, page);
 }
 
-function conditions(cases: readonly CaseResult[]): string {
-  const { keys, rounds, seconds } = cases[0]!;
-  const others = cases
-    .flatMap(({ stores }) => stores.filter(({ version }) => version !== undefined))
+export function conditions(
+  { keys, rounds, seconds }: ComparisonPlan,
+  stores: readonly Pick<StoreResult, "name" | "version">[],
+): string {
+  const others = stores
+    .filter(({ version }) => version !== undefined)
     .map(({ name, version }) => `${/\w+/.exec(name)![0]} ${version}`);
   const versions = [`Node.js ${process.versions.node}`, ...new Set(others)].join(", ");
   return [
@@ -97,15 +98,32 @@ function plot(title: string, svg: string): string {
   return `![${title}: a bar chart of the figures in the tables](../${path})`;
 }
 
-function replaceResults(path: string, blocks: readonly string[]): void {
-  const text = readFileSync(path, "utf8");
-  if (!RESULTS.test(text)) throw new Error(`${path} lacks the comments that enclose the results`);
-  writeFileSync(path, text.replace(RESULTS, `$1\n${blocks.join("\n\n")}\n\n$2`));
+/** Replaces the blocks that a benchmark has written to the README and to the benchmarks page. */
+export function replaceResults(
+  bench: string,
+  readme: readonly string[],
+  page: readonly string[],
+): void {
+  const start = `<!-- Written by the ${bench} benchmark. -->`;
+  const results = new RegExp(`(${start}\\n)[^]*?(<!-- End of the results. -->)`);
+  for (const [path, blocks] of [
+    ["README.md", readme],
+    [PAGE, page],
+  ] as const) {
+    const text = readFileSync(path, "utf8");
+    if (!results.test(text)) throw new Error(`${path} lacks the comments that enclose the results`);
+    writeFileSync(path, text.replace(results, `$1\n${blocks.join("\n\n")}\n\n$2`));
+    console.error(`updated ${path}`);
+  }
 }
 
-/** The first two columns are text, and the others are numbers. */
-function table(head: readonly string[], rows: readonly (readonly string[])[]): string {
-  const rule = head.map((_, column) => (column < 2 ? "---" : "--:"));
+/** The first columns are text, and the others are numbers. */
+export function table(
+  head: readonly string[],
+  rows: readonly (readonly string[])[],
+  textColumns = 2,
+): string {
+  const rule = head.map((_, column) => (column < textColumns ? "---" : "--:"));
   return [head, rule, ...rows].map((cells) => `| ${cells.join(" | ")} |`).join("\n");
 }
 
@@ -117,6 +135,6 @@ function duration(ms: number): string {
   return ms < 1_000 ? `${rounded(ms)} ms` : `${rounded(ms / 1_000)} s`;
 }
 
-function rounded(value: number): string {
+export function rounded(value: number): string {
   return value.toFixed(value < 10 ? 1 : 0);
 }

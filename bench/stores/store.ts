@@ -4,20 +4,14 @@ import { setTimeout as sleep } from "node:timers/promises";
 export type Operation = "put" | "get";
 
 /** Three running nodes of one store. */
-export interface Store {
+export interface Store<C extends Client = Client> {
   /** The processes whose CPU time and memory are measured. */
   readonly pids: readonly number[];
   /** Returns the client for a slot of the load generator. Consecutive slots use different nodes. */
-  client(slot: number): Promise<Client>;
+  client(slot: number): Promise<C>;
   /** Returns the process of the leader or, if there is none, of any node. */
   leader(): Promise<number>;
   stop(): Promise<void>;
-}
-
-/** A store with the Redis protocol. */
-export interface RedisStore extends Store {
-  /** The port of the primary, or of the first node. */
-  readonly port: number;
 }
 
 /** Every put stores `VALUE`. A get rejects unless it returns a value of that length. */
