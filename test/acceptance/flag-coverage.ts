@@ -508,6 +508,11 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
   ["test/end-to-end/cas", "cas: the simulator checks registers", ["sim --cas"]],
   ["test/end-to-end/cli-sim", "cli: sim --cache evicts keys", ["sim --cache"]],
   ["test/end-to-end/cli-sim", "cli: sim --blocking checks blocking pops", ["sim --blocking"]],
+  [
+    "test/end-to-end/cli-sim",
+    "cli: sim --sequential compares replies with a single server",
+    ["sim --sequential"],
+  ],
   ["test/end-to-end/cli-sim", "cli: sim --batched combines requests", ["sim --batched"]],
   ["test/end-to-end/cli-sim", "cli: sim --regions destroys a region", ["sim --regions"]],
   [

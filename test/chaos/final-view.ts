@@ -34,6 +34,7 @@ export class FinalView implements RunView {
   readonly history: readonly HistoryEntry[];
   readonly mutationHistory: readonly HistoryEntry[] = [];
   readonly collectionHistory: RunView["collectionHistory"] = [];
+  readonly commandHistory: RunView["commandHistory"] = [];
   readonly registerHistory: readonly HistoryEntry[] = [];
   readonly nodes: readonly NodeId[];
   readonly layout: Layout;

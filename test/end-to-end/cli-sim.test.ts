@@ -79,6 +79,12 @@ test("cli: sim --blocking checks blocking pops", async () => {
   assert.ok(checked["S54"]! > 0);
 });
 
+test("cli: sim --sequential compares replies with a single server", async () => {
+  const { stdout } = await gramme(["sim", "--sequential", "--seed", "2", ...QUICK, "--json"]);
+  const { checked } = JSON.parse(stdout) as { checked: Record<string, number> };
+  assert.ok(checked["S58"]! > 0);
+});
+
 test("cli: sim --batched combines requests", async () => {
   const run = async (...flags: string[]): Promise<string | undefined> => {
     const { code, stdout, stderr } = await gramme(["sim", "--seed", "2", ...flags, ...QUICK]);

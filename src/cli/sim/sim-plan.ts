@@ -15,6 +15,7 @@ import { drawElasticRun } from "../../sim/runner/elastic-run.ts";
 import { drawFullRun } from "../../sim/runner/full-run.ts";
 import { withOrderedKeys } from "../../sim/runner/ordered-run.ts";
 import { withRegions } from "../../sim/runner/region-run.ts";
+import { withSequentialClient } from "../../sim/runner/sequential-run.ts";
 import { drawRun, type RunOptions } from "../../sim/runner/swarm.ts";
 import { withTransactions } from "../../sim/runner/transaction-run.ts";
 
@@ -40,6 +41,8 @@ export interface SimPlan {
   readonly blocking?: boolean;
   /** Like `collections`, with scripts (`transaction-run.ts`). */
   readonly transactions?: boolean;
+  /** Compares the commands of one client with a single server (`sequential-run.ts`). */
+  readonly sequential?: boolean;
   /** Gives nodes their requests in batches (`batched-run.ts`). */
   readonly batched?: boolean;
   /** Spreads the cluster over regions (`region-run.ts`). */
@@ -58,6 +61,7 @@ export function optionsOf(seed: number, plan: SimPlan): RunOptions {
   if (collections === true) options = withCollections(options);
   if (plan.blocking === true) options = withBlocking(options);
   if (plan.transactions === true) options = withTransactions(options);
+  if (plan.sequential === true) options = withSequentialClient(options);
   if (plan.batched === true) options = withBatching(options);
   if (plan.regions === true) options = withRegions(options);
   if (durationMs === undefined) return options;

@@ -14,6 +14,7 @@
  *     --collections        add clients that change large collections
  *     --blocking           add workers that block on lists
  *     --transactions       like --collections, with scripts
+ *     --sequential         compare the commands of one client with a single server
  *     --inject-bug <name>  inject a known bug that the checkers must find
  *
  * A seed produces the same run on every machine. The exit code distinguishes a node crash, a safety
@@ -57,6 +58,7 @@ interface SimFlags {
   readonly collections?: true;
   readonly blocking?: true;
   readonly transactions?: true;
+  readonly sequential?: true;
   readonly json?: true;
 }
 
@@ -81,6 +83,11 @@ const RUN_KINDS: readonly (readonly [flag: string, description: string, conflict
   ["--collections", "also check large collections", ["cas", "ordered", "cache"]],
   ["--transactions", "also check scripts", ["cas", "ordered", "cache", "blocking"]],
   ["--blocking", "also check blocking pops", ["cas", "ordered", "cache", "collections"]],
+  [
+    "--sequential",
+    "compare the commands of one client with a single server",
+    "full elastic ordered cas cache regions collections transactions blocking nodes".split(" "),
+  ],
 ];
 
 export function defineSim(command: Command): void {
@@ -155,6 +162,7 @@ async function simulate(flags: SimFlags): Promise<void> {
     collections: flags.collections === true,
     blocking: flags.blocking === true,
     transactions: flags.transactions === true,
+    sequential: flags.sequential === true,
     twice: flags.checkDeterminism === true,
   };
   if (flags.seeds !== undefined) return simulateMany(flags.seeds, plan, flags);
@@ -242,6 +250,7 @@ function replayCommand(plan: SimPlan): string {
   if (plan.collections === true) args.push("--collections");
   if (plan.blocking === true) args.push("--blocking");
   if (plan.transactions === true) args.push("--transactions");
+  if (plan.sequential === true) args.push("--sequential");
   if (injected !== undefined) args.push(`--inject-bug ${injected}`);
   return args.join(" ");
 }

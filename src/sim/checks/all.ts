@@ -31,6 +31,7 @@ import { ranges } from "./ranges.ts";
 import { registers } from "./registers.ts";
 import { regularReads } from "./regular-reads.ts";
 import { resurrection } from "./resurrection.ts";
+import { sequences } from "./sequences.ts";
 import { sessions } from "./sessions.ts";
 import { storageDurability } from "./storage-durability.ts";
 import { transactions } from "./transactions.ts";
@@ -69,6 +70,12 @@ export const COLLECTION_CHECKERS: readonly CheckerFactory[] = [
 /** The checkers for a run in which workers block on lists. */
 export const BLOCKING_CHECKERS: readonly CheckerFactory[] = [
   queues,
+  ...COUNTER_CHECKERS.filter((checker) => checker !== counters),
+];
+
+/** The checkers for a run in which one client sends commands one after the other. */
+export const SEQUENTIAL_CHECKERS: readonly CheckerFactory[] = [
+  sequences,
   ...COUNTER_CHECKERS.filter((checker) => checker !== counters),
 ];
 

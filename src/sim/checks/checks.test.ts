@@ -81,6 +81,7 @@ class ScriptedRun implements RunView {
   readonly registerHistory: readonly HistoryEntry[] = [];
   readonly mutationHistory: readonly HistoryEntry[] = [];
   readonly collectionHistory: RunView["collectionHistory"] = [];
+  readonly commandHistory: RunView["commandHistory"] = [];
   readonly nodes: readonly NodeId[] = [A, B, C, D];
   readonly members = this.nodes;
   readonly layout: Layout = LAYOUT;

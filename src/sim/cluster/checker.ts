@@ -18,6 +18,7 @@ import type { NodeConfig } from "../../core/protocol/config.ts";
 import type { RowEntry, RowRead } from "../../core/storage/engine.ts";
 import type { StorageKind } from "../storage/simulated-storage.ts";
 import type { CollectionEntry } from "./collection-history.ts";
+import type { CommandEntry } from "./commands.ts";
 import type { FaultKind } from "./faults.ts";
 import type { HistoryEntry } from "./history.ts";
 import type { Observer } from "./observer.ts";
@@ -39,6 +40,8 @@ export interface RunView {
   readonly mutationHistory: readonly HistoryEntry[];
   /** The requests of a collection run. */
   readonly collectionHistory: readonly CollectionEntry[];
+  /** The commands of a sequential run, in order. */
+  readonly commandHistory: readonly CommandEntry[];
   /** All nodes, up or down, in creation order. */
   readonly nodes: readonly NodeId[];
   /** The nodes that are currently members of the cluster. */

@@ -87,9 +87,9 @@ export class Client implements ClientState {
     return this.#clients.start(this, operation, { key, value, options: merged, update });
   }
 
-  /** Sends one attempt of a request that the client library has built. */
-  send(request: ClientRequest, node: string): ClientOperation {
-    return this.#clients.send(this, request, node);
+  /** Sends a request that the caller has built. By default it is not retried. */
+  send(request: ClientRequest, node: string, retries = 0): ClientOperation {
+    return this.#clients.send(this, request, node, retries);
   }
 
   /** Disables retries. Attempts that are in flight still complete. */

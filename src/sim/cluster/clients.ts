@@ -215,14 +215,19 @@ export class Clients {
     return started;
   }
 
-  /** Sends a request that the client library has built, without retries. */
-  send(client: ClientState, request: ClientRequest, node: string): ClientOperation {
+  /** Sends a request that the caller has built. */
+  send(
+    client: ClientState,
+    request: ClientRequest,
+    node: string,
+    retries: number,
+  ): ClientOperation {
     const { operation, key, mode, r, w, session, ttlMs } = request;
     const host = this.#hostFor(node);
     const options = { mode, r, w, session, ttlMs };
     const entry = this.#entry(client.name, operation, key, { host, value: undefined, options });
     if (!this.keys.includes(key)) this.keys.push(key);
-    const started = new ClientOperation(client, entry, request, 0);
+    const started = new ClientOperation(client, entry, request, retries);
     this.#deps.recorder.invoke(entry);
     this.#attempt(started, host, request);
     return started;

@@ -48,6 +48,7 @@ import {
 import { type RowEntry, type RowRead, DAMAGED } from "../../core/storage/engine.ts";
 import type { StorageKind } from "../storage/simulated-storage.ts";
 import type { CollectionEntry } from "./collection-history.ts";
+import type { CommandEntry } from "./commands.ts";
 import { Supervisor } from "./supervisor.ts";
 import type { Phase, RunView } from "./checker.ts";
 import type { ClientOperation } from "./client-operation.ts";
@@ -308,6 +309,9 @@ export class Simulation implements RunView {
 
   /** The requests of a collection run, which its workload records. */
   readonly collectionHistory: CollectionEntry[] = [];
+
+  /** The commands of a sequential run, in order. */
+  readonly commandHistory: CommandEntry[] = [];
 
   /** Mutations of counters, which are not included in `history` either. */
   get mutationHistory(): readonly HistoryEntry[] {

@@ -26,6 +26,11 @@ export interface FaultPlan {
 
 export type PartitionKind = "split" | "isolate" | "bridge";
 
+/** The ways in which one node can fail. A node that lags receives its messages late. */
+export const OUTAGE_KINDS = ["crash", "stop", "pause", "cut", "lag", "slow-disk"] as const;
+
+export type OutageKind = (typeof OUTAGE_KINDS)[number];
+
 export interface NemesisOptions {
   readonly partitions:
     | (FaultPlan & { readonly kinds: readonly PartitionKind[]; readonly oneWayRate: number })
@@ -59,6 +64,8 @@ export interface NemesisOptions {
   readonly changePauses?: FaultPlan | undefined;
   /** One region is cut off, or all of its nodes crash. */
   readonly regionFaults?: FaultPlan | undefined;
+  /** One node at a time fails, and keeps its data. */
+  readonly outages?: (FaultPlan & { readonly kinds: readonly OutageKind[] }) | undefined;
   readonly wallJumps: (FaultPlan & { readonly jumpMsMax: number }) | undefined;
   /** The probability that a crash is a power loss. */
   readonly powerLossRate: number;
@@ -87,7 +94,25 @@ export const PLANS = [
   "changePauses",
   "wallJumps",
   "regionFaults",
+  "outages",
 ] as const;
+
+export const NO_FAULTS: NemesisOptions = {
+  partitions: undefined,
+  clogs: undefined,
+  crashes: undefined,
+  pauses: undefined,
+  slowness: undefined,
+  slowDisks: undefined,
+  fullDisks: undefined,
+  damage: undefined,
+  harms: undefined,
+  backups: undefined,
+  wallJumps: undefined,
+  powerLossRate: 0,
+  dataLossNodes: 0,
+  skipped: [],
+};
 
 /** The disks that a node may find after a swap: one without rows, or an older copy. */
 export const DISK_SWAPS = ["lost", "new-identity", "restored", "copied"] as const;
@@ -111,6 +136,7 @@ export class Nemesis {
   /** Damaged rows that have not been repaired yet. */
   readonly #damaged: Set<{ readonly id: NodeId; readonly key: Key }> = new Set();
   #hits = 0;
+  #hasOutage = false;
   #isStopped = false;
 
   constructor(sim: Simulation, random: Random, options: NemesisOptions) {
@@ -145,6 +171,9 @@ export class Nemesis {
     );
     this.#plan("regionFaults", this.#options.regionFaults, (random, _plan, ms) =>
       this.#failRegion(random, ms),
+    );
+    this.#plan("outages", this.#options.outages, (random, plan, ms) =>
+      this.#failOneNode(random, plan.kinds, ms),
     );
   }
 
@@ -242,6 +271,49 @@ export class Nemesis {
     for (const node of inside.map((id) => sim.node(id)).filter(({ isDown }) => !isDown)) {
       node.crash({ silent: isVariant });
       this.#later(durationMs, () => node.isDown && node.restart());
+    }
+  }
+
+  #failOneNode(random: Random, kinds: readonly OutageKind[], durationMs: number): void {
+    if (this.#hasOutage || !this.#sim.areAllUp) return;
+    this.#hasOutage = true;
+    const end = this.#startOutage(random, random.pick(kinds), durationMs);
+    this.#later(durationMs, () => {
+      end();
+      this.#hasOutage = false;
+    });
+  }
+
+  /** Returns the function that ends the outage. */
+  #startOutage(random: Random, kind: OutageKind, durationMs: number): () => void {
+    const sim = this.#sim;
+    const node = sim.node(random.pick(sim.nodes));
+    switch (kind) {
+      case "crash": {
+        const crashScope = random.chance(this.#options.powerLossRate) ? "machine" : "process";
+        node.crash({ silent: random.chance(0.3), crashScope });
+        return () => node.isDown && node.restart();
+      }
+      case "stop":
+        node.stop();
+        return () => node.isDown && node.restart();
+      case "pause":
+        node.pause();
+        return () => node.resume();
+      case "cut": {
+        sim.countFault("partition-isolate");
+        const cut = sim.network.partition([node.id]);
+        return () => cut.heal();
+      }
+      case "lag":
+        sim.countFault("clog");
+        for (const peer of sim.nodes) {
+          if (peer !== node.id) sim.network.clog(peer, node.id, durationMs);
+        }
+        return () => {};
+      case "slow-disk":
+        node.slowDisk(random.between(1, 500));
+        return () => node.resetDiskSpeed();
     }
   }
 

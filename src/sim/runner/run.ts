@@ -32,6 +32,7 @@ import {
   COUNTER_CHECKERS,
   ORDERED_CHECKERS,
   REGISTER_CHECKERS,
+  SEQUENTIAL_CHECKERS,
   TRANSACTION_CHECKERS,
 } from "../checks/all.ts";
 import { isCacheRun } from "./cache-run.ts";
@@ -39,6 +40,7 @@ import { startBatches } from "./batch-workload.ts";
 import { startCounting } from "./counter-run.ts";
 import { startRanges } from "./ordered-run.ts";
 import { RegionOutage } from "./region-outage.ts";
+import { SequentialWorkload } from "./sequential-run.ts";
 import { HealthySubset } from "./healthy-subset.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { FaultKind } from "../cluster/faults.ts";
@@ -143,6 +145,7 @@ class Run {
   #collections: CollectionWorkload | undefined = undefined;
   #outage: RegionOutage | undefined = undefined;
   #blocking: BlockingWorkload | undefined = undefined;
+  #sequential: SequentialWorkload | undefined = undefined;
 
   constructor(seed: number, options: RunOptions, hooks: RunHooks) {
     this.#seed = seed;
@@ -187,12 +190,22 @@ class Run {
   }
 
   #startCollections(random: Random): void {
-    const { hasCollections = false, hasBlocking = false, safetyMs } = this.#options;
-    if (!hasCollections && !hasBlocking) return;
+    const { hasCollections = false, hasBlocking = false, sequentialMode, safetyMs } = this.#options;
+    if (!hasCollections && !hasBlocking && sequentialMode === undefined) return;
     const Workload =
       this.#options.hasTransactions === true ? TransactionWorkload : CollectionWorkload;
     this.#collections = new Workload(this.#sim, random.fork("collections"), safetyMs);
     if (hasCollections) return this.#collections.start();
+    if (sequentialMode !== undefined) {
+      const drawn = random.fork("sequential");
+      this.#sequential = new SequentialWorkload(
+        this.#sim,
+        drawn,
+        sequentialMode,
+        this.#collections,
+      );
+      return this.#sequential.start(safetyMs);
+    }
     this.#blocking = new BlockingWorkload(this.#sim, random.fork("blocking"), this.#collections);
     this.#blocking.start(safetyMs);
   }
@@ -202,6 +215,7 @@ class Run {
     if (this.#options.hasTransactions === true) return TRANSACTION_CHECKERS;
     if (this.#options.hasCollections === true) return COLLECTION_CHECKERS;
     if (this.#options.hasBlocking === true) return BLOCKING_CHECKERS;
+    if (this.#options.sequentialMode !== undefined) return SEQUENTIAL_CHECKERS;
     if (this.#isOrderedRun) return ORDERED_CHECKERS;
     if (isCacheRun(this.#options)) return CACHE_CHECKERS;
     return this.#isCasRun ? REGISTER_CHECKERS : ALL_CHECKERS;
@@ -230,6 +244,7 @@ class Run {
     this.#runFor(this.#drainMs());
     this.#settleCollections();
     this.#finishBlocking();
+    for (const detail of this.#sequential?.finish() ?? []) this.#report("liveness", "L1", detail);
     this.#expectTombstoneGc();
     // A layout change that was proposed during the fault phase may only have been agreed on now.
     const isLate = sim.layout.epoch > epoch && !sim.isRebalanced;

@@ -14,6 +14,7 @@ import { LEASE_BLOCK } from "../../core/model/causality/epoch-lease.ts";
 import type { BucketMode, Level } from "../../core/protocol/requests.ts";
 import { CORRUPTIONS } from "../storage/simulated-storage.ts";
 import type { NemesisOptions, PartitionKind } from "./nemesis.ts";
+import type { SequentialMode } from "../cluster/command-client.ts";
 import type { NetworkOptions } from "../cluster/network.ts";
 import type { SimulationOptions } from "../cluster/settings.ts";
 import type { WorkloadOptions } from "./workload.ts";
@@ -45,6 +46,8 @@ export interface RunOptions {
   readonly hasBlocking?: boolean;
   /** Whether most requests for those collections are steps of scripts. */
   readonly hasTransactions?: boolean;
+  /** If set, one client sends commands one after the other to a bucket with this mode. */
+  readonly sequentialMode?: SequentialMode;
 }
 
 export const SAFETY_EXTENSION_MAX = 8;

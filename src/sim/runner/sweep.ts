@@ -165,8 +165,8 @@ export class SweepTotals {
   readonly #failed: number[] = [];
   /** Describes the runs that had fewer effective faults than required. */
   readonly #tooFewFaults: string[] = [];
-  /** Runs on `cas` buckets emit few of the required events, so their coverage is not checked. */
-  #isCasRun = false;
+  /** Sequential runs and those on `cas` buckets lack many of the required faults and events. */
+  #isRestricted = false;
   #isElastic = false;
   #hasRegions = false;
   #hits = 0;
@@ -178,7 +178,8 @@ export class SweepTotals {
   /** Adds the result of one run. */
   add(result: RunResult): void {
     this.#runs++;
-    if (result.options.workload.modes.includes("cas")) this.#isCasRun = true;
+    if (result.options.workload.modes.includes("cas")) this.#isRestricted = true;
+    if (result.options.sequentialMode !== undefined) this.#isRestricted = true;
     if (result.options.nemesis.changes !== undefined) this.#isElastic = true;
     this.#hasRegions ||= result.options.nemesis.regionFaults !== undefined;
     this.#events += result.events;
@@ -196,7 +197,7 @@ export class SweepTotals {
 
   /** Returns the totals so far, including any coverage gaps. */
   summary(): SweepSummary {
-    const checksCoverage = this.#runs >= COVERAGE_SEEDS_MIN && !this.#isCasRun;
+    const checksCoverage = this.#runs >= COVERAGE_SEEDS_MIN && !this.#isRestricted;
     const uncovered = checksCoverage ? this.#missing() : [];
     const missing = [...this.#tooFewFaults, ...uncovered];
     return {

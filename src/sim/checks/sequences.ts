@@ -1,0 +1,193 @@
+/**
+ * S58: commands that are sent one after the other get the replies of a single server.
+ *
+ * The checker replays `commandHistory` on the model in `single-server.ts`. The run must meet the
+ * conditions of the guarantee in `docs/reference/guarantees.md`.
+ *
+ *     acknowledged      the reply must be that of the model
+ *     failed            the model does not change, so any effect shows in a later reply
+ *     outcome unknown   each written key is in doubt: a read must show its old or its new state
+ *
+ * A write with an unknown outcome may take effect at any later time, and would be concurrent with
+ * the next write. The workload therefore only reads a key that is in doubt. The checker gives up on
+ * a key that is written while in doubt or close to its expiry, and after its first violation.
+ */
+import type { CheckerFactory, RunView } from "../cluster/checker.ts";
+import {
+  type Command,
+  type CommandEntry,
+  keysOf,
+  type NamedValue,
+  type Period,
+  readAll,
+  type Reply,
+  writtenKeysOf,
+} from "../cluster/commands.ts";
+import { BaseChecker } from "./base-checker.ts";
+import { type Prediction, SingleServer } from "./single-server.ts";
+
+const HISTORY_SHOWN = 6;
+
+export const sequences: CheckerFactory = (run) => new SequenceChecker(run);
+
+class SequenceChecker extends BaseChecker {
+  readonly id = "S58";
+  readonly rule = "Commands that are sent one after the other get the replies of a single server.";
+  #server = new SingleServer();
+  /** For each key in doubt, the server on which the write with the unknown outcome has run. */
+  readonly #alternatives: Map<string, SingleServer> = new Map();
+  readonly #abandoned: Set<string> = new Set();
+
+  protected override checkFinalState({ commandHistory }: RunView): void {
+    for (const entry of commandHistory) {
+      if (entry.status === "info") this.#doubt(entry);
+      else if (entry.reply !== undefined) this.#check(entry, entry.reply);
+    }
+  }
+
+  #doubt({ command, period }: CommandEntry): void {
+    const alternative = new SingleServer(this.#server);
+    // The write may run at any later time, so a TTL that it sets may end at any later time.
+    const lasting = { fromMs: period.fromMs, toMs: Number.MAX_SAFE_INTEGER };
+    predict(alternative, command, lasting, undefined);
+    for (const key of new Set(writtenKeysOf(command))) {
+      if (this.#alternatives.has(key)) this.#abandoned.add(key);
+      // A value that has expired already does not limit how long the key can be checked.
+      if (this.#server.lookUp(key, period) === undefined) this.#server.values.delete(key);
+      this.#alternatives.set(key, alternative);
+    }
+  }
+
+  #check(entry: CommandEntry, reply: Reply): void {
+    const { command, period } = entry;
+    if (command.kind === "range") return this.#checkPage(entry, command, reply);
+    if (command.kind === "query" && this.#alternatives.has(command.key)) {
+      const isWhole = JSON.stringify(command) === JSON.stringify(readAll(command.key));
+      if (isWhole) return this.#checkDoubted(entry, command.key, reply);
+    }
+    const server = new SingleServer(this.#server);
+    const predicted = predict(server, command, period, reply);
+    if (command.kind === "query" && command.type === "text" && reply.error === undefined) {
+      server.remember(command.key, period);
+    }
+    if (command.kind !== "script" || command.commits) this.#server = server;
+    const isKnown = (key: string): boolean => this.#isCertain(key) && !server.ambiguous.has(key);
+    for (const key of writtenKeysOf(command)) if (!isKnown(key)) this.#abandoned.add(key);
+    const predictions = predicted.replies ?? [predicted];
+    const replies = reply.replies ?? [reply];
+    for (const [at, key] of keysOf(command).entries()) {
+      if (!isKnown(key)) continue;
+      this.checked++;
+      if (matches(replies[at], predictions[at]!)) continue;
+      this.#report(entry, key, replies[at], predictions[at]);
+    }
+  }
+
+  /**
+   * A large collection is removed in several writes and repaired row by row, so each of its parts
+   * may be in the old or the new state. A text has only one part.
+   */
+  #checkDoubted(entry: CommandEntry, key: string, reply: Reply): void {
+    const states = [this.#server, this.#alternatives.get(key)!].map(({ values }) =>
+      values.get(key),
+    );
+    const mayHaveExpired = states.some(
+      (state) => state && state.expiry.fromMs <= entry.period.toMs,
+    );
+    if (mayHaveExpired || this.#abandoned.has(key)) return;
+    this.checked++;
+    const [before, after] = states.map((state) => (state?.parts ?? []).map(String));
+    const seen = (reply.parts ?? []).map(String);
+    const isRewritten = states.every((state) => state?.type === "text") && seen.length !== 1;
+    const isInvented = seen.some((part) => !before!.includes(part) && !after!.includes(part));
+    const isLost = before!.some((part) => after!.includes(part) && !seen.includes(part));
+    const isUnrelated = !this.#isRewrittenInPlace(key) && isLost;
+    if (isRewritten || isInvented || isUnrelated) this.#report(entry, key, seen, { before, after });
+  }
+
+  /** Whether the write in doubt removes all parts first, and may add some of them again. */
+  #isRewrittenInPlace(key: string): boolean {
+    const [before, after] = [this.#server, this.#alternatives.get(key)!].map(({ values }) => {
+      return values.get(key)?.parts ?? [];
+    });
+    const texts = after!.map(String);
+    return before!.some((part) => texts.includes(String(part)) && !after!.includes(part));
+  }
+
+  #checkPage(entry: CommandEntry, range: Command & { kind: "range" }, reply: Reply): void {
+    const { key: prefix, reverse, limit } = range;
+    const { parts = [], lastKey } = reply;
+    const server = new SingleServer(this.#server);
+    const keys = [...server.values.keys()]
+      .filter((key) => key.startsWith(`${prefix.slice(0, -1)},`))
+      .filter((key) => lastKey === undefined || (reverse ? key >= lastKey : key <= lastKey))
+      .toSorted();
+    const stored = (reverse ? keys.toReversed() : keys).flatMap((key): NamedValue[] => {
+      return server.lookUp(key, entry.period)?.parts.map(([, text]) => [key, text]) ?? [];
+    });
+    const isKnown = ([key]: NamedValue): boolean =>
+      this.#isCertain(key) && !server.ambiguous.has(key);
+    const [expected, seen] = [stored.filter(isKnown), parts.filter(isKnown)];
+    this.checked++;
+    if (seen.length <= limit && JSON.stringify(seen) === JSON.stringify(expected)) return;
+    const differing = [...seen, ...expected].find((part) => {
+      return [seen, expected].some((list) => !list.map(String).includes(String(part)));
+    });
+    this.#report(entry, differing?.[0] ?? prefix, seen, expected);
+  }
+
+  #isCertain(key: string): boolean {
+    return !this.#alternatives.has(key) && !this.#abandoned.has(key);
+  }
+
+  #report(entry: CommandEntry, key: string, seen: unknown, expected: unknown): void {
+    this.#abandoned.add(key);
+    const { commandHistory } = this.run;
+    const writes = commandHistory
+      .slice(0, commandHistory.indexOf(entry))
+      .filter(({ command }) => writtenKeysOf(command).includes(key))
+      .slice(-HISTORY_SHOWN)
+      .map((each) => `\n    ${describe(each, key)}`);
+    this.violations.push(
+      `the reply for ${key} was ${show(seen ?? null)}, but a single server returns ` +
+        `${show(expected)}. The command was ${describe(entry, key)}, ` +
+        `and the last writes were:${writes.join("")}`,
+    );
+  }
+}
+
+function predict(
+  server: SingleServer,
+  command: Command,
+  now: Period,
+  reply: Reply | undefined,
+): Prediction {
+  if (command.kind === "range") return {};
+  if (!("commands" in command)) return server.run(command, now, reply?.parts);
+  return {
+    replies: command.commands.map((each, at) => server.run(each, now, reply?.replies?.[at]?.parts)),
+  };
+}
+
+function matches(reply: Reply | undefined, { expiry, ...fields }: Prediction): boolean {
+  if (reply === undefined || reply.error !== fields.error) return false;
+  const { expiresAtMs = Number.NaN } = reply;
+  if (expiry && !(expiresAtMs >= expiry.fromMs && expiresAtMs <= expiry.toMs)) return false;
+  return Object.entries(fields).every(([name, value]) => {
+    return JSON.stringify(reply[name as keyof Reply]) === JSON.stringify(value);
+  });
+}
+
+/** Describes a command. Of a batch or script, it shows only what concerns the key. */
+function describe({ command, node, status, period }: CommandEntry, key: string): string {
+  const shown =
+    "commands" in command
+      ? { ...command, commands: command.commands.map((each) => (each.key === key ? each : "…")) }
+      : command;
+  return `${show(shown)} through ${node} at ${period.fromMs} (${status})`;
+}
+
+function show(value: unknown): string {
+  const text = JSON.stringify(value, (_, each: unknown) => (each === Infinity ? "never" : each));
+  return text.replaceAll(/\\?"/g, "");
+}

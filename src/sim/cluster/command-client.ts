@@ -1,0 +1,204 @@
+/**
+ * Sends the plain commands of `commands.ts` as requests, with the retry policy of the client
+ * library, and records their replies in `Simulation.commandHistory`.
+ */
+import { EMPTY_BYTES } from "../../core/base/bytes.ts";
+import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
+import { decodeRecord } from "../../core/model/causality/record-codec.ts";
+import { partPath } from "../../core/model/crdt/data-type.ts";
+import { encodeMutation, type MutationStep } from "../../core/model/crdt/mutation.ts";
+import { encodeQuery, orderedParts, versionTagOf } from "../../core/model/crdt/query.ts";
+import { impliedSummary, type KeySummary } from "../../core/model/crdt/summary.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import { decodeBatchResults, encodeBatch } from "../../core/protocol/atomic-batch.ts";
+import type { PartsOutcome } from "../../core/protocol/outcomes.ts";
+import { decodeRangeResult, encodeRangeQuery, RANGE_END } from "../../core/protocol/range.ts";
+import { type ClientRequest, clientRequest } from "../../core/protocol/requests.ts";
+import type { CallOutcome } from "../../core/retry/call-outcome.ts";
+import type { Client } from "./client.ts";
+import { keyIn } from "./clients.ts";
+import {
+  type Command,
+  type CommandEntry,
+  type Mutation,
+  type NamedValue,
+  type Query,
+  type Reply,
+  selectorOf,
+  type Span,
+  type Step,
+} from "./commands.ts";
+import { encodeScript, outcomesOf } from "./script.ts";
+import type { Simulation } from "./simulation.ts";
+
+export type SequentialMode = "overwrite" | "lww";
+
+type RequestOptions = Partial<Pick<ClientRequest, "r" | "w" | "ignoresContext">>;
+
+const RETRIES = 3;
+const DATA_ERRORS: ReadonlySet<string> = new Set(["WRONG_TYPE", "NOT_A_NUMBER"]);
+
+export class CommandClient {
+  readonly #sim: Simulation;
+  readonly #client: Client;
+  readonly #mode: SequentialMode;
+  /** The name of each key that a command has used. */
+  readonly #names: Map<string, string> = new Map();
+  /** The version that the last query of each whole text returned. */
+  readonly #versionTags: Map<string, Uint8Array> = new Map();
+
+  constructor(sim: Simulation, mode: SequentialMode = "overwrite") {
+    this.#sim = sim;
+    this.#client = sim.client("sequential", { bypassThrottle: true });
+    this.#mode = mode;
+  }
+
+  /** `onDone` may run inside a node, so it must only schedule work. */
+  send(
+    command: Command,
+    node: string,
+    options: RequestOptions,
+    onDone: (entry: CommandEntry) => void,
+  ): void {
+    const fromMs = Math.min(...this.#clocks);
+    const request = { ...this.#requestOf(command), ...options };
+    const operation = this.#client.send(request, node, RETRIES);
+    operation.onDone = () => {
+      const outcome = operation.outcome!;
+      const isAnswered = outcome.kind !== "failed" || DATA_ERRORS.has(outcome.code);
+      const entry: CommandEntry = {
+        command,
+        node,
+        status: isAnswered ? "ok" : operation.entry.status,
+        reply: isAnswered ? this.#replyOf(command, outcome) : undefined,
+        period: { fromMs, toMs: Math.max(...this.#clocks) },
+      };
+      if (outcome.kind === "parts" && command.kind === "query" && command.type === "text") {
+        this.#versionTags.set(command.key, readParts(outcome, undefined).versionTag);
+      }
+      this.#sim.commandHistory.push(entry);
+      onDone(entry);
+    };
+    if (operation.isDone) operation.onDone();
+  }
+
+  /** Sends a command and runs the cluster until it has ended. */
+  run(command: Command, node: string, options: RequestOptions = {}): CommandEntry | undefined {
+    let ended: CommandEntry | undefined;
+    this.send(command, node, options, (entry) => (ended = entry));
+    const within = 4 * (RETRIES + 1) * this.#sim.config.requestTimeoutMs;
+    this.#sim.runUntil(() => ended !== undefined, { within });
+    return ended;
+  }
+
+  /** Whether a mutation of the key can have a `require-unchanged` step. */
+  hasVersionOf(key: string): boolean {
+    return this.#versionTags.has(key);
+  }
+
+  keyOf(name: string): Key {
+    const key = keyIn(this.#mode, name);
+    this.#names.set(key, name);
+    return key;
+  }
+
+  get #clocks(): readonly number[] {
+    return this.#sim.nodes.map((node) => this.#sim.node(node).clockMs);
+  }
+
+  #requestOf(command: Command): ClientRequest {
+    const key = this.keyOf("commands" in command ? command.commands[0]!.key : command.key);
+    const operation = command.kind === "script" ? "transaction" : command.kind;
+    const ttlMs = command.kind === "put" ? (command.ttlMs ?? 0) : 0;
+    const value = this.#valueOf(command);
+    return clientRequest({ operation, key, value, ttlMs, mode: this.#mode });
+  }
+
+  #valueOf(command: Command): Uint8Array {
+    switch (command.kind) {
+      case "get":
+      case "delete":
+        return EMPTY_BYTES;
+      case "put":
+        return utf8Encode(command.value);
+      case "query": {
+        const { type: dataType, names, select } = command;
+        const paths = names?.map((name) => partPath(dataType ?? "text", name));
+        return encodeQuery({ dataType, paths, ...(select && { select }) });
+      }
+      case "mutate": {
+        const steps = command.steps.map((step) => this.#stepOf(command, step));
+        return encodeMutation({ dataType: command.type, steps });
+      }
+      case "range":
+        return encodeRangeQuery({ ...command, from: "", to: RANGE_END });
+      case "batch":
+        return encodeBatch(
+          command.commands.map((each) => ({ ...this.#requestOf(each), operation: each.kind })),
+        );
+      case "script": {
+        const requests = command.commands.map((each) => this.#requestOf(each));
+        return encodeScript(requests, command.commits);
+      }
+    }
+  }
+
+  #stepOf({ key, type }: Mutation, step: Step): MutationStep {
+    if (step.kind === "require-unchanged") {
+      return { ...step, versionTag: this.#versionTags.get(key)! };
+    }
+    return {
+      ...step,
+      ...("name" in step && { path: partPath(type!, step.name) }),
+      ...("value" in step && { value: utf8Encode(step.value) }),
+    } as MutationStep;
+  }
+
+  #replyOf(command: Command, outcome: CallOutcome): Reply {
+    if (outcome.kind === "failed") return { error: outcome.code };
+    if (outcome.kind === "stored") return {};
+    if (outcome.kind === "deleted") return { existed: outcome.existed };
+    if (outcome.kind === "not-found") return { values: [] };
+    if (outcome.kind === "found") return { values: outcome.siblings.map((s) => textOf(s.value)) };
+    if (command.kind === "batch") {
+      return { replies: decodeBatchResults(outcome.parts)!.map(({ existed }) => ({ existed })) };
+    }
+    if (command.kind === "script") {
+      const outcomes = outcomesOf(outcome.parts);
+      return { replies: outcomes.map((each, at) => this.#replyOf(command.commands[at]!, each)) };
+    }
+    if (command.kind === "range") return this.#pageOf(this.keyOf(command.key), outcome);
+    const select = selectorOf(command as Query | Mutation);
+    const range = select?.kind === "range" ? select.range : undefined;
+    const { summary, parts } = readParts(outcome, range);
+    const { dataType: type = "none", size, expiresAtMs, count, rank } = summary;
+    return { type, size, expiresAtMs, count, rank, parts };
+  }
+
+  #pageOf(prefix: Key, outcome: PartsOutcome): Reply {
+    const { entries, next } = decodeRangeResult(outcome.parts)!;
+    const nameOf = (suffix: string): string => this.#names.get(prefix + suffix)!;
+    const parts = entries.flatMap(({ suffix, values }) => {
+      return values.map((value): NamedValue => [nameOf(suffix), textOf(value)]);
+    });
+    return next === undefined ? { parts } : { parts, lastKey: nameOf(next) };
+  }
+}
+
+/** Decodes the outcome of a query or mutation. Without a range, the parts are sorted by name. */
+function readParts(
+  outcome: PartsOutcome,
+  range: Span | undefined,
+): { summary: KeySummary; parts: readonly NamedValue[]; versionTag: Uint8Array } {
+  const record = decodeRecord(outcome.parts)!;
+  const summary = outcome.summary ?? impliedSummary(record);
+  const { dataType = "text" } = summary;
+  const parts = orderedParts(record, dataType, range ?? { by: "name" }).map(
+    ([name, value]): NamedValue => [dataType === "list" ? "" : name, textOf(value)],
+  );
+  return { summary, parts, versionTag: versionTagOf(record) };
+}
+
+function textOf(value: Uint8Array): string {
+  return utf8Decode(value) ?? "(not text)";
+}

@@ -1,0 +1,162 @@
+/**
+ * The commands of a sequential run and their replies, in plain strings and numbers. They describe
+ * requests without the types and encodings of the core, so that the model of a single server
+ * (`checks/single-server.ts`) shares no code with what it checks.
+ *
+ * A key is a name, or a tuple that is written as a JSON array. A text has one part, named "".
+ */
+import type { OperationStatus } from "./history.ts";
+
+export type ValueType = "text" | "hash" | "set" | "sorted-set" | "list";
+
+export type Condition = "always" | "if-absent" | "if-present";
+
+interface Bounds<Bound> {
+  readonly min?: Bound & { readonly isOpen: boolean };
+  readonly max?: Bound & { readonly isOpen: boolean };
+}
+
+export type Span = (
+  | { readonly by: "rank"; readonly start: number; readonly stop: number }
+  | ({ readonly by: "score" } & Bounds<{ readonly score: number }>)
+  | ({ readonly by: "name" } & Bounds<{ readonly name: string }>)
+) & { readonly reverse?: boolean; readonly offset?: number; readonly limit?: number };
+
+export type PartSelection =
+  | { readonly kind: "summary" }
+  | { readonly kind: "range"; readonly range: Span }
+  | { readonly kind: "rank"; readonly name: string }
+  /** The model knows nothing about rows, so a page must be large enough for the whole key. */
+  | { readonly kind: "page"; readonly cursor: 0; readonly count: number }
+  | { readonly kind: "sample"; readonly count: number; readonly seed: number };
+
+interface PartWrite {
+  readonly name: string;
+  readonly value: string;
+  readonly when: Condition;
+}
+
+/** The steps have the meanings that `core/model/crdt/mutation.ts` documents. */
+export type Step =
+  | ({ readonly kind: "put" | "put-member" } & PartWrite)
+  | ({ readonly kind: "put-score"; readonly only: "greater" | "less" } & PartWrite)
+  | {
+      readonly kind: "add";
+      readonly name: string;
+      readonly amount: number;
+      readonly arithmetic: "integer" | "double" | "extended" | "score" | "exact";
+    }
+  | { readonly kind: "remove"; readonly name: string }
+  | { readonly kind: "clear" }
+  | { readonly kind: "expire-at"; readonly untilMs: number }
+  | { readonly kind: "expire-after"; readonly ms: number }
+  | { readonly kind: "require"; readonly when: Condition }
+  /** Refers to the last successful query of the whole text, outside of scripts. */
+  | { readonly kind: "require-unchanged" }
+  | { readonly kind: "replace"; readonly value: string; readonly ttlMs: number | undefined }
+  | { readonly kind: "push"; readonly end: "first" | "last"; readonly value: string }
+  /** A claim must outlast the run, because the model never returns a claimed element. */
+  | { readonly kind: "pop"; readonly select: PartSelection; readonly claimMs?: number }
+  | { readonly kind: "remove-range"; readonly range: Span };
+
+export type PlainWrite =
+  | { readonly kind: "put"; readonly key: string; readonly value: string; readonly ttlMs?: number }
+  | { readonly kind: "delete"; readonly key: string };
+
+export interface Query {
+  readonly kind: "query";
+  readonly key: string;
+  /** Undefined accepts any type. */
+  readonly type: ValueType | undefined;
+  readonly names?: readonly string[];
+  readonly select?: PartSelection;
+}
+
+export interface Mutation {
+  readonly kind: "mutate";
+  readonly key: string;
+  readonly type: ValueType | undefined;
+  readonly steps: readonly Step[];
+}
+
+/** A command on one key, which can also be a step of a script. */
+export type KeyCommand =
+  | { readonly kind: "get"; readonly key: string }
+  | PlainWrite
+  | Query
+  | Mutation;
+
+export type Command =
+  | KeyCommand
+  | { readonly kind: "batch"; readonly commands: readonly PlainWrite[] }
+  | { readonly kind: "script"; readonly commands: readonly KeyCommand[]; readonly commits: boolean }
+  /** Reads the first page of the tuples that start with `key`, a tuple of one part. */
+  | {
+      readonly kind: "range";
+      readonly key: string;
+      readonly reverse: boolean;
+      readonly limit: number;
+    };
+
+/** The elements of a list have no names. */
+export type NamedValue = readonly [name: string, value: string];
+
+/** A reply has the fields that apply to its command. Those of a mutation describe the old state. */
+export interface Reply {
+  /** An error that depends only on the data: `WRONG_TYPE` or `NOT_A_NUMBER`. */
+  readonly error?: string;
+  /** The siblings that a get has found. */
+  readonly values?: readonly string[];
+  readonly existed?: boolean;
+  readonly type?: string;
+  readonly size?: number;
+  readonly expiresAtMs?: number;
+  readonly count?: number;
+  readonly rank?: number;
+  /** In the order of the selected range, or else by name. A range of tuples has one per sibling. */
+  readonly parts?: readonly NamedValue[];
+  /** The last key that a page of tuples covers, if the range continues. */
+  readonly lastKey?: string;
+  /** The replies to the commands of a batch or script. */
+  readonly replies?: readonly Reply[];
+}
+
+/** A period of wall time, including both ends. */
+export interface Period {
+  readonly fromMs: number;
+  readonly toMs: number;
+}
+
+/** A command that has ended. */
+export interface CommandEntry {
+  readonly command: Command;
+  /** The node that received the first attempt. */
+  readonly node: string;
+  /** A command whose reply is an `error` counts as `ok`. */
+  readonly status: OperationStatus;
+  readonly reply: Reply | undefined;
+  /** Contains the readings of all nodes' clocks between the call and its end. */
+  readonly period: Period;
+}
+
+export function keysOf(command: Command): readonly string[] {
+  return "commands" in command ? command.commands.map(({ key }) => key) : [command.key];
+}
+
+export function writtenKeysOf(command: Command): readonly string[] {
+  if (command.kind === "script" && !command.commits) return [];
+  if ("commands" in command) return command.commands.flatMap(writtenKeysOf);
+  return ["put", "delete", "mutate"].includes(command.kind) ? [command.key] : [];
+}
+
+/** Returns the selector of a query, or that of the pop in a mutation. */
+export function selectorOf(command: Query | Mutation): PartSelection | undefined {
+  if (command.kind === "query") return command.select;
+  return command.steps.find((step) => step.kind === "pop")?.select;
+}
+
+/** Returns a query for all parts of a key of any type. */
+export function readAll(key: string): Query {
+  const range = { by: "rank", start: 0, stop: -1 } as const;
+  return { kind: "query", key, type: undefined, names: [""], select: { kind: "range", range } };
+}
