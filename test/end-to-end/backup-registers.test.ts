@@ -122,7 +122,7 @@ test("backup: registers are restored into clusters with different node and parti
     await unlock(client, "lock 2");
     await put(client, "ordinary", Uint8Array.of(1));
     const taken = await backUp(client);
-    assert.deepEqual([taken.registers, taken.manifest.version], [300, 3]);
+    assert.equal(taken.registers, 300);
     return { dir: taken.dir, names: locks.slice(3) };
   });
   for (const [count, partitions] of [
@@ -280,7 +280,7 @@ test("backup: an interrupted restore of registers can be repeated", async () => 
   });
 });
 
-test("backup: without registers, it writes version 1 and does not list keys for every partition", async () => {
+test("backup: without registers, it does not list keys for every partition", async () => {
   await withCluster({ settings: { partitions: 256 } }, async (client) => {
     await put(client, "ordinary", Uint8Array.of(1));
     let requests = 0;
@@ -289,7 +289,6 @@ test("backup: without registers, it writes version 1 and does not list keys for 
       return client.copy(node, request, timeoutMs);
     });
     const { manifest } = await backUp(gateway);
-    assert.equal(manifest.version, 1);
     assert.ok(manifest.partitions.every((partition) => !("registers" in partition)));
     // Four partitions are read concurrently.
     assert.ok(requests <= 4 * 3, `${requests} requests`);

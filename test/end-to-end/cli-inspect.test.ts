@@ -48,6 +48,7 @@ async function stored(rows = 100, known?: StoreMark): Promise<string> {
     bootFloor: 10_001,
     isClean: true,
     isVerified: true,
+    hasLaterGcEpoch: false,
     dirFingerprint: directory.fingerprint,
     rows: known,
     layout: "",

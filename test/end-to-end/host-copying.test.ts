@@ -190,7 +190,7 @@ test("bulk: a listing or backup of one bucket reads no other rows", async () => 
     } while (position.length > 0);
     return found;
   };
-  const listing = { kind: "keys-request", isHinted: false, isFirstOnly: false };
+  const listing = { kind: "keys-request", isHinted: false, isFirstOnly: false, tuplesFrom: "" };
   assert.deepEqual(await read({ kind: "rows-request", bytesMax: 1, bucket: "small" }), keys);
   assert.deepEqual(await read({ ...listing, prefix: "small/sa" }), keys.slice(1));
   assert.deepEqual(await read({ ...listing, prefix: "small/x" }), []);

@@ -177,6 +177,7 @@ async function fetchRecord(
         isFirstOnly: false,
         position,
         prefix: key,
+        tuplesFrom: "",
       };
     },
     onSlice: ({ records, damaged }) => {

@@ -92,7 +92,7 @@ export class FakeRows implements RowBackend {
     this.requests.push(request);
     if (this.#random?.chance(0.3) === true) this.#deliverOne();
     if (this.down.has(node)) return unavailable(`${node} is down`);
-    const { isHinted, partition, prefix: keyPrefix, position, tuplesFrom = "" } = request;
+    const { isHinted, partition, prefix: keyPrefix, position, tuplesFrom } = request;
     const records: KeyRecord[] = [];
     const rows = isHinted ? this.#hints.get(node)! : this.#own.get(node)!;
     const from = position.length === 0 ? "" : new ByteReader(position).binary();
@@ -158,6 +158,7 @@ test("fake rows: only the replica that stored a key lists it", async () => {
     isHinted: false,
     isFirstOnly: false,
     partition,
+    tuplesFrom: "",
   } as const;
   for (const [index, owner] of OWNERS.entries()) {
     const slice = await rows.copy(owner, { ...request, position: EMPTY_BYTES, prefix: "b/" });

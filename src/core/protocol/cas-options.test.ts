@@ -21,8 +21,7 @@ test("cas options: encoding round-trips, and malformed bytes are rejected", () =
   assert.deepEqual(decodeCasOptions(encodeCasOptions(keeping)), keeping);
   assert.equal(decodeVersion(FIRST), undefined);
   for (let end = 1; end < FIRST.length; end++) {
-    const cut = decodeCasOptions(FIRST.slice(0, end));
-    assert.ok(cut === undefined || cut.expected === undefined, `${end} bytes`);
+    assert.equal(decodeCasOptions(FIRST.slice(0, end)), undefined, `${end} bytes`);
   }
   assert.equal(decodeCasOptions(Uint8Array.of(...FIRST, 0)), undefined);
   assert.equal(decodeCasOptions(encodeSince(7)), undefined);

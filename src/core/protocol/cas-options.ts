@@ -3,8 +3,10 @@
  * contexts.
  *
  *     version    │ 2 │ operation u64 │ counter │ expiresAtMs │      in responses: the current value
- *     options    │ 1 │ operation u64 │ since │ expected version? │  in requests (4: keep the TTL)
+ *     options    │ 1 │ flags │ operation u64 │ since │ version? │   in requests
  *     since      │ 3 │ counter │                                    in OUTCOME_UNKNOWN responses
+ *
+ * The flags are 1 (the expected version follows) and 2 (keep the TTL).
  *
  * A version is identified by the ID of the operation that wrote the value, so versions never
  * repeat. An absent value has the ID 0. Any write based on a version has a higher counter.
@@ -43,7 +45,8 @@ export const CAS_OPERATION_ID_LIMIT: number = Number.MAX_SAFE_INTEGER;
 const OPTIONS_TAG = 1;
 const VERSION_TAG = 2;
 const SINCE_TAG = 3;
-const KEEP_TTL_TAG = 4;
+const FLAG_EXPECTED = 1;
+const FLAG_KEEP_TTL = 2;
 const INITIAL_BYTES = 48;
 const NO_OPTIONS: CasOptions = { operation: 0, since: 0, expected: undefined };
 
@@ -55,7 +58,8 @@ export function encodeVersion(version: Version): Uint8Array {
 
 export function encodeCasOptions({ operation, since, expected, keepsTtl }: CasOptions): Uint8Array {
   const writer = new ByteWriter(INITIAL_BYTES);
-  writer.u8(keepsTtl ? KEEP_TTL_TAG : OPTIONS_TAG);
+  writer.u8(OPTIONS_TAG);
+  writer.u8((expected === undefined ? 0 : FLAG_EXPECTED) | (keepsTtl ? FLAG_KEEP_TTL : 0));
   writer.u64(operation);
   writer.varint(since);
   if (expected !== undefined) writeVersion(writer, expected);
@@ -86,13 +90,15 @@ export function decodeCasOptions(bytes: Uint8Array): CasOptions | undefined {
     return expected === undefined ? undefined : { ...NO_OPTIONS, expected };
   }
   const reader = new ByteReader(bytes);
-  const kind = reader.u8();
+  const tag = reader.u8();
+  const flags = reader.u8();
+  if (tag !== OPTIONS_TAG || flags > (FLAG_EXPECTED | FLAG_KEEP_TTL)) return undefined;
   const operation = reader.u64();
   const since = reader.varint();
-  const expected = reader.remaining > 0 ? readVersion(reader) : undefined;
+  const expected = (flags & FLAG_EXPECTED) === 0 ? undefined : readVersion(reader);
   if (!reader.finished || since > COUNTER_MAX) return undefined;
-  if (kind === KEEP_TTL_TAG) return { operation, since, expected, keepsTtl: true };
-  return kind === OPTIONS_TAG ? { operation, since, expected } : undefined;
+  const options = { operation, since, expected };
+  return (flags & FLAG_KEEP_TTL) === 0 ? options : { ...options, keepsTtl: true };
 }
 
 /**

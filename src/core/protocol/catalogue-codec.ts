@@ -1,7 +1,7 @@
 /**
- * The binary encoding of the bucket catalogue, which ends a layout that has declared buckets.
+ * The binary encoding of the bucket catalogue, which ends a layout.
  *
- *     │ count u16 │ buckets, sorted by name … │ keyspace event flags, if 0x8000 is added to count │
+ *     │ count u16 │ buckets, sorted by name … │ keyspace event flags │
  *
  *     bucket    name · mode u8 · r u8 · w u8 · ttlMs · maxBytes · maxKeys (varints) · policy u8
  *
@@ -22,10 +22,8 @@ import {
 import { readName } from "./field-codec.ts";
 import { NAMED_LEVELS } from "../model/ring/level.ts";
 
-const HAS_EVENTS = 0x8000;
-
 export function writeCatalogue(writer: ByteWriter, { entries, keyspaceEvents }: Catalogue): void {
-  writer.u16(entries.length + (keyspaceEvents === "" ? 0 : HAS_EVENTS));
+  writer.u16(entries.length);
   for (const [bucket, { mode, r, w, ttlMs, maxBytes, maxKeys, policy }] of entries) {
     writer.binary(bucket);
     writer.u8(codeOf(DECLARED_MODES, mode));
@@ -36,14 +34,13 @@ export function writeCatalogue(writer: ByteWriter, { entries, keyspaceEvents }: 
     writer.varint(maxKeys ?? 0);
     writer.u8(codeOf(LIMIT_POLICIES, policy));
   }
-  if (keyspaceEvents !== "") writer.binary(keyspaceEvents);
+  writer.binary(keyspaceEvents);
 }
 
-/** Returns undefined if the bytes are malformed. An empty catalogue is never encoded. */
+/** Returns undefined if the bytes are malformed. */
 export function readCatalogue(reader: ByteReader): Catalogue | undefined {
   const entries: CatalogueEntry[] = [];
-  const count = reader.u16();
-  for (let left = count % HAS_EVENTS; left > 0 && !reader.failed; left--) {
+  for (let left = reader.u16(); left > 0 && !reader.failed; left--) {
     const bucket = readName(reader);
     const fields = {
       mode: readChoice(reader, DECLARED_MODES),
@@ -56,12 +53,9 @@ export function readCatalogue(reader: ByteReader): Catalogue | undefined {
     };
     entries.push([bucket, changedSettings({}, fields)]);
   }
-  const flags = count < HAS_EVENTS ? "" : reader.binary();
-  const hasFlags = flags !== "" && KEYSPACE_EVENT_FLAGS.test(flags);
+  const flags = reader.binary();
   const isValid =
-    !reader.failed &&
-    (count < HAS_EVENTS ? count > 0 : hasFlags) &&
-    checkCatalogue(entries) === undefined;
+    !reader.failed && KEYSPACE_EVENT_FLAGS.test(flags) && checkCatalogue(entries) === undefined;
   return isValid ? new Catalogue(entries, flags) : undefined;
 }
 

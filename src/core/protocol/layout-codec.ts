@@ -1,175 +1,93 @@
 /**
  * The binary encoding of a layout, used in `layout-response` messages and on disk.
  *
- *     │ epoch │ clusterId │ strategy │ replicas │ partitionCount │ count │ nodes │ owners … │
- *       varint  name        name       u8         u16              u16             u16 each
+ *     │ epoch │ clusterId │ partitionCount u16 │ count u16 │ nodes │ placement │ ages │
+ *     │ removed ids │ age of the voters │ voter sets u8 │ ids of each set │ state u8 │
+ *     │ change, unless the state is 0 │ catalogue (see `catalogue-codec.ts`) │
  *
- *     node      id name · address text · weight varint · zone (a name, or length 0)
+ *     node        id · address · weight · zone · region; the last two may have length 0
+ *     placement   strategy · replicas u8 · a u8 for each region · width u8 · owners, u16 each
+ *     change      placement · stages, u8 each · leaving ids · joining ids · lost ids
+ *     ids         count u16 · names
  *
- * The owner table has no length prefix. It has min(replicas, nodes) node indexes per partition,
- * with the preferred coordinator first, and trailing bytes are an error. The reader allocates the
- * table only if the input is long enough to fill it. `layoutFrom` validates the decoded values.
+ * The regions are in the order of their names. Each has its own number of replicas, or 0 if it has
+ * none. A partition has `width` owners, which are node indexes with the preferred coordinator
+ * first. A stage is the progress of one partition's move, and the voters are the members that agree
+ * on the next layout. An age is the layout's epoch minus the epoch of a partition or of the voters.
  *
- * A layout that has been changed at least once uses an extended form. It has 0x80 added to
- * `replicas`, and these fields replace the owner table:
- *
- *     │ width u8 │ owners, `width` each │ ages: varint each │ count u16 │ removed ids │
- *     │ age of the voters │ voter sets u8 │ count u16 │ ids … │ state: 0, 1 or 2 │
- *     then, for a change that is running (1) or paused (2):
- *     │ strategy │ replicas u8 │ width u8 │ owners │ stages, u8 each │ count u16 │ leaving ids │
- *     │ count u16 │ joining ids │ count u16 │ lost ids │
- *     then, if 0x80 was added to the state: the bucket catalogue (see `catalogue-codec.ts`)
- *
- * A layout with regions has 0x40 added to `replicas`. Each node then ends with the name of its
- * region. The nodes, and the `replicas` of a change, are followed by one u8 for each region, in the
- * order of their names: its own number of replicas, or 0 if it has none.
- *
- * `width` is the number of owners per partition, a stage is the progress of one partition's move,
- * and the voters are the members that agree on the next layout. An age is the layout's epoch minus
- * the epoch of the partition or of the voters.
+ * The reader allocates a table only if the input is long enough to fill it. `layoutFrom` validates
+ * the decoded values.
  */
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import type { LayoutChange } from "../model/ring/layout-change.ts";
-import type { Layout, LayoutData, LayoutHeader, LayoutNode } from "../model/ring/layout.ts";
+import type { Layout, LayoutData, LayoutNode } from "../model/ring/layout.ts";
 import { LAYOUT_NODES_MAX, layoutFrom } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
-import {
-  ownerCount,
-  ownReplicas,
-  regionNames,
-  type RegionReplicas,
-  type Replication,
-} from "../model/ring/regions.ts";
+import { ownReplicas, regionNames } from "../model/ring/regions.ts";
 import { readCatalogue, writeCatalogue } from "./catalogue-codec.ts";
 import { readName, readNameOrNone, readText, writeText } from "./field-codec.ts";
 
 export const ADDRESS_BYTES_MAX = 255;
 
 const INDEX_BYTES = 2;
-/** The flag for the extended form. It shares a byte with `replicas`, which is at most 16. */
-const EXTENDED = 0x80;
-const HAS_REGIONS = 0x40;
 const STABLE = 0;
 const CHANGING = 1;
 const PAUSED = 2;
-/** The flag for a layout with declared buckets. It shares a byte with the state. */
-const HAS_CATALOGUE = 0x80;
+
+/** The owners of all partitions and the settings that chose them, before or after a change. */
+type Placement = Pick<LayoutData, "strategy" | "replicas" | "regionReplicas" | "ownerIndexes">;
 
 export function writeLayout(writer: ByteWriter, layout: Layout): void {
-  const { nodes } = layout;
-  writer.varint(layout.epoch);
+  const { epoch, change } = layout;
+  writer.varint(epoch);
   writer.binary(layout.clusterId);
-  writer.binary(layout.strategy);
-  const isPlain = hasNeverChanged(layout);
-  writer.u8(
-    layout.replicas + (isPlain ? 0 : EXTENDED) + (layout.regions.length > 0 ? HAS_REGIONS : 0),
-  );
   writer.u16(layout.partitionCount);
-  writeNodes(writer, nodes);
-  writeRegionReplicas(writer, layout, layout);
-  if (isPlain) for (const index of layout.ownerIndexes) writer.u16(index);
-  else writeHistory(writer, layout);
-  if (!layout.catalogue.isEmpty) writeCatalogue(writer, layout.catalogue);
-}
-
-function hasNeverChanged(layout: Layout): boolean {
-  const { epoch, epochs, change, removed } = layout;
-  if (change !== undefined || removed.length > 0 || !layout.hasDefaultVoters) return false;
-  return layout.catalogue.isEmpty && epochs.every((each) => each === epoch);
-}
-
-function writeHistory(writer: ByteWriter, layout: Layout): void {
-  const { epoch, epochs, change, removed, partitionCount } = layout;
-  writeOwners(writer, layout.ownerIndexes, partitionCount);
-  for (const each of epochs) writer.varint(epoch - each);
-  writeIds(writer, removed);
+  writeNodes(writer, layout.nodes);
+  writePlacement(writer, layout, layout);
+  for (const each of layout.epochs) writer.varint(epoch - each);
+  writeIds(writer, layout.removed);
   writer.varint(epoch - layout.votersSince);
   writer.u8(layout.voters.length);
   for (const set of layout.voters) writeIds(writer, set);
-  const state = change === undefined ? STABLE : change.isPaused ? PAUSED : CHANGING;
-  writer.u8(layout.catalogue.isEmpty ? state : state + HAS_CATALOGUE);
-  if (change === undefined) return;
-  writer.binary(change.strategy);
-  writer.u8(change.replicas);
-  writeRegionReplicas(writer, layout, change);
-  writeOwners(writer, change.ownerIndexes, partitionCount);
-  for (const stage of change.stages) writer.u8(stage);
-  writeIds(writer, change.leaving);
-  writeIds(writer, change.joining);
-  writeIds(writer, change.lost);
-}
-
-function writeRegionReplicas(writer: ByteWriter, { regions }: Layout, counts: Replication): void {
-  for (const region of regions) writer.u8(ownReplicas(counts, region) ?? 0);
-}
-
-function readRegionReplicas(reader: ByteReader, regions: readonly string[]): RegionReplicas {
-  const counts = regions.map((region) => [region, reader.u8()] as const);
-  return Object.fromEntries(counts.filter(([, count]) => count > 0));
-}
-
-function writeOwners(writer: ByteWriter, ownerIndexes: Uint16Array, partitions: number): void {
-  writer.u8(ownerIndexes.length / partitions);
-  for (const index of ownerIndexes) writer.u16(index);
-}
-
-function writeIds(writer: ByteWriter, ids: readonly NodeId[]): void {
-  writer.u16(ids.length);
-  for (const id of ids) writer.binary(id);
+  writer.u8(change === undefined ? STABLE : change.isPaused ? PAUSED : CHANGING);
+  if (change !== undefined) writeChange(writer, layout, change);
+  writeCatalogue(writer, layout.catalogue);
 }
 
 /** Reads all remaining bytes as a layout. Returns undefined if they are malformed. */
 export function readLayout(reader: ByteReader): Layout | undefined {
   const epoch = reader.varint();
   const clusterId = readName(reader);
-  const strategy = readName(reader);
-  const replicasByte = reader.u8();
-  const isPlain = replicasByte < EXTENDED;
-  const replicas = replicasByte % HAS_REGIONS;
   const partitionCount = reader.u16();
-  const nodes = readNodes(reader, (replicasByte & HAS_REGIONS) !== 0);
+  const nodes = readNodes(reader);
   if (nodes === undefined) return undefined;
   const regions = regionNames(nodes);
-  const regionReplicas = readRegionReplicas(reader, regions);
-  const width = ownerCount(nodes, { replicas, regionReplicas });
-  const history = isPlain
-    ? { ownerIndexes: readTable(reader, partitionCount * width) }
-    : readHistory(reader, epoch, partitionCount, regions);
-  if (history?.ownerIndexes === undefined || !reader.finished) return undefined;
-  const head = { epoch, clusterId, strategy, replicas, regionReplicas, partitionCount, nodes };
-  const layout = layoutFrom({ ...head, ...history, ownerIndexes: history.ownerIndexes });
-  if ("problem" in layout) return undefined;
-  // Each layout has exactly one valid encoding.
-  return isPlain || !hasNeverChanged(layout) ? layout : undefined;
-}
-
-type History = Omit<LayoutData, keyof LayoutHeader>;
-
-function readHistory(
-  reader: ByteReader,
-  epoch: number,
-  partitions: number,
-  regions: readonly string[],
-): History | undefined {
-  const ownerIndexes = readOwners(reader, partitions);
+  const placement = readPlacement(reader, partitionCount, regions);
   // Each age takes at least one byte, so check the length before allocating the table.
-  if (ownerIndexes === undefined || reader.remaining < partitions) return undefined;
-  const epochs = new Float64Array(partitions);
-  for (let i = 0; i < partitions; i++) epochs[i] = epoch - reader.varint();
+  if (placement === undefined || reader.remaining < partitionCount) return undefined;
+  const epochs = new Float64Array(partitionCount);
+  for (let i = 0; i < partitionCount; i++) epochs[i] = epoch - reader.varint();
   const removed = readIds(reader);
   const votersSince = epoch - reader.varint();
   const voters: (readonly NodeId[])[] = [];
   for (let left = reader.u8(); left > 0 && !reader.failed; left--) voters.push(readIds(reader));
-  const stateByte = reader.u8();
-  const state = stateByte % HAS_CATALOGUE;
-  if (state > PAUSED || reader.failed) return undefined;
+  const state = reader.u8();
   const change =
-    state === STABLE ? undefined : readChange(reader, partitions, regions, state === PAUSED);
-  if (state !== STABLE && change === undefined) return undefined;
-  const history = { ownerIndexes, epochs, removed, voters, votersSince, change };
-  if (stateByte < HAS_CATALOGUE) return history;
+    state === STABLE ? undefined : readChange(reader, partitionCount, regions, state === PAUSED);
+  if (state > PAUSED || (state !== STABLE && change === undefined)) return undefined;
   const catalogue = readCatalogue(reader);
-  return catalogue === undefined ? undefined : { ...history, catalogue };
+  if (catalogue === undefined || !reader.finished) return undefined;
+  const header = { epoch, clusterId, partitionCount, nodes, ...placement };
+  const layout = layoutFrom({ ...header, epochs, removed, voters, votersSince, change, catalogue });
+  return "problem" in layout ? undefined : layout;
+}
+
+function writeChange(writer: ByteWriter, layout: Layout, change: LayoutChange): void {
+  writePlacement(writer, layout, change);
+  writer.raw(change.stages);
+  writeIds(writer, change.leaving);
+  writeIds(writer, change.joining);
+  writeIds(writer, change.lost);
 }
 
 function readChange(
@@ -178,38 +96,42 @@ function readChange(
   regions: readonly string[],
   isPaused: boolean,
 ): LayoutChange | undefined {
-  const strategy = readName(reader);
-  const replicas = reader.u8();
-  const regionReplicas = readRegionReplicas(reader, regions);
-  const ownerIndexes = readOwners(reader, partitions);
-  if (ownerIndexes === undefined || reader.remaining < partitions) return undefined;
-  const stages = new Uint8Array(partitions);
-  for (let i = 0; i < partitions; i++) stages[i] = reader.u8();
+  const placement = readPlacement(reader, partitions, regions);
+  if (placement === undefined) return undefined;
+  const stages = new Uint8Array(reader.raw(partitions));
   const leaving = readIds(reader);
   const joining = readIds(reader);
   const lost = readIds(reader);
-  return {
-    strategy,
-    replicas,
-    regionReplicas,
-    ownerIndexes,
-    stages,
-    leaving,
-    joining,
-    lost,
-    isPaused,
-  };
+  return { ...placement, stages, leaving, joining, lost, isPaused };
 }
 
-function readOwners(reader: ByteReader, partitions: number): Uint16Array | undefined {
-  return readTable(reader, partitions * reader.u8());
+function writePlacement(writer: ByteWriter, layout: Layout, placement: Placement): void {
+  writer.binary(placement.strategy);
+  writer.u8(placement.replicas);
+  for (const region of layout.regions) writer.u8(ownReplicas(placement, region) ?? 0);
+  writer.u8(placement.ownerIndexes.length / layout.partitionCount);
+  for (const index of placement.ownerIndexes) writer.u16(index);
 }
 
-function readTable(reader: ByteReader, entries: number): Uint16Array | undefined {
+function readPlacement(
+  reader: ByteReader,
+  partitions: number,
+  regions: readonly string[],
+): Placement | undefined {
+  const strategy = readName(reader);
+  const replicas = reader.u8();
+  const counts = regions.map((region) => [region, reader.u8()] as const);
+  const regionReplicas = Object.fromEntries(counts.filter(([, count]) => count > 0));
+  const entries = partitions * reader.u8();
   if (reader.failed || reader.remaining < entries * INDEX_BYTES) return undefined;
-  const table = new Uint16Array(entries);
-  for (let entry = 0; entry < entries; entry++) table[entry] = reader.u16();
-  return table;
+  const ownerIndexes = new Uint16Array(entries);
+  for (let entry = 0; entry < entries; entry++) ownerIndexes[entry] = reader.u16();
+  return { strategy, replicas, regionReplicas, ownerIndexes };
+}
+
+function writeIds(writer: ByteWriter, ids: readonly NodeId[]): void {
+  writer.u16(ids.length);
+  for (const id of ids) writer.binary(id);
 }
 
 function readIds(reader: ByteReader): readonly NodeId[] {
@@ -227,11 +149,11 @@ function writeNodes(writer: ByteWriter, nodes: readonly LayoutNode[]): void {
     writeText(writer, node.address, ADDRESS_BYTES_MAX);
     writer.varint(node.weight);
     writer.binary(node.zone);
-    if (node.region !== undefined) writer.binary(node.region);
+    writer.binary(node.region ?? "");
   }
 }
 
-function readNodes(reader: ByteReader, hasRegions: boolean): readonly LayoutNode[] | undefined {
+function readNodes(reader: ByteReader): readonly LayoutNode[] | undefined {
   const count = reader.u16();
   if (count > LAYOUT_NODES_MAX) return undefined;
   const nodes: LayoutNode[] = [];
@@ -240,7 +162,7 @@ function readNodes(reader: ByteReader, hasRegions: boolean): readonly LayoutNode
     const address = readText(reader, ADDRESS_BYTES_MAX);
     const weight = reader.varint();
     const zone = readNameOrNone(reader);
-    const region = hasRegions ? readName(reader) : undefined;
+    const region = readNameOrNone(reader) || undefined;
     if (reader.failed) return undefined;
     nodes.push({ id, address, weight, zone, region });
   }

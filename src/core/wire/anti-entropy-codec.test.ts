@@ -109,7 +109,7 @@ test("anti-entropy codec: round-trips every message and rejects truncated ones",
 
 test("anti-entropy codec: messages have the documented sizes", () => {
   const bytesOf = (message: AntiEntropyMessage): number => encoded(message).length;
-  assert.equal(bytesOf(samples[0]!), 20);
+  assert.equal(bytesOf(samples[0]!), 21);
   assert.equal(bytesOf(samples[1]!), 9);
   assert.equal(bytesOf(samples[2]!), 9 + 512);
   const branches = Array.from({ length: 64 }, (_, branch) => branch);

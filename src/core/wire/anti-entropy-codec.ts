@@ -1,7 +1,7 @@
 /**
  * The wire format of anti-entropy messages.
  *
- * Comparing two identical replicas costs a 20-byte `root-request` and a 9-byte `root-match`. The
+ * Comparing two identical replicas costs a 21-byte `root-request` and a 9-byte `root-match`. The
  * largest list of hashes is 32 KiB.
  */
 import { assert } from "../base/assert.ts";
@@ -42,13 +42,6 @@ import {
 
 const HASH_BYTES = 8;
 const WORD_BITS = 32;
-
-/** GC epoch 0 takes no bytes. A message of a later GC epoch has another code and includes it. */
-const firstGcEpoch: WireField<number> = { write: () => {}, read: () => 0 };
-const laterGcEpoch = {
-  when: ({ gcEpoch }: { readonly gcEpoch: number }) => gcEpoch !== 0,
-  fields: { gcEpoch: inRange(varint, 1, Infinity) },
-};
 
 const pass = inRange(u8, 1, 2);
 
@@ -118,13 +111,12 @@ const MESSAGES = new MessageTable<AntiEntropyMessage>({
     code: 1,
     fields: {
       id: u64,
-      gcEpoch: firstGcEpoch,
+      gcEpoch: varint,
       epoch: varint,
       partition: partitionIndex,
       rootHigh: u32,
       rootLow: u32,
     },
-    alternate: { code: 12, ...laterGcEpoch },
   },
   "root-match": { code: 2, fields: { id: u64 } },
   "branches-response": { code: 3, fields: { id: u64, hashes: hashes(() => BRANCHES) } },
@@ -151,8 +143,7 @@ const MESSAGES = new MessageTable<AntiEntropyMessage>({
   },
   "sync-request": {
     code: 8,
-    fields: { id: u64, gcEpoch: firstGcEpoch, step: varint, offers },
-    alternate: { code: 13, ...laterGcEpoch },
+    fields: { id: u64, gcEpoch: varint, step: varint, offers },
   },
   "sync-response": {
     code: 9,

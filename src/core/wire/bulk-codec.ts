@@ -25,7 +25,7 @@ import {
   keyRecord,
   list,
   maxLength,
-  name,
+  nameOrEmpty,
   nextFlag,
   nonEmpty,
   oneOf,
@@ -77,7 +77,7 @@ export interface BulkKeysRequest {
    * The lower bound of the tuple keys, without their keyspace, or `NO_TUPLES`. A bucket's tuple
    * keys are listed first, in key order.
    */
-  readonly tuplesFrom?: string | undefined;
+  readonly tuplesFrom: string;
 }
 
 /** Sorts after all tuple keys, because they start with the length of their first part. */
@@ -203,18 +203,16 @@ export const DAMAGED_KEYS_MAX = 4096;
 export const LIST_ID_LIMIT: number = 2 ** 48;
 
 const position = maxLength(blob, POSITION_BYTES_MAX);
-const trailing = (field: WireField<string>): WireField<string | undefined> => ({
-  write: (writer, value) => {
-    if (value !== undefined) field.write(writer, value);
-  },
-  read: (reader) => (reader.remaining > 0 ? field.read(reader) : undefined),
-});
+const optionalName: WireField<string | undefined> = {
+  write: (writer, value) => nameOrEmpty.write(writer, value ?? ""),
+  read: (reader) => nameOrEmpty.read(reader) || undefined,
+};
 const partitionHeader = { id: u64, epoch: varint, partition: partitionIndex };
 
 const REQUESTS = new MessageTable<BulkRequest, FrameKind>({
   "rows-request": {
     code: FRAME_KIND.rowsRequest,
-    fields: { ...partitionHeader, bytesMax: varint, position, bucket: trailing(name) },
+    fields: { ...partitionHeader, bytesMax: varint, position, bucket: optionalName },
   },
   "keys-request": {
     code: FRAME_KIND.keysRequest,
@@ -224,7 +222,7 @@ const REQUESTS = new MessageTable<BulkRequest, FrameKind>({
       isFirstOnly: nextFlag(1),
       position,
       prefix: binary(KEY_BYTES_MAX),
-      tuplesFrom: trailing(binary(KEY_BYTES_MAX)),
+      tuplesFrom: binary(KEY_BYTES_MAX),
     },
   },
   "record-request": {

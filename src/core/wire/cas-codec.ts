@@ -10,7 +10,6 @@ import {
   MessageTable,
   bool,
   firstFlag,
-  inRange,
   key,
   list,
   nextFlag,
@@ -21,15 +20,6 @@ import {
 
 /** The shortest key has a length, a one-character bucket, a slash and one more byte. */
 const KEY_BYTES_MIN = 4;
-
-const positive = inRange(varint, 1, Infinity);
-/** The last field of its message. Zero is encoded as no bytes. */
-const omittedIfZero: WireField<number> = {
-  write(writer, value) {
-    if (value > 0) positive.write(writer, value);
-  },
-  read: (reader) => (reader.remaining === 0 ? 0 : positive.read(reader)),
-};
 
 const hasFloor = nextFlag(3);
 /**
@@ -46,7 +36,7 @@ const optionalFloor: WireField<Ballot> = {
 
 const MESSAGES = new MessageTable<CasMessage>({
   ...PAXOS_SCHEMAS,
-  "enroll-request": { code: 16, fields: { high: u32, low: u32, since: omittedIfZero } },
+  "enroll-request": { code: 16, fields: { high: u32, low: u32, since: varint } },
   "enroll-response": { code: 17, fields: { high: u32, low: u32, isAccepted: bool } },
   "list-registers-request": {
     code: 18,

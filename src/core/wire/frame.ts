@@ -78,7 +78,6 @@ export const FRAME_KIND = {
   mergeRequest: 68,
   mergeResponse: 69,
   bulkRejected: 70,
-  // 71 to 76, 79 and 80 are retired.
   registerKeysRequest: 77,
   registerKeysResponse: 78,
   keysRequest: 81,

@@ -475,7 +475,7 @@ const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkRe
       isHinted: true,
       position: Uint8Array.of(1, 2, 3),
       prefix: "carts/us",
-      tuplesFrom: undefined,
+      tuplesFrom: "",
     },
   ],
   [

@@ -242,12 +242,6 @@ export interface MessageSchema<M, Code = number> {
   readonly fields: WireFields<M>;
   /** A rule that spans several fields. The reader rejects a message that breaks it. */
   readonly isValid?: (message: M) => boolean;
-  /** A second encoding, used `when` the message needs it. Its fields replace those above. */
-  readonly alternate?: {
-    readonly code: Code;
-    readonly when: (message: M) => boolean;
-    readonly fields: Partial<WireFields<M>>;
-  };
 }
 
 interface HasKind {
@@ -273,20 +267,17 @@ interface Encoding<M, Code> {
 
 /** Writes and reads the messages of the union `M`. */
 export class MessageTable<M extends HasKind, Code extends number = number> {
-  readonly #byKind = new Map<string, (message: M) => Encoding<M, Code>>();
+  readonly #byKind = new Map<string, Encoding<M, Code>>();
   readonly #byCode = new Map<number, WireField<M>>();
 
   constructor(schemas: MessageSchemas<M, Code>) {
     for (const [kind, schema] of Object.entries(schemas) as [string, MessageSchema<M, Code>][]) {
-      const { code, fields, isValid, alternate } = schema;
-      const main = this.#add(code, objectField(fields, kind), isValid);
-      if (alternate === undefined) {
-        this.#byKind.set(kind, () => main);
-        continue;
-      }
-      const body = objectField<M>({ ...fields, ...alternate.fields }, kind);
-      const second = this.#add(alternate.code, body, isValid);
-      this.#byKind.set(kind, (message) => (alternate.when(message) ? second : main));
+      const { code, fields, isValid } = schema;
+      assert(!this.#byCode.has(code), "two messages have the code {}", code);
+      const object = objectField<M>(fields, kind);
+      const body = isValid === undefined ? object : where(object, isValid);
+      this.#byCode.set(code, body);
+      this.#byKind.set(kind, { code, body });
     }
   }
 
@@ -304,7 +295,7 @@ export class MessageTable<M extends HasKind, Code extends number = number> {
 
   /** For formats in which the fields do not directly follow the code. */
   encodingOf(message: M): Encoding<M, Code> {
-    return this.#byKind.get(message.kind)!(message);
+    return this.#byKind.get(message.kind)!;
   }
 
   /** Like `read`, for a caller that has already read the code. */
@@ -315,12 +306,5 @@ export class MessageTable<M extends HasKind, Code extends number = number> {
 
   has(message: HasKind): message is M {
     return this.#byKind.has(message.kind);
-  }
-
-  #add(code: Code, fields: WireField<M>, isValid?: (message: M) => boolean): Encoding<M, Code> {
-    assert(!this.#byCode.has(code), "two messages have the code {}", code);
-    const body = isValid === undefined ? fields : where(fields, isValid);
-    this.#byCode.set(code, body);
-    return { code, body };
   }
 }

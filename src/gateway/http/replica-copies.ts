@@ -64,7 +64,13 @@ function compareRecords(copies: readonly StoredCopy[]): readonly ComparedCopy[] 
 
 async function listChunks(calls: RetryingCalls, node: NodeId, key: Key): Promise<ChunkListing> {
   const partition = calls.backend.layout().partitioner.of(key);
-  const query = { partition, isHinted: false, isFirstOnly: false, prefix: chunkPrefix(key) };
+  const query = {
+    partition,
+    isHinted: false,
+    isFirstOnly: false,
+    prefix: chunkPrefix(key),
+    tuplesFrom: "",
+  };
   const records = new Map<Key, CausalRecord | undefined>();
   let end: Key | undefined;
   const failure = await readReplica(calls, node, {

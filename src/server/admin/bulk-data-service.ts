@@ -456,7 +456,7 @@ function scanPlanFor(request: BulkRowsRequest | BulkKeysRequest, rows: EngineRea
 }
 
 function selectKeys(
-  { prefix, tuplesFrom = "" }: BulkKeysRequest,
+  { prefix, tuplesFrom }: BulkKeysRequest,
   storedKeyspaces: () => readonly string[],
 ): Pick<ScanPlan, "keyspaces" | "bounds" | "matches"> {
   if (kindOf(prefix) === "chunk") {

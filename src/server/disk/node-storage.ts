@@ -345,7 +345,7 @@ export class NodeStorage {
     const generation = Math.max(identity.generation, known ?? 0, Date.now()) + 1;
     this.#problem = "peers have seen a newer boot of this node";
     const fresh = { actor, generation, leaseEnd: 1, bootFloor: 0 };
-    const unverified = { isClean: false, isVerified: false, hasLaterGcEpoch: true } as const;
+    const unverified = { isClean: false, isVerified: false, hasLaterGcEpoch: true };
     this.#directory.identityFile.write({ ...identity, ...fresh, ...unverified }, done);
   }
 

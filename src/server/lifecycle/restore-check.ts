@@ -39,7 +39,7 @@ export async function runRestoreCheck(
   const others = members.map(({ id }) => id).filter((id) => id !== host.id);
   const nodes = otherNodes(host.id, others);
   if (nodes.length === 0 || storage.settings.trustRestoredData) return "keep";
-  const ownGcEpoch = storage.identity.hasLaterGcEpoch === true ? 0 : host.gcEpoch;
+  const ownGcEpoch = storage.identity.hasLaterGcEpoch ? 0 : host.gcEpoch;
   const known = { self: host.id, others, layoutEpoch: host.layout().epoch };
   const poll = new GcEpochPoll(context, known, candidateAddresses(context, storage, members));
   let reason = `checking the restored data with ${nodes.join(", ")}`;

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
-import { basename, join } from "node:path";
+import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { test } from "node:test";
 import { encodeRecord } from "../../../core/model/causality/record-codec.ts";
@@ -26,14 +26,9 @@ import {
   writeSmall,
 } from "./small-backup.test.ts";
 
-const FIXTURE = fixture("v1");
-const FIXTURE_WITH_REGISTERS = fixture("v3");
-
-function fixture(name: string): string {
-  return fileURLToPath(
-    new URL(`../../../../src/cli/backup/archive/fixtures/${name}`, import.meta.url),
-  );
-}
+const FIXTURE = fileURLToPath(
+  new URL("../../../../src/cli/backup/archive/fixtures/v1", import.meta.url),
+);
 
 function check(dir: string): Promise<VerifiedBackup> {
   return verifyBackup(dir, () => {});
@@ -61,58 +56,38 @@ async function damageIn(dir: string): Promise<readonly string[]> {
   }
 }
 
-for (const [golden, hasRegisters] of [
-  [FIXTURE, false],
-  [FIXTURE_WITH_REGISTERS, true],
-] as const) {
-  test(`backup: golden bytes, ${basename(golden)}`, async () => {
-    const dir = newDirectory();
-    await writeSmall(dir, undefined, hasRegisters);
-    assert.deepEqual(filesIn(dir), filesIn(golden));
-    for (const name of filesIn(golden)) {
-      const [ours, theirs] = [dir, golden].map((each) => fs.readFileSync(join(each, name)));
-      assert.equal(ours!.toString("latin1"), theirs!.toString("latin1"), name);
-    }
-  });
-}
-
-test("backup: the v1 fixture decodes to its original records", async () => {
-  const { manifest, entries, tombstones, damage, missing } = await check(FIXTURE);
-  assert.deepEqual(
-    { entries, tombstones, damage, missing },
-    {
-      entries: 4,
-      tombstones: 1,
-      damage: [],
-      missing: [],
-    },
-  );
-  const records = await recordsIn(FIXTURE, manifest);
-  assert.deepEqual([...records.keys()], ["b/one", "b/\xff\x00", "b/gone", "b/two"]);
-  assert.equal(records.get("b/two"), Buffer.from(encodeRecord(valueOf(4, 5))).toString("hex"));
+test("backup: golden bytes", async () => {
+  const dir = newDirectory();
+  await writeSmall(dir, undefined, true);
+  assert.deepEqual(filesIn(dir), filesIn(FIXTURE));
+  for (const name of filesIn(FIXTURE)) {
+    const [ours, theirs] = [dir, FIXTURE].map((each) => fs.readFileSync(join(each, name)));
+    assert.equal(ours!.toString("latin1"), theirs!.toString("latin1"), name);
+  }
 });
 
-for (const [name, expiresAtMs] of [
-  ["v2", 0],
-  ["v3", SMALL_EXPIRY_MS],
-] as const) {
-  test(`backup: the ${name} fixture decodes to its original registers`, async () => {
-    const { manifest, entries, tombstones, registers, damage } = await check(fixture(name));
-    assert.deepEqual(
-      { entries, tombstones, registers, damage },
-      { entries: 4, tombstones: 1, registers: 2, damage: [] },
-    );
-    const records = await recordsIn(fixture(name), manifest);
-    const decoded = ["locks/one", "locks/empty"].map((key) => {
-      const register = decodeBackedUpValue(Buffer.from(records.get(key)!, "hex"), manifest.version);
-      return [Buffer.from(register.value).toString("hex"), register.expiresAtMs];
-    });
-    assert.deepEqual(decoded, [
-      ["010203", expiresAtMs],
-      ["", 0],
-    ]);
+test("backup: the fixture decodes to its original records and registers", async () => {
+  const { manifest, entries, tombstones, registers, damage, missing } = await check(FIXTURE);
+  assert.deepEqual(
+    { entries, tombstones, registers, damage, missing },
+    { entries: 4, tombstones: 1, registers: 2, damage: [], missing: [] },
+  );
+  const records = await recordsIn(FIXTURE, manifest);
+  const registerKeys = ["locks/one", "locks/empty"];
+  assert.deepEqual(
+    [...records.keys()],
+    ["b/one", "b/\xff\x00", "b/gone", "b/two", ...registerKeys],
+  );
+  assert.equal(records.get("b/two"), Buffer.from(encodeRecord(valueOf(4, 5))).toString("hex"));
+  const decoded = registerKeys.map((key) => {
+    const register = decodeBackedUpValue(Buffer.from(records.get(key)!, "hex"));
+    return [Buffer.from(register.value).toString("hex"), register.expiresAtMs];
   });
-}
+  assert.deepEqual(decoded, [
+    ["010203", SMALL_EXPIRY_MS],
+    ["", 0],
+  ]);
+});
 
 test("backup: data can span several files, and swapped files are detected", async () => {
   const dir = newDirectory();
@@ -292,7 +267,7 @@ test("backup: a newer manifest version is reported as unusable, not as corrupt",
   fs.mkdirSync(dir);
   const manifest = manifestIn(FIXTURE);
   const problems = [];
-  for (const version of [4, 0]) {
+  for (const version of [2, 0]) {
     fs.writeFileSync(join(dir, "manifest.json"), encodeManifest({ ...manifest, version }));
     const error: unknown = await check(dir).catch((reason: unknown) => reason);
     assert.ok(error instanceof BackupError);
@@ -302,7 +277,7 @@ test("backup: a newer manifest version is reported as unusable, not as corrupt",
 });
 
 test("backup: a manifest field of the wrong type is named in the error", () => {
-  const manifest = manifestIn(FIXTURE_WITH_REGISTERS);
+  const manifest = manifestIn(FIXTURE);
   const row = { node: "n1", partition: 1, bucket: "b", key: "k", encoding: "utf8", isSaved: true };
   const good = JSON.stringify({ ...manifest, damaged: { count: 1, rows: [row] } });
   let seen = 0;
@@ -336,7 +311,7 @@ test("backup: a manifest that is inconsistent or points outside the directory is
     return "problem" in decoded ? decoded.problem : "";
   };
   assert.equal(problemOf({}), "");
-  assert.match(problemOf({ version: 4 }), /version 4; this program reads versions 1 to 3/);
+  assert.match(problemOf({ version: 2 }), /version 2; this program reads version 1/);
   assert.match(problemOf({ id: "../../../etc" }), /field backup.id is missing or invalid/);
   const file = { name: "data-0001", bytes: 1, blocks: 1 };
   const outside = { ...file, name: "../data-0001" };

@@ -21,10 +21,9 @@ import { crc32c } from "../../../core/base/crc32c.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import { PARTITION_COUNT_MAX } from "../../../core/model/ring/slot.ts";
 import { readKey, writeKey } from "../../../core/protocol/key-codec.ts";
-import { VERSION_WITHOUT_REGISTER_TTLS } from "./manifest.ts";
 
-/** The version of the file header and block framing. The manifest has its own version. */
-const FILE_VERSION = 1;
+/** The version of the format, which the manifest and every data file state. */
+export const BACKUP_VERSION = 1;
 export const FILE_HEADER_BYTES = 24;
 export const BLOCK_HEADER_BYTES = 12;
 /** The size of a block, excluding its entries. */
@@ -71,8 +70,7 @@ export function encodeBackedUpValue({ value, expiresAtMs }: BackedUpValue): Uint
   return writer.finish();
 }
 
-export function decodeBackedUpValue(bytes: Uint8Array, manifestVersion: number): BackedUpValue {
-  if (manifestVersion === VERSION_WITHOUT_REGISTER_TTLS) return { value: bytes, expiresAtMs: 0 };
+export function decodeBackedUpValue(bytes: Uint8Array): BackedUpValue {
   const reader = new ByteReader(bytes);
   const expiresAtMs = reader.varint();
   return { value: reader.raw(reader.remaining), expiresAtMs };
@@ -82,7 +80,7 @@ export function encodeFileHeader(id: Uint8Array, number: number): Uint8Array {
   assert(id.length === ID_BYTES, `a backup id must have ${ID_BYTES} bytes, got ${id.length}`);
   const writer = new ByteWriter(new Uint8Array(FILE_HEADER_BYTES));
   writer.u32(MAGIC);
-  writer.u16(FILE_VERSION);
+  writer.u16(BACKUP_VERSION);
   writer.u16(0);
   writer.raw(id);
   writer.u32(number);

@@ -20,13 +20,8 @@ import {
 } from "../../../core/model/ring/catalogue.ts";
 import { BUCKET_SETTINGS_CHANGE } from "../../../net/admin-methods.ts";
 import { formatUserKey } from "../../../core/model/ring/tuple.ts";
+import { BACKUP_VERSION } from "./backup-format.ts";
 
-/** Used for a backup without registers, so that programs that know only version 1 can read it. */
-export const VERSION_RECORDS_ONLY = 1;
-/** No longer written. Its register entries have no expiry time. */
-export const VERSION_WITHOUT_REGISTER_TTLS = 2;
-export const VERSION_WITH_REGISTERS = 3;
-const VERSIONS = [VERSION_RECORDS_ONLY, VERSION_WITHOUT_REGISTER_TTLS, VERSION_WITH_REGISTERS];
 export const MANIFEST_NAME = "manifest.json";
 export const MANIFEST_BYTES_MAX: number = 64 * 1024 * 1024;
 /** The maximum number of unreadable rows that a manifest lists. */
@@ -209,9 +204,10 @@ export function decodeManifest(bytes: Uint8Array): Manifest | ManifestError {
   }
   const manifest = tryParseJson(document);
   const version = (manifest as Partial<Manifest> | null | undefined)?.version;
-  if (typeof version === "number" && !VERSIONS.includes(version)) {
-    const problem = `unsupported format version ${version}; this program reads versions 1 to 3`;
-    return { problem, isNewer: version > VERSION_WITH_REGISTERS };
+  if (typeof version === "number" && version !== BACKUP_VERSION) {
+    const supported = `this program reads version ${BACKUP_VERSION}`;
+    const problem = `unsupported format version ${version}; ${supported}`;
+    return { problem, isNewer: version > BACKUP_VERSION };
   }
   const result = v.safeParse(MANIFEST, manifest, { abortEarly: true });
   if (!result.success) {

@@ -96,7 +96,7 @@ export async function restoreBackup(
     );
   }
   const headers = await readHeaders(dir, backup.manifest);
-  const restore = new KeyRestore(calls, backup.manifest.version, headers, options);
+  const restore = new KeyRestore(calls, headers, options);
   for await (const entry of readKeys(dir, backup.manifest, options.onSent)) {
     if (options.selects?.(ownerOf(entry.key)) !== false) await restore.add(entry);
   }
@@ -181,7 +181,6 @@ async function* readEntries(
 
 /** Compares keys with the cluster, a group at a time, and writes those that need it. */
 class KeyRestore {
-  readonly #manifestVersion: number;
   readonly #options: RestoreOptions;
   readonly #client: BackupRegisterClient;
   readonly #tally: RestoreTally = new RestoreTally();
@@ -201,12 +200,10 @@ class KeyRestore {
 
   constructor(
     calls: RetryingCalls<BackupBackend>,
-    manifestVersion: number,
     headers: ReadonlyMap<Key, Uint8Array>,
     options: RestoreOptions,
   ) {
     this.#headers = headers;
-    this.#manifestVersion = manifestVersion;
     this.#options = options;
     this.#client = new BackupRegisterClient(calls.backend);
     this.#writer = new RecordWriter(calls, this.#tally);
@@ -329,7 +326,7 @@ class KeyRestore {
   /** By default, a recent delete stays, so that a released lock stays free. */
   async #restoreRegister(key: Key, entry: Uint8Array): Promise<KeyRestoreResult> {
     const { overwrite = false, dryRun = false } = this.#options;
-    const { value, expiresAtMs } = decodeBackedUpValue(entry, this.#manifestVersion);
+    const { value, expiresAtMs } = decodeBackedUpValue(entry);
     const found = await this.#client.get(key);
     const ttlMs = expiresAtMs === 0 ? 0 : expiresAtMs - Date.now();
     if (expiresAtMs > 0 && ttlMs <= 0) return "expired";

@@ -13,7 +13,7 @@ import {
 } from "../../../core/model/causality/record.ts";
 import { keyOf } from "../../../core/model/ring/key.ts";
 import type { KeyRecord } from "../../../core/wire/bulk-codec.ts";
-import { encodeBackedUpValue } from "./backup-format.ts";
+import { BACKUP_VERSION, encodeBackedUpValue } from "./backup-format.ts";
 import { BackupWriter } from "./backup-writer.ts";
 import { BlockBuffer } from "./block-buffer.ts";
 import type { DataFile, Manifest } from "./manifest.ts";
@@ -81,7 +81,7 @@ export async function writeSmall(
   return writer.finish((files) => {
     const manifest = buildManifest([two, five], files);
     const partitions = manifest.partitions.with(5, { ...manifest.partitions[5]!, registers });
-    return { ...manifest, version: 3, partitions };
+    return { ...manifest, partitions };
   });
 }
 
@@ -100,7 +100,7 @@ export function buildManifest(
   });
   const nodes = [{ id: "n1", address: "10.0.0.1:7400", reached: true, findings: "" }];
   return {
-    version: 1,
+    version: BACKUP_VERSION,
     id: Buffer.from(SMALL_ID).toString("hex"),
     program: "1.2.3",
     startedAt: "2026-01-02T03:04:05.678Z",

@@ -9,7 +9,7 @@
  * of a partition can be read completely, the backup fails, or lists the partition as missing if a
  * partial backup is allowed.
  */
-import { encodeBackedUpValue } from "./backup-format.ts";
+import { BACKUP_VERSION, encodeBackedUpValue } from "./backup-format.ts";
 import { setTimeout as sleep } from "node:timers/promises";
 import { GrammeError } from "../../../client/request/gramme-error.ts";
 import { MOVE_RETRY_DELAY_MS, MOVES_MAX, readReplica } from "../../../client/scan/read-replica.ts";
@@ -29,8 +29,6 @@ import {
   type Manifest,
   DAMAGED_LISTED_MAX,
   printableKey,
-  VERSION_RECORDS_ONLY,
-  VERSION_WITH_REGISTERS,
 } from "./manifest.ts";
 import { PartitionCopy } from "./partition-copy.ts";
 import { type BackupBackend, BackupRegisterClient } from "./register-client.ts";
@@ -222,9 +220,8 @@ class BackupRun {
     const { clusterId, epoch, strategy, ownersEach: replicas, partitionCount } = layout;
     const { bucket } = this.#options;
     const buckets = layout.catalogue.entries.filter(([name]) => name === (bucket ?? name));
-    const hasRegisters = this.#partitions.some(({ registers }) => registers !== undefined);
     return {
-      version: hasRegisters ? VERSION_WITH_REGISTERS : VERSION_RECORDS_ONLY,
+      version: BACKUP_VERSION,
       id: Buffer.from(this.#writer.id).toString("hex"),
       program: this.#options.program,
       startedAt: this.#startedAt.toISOString(),

@@ -23,6 +23,7 @@ const STORED: NodeIdentity = {
   bootFloor: 10_001,
   isClean: true,
   isVerified: true,
+  hasLaterGcEpoch: false,
   dirFingerprint: "7/1",
   rows: { store: STORE, writes: 250 },
   layout: "a",
@@ -221,7 +222,7 @@ test("boot: hasLaterGcEpoch is kept until the rows are verified", () => {
       const stored = storedAs({ isVerified, hasLaterGcEpoch: true });
       const decided = decideBoot(stored, { ...BOOT, ...boot });
       assert.ok("identity" in decided);
-      assert.equal(decided.identity.hasLaterGcEpoch, isVerified ? undefined : true);
+      assert.equal(decided.identity.hasLaterGcEpoch, !isVerified);
     }
   }
 });

@@ -137,7 +137,7 @@ function withStoredActor(stored: NodeIdentity, boot: BootInput): BootDecision {
     dirFingerprint: boot.dirFingerprint ?? stored.dirFingerprint,
     rows: boot.rows ?? stored.rows,
     isVerified: stored.isVerified || !hasRows(boot),
-    ...gcEpochOf(stored),
+    hasLaterGcEpoch: keepsLaterGcEpoch(stored),
   });
 }
 
@@ -160,13 +160,13 @@ function withNewActor(
     dirFingerprint: boot.dirFingerprint ?? "",
     rows: boot.rows,
     isVerified: (reason === "exhausted" && stored?.isVerified === true) || !hasRows(boot),
-    ...gcEpochOf(stored),
+    hasLaterGcEpoch: keepsLaterGcEpoch(stored),
   });
 }
 
 /** Carries `hasLaterGcEpoch` over until the rows are verified. */
-function gcEpochOf(stored: NodeIdentity | undefined): Pick<NodeIdentity, "hasLaterGcEpoch"> {
-  return stored?.hasLaterGcEpoch === true && !stored.isVerified ? { hasLaterGcEpoch: true } : {};
+function keepsLaterGcEpoch(stored: NodeIdentity | undefined): boolean {
+  return stored !== undefined && stored.hasLaterGcEpoch && !stored.isVerified;
 }
 
 /** A store that has not been opened yet is assumed to have rows. */
@@ -182,7 +182,7 @@ interface BootState {
   readonly dirFingerprint: string;
   readonly rows: StoreMark | undefined;
   readonly isVerified: boolean;
-  readonly hasLaterGcEpoch?: true;
+  readonly hasLaterGcEpoch: boolean;
 }
 
 function createDecision(

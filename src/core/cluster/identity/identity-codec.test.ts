@@ -8,7 +8,10 @@ import type { IdentityCopy } from "./identity-codec.ts";
 import { decodeIdentity, encodeIdentity, IDENTITY_BYTES_MAX } from "./identity-codec.ts";
 import type { NodeIdentity } from "./identity.ts";
 
-const FIXTURES = new URL("../../../../src/core/cluster/identity/fixtures/", import.meta.url);
+const FIXTURE = new URL(
+  "../../../../src/core/cluster/identity/fixtures/identity-v1.bin",
+  import.meta.url,
+);
 
 const IDENTITY: NodeIdentity = {
   clusterId: "cluster-é",
@@ -19,27 +22,16 @@ const IDENTITY: NodeIdentity = {
   bootFloor: 10_001,
   isClean: true,
   isVerified: true,
+  hasLaterGcEpoch: false,
   dirFingerprint: "131/1700000000000.5",
   rows: { store: Uint8Array.of(0x10, 0x21, 0x32, 0x43, 0x54, 0x65, 0x76, 0x87), writes: 70_000 },
   layout: "c0ffee",
 };
 
-test("the version 1 fixture decodes without a store mark or layout digest", () => {
-  const identity = { ...IDENTITY, rows: undefined, layout: "" };
-  assert.deepEqual(decodeIdentity(fixtureOf("identity-v1.bin")), { copy: 7, identity });
-});
-
-test("the version 2 fixture decodes and encodes to the same bytes", () => {
-  const fixture = fixtureOf("identity-v2.bin");
+test("the fixture decodes and encodes to the same bytes", () => {
+  const fixture = new Uint8Array(readFileSync(FIXTURE));
   assert.deepEqual(decodeIdentity(fixture), { copy: 7, identity: IDENTITY });
   assert.deepEqual(encodeIdentity({ copy: 7, identity: IDENTITY }), fixture);
-});
-
-test("the version 3 fixture decodes as unverified and encodes to the same bytes", () => {
-  const fixture = fixtureOf("identity-v3.bin");
-  const copy = { copy: 7, identity: { ...IDENTITY, isVerified: false } };
-  assert.deepEqual(decodeIdentity(fixture), copy);
-  assert.deepEqual(encodeIdentity(copy), fixture);
 });
 
 const texts = fc.string({ unit: "grapheme", maxLength: 40 });
@@ -56,6 +48,7 @@ const copies: fc.Arbitrary<IdentityCopy> = fc.record({
       floor: fc.double({ min: 0, max: 0.999, noNaN: true }),
       isClean: fc.boolean(),
       isVerified: fc.boolean(),
+      hasLaterGcEpoch: fc.boolean(),
       dirFingerprint: texts,
       rows: fc.option(fc.record({ store, writes: fc.maxSafeNat() }), { nil: undefined }),
       layout: texts,
@@ -92,25 +85,11 @@ test("every bit flip, truncation and trailing byte is detected", () => {
   assert.equal(decodeIdentity(new Uint8Array(bytes.length)), undefined);
 });
 
-test("hasLaterGcEpoch is encoded only while the identity is unverified", () => {
-  const unverifiedIdentity = { ...IDENTITY, isVerified: false, hasLaterGcEpoch: true } as const;
-  const kept = { copy: 7, identity: unverifiedIdentity };
-  assert.deepEqual(decodeIdentity(encodeIdentity(kept)), kept);
-  const verified = encodeIdentity({
-    copy: 7,
-    identity: { ...unverifiedIdentity, isVerified: true },
-  });
-  assert.deepEqual(
-    verified,
-    encodeIdentity({ copy: 7, identity: { ...IDENTITY, isVerified: true } }),
-  );
-});
-
 test("a later version decodes to its number, and invalid fields decode to undefined", () => {
   const later = encodeIdentity({ copy: 7, identity: IDENTITY });
-  later[4] = 4;
+  later[4] = 2;
   assert.equal(decodeIdentity(later), undefined, "the checksum covers the version");
-  assert.equal(decodeIdentity(resealed(later)), 4);
+  assert.equal(decodeIdentity(resealed(later)), 2);
   const impossible: Partial<NodeIdentity>[] = [
     { bootFloor: IDENTITY.leaseEnd },
     { leaseEnd: EPOCH_MAX + 1 },
@@ -121,22 +100,15 @@ test("a later version decodes to its number, and invalid fields decode to undefi
   }
   assert.equal(decodeIdentity(encodeIdentity({ copy: 0, identity: IDENTITY })), undefined);
   const invalid = encodeIdentity({ copy: 7, identity: IDENTITY });
-  invalid[5] = 4;
-  assert.equal(decodeIdentity(resealed(invalid)), undefined, "flag 4 is invalid in version 2");
-  const unverified = encodeIdentity({ copy: 7, identity: { ...IDENTITY, isVerified: false } });
-  for (const flags of [0, 3, 8, 11, 20]) {
-    unverified[5] = flags;
-    assert.equal(decodeIdentity(resealed(unverified)), undefined, `version 3 with flags ${flags}`);
-  }
+  invalid[5] = 16;
+  assert.equal(decodeIdentity(resealed(invalid)), undefined, "an unknown flag");
 });
 
 test("decoding arbitrary bytes never throws", () => {
   fc.assert(
     fc.property(fc.uint8Array({ minLength: 10, maxLength: 200 }), (tail) => {
-      for (const version of [1, 2, 3]) {
-        const bytes = Uint8Array.of(0x47, 0x72, 0x49, 0x64, version, ...tail);
-        assert.equal(typeof decodeIdentity(resealed(bytes)) === "number", false);
-      }
+      const bytes = Uint8Array.of(0x47, 0x72, 0x49, 0x64, 1, ...tail);
+      assert.equal(typeof decodeIdentity(resealed(bytes)) === "number", false);
     }),
   );
 });
@@ -145,10 +117,6 @@ test("encoding an oversized text field fails an assertion", () => {
   const identity = { ...IDENTITY, clusterId: "x".repeat(1025) };
   assert.throws(() => encodeIdentity({ copy: 1, identity }), /1025 bytes of text/);
 });
-
-function fixtureOf(name: string): Uint8Array {
-  return new Uint8Array(readFileSync(new URL(name, FIXTURES)));
-}
 
 function resealed(bytes: Uint8Array): Uint8Array {
   const end = bytes.length - 4;

@@ -3,22 +3,17 @@
  *
  *     0      4    5       6      14      22           30         38          46     62
  *     ┌──────┬────┬───────┬──────┬───────┬────────────┬──────────┬───────────┬──────┬─ ─ ─┬─────┐
- *     │ GrId │ 02 │ flags │ copy │ actor │ generation │ leaseEnd │ bootFloor │ rows │texts│ crc │
+ *     │ GrId │ 01 │ flags │ copy │ actor │ generation │ leaseEnd │ bootFloor │ rows │texts│ crc │
  *     └──────┴────┴───────┴──────┴───────┴────────────┴──────────┴───────────┴──────┴─ ─ ─┴─────┘
  *       magic version      number  hi lo                                               CRC-32C
  *
  * Integers are big-endian. The texts are `clusterId`, `nodeId`, `dirFingerprint` and `layout`, each
- * a varint length followed by UTF-8. The flags are 1 (clean), 2 (`rows` is present), 4 (unverified)
- * and 8 (`hasLaterGcEpoch`, only together with 4). `rows` is the 8-byte store ID and the write
- * count as u64, both zero without flag 2. The checksum covers all preceding bytes and ends the
- * file:
+ * a varint length followed by UTF-8. The flags are 1 (`isClean`), 2 (`rows` is present),
+ * 4 (`isVerified`) and 8 (`hasLaterGcEpoch`). `rows` is the 8-byte store ID and the write count as
+ * u64, both zero without flag 2. The checksum covers all preceding bytes and ends the file:
  *
- *     47 72 49 64  02  01  00 00 00 00 00 00 00 02 ...  02 63 31  02 6e 31  00  00  xx xx xx xx
- *     magic        v2  clean                 copy 2     "c1"      "n1"      ""  ""
- *
- * Version 1 has no `rows` (its texts start at offset 46) and no `layout`. Version 3 is version 2
- * with flag 4, and is written only when that flag is set. A release that does not know the flag
- * must not start on such a directory, but may start on any other.
+ *     47 72 49 64  01  01  00 00 00 00 00 00 00 02 ...  02 63 31  02 6e 31  00  00  xx xx xx xx
+ *     magic        v1  clean                 copy 2     "c1"      "n1"      ""  ""
  *
  * The magic, version and checksum keep their positions in all future versions. A copy of a later
  * version can therefore be distinguished from a damaged one, and is never overwritten by a release
@@ -32,17 +27,16 @@ import { EPOCH_MAX } from "../../model/causality/actor.ts";
 import { STORE_ID_BYTES, type StoreMark } from "../../storage/store-mark.ts";
 import type { NodeIdentity } from "./identity.ts";
 
-const IDENTITY_VERSION = 3;
+const IDENTITY_VERSION = 1;
 /** An upper bound on the size of a copy. A longer file is invalid. */
 export const IDENTITY_BYTES_MAX: number = 4096;
 
 const MAGIC = 0x47724964;
 const FLAG_CLEAN = 1;
 const FLAG_ROWS = 2;
-const FLAG_UNVERIFIED = 4;
+const FLAG_VERIFIED = 4;
 const FLAG_LATER_GC_EPOCH = 8;
-/** The format version that is written for verified identities. */
-const VERIFIED_VERSION = 2;
+const KNOWN_FLAGS = FLAG_CLEAN | FLAG_ROWS | FLAG_VERIFIED | FLAG_LATER_GC_EPOCH;
 const NO_STORE = new Uint8Array(STORE_ID_BYTES);
 const HEADER_BYTES = 6;
 const CRC_BYTES = 4;
@@ -58,10 +52,13 @@ export function encodeIdentity({ copy, identity }: IdentityCopy): Uint8Array {
   const writer = new ByteWriter();
   writer.u32(MAGIC);
   const { rows, isClean, isVerified, hasLaterGcEpoch } = identity;
-  writer.u8(isVerified ? VERIFIED_VERSION : IDENTITY_VERSION);
-  const flags = (isClean ? FLAG_CLEAN : 0) | (rows === undefined ? 0 : FLAG_ROWS);
-  const unverifiedFlags = FLAG_UNVERIFIED | (hasLaterGcEpoch === true ? FLAG_LATER_GC_EPOCH : 0);
-  writer.u8(isVerified ? flags : flags | unverifiedFlags);
+  writer.u8(IDENTITY_VERSION);
+  writer.u8(
+    (isClean ? FLAG_CLEAN : 0) |
+      (rows === undefined ? 0 : FLAG_ROWS) |
+      (isVerified ? FLAG_VERIFIED : 0) |
+      (hasLaterGcEpoch ? FLAG_LATER_GC_EPOCH : 0),
+  );
   writer.u64(copy);
   writer.u32(identity.actor.high);
   writer.u32(identity.actor.low);
@@ -95,35 +92,31 @@ export function decodeIdentity(bytes: Uint8Array): IdentityCopy | number | undef
   if (reader.u32() !== MAGIC) return undefined;
   const version = reader.u8();
   if (version > IDENTITY_VERSION) return version;
-  return version === 0 ? undefined : decodeFields(reader, version);
+  return version === IDENTITY_VERSION ? decodeFields(reader) : undefined;
 }
 
-function decodeFields(reader: ByteReader, version: number): IdentityCopy | undefined {
+function decodeFields(reader: ByteReader): IdentityCopy | undefined {
   const flags = reader.u8();
   const copy = reader.u64();
   const actor = { high: reader.i32(), low: reader.i32() };
   const generation = reader.u64();
   const leaseEnd = reader.u64();
   const bootFloor = reader.u64();
-  const rows = version === 1 ? undefined : readStoreMark(reader, (flags & FLAG_ROWS) !== 0);
+  const rows = readStoreMark(reader, (flags & FLAG_ROWS) !== 0);
   const clusterId = readText(reader);
   const nodeId = readText(reader);
   const dirFingerprint = readText(reader);
-  const layout = version === 1 ? "" : readText(reader);
-  const isVerified = version <= VERIFIED_VERSION;
-  const known = flags & (isVerified ? ~0 : ~(FLAG_UNVERIFIED | FLAG_LATER_GC_EPOCH));
-  const flagsMax = version === 1 ? FLAG_CLEAN : FLAG_CLEAN | FLAG_ROWS;
-  if (!reader.finished || known > flagsMax || copy === 0) return undefined;
-  if (!isVerified && (flags & FLAG_UNVERIFIED) === 0) return undefined;
+  const layout = readText(reader);
+  if (!reader.finished || (flags & ~KNOWN_FLAGS) !== 0 || copy === 0) return undefined;
   if (leaseEnd > EPOCH_MAX || bootFloor >= leaseEnd) return undefined;
   if (clusterId === undefined || nodeId === undefined) return undefined;
   if (dirFingerprint === undefined || layout === undefined) return undefined;
   const isClean = (flags & FLAG_CLEAN) !== 0;
+  const isVerified = (flags & FLAG_VERIFIED) !== 0;
+  const hasLaterGcEpoch = (flags & FLAG_LATER_GC_EPOCH) !== 0;
   const numbers = { actor, generation, leaseEnd, bootFloor };
-  const state = { isClean, isVerified, dirFingerprint, rows, layout };
-  const identity = { clusterId, nodeId, ...numbers, ...state };
-  if ((flags & FLAG_LATER_GC_EPOCH) === 0) return { copy, identity };
-  return { copy, identity: { ...identity, hasLaterGcEpoch: true } };
+  const state = { isClean, isVerified, hasLaterGcEpoch, dirFingerprint, rows, layout };
+  return { copy, identity: { clusterId, nodeId, ...numbers, ...state } };
 }
 
 function readStoreMark(reader: ByteReader, areKnown: boolean): StoreMark | undefined {

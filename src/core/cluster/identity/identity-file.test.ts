@@ -17,6 +17,7 @@ function identity(leaseEnd: number): NodeIdentity {
     bootFloor: 0,
     isClean: false,
     isVerified: true,
+    hasLaterGcEpoch: false,
     dirFingerprint: "7/1",
     rows: undefined,
     layout: "",

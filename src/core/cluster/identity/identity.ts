@@ -31,10 +31,10 @@ export interface NodeIdentity {
   readonly isClean: boolean;
   readonly isVerified: boolean;
   /**
-   * Set if an unverified node ran before the restore was detected. It may then have learned a GC
+   * True if an unverified node ran before the restore was detected. It may then have learned a GC
    * epoch that is later than that of its rows.
    */
-  readonly hasLaterGcEpoch?: true;
+  readonly hasLaterGcEpoch: boolean;
   readonly dirFingerprint: string;
   readonly rows: StoreMark | undefined;
   readonly layout: string;

@@ -61,7 +61,7 @@ export class LeaseRenewer {
 
   /** Records that the restore check is complete. This is durable when the callback gets `done`. */
   markVerified(callback: (result: AppendResult) => void): void {
-    this.#identity = { ...this.#identity, isVerified: true };
+    this.#identity = { ...this.#identity, isVerified: true, hasLaterGcEpoch: false };
     this.#file.write(this.#identity, callback);
   }
 

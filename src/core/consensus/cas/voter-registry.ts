@@ -225,7 +225,7 @@ function encodeVoterId({ high, low, since }: Omit<EnrollRequest, "kind">): Uint8
   const writer = new ByteWriter(16);
   writer.u32(high);
   writer.u32(low);
-  if (since > 0) writer.varint(since);
+  writer.varint(since);
   return writer.finish();
 }
 
@@ -233,5 +233,5 @@ function decodeVoterId(row: RowRead): (VoterId & Pick<EnrollRequest, "since">) |
   if (row === undefined || row === DAMAGED) return undefined;
   const reader = new ByteReader(row);
   const [high, low] = [reader.u32(), reader.u32()];
-  return { high, low, since: reader.remaining > 0 ? reader.varint() : 0 };
+  return { high, low, since: reader.varint() };
 }

@@ -47,9 +47,9 @@ export class VoterState {
     if (row === undefined || row === DAMAGED) return;
     const reader = new ByteReader(row);
     this.#nonce = { high: reader.u32(), low: reader.u32() };
-    const since = reader.remaining > 0 ? reader.varint() : 0;
+    const since = reader.varint();
     this.#record = { nonce: this.#nonce, since };
-    const count = reader.remaining > 0 ? reader.varint() : 0;
+    const count = reader.varint();
     for (let index = 0; index < count; index++) {
       const partition = reader.varint();
       if (!this.#isRecovered(partition, since)) this.#lost.add(partition);

@@ -1,7 +1,9 @@
 /**
  * The content of a register: its value and the recent operations that were applied to it.
  *
- *     │ version 1 │ hasValue u8 │ evictedCounter │ count u8 │ (id u64 │ counter) … │ value … │
+ *     │ version 1 │ hasValue u8 │ evictedCounter │ count u8 │ operations │ value … │
+ *
+ *     operation   id u64 · counter · isNoOp u8
  *
  * An operation that was never confirmed is retried and must not be applied twice. The envelope
  * therefore records the IDs of the last eight operations, newest first, each with the counter of
@@ -13,8 +15,7 @@
  *     absent, first tried at or below it            the outcome stays unknown
  *
  * A retried operation that had nothing to change is recorded too. An earlier attempt may still be
- * running, and would otherwise change the register as soon as its condition held. The counter of
- * such an entry is encoded with 2^48 added.
+ * running, and would otherwise change the register as soon as its condition held.
  *
  * An envelope without a value is a tombstone. Once the tombstone is removed, the acceptors' floor
  * takes the place of `evictedCounter`. An empty value is still a value.
@@ -28,8 +29,7 @@ import { COUNTER_MAX } from "../../protocol/ballot.ts";
 const VERSION = 1;
 export const OPERATION_HISTORY_MAX = 8;
 const HEADER_BYTES = 16;
-const OPERATION_BYTES = 15;
-const NO_OP_OFFSET: number = COUNTER_MAX + 1;
+const OPERATION_BYTES = 16;
 
 export interface AppliedOperation {
   readonly id: number;
@@ -87,7 +87,8 @@ export function encodeEnvelope({
   writer.u8(operations.length);
   for (const { id, counter, isNoOp } of operations) {
     writer.u64(id);
-    writer.varint(isNoOp ? counter + NO_OP_OFFSET : counter);
+    writer.varint(counter);
+    writer.u8(isNoOp ? 1 : 0);
   }
   if (value !== undefined) writer.raw(value);
   return writer.view();
@@ -105,12 +106,9 @@ export function decodeEnvelope(bytes: Uint8Array): RegisterEnvelope | undefined 
   while (operations.length < count) {
     const id = reader.u64();
     const counter = reader.varint();
-    if (reader.failed || counter > COUNTER_MAX + NO_OP_OFFSET) return undefined;
-    operations.push(
-      counter < NO_OP_OFFSET
-        ? { id, counter }
-        : { id, counter: counter - NO_OP_OFFSET, isNoOp: true },
-    );
+    const isNoOp = reader.u8();
+    if (reader.failed || counter > COUNTER_MAX || isNoOp > 1) return undefined;
+    operations.push(isNoOp === 1 ? { id, counter, isNoOp: true } : { id, counter });
   }
   if (reader.failed || evictedCounter > COUNTER_MAX) return undefined;
   if (hasValue === 0 && reader.remaining > 0) return undefined;

@@ -90,7 +90,7 @@ test("layout: copies its input arrays", () => {
 });
 
 test("layout: the fingerprint is stable and covers every field except addresses", () => {
-  assert.equal(new Layout(sample()).fingerprint(), "d9a3ef32d1b27617");
+  assert.equal(new Layout(sample()).fingerprint(), "f727028d47dac2e0");
   const [first, ...others] = sample().nodes;
   const variants: Partial<LayoutData>[] = [
     {},

@@ -153,7 +153,9 @@ export class Layout implements LayoutData {
     this.partitioner = new Partitioner(data.partitionCount);
     this.workers = workerCounts(this.nodes);
     this.#nodeById = new Map(this.nodes.map((node) => [node.id, node]));
-    this.voters = data.voters ?? [this.#defaultVoters];
+    this.voters = data.voters ?? [
+      selectVoters([...this.#nodeById.keys()], (id) => this.regionOf(id)),
+    ];
   }
 
   /**
@@ -186,19 +188,6 @@ export class Layout implements LayoutData {
       if (this.nodes[ownerIndexes[entry]!]!.id === node) return true;
     }
     return false;
-  }
-
-  /** True if `voters` and `votersSince` equal their defaults, as in a newly created layout. */
-  get hasDefaultVoters(): boolean {
-    const defaults = this.#defaultVoters;
-    const [first, second] = this.voters;
-    return (
-      second === undefined && first!.join() === defaults.join() && this.votersSince === this.epoch
-    );
-  }
-
-  get #defaultVoters(): readonly NodeId[] {
-    return selectVoters([...this.#nodeById.keys()], (id) => this.regionOf(id));
   }
 
   /** Returns the epoch that messages about this partition's keys carry. */
@@ -604,18 +593,19 @@ function fingerprintOf(layout: Layout): string {
   const { epoch, clusterId, strategy, partitionCount, nodes } = layout;
   const lines = [`${epoch}`, clusterId, strategy, formatReplication(layout), `${partitionCount}`];
   for (const node of nodes) lines.push(node.id, `${node.weight}`, locationOf(node));
-  const { epochs, change } = layout;
-  if (epochs.some((each) => each !== epoch)) lines.push(epochs.join());
+  const { epochs, voters, votersSince, removed, catalogue, change } = layout;
+  lines.push(
+    epochs.join(),
+    voters.join(" "),
+    `${votersSince}`,
+    removed.join(),
+    catalogue.toString(),
+  );
   if (change !== undefined) {
     lines.push(change.strategy, formatReplication(change), change.stages.join());
-    lines.push(change.ownerIndexes.join());
-    lines.push(change.leaving.join(), change.joining.join());
-    if (change.lost.length > 0) lines.push(`lost ${change.lost.join()}`);
-    if (change.isPaused) lines.push("paused");
+    lines.push(change.ownerIndexes.join(), `${change.isPaused}`);
+    lines.push(change.leaving.join(), change.joining.join(), change.lost.join());
   }
-  if (!layout.hasDefaultVoters) lines.push(layout.voters.join("\n"), `${layout.votersSince}`);
-  if (layout.removed.length > 0) lines.push(layout.removed.join());
-  if (!layout.catalogue.isEmpty) lines.push(layout.catalogue.toString());
   const text = lines.join("\n");
   const table = tableBytes(layout.ownerIndexes);
   const halves = [FINGERPRINT_SEED_HIGH, FINGERPRINT_SEED_LOW].map((seed) =>
