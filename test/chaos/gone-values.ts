@@ -5,8 +5,7 @@
  *     get 1 ──▶ context ⊇ C, without v          v was removed
  *     get 2 ──▶ v                               a later overlapping read: v was resurrected
  *
- * `ReadHistory` decides which reads are comparable. A blind overwrite that may have executed twice
- * is exempt: it replaces all existing values, so its value may legitimately reappear.
+ * `ReadHistory` decides which reads are comparable.
  *
  * The context of the first read is extended by the entries that GC has removed. A value that those
  * entries cover must be absent from every later read and at the end, even after a kill.
@@ -25,7 +24,7 @@ import { BaseChecker } from "#src/sim/checks/base-checker.ts";
 import { DataLossTracker } from "#src/sim/checks/data-loss-tracker.ts";
 import { type ObservedRead, ReadHistory } from "#src/sim/checks/read-history.ts";
 import { mergedRecord, valueOf } from "#src/sim/checks/stored-records.ts";
-import { executionsMax, type HistoryEntry } from "#src/sim/cluster/history.ts";
+import type { HistoryEntry } from "#src/sim/cluster/history.ts";
 import type { GcLog } from "./gc-log.ts";
 
 export function goneValues(run: RunView, gcLog: GcLog): Checker {
@@ -94,8 +93,6 @@ class GoneValues extends BaseChecker {
     return (read.returned ?? []).filter((value) => {
       const put = this.#puts.get(value);
       if (put?.status !== "ok" || put.context === undefined) return false;
-      const isBlind = put.mode === "overwrite" && put.inputContext === undefined;
-      if (isBlind && executionsMax(put) > 1) return false;
       return descends(context, put.context);
     });
   }

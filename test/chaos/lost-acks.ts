@@ -29,7 +29,7 @@ import type { Key } from "#src/core/model/ring/key.ts";
 import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
 import { BaseChecker } from "#src/sim/checks/base-checker.ts";
 import { mergedRecord, valueOf } from "#src/sim/checks/stored-records.ts";
-import { executionsMax, type HistoryEntry } from "#src/sim/cluster/history.ts";
+import type { HistoryEntry } from "#src/sim/cluster/history.ts";
 import type { GcLog } from "./gc-log.ts";
 
 export function lostAcks(run: RunView, gcLog: GcLog): Checker {
@@ -97,7 +97,7 @@ function mayReplace(
     return shown.get(textOf(write.inputContext))?.has(put.value!) === true;
   }
   if (write.operation === "put" && write.mode !== "overwrite") return false;
-  if (write.status !== "ok" || executionsMax(write) > 1) return true;
+  if (write.status !== "ok") return true;
   if (write.completedAt! < put.invokedAt) return false;
   if (write.context === undefined) return true;
   const removed = gcLog.removedBefore(put.key, write.completedAt!);

@@ -207,9 +207,10 @@ test("atomic batch: one invalid item rejects the whole batch", () => {
   cluster.finish();
 });
 
-test("atomic batch: an unknown outcome is retried only if every item could be", () => {
+test("atomic batch: an unknown outcome is retried only if every item is a delete with a context", () => {
   const mayRetry = (request: ClientRequest): boolean => isRetryable("OUTCOME_UNKNOWN", request);
-  assert.ok(mayRetry(batch([put(ONE, "x"), remove(TWO, bytesOf("context"))])));
-  assert.ok(!mayRetry(batch([remove(ONE), put(TWO, "y", { context: bytesOf("context") })])));
-  assert.ok(!mayRetry(batch(BOTH, { mode: "siblings" })));
+  const context = bytesOf("context");
+  assert.ok(mayRetry(batch([remove(ONE, context), remove(TWO, context)])));
+  assert.ok(!mayRetry(batch([remove(ONE), remove(TWO, context)])));
+  assert.ok(!mayRetry(batch([put(ONE, "x"), remove(TWO, context)])));
 });

@@ -58,13 +58,15 @@ function keysForN2({ nodes }: HintsDocument): number {
   return nodes.reduce((sum, node) => sum + (forN2(node)?.keys ?? 0), 0);
 }
 
-async function writeAll(store: Store, round: string, keys = KEYS): Promise<void> {
+function startWrites(store: Store, round: string, keys = KEYS): readonly Promise<unknown>[] {
   const bucket = store.bucket("load", text);
-  await Promise.all(
-    Array.from({ length: keys }, (_, n) =>
-      bucket.put(`k${n}`, `${round} ${n}`, { timeoutMs: 10_000 }),
-    ),
+  return Array.from({ length: keys }, (_, n) =>
+    bucket.put(`k${n}`, `${round} ${n}`, { timeoutMs: 10_000 }),
   );
+}
+
+async function writeAll(store: Store, round: string, keys = KEYS): Promise<void> {
+  await Promise.all(startWrites(store, round, keys));
 }
 
 /** Kills a node and waits until the others notice. */
@@ -92,8 +94,15 @@ test("hints: a node killed under load receives every missed write when it return
       dev,
       ({ keys, nodes }) => keys === 0 && nodes.every(({ isCounted }) => isCounted),
     );
-    const [, ...load] = await Promise.all([kill(dev, "n2"), writeAll(store, "while")]);
-    assert.deepEqual(load, [undefined]);
+    // Only the writes that are in flight at the kill may fail, and only with an unknown outcome.
+    const [, results] = await Promise.all([
+      kill(dev, "n2"),
+      Promise.allSettled(startWrites(store, "while")),
+    ]);
+    for (const result of results) {
+      if (result.status === "fulfilled") continue;
+      assert.equal((result.reason as { code: string }).code, "OUTCOME_UNKNOWN");
+    }
     await writeAll(store, "after");
 
     // Wait until hints for merely slow nodes are delivered, and those for n2 are idle between their

@@ -134,14 +134,16 @@ export class Load {
 const RETRY_WINDOW_MS = 20_000;
 
 /**
- * Retries on retryable errors. Needed because the library's own retries are limited by a budget.
+ * Repeats a request after a temporary failure. The library's own retries are limited by a budget,
+ * and exclude writes with an unknown outcome.
  */
 export async function withRetries<Answer>(attempt: () => Promise<Answer>): Promise<Answer> {
   for (const end = performance.now() + RETRY_WINDOW_MS; ; await sleep(200)) {
     try {
       return await attempt();
     } catch (error) {
-      const mayRepeat = GrammeError.is(error) && error.retryable;
+      const mayRepeat =
+        GrammeError.is(error) && (error.retryable || error.code === "OUTCOME_UNKNOWN");
       if (!mayRepeat || performance.now() > end) throw error;
     }
   }

@@ -92,16 +92,17 @@ test("call: does not retry a permanent failure", async () => {
   assert.equal(backend.requests.length, 1);
 });
 
-test("call: does not retry a put to a siblings bucket after OUTCOME_UNKNOWN", async () => {
+test("call: does not retry a put after OUTCOME_UNKNOWN", async () => {
   const backend = new ScriptedBackend(() => UNKNOWN);
-  const request = clientRequest({ operation: "put", mode: "siblings", key: KEY });
-  await assert.rejects(call(backend, request), { code: "OUTCOME_UNKNOWN", retryable: false });
+
+  await assert.rejects(call(backend, PUT), { code: "OUTCOME_UNKNOWN", retryable: false });
   assert.equal(backend.requests.length, 1);
 });
 
 test("call: a later failure does not hide an earlier OUTCOME_UNKNOWN", async () => {
   const backend = new ScriptedBackend((_request, index) => (index === 0 ? UNKNOWN : NO_QUORUM));
-  await assert.rejects(call(backend, PUT), { code: "OUTCOME_UNKNOWN" });
+  const request = clientRequest({ operation: "delete", key: KEY, context: Uint8Array.of(1) });
+  await assert.rejects(call(backend, request), { code: "OUTCOME_UNKNOWN" });
   assert.equal(backend.requests.length, 2);
 });
 

@@ -2,9 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8Encode } from "../base/utf8.ts";
 import { failed } from "../protocol/outcomes.ts";
-import type { BucketMode, ClientRequest, OperationKind } from "../protocol/requests.ts";
+import type { ClientRequest } from "../protocol/requests.ts";
 import { clientRequest } from "../protocol/requests.ts";
-import { type CrdtMutation, encodeMutation } from "../model/crdt/mutation.ts";
 import { keyOf } from "../model/ring/key.ts";
 import { encodeSince, encodeCasOptions, decodeCasOptions } from "../protocol/cas-options.ts";
 import { asConnectionLoss, lostResponse, unavailable } from "./call-outcome.ts";
@@ -12,7 +11,7 @@ import { isRetryable, Retries, retryBudget } from "./retries.ts";
 
 const KEY = keyOf("users", "ada@example.com");
 const GET = clientRequest({ operation: "get", key: KEY });
-const PUT = clientRequest({ operation: "put", key: KEY });
+const DELETE = clientRequest({ operation: "delete", key: KEY, context: utf8Encode("context") });
 const UNAVAILABLE = unavailable("no node is reachable");
 const UNKNOWN = failed("OUTCOME_UNKNOWN", "no answer in time");
 
@@ -65,7 +64,7 @@ test("retries: one retry after a lost connection is exempt from the budget", () 
   while (budget.take());
   const lost = asConnectionLoss(UNKNOWN);
   for (let call = 0; call < 1_000; call++) {
-    const retries = new Retries(PUT, 3, Infinity, budget);
+    const retries = new Retries(DELETE, 3, Infinity, budget);
     assert.equal(retries.waitMsAfter(lost, 0, 0.5), 5);
     assert.equal(retries.waitMsAfter(lost, 0, 0.5), undefined);
     assert.equal(retries.failure.throttled, "retry-budget");
@@ -73,7 +72,7 @@ test("retries: one retry after a lost connection is exempt from the budget", () 
 });
 
 test("retries: a lost connection is not retried if retries are disabled", () => {
-  assert.equal(retriesOf(PUT, 0).waitMsAfter(asConnectionLoss(UNKNOWN), 0, 0), undefined);
+  assert.equal(retriesOf(DELETE, 0).waitMsAfter(asConnectionLoss(UNKNOWN), 0, 0), undefined);
 });
 
 test("retries: a call without retries is not reported as throttled", () => {
@@ -85,7 +84,7 @@ test("retries: a call without retries is not reported as throttled", () => {
 });
 
 test("retries: a later failure does not hide an earlier OUTCOME_UNKNOWN", () => {
-  const retries = retriesOf(PUT, 2);
+  const retries = retriesOf(DELETE, 2);
   retries.waitMsAfter(UNKNOWN, 0, 0);
   retries.waitMsAfter(UNAVAILABLE, 0, 0);
   assert.equal(retries.failure, UNKNOWN);
@@ -110,46 +109,18 @@ test("isRetryable: a permanent failure is not retryable", () => {
   for (const code of codes) assert.equal(isRetryable(code, request), false, code);
 });
 
-test("isRetryable: after OUTCOME_UNKNOWN, only deletes and blind overwrites are retryable", () => {
-  const table: readonly [OperationKind, BucketMode, string, boolean][] = [
-    ["put", "overwrite", "", true],
-    ["put", "lww", "", true],
-    ["put", "siblings", "", false],
-    ["put", "merge", "", false],
-    ["put", "overwrite", "context", false],
-    ["put", "lww", "context", false],
-    ["put", "siblings", "context", false],
-    ["put", "merge", "context", false],
-    ["delete", "siblings", "", true],
-    ["delete", "siblings", "context", true],
-  ];
-  for (const [operation, mode, context, expected] of table) {
-    const request = clientRequest({ operation, mode, key: KEY, context: utf8Encode(context) });
-    assert.equal(
-      isRetryable("OUTCOME_UNKNOWN", request),
-      expected,
-      `${operation} ${mode} ${context}`,
-    );
-  }
-});
-
-test("isRetryable: after OUTCOME_UNKNOWN, a mutation is retryable if it only overwrites", () => {
-  const put = { kind: "put", path: "f", value: utf8Encode("v"), when: "always" } as const;
-  const table: readonly [CrdtMutation, boolean][] = [
-    [{ dataType: "hash", steps: [put, put] }, true],
-    [{ dataType: undefined, steps: [{ kind: "expire-at", untilMs: 9 }] }, true],
-    [{ dataType: "sorted-set", steps: [{ ...put, kind: "put-member" }] }, true],
-    [{ dataType: "set", steps: [put] }, false],
-    [{ dataType: "hash", steps: [{ ...put, when: "if-absent" }] }, false],
-    [{ dataType: "hash", steps: [put, { kind: "remove", path: "g" }] }, false],
-  ];
-  for (const [mutation, expected] of table) {
-    const request = clientRequest({
-      operation: "mutate",
-      key: KEY,
-      value: encodeMutation(mutation),
-    });
-    assert.equal(isRetryable("OUTCOME_UNKNOWN", request), expected, JSON.stringify(mutation));
+test("isRetryable: after OUTCOME_UNKNOWN, the only retryable write is a delete with a context", () => {
+  for (const mode of ["overwrite", "lww", "siblings", "merge"] as const) {
+    for (const operation of ["put", "delete", "mutate", "transaction"] as const) {
+      for (const context of ["", "context"]) {
+        const request = clientRequest({ operation, mode, key: KEY, context: utf8Encode(context) });
+        assert.equal(
+          isRetryable("OUTCOME_UNKNOWN", request),
+          operation === "delete" && context !== "",
+          `${operation} ${mode} ${context}`,
+        );
+      }
+    }
   }
 });
 
@@ -172,7 +143,9 @@ test("retries: a cas write that may still be queued is retried only if it expect
     const expected =
       operationId === undefined ? undefined : { operationId, counter: 3, expiresAtMs: 0 };
     const context = encodeCasOptions({ operation: 7, since: 0, expected });
-    return retriesOf({ ...PUT, mode: "cas", context }, 1).waitMsAfter(failure, 0, 0) !== undefined;
+    return (
+      retriesOf({ ...DELETE, mode: "cas", context }, 1).waitMsAfter(failure, 0, 0) !== undefined
+    );
   };
   assert.deepEqual([isRepeated(undefined), isRepeated(0), isRepeated(5)], [false, false, true]);
   assert.ok(!isRepeated(undefined, asConnectionLoss(timeout)), "the write may have been forwarded");

@@ -16,10 +16,9 @@ import { decodeBatch } from "../protocol/atomic-batch.ts";
 import { assert } from "../base/assert.ts";
 import type { Instant } from "../base/instant.ts";
 import { RatioBudget } from "../base/ratio-budget.ts";
-import { type CrdtMutation, decodeMutation } from "../model/crdt/mutation.ts";
 import { casOptionsForRetry, decodeCasOptions } from "../protocol/cas-options.ts";
 import type { FailureCode } from "../protocol/outcomes.ts";
-import { type ClientRequest, withEnvelope } from "../protocol/requests.ts";
+import { type ClientRequest, isReadOnly, withEnvelope } from "../protocol/requests.ts";
 import type { CallFailure } from "./call-outcome.ts";
 
 const BACKOFF_MS_INITIAL = 10;
@@ -139,39 +138,17 @@ const NO_EFFECT_CODES: ReadonlySet<FailureCode> = new Set<FailureCode>([
 /**
  * Whether a retry after this failure is equivalent to having sent the request once.
  *
- * After OUTCOME_UNKNOWN the first attempt may have been applied. Repeating it is safe only if it
- * replaces any existing value: a delete, or an overwrite without a context. A put with a context,
- * or a put into a bucket that keeps siblings, is not retried, because another client may have read
- * and then deleted or merged its value, and the retry would bring that value back. A collection
- * mutation is retried only if it overwrites too, and a transaction never is. A `cas` register
- * deduplicates operations by their ID. An atomic batch is retried if each of its items could be.
+ * After OUTCOME_UNKNOWN the first attempt may still run, for example on a paused node. It could do
+ * so after the retry was acknowledged, and undo the writes that followed. Only two kinds of write
+ * are safe from that. A `cas` register deduplicates operations by their ID, and a delete with a
+ * context removes the same values whenever it runs.
  */
 export function isRetryable(code: FailureCode, request: ClientRequest): boolean {
   if (NO_EFFECT_CODES.has(code)) return true;
   if (code !== "OUTCOME_UNKNOWN") return false;
   const { operation, mode, context } = request;
-  if (mode === "cas") {
-    return operation === "get" || (decodeCasOptions(context)?.operation ?? 0) !== 0;
-  }
-  if (operation === "transaction") return false;
-  if (operation === "mutate") return onlyOverwrites(decodeMutation(request.value));
-  const writes = operation === "batch" ? (decodeBatch(request.value) ?? []) : [request];
-  const overwrites = mode === "overwrite" || mode === "lww";
-  return writes.every(
-    (each) => each.operation !== "put" || (overwrites && each.context.length === 0),
-  );
-}
-
-const OVERWRITTEN_TYPES: ReadonlySet<unknown> = new Set([undefined, "hash", "sorted-set"]);
-
-/**
- * Whether a mutation only overwrites fields, scores or the expiry. Adding to a set and removing are
- * also repeatable, but applications use their results to decide who owns a piece of work.
- */
-function onlyOverwrites(mutation: CrdtMutation | undefined): boolean {
-  if (mutation === undefined || !OVERWRITTEN_TYPES.has(mutation.dataType)) return false;
-  return mutation.steps.every((step) => {
-    if (step.kind === "put" || step.kind === "put-member") return step.when === "always";
-    return step.kind === "expire-at";
-  });
+  if (isReadOnly(operation)) return true;
+  if (mode === "cas") return (decodeCasOptions(context)?.operation ?? 0) !== 0;
+  const writes = operation === "batch" ? (decodeBatch(request.value) ?? [request]) : [request];
+  return writes.every((each) => each.operation === "delete" && each.context.length > 0);
 }

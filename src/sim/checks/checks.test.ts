@@ -743,22 +743,18 @@ function putTwice(run: ScriptedRun, fields: Partial<HistoryEntry>): void {
   run.get(run.recordAt(A), ["one"]);
 }
 
-test("S20: reports a replayed put that has a context or is in siblings mode", () => {
-  for (const fields of [{ inputContext: EMPTY_CONTEXT }, { mode: "siblings" }] as const) {
+test("S20: reports a replayed put of any kind", () => {
+  for (const fields of [
+    { inputContext: EMPTY_CONTEXT },
+    { mode: "siblings" },
+    { mode: "overwrite" },
+  ] as const) {
     const run = new ScriptedRun(replayedValues);
     putTwice(run, fields);
     const { violations } = run.findings();
     assert.equal(violations.length, 2);
     assert.match(violations[0]!, /get 3 returned one, which write 2 had replaced on 2 replicas/);
     assert.match(violations[1]!, /one is stored at the end, though write 2 had replaced it/);
-  }
-});
-
-test("S20, S3 and S4: accept a replayed blind overwrite", () => {
-  for (const factory of [replayedValues, resurrection, dotUniqueness]) {
-    const run = new ScriptedRun(factory);
-    putTwice(run, { mode: "overwrite" });
-    assert.deepEqual(run.findings().violations, []);
   }
 });
 

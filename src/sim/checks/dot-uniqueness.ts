@@ -4,13 +4,12 @@
  *     one value per dot     across the run and all nodes, including nodes that crashed, lost a disk
  *                           or read a stale row. A node that has seen one of two values with the
  *                           same dot silently drops the other.
- *     one dot per attempt   a request that ran again because the network duplicated it would
+ *     one dot per put       a request that ran again because the network duplicated it would
  *                           replace newer values with an old one.
  *
  * No dot may be minted twice. Wherever a dot appears, in a delta or in the final rows, it must have
- * the same key and bytes. Values are unique, so no value may have more dots than its put has
- * attempts that may have taken effect. Checker S20 verifies which puts may be retried after such an
- * attempt.
+ * the same key and bytes. Values are unique, and a put that may have taken effect is never
+ * retried, so no value may have two dots.
  *
  * Applies always.
  */
@@ -21,8 +20,6 @@ import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { rowsOf } from "../../core/protocol/messages.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
-import type { HistoryEntry } from "../cluster/history.ts";
-import { executionsMax } from "../cluster/history.ts";
 import { BaseChecker } from "./base-checker.ts";
 import { deltaOf, recordOf, valueOf } from "./stored-records.ts";
 
@@ -41,14 +38,10 @@ class DotUniquenessChecker extends BaseChecker {
   readonly #minters: Map<string, NodeId> = new Map();
   readonly #bindings: Map<string, DotBinding> = new Map();
   readonly #names: Map<string, string[]> = new Map();
-  readonly #puts: Map<string, HistoryEntry> = new Map();
 
   constructor(run: RunView) {
     super(run);
     this.observe({
-      onInvoke: (entry) => {
-        if (entry.value !== undefined) this.#puts.set(entry.value, entry);
-      },
       onEvent: (node, event) => {
         if (event.kind !== "dot-minted") return;
         const name = `${formatActor(event)}#${event.n}`;
@@ -97,10 +90,6 @@ class DotUniquenessChecker extends BaseChecker {
     const names = this.#names.get(value);
     if (names === undefined) return void this.#names.set(value, [name]);
     names.push(name);
-    const put = this.#puts.get(value);
-    const dotsMax = put === undefined ? 1 : executionsMax(put);
-    if (names.length <= dotsMax) return;
-    const times = dotsMax === 1 ? "once" : `${dotsMax} times`;
-    this.violations.push(`${key}: ${value} was put ${times} but has dots ${names.join(" and ")}`);
+    this.violations.push(`${key}: ${value} was put once but has dots ${names.join(" and ")}`);
   }
 }

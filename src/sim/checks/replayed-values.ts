@@ -12,17 +12,13 @@
  * v.
  *
  * Applies if the replicas that hold D must overlap those of the read, and no replica of the key
- * lost durable rows between the start of D and the end of the read. A blind overwrite is exempt if
- * more than one attempt may have run, because its last attempt legitimately replaces the current
- * value.
- *
- * A blind overwrite is a put without a context to an `overwrite` or `lww` bucket.
+ * lost durable rows between the start of D and the end of the read.
  */
 import type { Instant } from "../../core/base/instant.ts";
 import { type CausalContext, descends } from "../../core/model/causality/context.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
-import { type HistoryEntry, executionsMax } from "../cluster/history.ts";
+import type { HistoryEntry } from "../cluster/history.ts";
 import { BaseChecker } from "./base-checker.ts";
 import {
   hintedCount,
@@ -78,7 +74,7 @@ class ReplayedValuesChecker extends BaseChecker {
       for (const dot of mergedRecord(run, key).dots) {
         const name = valueOf(dot);
         const value = this.#values.get(key)?.get(name);
-        if (value === undefined || mayReappear(value.put)) continue;
+        if (value === undefined) continue;
         const replaced = value.replaced.find((each) => each.lossCount === lossCount);
         if (replaced === undefined) continue;
         this.violations.push(
@@ -123,7 +119,7 @@ class ReplayedValuesChecker extends BaseChecker {
         each.at < read.invokedAt
       );
     });
-    if (replaced === undefined || mayReappear(value.put)) return;
+    if (replaced === undefined) return;
     this.violations.push(
       `${read.key}: get ${read.sequence} returned ${name}, which write ${replaced.by} ` +
         `had replaced on ${replaced.holders[0]} replicas`,
@@ -160,10 +156,4 @@ class ReplayedValuesChecker extends BaseChecker {
 
 function addContext({ contexts }: TrackedValue, context: CausalContext): void {
   if (contexts.length < CONTEXTS_MAX) contexts.push(context);
-}
-
-/** A retried blind overwrite may take effect twice. A put with a context may not. */
-function mayReappear(put: HistoryEntry): boolean {
-  const overwrites = put.mode === "overwrite" || put.mode === "lww";
-  return overwrites && put.inputContext === undefined && executionsMax(put) > 1;
 }

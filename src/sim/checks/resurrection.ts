@@ -10,9 +10,8 @@
  *
  * The node rule applies between crashes, which may undo writes that were not durable, and between
  * data losses. The reader rule applies in bucket modes that return all siblings, while no replica
- * of the key has crashed or lost data since the first read started. It skips puts that may have run
- * twice (see checker S20) and values with a TTL, which expire at different times on different nodes
- * (see checker S21).
+ * of the key has crashed or lost data since the first read started. It skips values with a TTL,
+ * which expire at different times on different nodes (see checker S21).
  */
 import { type CausalContext, contains, descends } from "../../core/model/causality/context.ts";
 import { EXPIRING, type Dot, CausalRecord } from "../../core/model/causality/record.ts";
@@ -22,7 +21,7 @@ import type { Message } from "../../core/node/messages.ts";
 import type { RowWrite } from "../../core/storage/engine.ts";
 import { rowsOf } from "../../core/protocol/messages.ts";
 import type { Checker, RunView } from "../cluster/checker.ts";
-import { type HistoryEntry, executionsMax } from "../cluster/history.ts";
+import type { HistoryEntry } from "../cluster/history.ts";
 import { BaseChecker } from "./base-checker.ts";
 import { DataLossTracker } from "./data-loss-tracker.ts";
 import { CollectedTombstones } from "./collected-tombstones.ts";
@@ -158,7 +157,7 @@ class ResurrectionChecker extends BaseChecker {
       const dot = this.#dots.get(value);
       if (dot === undefined || !sawRemoved(seen, dot, value)) continue;
       const put = this.#puts.get(value)!;
-      if (executionsMax(put) > 1 || put.ttlMs > 0) continue;
+      if (put.ttlMs > 0) continue;
       this.violations.push(
         `${read.key}: get ${read.sequence} returned ${value}, which the earlier get ` +
           `${seen.read.sequence} showed as removed on ${seen.holders[0]} replicas`,

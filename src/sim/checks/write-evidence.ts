@@ -38,7 +38,7 @@ import type { Message } from "../../core/node/messages.ts";
 import { rowsOf } from "../../core/protocol/messages.ts";
 import type { RowWrite } from "../../core/storage/engine.ts";
 import type { RunView } from "../cluster/checker.ts";
-import { type HistoryEntry, executionsMax } from "../cluster/history.ts";
+import type { HistoryEntry } from "../cluster/history.ts";
 import type { Observer } from "../cluster/observer.ts";
 import { deltaOf, hintOf, isSuperseded, recordOf, sameDot, valueOf } from "./stored-records.ts";
 
@@ -142,7 +142,7 @@ export class WriteEvidence {
 
   #onReply(entry: HistoryEntry): void {
     const { key, context, status } = entry;
-    const isDecided = status === "fail" || (status === "ok" && executionsMax(entry) <= 1);
+    const isDecided = status === "fail" || status === "ok";
     if (isDecided && isBlindDeletion(entry)) this.#addUndecided(key, -1);
     if (context === undefined) return;
     if (status !== "ok" && entry.returned === undefined) {

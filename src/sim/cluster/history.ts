@@ -95,18 +95,6 @@ export interface HistoryEntry {
 }
 
 /**
- * Returns the number of attempts that may have taken effect. If it is above 1, the write may be
- * stored again at any later time, even after it was acknowledged.
- */
-export function executionsMax({ attempts }: HistoryEntry): number {
-  let count = 0;
-  for (const { failure } of attempts) {
-    if (failure === undefined || failure === "OUTCOME_UNKNOWN") count++;
-  }
-  return count;
-}
-
-/**
  * The fields of a history entry that are known at invocation. Contexts are decoded lazily: most are
  * never inspected, and decoding all of them would take a fifth of the run time.
  */

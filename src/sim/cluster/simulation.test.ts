@@ -277,36 +277,40 @@ test("simulation: rejects an invalid node count or node name", () => {
 
 test("simulation: a retry goes to a node that is up and belongs to the same operation", () => {
   const sim = cluster();
+  const put = sim.client("c1").put("k", "v");
+  sim.runFor(100);
   sim.node("n1").pause();
   const baseline = { node: "n1", timeoutMs: 100, retries: 2 };
-  const put = sim.client("c1").put("k", "v", baseline);
+  const removal = sim.client("c1").delete("k", { ...baseline, context: put.context });
   const get = sim.client("c1").get("k", { ...baseline, timeoutMs: 0 });
   sim.runFor(10);
   sim.node("n1").crash();
   sim.runFor(90);
-  assert.deepEqual(sim.history, [put.entry, get.entry]);
-  for (const { entry } of [put, get]) {
+  assert.deepEqual(sim.history, [put.entry, removal.entry, get.entry]);
+  for (const { entry } of [removal, get]) {
     assert.equal(entry.status, "ok");
     assert.equal(entry.attempts.length, 2);
     assert.notEqual(entry.attempts[1]!.node, "n1");
   }
   assert.deepEqual(
-    put.entry.attempts.map(({ failure }) => failure),
+    removal.entry.attempts.map(({ failure }) => failure),
     ["OUTCOME_UNKNOWN", undefined],
   );
 });
 
 test("simulation: an unknown outcome stays unknown after a failed retry", () => {
   const sim = cluster();
-  const put = sim.client("c1").put("k", "v", { node: "n1", retries: 1 });
+  const put = sim.client("c1").put("k", "v");
+  sim.runFor(100);
+  const { entry } = sim.client("c1").delete("k", { node: "n1", context: put.context, retries: 1 });
   for (const node of sim.nodes) sim.node(node).crash();
   sim.runFor(100);
   assert.deepEqual(
-    put.entry.attempts.map(({ failure }) => failure),
+    entry.attempts.map(({ failure }) => failure),
     ["OUTCOME_UNKNOWN", "UNAVAILABLE"],
   );
-  assert.equal(put.entry.status, "info");
-  assert.equal(put.entry.code, "OUTCOME_UNKNOWN");
+  assert.equal(entry.status, "info");
+  assert.equal(entry.code, "OUTCOME_UNKNOWN");
 });
 
 test("simulation: a closed client does not retry", () => {

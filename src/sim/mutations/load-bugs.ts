@@ -6,6 +6,7 @@ import { BackgroundScheduler } from "../../core/base/background-scheduler.ts";
 import { RatioBudget } from "../../core/base/ratio-budget.ts";
 import { Reachability } from "../../core/cluster/membership/reachability.ts";
 import { InFlightLimit } from "../../core/replication/coordinator/in-flight-limit.ts";
+import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { Retries } from "../../core/retry/retries.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import { type Undo, patchMethod } from "./patch.ts";
@@ -129,8 +130,8 @@ function unlimitedRetryBudget(): Undo {
   );
 }
 
-/** A put is retried after an unknown outcome, even if it has a context. */
-function retryUnknownPuts(): Undo {
+/** The requests that match are retried after an unknown outcome. */
+function retryUnknown(matches: (request: ClientRequest) => boolean): Undo {
   return patchMethod(
     Retries.prototype,
     "waitMsAfter",
@@ -138,10 +139,16 @@ function retryUnknownPuts(): Undo {
       function (this: Retries, failure, now, fraction) {
         const waitMs = original.call(this, failure, now, fraction);
         if (waitMs !== undefined || failure.code !== "OUTCOME_UNKNOWN") return waitMs;
+        const request = this.next(now);
+        if (request === undefined || !matches(request)) return undefined;
         // This changes only the retry decision. The reported outcome stays unknown.
         return original.call(this, { ...failure, code: "UNAVAILABLE" }, now, fraction);
       },
   );
+}
+
+function isBlindOverwrite({ operation, mode, context }: ClientRequest): boolean {
+  return operation === "put" && context.length === 0 && (mode === "overwrite" || mode === "lww");
 }
 
 export const RETRY_BUGS: readonly (readonly [string, InjectedBug])[] = [
@@ -150,8 +157,21 @@ export const RETRY_BUGS: readonly (readonly [string, InjectedBug])[] = [
     {
       description: "a put with a context is retried after an unknown outcome",
       checker: "S20",
-      apply: retryUnknownPuts,
+      apply: () => retryUnknown(({ context }) => context.length > 0),
       provoke: retryingWriters,
+    },
+  ],
+  [
+    "retry-unknown-overwrites",
+    {
+      description: "a put without a context is retried after an unknown outcome",
+      checker: "S20",
+      apply: () => retryUnknown(isBlindOverwrite),
+      provoke: (base) => {
+        const options = retryingWriters(base);
+        const workload = { ...options.workload, modes: ["overwrite"], contextRate: 0.3 } as const;
+        return { ...options, workload };
+      },
     },
   ],
   [

@@ -40,7 +40,7 @@ export const BUCKETS: readonly string[] = Array.from({ length: DATABASES }, (_, 
 export const BUCKETS_PREFIX = "d";
 /** A command that waits this long for a key lock fails, so the queue of a hot key stays bounded. */
 const LOCK_TIMEOUT_MS = 10_000;
-/** The gateway retries requests because Redis applications rarely do. */
+/** The gateway retries failures without an effect, because Redis applications rarely do. */
 const RETRY_OPTIONS: AnyOptions = { retries: 4 };
 
 export function bucketOf(database: number): string {
