@@ -6,15 +6,17 @@
  *     npm test -- --suite long       one suite
  *     npm test -- model/ring handoff tests from any suite whose path contains an argument
  *
- * `--seeds N` sets the length of the seed sweeps. `--verbose` also prints passing tests and their
- * diagnostics. The exit code is 1 if a test fails, no test runs, or a test is skipped without a
- * reason.
+ * Randomized tests start at seed 1, so a commit always gets the same runs. `--first-seed N` or
+ * `--first-seed random` selects others, and `--seeds N` sets the length of the sweeps. `--verbose`
+ * also prints passing tests and their diagnostics. The exit code is 1 if a test fails, no test
+ * runs, or a test is skipped without a reason.
  *
  * Unit tests and scripted simulations share one process per folder, because starting a process
  * costs more than most of them. Every other file gets its own process. The runner lists tests from
  * the sources, so a deleted test that is still in dist/ does not run.
  */
-import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { randomInt } from "node:crypto";
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, isAbsolute, join, resolve } from "node:path";
 import { run } from "node:test";
@@ -24,30 +26,36 @@ import { inspect, parseArgs } from "node:util";
 /** The simulation suite: slow tests that run in virtual time and only need CPU. */
 const SIMULATION_SUITE = [
   /^test\/(mutations|seeds|kademlia|membership|paxos|storage)\//,
-  /^test\/scenarios\/(metastable|write-stall)\./,
+  /^test\/scenarios\/(background|gc-backlog|metastable|write-stall)\./,
+  // Most of the time of these files goes into thousands of random inputs or into whole runs.
+  /^test\/(cluster\/chaos|fuzz\/decoders)\./,
+  /^src\/core\/(wire\/fuzz|model\/(causality\/record|crdt\/collection|ring\/placement))\.test\./,
+  /^src\/core\/replication\/(replica\/amnesia|anti-entropy\/(anti-entropy|partition-trees))\./,
+  /^src\/(app-sim\/check|sim\/playground\/player|sim\/runner\/(full-)?run)\./,
 ];
-/** The long suite: other slow tests, and tests that need programs other than Node.js. */
+/** The long suite: tests that start many processes, or need programs other than Node.js. */
 const LONG_SUITE = [
-  /^test\/acceptance\//,
-  /^test\/chaos\/chaos\./,
-  /^test\/(browser|deploy|monitoring|package)\//,
+  /^test\/(acceptance|browser|deploy|end-to-end|fuzz|monitoring|package)\//,
+  /^test\/(adapters\/keyv|chaos\/chaos)\./,
   /^test\/conformance\/(log|level|lmdb|file|custom)-engine\./,
-  /^test\/end-to-end\/(backup-|cli-|cluster-|durable-|grpc|host-joining|overlay-kills|rolling-)/,
-  /^test\/end-to-end\/(memory-attacks|tutorials)\./,
-  /^test\/redis\/(.*against-redis|applications|clients|libraries|overload)\./,
-  /^test\/redis\/(keyspace-events|socket-io)\./,
+  /^test\/redis\/(.*against-redis|applications|blocking|clients|fuzz|libraries|overload)\./,
+  /^test\/redis\/(keyspace-events|pubsub|socket-io)\./,
   /^test\/redis\/stream-/,
+];
+/** These end-to-end tests are in the quick suite, because they start few processes or none. */
+const QUICK_END_TO_END = [
+  /^test\/end-to-end\/(api|api-(doc|local-reads|value-size)|http|scan|tracing|watch)\./,
+  /^test\/end-to-end\/host-(cluster|copying|format|hints|names|peer|remote-client|repair)\./,
+  /^test\/end-to-end\/(memory-trust|overlay|overlay-routing|peer-auth|remote-throttle|tls.*)\./,
 ];
 /** These take minutes. They start first so that they do not run alone at the end. */
 const SLOWEST = [
   /^test\/(chaos|package|scenarios)\//,
-  /^test\/(mutations\/injected-bugs|seeds\/(known|sweep)|redis\/(against-redis|fuzz))\./,
+  /^test\/(mutations\/injected-bugs|seeds\/sweep|redis\/(against-redis|fuzz))\./,
   /^test\/end-to-end\/(cli-backup|cluster-regions|rolling-upgrade|tutorials)\./,
 ];
 /** The files that share one process with the rest of their folder. */
 const SHARED = /^(src|scripts|test\/cluster|test\/scenarios)\//;
-/** These put full load on real processes and limit the latency, so no other test runs meanwhile. */
-const EXCLUSIVE = /^test\/end-to-end\/cli-faults\./;
 
 const FILE_TIMEOUT_MS = 600_000;
 /** In CI, the simulation suite has the lowest priority while the other suites run. */
@@ -55,6 +63,8 @@ const SIMULATION_TIMEOUT_MS = 3_600_000;
 /** A failed test may leave a server open. Its file is stopped after this time without a result. */
 const FAILED_FILE_IDLE_MS = 90_000;
 const SEED_TIMEOUT_MS = 2_500;
+/** A sweep that starts below this seed ends within the 31 bits that `gramme sim` accepts. */
+const RANDOM_SEED_MAX = 2 ** 30;
 /** Tests of real processes spend about half of their time waiting, so three fit on two cores. */
 const CONCURRENCY = 3;
 /** How often a progress line is printed when the output is not a terminal. */
@@ -70,6 +80,7 @@ const { values, positionals } = parseArgs({
   options: {
     suite: { type: "string" },
     seeds: { type: "string", default: "200" },
+    "first-seed": { type: "string", default: "1" },
     verbose: { type: "boolean", default: false },
   },
   allowPositionals: true,
@@ -79,6 +90,14 @@ if (!["quick", "long", "simulation", "all"].includes(suite)) {
   console.error(`--suite must be quick, long, simulation or all, got "${suite}"`);
   process.exit(2);
 }
+const firstSeed =
+  values["first-seed"] === "random" ? `${randomInt(RANDOM_SEED_MAX)}` : values["first-seed"];
+if (!/^\d+$/.test(firstSeed)) {
+  console.error(`--first-seed must be a whole number or random, got "${firstSeed}"`);
+  process.exit(2);
+}
+if (firstSeed !== values["first-seed"]) print(`To repeat this run, pass --first-seed ${firstSeed}`);
+process.env["GRAMME_TEST_FIRST_SEED"] = firstSeed;
 process.env["GRAMME_TEST_SEEDS"] = values.seeds;
 
 const entryFolder = mkdtempSync(join(tmpdir(), "gramme-tests-"));
@@ -103,8 +122,7 @@ const counts = { finishedJobs: 0, passed: 0, failed: 0, skipped: 0 };
 const failures: string[] = [];
 let progressShownAt = 0;
 
-for (const job of jobs.filter(({ name }) => EXCLUSIVE.test(name))) await runJob(job);
-const queue = jobs.filter(({ name }) => !EXCLUSIVE.test(name)).values();
+const queue = jobs.values();
 await Promise.all(
   Array.from({ length: CONCURRENCY }, async () => {
     for (const job of queue) await runJob(job);
@@ -126,6 +144,7 @@ function isSlowest(path: string): boolean {
 
 function suiteOf(path: string): string {
   if (SIMULATION_SUITE.some((pattern) => pattern.test(path))) return "simulation";
+  if (QUICK_END_TO_END.some((pattern) => pattern.test(path))) return "quick";
   return LONG_SUITE.some((pattern) => pattern.test(path)) ? "long" : "quick";
 }
 
@@ -226,9 +245,16 @@ function createJobs(paths: readonly string[]): Job[] {
   return [...groups].map(([name, members]) => {
     if (name === members[0]) return { name, file: compiled(name) };
     const file = join(entryFolder, `${name.replaceAll("/", "-")}.test.mjs`);
-    writeFileSync(file, members.map(importStatement).join(""));
+    writeFileSync(file, seedStatement(members) + members.map(importStatement).join(""));
     return { name, file };
   });
+}
+
+/** Property tests would otherwise take their seed from the clock. */
+function seedStatement(paths: readonly string[]): string {
+  if (!paths.some((path) => readFileSync(path, "utf8").includes('"fast-check"'))) return "";
+  const url = JSON.stringify(import.meta.resolve("fast-check"));
+  return `(await import(${url})).configureGlobal({ seed: ${Number(firstSeed)} });\n`;
 }
 
 /** A file that fails to load counts as one failed test, and the rest of its folder still runs. */

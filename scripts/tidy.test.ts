@@ -1,8 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { tidy } from "./tidy.ts";
 import { findBannedWords } from "./tidy/bans.ts";
-import { formatFinding, type Finding } from "./tidy/finding.ts";
+import type { Finding } from "./tidy/finding.ts";
 import { findForbiddenImports, findImportCycles, listImports } from "./tidy/imports.ts";
 import { findDeadLinks } from "./tidy/links.ts";
 import {
@@ -29,14 +28,6 @@ function accepts(rule: Rule, path: string, ...texts: string[]): void {
     assert.deepEqual(rule(readSource(path, text)), [], `${path} should be accepted: ${text}`);
   }
 }
-
-test("tidy: this repository has no findings", () => {
-  const findings = tidy();
-  assert.ok(
-    findings.length === 0,
-    ["tidy found these problems:", ...findings.map(formatFinding)].join("\n"),
-  );
-});
 
 test("source text: the code view blanks comments and strings", () => {
   const cases: readonly (readonly [text: string, code: string])[] = [

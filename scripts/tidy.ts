@@ -3,7 +3,6 @@
  * check` and as a test. Each rule is a pure function in scripts/tidy/.
  */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
-import { pathToFileURL } from "node:url";
 import { findBannedWords } from "./tidy/bans.ts";
 import { formatFinding, type Finding } from "./tidy/finding.ts";
 import { findForbiddenImports, findImportCycles } from "./tidy/imports.ts";
@@ -50,7 +49,7 @@ const IGNORED_FOLDERS = new Set([
 ]);
 
 /** Checks the repository in the current folder, which must have been built. */
-export function tidy(): Finding[] {
+function tidy(): Finding[] {
   const paths = listFiles(".");
   const sources = paths
     .filter((path) => /^(src|console|test|bench|examples|scripts)\/.*\.tsx?$/.test(path))
@@ -94,4 +93,4 @@ function main(): void {
   process.exitCode = 1;
 }
 
-if (import.meta.url === pathToFileURL(process.argv[1] ?? "").href) main();
+main();

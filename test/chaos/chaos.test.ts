@@ -1,9 +1,7 @@
-/**
- * A one-minute chaos run on real processes, and a test of the fault-injecting network itself. Set
- * CHAOS_SEED to repeat the fault plan of a seed.
- */
+/** A one-minute chaos run on real processes, and a test of the fault-injecting network itself. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { FIRST_SEED } from "../support/seeds.ts";
 import { ChaosCluster } from "./chaos-cluster.ts";
 import { chaosRun } from "./chaos-run.ts";
 import { packetsThrough } from "./packet-probe.ts";
@@ -11,7 +9,6 @@ import { OPEN } from "./link-condition.ts";
 import { TestNetwork } from "./test-network.ts";
 
 const FAULTS_MS = 20_000;
-const SEED = Number(process.env["CHAOS_SEED"] ?? process.pid);
 /** Few enough packets to fit in the socket buffer of a receiver that gets no CPU time. */
 const SENT = 150;
 
@@ -51,8 +48,8 @@ test(
   "chaos: no violations in a minute of kills, pauses, partitions and full disks",
   { skip },
   async (t) => {
-    t.diagnostic(`seed ${SEED}`);
-    const options = { seed: SEED, faultsMs: FAULTS_MS, keepsLogs: false, isInjected: false };
+    t.diagnostic(`seed ${FIRST_SEED}`);
+    const options = { seed: FIRST_SEED, faultsMs: FAULTS_MS, keepsLogs: false, isInjected: false };
     const report = await chaosRun(options);
     for (const line of report.lines) t.diagnostic(line);
     assert.deepEqual(report.problems.slice(0, 20), []);

@@ -154,6 +154,35 @@ test("atomic batch: nothing is written if a delete misses its read quorum", () =
   cluster.finish();
 });
 
+test("atomic batch: the reads of batches stay within the limit of open requests", () => {
+  const inFlightMax = 2;
+  const cluster = new SmallCluster({ config: { inFlightMax } });
+  const removals = Array.from({ length: 20 }, (_, part) => remove(keyAt(part)));
+  const ids = cluster.submitAll("a", [batch(removals), batch(removals)]);
+  do {
+    assert.ok(cluster.at("a").node.openRequests <= 3 * inFlightMax);
+  } while (cluster.deliver() > 0 || cluster.complete());
+  for (const id of ids) assert.equal(kindOrCode(cluster.reply(id)), "parts");
+  cluster.finish();
+});
+
+test("atomic batch: a forwarded batch that waits for its reads survives the reuse of its frame", () => {
+  const cluster = new SmallCluster({ others: 1 });
+  const id = cluster.submit("x", batch([put(ONE, "x"), remove(TWO)]));
+  cluster.deliver({ kind: "ping" });
+  cluster.deliver({ kind: "pong" });
+  const [forwarded] = cluster.drop({ kind: "forward-request" });
+  assert.ok(forwarded?.message.kind === "forward-request");
+  const frame = forwarded.message.request.value.slice();
+  const request = { ...forwarded.message.request, value: frame };
+  cluster.receive("x", forwarded.to, { ...forwarded.message, request });
+  frame.fill(0);
+  cluster.run();
+  assert.equal(kindOrCode(cluster.reply(id)), "parts");
+  assert.deepEqual(valuesAt(cluster, "c"), [["x"], []]);
+  cluster.finish();
+});
+
 test("atomic batch: each item has its own context and TTL", () => {
   const cluster = new SmallCluster();
   const first = cluster.do("a", batch(BOTH));

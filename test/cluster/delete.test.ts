@@ -115,6 +115,24 @@ test("delete: is not acknowledged based on a tombstone that is not durable yet",
   cluster.finish();
 });
 
+test("delete: a late response to the read does not count as an acknowledgment", () => {
+  const cluster = clusterWith("x");
+  const id = cluster.submit("a", { operation: "delete" });
+  cluster.deliver({ to: "b" });
+  const late = cluster.drop({ from: "b" });
+  assert.equal(late.length, 1);
+  while (cluster.waiting({ to: "c" }).length === 0) cluster.advance(10);
+  cluster.deliver({ to: "c" });
+  cluster.deliver({ from: "c" });
+  cluster.complete();
+  assert.ok(cluster.at("a").record().isTombstone);
+  for (const { message } of late) cluster.receive("b", "a", message);
+  assert.ok(!cluster.replies.has(id), "only the coordinator has stored the delete");
+  cluster.run();
+  assert.equal(kindOrCode(cluster.reply(id)), "deleted");
+  cluster.finish();
+});
+
 test("delete: deletes nothing when too few replicas are reachable", () => {
   const cluster = clusterWith("x");
   cluster.disconnect("a", "b");

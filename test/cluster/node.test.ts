@@ -5,6 +5,7 @@ import { createEntry } from "#src/core/model/causality/context.ts";
 import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
 import { deleteDelta } from "#src/core/model/causality/record.ts";
 import type { Message } from "#src/core/node/messages.ts";
+import { NO_BALLOT } from "#src/core/protocol/ballot.ts";
 import { GOODBYE, hello, read, readRepair, write } from "#src/core/protocol/messages.ts";
 import { bytesOf, KEY, SmallCluster, valuesOf, kindOrCode } from "../support/small-cluster.ts";
 
@@ -52,6 +53,43 @@ test("node: requests the layout when a hello announces a newer epoch", () => {
   assert.deepEqual(cluster.at("b").eventsOf("layout-adopted"), [
     { kind: "layout-adopted", epoch: 7 },
   ]);
+});
+
+test("node: requests the layout when a rejected vote or anti-entropy round reveals a newer epoch", () => {
+  // No member resends a layout to the leading voter, and an idle node gets no other messages.
+  const vote = { id: 1, epoch: 7, ballot: NO_BALLOT, promise: NO_BALLOT };
+  const rejections: readonly Message[] = [
+    { kind: "rebalance", payload: { kind: "vote-rejected", reason: "stale-epoch", ...vote } },
+    {
+      kind: "anti-entropy",
+      payload: { kind: "round-rejected", reason: "stale-epoch", id: 1, epoch: 7 },
+    },
+  ];
+  for (const rejection of rejections) {
+    const cluster = new SmallCluster();
+    cluster.receive("c", "b", layoutResponse(cluster.layout(7, ["a", "b", "c"], 3)));
+    cluster.complete();
+    cluster.drop();
+    cluster.receive("b", "a", rejection);
+    cluster.run();
+    assert.equal(cluster.at("a").node.layout.epoch, 7, rejection.kind);
+  }
+});
+
+test("node: a new disk does not store a write from before the GC epoch of its peers", () => {
+  const cluster = new SmallCluster();
+  cluster.submit("a", { operation: "put", value: bytesOf("deleted and collected since") });
+  const late = cluster.drop({ to: "c" });
+  assert.ok(late.length > 0);
+  const deliverLate = (): void => {
+    for (const { message } of late) cluster.receive("a", "c", message);
+    assert.deepEqual(cluster.at("c").values(), []);
+  };
+  // Node c is in GC epoch 0, like any new disk, and cannot judge the write before the hello.
+  cluster.disconnect("a", "c");
+  deliverLate();
+  cluster.receive("a", "c", hello(1, 1, 5));
+  deliverLate();
 });
 
 test("node: does not adopt a layout with an older or equal epoch, or from another cluster", () => {

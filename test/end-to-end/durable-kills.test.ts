@@ -10,10 +10,10 @@ import { Random } from "#src/core/base/random.ts";
 import { DurableCluster, SMALL_RESERVE } from "../support/durable-cluster.ts";
 import { Ledger } from "../support/durable-ledger.ts";
 import { Load } from "../support/durable-load.ts";
+import { FIRST_SEED } from "../support/seeds.ts";
 
-/** Set CRASH_CYCLES for more cycles, and CRASH_SEED to repeat a run. */
+/** Set CRASH_CYCLES for more cycles. */
 const CYCLES = Number(process.env["CRASH_CYCLES"] ?? 3);
-const SEED = process.env["CRASH_SEED"] ?? `${process.pid}`;
 const LOAD = { keys: 300, writers: 16, valueBytesMax: 2_000 };
 const UP_MS_MAX = 400;
 const DOWN_MS_MAX = 100;
@@ -53,7 +53,7 @@ for (const [engine, sync, args] of [
     const flags = ["--engine", engine, "--sync", sync, ...args];
     const cluster = await DurableCluster.start({ args: flags });
     try {
-      await killAndVerify(cluster, new Random(`kills ${engine} ${sync} ${SEED}`), t);
+      await killAndVerify(cluster, new Random(`kills ${engine} ${sync} ${FIRST_SEED}`), t);
     } finally {
       await cluster.end();
     }
@@ -81,7 +81,7 @@ async function killAndVerify(
   const { counts } = load.ledger;
   const failures = [...load.failures].map(([code, count]) => `${code} ${count}`).join(", ");
   t.diagnostic(
-    `seed ${SEED}: ${nemesis.kills} kills, ${nemesis.killsOfAll} of all nodes, ` +
+    `seed ${FIRST_SEED}: ${nemesis.kills} kills, ${nemesis.killsOfAll} of all nodes, ` +
       `${nemesis.killsStarting} during startup; ${counts.acknowledged} changes ` +
       `acknowledged, ${counts.unknown} unknown, ${counts.refused} rejected ` +
       `(${failures}); ${load.reads} reads checked, ${load.readsFailed} failed; slowest ` +

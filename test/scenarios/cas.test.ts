@@ -5,6 +5,7 @@ import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import type { Message } from "#src/core/node/messages.ts";
 import { ABSENT, encodeVersion } from "#src/core/protocol/cas-options.ts";
 import { type Client, type ClientOperation, Simulation } from "#src/sim/index.ts";
+import { dropMessages } from "../support/drop-messages.ts";
 
 const CAS = { mode: "cas" } as const;
 
@@ -67,6 +68,67 @@ test("cas: replicas that lose their disks one at a time vote again", () => {
   }
   sim.runFor(1_000);
   assert.deepEqual(done(sim, client.get("lock", CAS)).entry.returned, ["d"]);
+});
+
+test("cas: a new disk votes again although it missed the voter ID of a peer", () => {
+  const { sim, client } = started();
+  done(sim, client.put("lock", "a", CAS));
+  sim.runFor(1_000);
+  const stopDropping = dropMessages(sim, (message, _to, from) => {
+    return from === "n1" && message.kind === "cas" && message.payload.kind === "enroll-request";
+  });
+  sim.node("n2").crash();
+  sim.node("n2").restart("lost");
+  sim.runFor(2_000);
+  // After a restart, n1 believes that n2 has its voter ID.
+  sim.node("n1").crash();
+  sim.node("n1").restart();
+  sim.runFor(2_000);
+  stopDropping();
+  assert.ok(sim.runUntil(() => sim.node("n2").hasAcceptorState, { within: 10_000 }));
+});
+
+test("cas: a node votes again after partitions moved away while its new disk was full", () => {
+  const sim = new Simulation({ seed: 1, nodes: 4, members: 3 });
+  sim.runFor(2_000);
+  done(sim, sim.client("c1").put("key", "a", CAS));
+  sim.runFor(1_000);
+  const node = sim.node("n2");
+  const stopDropping = dropMessages(sim, (message, to) => {
+    const isListing = message.kind === "cas" && message.payload.kind === "list-registers-response";
+    return isListing && to === node.id;
+  });
+  node.crash();
+  node.restart("lost");
+  sim.runFor(3_000);
+  node.fillDisk();
+  sim.changeMembers(sim.nodes, "n1", () => {});
+  const hasMoved = (): boolean => sim.members.length === 4 && !sim.layout.change;
+  assert.ok(sim.runUntil(hasMoved, { within: 60_000 }), sim.layoutBlockers);
+  sim.runFor(2_000);
+  stopDropping();
+  node.freeDisk();
+  assert.ok(sim.runUntil(() => node.hasAcceptorState, { within: 20_000 }));
+});
+
+test("cas: a log that has lost keys does not enroll a cluster that has no registers", () => {
+  const sim = new Simulation({ seed: 1, nodes: 4, members: 3, storage: "log" });
+  sim.runFor(2_000);
+  for (let at = 0; at < 30; at++) done(sim, sim.client("c1").put(`k${at}`, "v".repeat(500)));
+  let enrollments = 0;
+  sim.observe({
+    onSend: (_from, _to, message) => {
+      if (message.kind === "cas" && message.payload.kind === "enroll-request") enrollments++;
+    },
+  });
+  sim.node("n2").crash();
+  assert.ok(sim.node("n2").injectCorruption("file-lost"));
+  sim.node("n2").restart();
+  sim.runFor(2_000);
+  sim.changeMembers(sim.nodes, "n1", () => {});
+  const hasMoved = (): boolean => sim.members.length === 4 && !sim.layout.change;
+  assert.ok(sim.runUntil(hasMoved, { within: 60_000 }), sim.layoutBlockers);
+  assert.equal(enrollments, 0);
 });
 
 test("cas: a damaged register row is recovered from the other replicas", () => {

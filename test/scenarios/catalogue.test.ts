@@ -5,8 +5,6 @@ import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { ALL_CHECKERS } from "#src/sim/checks/all.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import { Simulation } from "#src/sim/index.ts";
-import { drawElasticRun } from "#src/sim/runner/elastic-run.ts";
-import { runSeed } from "#src/sim/runner/run.ts";
 
 function finish(sim: Simulation, operation: ClientOperation): ClientOperation["entry"] {
   assert.ok(sim.runUntil(() => operation.isDone, { within: 10_000 }));
@@ -167,32 +165,4 @@ test("catalogue: changes during a rebalance fail no request and are kept when it
   assert.deepEqual(new Set(operations.map(({ entry }) => entry.status)), new Set(["ok"]));
   assert.ok(sim.runUntil(() => sim.converged, { within: 20_000 }));
   for (const checker of checkers) assert.deepEqual(checker.finish(sim), [], checker.id);
-});
-
-test("catalogue: under faults and layout changes, every acknowledged change is kept", () => {
-  const acknowledged: number[] = [];
-  for (const seed of [1, 3]) {
-    const buckets: string[] = [];
-    let cluster!: Simulation;
-    const change = (step: number): void => {
-      if (cluster.phase !== "safety") return;
-      cluster.after(150, () => change(step + 1));
-      const node = cluster.members[step % cluster.members.length]!;
-      if (!cluster.isUp(node) || cluster.node(node).isPaused) return;
-      cluster.changeBucket(`b${step}`, { ttlMs: 1 }, node, (agreement) => {
-        if (agreement.kind === "agreed" && agreement.isOurs) buckets.push(`b${step}`);
-      });
-    };
-    const prepare = (sim: Simulation): void => {
-      cluster = sim;
-      sim.after(0, () => change(0));
-    };
-    // A run fails unless all members end with the latest layout.
-    const { findings } = runSeed(seed, { ...drawElasticRun(seed), safetyMs: 5_000 }, { prepare });
-    assert.deepEqual(findings, [], `seed ${seed}`);
-    const lost = buckets.filter((bucket) => cluster.layout.catalogue.get(bucket) === undefined);
-    assert.deepEqual(lost, [], `seed ${seed}`);
-    acknowledged.push(buckets.length);
-  }
-  assert.ok(Math.max(...acknowledged) >= 5, acknowledged.join());
 });

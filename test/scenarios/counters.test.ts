@@ -1,25 +1,9 @@
-/** Counters under the standard faults: every acknowledged addition counts exactly once. */
+/** Counters: which node coordinates an addition, and what a reset covers. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { recordOf } from "#src/sim/checks/stored-records.ts";
 import { Simulation } from "#src/sim/index.ts";
-import { withCounters } from "#src/sim/runner/counter-run.ts";
-import { runSeed } from "#src/sim/runner/run.ts";
-import { drawRun } from "#src/sim/runner/swarm.ts";
-
-const SEEDS = 8;
-
-test("counters: concurrent additions are each counted exactly once", (t) => {
-  let additions = 0;
-  for (let seed = 1; seed <= SEEDS; seed++) {
-    const { findings, checked } = runSeed(seed, withCounters(drawRun(seed)));
-    assert.deepEqual(findings, [], `seed ${seed}`);
-    additions += checked.get("S22") ?? 0;
-  }
-  t.diagnostic(`${additions} additions in ${SEEDS} runs`);
-  assert.ok(additions > 50 * SEEDS);
-});
 
 test("counters: additions run on the preferred coordinator even if other replicas are faster", () => {
   const sim = new Simulation({ seed: 1, nodes: 5 });

@@ -2,57 +2,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type MutationStep, encodeMutation } from "#src/core/model/crdt/mutation.ts";
-import { encodeQuery } from "#src/core/model/crdt/query.ts";
 import { kindOf } from "#src/core/model/ring/key.ts";
-import { type ClientRequest, clientRequest } from "#src/core/protocol/requests.ts";
+import { clientRequest } from "#src/core/protocol/requests.ts";
 import { Evictor } from "#src/core/replication/size-limit/evictor.ts";
-import type { CallOutcome } from "#src/core/retry/call-outcome.ts";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
-import { keyIn } from "#src/sim/cluster/clients.ts";
-import { Simulation } from "#src/sim/index.ts";
-import { withCollections } from "#src/sim/runner/collection-run.ts";
-import { runSeed } from "#src/sim/runner/run.ts";
-import { drawRun } from "#src/sim/runner/swarm.ts";
-
-const KEY = keyIn("overwrite", "map");
-const SUMMARY = encodeQuery({ dataType: "hash", paths: undefined, select: { kind: "summary" } });
-
-type Fields = Pick<ClientRequest, "operation"> & Partial<ClientRequest>;
-
-function start(size: number, nodes = 3): Simulation {
-  const sim = new Simulation({ seed: 1, nodes, wire: true, config: { hintedHandoff: false } });
-  sim.runFor(1_000);
-  mutate(sim, puts(0, size));
-  return sim;
-}
-
-function send(sim: Simulation, fields: Fields, node = sim.replicas(KEY)[0]!): CallOutcome {
-  const operation = sim.client("c").send(clientRequest({ ...fields, key: KEY }), node);
-  sim.runUntil(() => operation.isDone, { within: 5_000 });
-  sim.runFor(10);
-  assert.notEqual(operation.outcome!.kind, "failed", JSON.stringify(operation.outcome));
-  return operation.outcome!;
-}
-
-function puts(from: number, to: number): readonly MutationStep[] {
-  return Array.from({ length: to - from }, (_, at) => {
-    return { kind: "put", path: `f${from + at}`, value: Uint8Array.of(1), when: "always" };
-  });
-}
-
-function mutate(
-  sim: Simulation,
-  steps: readonly MutationStep[],
-  node?: Simulation["nodes"][0],
-): void {
-  send(sim, { operation: "mutate", value: encodeMutation({ dataType: "hash", steps }) }, node);
-}
-
-function sizeOf(sim: Simulation, node?: Simulation["nodes"][0]): number {
-  const outcome = send(sim, { operation: "query", value: SUMMARY }, node);
-  assert.equal(outcome.kind, "parts");
-  return outcome.summary?.size ?? 0;
-}
+import type { Simulation } from "#src/sim/index.ts";
+import { KEY, mutate, puts, send, sizeOf, start, SUMMARY } from "../support/large-collection.ts";
 
 /** Waits until tombstone GC has left this many rows in the cluster. */
 function expectRowCount(sim: Simulation, expected: number): void {
@@ -111,7 +66,7 @@ test("large collections: a put replaces the chunks too", () => {
 });
 
 test("large collections: a put that reaches another replica runs on the preferred coordinator", () => {
-  const sim = start(100, 4);
+  const sim = start(100, { nodes: 4 });
   const first = sim.replicas(KEY)[0]!;
   const outsider = sim.nodes.find((node) => !sim.replicas(KEY).includes(node))!;
   sim.network.partition([outsider], [first]);
@@ -197,14 +152,6 @@ test("large collections: a replica does not load an index because the coordinato
   sim.after(300, () => sim.node(first!).resume());
   assert.equal(sizeOf(sim, second), 100);
   assert.equal(sim.eventCount("request-forwarded"), 1);
-});
-
-test("large collections: runs with faults pass their checkers", () => {
-  for (const seed of [14, 38]) {
-    const { findings, checked } = runSeed(seed, withCollections(drawRun(seed)));
-    assert.deepEqual(findings, [], `seed ${seed}`);
-    assert.ok(checked.has("S50"));
-  }
 });
 
 test("large collections: an eviction spares a collection that is written meanwhile", (t) => {

@@ -1,7 +1,8 @@
-/** Nodes that lose their stored layouts together with their disks. */
+/** Nodes that miss a layout, or lose their stored layouts together with their disks. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Simulation } from "#src/sim/index.ts";
+import { dropMessages } from "../support/drop-messages.ts";
 
 const ISOLATED_NODES = [
   { role: "a voter", nodes: 3, node: "n1" },
@@ -85,3 +86,27 @@ test("lost layouts: an isolated sole replica with an empty disk also rejects ses
     assert.equal(entry.status, "fail");
   }
 });
+
+for (const pausedMs of [0, 30_000]) {
+  test(`lost layouts: the leader resends a layout that a member missed (pause of ${pausedMs} ms)`, () => {
+    const sim = new Simulation({ seed: 1, nodes: 6 });
+    sim.runFor(3_000);
+    // Anti-entropy would also reveal the newer epoch.
+    dropMessages(sim, ({ kind }) => kind === "anti-entropy");
+    const stopDropping = dropMessages(
+      sim,
+      ({ kind }, to) => kind === "layout-response" && to === "n6",
+    );
+    sim.node("n6").pause();
+    sim.changeBucket("carts", { maxKeys: 10 }, "n1");
+    sim.runFor(pausedMs);
+    sim.node("n6").resume();
+    sim.runFor(100);
+    stopDropping();
+    assert.ok(!sim.isRebalanced);
+    assert.ok(
+      sim.runUntil(() => sim.isRebalanced, { within: 5_000 }),
+      sim.layoutBlockers,
+    );
+  });
+}

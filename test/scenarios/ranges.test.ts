@@ -14,9 +14,6 @@ import {
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { keyIn, type OperationOptions } from "#src/sim/cluster/clients.ts";
 import { Simulation } from "#src/sim/index.ts";
-import { withOrderedKeys } from "#src/sim/runner/ordered-run.ts";
-import { runSeed } from "#src/sim/runner/run.ts";
-import { drawRun } from "#src/sim/runner/swarm.ts";
 
 const ALL: RangeQuery = { from: "", to: RANGE_END, reverse: false, limit: 100 };
 
@@ -142,14 +139,4 @@ test("ranges: chunk keys, members of tuple keys and unsupported ranges are rejec
   ];
   sim.runFor(100);
   for (const { entry } of rejected) assert.equal(entry.code, "INVALID_REQUEST");
-});
-
-test("ranges: random runs on tuple keys pass all checkers", () => {
-  let checked = 0;
-  for (const seed of [1, 2]) {
-    const result = runSeed(seed, withOrderedKeys(drawRun(seed)));
-    assert.deepEqual(result.findings, []);
-    checked += result.checked.get("S49")!;
-  }
-  assert.ok(checked > 0);
 });

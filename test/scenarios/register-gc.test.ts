@@ -31,6 +31,20 @@ test("register GC: replicas that lose their disks one at a time recover the floo
   assert.deepEqual(floorsReported(sim), [floor, floor]);
 });
 
+test("register GC: a node that has all its registers from recovery repairs a damaged one", () => {
+  const sim = started();
+  done(sim, sim.client("c1").put("lock", "a", CAS));
+  const key = sim.keys[0]!;
+  const node = sim.node(sim.replicas(key)[2]!);
+  sim.runFor(1_000);
+  node.crash();
+  node.restart("lost");
+  assert.ok(sim.runUntil(() => node.hasAcceptorState, { within: 10_000 }));
+  sim.runFor(1_000);
+  assert.ok(node.damage(key));
+  assert.ok(sim.runUntil(() => !node.isDamaged(key), { within: 20_000 }));
+});
+
 test("register GC: a restored disk does not resurrect a register", () => {
   const sim = started();
   const client = sim.client("c1");

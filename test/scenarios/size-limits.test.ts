@@ -10,9 +10,6 @@ import type { OperationOptions } from "#src/sim/cluster/clients.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
-import { withCache } from "#src/sim/runner/cache-run.ts";
-import { runSeed } from "#src/sim/runner/run.ts";
-import { drawRun } from "#src/sim/runner/swarm.ts";
 import { answered, done } from "../support/answered.ts";
 
 const LIMIT = 100;
@@ -293,13 +290,3 @@ for (const policy of ["lru", "reject"] as const) {
     assert.ok([...names("old", 20), ...names("new", 15)].every((key) => isLive(sim, key)));
   });
 }
-
-test("size limit: caches violate no invariant under faults", () => {
-  let evictions = 0;
-  for (const seed of [1, 2]) {
-    const result = runSeed(seed, { ...withCache(drawRun(seed)), safetyMs: 5_000 });
-    assert.deepEqual(result.findings, [], `seed ${seed}`);
-    evictions += result.checked.get("S52")!;
-  }
-  assert.ok(evictions > 20, `${evictions} evictions`);
-});

@@ -155,6 +155,29 @@ test("tombstones: a late hint does not resurrect the value (Scylla 23712)", () =
   assert.deepEqual(done(sim, client.get(KEY, { r: "all" })).entry.returned, []);
 });
 
+test("tombstones: the hints of a member that was removed while down resurrect nothing", () => {
+  const sim = cluster();
+  const [preferred, , third] = sim.replicas(ID);
+  const client = sim.client("c", { node: preferred! });
+  sim.node(third!).crash();
+  sim.runFor(1_000);
+  done(sim, client.put(KEY, "v", { w: "all" }));
+  const holder = sim.hints.find(({ node }) => !sim.replicas(ID).includes(node))!.node;
+  sim.node(holder).crash();
+  sim.node(third!).restart();
+  sim.runFor(2_000);
+  const others = sim.nodes.filter((node) => node !== holder);
+  sim.abandonMembers(others, preferred!, () => {});
+  const isRemoved = (): boolean => !sim.members.includes(holder) && !sim.layout.change;
+  assert.ok(sim.runUntil(isRemoved, { within: 120_000 }), sim.layoutBlockers);
+  done(sim, client.delete(KEY));
+  assert.ok(collectsAll(sim));
+  sim.runFor(5_000);
+  sim.node(holder).restart();
+  sim.runFor(ROUNDS_MS);
+  assert.deepEqual(done(sim, client.get(KEY, { r: "all" })).entry.returned, []);
+});
+
 test("tombstones: a collected key can be written again, even with an old context", () => {
   const sim = cluster();
   const client = sim.client("c");

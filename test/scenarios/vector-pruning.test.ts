@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { recordOf } from "#src/sim/checks/stored-records.ts";
+import type { OperationOptions } from "#src/sim/cluster/clients.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 import { done } from "../support/answered.ts";
 import { cluster, ID, KEY } from "../support/gc-cluster.ts";
@@ -19,13 +20,13 @@ function isPruned(sim: Simulation): boolean {
 }
 
 /** Overwrites the key after each crash of its preferred coordinator, which adds an entry. */
-function crashAndPut(sim: Simulation, times: number): void {
+function crashAndPut(sim: Simulation, times: number, options: OperationOptions = {}): void {
   const node = sim.replicas(ID)[0]!;
   for (let i = 0; i < times; i++) {
     sim.node(node).crash();
     sim.node(node).restart();
     sim.runFor(700);
-    done(sim, sim.client("c").put(KEY, `v${i}`, { node }));
+    done(sim, sim.client("c").put(KEY, `v${i}`, { node, ...options }));
   }
 }
 
@@ -80,4 +81,16 @@ test("vector pruning: a key written through each of its replicas starts no GC ro
   }
   sim.runFor(ROUNDS_MS);
   assert.equal(sim.eventCount("gc-epoch-started"), 0);
+});
+
+test("vector pruning: a row with a TTL is not pruned while a replica's clock is past its expiry", () => {
+  for (const ahead of [0, 1, 2]) {
+    const sim = cluster();
+    crashAndPut(sim, 5, { ttlMs: 100_000 });
+    assert.deepEqual(sim.prunableRows, []);
+    sim.node(sim.replicas(ID)[ahead]!).jumpClock(200_000);
+    sim.runFor(ROUNDS_MS);
+    assert.deepEqual(entryCounts(sim), [5, 5, 5]);
+    assert.ok(sim.converged);
+  }
 });

@@ -1,29 +1,24 @@
 /**
- * Runs fresh random seeds.
- *
- * The first seed is random, so each test run covers different seeds. It appears in the test title,
- * and `GRAMME_TEST_FIRST_SEED` overrides it. `npm test -- --seeds` sets the count. The main sweep
- * uses five nodes, whereas `gramme sim --seed N` draws the cluster size unless you pass `--nodes`.
+ * Runs a range of seeds, which `npm test -- --first-seed N --seeds N` selects. The main sweep uses
+ * five nodes, whereas `gramme sim --seed N` draws the cluster size unless you pass `--nodes`.
  */
 import assert from "node:assert/strict";
-import { randomInt } from "node:crypto";
 import { test } from "node:test";
 import { differencesBetween } from "#src/sim/runner/determinism.ts";
 import { drawElasticRun } from "#src/sim/runner/elastic-run.ts";
 import { runSeed } from "#src/sim/runner/run.ts";
 import { drawRun, type RunOptions } from "#src/sim/runner/swarm.ts";
 import { SweepTotals, type SweepSummary } from "#src/sim/runner/sweep.ts";
+import { FIRST_SEED as first } from "../support/seeds.ts";
 import { MODES, violationsOf } from "./runs.ts";
 
-const SEED_MAX = 2 ** 31 - 1;
 /** One in this many seeds runs twice to check that the traces match. */
 const TWICE_EVERY = 20;
 const ELASTIC_SEEDS = 20;
 const MODE_SEEDS = 8;
 const count = Number(process.env["GRAMME_TEST_SEEDS"] ?? 200);
-const first = Number(process.env["GRAMME_TEST_FIRST_SEED"] ?? randomInt(SEED_MAX - count));
 
-test(`${count} fresh seeds starting at ${first} violate no invariant`, (t) => {
+test(`${count} seeds starting at ${first} violate no invariant`, (t) => {
   const totals = new SweepTotals();
   const violations: string[] = [];
   const startedAt = performance.now();
@@ -42,7 +37,7 @@ test(`${count} fresh seeds starting at ${first} violate no invariant`, (t) => {
   assert.deepEqual(summary.missing, [], "required coverage is missing");
 });
 
-test(`${ELASTIC_SEEDS} fresh elastic seeds starting at ${first} violate no invariant`, () => {
+test(`${ELASTIC_SEEDS} elastic seeds starting at ${first} violate no invariant`, () => {
   const violations: string[] = [];
   for (let seed = first; seed < first + ELASTIC_SEEDS; seed++) {
     violations.push(...violationsOf(runSeed(seed, drawElasticRun(seed)), " --elastic"));
@@ -51,7 +46,7 @@ test(`${ELASTIC_SEEDS} fresh elastic seeds starting at ${first} violate no invar
 });
 
 for (const mode of ["batched", "blocking", "transactions", "regions"] as const) {
-  test(`${MODE_SEEDS} fresh seeds with --${mode} starting at ${first} violate no invariant`, () => {
+  test(`${MODE_SEEDS} seeds with --${mode} starting at ${first} violate no invariant`, () => {
     const violations: string[] = [];
     for (let seed = first; seed < first + MODE_SEEDS; seed++) {
       violations.push(...violationsOf(runSeed(seed, MODES[mode](drawRun(seed))), ` --${mode}`));

@@ -6,8 +6,9 @@ import { type Grant, parseGrant } from "#src/net/auth/grant.ts";
 import { writeTokens } from "#src/net/auth/token-file.ts";
 import { generateToken, hashToken } from "#src/net/auth/token.ts";
 import type { NodeStatus } from "#src/core/node/status.ts";
-import { freePorts, NodeProcess } from "../../bench/nodes.ts";
+import { NodeProcess } from "../../bench/nodes.ts";
 import { type AttackTarget, prepareTarget } from "./attacks.ts";
+import { freePorts } from "./ports.ts";
 
 export interface AttackedCluster extends AttackTarget, AsyncDisposable {
   /** The process id and the status of the node that has the gateways. */

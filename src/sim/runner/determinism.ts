@@ -1,9 +1,8 @@
 /**
  * Check S19: the same seed gives the same trace.
  *
- * A nondeterministic run cannot be replayed, shrunk or debugged, and the seeds in
- * `seeds/known.json` would prove nothing. The trace hash covers the instant, kind, endpoints and
- * message of every event.
+ * A nondeterministic run cannot be replayed, shrunk or debugged. The trace hash covers the instant,
+ * kind, endpoints and message of every event.
  *
  * Applies always, within one process and across JavaScript engines. It needs two runs, so it is not
  * a `Checker`.

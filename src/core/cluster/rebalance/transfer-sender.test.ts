@@ -55,6 +55,27 @@ test("transfer sender: buffered rows are read again before they get a later GC e
   assert.deepEqual(sender.respond(B, { ...request, page: 2 })?.rows, [changed]);
 });
 
+test("transfer sender: a scan ID that a later boot reuses gets no rows of another partition", () => {
+  assert.ok(LAYOUT instanceof Layout);
+  const store = {
+    scan: (partition: number) => ({
+      entries: [{ key: keyOf("b", `k${partition}`), row: new Uint8Array(1) }],
+      next: undefined,
+    }),
+    recordIn: (row: Uint8Array) => row,
+  } as unknown as RowStore;
+  const sender = new TransferSender(
+    store,
+    100,
+    () => LAYOUT,
+    () => 1,
+    () => false,
+  );
+  const request = { kind: "rows-request", id: 1, epoch: 1, page: 0 } as const;
+  assert.equal(sender.respond(B, { ...request, partition: 3 })?.rows.length, 1);
+  assert.equal(sender.respond(B, { ...request, partition: 4 }), undefined);
+});
+
 test("transfer sender: releases sent rows when the partition's epoch changes", async () => {
   assert.ok(LAYOUT instanceof Layout && LATER instanceof Layout);
   setFlagsFromString("--expose-gc");

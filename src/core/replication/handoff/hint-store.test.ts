@@ -198,6 +198,24 @@ test("hint store: a row that becomes readable after the count is delivered on th
   assert.equal(fixture.serve(1_000).length, 1);
 });
 
+test("hint store: a row that becomes readable also reaches a target that has no other hints", () => {
+  const before = HandoffFixture.ready();
+  for (const target of ["a", "b"]) before.store("k", target, SMALL);
+  const key = keyOf("b", "k");
+  const partition = HINT_PARTITIONS + before.layout.partitioner.of(key);
+  const row = before.engine.get(partition, key);
+  assert.ok(row instanceof Uint8Array);
+  before.engine.write([{ partition, key, row: Uint8Array.of(0) }], 0);
+  const fixture = HandoffFixture.ready({ engine: before.engine });
+  fixture.connect("b");
+  fixture.pass(1_000);
+  fixture.engine.write([{ partition, key, row }], 0);
+  fixture.store("l", "a", SMALL);
+  fixture.connect("a");
+  assert.equal(fixture.serve(2_000).length, 3);
+  assert.equal(fixture.engine.get(partition, key), undefined);
+});
+
 test("hint store: a reset before a full disk rejects a write does not hide later hints", () => {
   const { hints, world } = smallHints();
   while (!hints.isCounted) hints.countNextSlice();

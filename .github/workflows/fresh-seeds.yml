@@ -1,0 +1,28 @@
+# CI runs fixed seeds. This workflow looks for new bugs with seeds that have not run before. Each
+# step prints the `--first-seed` flag that repeats it.
+name: Fresh seeds
+
+on:
+  schedule:
+    - cron: "17 3 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  fresh-seeds:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 24
+          cache: npm
+      - run: npm ci --ignore-scripts
+      - name: Simulator
+        run: npm run test:sweep
+      - name: Property tests and faults of real processes
+        if: ${{ !cancelled() }}
+        run: npm test -- src/ chaos/chaos durable-kills --first-seed random

@@ -1,0 +1,176 @@
+/** Collections that span many rows, on full or damaged disks and on links that lose writes. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type MutationStep, encodeMutation } from "#src/core/model/crdt/mutation.ts";
+import { type Key, kindOf } from "#src/core/model/ring/key.ts";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import { clientRequest } from "#src/core/protocol/requests.ts";
+import { isMarkedRow } from "#src/core/replication/replica/row.ts";
+import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
+import { keyIn } from "#src/sim/cluster/clients.ts";
+import { encodeScript, outcomesOf } from "#src/sim/cluster/script.ts";
+import type { Simulation } from "#src/sim/index.ts";
+import { answered } from "../support/answered.ts";
+import { dropMessages } from "../support/drop-messages.ts";
+import {
+  type Fields,
+  KEY,
+  mutate,
+  puts,
+  send,
+  sizeOf,
+  start,
+  SUMMARY,
+} from "../support/large-collection.ts";
+
+const QUERY: Fields = { operation: "query", value: SUMMARY };
+
+test("collection faults: expired members stay removed after a step of their removal has failed", () => {
+  const sim = start(5_000);
+  const [first, second] = replicasOf(sim);
+  mutate(sim, [{ kind: "expire-after", ms: 100 }]);
+  sim.runFor(200);
+  const stopDropping = dropMessages(sim, ({ kind }) => kind.startsWith("write"));
+  const lost = submit(sim, { ...mutation(puts(5_000, 5_001)), timeoutMs: 100 });
+  assert.equal(answered(sim, lost).outcome?.kind, "failed");
+  stopDropping();
+  // A read quorum would copy the failed step to another replica.
+  send(sim, { ...mutation(puts(5_000, 5_001)), r: 1 });
+  sim.node(first).crash();
+  sim.runFor(100);
+  assert.equal(sizeOf(sim, second), 1);
+});
+
+test("collection faults: a read does not omit a row that is found damaged after its sync began", () => {
+  const sim = start(100);
+  const [first, second, third] = replicasOf(sim);
+  for (const other of [second, third]) sim.network.clog(other, first, 10);
+  const read = submit(sim, QUERY);
+  sim.runFor(3);
+  assert.ok(sim.node(first).damage(KEY));
+  submit(sim, QUERY);
+  const { outcome } = answered(sim, read);
+  if (outcome?.kind === "parts") assert.equal(outcome.summary?.size, 100);
+  else assert.equal(outcome?.kind, "failed");
+});
+
+test("collection faults: a script does not use stale rows after a full disk discards the new ones", () => {
+  const sim = start(100);
+  const [first, second] = replicasOf(sim);
+  sim.node(first).crash();
+  sim.runFor(100);
+  mutate(sim, puts(100, 300), second);
+  sim.node(first).restart();
+  sim.runFor(200);
+  sim.node(first).fillDisk();
+  sim.node(first).slowDisk(10);
+  // The read of another key is still waiting when the disk rejects the rows of the collection.
+  const stopDropping = dropMessages(sim, ({ kind }) => kind === "read");
+  sim.after(5, stopDropping);
+  const other = clientRequest({ operation: "get", key: keyIn("overwrite", "{map}other") });
+  const value = encodeScript([other, clientRequest({ ...QUERY, key: KEY })], true);
+  const { outcome } = answered(sim, submit(sim, { operation: "transaction", value }));
+  const result = outcome?.kind === "parts" ? outcomesOf(outcome.parts)[1] : outcome;
+  if (result?.kind === "parts") assert.equal(result.summary?.size, 300);
+  else assert.equal(result?.kind, "failed");
+});
+
+test("collection faults: a script that reads many keys stays within the limit of open requests", () => {
+  const inFlightMax = 2;
+  const sim = start(0, { config: { inFlightMax } });
+  const keys = Array.from({ length: 20 }, (_, at) => keyIn("overwrite", `{map}${at}`));
+  const steps = keys.map((key) => clientRequest({ ...QUERY, key }));
+  const request = clientRequest({
+    operation: "transaction",
+    key: keys[0]!,
+    value: encodeScript(steps, true),
+  });
+  const [node] = sim.replicas(keys[0]!);
+  let openMax = 0;
+  sim.observe({ onSend: () => void (openMax = Math.max(openMax, sim.openRequests(node!))) });
+  assert.equal(answered(sim, sim.client("c").send(request, node!)).outcome?.kind, "parts");
+  assert.ok(openMax <= 3 * inFlightMax, `${openMax} requests were open`);
+});
+
+test("collection faults: the repair of a damaged header does not leave the chunks without a marker", () => {
+  const sim = start(10);
+  const [first] = replicasOf(sim);
+  // Only the coordinator stores the write that adds the chunks and the marker.
+  dropMessages(sim, ({ kind }) => kind === "anti-entropy");
+  const stopDropping = dropMessages(sim, ({ kind }) => kind.startsWith("write"));
+  send(sim, { ...mutation(puts(10, 100)), w: 1 });
+  sim.runFor(5_000);
+  stopDropping();
+  sim.node(first).stop();
+  sim.node(first).restart();
+  sim.runFor(20_000);
+  assert.ok(sim.node(first).damage(KEY));
+  answered(sim, submit(sim, { operation: "get", r: "all" }));
+  sim.runFor(5_000);
+  const header = sim.row(first, KEY);
+  assert.ok(header instanceof Uint8Array && isMarkedRow(header));
+});
+
+test("collection faults: a damaged chunk that the check of the marker finds is repaired", () => {
+  const sim = start(100);
+  const [first] = replicasOf(sim);
+  const [chunk] = chunksOf(sim, first);
+  assert.ok(sim.node(first).damage(chunk!));
+  sim.runFor(3_000);
+  assert.equal(sizeOf(sim), 100);
+  assert.ok(!sim.node(first).isDamaged(chunk!));
+});
+
+test("collection faults: a damaged chunk that tombstone GC finds is repaired and collected", () => {
+  for (const victim of [0, 1, 2]) {
+    const sim = start(300, { tombstoneGc: { intervalMs: 5_000 } });
+    const node = replicasOf(sim)[victim]!;
+    mutate(
+      sim,
+      Array.from({ length: 150 }, (_, at) => ({ kind: "remove", path: `f${150 + at}` })),
+    );
+    send(sim, { ...QUERY, r: "all" });
+    const { key } = sim.tombstones.findLast((tombstone) => tombstone.node === node)!;
+    assert.ok(sim.node(node).damage(key));
+    sim.runFor(20_000);
+    send(sim, { ...QUERY, r: "all" });
+    assert.ok(!sim.node(node).isDamaged(key), node);
+    assert.ok(
+      sim.runUntil(() => sim.tombstones.length === 0, { within: 60_000 }),
+      node,
+    );
+  }
+});
+
+test("collection faults: a replica whose log has lost keys restarts and stores new chunks", () => {
+  const sim = start(100, { storage: "log" });
+  for (let at = 0; at < 30; at++) answered(sim, sim.client("c").put(`k${at}`, "v".repeat(500)));
+  const node = sim.node(replicasOf(sim)[2]);
+  node.crash();
+  assert.ok(node.injectCorruption("file-lost"));
+  node.restart();
+  sim.runFor(60_000);
+  send(sim, { ...mutation(puts(100, 300)), w: "all" });
+  assert.deepEqual(chunksOf(sim, node.id), chunksOf(sim, replicasOf(sim)[0]));
+});
+
+function replicasOf(sim: Simulation): readonly [NodeId, NodeId, NodeId] {
+  return sim.replicas(KEY) as [NodeId, NodeId, NodeId];
+}
+
+function chunksOf(sim: Simulation, node: NodeId): readonly Key[] {
+  return sim
+    .contents(node)
+    .map(({ key }) => key)
+    .filter((key) => kindOf(key) === "chunk")
+    .toSorted();
+}
+
+function mutation(steps: readonly MutationStep[]): Fields {
+  return { operation: "mutate", value: encodeMutation({ dataType: "hash", steps }) };
+}
+
+/** Sends a request to the preferred coordinator, and does not wait for its outcome. */
+function submit(sim: Simulation, fields: Fields): ClientOperation {
+  return sim.client("c").send(clientRequest({ ...fields, key: KEY }), replicasOf(sim)[0]);
+}

@@ -1,0 +1,80 @@
+/** Runs a few seeds of each special workload, and requires that its checker had work to do. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Simulation } from "#src/sim/index.ts";
+import { withCache } from "#src/sim/runner/cache-run.ts";
+import { withCollections } from "#src/sim/runner/collection-run.ts";
+import { withCounters } from "#src/sim/runner/counter-run.ts";
+import { drawElasticRun } from "#src/sim/runner/elastic-run.ts";
+import { withOrderedKeys } from "#src/sim/runner/ordered-run.ts";
+import { runSeed } from "#src/sim/runner/run.ts";
+import { drawRun } from "#src/sim/runner/swarm.ts";
+
+const COUNTER_SEEDS = 8;
+
+test("counters: concurrent additions are each counted exactly once", (t) => {
+  let additions = 0;
+  for (let seed = 1; seed <= COUNTER_SEEDS; seed++) {
+    const { findings, checked } = runSeed(seed, withCounters(drawRun(seed)));
+    assert.deepEqual(findings, [], `seed ${seed}`);
+    additions += checked.get("S22") ?? 0;
+  }
+  t.diagnostic(`${additions} additions in ${COUNTER_SEEDS} runs`);
+  assert.ok(additions > 50 * COUNTER_SEEDS);
+});
+
+test("ranges: random runs on tuple keys pass all checkers", () => {
+  let checked = 0;
+  for (const seed of [1, 2]) {
+    const result = runSeed(seed, withOrderedKeys(drawRun(seed)));
+    assert.deepEqual(result.findings, []);
+    checked += result.checked.get("S49")!;
+  }
+  assert.ok(checked > 0);
+});
+
+test("large collections: runs with faults pass their checkers", () => {
+  for (const seed of [14, 38]) {
+    const { findings, checked } = runSeed(seed, withCollections(drawRun(seed)));
+    assert.deepEqual(findings, [], `seed ${seed}`);
+    assert.ok(checked.has("S50"));
+  }
+});
+
+test("size limit: caches violate no invariant under faults", () => {
+  let evictions = 0;
+  for (const seed of [1, 2]) {
+    const result = runSeed(seed, { ...withCache(drawRun(seed)), safetyMs: 5_000 });
+    assert.deepEqual(result.findings, [], `seed ${seed}`);
+    evictions += result.checked.get("S52")!;
+  }
+  assert.ok(evictions > 20, `${evictions} evictions`);
+});
+
+test("catalogue: under faults and layout changes, every acknowledged change is kept", () => {
+  const acknowledged: number[] = [];
+  for (const seed of [1, 3]) {
+    const buckets: string[] = [];
+    let cluster!: Simulation;
+    const change = (step: number): void => {
+      if (cluster.phase !== "safety") return;
+      cluster.after(150, () => change(step + 1));
+      const node = cluster.members[step % cluster.members.length]!;
+      if (!cluster.isUp(node) || cluster.node(node).isPaused) return;
+      cluster.changeBucket(`b${step}`, { ttlMs: 1 }, node, (agreement) => {
+        if (agreement.kind === "agreed" && agreement.isOurs) buckets.push(`b${step}`);
+      });
+    };
+    const prepare = (sim: Simulation): void => {
+      cluster = sim;
+      sim.after(0, () => change(0));
+    };
+    // A run fails unless all members end with the latest layout.
+    const { findings } = runSeed(seed, { ...drawElasticRun(seed), safetyMs: 5_000 }, { prepare });
+    assert.deepEqual(findings, [], `seed ${seed}`);
+    const lost = buckets.filter((bucket) => cluster.layout.catalogue.get(bucket) === undefined);
+    assert.deepEqual(lost, [], `seed ${seed}`);
+    acknowledged.push(buckets.length);
+  }
+  assert.ok(Math.max(...acknowledged) >= 5, acknowledged.join());
+});
