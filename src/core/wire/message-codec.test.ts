@@ -220,7 +220,6 @@ for (const [kind, arbitrary] of Object.entries(BY_KIND)) {
  * The other kinds end in a variable-length field, so truncating them yields another valid message.
  */
 for (const kind of [
-  "write",
   "writeAck",
   "writeConflict",
   "read",

@@ -5,7 +5,7 @@
  *     write          │ flags u8 │ id u64 │ epoch │ gcEpoch │ remainingMs │ rows │
  *     read           │ id u64 │ epoch │ remainingMs │ key │ digestHigh u32 │ digestLow u32 │
  *     range-read     │ the fields of read │ wallMs │ query … │
- *     write-relay    │ origin │ count u8 │ targets │ bodies of writes … │
+ *     write-relay    │ origin │ count u8 │ targets │ frames of writes … │
  *     read-response  │ id u64 │ record … │
  *     write-ack      │ id u64 │         also write-conflict, digest-match, ping and pong
  *     rejected       │ id u64 │ reason u8 │ epoch │
@@ -14,7 +14,10 @@
  *     hint-read      │ id u64 │ epoch │ remainingMs │ target │ key │
  *     disk-health    │ latencyMs │ degraded u8 │
  *
- *     rows           │ count │ then each: │ key │ delta blob │
+ *     rows           │ count │ count × (key │ delta blob) │ key │ delta … │
+ *
+ * The first row of a write or hint comes last. Its delta then needs no length, and can be sent
+ * without being copied.
  *
  * Example: the `write-ack` for request 7.
  *
@@ -38,7 +41,7 @@ import {
   LAYOUT_REQUEST,
 } from "../cluster/rebalance/messages.ts";
 import type { CasEnvelope } from "../consensus/cas/messages.ts";
-import { kindOf } from "../model/ring/key.ts";
+import { type Key, kindOf } from "../model/ring/key.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { Message } from "../node/messages.ts";
 import { readBytes, readName, readRest } from "../protocol/field-codec.ts";
@@ -59,7 +62,6 @@ import {
   type ReadRepairMessage,
   type WriteMessage,
   type WriteRelay,
-  type WrittenRows,
   type RowDelta,
   BATCH_ENTRIES_MAX,
   NO_ROWS,
@@ -69,7 +71,6 @@ import {
   ping,
   pong,
   REJECT_REASONS,
-  write,
   writeAck,
   writeConflict,
   writeRelay,
@@ -238,74 +239,57 @@ export function decodeMessage(
 }
 
 function encodeWrite(writer: ByteWriter, message: WriteMessage): void {
-  const frame = beginFrame(writer, FRAME_KIND.write);
-  writeWriteFields(writer, message);
-  writeRows(writer, message);
-  endFrame(writer, frame);
+  encodeWriteHead(writer, message);
+  writer.raw(message.delta);
 }
 
-/** Encodes the frame of a single-row write up to its delta, which the caller must send next. */
+/** Encodes the frame of a write up to `message.delta`, which the caller must send next. */
 export function encodeWriteHead(writer: ByteWriter, message: WriteMessage): void {
   const frame = beginFrame(writer, FRAME_KIND.write);
-  writeWriteFields(writer, message);
-  writeRowsHead(writer, message);
-  endFrame(writer, frame, message.delta.length);
-}
-
-/** Writes the fields that precede the rows. */
-function writeWriteFields(writer: ByteWriter, message: WriteMessage): void {
   writer.u8(message.isOverwrite ? WRITE_FLAG_OVERWRITE : 0);
   writer.u64(message.id);
   writer.varint(message.epoch);
   writer.varint(message.gcEpoch);
   writer.varint(Math.ceil(message.remainingMs));
+  writeMoreRows(writer, message.more);
+  writeKey(writer, message.key);
+  endFrame(writer, frame, message.delta.length);
 }
 
 function decodeWrite(reader: ByteReader): WriteMessage | undefined {
-  const message = readWrite(reader);
-  return reader.finished ? message : undefined;
-}
-
-function readWrite(reader: ByteReader): WriteMessage {
   const flags = reader.u8();
-  if ((flags & ~WRITE_FLAG_OVERWRITE) !== 0) reader.fail();
   const id = reader.u64();
   const epoch = reader.varint();
   const gcEpoch = reader.varint();
   const remainingMs = reader.varint();
-  const { key, delta, more } = readRows(reader);
-  const isOverwrite = (flags & WRITE_FLAG_OVERWRITE) !== 0;
-  return write(id, epoch, gcEpoch, remainingMs, key, delta, more, isOverwrite);
+  const more = readMoreRows(reader);
+  const key = readKey(reader);
+  const delta = readRest(reader);
+  if (!reader.finished || flags > WRITE_FLAG_OVERWRITE || repeatsKey(key, more)) return undefined;
+  const isOverwrite = flags === WRITE_FLAG_OVERWRITE;
+  return { kind: "write", id, epoch, gcEpoch, remainingMs, key, delta, more, isOverwrite };
 }
 
-function writeRows(writer: ByteWriter, rows: WrittenRows): void {
-  writeRowsHead(writer, rows);
-  writer.raw(rows.delta);
-  for (const { key, delta } of rows.more) {
-    writeKey(writer, key);
-    writer.blob(delta);
+function writeMoreRows(writer: ByteWriter, more: readonly RowDelta[]): void {
+  writer.varint(more.length);
+  for (let i = 0; i < more.length; i++) {
+    writeKey(writer, more[i]!.key);
+    writer.blob(more[i]!.delta);
   }
 }
 
-/** Writes the rows up to the bytes of the first delta. */
-function writeRowsHead(writer: ByteWriter, { key, delta, more }: WrittenRows): void {
-  writer.varint(1 + more.length);
-  writeKey(writer, key);
-  writer.varint(delta.length);
-}
-
-/** Fails the reader unless there is at least one row and all keys are distinct. */
-function readRows(reader: ByteReader): WrittenRows {
+function readMoreRows(reader: ByteReader): readonly RowDelta[] {
   const count = reader.varint();
-  const key = readKey(reader);
-  const delta = readBytes(reader);
-  if (count === 1) return { key, delta, more: NO_ROWS };
+  if (count === 0) return NO_ROWS;
   const more: RowDelta[] = [];
-  while (1 + more.length < count && !reader.failed) {
+  while (more.length < count && !reader.failed) {
     more.push({ key: readKey(reader), delta: readBytes(reader) });
   }
-  if (new Set(more.map((row) => row.key)).add(key).size !== count) reader.fail();
-  return { key, delta, more };
+  return more;
+}
+
+function repeatsKey(first: Key, more: readonly RowDelta[]): boolean {
+  return more.length > 0 && new Set(more.map(({ key }) => key)).add(first).size <= more.length;
 }
 
 function encodeWriteRelay(writer: ByteWriter, { origin, targets, writes }: WriteRelay): void {
@@ -313,10 +297,7 @@ function encodeWriteRelay(writer: ByteWriter, { origin, targets, writes }: Write
   writer.binary(origin);
   writer.u8(targets.length);
   for (const target of targets) writer.binary(target);
-  for (const message of writes) {
-    writeWriteFields(writer, message);
-    writeRows(writer, message);
-  }
+  for (const message of writes) encodeWrite(writer, message);
   endFrame(writer, frame);
 }
 
@@ -324,8 +305,12 @@ function decodeWriteRelay(reader: ByteReader): WriteRelay | undefined {
   const origin = readName(reader) as NodeId;
   const targets = Array.from({ length: reader.u8() }, () => readName(reader) as NodeId);
   const writes: WriteMessage[] = [];
-  do writes.push(readWrite(reader));
-  while (reader.remaining > 0 && writes.length < BATCH_ENTRIES_MAX);
+  do {
+    const frame = new ByteReader(reader.raw(reader.u32()));
+    const message = frame.u8() === FRAME_KIND.write ? decodeWrite(frame) : undefined;
+    if (message === undefined) return undefined;
+    writes.push(message);
+  } while (reader.remaining > 0 && writes.length < BATCH_ENTRIES_MAX);
   return reader.finished ? writeRelay(origin, targets, writes) : undefined;
 }
 
@@ -445,7 +430,9 @@ function encodeHint(writer: ByteWriter, message: HintMessage): void {
   writer.varint(message.gcEpoch);
   writer.varint(Math.ceil(message.remainingMs));
   writer.binary(message.target);
-  writeRows(writer, message);
+  writeMoreRows(writer, message.more);
+  writeKey(writer, message.key);
+  writer.raw(message.delta);
   endFrame(writer, frame);
 }
 
@@ -455,8 +442,10 @@ function decodeHint(reader: ByteReader): HintMessage | undefined {
   const gcEpoch = reader.varint();
   const remainingMs = reader.varint();
   const target = readName(reader) as NodeId;
-  const { key, delta, more } = readRows(reader);
-  if (!reader.finished) return undefined;
+  const more = readMoreRows(reader);
+  const key = readKey(reader);
+  const delta = readRest(reader);
+  if (!reader.finished || repeatsKey(key, more)) return undefined;
   return hint(id, epoch, gcEpoch, remainingMs, target, key, delta, more);
 }
 

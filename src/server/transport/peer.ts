@@ -243,11 +243,7 @@ export class Peer implements FrameHandler, DialDelegate {
     // Bypass the lanes if no write is in progress and little has been buffered in this tick.
     const isFree = !connection.isWriting && connection.pendingBytes < this.#lanes.writeBytes;
     if (!isFree) this.#enqueue(connection, message, isLowPriority);
-    else if (
-      message.kind === "write" &&
-      message.delta.length >= UNCOPIED_BYTES_MIN &&
-      message.more.length === 0
-    ) {
+    else if (message.kind === "write" && message.delta.length >= UNCOPIED_BYTES_MIN) {
       this.#sendUncopied(connection, message);
     } else this.#encode(connection.writer, message);
   }
