@@ -7,18 +7,24 @@ import { test } from "node:test";
 import type { ByteWriter } from "#src/core/base/bytes.ts";
 import { Random } from "#src/core/base/random.ts";
 import { LAYOUT_REQUEST } from "#src/core/cluster/rebalance/messages.ts";
+import { contextOf } from "#src/core/model/causality/context.ts";
+import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
+import { CausalRecord, EXPIRING, MARKER, REGISTER } from "#src/core/model/causality/record.ts";
+import { encodeMutation, type MutationStep } from "#src/core/model/crdt/mutation.ts";
+import { encodeQuery } from "#src/core/model/crdt/query.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
 import type { Message } from "#src/core/node/messages.ts";
 import type { RequestSettings } from "#src/server/config/replication-settings.ts";
 import { forwardRequest } from "#src/core/protocol/messages.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { encodeStatusRequest } from "#src/core/wire/admin.ts";
+import type { BulkResponse } from "#src/core/wire/bulk-codec.ts";
 import { FRAME_KIND, beginFrame, endFrame } from "#src/core/wire/frame.ts";
 import { encodeHandshake } from "#src/core/wire/handshake.ts";
 import { decodeMessage, encodeMessage } from "#src/core/wire/message-codec.ts";
 import { decodeRejection } from "#src/core/wire/rejection.ts";
 import type { Host } from "#src/server/runtime/host.ts";
-import { LocalCluster, put, until } from "../support/local-cluster.ts";
+import { done, LocalCluster, put, until } from "../support/local-cluster.ts";
 import { CLIENT, encodeFrame, NODE, RawConnection } from "../support/raw-connection.ts";
 
 const BYTES = new Uint8Array([1, 2, 3]);
@@ -234,6 +240,66 @@ test("untrusted input: responses beyond the outbound limit are replaced by OVERL
   raw.socket.resume();
   await until("every request gets a response", () => outcomesOf(raw).length === 200);
   assert.deepEqual(new Set(outcomesOf(raw)), new Set(["found", "OVERLOADED"]));
+});
+
+const ANY_MEMBER = { kind: "sample", count: 1, seed: 1 } as const;
+const PUSH: MutationStep = { kind: "push", end: "last", value: BYTES };
+const putAt = (path: string): MutationStep => ({ kind: "put", path, value: BYTES, when: "always" });
+const repeated = (count: number, step: MutationStep): MutationStep[] => Array(count).fill(step);
+
+for (const [description, steps] of Object.entries<readonly MutationStep[]>({
+  "a claim of 2^53 - 1 ms": [{ kind: "pop", select: ANY_MEMBER, claimMs: 2 ** 53 - 1 }],
+  "a put at the path of a marker": [putAt("#l")],
+  "a put at the path of the TTL": [putAt("!")],
+  "more than 65,536 members": repeated(65_537, PUSH),
+  "more than 64 pops": repeated(65, { kind: "pop", select: ANY_MEMBER }),
+  "two version checks": repeated(2, { kind: "require-unchanged", versionTag: BYTES }),
+})) {
+  test(`untrusted input: a mutation with ${description} is rejected`, async (t) => {
+    const { cluster, address } = await lone();
+    t.after(() => cluster.stop());
+    const raw = new RawConnection(address);
+    t.after(() => raw.close());
+    raw.sendHandshake();
+    for (const [index, each] of [[PUSH], steps].entries()) {
+      const value = encodeMutation({ dataType: "list", steps: each });
+      const request = clientRequest({ operation: "mutate", key: keyOf("test", "list"), value });
+      raw.send((writer) => encodeMessage(writer, forwardRequest(request)));
+      await until("response", () => outcomesOf(raw).length > index);
+    }
+    assert.equal(outcomesOf(raw)[1], "INVALID_REQUEST");
+  });
+}
+
+test("untrusted input: a query that names more than 65,536 members is rejected", async (t) => {
+  const { cluster } = await lone();
+  t.after(() => cluster.stop());
+  const value = encodeQuery({ dataType: "set", paths: Array<string>(65_537).fill("ma") });
+  const key = keyOf("test", "set");
+  const outcome = await done(cluster.nodes[0]!.host, { operation: "query", key, value });
+  assert.equal(outcome.kind === "failed" && outcome.code, "INVALID_REQUEST");
+});
+
+test("untrusted input: a restored record that no coordinator could write is malformed", async (t) => {
+  const { cluster } = await lone();
+  t.after(() => cluster.stop());
+  const node = cluster.nodes[0]!;
+  const key = keyOf("test", "scores");
+  const valid = { high: 1, low: 2, epoch: 3, n: 1, kind: REGISTER, path: "sa", payload: BYTES };
+  const records = [
+    valid,
+    { ...valid, kind: 0 },
+    { ...valid, kind: EXPIRING },
+    { ...valid, kind: MARKER, path: "#" },
+    { ...valid, path: "!" },
+    { ...valid, n: 2 ** 53 - 1 },
+  ].map((dot) => ({ key, record: encodeRecord(new CausalRecord(contextOf([dot]), [dot])) }));
+  const response = await new Promise<BulkResponse>((respond) => {
+    const request = { kind: "merge-request", id: 1, epoch: node.layout().epoch, records } as const;
+    node.handleBulkRequest(request, { tokenName: undefined, respond });
+  });
+  assert.ok(response.kind === "merge-response");
+  assert.deepEqual(response.results, ["held", ...Array<string>(5).fill("malformed")]);
 });
 
 function getOf(name: string, id: number): Message {

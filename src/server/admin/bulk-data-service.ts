@@ -26,8 +26,8 @@ import {
   type LocalListRegistersRequest,
   casEnvelope,
 } from "../../core/consensus/cas/messages.ts";
-import { decodeRecord } from "../../core/model/causality/record-codec.ts";
 import { hasValue, recordMetadataAt } from "../../core/model/causality/record-metadata.ts";
+import { isImportable } from "../../core/protocol/imported-record.ts";
 import {
   bucketOf,
   type Key,
@@ -354,7 +354,7 @@ export class BulkDataService {
     const results = new Array<BulkMergeResult>(records.length).fill("malformed");
     const merge: PendingMerge = { requester, id, bytes, results, remainingCount: records.length };
     for (const [index, { key, record }] of records.entries()) {
-      if (decodeRecord(record) === undefined) {
+      if (!isImportable(record)) {
         this.#completeRecord(merge, index, "malformed");
         continue;
       }

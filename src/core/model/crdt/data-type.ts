@@ -79,6 +79,11 @@ export function dataTypeOfPath(path: string): DataType | undefined {
   return TYPES_BY_PREFIX.get(path.charAt(isMarker(path) ? 1 : 0));
 }
 
+/** Returns true for the path of a text, field, member or element, unlike a marker or a TTL. */
+export function isPartPath(path: string): boolean {
+  return TYPES_BY_PREFIX.has(path.charAt(0));
+}
+
 /** Returns the visible data type of a record, or undefined if it has no live parts. */
 export function dataTypeOf(record: CausalRecord, wallMs: number): DataType | undefined {
   if (isDead(record, wallMs)) return undefined;

@@ -24,10 +24,13 @@
  *     ttl                  0 keeps the key's expiry · 1 never expires · 1 + n expires after n ms
  *
  * Conditions on the key, selections and ranges see the state before the mutation.
+ *
+ * A node applies a mutation without yielding, so the decoder limits the number of its steps.
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { type Decimal, readDecimal, writeDecimal } from "../../base/decimal.ts";
-import { type DataType, DATA_TYPES } from "./data-type.ts";
+import { EXPIRY_MS_MAX } from "../causality/register.ts";
+import { type DataType, DATA_TYPES, isPartPath } from "./data-type.ts";
 import {
   type PartRange,
   readRange,
@@ -121,6 +124,22 @@ const KINDS = [
 const ENDS = ["first", "last"] as const;
 const COMPARISONS = ["greater", "less"] as const;
 
+/** The most parts that one query or mutation may name or push. */
+export const NAMED_PARTS_MAX = 65_536;
+/** The limit on all other steps, which may select many parts or compute with long numbers. */
+const COSTLY_STEPS_MAX = 64;
+/** What a valid mutation looks like, for the error about one that `decodeMutation` rejects. */
+export const MUTATION_RULES: string =
+  `it may name at most ${NAMED_PARTS_MAX} members and have ${COSTLY_STEPS_MAX} other steps, its ` +
+  "numbers must be finite, and a claim must be shorter than 2^48 ms";
+const PART_STEPS: ReadonlySet<MutationStep["kind"]> = new Set([
+  "put",
+  "put-score",
+  "put-member",
+  "remove",
+  "push",
+] as const);
+
 /** Returns the paths that the steps name, or undefined if any step applies to the whole key. */
 export function pathsOf(steps: readonly MutationStep[]): readonly string[] | undefined {
   const paths: string[] = [];
@@ -179,10 +198,10 @@ export function stepCountOf(bytes: Uint8Array): number {
   return reader.failed || count > reader.remaining ? 0 : count;
 }
 
-/** Returns undefined for malformed input or too many steps. Values are views into `bytes`. */
+/** Returns undefined if the input is malformed or exceeds a limit. Values are views of `bytes`. */
 export function decodeMutation(
   bytes: Uint8Array,
-  stepsMax: number = Infinity,
+  stepsMax: number = NAMED_PARTS_MAX + COSTLY_STEPS_MAX,
 ): CrdtMutation | undefined {
   const reader = new ByteReader(bytes);
   const dataType = readDataType(reader);
@@ -190,11 +209,16 @@ export function decodeMutation(
   if (dataType === undefined || reader.failed || count > reader.remaining) return undefined;
   if (count > stepsMax) return undefined;
   const steps: MutationStep[] = [];
+  let [costlySteps, versionChecks] = [0, 0];
   for (let i = 0; i < count; i++) {
     const step = readStep(reader);
     if (step === undefined || reader.failed) return undefined;
+    if (!PART_STEPS.has(step.kind) && ++costlySteps > COSTLY_STEPS_MAX) return undefined;
+    // Each of these reads all parts that the mutation names.
+    if (step.kind === "require-unchanged" && ++versionChecks > 1) return undefined;
     steps.push(step);
   }
+  if (count - costlySteps > NAMED_PARTS_MAX) return undefined;
   return reader.finished
     ? { dataType: dataType === "any" ? undefined : dataType, steps }
     : undefined;
@@ -206,17 +230,17 @@ function readStep(reader: ByteReader): MutationStep | undefined {
     case "put":
     case "put-member": {
       const when = MUTATION_CONDITIONS[reader.u8()];
-      const path = reader.binary();
+      const path = readPath(reader);
       const value = reader.blob();
       return when === undefined ? undefined : { kind, path, value, when };
     }
     case "add": {
       const arithmetic = ARITHMETICS[reader.u8()];
       const amount = readDecimal(reader);
-      return arithmetic && { kind, path: reader.binary(), amount, arithmetic };
+      return arithmetic && { kind, path: readPath(reader), amount, arithmetic };
     }
     case "remove":
-      return { kind: "remove", path: reader.binary() };
+      return { kind: "remove", path: readPath(reader) };
     case "clear":
       return { kind: "clear" };
     case "expire-at":
@@ -241,6 +265,7 @@ function readStep(reader: ByteReader): MutationStep | undefined {
     case "pop": {
       const claimMs = reader.varint();
       const select = readSelection(reader);
+      if (claimMs > EXPIRY_MS_MAX) return undefined;
       return select && { kind: "pop", select, ...(claimMs > 0 && { claimMs }) };
     }
     case "remove-range":
@@ -250,12 +275,19 @@ function readStep(reader: ByteReader): MutationStep | undefined {
       const when = MUTATION_CONDITIONS[reader.u8()];
       return (
         only &&
-        when && { kind: "put-score", only, when, path: reader.binary(), value: reader.blob() }
+        when && { kind: "put-score", only, when, path: readPath(reader), value: reader.blob() }
       );
     }
     default:
       return undefined;
   }
+}
+
+/** A client must not write a marker or a TTL as if it were a part. */
+function readPath(reader: ByteReader): string {
+  const path = reader.binary();
+  if (!isPartPath(path)) reader.fail();
+  return path;
 }
 
 /** Writes 0 for any type, and otherwise the index in `DATA_TYPES` plus 1. */

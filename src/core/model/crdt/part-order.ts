@@ -9,7 +9,7 @@ export class PartOrder {
   /** The tree's rank of the first key of this order. */
   readonly #start: number;
   readonly #end: number;
-  /** The tree's ranks of the keys that this order skips, ascending. There are few. */
+  /** The tree's ranks of the keys that this order skips, ascending. */
   readonly #skipped: readonly number[];
 
   constructor(
@@ -41,8 +41,9 @@ export class PartOrder {
     if (from >= to) return;
     const [start, end] = [this.#treeRank(from), this.#treeRank(to - 1) + 1];
     let rank = isReverse ? end - 1 : start;
+    const skipped = this.#skipped.length === 0 ? undefined : new Set(this.#skipped);
     for (const [key] of this.#tree.slice(start, end, isReverse)) {
-      if (!this.#skipped.includes(rank)) yield key.slice(this.#pathAt);
+      if (skipped?.has(rank) !== true) yield key.slice(this.#pathAt);
       rank += isReverse ? -1 : 1;
     }
   }

@@ -12,7 +12,7 @@ import { encodeRecord } from "../causality/record-codec.ts";
 import { type Dot, KEY_TTL, CausalRecord } from "../causality/record.ts";
 import { keyExpiryOf, expiryOf, isExpired, siblingsOf, isDead } from "../causality/register.ts";
 import { partName, type DataType, dataTypeOf, dataTypeOfPath, isMarker } from "./data-type.ts";
-import { readDataType, writeDataType } from "./mutation.ts";
+import { NAMED_PARTS_MAX, readDataType, writeDataType } from "./mutation.ts";
 import { scoreOf } from "./score.ts";
 import { type PartRange, readSelection, type Selection, writeSelection } from "./selection.ts";
 
@@ -38,12 +38,13 @@ export function encodeQuery({ dataType, paths = [], select }: CrdtQuery): Uint8A
   return writer.finish();
 }
 
-/** Returns undefined for malformed input. */
+/** Returns undefined for malformed input or too many paths. */
 export function decodeQuery(bytes: Uint8Array): CrdtQuery | undefined {
   const reader = new ByteReader(bytes);
   const dataType = readDataType(reader);
   const count = reader.varint();
   if (dataType === undefined || reader.failed || count > reader.remaining) return undefined;
+  if (count > NAMED_PARTS_MAX) return undefined;
   const paths = Array.from({ length: count }, () => reader.binary());
   const query = {
     dataType: dataType === "any" ? undefined : dataType,

@@ -6,6 +6,7 @@ import { siblingsOf } from "../../model/causality/register.ts";
 import { answerQuery } from "../../model/crdt/answer-query.ts";
 import { clientContextOf } from "../../model/crdt/client-context.ts";
 import { Collection } from "../../model/crdt/collection.ts";
+import { NAMED_PARTS_MAX } from "../../model/crdt/mutation.ts";
 import { decodeQuery } from "../../model/crdt/query.ts";
 import { checkDataType, hasMarker } from "../../model/crdt/data-type.ts";
 import { type CoreReceipt, type Failed, type Outcome, failed } from "../../protocol/outcomes.ts";
@@ -18,8 +19,8 @@ import { RecordRead, type StartedRead } from "./record-read.ts";
 
 export const UNDECODABLE_QUERY: Failed = failed(
   "INVALID_REQUEST",
-  "the collection query cannot be decoded; check that the client and the node run compatible " +
-    "versions",
+  `the collection query cannot be decoded; name at most ${NAMED_PARTS_MAX} members in it, and ` +
+    "check that the client and the node run compatible versions",
 );
 
 export class GetOperation extends ReadOperation<CausalRecord> {

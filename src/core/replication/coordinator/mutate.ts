@@ -12,7 +12,7 @@ import type { Instant } from "../../base/instant.ts";
 import { encodeRecord, recordBytes } from "../../model/causality/record-codec.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
 import { applyMutation } from "../../model/crdt/apply-mutation.ts";
-import { decodeMutation } from "../../model/crdt/mutation.ts";
+import { decodeMutation, MUTATION_RULES } from "../../model/crdt/mutation.ts";
 import {
   type Failed,
   type Outcome,
@@ -30,8 +30,8 @@ type PreviousParts = Pick<PartsOutcome, "parts" | "summary">;
 
 export const UNDECODABLE_MUTATION: Failed = failed(
   "INVALID_REQUEST",
-  "the collection mutation cannot be decoded; check that its numbers are finite, and that the " +
-    "client and the node run compatible versions",
+  `the collection mutation cannot be decoded; ${MUTATION_RULES}; split or correct it, and check ` +
+    "that the client and the node run compatible versions",
 );
 
 /** The failure of a coordinator that has read newer rows, but cannot merge them into its own. */
