@@ -1,6 +1,6 @@
 /** Registers all gRPC services, and implements the small Health and Kademlia services. */
 import { setTimeout as sleep } from "node:timers/promises";
-import type { MessageInitShape } from "@bufbuild/protobuf";
+import type { DescService, MessageInitShape } from "@bufbuild/protobuf";
 import { type ServiceImpl, Code, ConnectError, type ConnectRouter } from "@connectrpc/connect";
 import { BUCKET_DEFAULT } from "../../client/api/buckets.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
@@ -34,7 +34,7 @@ import { replica } from "./replica-service.ts";
 import { bucketFor, contextOption, toCallOptions } from "./request-options.ts";
 
 const COLLECTIONS = [Counters, Sets, Maps, SortedSets, Lists, Collections];
-const SERVICES = [
+export const SERVICES: readonly DescService[] = [
   KV,
   ...COLLECTIONS,
   Catalogue,

@@ -1,0 +1,494 @@
+/** Requests for the native port: client requests, and bulk, admin and relay frames. */
+import assert from "node:assert/strict";
+import { ByteWriter, EMPTY_BYTES } from "#src/core/base/bytes.ts";
+import { LAYOUT_REQUEST } from "#src/core/cluster/rebalance/messages.ts";
+import { EPOCH_MAX } from "#src/core/model/causality/actor.ts";
+import { contextOf } from "#src/core/model/causality/context.ts";
+import { decodeRecord, encodeRecord } from "#src/core/model/causality/record-codec.ts";
+import {
+  CausalRecord,
+  compareDots,
+  COUNT,
+  type Dot,
+  REGISTER,
+} from "#src/core/model/causality/record.ts";
+import { DATA_TYPES, type DataType, partPath } from "#src/core/model/crdt/data-type.ts";
+import {
+  decodeMutation,
+  encodeMutation,
+  MUTATION_CONDITIONS,
+  type MutationStep,
+} from "#src/core/model/crdt/mutation.ts";
+import { decodeQuery, encodeQuery } from "#src/core/model/crdt/query.ts";
+import type { PartRange, Selection } from "#src/core/model/crdt/selection.ts";
+import { DECLARED_MODES, LIMIT_POLICIES } from "#src/core/model/ring/catalogue.ts";
+import { rowKeyOf } from "#src/core/model/ring/collection-row.ts";
+import { chunkKeyOf, type Key, keyOf } from "#src/core/model/ring/key.ts";
+import { NAMED_LEVELS } from "#src/core/model/ring/level.ts";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import { STRATEGIES } from "#src/core/model/ring/strategies.ts";
+import { tupleKeyOf } from "#src/core/model/ring/tuple.ts";
+import { decodeBatch, encodeBatch } from "#src/core/protocol/atomic-batch.ts";
+import { encodeCasOptions } from "#src/core/protocol/cas-options.ts";
+import { forwardRequest } from "#src/core/protocol/messages.ts";
+import { decodeRangeQuery, encodeRangeQuery, RANGE_END } from "#src/core/protocol/range.ts";
+import {
+  type ClientRequest,
+  clientRequest,
+  type Level,
+  type OperationKind,
+} from "#src/core/protocol/requests.ts";
+import { encodeAdmin, encodeStatusRequest } from "#src/core/wire/admin.ts";
+import { type BulkRequest, encodeBulk, NO_TUPLES } from "#src/core/wire/bulk-codec.ts";
+import { FRAME_HEADER_BYTES, FRAME_KIND, FrameReader } from "#src/core/wire/frame.ts";
+import { encodeHandshake } from "#src/core/wire/handshake.ts";
+import { decodeMessage, encodeMessage } from "#src/core/wire/message-codec.ts";
+import { encodeRouting } from "#src/core/wire/routing-codec.ts";
+import { ADMIN_METHODS, type AdminMethod } from "#src/net/admin-methods.ts";
+import { CLIENT, encodeFrame } from "../support/raw-connection.ts";
+import { bytesOf, type FieldValues } from "./field-values.ts";
+import { dial, type FuzzedNode, type FuzzedPort, type RoundResult } from "./fuzzed-cluster.ts";
+
+const TUPLE_KEYS = [["a"], ["a", 1], ["a", "b"], ["a", -Number.MAX_VALUE], ["\0", ""], [0, 0]].map(
+  (tuple) => tupleKeyOf("default", tuple),
+);
+const CAS_KEY = keyOf("registers", "k");
+const ODD_KEYS = [
+  ...TUPLE_KEYS,
+  CAS_KEY,
+  keyOf("b".repeat(64), "\xff".repeat(4_096)),
+  keyOf("default", "\0"),
+  rowKeyOf(keyOf("default", "set2"), 1),
+  chunkKeyOf(keyOf("default", "set2"), "\xff".repeat(16)),
+];
+const MODES = ["overwrite", "siblings", "lww", "merge", "cas"] as const;
+const TRACEPARENT = `00-${"1".repeat(32)}-${"2".repeat(16)}-01`;
+const ONE = bytesOf("1");
+
+/** The last context that a node returned for each key. A client cannot make a valid one. */
+const contexts = new WeakMap<FuzzedNode, Map<Key, Uint8Array>>();
+
+function keyFor(values: FieldValues): Key {
+  if (values.isWrong() && values.flag()) return values.pick(ODD_KEYS);
+  return `default/${values.keyName()}` as Key;
+}
+
+function valueFor(values: FieldValues): Uint8Array {
+  const text = values.text("1");
+  return text === "1" ? ONE : bytesOf(text);
+}
+
+function typeFor(values: FieldValues): DataType | undefined {
+  if (values.isWrong()) return values.pick(DATA_TYPES);
+  return values.oneIn(16) ? undefined : values.subject.dataType;
+}
+
+function pathFor(values: FieldValues, index: number): string {
+  if (values.isWrong() && values.flag()) return values.text("");
+  const dataType = typeFor(values) ?? "text";
+  if (dataType === "text") return "";
+  return partPath(dataType, index > 8 ? `m${index}` : values.text());
+}
+
+function rangeFor(values: FieldValues): PartRange {
+  const [reverse, offset] = [values.flag(), values.unsigned(0)];
+  const limit = values.oneIn(4) ? Infinity : values.unsigned();
+  const by = values.pick(["rank", "score", "name"]);
+  if (by === "rank") {
+    return { by, reverse, offset, limit, start: values.number(), stop: values.number() };
+  }
+  const bounds: Record<string, object> = {};
+  for (const side of ["min", "max"]) {
+    if (values.oneIn(3)) continue;
+    const [isOpen, name] = [values.flag(), values.text()];
+    if (by === "name") bounds[side] = { isOpen, name };
+    else bounds[side] = { isOpen, score: values.number(), name: values.flag() ? name : undefined };
+  }
+  return { by, reverse, offset, limit, ...bounds };
+}
+
+/** The compiler checks that a table of this type has a generator for every kind. */
+type Generators<Union extends { kind: string }, Argument> = {
+  readonly [Kind in Union["kind"]]: (values: FieldValues, argument: Argument) => Union;
+};
+
+const SELECTIONS = Object.values({
+  summary: () => ({ kind: "summary" }),
+  range: (values) => ({ kind: "range", range: rangeFor(values) }),
+  rank: (values) => ({ kind: "rank", name: values.text() }),
+  page: (values) => ({ kind: "page", cursor: values.unsigned(), count: values.unsigned() }),
+  sample: (values) => ({ kind: "sample", count: values.unsigned(), seed: values.unsigned() }),
+} satisfies Generators<Selection, void>);
+
+function putFields(values: FieldValues, index: number) {
+  const when = values.pick(MUTATION_CONDITIONS);
+  return { path: pathFor(values, index), value: valueFor(values), when };
+}
+
+const STEPS = Object.values({
+  put: (values, index) => ({ kind: "put", ...putFields(values, index) }),
+  "put-member": (values, index) => ({ kind: "put-member", ...putFields(values, index) }),
+  "put-score": (values, index) => {
+    const only = values.pick(["greater", "less"]);
+    return { kind: "put-score", only, ...putFields(values, index) };
+  },
+  add: (values, index) => ({
+    kind: "add",
+    path: pathFor(values, index),
+    amount: values.isOdd() ? values.oddText() : values.number(),
+    arithmetic: values.pick(["double", "integer", "extended", "score", "exact"]),
+  }),
+  remove: (values, index) => ({ kind: "remove", path: pathFor(values, index) }),
+  // The steps that remove the key are rare, so that later requests still find its data.
+  clear: (values) => (values.oneIn(8) ? { kind: "clear" } : { kind: "expire-at", untilMs: 0 }),
+  replace: (values) => {
+    if (!values.oneIn(8)) return { kind: "require", when: "if-absent" };
+    const ttlMs = values.pick([undefined, Infinity, Math.min(values.unsigned(), 2 ** 53 - 2)]);
+    return { kind: "replace", value: valueFor(values), ttlMs };
+  },
+  "expire-at": (values) => ({ kind: "expire-at", untilMs: values.unsigned(2 ** 42) }),
+  "expire-after": (values) => ({ kind: "expire-after", ms: values.unsigned(2 ** 30) }),
+  require: (values) => ({ kind: "require", when: values.pick(MUTATION_CONDITIONS) }),
+  "require-unchanged": (values) => {
+    const versionTag = values.flag() ? valueFor(values) : ABSENT_VERSION;
+    return { kind: "require-unchanged", versionTag };
+  },
+  push: (values) => {
+    return { kind: "push", end: values.pick(["first", "last"]), value: valueFor(values) };
+  },
+  pop: (values) => {
+    return { kind: "pop", select: values.pick(SELECTIONS)(values), claimMs: values.unsigned() };
+  },
+  "remove-range": (values) => ({ kind: "remove-range", range: rangeFor(values) }),
+} satisfies Generators<MutationStep, number>);
+const ABSENT_VERSION = encodeRecord(new CausalRecord([], [])).slice();
+
+const PAYLOADS: Record<OperationKind, (values: FieldValues, key: Key) => Uint8Array> = {
+  get: (values) => (values.isOdd() ? valueFor(values) : EMPTY_BYTES),
+  delete: (values) => (values.isOdd() ? valueFor(values) : EMPTY_BYTES),
+  put: valueFor,
+  // The native port rejects every program. The Redis port creates valid ones.
+  transaction: valueFor,
+  query: (values) => {
+    const paths = values.list((index) => pathFor(values, index), [30_000, 1_000_000]);
+    const query = { dataType: typeFor(values), paths };
+    if (values.oneIn(4)) return encodeQuery(query);
+    return encodeQuery({ ...query, select: values.pick(SELECTIONS)(values) });
+  },
+  mutate: (values) => {
+    const usual = values.isLarge && values.flag() ? [values.pick(STEPS)] : STEPS;
+    const step = (index: number): MutationStep => values.pick(usual)(values, index);
+    const steps = values.list(step, [1_000, 30_000, 30_000, 1_000_000]);
+    return encodeMutation({ dataType: typeFor(values), steps });
+  },
+  range: (values) => {
+    const [from, to] = [values.text(""), values.text(RANGE_END)];
+    return encodeRangeQuery({ from, to, reverse: values.flag(), limit: values.unsigned(2) });
+  },
+  batch: (values, key) =>
+    encodeBatch(
+      values.list((index) => ({
+        operation: values.pick(["put", "delete"]),
+        key: index === 0 && !values.isWrong() ? key : values.pick(ODD_KEYS),
+        context: values.isWrong() ? valueFor(values) : EMPTY_BYTES,
+        ttlMs: values.unsigned(0),
+        value: valueFor(values),
+      })),
+    ),
+};
+const OPERATIONS = [
+  ...Object.keys(PAYLOADS),
+  ...Array<string>(6).fill("mutate"),
+  ...Array<string>(4).fill("query"),
+] as OperationKind[];
+
+function levelFor(values: FieldValues): Level {
+  if (!values.isWrong()) return "default";
+  // The encoding adds the number of names to a count.
+  return values.flag() ? values.pick(NAMED_LEVELS) : Math.min(values.unsigned(), 2 ** 53 - 16);
+}
+
+function contextFor(values: FieldValues, key: Key, last: Uint8Array = EMPTY_BYTES): Uint8Array {
+  if (values.oneIn(4)) return last;
+  if (key === CAS_KEY ? values.oneIn(4) : !values.isWrong()) return EMPTY_BYTES;
+  if (values.isWrong()) return valueFor(values);
+  const [operationId, counter, expiresAtMs] = [0, 0, 0].map(() => values.unsigned());
+  const expected = { operationId: operationId!, counter: counter!, expiresAtMs: expiresAtMs! };
+  return encodeCasOptions({
+    operation: values.unsigned(),
+    since: values.unsigned(),
+    expected: values.flag() ? expected : undefined,
+    ...(values.flag() && { keepsTtl: true }),
+  });
+}
+
+export const NATIVE_PORT: FuzzedPort<ClientRequest> = {
+  name: "native",
+  roundRequests: 512,
+  draw(values, target) {
+    const operation = values.pick(OPERATIONS);
+    const needsTuple = operation === "range" || operation === "batch";
+    const isPlain = operation === "get" || operation === "put" || operation === "delete";
+    let key = needsTuple && !values.isWrong() ? values.pick(TUPLE_KEYS) : keyFor(values);
+    if (isPlain && !values.oneIn(16)) key = values.flag() ? CAS_KEY : values.pick(TUPLE_KEYS);
+    const value = PAYLOADS[operation](values, key);
+    return clientRequest({
+      id: values.unsigned(),
+      operation,
+      key,
+      value: values.isWrong() ? values.corrupt(value) : value,
+      context: contextFor(values, key, contexts.get(target)?.get(key)),
+      mode: values.isWrong() ? values.pick(MODES) : key === CAS_KEY ? "cas" : "overwrite",
+      r: levelFor(values),
+      w: levelFor(values),
+      pr: levelFor(values),
+      pw: levelFor(values),
+      session: values.isWrong() && values.flag(),
+      timeoutMs: values.bounded(0),
+      ttlMs: operation === "put" ? values.unsigned(0) : values.bounded(0),
+      forwarded: values.isWrong() && values.flag(),
+      traceparent: values.isOdd() ? TRACEPARENT : "",
+    });
+  },
+  describe(request) {
+    const decoders = { mutate: decodeMutation, query: decodeQuery, batch: decodeBatch };
+    const decode = { ...decoders, range: decodeRangeQuery }[request.operation as string];
+    return { ...request, value: decode?.(request.value) ?? request.value };
+  },
+  async send(requests, target) {
+    const lastContexts = contexts.get(target) ?? new Map<Key, Uint8Array>();
+    contexts.set(target, lastContexts);
+    const writer = new ByteWriter(64 * 1024);
+    // A small ID is replaced by one that identifies the request.
+    for (const [index, request] of requests.entries()) {
+      const id = request.id > 3 ? Math.max(request.id, requests.length) : index;
+      encodeMessage(writer, forwardRequest({ ...request, id }));
+    }
+    let [handled, succeeded] = [0, 0];
+    await exchange(target, writer.view(), (kind, bytes, start, end) => {
+      if (kind !== FRAME_KIND.clientResponse) return true;
+      const response = decodeMessage(kind, bytes, start, end);
+      assert.ok(response?.kind === "forward-response", "a response cannot be decoded");
+      const { id, outcome } = response;
+      if (outcome.kind !== "failed") {
+        succeeded++;
+        if (id < requests.length) lastContexts.set(requests[id]!.key, outcome.context);
+      }
+      return ++handled < requests.length;
+    });
+    assert.equal(handled, requests.length, "the node closed the connection");
+    return { handled, succeeded };
+  },
+};
+
+/** Sends frames on a new connection, and reads until it closes or `onFrame` returns false. */
+async function exchange(
+  { node }: FuzzedNode,
+  frames: Uint8Array,
+  onFrame: Parameters<FrameReader["push"]>[1],
+): Promise<void> {
+  const socket = await dial(node.address);
+  socket.write(encodeFrame((writer) => encodeHandshake(writer, CLIENT)));
+  socket.write(frames);
+  const reader = new FrameReader(2 ** 30);
+  let wantsMore = true;
+  try {
+    for await (const chunk of socket) {
+      reader.push(chunk as Buffer, (...frame) => (wantsMore = onFrame(...frame)));
+      if (!wantsMore) return;
+    }
+  } catch (error) {
+    if (error instanceof assert.AssertionError) throw error;
+  }
+}
+
+/** Returns a record as a backup has it. Its dots may claim to be from the actors of stored rows. */
+function recordFor(values: FieldValues, { node }: FuzzedNode, key: Key): Uint8Array {
+  const row = node.host.row(key);
+  const stored = row instanceof Uint8Array ? decodeRecord(row)?.context[0] : undefined;
+  const other = { high: 1, low: 2, epoch: Math.min(values.unsigned(), EPOCH_MAX) };
+  const { high, low, epoch } = (values.flag() ? stored : undefined) ?? other;
+  const first = values.unsigned(1_000);
+  const dots = values.list((index): Dot => {
+    const n = first > 2 ** 40 ? first - index : first + index + 1;
+    const head = values.pick(["", "\0".repeat(8), "\x7f".repeat(14), "\xff".repeat(20)]);
+    const payload = bytesOf(head + values.text("1"));
+    const kind = values.isWrong() ? values.random.integer(7) : values.pick([REGISTER, COUNT]);
+    return { high, low, epoch, n, kind, path: pathFor(values, index), payload };
+  });
+  const distinct = [...new Set(dots)].sort(compareDots);
+  const resets = distinct.slice(0, values.isOdd() ? 1 : 0).map((dot) => {
+    return { ...dot, since: values.unsigned(), sum: values.number() };
+  });
+  const record = new CausalRecord(contextOf(distinct), values.oneIn(4) ? [] : distinct, resets);
+  return encodeRecord(record).slice();
+}
+
+function partitionFields(values: FieldValues, { node }: FuzzedNode) {
+  const epoch = values.bounded(node.layout().epoch);
+  return { id: values.unsigned(), epoch, partition: values.bounded(values.random.integer(16)) };
+}
+
+const BULK_REQUESTS = Object.values({
+  "rows-request": (values, target) => ({
+    kind: "rows-request",
+    ...partitionFields(values, target),
+    bytesMax: values.unsigned(),
+    position: bytesOf(values.text("")),
+    bucket: values.flag() ? values.text("default") : undefined,
+  }),
+  "keys-request": (values, target) => ({
+    kind: "keys-request",
+    ...partitionFields(values, target),
+    isHinted: values.flag(),
+    isFirstOnly: values.flag(),
+    position: bytesOf(values.text("")),
+    prefix: values.text(values.pick(["", "d", "default/", "default#/", keyFor(values)])),
+    tuplesFrom: values.text(values.pick(["", NO_TUPLES])),
+  }),
+  "record-request": (values, target) => {
+    const fields = { ...partitionFields(values, target), isCas: values.flag() };
+    return { kind: "record-request", ...fields, key: keyFor(values) };
+  },
+  "merge-request": (values, target) => ({
+    kind: "merge-request",
+    ...partitionFields(values, target),
+    records: values.list(() => {
+      const key = values.oneIn(4)
+        ? rowKeyOf(keyOf("default", values.keyName()), 1)
+        : keyFor(values);
+      return { key, record: values.isAdmin ? recordFor(values, target, key) : valueFor(values) };
+    }),
+  }),
+  "register-keys-request": (values, target) => ({
+    kind: "register-keys-request",
+    ...partitionFields(values, target),
+    list: values.unsigned(),
+    page: values.unsigned(0),
+    prefix: values.text(""),
+  }),
+  "change-feed-request": (values) => {
+    const [id, from] = [values.unsigned(), values.unsigned()];
+    return { kind: "change-feed-request", id, from, prefix: values.text("") };
+  },
+} satisfies Generators<BulkRequest, FuzzedNode>);
+
+/** The parameters of the admin methods that have any. */
+const ADMIN_PARAMS: Partial<Record<AdminMethod, (values: FieldValues, to: FuzzedNode) => object>> =
+  {
+    "events.list": (values) => ({ limit: values.number() }),
+    "hints.deliver": (values) => ({ target: values.textNamed("target") }),
+    "hints.drop": (values) => ({ target: values.textNamed("target") }),
+    "repair.status": (values) => ({ partition: values.number() }),
+    "repair.compare": (values) => ({ partition: values.number() }),
+    "repair.list": (values) => ({ partition: values.unsigned(), from: values.unsigned() }),
+    "layout.revert": (values) => ({ changeId: values.unsigned() }),
+    "layout.await": (values) => ({ epoch: values.unsigned(1) }),
+    "layout.change": (values, { node }) => {
+      const members = values.isWrong() ? [] : node.layout().nodes;
+      const added = values.list((index) => ({
+        id: values.text(`a${index}`),
+        address: "127.0.0.1:1",
+      }));
+      const nodes = [...members, ...added].map(({ id, address }) => ({
+        id,
+        address: values.isWrong() ? values.oddText() : address,
+        weight: values.unsigned(100),
+        zone: values.textNamed("zone"),
+        region: values.isWrong() ? values.textNamed("region") : undefined,
+        workers: values.isWrong() ? values.unsigned() : undefined,
+      }));
+      const target = {
+        nodes,
+        replicas: values.unsigned(2),
+        regionReplicas: values.isWrong() ? { east: values.unsigned() } : undefined,
+        strategy: values.pick(STRATEGIES),
+        virtualNodes: values.isOdd() ? values.unsigned() : undefined,
+        isForced: values.flag(),
+      };
+      const lost = values.isOdd() ? values.list(() => values.textNamed("node")) : undefined;
+      return { baseEpoch: values.bounded(node.layout().epoch), target, lost };
+    },
+    "bucket.change": (values) => {
+      const settings = Object.entries({
+        mode: values.pick(DECLARED_MODES),
+        policy: values.pick(LIMIT_POLICIES),
+        r: values.unsigned(),
+        w: values.pick(NAMED_LEVELS),
+        ttlMs: values.unsigned(),
+        maxBytes: values.unsigned(),
+        maxKeys: values.unsigned(),
+      }).flatMap(([name, value]) =>
+        values.oneIn(3) ? [[name, values.isOdd() ? null : value]] : [],
+      );
+      return { bucket: values.textNamed("bucket"), change: Object.fromEntries(settings) as object };
+    },
+    "keyspace-events.change": (values) => ({ flags: values.text("g$lshzxetKE") }),
+    "subscribers.report": (values) => ({
+      node: values.textNamed("node"),
+      listener: values.text(),
+      sequence: values.unsigned(),
+      counts: values.list(() => [values.pick(["c", "p", "s"]) + values.text(), values.unsigned()]),
+    }),
+  };
+const CHANGING_METHODS = /change|force|revert|pause/;
+
+interface Frame {
+  readonly message: unknown;
+  readonly bytes: Uint8Array;
+}
+
+function frameOf<Message>(
+  message: Message,
+  encode: (writer: ByteWriter, message: Message) => void,
+): Frame {
+  return { message, bytes: encodeFrame((writer) => encode(writer, message)) };
+}
+
+function drawFrame(values: FieldValues, target: FuzzedNode): Frame {
+  if (values.oneIn(8)) {
+    const request = forwardRequest(NATIVE_PORT.draw(values, target));
+    return frameOf(values.oneIn(4) ? LAYOUT_REQUEST : request, encodeMessage);
+  }
+  if (values.oneIn(32)) {
+    const member = values.textNamed("node") as NodeId;
+    return frameOf({ kind: "relay-request", member } as const, encodeRouting);
+  }
+  if (values.flag()) return frameOf(values.pick(BULK_REQUESTS)(values, target), encodeBulk);
+  const drawn = values.pick(ADMIN_METHODS);
+  const method = values.isAdmin || !CHANGING_METHODS.test(drawn) ? drawn : "repair.list";
+  const params = JSON.stringify(ADMIN_PARAMS[method]?.(values, target) ?? {});
+  const json = values.isWrong() ? values.oddText() : params;
+  return frameOf({ id: values.unsigned(), method, json }, (writer, admin) => {
+    encodeAdmin(writer, "adminRequest", admin);
+  });
+}
+
+/**
+ * Frames that may be malformed, so that the node closes the connection. Each one therefore has its
+ * own. A status request follows it, whose response shows that the node has processed the frame.
+ */
+export const FRAME_PORT: FuzzedPort<Frame> = {
+  name: "native frames",
+  roundRequests: 32,
+  draw(values, target) {
+    const { message, bytes } = drawFrame(values, target);
+    if (!values.isWrong()) return { message, bytes };
+    const head = bytes.subarray(0, FRAME_HEADER_BYTES);
+    const frame = Buffer.concat([head, values.corrupt(bytes.subarray(FRAME_HEADER_BYTES))]);
+    frame.writeUInt32BE(frame.length - 4);
+    return { message: { corrupted: message, frame }, bytes: frame };
+  },
+  describe: ({ message }) => message,
+  async send(frames, target): Promise<RoundResult> {
+    let succeeded = 0;
+    const send = async ({ bytes }: Frame): Promise<void> => {
+      await exchange(target, Buffer.concat([bytes, encodeFrame(encodeStatusRequest)]), (kind) => {
+        if (kind === FRAME_KIND.statusResponse) succeeded++;
+        return kind !== FRAME_KIND.statusResponse && kind !== FRAME_KIND.relayAccepted;
+      });
+    };
+    await Promise.all(frames.map(send));
+    return { handled: frames.length, succeeded };
+  },
+};
