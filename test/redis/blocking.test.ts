@@ -140,10 +140,10 @@ test("blocking: BLMOVE does not repeat a push whose outcome is unknown", async (
   await using node = await redisNode();
   using raw = new RawRedisClient(node.port);
   await raw.send("RPUSH source a");
-  const send = Reflect.get(SessionKeyspace.prototype, "send");
+  const send = Reflect.get(SessionKeyspace.prototype, "request");
   t.mock.method(
     SessionKeyspace.prototype,
-    "send",
+    "request",
     async function (this: SessionKeyspace, request: ClientRequest) {
       const done = await send.call(this, request);
       if (!request.key.includes("target")) return done;

@@ -4,7 +4,7 @@ import { connect } from "node:net";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { RespServer } from "#src/gateway/redis/resp-server.ts";
-import { ValueQuota } from "#src/gateway/redis/session/value-quota.ts";
+import { TransactionWrites } from "#src/server/runtime/transaction-writes.ts";
 import type { NodeSettings } from "#src/server/config/node-settings.ts";
 import { runRedisProgram as runProgram } from "#src/gateway/redis/lazy-program-runner.ts";
 import { startNode } from "#src/server/lifecycle/start-node.ts";
@@ -70,17 +70,16 @@ test("memory: at the limit, writes fail with OOM while reads and deletes go on",
 
 test("memory: commands that compute large values take turns, and keep their order", async (t) => {
   await using node = await serve({});
-  const acquire = t.mock.method(ValueQuota.prototype, "acquire");
+  const whenRoom = t.mock.method(TransactionWrites.prototype, "whenRoom");
   const keys = ["a", "b", "c", "d", "e"];
   const runs = keys.map((key) => node.run([`SETRANGE ${key} 9000000 x`, `APPEND ${key} y`]));
   for (const lengths of await Promise.all(runs)) {
     assert.deepEqual(lengths, [":9000001", ":9000002"]);
   }
   assert.ok(
-    acquire.mock.calls.some(({ result }) => result !== undefined),
+    whenRoom.mock.calls.some(({ result }) => result !== undefined),
     "no command waited",
   );
-  // A value of the largest size needs the whole quota.
   assert.deepEqual(await node.run(["SETRANGE f 16777215 x"]), [":16777216"]);
 });
 

@@ -1,12 +1,9 @@
 /** Runs the scripts and `MULTI` blocks that gateways send to this node as a slot's coordinator. */
 import { failed } from "../../core/protocol/outcomes.ts";
 import type { ProgramRunner } from "../../server/runtime/program-runner.ts";
-import { CommandTable } from "./commands/command-table.ts";
-import { COMMAND_GROUPS } from "./commands/groups.ts";
+import { COMMANDS } from "./commands/groups.ts";
 import { decodeBatch, encodeResults } from "./session/program.ts";
 import { runPrograms } from "./session/program-session.ts";
-
-const COMMANDS = new CommandTable(COMMAND_GROUPS);
 
 export const runEncodedPrograms: ProgramRunner = async (bytes, store) => {
   const batch = decodeBatch(bytes);

@@ -21,8 +21,8 @@ import { KeyPages } from "../../client/scan/key-pages.ts";
 import { type Address, formatAddress } from "../../net/tcp/address.ts";
 import { PubSub, type Subscriber } from "./session/pubsub.ts";
 import type { CommandLimits } from "./resp/command-reader.ts";
-import { CommandTable } from "./commands/command-table.ts";
-import { COMMAND_GROUPS } from "./commands/groups.ts";
+import type { CommandTable } from "./commands/command-table.ts";
+import { COMMANDS } from "./commands/groups.ts";
 import { BlockedClients } from "./session/blocked-clients.ts";
 import { ConcurrencyLimit } from "./session/concurrency-limit.ts";
 import { RespConnection } from "./resp-connection.ts";
@@ -38,7 +38,6 @@ import { WaitingBackend } from "./waiting-backend.ts";
 import { CatalogueClient } from "../../client/api/catalogue-client.ts";
 import type { MemoryStatus } from "../../core/node/status.ts";
 import { UNAUTHENTICATED, type UnauthenticatedEntry } from "../../net/tcp/unauthenticated-pool.ts";
-import { ValueQuota } from "./session/value-quota.ts";
 import type { BucketUsageReport } from "../../core/replication/size-limit/admin.ts";
 
 const ARGS_MAX = 1_048_576;
@@ -56,7 +55,7 @@ export class RespServer implements RespServerState {
   readonly concurrencyLimit: ConcurrencyLimit;
   readonly pages: KeyPages;
   readonly catalogue: CatalogueClient;
-  readonly commands: CommandTable = new CommandTable(COMMAND_GROUPS);
+  readonly commands: CommandTable = COMMANDS;
   readonly tokens: TokenFile | undefined;
   readonly sessions: Map<number, RedisSession> = new Map();
   readonly settings: ResolvedSettings;
@@ -65,7 +64,6 @@ export class RespServer implements RespServerState {
   commandCount = 0;
   port = 0;
   readonly valueBytesMax: number;
-  readonly valueQuota: ValueQuota;
   readonly slots: SlotMap | undefined;
   /** The bound address, with the actual port. */
   address = "";
@@ -123,7 +121,6 @@ export class RespServer implements RespServerState {
     const { valueBytesMax, inFlightMax } = node.settings.config;
     this.concurrencyLimit = new ConcurrencyLimit(inFlightMax);
     this.valueBytesMax = valueBytesMax;
-    this.valueQuota = new ValueQuota(valueBytesMax);
     this.#limits = {
       argsMax: ARGS_MAX,
       argBytesMax: valueBytesMax,

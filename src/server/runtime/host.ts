@@ -79,6 +79,7 @@ import { RequestStats } from "./request-stats.ts";
 import { MemoryBudget } from "./memory-budget.ts";
 import { type GatedRequest, RequestGate } from "./request-gate.ts";
 import type { BucketUsageReport } from "../../core/replication/size-limit/admin.ts";
+import { TransactionWrites } from "./transaction-writes.ts";
 
 /** Receives the outcome of a request that was submitted from this process. */
 
@@ -186,6 +187,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   /** Runs the programs of the transactions that this node coordinates. */
   runProgram: ProgramRunner | undefined = undefined;
   readonly #gate: RequestGate;
+  readonly #transactionWrites: TransactionWrites;
   readonly #requestTimeoutMs: number;
   readonly #valueBytesMax: number;
   readonly #node: Node;
@@ -237,6 +239,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     );
     this.#requestTimeoutMs = deps.config.requestTimeoutMs;
     this.#valueBytesMax = deps.config.valueBytesMax;
+    this.#transactionWrites = new TransactionWrites(this.#requestTimeoutMs);
     this.#gate = new RequestGate({
       isSaturated: () => this.#batch.length >= this.#node.freeCapacity,
       start: (id, request, timeoutMs) => this.#start(id, request, timeoutMs),
@@ -588,6 +591,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     if (kind === "program-due") return void setImmediate(() => void this.#runProgram(event));
     if (kind === "request-finished") {
       this.requests.add(event);
+      if (event.operation === "transaction") this.#transactionWrites.onFinished(event.key);
       recordSpan(this.id, event);
       for (const listener of this.#requestListeners) listener(event);
       return;
@@ -691,19 +695,33 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       account.set(account.bytes + bytes);
       return account.isClosed ? RUN_EVICTED : undefined;
     };
+    const writes = this.#transactionWrites;
+    // The writes of an earlier run of this program are discarded.
+    writes.release(run);
+    let writtenBytes = 0;
+    const whenRoom = (): Promise<void> | undefined => writes.whenRoom(run);
     const step = (request: ClientRequest): Outcome => {
+      const bytes = isReadOnly(request.operation) ? 0 : request.value.length;
+      writes.onWrite(run, request.key, (writtenBytes += bytes));
       const envelope = { id: 0, timeoutMs: 0, wallMs: Date.now(), forwarded: false };
       const stamped = withEnvelope(request, envelope);
       return (
         this.memory.checkRequest(request) ??
-        hold(isReadOnly(request.operation) ? 0 : request.value.length) ??
+        hold(bytes) ??
         this.#callNode((now) => this.#node.step(now, run, stamped)) ??
         this.#rejection()
       );
     };
     const { subscribers } = this;
     const { catalogue } = this.layout();
-    const store = { step, hold, valueBytesMax: this.#valueBytesMax, subscribers, catalogue };
+    const store = {
+      step,
+      hold,
+      whenRoom,
+      valueBytesMax: this.#valueBytesMax,
+      subscribers,
+      catalogue,
+    };
     let end: Awaited<ReturnType<ProgramRunner>>;
     try {
       end =

@@ -16,6 +16,8 @@ export interface ProgramStore {
   step(request: ClientRequest): Outcome;
   /** Counts memory that the run keeps until it ends. After a failure, the run must end. */
   hold(bytes: number): Failed | undefined;
+  /** Returns a promise while other runs hold too many large writes. Call it again afterward. */
+  whenRoom(): Promise<void> | undefined;
 }
 
 export const RUN_EVICTED: Failed = failed(

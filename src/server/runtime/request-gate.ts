@@ -13,8 +13,8 @@ import type { Key } from "../../core/model/ring/key.ts";
 import { type Failed, failed } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 
-const LARGE_BYTES_MIN = 16 * 1024;
-const RUNNING_BYTES_MAX = 8 * 1024 * 1024;
+export const LARGE_BYTES_MIN: number = 16 * 1024;
+export const RUNNING_BYTES_MAX: number = 8 * 1024 * 1024;
 const RETRY_AFTER_MS = 100;
 
 export interface GatedRequest {

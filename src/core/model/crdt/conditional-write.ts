@@ -1,6 +1,6 @@
 /**
  * A conditional write: a mutation that the key's preferred coordinator applies only if the parts
- * that it names are unchanged since a read. `update` and the Redis gateway both use it.
+ * that it names are unchanged since a read. `update` uses it.
  *
  * The condition compares live dots and not contexts. A delete therefore counts as a change, while
  * tombstone GC and context pruning do not.

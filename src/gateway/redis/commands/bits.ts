@@ -8,20 +8,15 @@ import type { CommandArgs } from "../resp/command-reader.ts";
 import type { RespReply } from "../resp/reply.ts";
 import type { CommandResult } from "../session/command-spec.ts";
 import type { Part } from "../session/key-snapshot.ts";
-import type { DataSession } from "../session/data-session.ts";
-import { type DataCommand, readCommand, writeCommand } from "./command.ts";
+import type { DataSession, TransactionSession } from "../session/data-session.ts";
+import { type DataCommand, readCommand, writeCommand, isolatedCommand } from "./command.ts";
 import { CollectionOps } from "./support/collection-ops.ts";
 import { inPages } from "./support/part-pages.ts";
-import {
-  growValue,
-  readText,
-  rewrite,
-  STORE_OVERRIDES,
-  WHOLE_VALUE_NOTE,
-} from "./support/replacement.ts";
+import { growValue, readText, rewrite } from "./support/replacement.ts";
+import type { Task } from "../session/task.ts";
+import { STORE_OVERRIDES, WHOLE_VALUE } from "./support/concurrency-notes.ts";
 
 const texts = new CollectionOps("text");
-const REWRITTEN = { concurrencyNote: WHOLE_VALUE_NOTE };
 const ONES = Uint8Array.from({ length: 256 }, (_, byte) => bitCount(byte));
 
 export const BIT_COMMANDS: readonly DataCommand[] = [
@@ -29,12 +24,13 @@ export const BIT_COMMANDS: readonly DataCommand[] = [
     const offset = parseBitOffset(args[2]);
     return texts.query(session, args, (parts) => bitAt(parts.get("") ?? EMPTY_BYTES, offset));
   }),
-  writeCommand(
+  isolatedCommand(
+    "write",
     "setbit",
     4,
     "Sets the bit at an offset and returns its previous value.",
     set,
-    REWRITTEN,
+    WHOLE_VALUE,
   ),
   readCommand("bitcount", -2, "Counts the set bits, optionally within a range.", count),
   readCommand("bitpos", -3, "Finds the first set or clear bit, optionally within a range.", find),
@@ -48,13 +44,19 @@ export const BIT_COMMANDS: readonly DataCommand[] = [
       keys: { first: 2, last: -1, step: 1 },
     },
   ),
-  writeCommand("bitfield", -2, "Reads, sets and increments integer bit fields.", fields, REWRITTEN),
+  writeCommand(
+    "bitfield",
+    -2,
+    "Reads, sets and increments integer bit fields.",
+    fields,
+    WHOLE_VALUE,
+  ),
   readCommand("bitfield_ro", -2, "Reads integer bit fields.", (session, args) =>
     fields(session, args, true),
   ),
 ];
 
-function set(session: DataSession, args: CommandArgs): CommandResult {
+function set(session: TransactionSession, args: CommandArgs): RespReply {
   const offset = parseBitOffset(args[2]);
   const bit = parseChoice(args[3], ["0", "1"], "ERR bit is not an integer or out of range");
   return rewrite(session, args[1]!, (before = EMPTY_BYTES) => {
@@ -119,28 +121,26 @@ const OPERATIONS = {
 };
 
 /** Implements `BITOP`. It reads the source values one at a time, because each may be large. */
-async function combine(
+function* combine(
   session: DataSession,
   [, arg, into, first, ...others]: CommandArgs,
-): Promise<RespReply> {
+): Task<RespReply> {
   const name = parseChoice(arg, ["AND", "OR", "XOR", "NOT"]);
   if (name === "NOT" && others.length > 0) {
     throw new RedisError("ERR BITOP NOT must be called with a single source key.");
   }
-  const valueOf = async (key: Uint8Array): Promise<Uint8Array> =>
-    (await readText(session, key)) ?? EMPTY_BYTES;
-  let result = await valueOf(first!);
+  let result = (yield* readText(session, first!)) ?? EMPTY_BYTES;
   if (name === "NOT") result = result.map((byte) => ~byte);
   else {
     const operation = OPERATIONS[name];
     for (const key of others) {
-      const value = await valueOf(key);
+      const value = (yield* readText(session, key)) ?? EMPTY_BYTES;
       result = growValue(session, result, value.length).map((byte, at) =>
         operation(byte, value[at] ?? 0),
       );
     }
   }
-  await texts.replace(session, into!, inPages<Part>(result.length === 0 ? [] : [["", result]]));
+  yield* texts.replace(session, into!, inPages<Part>(result.length === 0 ? [] : [["", result]]));
   return result.length;
 }
 
@@ -160,7 +160,7 @@ function fields(session: DataSession, args: CommandArgs, isReadOnly = false): Co
     throw new RedisError("ERR BITFIELD_RO only supports the GET subcommand");
   }
   const length = written.reduce((most, { field }) => Math.max(most, field.bytesNeeded), 0);
-  return rewrite(session, args[1]!, (before = EMPTY_BYTES) => {
+  const compute = (before: Uint8Array = EMPTY_BYTES): { value?: Uint8Array; reply: RespReply } => {
     const value = growValue(session, before, length);
     const reply = steps.map(({ subcommand, field, number, overflow }) => {
       const old = field.read(value);
@@ -170,7 +170,11 @@ function fields(session: DataSession, args: CommandArgs, isReadOnly = false): Co
       return subcommand === "SET" ? old : field.read(value);
     });
     return bytesEqual(value, before) ? { reply } : { value, reply };
-  });
+  };
+  if (written.length === 0) {
+    return texts.query(session, args, (parts) => compute(parts.get("")).reply);
+  }
+  return session.isolate(args, (transaction) => rewrite(transaction, args[1]!, compute));
 }
 
 function parseFieldSteps(args: CommandArgs): readonly FieldStep[] {

@@ -8,7 +8,7 @@ import { scoreOf } from "../../../core/model/crdt/score.ts";
 import { parseChoice, parseDouble } from "../resp/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError, toErrorReply, WRONG_TYPE } from "../resp/redis-error.ts";
-import { DoubleReply, NullArray, type RespReply } from "../resp/reply.ts";
+import { DoubleReply, NullArray, type RespReply, ErrorReply } from "../resp/reply.ts";
 import { type Attempted, TRY_LATER } from "../session/blocked-clients.ts";
 import { type KeySpec, NO_KEYS, TWO_KEYS } from "../session/command-spec.ts";
 import type { DataSession } from "../session/data-session.ts";
@@ -20,7 +20,8 @@ import { move } from "./lists.ts";
 import { ClaimedElements } from "./support/claimed-elements.ts";
 import { CollectionOps, nameReply, parseMultiPop } from "./support/collection-ops.ts";
 import { pagedReply } from "./support/paged-reply.ts";
-import { inPages } from "./support/part-pages.ts";
+import { inPages, allOf } from "./support/part-pages.ts";
+import { type Task, runTask } from "../session/task.ts";
 
 type End = "first" | "last";
 
@@ -107,11 +108,11 @@ function popCommand(
     keys,
     summary: summaryOf(name),
     concurrencyNote: type.concurrencyNote,
-    run: async (session, args) => {
+    run: function* (session, args) {
       const pop = parse(args);
       for (const key of pop.keys) {
-        const parts = await popParts(session, type, key, pop);
-        if (parts.length > 0) return popReply(session, type, key, pop, parts);
+        const parts = yield* popParts(session, type, key, pop);
+        if (parts.length > 0) return yield* popReply(session, type, key, pop, parts);
       }
       return new NullArray();
     },
@@ -127,19 +128,19 @@ function popCommand(
   };
 }
 
-async function attemptPop(
+function* attemptPop(
   session: RedisSession,
   type: Poppable,
   pop: Pop,
   isFirst: boolean,
-): Promise<Attempted> {
+): Task<Attempted> {
   let miss: typeof TRY_LATER | undefined;
   let wrongType: GrammeError | undefined;
   for (const key of pop.keys) {
     try {
       // Each claim slows down the other commands of its list, so a huge pop makes none.
       const isClaiming = type === LIST && (pop.count ?? 1) <= PAGE_PARTS_MAX;
-      const reply = await (isClaiming ? claimFrom : removeFrom)(session, type, key, pop);
+      const reply = yield* (isClaiming ? claimFrom : removeFrom)(session, type, key, pop);
       if (reply === TRY_LATER) miss = TRY_LATER;
       else if (reply !== undefined) return reply;
     } catch (error) {
@@ -151,76 +152,76 @@ async function attemptPop(
   return miss;
 }
 
-async function claimFrom(
+function* claimFrom(
   session: RedisSession,
   type: Poppable,
   key: Uint8Array,
   pop: Pop,
-): Promise<Attempted> {
-  const claim = new ClaimedElements(session.keyspace, redisKey(session.bucket, key));
-  await claim.claim(pop.end, pop.count ?? 1);
+): Task<Attempted> {
+  const claim = new ClaimedElements(session, redisKey(session.bucket, key));
+  yield* claim.claim(pop.end, pop.count ?? 1);
   if (claim.parts.length === 0) return claim.isContended ? TRY_LATER : undefined;
-  const reply = await popReply(session, type, key, pop, claim.parts);
-  session.afterReply = (isDelivered) => claim.settle(isDelivered);
+  const reply = yield* popReply(session, type, key, pop, claim.parts);
+  session.afterReply = async (isDelivered) => runTask(claim.settle(isDelivered));
   return reply;
 }
 
-async function removeFrom(
+function* removeFrom(
   session: RedisSession,
   type: Poppable,
   key: Uint8Array,
   pop: Pop,
-): Promise<Attempted> {
+): Task<Attempted> {
   let parts: readonly Part[];
   try {
-    parts = await popParts(session, type, key, pop);
+    parts = yield* popParts(session, type, key, pop);
   } catch (error) {
     // Another attempt would hide that parts may have been lost.
     if (GrammeError.is(error, "OUTCOME_UNKNOWN")) return toErrorReply(error);
     throw error;
   }
   if (parts.length === 0) {
-    return type === LIST && (await isList(session, key)) ? TRY_LATER : undefined;
+    return type === LIST && (yield* isList(session, key)) ? TRY_LATER : undefined;
   }
   session.afterReply = async (isDelivered) => {
     if (isDelivered) return;
-    for await (const page of inPages(parts)) {
-      const steps = page.map(([name, value]) => type.ops.put(name, value, "if-absent"));
+    for (let at = 0; at < parts.length; at += PAGE_PARTS_MAX) {
+      const steps = parts
+        .slice(at, at + PAGE_PARTS_MAX)
+        .map(([name, value]) => type.ops.put(name, value, "if-absent"));
       const putBack = type.ops.mutate(session, key, steps, () => null);
       // The client that could receive an error is gone.
       await session.keyspace.resolve(putBack).catch(() => {});
     }
   };
-  return popReply(session, type, key, pop, parts);
+  return yield* popReply(session, type, key, pop, parts);
 }
 
 /** This is also true for a list whose elements are all claimed. */
-async function isList({ keyspace, bucket }: DataSession, key: Uint8Array): Promise<boolean> {
-  const done = await keyspace.send(summaryRequest(redisKey(bucket, key)));
+function* isList({ keyspace, bucket }: DataSession, key: Uint8Array): Task<boolean> {
+  const done = yield* keyspace.send(summaryRequest(redisKey(bucket, key)));
   return new KeySnapshot(done).summary.dataType === "list";
 }
 
-async function popParts(
+function popParts(
   session: DataSession,
   { ops }: Poppable,
   key: Uint8Array,
   { end, count = 1 }: Pop,
-): Promise<readonly Part[]> {
-  const parts: Part[] = [];
-  for await (const page of ops.pages(session, key).pop(end, count)) parts.push(...page);
-  return parts;
+): Task<readonly Part[]> {
+  return allOf(ops.pages(session, key).pop(end, count));
 }
 
-async function popReply(
+function* popReply(
   session: DataSession,
   type: Poppable,
   key: Uint8Array,
   { count }: Pop,
   parts: readonly Part[],
-): Promise<RespReply> {
+): Task<RespReply> {
   if (count === undefined) return [key, ...type.format(parts[0]!)];
   const format = type === LIST ? type.format : (part: Part) => [type.format(part)];
-  return [key, await pagedReply(session, "array", inPages(parts), format)];
+  return [key, yield* pagedReply(session, "array", inPages(parts), format)];
 }
 
 function moveCommand(name: string, arity: number): BlockingCommand {
@@ -237,28 +238,34 @@ function moveCommand(name: string, arity: number): BlockingCommand {
     concurrencyNote: LIST.concurrencyNote,
     run: (session, args) => {
       parse(args);
-      return move(session, args.slice(0, -1));
+      return move(session, args);
     },
     runBlocking: (session, args) =>
       session.server.blocked.wait(session, {
         keys: [args[1]!],
         timeoutMs: parse(args),
         consumes: true,
-        attempt: () => attemptMove(session, args.slice(0, -1)),
+        attempt: () => attemptMove(session, args),
       }),
   };
 }
 
-async function attemptMove(session: RedisSession, args: CommandArgs): Promise<Attempted> {
+function* attemptMove(session: RedisSession, args: CommandArgs): Task<Attempted> {
   let hasPushed = false;
   try {
-    const moved = await session.keyspace.resolve(move(session, args, () => (hasPushed = true)));
-    return moved ?? ((await isList(session, args[1]!)) ? TRY_LATER : undefined);
+    const moved = yield* move(session, args, () => (hasPushed = true));
+    // A transaction returns its error as a reply. This throws if the source has the wrong type.
+    if (moved instanceof ErrorReply) {
+      yield* LIST.ops.pages(session, args[1]!).select({ kind: "summary" });
+    }
+    return moved ?? ((yield* isList(session, args[1]!)) ? TRY_LATER : undefined);
   } catch (error) {
     // Each further attempt could add another copy to the destination.
     if (hasPushed && GrammeError.is(error, "OUTCOME_UNKNOWN")) return toErrorReply(error);
     // A destination of the wrong type ends the wait, but a source of the wrong type does not.
-    if (GrammeError.is(error, "WRONG_TYPE") && (await isList(session, args[1]!))) return WRONG_TYPE;
+    if (GrammeError.is(error, "WRONG_TYPE") && (yield* isList(session, args[1]!))) {
+      return WRONG_TYPE;
+    }
     throw error;
   }
 }

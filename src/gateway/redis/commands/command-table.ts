@@ -31,8 +31,10 @@ export class CommandTable implements CommandLookup {
   readonly #byShortName: Map<number, RedisCommand> = new Map();
   /** Commands that have subcommands, each mapped to the command that runs if none is given. */
   readonly #containers: Map<string, RedisCommand | undefined> = new Map();
+  readonly #internal: ReadonlyMap<string, RedisCommand>;
 
-  constructor(groups: readonly CommandGroup[]) {
+  constructor(groups: readonly CommandGroup[], internal: readonly RedisCommand[]) {
+    this.#internal = new Map(internal.map((command) => [command.name, command]));
     this.groups = groups;
     const commands = groups.flatMap((group) => group.commands);
     for (const { name } of commands) {
@@ -74,6 +76,14 @@ export class CommandTable implements CommandLookup {
     }
     if (arity > 0 ? args.length === arity : args.length >= -arity) return command;
     return new ErrorReply(`ERR wrong number of arguments for '${command.name}' command`);
+  }
+
+  /** Like `find`, and includes the internal commands. */
+  findInProgram(args: CommandArgs): RedisCommand | ErrorReply {
+    const found = this.find(args);
+    return found instanceof ErrorReply
+      ? (this.#internal.get(commandName(args[0]!)) ?? found)
+      : found;
   }
 
   #findByName(args: CommandArgs): RedisCommand | ErrorReply {

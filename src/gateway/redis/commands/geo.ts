@@ -29,9 +29,10 @@ import {
   rangesAround,
 } from "./support/geohash.ts";
 import { pagedReply } from "./support/paged-reply.ts";
-import { inPages, mapPages, type PartPages } from "./support/part-pages.ts";
+import { inPages, mapPages, type PartPages, loaded } from "./support/part-pages.ts";
 import type { Scored } from "./support/set-algebra.ts";
-import { STORE_OVERRIDES } from "./support/replacement.ts";
+import { STORE_OVERRIDES } from "./support/concurrency-notes.ts";
+import type { Task } from "../session/task.ts";
 
 const members = new CollectionOps("sorted-set");
 const UNIT_METERS: Readonly<Record<string, number>> = { M: 1, KM: 1000, FT: 0.3048, MI: 1609.34 };
@@ -198,9 +199,9 @@ function search(
   extras: readonly string[],
   isStoring = false,
 ): DataRunner {
-  return async (session, args) => {
+  return function* (session, args) {
     const pages = members.pages(session, args[isStoring ? 2 : 1]!);
-    const exists = (await pages.select({ kind: "summary" })).dataType !== undefined;
+    const exists = (yield* pages.select({ kind: "summary" })).dataType !== undefined;
     const destination = isStoring ? args[1] : undefined;
     const query: Search = {
       options: new Set(),
@@ -218,19 +219,19 @@ function search(
       const values = args.slice(at, (at += arity));
       // Redis does not look at the radius around a member of a missing key.
       if (!exists && index < implied.length && implied === AROUND_MEMBER) continue;
-      await applyOption(query, option, values, exists ? pages : undefined);
+      yield* applyOption(query, option, values, exists ? pages : undefined);
     }
     checkOptions(query, implied.length > 0 ? undefined : textOf(args[0]!));
-    return replyOf(session, query, exists ? await findMatches(pages, query) : []);
+    return yield* replyOf(session, query, exists ? yield* findMatches(pages, query) : []);
   };
 }
 
-async function applyOption(
+function* applyOption(
   query: Search,
   option: string,
   values: CommandArgs,
   pages: PartPages | undefined,
-): Promise<void> {
+): Task<void> {
   const { options } = query;
   const rivals = RIVALS.find((pair) => pair.some((each) => each === option));
   if (rivals?.some((each) => each !== option && options.has(each))) {
@@ -246,7 +247,7 @@ async function applyOption(
     if (query.count < 1) throw new RedisError("ERR COUNT must be > 0");
   } else if (option === "FROMMEMBER" && pages !== undefined) {
     const name = bytesToBinary(values[0]!);
-    const score = (await pages.select({ kind: "rank", name })).parts("sorted-set").get(name);
+    const score = (yield* pages.select({ kind: "rank", name })).parts("sorted-set").get(name);
     if (score === undefined) throw new RedisError("ERR could not decode requested zset member");
     query.center = decodePosition(scoreOf(score));
   } else if (option.startsWith("BY")) {
@@ -279,19 +280,20 @@ function checkOptions({ options, destination }: Search, name: string | undefined
 }
 
 /** Reads the cells around the center, and returns the matches by their distance. */
-async function findMatches(
+function* findMatches(
   pages: PartPages,
   { options, center, reach, unit, count }: Search,
-): Promise<readonly Match[]> {
+): Task<readonly Match[]> {
   const [east = 0, north = east] = reach;
   const matches = new BTree<Match>();
   const wanted = options.has("ANY") ? count : Infinity;
   for (const [min, max] of rangesAround(center, east, north)) {
-    for await (const page of pages.range({
+    for (const next of pages.range({
       by: "score",
       min: { score: min },
       max: { score: max, isOpen: true },
     })) {
+      const page = yield* loaded(next);
       for (const [name, value] of page) {
         const score = scoreOf(value);
         const position = decodePosition(score);
@@ -314,7 +316,7 @@ function replyOf(
   session: DataSession,
   { options, destination }: Search,
   matches: readonly Match[],
-): Promise<RespReply> {
+): Task<RespReply> {
   if (destination !== undefined) {
     const parts = mapPages(inPages(matches), ({ name, score, distance }) => {
       return [name, encodeScore(options.has("STOREDIST") ? distance : score)] as const;

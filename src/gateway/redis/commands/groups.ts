@@ -1,5 +1,5 @@
 /** All supported commands, grouped as in `docs/reference/redis.md`. */
-import type { CommandGroup } from "./command-table.ts";
+import { type CommandGroup, CommandTable } from "./command-table.ts";
 import { BLOCKING_COMMANDS } from "./blocking.ts";
 import { CLIENT_COMMANDS } from "./clients.ts";
 import { CLUSTER_COMMANDS } from "./cluster.ts";
@@ -15,11 +15,11 @@ import { SORT_COMMANDS } from "./sort.ts";
 import { SORTED_SET_COMMANDS } from "./sorted-sets.ts";
 import { STRING_COMMANDS } from "./strings.ts";
 import { TRANSACTION_COMMANDS } from "./transactions.ts";
-import { WHOLE_KEY_COMMANDS } from "./whole-keys.ts";
+import { WHOLE_KEY_COMMANDS, WRITE_IF_UNCHANGED } from "./whole-keys.ts";
 import { BIT_COMMANDS } from "./bits.ts";
-import { HYPERLOGLOG_COMMANDS } from "./hyperloglog.ts";
+import { HYPERLOGLOG_COMMANDS, MERGE_SKETCH } from "./hyperloglog.ts";
 import { COMBINING_COMMANDS } from "./sorted-set-algebra.ts";
-import { LIST_COMMANDS } from "./lists.ts";
+import { LIST_COMMANDS, REMOVE_AT } from "./lists.ts";
 import { STREAM_GROUP_COMMANDS } from "./stream-groups.ts";
 import { STREAM_INFO_COMMANDS } from "./stream-info.ts";
 import { PENDING_COMMANDS } from "./stream-pending.ts";
@@ -28,6 +28,7 @@ import { STREAM_COMMANDS } from "./streams.ts";
 import { SUBSCRIPTION_COMMANDS } from "./subscriptions.ts";
 import { SCRIPT_COMMANDS } from "./scripts.ts";
 import { CONSISTENCY_COMMANDS } from "./consistency.ts";
+import { PUT_BACK } from "./support/claimed-elements.ts";
 
 export const COMMAND_GROUPS: readonly CommandGroup[] = [
   { name: "connection", commands: [...CONNECTION_COMMANDS, ...CLIENT_COMMANDS] },
@@ -60,3 +61,10 @@ export const COMMAND_GROUPS: readonly CommandGroup[] = [
   { name: "transactions", commands: TRANSACTION_COMMANDS },
   { name: "consistency", commands: CONSISTENCY_COMMANDS },
 ];
+
+export const COMMANDS: CommandTable = new CommandTable(COMMAND_GROUPS, [
+  MERGE_SKETCH,
+  PUT_BACK,
+  REMOVE_AT,
+  WRITE_IF_UNCHANGED,
+]);

@@ -3,7 +3,7 @@
  * with a write to another.
  */
 import { bytesToBinary } from "../../../core/base/utf8.ts";
-import type { CommandResult, StoreCall } from "../session/command-spec.ts";
+import type { StoreCall } from "../session/command-spec.ts";
 import { type DataCommand, readCommand, writeCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import {
@@ -18,6 +18,8 @@ import { arityError } from "../resp/redis-error.ts";
 import { OK, type RespReply } from "../resp/reply.ts";
 import type { DataSession } from "../session/data-session.ts";
 import { FIELD_NUMBER_COMMANDS } from "./numbers.ts";
+import { DECIDED } from "./support/concurrency-notes.ts";
+import type { Task } from "../session/task.ts";
 
 const hash = new CollectionOps("hash");
 const NEWEST = {
@@ -36,10 +38,7 @@ export const HASH_COMMANDS: readonly DataCommand[] = [
     (session, args) => setFields(session, args, true),
     NEWEST,
   ),
-  writeCommand("hsetnx", 4, "Sets a field if it does not exist.", setNewField, {
-    concurrencyNote:
-      "Decided by the key's coordinator. A network partition can produce two coordinators.",
-  }),
+  writeCommand("hsetnx", 4, "Sets a field if it does not exist.", setNewField, DECIDED),
   readCommand("hget", 3, "Returns the value of a field.", (session, args) => {
     return queryField(session, args, (value) => value ?? null);
   }),
@@ -120,7 +119,7 @@ function setNewField(session: DataSession, args: CommandArgs): StoreCall {
   return hash.mutate(session, args[1]!, [step], (before) => (before.size === 0 ? 1 : 0));
 }
 
-function randomFields(session: DataSession, args: CommandArgs): CommandResult {
+function randomFields(session: DataSession, args: CommandArgs): Task<RespReply> {
   const pages = hash.pages(session, args[1]!);
   if (args.length === 2) return firstName(pages.random(1));
   const count = parseSampleCount(args, "WITHVALUES");

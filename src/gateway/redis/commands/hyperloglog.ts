@@ -2,25 +2,33 @@
  * The HyperLogLog commands, which estimate the number of distinct elements. The sketch is stored as
  * a string value.
  */
-import { ALL_KEYS, type CommandResult } from "../session/command-spec.ts";
-import { type DataCommand, readCommand, writeCommand } from "./command.ts";
+import { ALL_KEYS } from "../session/command-spec.ts";
+import {
+  type DataCommand,
+  readCommand,
+  writeCommand,
+  type InternalCommand,
+  internalCommand,
+  isolatedCommand,
+} from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { HyperLogLog } from "./support/hyper-log-log.ts";
-import { readText, rewrite, STORE_OVERRIDES, WHOLE_VALUE_NOTE } from "./support/replacement.ts";
+import { readText, rewrite } from "./support/replacement.ts";
 import { OK, type RespReply } from "../resp/reply.ts";
-import type { DataSession } from "../session/data-session.ts";
+import type { DataSession, TransactionSession } from "../session/data-session.ts";
+import type { Task } from "../session/task.ts";
+import { STORE_OVERRIDES, WHOLE_VALUE } from "./support/concurrency-notes.ts";
+import { redisKey } from "../session/redis-key.ts";
 
 export const HYPERLOGLOG_COMMANDS: readonly DataCommand[] = [
-  writeCommand("pfadd", -2, "Adds elements to a HyperLogLog.", add, {
-    concurrencyNote: WHOLE_VALUE_NOTE,
-  }),
+  isolatedCommand("write", "pfadd", -2, "Adds elements to a HyperLogLog.", add, WHOLE_VALUE),
   readCommand("pfcount", -2, "Estimates the number of distinct elements across the keys.", count, {
     keys: ALL_KEYS,
   }),
   writeCommand("pfmerge", -2, "Merges HyperLogLogs into the first key.", merge, STORE_OVERRIDES),
 ];
 
-function add(session: DataSession, [, key, ...elements]: CommandArgs): CommandResult {
+function add(session: TransactionSession, [, key, ...elements]: CommandArgs): RespReply {
   return rewrite(session, key!, (before) => {
     const sketch = new HyperLogLog([before]);
     const isChanged =
@@ -29,21 +37,28 @@ function add(session: DataSession, [, key, ...elements]: CommandArgs): CommandRe
   });
 }
 
-async function count(session: DataSession, args: CommandArgs): Promise<RespReply> {
-  return (await unionOf(session, args.slice(1))).count;
+function* count(session: DataSession, args: CommandArgs): Task<RespReply> {
+  return (yield* unionOf(session, args.slice(1))).count;
 }
 
-async function merge(session: DataSession, args: CommandArgs): Promise<RespReply> {
-  const { bytes } = await unionOf(session, args.slice(1));
-  return rewrite(session, args[1]!, (before) => {
-    return { value: new HyperLogLog([before, bytes]).bytes, reply: OK };
-  });
+function* merge(session: DataSession, args: CommandArgs): Task<RespReply> {
+  const { bytes } = yield* unionOf(session, args.slice(1));
+  return yield* MERGE_SKETCH.call(session, redisKey(session.bucket, args[1]!), [bytes]);
 }
 
-async function unionOf(session: DataSession, keys: CommandArgs): Promise<HyperLogLog> {
+export const MERGE_SKETCH: InternalCommand = internalCommand(
+  "pfmerge",
+  (transaction, key, [sketch]) => {
+    return rewrite(transaction, key, (before) => {
+      return { value: new HyperLogLog([before, sketch]).bytes, reply: OK };
+    });
+  },
+);
+
+function* unionOf(session: DataSession, keys: CommandArgs): Task<HyperLogLog> {
   let union = new HyperLogLog([]);
   for (const key of keys) {
-    union = new HyperLogLog([union.bytes, await readText(session, key)]);
+    union = new HyperLogLog([union.bytes, yield* readText(session, key)]);
   }
   return union;
 }

@@ -1,19 +1,20 @@
 /** Commands that apply to a key of any type: deletion, existence, type and expiry. */
 import { redisKey } from "../session/redis-key.ts";
-import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
 import type { MutationStep } from "../../../core/model/crdt/mutation.ts";
 import type { DataType } from "../../../core/model/crdt/data-type.ts";
-import { clientRequest } from "../../../core/protocol/requests.ts";
+import { clientRequest, type ClientRequest } from "../../../core/protocol/requests.ts";
 import { ALL_KEYS, type CommandResult, StoreCall } from "../session/command-spec.ts";
 import { type DataCommand, type DataRunner, readCommand, writeCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { parseExpiry, type ExpiryOption, expiryStep } from "./support/expiry.ts";
 import { RedisError } from "../resp/redis-error.ts";
 import { type RespReply, StatusReply } from "../resp/reply.ts";
-import { mutationRequest, summaryRequest, KeySnapshot } from "../session/key-snapshot.ts";
+import { summaryRequest, KeySnapshot, mutationRequest } from "../session/key-snapshot.ts";
 import type { DataSession } from "../session/data-session.ts";
 import { parseOption, textOf } from "../resp/arguments.ts";
-import { readModifyWrite } from "./support/read-modify-write.ts";
+import type { SuccessOutcome } from "../../../client/request/call.ts";
+import type { Keyspace } from "../session/keyspace.ts";
+import { mapTasks } from "../session/task.ts";
 
 /** The Redis name of each data type. */
 export const TYPES: Readonly<Record<DataType, string>> = {
@@ -88,23 +89,30 @@ export const KEY_COMMANDS: readonly DataCommand[] = [
   ),
 ];
 
-async function remove(session: DataSession, args: CommandArgs): Promise<RespReply> {
-  let count = 0;
+function remove({ bucket, keyspace }: DataSession, args: CommandArgs): ReturnType<DataRunner> {
   // A key that is listed twice is deleted and counted once.
-  const keys = new Set(args.slice(1).map((arg) => redisKey(session.bucket, arg)));
-  await mapConcurrent([...keys], async (key) => {
-    const done = await session.keyspace.send(clientRequest({ operation: "delete", key }));
-    if (done.kind === "deleted" && done.existed) count++;
-  });
-  return count;
+  const keys = new Set(args.slice(1).map((arg) => redisKey(bucket, arg)));
+  const requests = [...keys].map((key) => clientRequest({ operation: "delete", key }));
+  return countWhere(keyspace, requests, (done) => done.kind === "deleted" && done.existed);
 }
 
-async function exists(session: DataSession, args: CommandArgs): Promise<RespReply> {
-  const found = await mapConcurrent(args.slice(1), async (arg) => {
-    const key = redisKey(session.bucket, arg);
-    return new KeySnapshot(await session.keyspace.send(summaryRequest(key))).dataType !== undefined;
-  });
-  return found.filter(Boolean).length;
+function exists({ bucket, keyspace }: DataSession, args: CommandArgs): ReturnType<DataRunner> {
+  const requests = args.slice(1).map((arg) => summaryRequest(redisKey(bucket, arg)));
+  return countWhere(keyspace, requests, (done) => new KeySnapshot(done).dataType !== undefined);
+}
+
+function countWhere(
+  keyspace: Keyspace,
+  requests: readonly ClientRequest[],
+  isCounted: (done: SuccessOutcome) => boolean,
+): ReturnType<DataRunner> {
+  if (requests.length === 1) return new StoreCall(requests[0]!, (done) => Number(isCounted(done)));
+  return (function* () {
+    const found = yield* mapTasks(requests, function* (request) {
+      return isCounted(yield* keyspace.send(request));
+    });
+    return found.filter(Boolean).length;
+  })();
 }
 
 function queryKey(
@@ -134,10 +142,12 @@ function expire(option: ExpiryOption): DataRunner {
     const expiresAtMs = parseExpiry(option, args[2], parseOption(args[0]).toLowerCase());
     if (conditions.length === 0) return setExpiry(session, args[1]!, expiresAtMs);
     const key = redisKey(session.bucket, args[1]!);
-    return readModifyWrite(session.keyspace, key, undefined, (snapshot) => {
-      const isAllowed = conditions.every((each) => allows(each, snapshot.expiresAtMs, expiresAtMs));
-      if (snapshot.dataType === undefined || !isAllowed) return { steps: [], reply: 0 };
-      return { steps: [expiryStep(expiresAtMs)], reply: 1 };
+    return session.isolate(args, (transaction) => {
+      const before = new KeySnapshot(transaction.step(summaryRequest(key)));
+      const isAllowed = conditions.every((each) => allows(each, before.expiresAtMs, expiresAtMs));
+      if (before.dataType === undefined || !isAllowed) return 0;
+      transaction.step(mutationRequest(key, undefined, [expiryStep(expiresAtMs)]));
+      return 1;
     });
   };
 }

@@ -4,32 +4,35 @@
  */
 import { randomUUID } from "node:crypto";
 import { redisKey } from "../session/redis-key.ts";
-import { bytesEqual, EMPTY_BYTES } from "../../../core/base/bytes.ts";
+import { bytesEqual } from "../../../core/base/bytes.ts";
 import { positionBetween } from "../../../core/model/crdt/list-positions.ts";
 import type { MutationStep } from "../../../core/model/crdt/mutation.ts";
 import type { PartRange, Selection } from "../../../core/model/crdt/selection.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
 import { type CommandResult, COUNTED_KEYS, TWO_KEYS } from "../session/command-spec.ts";
-import { type DataCommand, readCommand, type DataRunner, writeCommand } from "./command.ts";
-import type { CommandArgs } from "../resp/command-reader.ts";
 import {
-  CONFLICT,
-  COORDINATOR_NOTE,
-  readModifyWrite,
-  retryConflicts,
-  withBothKeysLocked,
-  POP_OVERRIDES,
-  type WritePlan,
-} from "./support/read-modify-write.ts";
+  type DataCommand,
+  readCommand,
+  type DataRunner,
+  writeCommand,
+  type InternalCommand,
+  internalCommand,
+  isolatedCommand,
+} from "./command.ts";
+import type { CommandArgs } from "../resp/command-reader.ts";
 import { ClaimedElements } from "./support/claimed-elements.ts";
 import { CollectionOps, popFirst } from "./support/collection-ops.ts";
 import { pagedReply } from "./support/paged-reply.ts";
-import { firstOf, type Pages, PartPages } from "./support/part-pages.ts";
+import { firstOf, type Pages, loaded } from "./support/part-pages.ts";
 import { arityError, RedisError } from "../resp/redis-error.ts";
-import { type EncodedList, ErrorReply, NullArray, OK, type RespReply } from "../resp/reply.ts";
-import { mutationRequest, KeySnapshot, type Part } from "../session/key-snapshot.ts";
-import type { Keyspace } from "../session/keyspace.ts";
-import type { DataSession } from "../session/data-session.ts";
+import { type EncodedList, NullArray, OK, type RespReply } from "../resp/reply.ts";
+import {
+  type Part,
+  selectionRequest,
+  KeySnapshot,
+  mutationRequest,
+  queryRequest,
+} from "../session/key-snapshot.ts";
+import type { DataSession, TransactionSession } from "../session/data-session.ts";
 import {
   optionValue,
   parseBetween,
@@ -37,6 +40,10 @@ import {
   parseCount,
   parseInteger,
 } from "../resp/arguments.ts";
+import { slotOf } from "../../../core/model/ring/slot.ts";
+import { binaryToBytes, bytesToBinary } from "../../../core/base/utf8.ts";
+import { type Task, waitFor } from "../session/task.ts";
+import { DECIDED, POP_OVERRIDES } from "./support/concurrency-notes.ts";
 
 const SIDES = ["LEFT", "RIGHT"] as const;
 const ENDS = { LEFT: "first", RIGHT: "last" } as const;
@@ -51,11 +58,9 @@ const PUSHED = {
 const CLAIMED = {
   keys: TWO_KEYS,
   concurrencyNote:
-    "One client gets the element. If its node dies mid-move, the element reappears " +
-    "after 10 s and may be duplicated.",
+    "One client gets the element. If its node dies during a move across slots, the element " +
+    "reappears after 10 s and may be duplicated.",
 };
-const NO_SUCH_KEY = new ErrorReply("ERR no such key");
-const DECIDED = { concurrencyNote: COORDINATOR_NOTE };
 
 export const LIST_COMMANDS: readonly DataCommand[] = [
   writeCommand("lpush", -3, "Prepends elements.", push("first", "always"), PUSHED),
@@ -89,7 +94,7 @@ export const LIST_COMMANDS: readonly DataCommand[] = [
     CLAIMED,
   ),
   writeCommand("rpoplpush", 3, "Same as LMOVE with RIGHT LEFT.", move, CLAIMED),
-  writeCommand("lset", 4, "Sets the element at an index.", set, DECIDED),
+  isolatedCommand("write", "lset", 4, "Sets the element at an index.", set, DECIDED),
   writeCommand("lrem", 4, "Removes elements that equal a value.", remove, DECIDED),
   writeCommand("ltrim", 4, "Trims the list to a range.", trim, DECIDED),
   readCommand("llen", 2, "Returns the number of elements.", (session, args) => {
@@ -126,7 +131,7 @@ function onlyElement(snapshot: KeySnapshot): Part | undefined {
   return element;
 }
 
-function valuesReply(session: DataSession, pages: Pages): Promise<EncodedList> {
+function valuesReply(session: DataSession, pages: Pages): Task<EncodedList> {
   return pagedReply(session, "array", pages, ([, value]) => [value]);
 }
 
@@ -141,160 +146,149 @@ function push(end: End, when: "always" | "if-present"): DataRunner {
   };
 }
 
-/** Locks the list while a command searches it and then changes it. */
-function withList(
-  { keyspace, bucket }: DataSession,
-  arg: Uint8Array,
-  run: (pages: PartPages, locked: Keyspace, key: Key) => Promise<RespReply>,
-): Promise<RespReply> {
-  const key = redisKey(bucket, arg);
-  return keyspace.withLocks(key, (locked) => run(new PartPages(locked, key, "list"), locked, key));
-}
-
-function insert(session: DataSession, [, arg, side, pivot, value]: CommandArgs): CommandResult {
+function insert(session: DataSession, args: CommandArgs): Task<RespReply> {
+  const [, arg, side, pivot, value] = args;
   const isAfter = parseChoice(side, ["BEFORE", "AFTER"]) === "AFTER";
-  return withList(session, arg!, (pages, locked, key) =>
-    retryConflicts<RespReply>(async () => {
-      const name = await positionOf(pages, pivot!);
-      if (name === undefined) {
-        return (await pages.select({ kind: "summary" })).summary.size === 0 ? 0 : -1;
-      }
-      const bound = { name, isOpen: true };
-      const beyond = isAfter ? { min: bound } : { max: bound, reverse: true };
-      const neighbor = (await firstOf(pages.range({ by: "name", ...beyond, limit: 1 })))?.[0];
-      const [before, after] = isAfter ? [name, neighbor] : [neighbor, name];
-      const compute = (snapshot: KeySnapshot): WritePlan<number | typeof CONFLICT> => {
-        if (!holds(snapshot, name, pivot!)) return { steps: [], reply: CONFLICT };
-        // The first step has no effect, but makes the write depend on the pivot.
-        const steps = [
-          elements.put(name, EMPTY_BYTES, "if-absent"),
-          elements.put(positionBetween(before, after, randomUUID()), value!),
-        ];
-        return { steps, reply: snapshot.summary.size + 1 };
-      };
-      return readModifyWrite(locked, key, "list", compute, [name]);
-    }),
-  );
+  const key = redisKey(session.bucket, arg!);
+  const pages = elements.pages(session, arg!);
+  return session.tryIsolate(args, [key], function* () {
+    const name = yield* firstOf(
+      pages.mapRange({ by: "name" }, (page) => positionsOf(page, pivot!)),
+    );
+    if (name === undefined) {
+      return (yield* pages.select({ kind: "summary" })).summary.size === 0 ? 0 : -1;
+    }
+    const bound = { name, isOpen: true };
+    const beyond = isAfter ? { min: bound } : { max: bound, reverse: true };
+    const neighbor = (yield* firstOf(pages.range({ by: "name", ...beyond, limit: 1 })))?.[0];
+    const [before, after] = isAfter ? [name, neighbor] : [neighbor, name];
+    const put = elements.put(positionBetween(before, after, randomUUID()), value!);
+    const request = mutationRequest(key, "list", [{ kind: "require", when: "if-present" }, put]);
+    const { dataType, size } = new KeySnapshot(yield* session.keyspace.send(request)).summary;
+    return dataType === undefined ? 0 : size + 1;
+  });
 }
 
-async function positionOf(pages: PartPages, value: Uint8Array): Promise<string | undefined> {
-  for await (const page of pages.range({ by: "name" })) {
-    const found = page.find((element) => bytesEqual(element[1], value));
-    if (found !== undefined) return found[0];
-  }
-  return undefined;
-}
-
-function holds(snapshot: KeySnapshot, position: string, value: Uint8Array): boolean {
-  const stored = snapshot.parts("list").get(position);
-  return stored !== undefined && bytesEqual(stored, value);
+function positionsOf(parts: Iterable<Part>, value: Uint8Array): string[] {
+  return [...parts].filter((part) => bytesEqual(part[1], value)).map(([position]) => position);
 }
 
 function pop(end: End): DataRunner {
-  return async (session, args) => {
+  return function* (session, args) {
     if (args.length > 3) throw arityError(end === "first" ? "lpop" : "rpop");
     const count = args[2] && parseCount(args[2]);
     const pages = elements.pages(session, args[1]!).pop(end, count ?? 1);
-    if (count === undefined) return (await firstOf(pages))?.[1] ?? null;
-    const popped = await valuesReply(session, pages);
+    if (count === undefined) return (yield* firstOf(pages))?.[1] ?? null;
+    const popped = yield* valuesReply(session, pages);
     return popped.pages.length === 0 ? new NullArray() : popped;
   };
 }
 
-function popMany(session: DataSession, args: CommandArgs): CommandResult {
+function popMany(session: DataSession, args: CommandArgs): Task<RespReply> {
   return popFirst(args, SIDES, (key, side, count) => {
     return valuesReply(session, elements.pages(session, key).pop(ENDS[side], count));
   });
 }
 
 /**
- * Implements `LMOVE` and `RPOPLPUSH` in three writes: claim the element (hide it in the source list
- * for `CLAIM_MS`), copy it to the destination, and remove the claimed element. Only one client gets
- * the element, and it is not lost if the node dies between the writes.
+ * Implements `LMOVE`, `RPOPLPUSH` and their blocking forms. Across slots it takes three writes:
+ * claim the element (hide it in the source list for `CLAIM_MS`), copy it to the destination, and
+ * remove the claimed element. Only one client gets the element, and it is not lost if the node dies
+ * between the writes.
  *
  * `onPush` is called before the write to the destination, which is not safe to repeat.
  */
-export function move(session: DataSession, args: CommandArgs, onPush?: () => void): CommandResult {
-  const [out = "RIGHT", into = "LEFT"] = args.slice(3).map((arg) => parseChoice(arg, SIDES));
-  return withBothKeysLocked(session, args, async (locked, from, to) => {
-    const select = elementAt(out === "LEFT" ? 0 : -1);
-    if (from === to) {
-      onPush?.();
-      return rotate(locked, from, select, ENDS[into]);
-    }
-    const claim = await new ClaimedElements(locked, from).claim(ENDS[out], 1);
-    const value = claim.parts[0]?.[1];
-    if (value === undefined) return null;
+export function* move(
+  session: DataSession,
+  args: CommandArgs,
+  onPush?: () => void,
+): Task<RespReply> {
+  const sides = args.length < 5 ? [] : args.slice(3, 5);
+  const [out = "RIGHT", into = "LEFT"] = sides.map((arg) => parseChoice(arg, SIDES));
+  const [from, to] = [redisKey(session.bucket, args[1]!), redisKey(session.bucket, args[2]!)];
+  const pushOf = (value: Uint8Array): MutationStep => ({ kind: "push", end: ENDS[into], value });
+  if (slotOf(from) === slotOf(to)) {
     onPush?.();
-    try {
-      await locked.send(mutationRequest(to, "list", [{ kind: "push", end: ENDS[into], value }]));
-    } catch (error) {
-      await claim.settle(false);
-      throw error;
-    }
-    await claim.settle(true);
-    return value;
-  });
+    const select = elementAt(out === "LEFT" ? 0 : -1);
+    return yield* waitFor(
+      session.isolate(args, (transaction) => {
+        const found = transaction.step(selectionRequest(from, "list", select));
+        const value = onlyElement(new KeySnapshot(found))?.[1];
+        if (value === undefined) return null;
+        // The push comes first, because it fails if the destination has another type.
+        if (from !== to) transaction.step(mutationRequest(to, "list", [pushOf(value)]));
+        const rotation = from === to ? [pushOf(value)] : [];
+        transaction.step(mutationRequest(from, "list", [{ kind: "pop", select }, ...rotation]));
+        return value;
+      }),
+    );
+  }
+  const claim = yield* new ClaimedElements(session, from).claim(ENDS[out], 1);
+  const value = claim.parts[0]?.[1];
+  if (value === undefined) return null;
+  onPush?.();
+  try {
+    yield* session.keyspace.send(mutationRequest(to, "list", [pushOf(value)]));
+  } catch (error) {
+    yield* claim.settle(false);
+    throw error;
+  }
+  yield* claim.settle(true);
+  return value;
 }
 
-/** Moves the selected element to an end of the same list, in one write. */
-function rotate(locked: Keyspace, key: Key, select: Selection, end: End): Promise<RespReply> {
-  return retryConflicts<RespReply>(async () => {
-    const element = onlyElement(await new PartPages(locked, key, "list").select(select));
-    if (element === undefined) return null;
-    const [position, value] = element;
-    const compute = (snapshot: KeySnapshot): WritePlan<Uint8Array | typeof CONFLICT> => {
-      if (!holds(snapshot, position, value)) return { steps: [], reply: CONFLICT };
-      return { steps: [elements.remove(position), { kind: "push", end, value }], reply: value };
-    };
-    return readModifyWrite(locked, key, "list", compute, [position]);
-  });
+function set(transaction: TransactionSession, [, arg, index, value]: CommandArgs): RespReply {
+  const key = redisKey(transaction.bucket, arg!);
+  const select = (selection: Selection): KeySnapshot => {
+    return new KeySnapshot(transaction.step(selectionRequest(key, "list", selection)));
+  };
+  // Redis looks up the key before it checks the index.
+  if (select({ kind: "summary" }).summary.size === 0) throw new RedisError("ERR no such key");
+  const position = onlyElement(select(elementAt(parseInteger(index))))?.[0];
+  if (position === undefined) throw new RedisError("ERR index out of range");
+  transaction.step(mutationRequest(key, "list", [elements.put(position, value!)]));
+  return OK;
 }
 
-function set(session: DataSession, args: CommandArgs): CommandResult {
-  return elements.lookupFirst(session, args, NO_SUCH_KEY, () =>
-    setAt(session, args, parseInteger(args[2])),
-  );
-}
-
-function setAt(session: DataSession, args: CommandArgs, index: number): CommandResult {
-  return withList(session, args[1]!, (pages, locked, key) =>
-    retryConflicts<RespReply>(async () => {
-      const found = await pages.select(elementAt(index));
-      const position = onlyElement(found)?.[0];
-      if (position === undefined) {
-        const isEmpty = found.summary.size === 0;
-        throw new RedisError(isEmpty ? NO_SUCH_KEY.text : "ERR index out of range");
-      }
-      const step = elements.put(position, args[3]!, "if-present");
-      const before = new KeySnapshot(await locked.send(mutationRequest(key, "list", [step])));
-      return before.parts("list").has(position) ? OK : CONFLICT;
-    }),
-  );
-}
-
-function remove(session: DataSession, [, arg, countArg, value]: CommandArgs): CommandResult {
+function remove(session: DataSession, args: CommandArgs): Task<RespReply> {
+  const [, arg, countArg, value] = args;
   const count = parseInteger(countArg);
   const wanted = Math.abs(count) || Infinity;
-  const matching = (parts: Iterable<Part>): string[] =>
-    [...parts].filter((element) => bytesEqual(element[1], value!)).map(([position]) => position);
-  const compute = (snapshot: KeySnapshot): WritePlan<number> => {
-    const steps = matching(snapshot.parts("list")).map((position) => elements.remove(position));
-    return { steps, reply: steps.length };
-  };
-  return withList(session, arg!, async (pages, locked, key) => {
+  const key = redisKey(session.bucket, arg!);
+  const pages = elements.pages(session, arg!);
+  return session.tryIsolate(args, [key], function* () {
     let removed = 0;
-    for await (const page of pages.range({ by: "name", reverse: count < 0 })) {
+    for (const next of pages.range({ by: "name", reverse: count < 0 })) {
+      const found = positionsOf(yield* loaded(next), value!).map(binaryToBytes);
       // If another client takes a match first, the next one takes its place.
-      for (const found = matching(page); found.length > 0 && removed < wanted;) {
+      while (found.length > 0 && removed < wanted) {
         const positions = found.splice(0, wanted - removed);
-        removed += await readModifyWrite(locked, key, "list", compute, positions);
+        removed += Number(yield* REMOVE_AT.call(session, key, [value!, ...positions]));
       }
       if (removed === wanted) break;
     }
     return removed;
   });
 }
+
+/** Removes the elements at the given positions that still have the value, and counts them. */
+export const REMOVE_AT: InternalCommand = internalCommand(
+  "lrem",
+  (transaction, key, [value, ...positions]) => {
+    const found = transaction.step(
+      queryRequest(
+        key,
+        "list",
+        positions.map((arg) => bytesToBinary(arg)),
+      ),
+    );
+    const steps = positionsOf(new KeySnapshot(found).parts("list"), value!).map((position) =>
+      elements.remove(position),
+    );
+    if (steps.length > 0) transaction.step(mutationRequest(key, "list", steps));
+    return steps.length;
+  },
+);
 
 function trim(session: DataSession, args: CommandArgs): CommandResult {
   const [start, stop] = [parseInteger(args[2]), parseInteger(args[3])];
@@ -304,7 +298,7 @@ function trim(session: DataSession, args: CommandArgs): CommandResult {
   return elements.mutate(session, args[1]!, steps, () => OK);
 }
 
-async function find(session: DataSession, args: CommandArgs): Promise<RespReply> {
+function* find(session: DataSession, args: CommandArgs): Task<RespReply> {
   const provided: Partial<Record<"RANK" | "COUNT" | "MAXLEN", number>> = {};
   for (let at = 3; at < args.length; at += 2) {
     const option = parseChoice(args[at], ["RANK", "COUNT", "MAXLEN"]);
@@ -321,19 +315,20 @@ async function find(session: DataSession, args: CommandArgs): Promise<RespReply>
     }
   }
   const { RANK: rank = 1, COUNT: count, MAXLEN: maxLength = 0 } = provided;
-  async function* matches(): Pages<number> {
-    const range = { by: "name", reverse: rank < 0, limit: maxLength || Infinity } as const;
-    let [skipped, wanted, compared] = [Math.abs(rank) - 1, (count ?? 1) || Infinity, 0];
-    for await (const page of elements.pages(session, args[1]!).rangeWithSummary(range)) {
-      const found: number[] = [];
-      for (const [, value] of page.parts) {
-        const index = rank < 0 ? page.summary.size - ++compared : compared++;
-        if (bytesEqual(value, args[2]!) && skipped-- <= 0 && wanted-- > 0) found.push(index);
-      }
-      yield found;
+  const range = { by: "name", reverse: rank < 0, limit: maxLength || Infinity } as const;
+  let [skipped, wanted, compared] = [Math.abs(rank) - 1, (count ?? 1) || Infinity, 0];
+  const indexesIn = (page: readonly Part[], size: number): readonly number[] => {
+    return page.flatMap(([, value]) => {
+      const index = rank < 0 ? size - ++compared : compared++;
+      return bytesEqual(value, args[2]!) && skipped-- <= 0 && wanted-- > 0 ? [index] : [];
+    });
+  };
+  function* matches(): Pages<number> {
+    for (const page of elements.pages(session, args[1]!).mapRange(range, indexesIn)) {
+      yield page;
       if (wanted <= 0) return;
     }
   }
-  if (count === undefined) return (await firstOf(matches())) ?? null;
-  return pagedReply(session, "array", matches(), (index) => [index]);
+  if (count === undefined) return (yield* firstOf(matches())) ?? null;
+  return yield* pagedReply(session, "array", matches(), (index) => [index]);
 }

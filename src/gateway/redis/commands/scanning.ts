@@ -91,7 +91,7 @@ async function scan(session: RedisSession, args: CommandArgs): Promise<RespReply
 
 async function ofType(session: RedisSession, all: readonly Key[], type: string): Promise<Key[]> {
   const matchesType = await mapConcurrent(all, async (key) => {
-    const { dataType } = new KeySnapshot(await session.keyspace.send(summaryRequest(key)));
+    const { dataType } = new KeySnapshot(await session.keyspace.request(summaryRequest(key)));
     return dataType !== undefined && TYPES[dataType] === type;
   });
   return all.filter((_, index) => matchesType[index]);
@@ -152,7 +152,7 @@ function assertFlushMode(args: CommandArgs): void {
 /** Deletes the listed keys that belong to a Redis database. */
 async function deleteAll(session: RedisSession, part: Listing): Promise<void> {
   const remove = (key: Key): Promise<unknown> => {
-    return session.keyspace.send(clientRequest({ operation: "delete", key }));
+    return session.keyspace.request(clientRequest({ operation: "delete", key }));
   };
   for await (const page of allPages(session, part)) {
     const own = page.filter((key) => BUCKETS.includes(bucketOf(key)));

@@ -1,5 +1,5 @@
 /** The scripting commands. `lua/` has the interpreter, and `session/isolation.ts` runs a script. */
-import { utf8Encode } from "../../../core/base/utf8.ts";
+import { binaryToBytes } from "../../../core/base/utf8.ts";
 import { loadLuaEngine } from "../lua/lua-engine.ts";
 import { isSliceOver, nextSlice } from "../lua/time-slice.ts";
 import { parseInteger, parseOption } from "../resp/arguments.ts";
@@ -7,10 +7,11 @@ import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError } from "../resp/redis-error.ts";
 import { ErrorReply, OK, type RespReply } from "../resp/reply.ts";
 import { type Invocation, NO_KEYS } from "../session/command-spec.ts";
-import { runIsolated, throwNoScript } from "../session/isolation.ts";
+import { runIsolated, keysOf } from "../session/isolation.ts";
 import { digestOf } from "../session/script-cache.ts";
 import type { RedisSession } from "../session/session.ts";
 import { keylessCommand, type RedisCommand, sessionCommand } from "./command.ts";
+import type { ProgramBatch } from "../session/program.ts";
 
 const RUN = {
   keys: { ...NO_KEYS, countAt: 2 },
@@ -51,7 +52,10 @@ export const SCRIPT_COMMANDS: readonly RedisCommand[] = [
 ];
 
 /** Validates a script command, and returns the equivalent one that names the script by digest. */
-export function byDigest({ server }: RedisSession, args: CommandArgs): Invocation {
+export function byDigest(
+  { server }: RedisSession,
+  args: CommandArgs,
+): Invocation & { readonly sources: ProgramBatch["sources"] } {
   const name = parseOption(args[0]);
   const count = parseInteger(args[2]);
   if (count > args.length - 3) {
@@ -60,16 +64,25 @@ export function byDigest({ server }: RedisSession, args: CommandArgs): Invocatio
   if (count < 0) throw new RedisError("ERR Number of keys can't be negative");
   const isDigest = name.startsWith("EVALSHA");
   const sha = isDigest ? parseOption(args[1]).toLowerCase() : server.scripts.add(args[1]!);
-  if (server.scripts.get(sha) === undefined) throwNoScript();
-  const target = name.endsWith("_RO") ? "EVALSHA_RO" : "EVALSHA";
+  const source = server.scripts.get(sha);
+  if (source === undefined) throw new RedisError("NOSCRIPT No matching script. Please use EVAL.");
+  const sent = args.with(1, binaryToBytes(sha));
+  if (!isDigest) sent[0] = binaryToBytes(name.replace("EVAL", "EVALSHA"));
   return {
-    command: server.commands.named(target)!,
-    args: [utf8Encode(target), utf8Encode(sha), ...args.slice(2)],
+    command: server.commands.find(sent) as RedisCommand,
+    args: sent,
+    sources: [[sha, source]],
   };
 }
 
 async function evaluate(session: RedisSession, args: CommandArgs): Promise<RespReply> {
-  return (await runIsolated(session, [byDigest(session, args)]))![0]!;
+  const script = byDigest(session, args);
+  const keys = keysOf(session.bucket, script);
+  return (await runIsolated(session, {
+    keys,
+    commands: [script.args],
+    sources: script.sources,
+  }))![0]!;
 }
 
 async function load({ server }: RedisSession, [, , source]: CommandArgs): Promise<RespReply> {

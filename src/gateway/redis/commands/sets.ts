@@ -1,12 +1,7 @@
 /** The set commands. A set is an add-wins CRDT in which each member is versioned separately. */
 import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
 import { bytesToBinary } from "../../../core/base/utf8.ts";
-import {
-  ALL_KEYS,
-  type CommandResult,
-  COUNTED_KEYS,
-  countedKeys,
-} from "../session/command-spec.ts";
+import { ALL_KEYS, COUNTED_KEYS, countedKeys } from "../session/command-spec.ts";
 import { type DataCommand, type DataRunner, readCommand, writeCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import {
@@ -20,17 +15,13 @@ import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import type { RespReply } from "../resp/reply.ts";
 import type { DataSession } from "../session/data-session.ts";
 import { parseBetween, parseCount, parseLimit } from "../resp/arguments.ts";
-import {
-  readModifyWrite,
-  withBothKeysLocked,
-  MOVE_OVERRIDES,
-  POP_OVERRIDES,
-} from "./support/read-modify-write.ts";
 import { pagedReply } from "./support/paged-reply.ts";
 import { mapPages } from "./support/part-pages.ts";
 import { combine, countMembers, type SetOperation } from "./support/set-algebra.ts";
-import { STORE_OVERRIDES } from "./support/replacement.ts";
-import { mutationRequest, queryRequest } from "../session/key-snapshot.ts";
+import { KeySnapshot, mutationRequest, queryRequest } from "../session/key-snapshot.ts";
+import type { Task } from "../session/task.ts";
+import { MOVE_OVERRIDES, POP_OVERRIDES, STORE_OVERRIDES } from "./support/concurrency-notes.ts";
+import { redisKey } from "../session/redis-key.ts";
 
 const members = new CollectionOps("set");
 const ADDED = { concurrencyNote: "An add wins over a concurrent remove." };
@@ -144,7 +135,7 @@ function parseRandomCount(
   return args[2] && parse(args[2]);
 }
 
-function pop(session: DataSession, args: CommandArgs): CommandResult {
+function pop(session: DataSession, args: CommandArgs): Task<RespReply> {
   const count = parseRandomCount(args, parseCount);
   const pages = members.pages(session, args[1]!).pop("random", count ?? 1);
   return count === undefined ? firstName(pages) : pagedReply(session, "set", pages, nameElements);
@@ -167,32 +158,28 @@ function store(operation: SetOperation): DataRunner {
   };
 }
 
-function countCommon(session: DataSession, args: CommandArgs): Promise<RespReply> {
+function countCommon(session: DataSession, args: CommandArgs): Task<RespReply> {
   const keys = countedKeys(args, 1, "ERR Number of keys can't be greater than number of args");
   const limit = parseLimit(args.slice(2 + keys.length));
   return countMembers(combine(session, { operation: "inter", keys }), limit);
 }
 
-function move(session: DataSession, args: CommandArgs): Promise<RespReply> {
+function move(session: DataSession, args: CommandArgs): Task<RespReply> {
   const name = bytesToBinary(args[3]!);
-  return withBothKeysLocked(session, args, (locked, from, to) => {
-    return readModifyWrite(
-      locked,
-      from,
-      "set",
-      async (snapshot) => {
-        const isMember = snapshot.parts("set").has(name);
-        // Redis checks the type of the destination whenever the source exists.
-        if (!isMember && snapshot.dataType !== undefined) {
-          await locked.send(queryRequest(to, "set", [name]));
-        }
-        if (!isMember || from === to) return { steps: [], reply: isMember ? 1 : 0 };
-        // The copy stays even if this client loses the race, because the winner may have moved the
-        // member to the same set.
-        await locked.send(mutationRequest(to, "set", [members.putMember(name, EMPTY_BYTES)]));
-        return { steps: [members.remove(name)], reply: 1 };
-      },
-      [name],
-    );
+  const { bucket, keyspace } = session;
+  const [from, to] = [redisKey(bucket, args[1]!), redisKey(bucket, args[2]!)];
+  return session.tryIsolate(args, [from, to], function* () {
+    const source = new KeySnapshot(yield* keyspace.send(queryRequest(from, "set", [name])));
+    const isMember = source.parts("set").has(name);
+    // Redis checks the type of the destination whenever the source exists.
+    if (!isMember && source.dataType !== undefined) {
+      yield* keyspace.send(queryRequest(to, "set", [name]));
+    }
+    if (!isMember || from === to) return Number(isMember);
+    // The copy stays even if this client loses a race, because the winner may have moved the member
+    // to the same set.
+    yield* keyspace.send(mutationRequest(to, "set", [members.putMember(name, EMPTY_BYTES)]));
+    const removed = yield* keyspace.send(mutationRequest(from, "set", [members.remove(name)]));
+    return new KeySnapshot(removed).parts("set").size;
   });
 }

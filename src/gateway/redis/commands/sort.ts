@@ -1,5 +1,4 @@
 /** `SORT` and `SORT_RO`. They hold the whole collection in memory while they sort it. */
-import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
 import { GrammeError } from "../../../client/request/gramme-error.ts";
 import { BTree } from "../../../core/base/b-tree.ts";
 import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
@@ -24,8 +23,9 @@ import { redisKey } from "../session/redis-key.ts";
 import { type DataCommand, readCommand, writeCommand } from "./command.ts";
 import { CollectionOps } from "./support/collection-ops.ts";
 import { pagedReply } from "./support/paged-reply.ts";
-import { inPages, mapPages, type Pages, PartPages } from "./support/part-pages.ts";
-import { STORE_OVERRIDES } from "./support/replacement.ts";
+import { inPages, mapPages, type Pages, PartPages, loaded } from "./support/part-pages.ts";
+import { STORE_OVERRIDES } from "./support/concurrency-notes.ts";
+import { mapTasks, type Task } from "../session/task.ts";
 
 const NOT_A_SCORE = "ERR One or more scores can't be converted into double";
 const READ_OPTIONS = ["ASC", "DESC", "ALPHA", "LIMIT", "BY", "GET"];
@@ -101,28 +101,29 @@ function parseOptions(args: CommandArgs, allowed: readonly string[]): SortOption
   return options;
 }
 
-async function sort(
+function* sort(
   session: DataSession,
   args: CommandArgs,
   allowed: readonly string[],
-): Promise<RespReply> {
+): Task<RespReply> {
   const options = parseOptions(args, allowed);
   const { offset, count, store, gets } = options;
-  const all = await sortedElements(session, args[1]!, options);
+  const all = yield* sortedElements(session, args[1]!, options);
   const start = Math.max(0, offset);
-  async function* values(): Pages<Uint8Array | null> {
-    for await (const page of inPages(all.slice(start, count < 0 ? Infinity : start + count))) {
+  function* values(): Pages<Uint8Array | null> {
+    for (const next of inPages(all.slice(start, count < 0 ? Infinity : start + count))) {
+      const page = yield* loaded(next);
       for (const element of page) {
-        yield await mapConcurrent(gets.length > 0 ? gets : ["#"], (pattern) =>
+        yield yield* mapTasks(gets.length > 0 ? gets : ["#"], (pattern) =>
           lookUp(session, pattern, element),
         );
       }
     }
   }
-  if (store === undefined) return pagedReply(session, "array", values(), (value) => [value]);
+  if (store === undefined) return yield* pagedReply(session, "array", values(), (value) => [value]);
   const origin = crypto.randomUUID();
   let position: string | undefined;
-  return session.buildReply((size) => {
+  return yield* session.buildReply((size) => {
     const parts = mapPages(values(), (value) => {
       position = positionBetween(position, undefined, origin);
       return [position, size.add(value ?? EMPTY_BYTES)] as const;
@@ -134,28 +135,27 @@ async function sort(
 /**
  * Returns the elements as binary strings. A set has no order of its own, so it is always sorted.
  */
-async function sortedElements(
+function* sortedElements(
   session: DataSession,
   arg: Uint8Array,
   { isAlpha, isDescending, isSorted, by = "#" }: SortOptions,
-): Promise<readonly string[]> {
+): Task<readonly string[]> {
   const { keyspace, bucket } = session;
   const key = redisKey(bucket, arg);
-  const { dataType = "list" } = new KeySnapshot(await keyspace.send(summaryRequest(key)));
+  const { dataType = "list" } = new KeySnapshot(yield* keyspace.send(summaryRequest(key)));
   if (!["list", "set", "sorted-set"].includes(dataType)) throw new RedisError(WRONG_TYPE.text);
   // A tree sorts a page at a time, so other clients are served in between.
   const sorted = new BTree<string>();
-  for await (const page of new PartPages(keyspace, key, dataType).range({
+  for (const next of new PartPages(keyspace, key, dataType).range({
     by: "rank",
     start: 0,
     stop: -1,
   })) {
+    const page = yield* loaded(next);
     const elements = page.map(([name, value]) =>
       dataType === "list" ? bytesToBinary(value) : name,
     );
-    const weights = isSorted
-      ? await mapConcurrent(elements, (each) => lookUp(session, by, each))
-      : [];
+    const weights = isSorted ? yield* mapTasks(elements, (each) => lookUp(session, by, each)) : [];
     for (const [at, element] of elements.entries()) {
       const order = isSorted ? orderOf(weights[at]!, element, isAlpha) : "";
       sorted.set(order + scoreKey(sorted.size, ""), element);
@@ -175,18 +175,18 @@ function orderOf(weight: Uint8Array | null, element: string, isAlpha: boolean): 
 }
 
 /** Reads the string, or the hash field after `->`, whose key has the element in place of `*`. */
-async function lookUp(
+function* lookUp(
   { keyspace, bucket }: DataSession,
   pattern: string,
   element: string,
-): Promise<Uint8Array | null> {
+): Task<Uint8Array | null> {
   if (pattern === "#") return binaryToBytes(element);
   const [, prefix, suffix, field] = /^([^*]*)\*(.*?)(?:->(.+))?$/s.exec(pattern) ?? [];
   if (prefix === undefined) return null;
   const dataType = field === undefined ? "text" : "hash";
   const key = redisKey(bucket, binaryToBytes(prefix + element + suffix!));
   try {
-    const done = await keyspace.send(queryRequest(key, dataType, [field ?? ""]));
+    const done = yield* keyspace.send(queryRequest(key, dataType, [field ?? ""]));
     return new KeySnapshot(done).parts(dataType).get(field ?? "") ?? null;
   } catch (error) {
     if (GrammeError.is(error, "WRONG_TYPE")) return null;

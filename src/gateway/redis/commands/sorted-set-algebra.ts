@@ -8,7 +8,7 @@ import { COUNTED_KEYS, countedKeys, ONE_KEY } from "../session/command-spec.ts";
 import { type DataCommand, readCommand, type DataRunner, writeCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { CollectionOps } from "./support/collection-ops.ts";
-import { inPages, mapPages, type Pages } from "./support/part-pages.ts";
+import { inPages, mapPages, type Pages, loaded } from "./support/part-pages.ts";
 import {
   type Combination,
   combine,
@@ -18,7 +18,7 @@ import {
   type SetOperation,
 } from "./support/set-algebra.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
-import { STORE_OVERRIDES } from "./support/replacement.ts";
+import { STORE_OVERRIDES } from "./support/concurrency-notes.ts";
 import type { RespReply } from "../resp/reply.ts";
 import type { DataSession } from "../session/data-session.ts";
 import {
@@ -30,6 +30,7 @@ import {
   parseOption,
 } from "../resp/arguments.ts";
 import { membersReply } from "./sorted-sets.ts";
+import type { Task } from "../session/task.ts";
 
 const members = new CollectionOps("sorted-set");
 const READ = { ...STORE_OVERRIDES, keys: COUNTED_KEYS };
@@ -94,41 +95,46 @@ export const COMBINING_COMMANDS: readonly DataCommand[] = [
 ];
 
 function show(operation: SetOperation): DataRunner {
-  return async (session, args) => {
-    const combination = await parseCombination(session, operation, args, 1, ["WITHSCORES"]);
-    return membersReply(session, byScore(combine(session, combination)), combination.hasScores);
+  return function* (session, args) {
+    const combination = yield* parseCombination(session, operation, args, 1, ["WITHSCORES"]);
+    return yield* membersReply(
+      session,
+      byScore(combine(session, combination)),
+      combination.hasScores,
+    );
   };
 }
 
-async function* byScore(pages: Pages<Scored>): Pages<Scored> {
+function* byScore(pages: Pages<Scored>): Pages<Scored> {
   const sorted = new BTree<Scored>();
-  for await (const page of pages) {
+  for (const next of pages) {
+    const page = yield* loaded(next);
     for (const member of page) sorted.set(scoreKey(member[1], member[0]), member);
   }
   yield* mapPages(inPages(sorted.range()), ([, member]) => member);
 }
 
 function store(operation: SetOperation): DataRunner {
-  return async (session, args) => {
-    const result = combine(session, await parseCombination(session, operation, args, 2, []));
+  return function* (session, args) {
+    const result = combine(session, yield* parseCombination(session, operation, args, 2, []));
     const parts = mapPages(result, ([name, score]) => [name, encodeScore(score)] as const);
-    return members.replace(session, args[1]!, parts);
+    return yield* members.replace(session, args[1]!, parts);
   };
 }
 
-async function countCommon(session: DataSession, args: CommandArgs): Promise<RespReply> {
-  const combination = await parseCombination(session, "inter", args, 1, ["LIMIT"]);
-  return countMembers(combine(session, combination), combination.limit);
+function* countCommon(session: DataSession, args: CommandArgs): Task<RespReply> {
+  const combination = yield* parseCombination(session, "inter", args, 1, ["LIMIT"]);
+  return yield* countMembers(combine(session, combination), combination.limit);
 }
 
 /** As in Redis, a key of the wrong type takes precedence over an invalid option. */
-async function parseCombination(
+function* parseCombination(
   session: DataSession,
   operation: SetOperation,
   args: CommandArgs,
   countAt: number,
   extras: readonly ("WITHSCORES" | "LIMIT")[],
-): Promise<Combination & { readonly hasScores: boolean; readonly limit: number }> {
+): Task<Combination & { readonly hasScores: boolean; readonly limit: number }> {
   if (parseInteger(args[countAt]) < 1) {
     const name = parseOption(args[0]).toLowerCase();
     throw new RedisError(`ERR at least 1 input key is needed for '${name}' command`);
@@ -155,7 +161,7 @@ async function parseCombination(
       }
     }
   } catch (error) {
-    await operandsOf(session, combination);
+    yield* operandsOf(session, combination);
     throw error;
   }
   return combination;

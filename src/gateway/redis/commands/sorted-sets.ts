@@ -31,12 +31,12 @@ import type { Scored } from "./support/set-algebra.ts";
 import { arityError, RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { DoubleReply, NullArray, type RespReply } from "../resp/reply.ts";
 import { floatText } from "../resp/reply-writer.ts";
-import type { KeySnapshot } from "../session/key-snapshot.ts";
+import { KeySnapshot, mutationRequest, queryRequest } from "../session/key-snapshot.ts";
 import type { DataSession } from "../session/data-session.ts";
 import { parseCount, parseDouble, parseInteger, parseOption } from "../resp/arguments.ts";
 import { ADDED } from "./numbers.ts";
-import { POP_OVERRIDES, readModifyWrite, type WritePlan } from "./support/read-modify-write.ts";
-import { STORE_OVERRIDES } from "./support/replacement.ts";
+import type { Task } from "../session/task.ts";
+import { POP_OVERRIDES, STORE_OVERRIDES } from "./support/concurrency-notes.ts";
 
 const members = new CollectionOps("sorted-set");
 const NEWEST = {
@@ -56,7 +56,7 @@ export const SORTED_SET_COMMANDS: readonly DataCommand[] = [
     4,
     "Increments the score of a member.",
     (session, args) => {
-      return increase(session, args[1]!, bytesToBinary(args[3]!), parseDouble(args[2]!));
+      return increase(session, args, bytesToBinary(args[3]!), parseDouble(args[2]!));
     },
     { concurrencyNote: ADDED },
   ),
@@ -155,7 +155,7 @@ export function membersReply(
   session: DataSession,
   pages: Pages<Scored>,
   hasScores: boolean,
-): Promise<RespReply> {
+): Task<RespReply> {
   return pagedReply(session, "array", pages, (member) => {
     return hasScores ? pairElements(session, pairOf(member)) : [nameReply(member[0])];
   });
@@ -175,18 +175,18 @@ function scoreReply(value: Uint8Array | undefined): RespReply {
 
 function increase(
   session: DataSession,
-  arg: Uint8Array,
+  args: CommandArgs,
   name: string,
   amount: number,
 ): CommandResult {
   // A counter cannot hold an infinite increment, so the resulting score is written instead.
   if (!Number.isFinite(amount)) {
-    return increaseIf(session, arg, [name, amount], new Set());
+    return increaseIf(session, args, [name, amount], new Set());
   }
   const path = partPath("sorted-set", name);
   return members.mutate(
     session,
-    arg,
+    args[1]!,
     [{ kind: "add", path, amount, arithmetic: "score" }],
     (before) => {
       const value = before.get(name);
@@ -218,8 +218,8 @@ function add(session: DataSession, args: CommandArgs): CommandResult {
   }
   if (!options.has("INCR")) return setScores(session, args[1]!, scores, options);
   return limits.length === 0 && !options.has("XX")
-    ? increase(session, args[1]!, ...scores[0]!)
-    : increaseIf(session, args[1]!, scores[0]!, options);
+    ? increase(session, args, ...scores[0]!)
+    : increaseIf(session, args, scores[0]!, options);
 }
 
 /** The coordinator evaluates the conditions. The reply repeats that on the previous scores. */
@@ -249,23 +249,26 @@ export function setScores(
   });
 }
 
-/** Handles an increment that depends on the old score, as a read-modify-write. */
+/** Handles an increment that depends on the old score. */
 function increaseIf(
-  { keyspace, bucket }: DataSession,
-  arg: Uint8Array,
+  session: DataSession,
+  args: CommandArgs,
   [name, amount]: Scored,
   options: ReadonlySet<string>,
-): Promise<RespReply> {
-  const compute = (snapshot: KeySnapshot): WritePlan => {
-    const value = snapshot.parts("sorted-set").get(name);
+): CommandResult {
+  return session.isolate(args, (transaction) => {
+    const key = redisKey(session.bucket, args[1]!);
+    const found = new KeySnapshot(transaction.step(queryRequest(key, "sorted-set", [name])));
+    const value = found.parts("sorted-set").get(name);
     const before = value && scoreOf(value);
     const after = (before ?? 0) + amount;
-    if (!allowsUpdate(after, before, options)) return { steps: [], reply: null };
+    if (!allowsUpdate(after, before, options)) return null;
     if (Number.isNaN(after)) throw new RedisError("ERR resulting score is not a number (NaN)");
-    const steps = after === before ? [] : [members.put(name, encodeScore(after))];
-    return { steps, reply: new DoubleReply(after) };
-  };
-  return readModifyWrite(keyspace, redisKey(bucket, arg), "sorted-set", compute, [name]);
+    if (after !== before) {
+      transaction.step(mutationRequest(key, "sorted-set", [members.put(name, encodeScore(after))]));
+    }
+    return new DoubleReply(after);
+  });
 }
 
 function allowsUpdate(
@@ -326,7 +329,7 @@ function listRange(order?: RangeBy, isReverse = false): DataRunner {
   };
 }
 
-function storeRange(session: DataSession, [, ...args]: CommandArgs): Promise<RespReply> {
+function storeRange(session: DataSession, [, ...args]: CommandArgs): Task<RespReply> {
   const options = parseRangeOptions(args, undefined, false, true);
   const pages = members.pages(session, args[1]!).range(rangeOf(args, options));
   return members.replace(session, args[0]!, pages);
@@ -374,24 +377,24 @@ function parseRangeOptions(
 }
 
 function pop(from: "first" | "last"): DataRunner {
-  return async (session, args) => {
+  return function* (session, args) {
     if (args.length > 3) throw new RedisError(SYNTAX_ERROR);
     const count = args[2] && parseCount(args[2]);
     const pages = scored(members.pages(session, args[1]!).pop(from, count ?? 1));
-    if (count !== undefined) return membersReply(session, pages, true);
-    const member = await firstOf(pages);
+    if (count !== undefined) return yield* membersReply(session, pages, true);
+    const member = yield* firstOf(pages);
     return member === undefined ? [] : pairOf(member);
   };
 }
 
-function popMany(session: DataSession, args: CommandArgs): Promise<RespReply> {
+function popMany(session: DataSession, args: CommandArgs): Task<RespReply> {
   return popFirst(args, ["MIN", "MAX"], (key, end, count) => {
     const pages = members.pages(session, key).pop(end === "MIN" ? "first" : "last", count);
     return pagedReply(session, "array", scored(pages), (member) => [pairOf(member)]);
   });
 }
 
-function randomMembers(session: DataSession, args: CommandArgs): CommandResult {
+function randomMembers(session: DataSession, args: CommandArgs): Task<RespReply> {
   const hasScores = args.length === 4;
   const count = args[2] && parseSampleCount(args, "WITHSCORES");
   const pages = members.pages(session, args[1]!).random(count ?? 1);

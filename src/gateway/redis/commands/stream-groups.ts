@@ -5,20 +5,25 @@ import { parseLong, parseOption, textOf } from "../resp/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError } from "../resp/redis-error.ts";
 import { OK, type RespReply } from "../resp/reply.ts";
-import type { DataSession } from "../session/data-session.ts";
-import { type BlockingCommand, type CommandOverrides, writeCommand } from "./command.ts";
-import { ISOLATED } from "./streams.ts";
+import type { TransactionSession } from "../session/data-session.ts";
+import { type CommandOverrides, type BlockingCommand, isolatedCommand } from "./command.ts";
 import { ConsumerGroup, UNKNOWN } from "./support/consumer-group.ts";
 import { parseId, parseIdOrEdge } from "./support/stream-id.ts";
-import { groupPrefix, GROUPS } from "./support/stream.ts";
+import { groupPrefix, GROUPS, StreamPages } from "./support/stream.ts";
+import type { RedisSession } from "../session/session.ts";
+import { DECIDED } from "./support/concurrency-notes.ts";
+import { mutationRequest } from "../session/key-snapshot.ts";
+import { redisKey } from "../session/redis-key.ts";
+import { type Task, waitFor } from "../session/task.ts";
 
 export const SUBCOMMAND_KEY: CommandOverrides = { keys: { first: 2, last: 2, step: 1 } };
-const OVERRIDES = { ...ISOLATED, ...SUBCOMMAND_KEY };
+const OVERRIDES = { ...DECIDED, ...SUBCOMMAND_KEY };
 /** A group with more parts than this may not fit in the transaction that destroys it. */
 const DESTROYED_PARTS_MAX = 2_048;
 
 export const STREAM_GROUP_COMMANDS: readonly BlockingCommand[] = [
-  writeCommand(
+  isolatedCommand(
+    "write",
     "xgroup|create",
     -5,
     "Creates a consumer group. Supports MKSTREAM and ENTRIESREAD.",
@@ -28,14 +33,22 @@ export const STREAM_GROUP_COMMANDS: readonly BlockingCommand[] = [
       concurrencyNote: "Groups that two coordinators create with the same name become one.",
     },
   ),
-  writeCommand("xgroup|setid", -5, "Sets the position of a group.", setId, OVERRIDES),
+  isolatedCommand("write", "xgroup|setid", -5, "Sets the position of a group.", setId, OVERRIDES),
   {
-    ...writeCommand("xgroup|destroy", 4, "Removes a group.", destroy, OVERRIDES),
+    ...isolatedCommand("write", "xgroup|destroy", 4, "Removes a group.", destroy, OVERRIDES),
     isExclusive: true,
     runBlocking: destroyInSteps,
   },
-  writeCommand("xgroup|createconsumer", 5, "Creates a consumer.", createConsumer, OVERRIDES),
-  writeCommand(
+  isolatedCommand(
+    "write",
+    "xgroup|createconsumer",
+    5,
+    "Creates a consumer.",
+    createConsumer,
+    OVERRIDES,
+  ),
+  isolatedCommand(
+    "write",
     "xgroup|delconsumer",
     5,
     "Removes a consumer and its pending entries.",
@@ -74,12 +87,12 @@ function parseOptions(
   return options;
 }
 
-async function find(
-  session: DataSession,
+function find(
+  session: TransactionSession,
   args: CommandArgs,
   createsStream = false,
 ): ReturnType<typeof ConsumerGroup.find> {
-  const found = await ConsumerGroup.find(session, args[2]!, args[3]!);
+  const found = ConsumerGroup.find(session, args[2]!, args[3]!);
   if (found.head.exists || createsStream) return found;
   throw new RedisError(
     "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to " +
@@ -87,58 +100,59 @@ async function find(
   );
 }
 
-async function create(session: DataSession, args: CommandArgs): Promise<RespReply> {
+function create(session: TransactionSession, args: CommandArgs): RespReply {
   const { createsStream, entriesRead } = parseOptions(args, true);
-  const { stream, head, group } = await find(session, args, createsStream);
+  const { stream, head, group } = find(session, args, createsStream);
   if (args.length > 8) throw subcommandSyntaxError(args);
   const id = parseOption(args[4]) === "$" ? head.lastId : parseId(args[4]!);
   if (group !== undefined) throw new RedisError("BUSYGROUP Consumer Group name already exists");
   // The metadata keeps an empty stream alive after its last group is destroyed.
   stream.putState(head);
   new ConsumerGroup(stream, head, bytesToBinary(args[3]!)).moveTo(id, entriesRead);
-  await stream.save();
+  stream.save();
   return OK;
 }
 
-async function setId(session: DataSession, args: CommandArgs): Promise<RespReply> {
+function setId(session: TransactionSession, args: CommandArgs): RespReply {
   const { entriesRead } = parseOptions(args, false);
-  const { stream, head, group = noSuchGroup(args) } = await find(session, args);
+  const { stream, head, group = noSuchGroup(args) } = find(session, args);
   if (args.length > 7) throw subcommandSyntaxError(args);
   group.moveTo(parseOption(args[4]) === "$" ? head.lastId : parseIdOrEdge(args[4]!), entriesRead);
-  await stream.save();
+  stream.save();
   return OK;
 }
 
-async function destroy(session: DataSession, args: CommandArgs): Promise<RespReply> {
-  const { stream, group } = await find(session, args);
+function destroy(session: TransactionSession, args: CommandArgs): RespReply {
+  const { stream, group } = find(session, args);
   if (group === undefined) return 0;
   stream.remove(GROUPS + group.name);
   stream.removeRange(section(groupPrefix(group.name)));
-  await stream.save();
+  stream.save();
   return 1;
 }
 
 /** Outside of scripts and `MULTI`, a large group is emptied before its transaction. */
-async function destroyInSteps(session: DataSession, args: CommandArgs): Promise<RespReply> {
-  const { stream } = await find(session, args);
-  const parts = section(groupPrefix(bytesToBinary(args[3]!)));
-  if ((await stream.count(parts)) > DESTROYED_PARTS_MAX) stream.removeRange(parts);
-  await stream.save();
-  return session.isolated(args);
+function* destroyInSteps(session: RedisSession, args: CommandArgs): Task<RespReply> {
+  const range = section(groupPrefix(bytesToBinary(args[3]!)));
+  if ((yield* new StreamPages(session, args[2]!).count(range)) > DESTROYED_PARTS_MAX) {
+    const key = redisKey(session.bucket, args[2]!);
+    yield* session.keyspace.send(mutationRequest(key, "stream", [{ kind: "remove-range", range }]));
+  }
+  return yield* waitFor(session.isolate(args));
 }
 
-async function createConsumer(session: DataSession, args: CommandArgs): Promise<RespReply> {
-  const { stream, group = noSuchGroup(args) } = await find(session, args);
+function createConsumer(session: TransactionSession, args: CommandArgs): RespReply {
+  const { stream, group = noSuchGroup(args) } = find(session, args);
   const name = bytesToBinary(args[4]!);
-  if ((await group.consumer(name)) !== undefined) return 0;
-  await group.touch(name, false);
-  await stream.save();
+  if (group.consumer(name) !== undefined) return 0;
+  group.touch(name, false);
+  stream.save();
   return 1;
 }
 
-async function removeConsumer(session: DataSession, args: CommandArgs): Promise<RespReply> {
-  const { stream, group = noSuchGroup(args) } = await find(session, args);
-  const count = await group.removeConsumer(bytesToBinary(args[4]!));
-  await stream.save();
+function removeConsumer(session: TransactionSession, args: CommandArgs): RespReply {
+  const { stream, group = noSuchGroup(args) } = find(session, args);
+  const count = group.removeConsumer(bytesToBinary(args[4]!));
+  stream.save();
   return count;
 }

@@ -12,47 +12,62 @@ import { parseChoice, parseInteger, parseLong, parseOption, textOf } from "../re
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { NullArray, type RespReply } from "../resp/reply.ts";
-import type { DataSession } from "../session/data-session.ts";
-import { type DataCommand, readCommand, writeCommand } from "./command.ts";
+import type { TransactionSession } from "../session/data-session.ts";
+import { type DataCommand, isolatedCommand } from "./command.ts";
 import { READ_ENTRIES_MAX, readBytesMax } from "./stream-reads.ts";
-import { ISOLATED } from "./streams.ts";
 import { ConsumerGroup, groupBy, type Pending } from "./support/consumer-group.ts";
-import { allOf, firstOf } from "./support/part-pages.ts";
 import { greater, parseId, parseInterval } from "./support/stream-id.ts";
 import { entryReply, idReply } from "./support/stream.ts";
+import { DECIDED } from "./support/concurrency-notes.ts";
 
 /** XAUTOCLAIM examines this many pending entries for each one that it may claim. */
 const ATTEMPTS_PER_CLAIM = 10;
 const BAD_COUNT = "ERR COUNT must be > 0";
 
 export const PENDING_COMMANDS: readonly DataCommand[] = [
-  writeCommand(
+  isolatedCommand(
+    "write",
     "xack",
     -4,
     "Removes entries from the pending entries of a group.",
     acknowledge,
-    ISOLATED,
+    DECIDED,
   ),
-  readCommand("xpending", -3, "Summarizes or lists the pending entries of a group.", list, {
-    needsIsolation: true,
-    concurrencyNote: "An entry that two coordinators have delivered is listed for both consumers.",
-  }),
-  writeCommand("xclaim", -6, "Transfers pending entries to a consumer.", claimIds, ISOLATED),
-  writeCommand(
+  isolatedCommand(
+    "readonly",
+    "xpending",
+    -3,
+    "Summarizes or lists the pending entries of a group.",
+    list,
+    {
+      concurrencyNote:
+        "An entry that two coordinators have delivered is listed for both consumers.",
+    },
+  ),
+  isolatedCommand(
+    "write",
+    "xclaim",
+    -6,
+    "Transfers pending entries to a consumer.",
+    claimIds,
+    DECIDED,
+  ),
+  isolatedCommand(
+    "write",
     "xautoclaim",
     -6,
     "Scans for idle pending entries and claims them.",
     claimIdle,
-    ISOLATED,
+    DECIDED,
   ),
 ];
 
-async function acknowledge(session: DataSession, args: CommandArgs): Promise<RespReply> {
-  const { stream, group } = await ConsumerGroup.find(session, args[1]!, args[2]!);
+function acknowledge(session: TransactionSession, args: CommandArgs): RespReply {
+  const { stream, group } = ConsumerGroup.find(session, args[1]!, args[2]!);
   if (group === undefined) return 0;
   let count = 0;
   for (const id of new Set(args.slice(3).map((arg) => parseId(arg)))) {
-    const pending = await allOf(group.pending(id, id));
+    const pending = [...group.pending(id, id)];
     // The ID names two entries, and the client may have processed either, so both are sent again.
     const isAmbiguous = pending.some(({ entry }) => entry !== pending[0]!.entry);
     for (const each of pending) {
@@ -61,12 +76,12 @@ async function acknowledge(session: DataSession, args: CommandArgs): Promise<Res
     }
     if (pending.length > 0) count++;
   }
-  await stream.save();
+  stream.save();
   return count;
 }
 
-async function list(session: DataSession, args: CommandArgs): Promise<RespReply> {
-  if (args.length === 3) return summarize(await ConsumerGroup.open(session, args[1]!, args[2]!));
+function list(session: TransactionSession, args: CommandArgs): RespReply {
+  if (args.length === 3) return summarize(ConsumerGroup.open(session, args[1]!, args[2]!));
   if (args.length < 6 || args.length > 9) throw new RedisError(SYNTAX_ERROR);
   const hasIdle = parseOption(args[3]) === "IDLE";
   const idleMsMin = hasIdle ? parseInteger(args[4]) : 0;
@@ -74,22 +89,15 @@ async function list(session: DataSession, args: CommandArgs): Promise<RespReply>
   if (countArg === undefined) throw new RedisError(SYNTAX_ERROR);
   const count = Math.max(0, parseInteger(countArg));
   const [from, to] = parseInterval(start!, end);
-  const group = await ConsumerGroup.open(session, args[1]!, args[2]!);
+  const group = ConsumerGroup.open(session, args[1]!, args[2]!);
   const limit = idleMsMin > 0 ? Infinity : count;
   const rows: RespReply[] = [];
-  for await (const page of consumer === undefined
+  for (const each of consumer === undefined
     ? group.pending(from, to, limit)
     : group.pendingOf(bytesToBinary(consumer), from, to, limit)) {
-    for (const each of page) {
-      if (rows.length === count) return rows;
-      if (idleMsOf(each) < idleMsMin) continue;
-      rows.push([
-        idReply(each.entry),
-        binaryToBytes(each.consumer),
-        idleMsOf(each),
-        each.deliveries,
-      ]);
-    }
+    if (rows.length === count) return rows;
+    if (idleMsOf(each) < idleMsMin) continue;
+    rows.push([idReply(each.entry), binaryToBytes(each.consumer), idleMsOf(each), each.deliveries]);
   }
   return rows;
 }
@@ -99,16 +107,16 @@ function idleMsOf({ deliveredMs }: Pending): number {
   return Math.max(0, Date.now() - deliveredMs);
 }
 
-async function summarize(group: ConsumerGroup): Promise<RespReply> {
-  const first = await firstOf(group.pending(0n, ID_MAX, 1));
+function summarize(group: ConsumerGroup): RespReply {
+  const [first] = group.pending(0n, ID_MAX, 1);
   if (first === undefined) return [0, null, null, new NullArray()];
-  const last = await firstOf(group.pending(0n, ID_MAX, 1, true));
+  const [last] = group.pending(0n, ID_MAX, 1, true);
   const consumers: RespReply[] = [];
-  for (const { name } of await group.consumers()) {
-    const count = await group.pendingCount(name);
+  for (const { name } of group.consumers()) {
+    const count = group.pendingCount(name);
     if (count > 0) consumers.push([binaryToBytes(name), `${count}`]);
   }
-  return [await group.pendingCount(), idReply(first.entry), idReply(last!.entry), consumers];
+  return [group.pendingCount(), idReply(first.entry), idReply(last!.entry), consumers];
 }
 
 /** Collects the results of XCLAIM and XAUTOCLAIM. */
@@ -157,14 +165,14 @@ class Claim {
     this.claimed.push(this.isIdOnly ? idReply(entry) : entryReply([entry, value]));
   }
 
-  async save(group: ConsumerGroup): Promise<void> {
-    await group.touch(this.#consumer, this.claimed.length > 0);
-    await group.stream.save();
+  save(group: ConsumerGroup): void {
+    group.touch(this.#consumer, this.claimed.length > 0);
+    group.stream.save();
   }
 }
 
-async function claimIds(session: DataSession, args: CommandArgs): Promise<RespReply> {
-  const group = await ConsumerGroup.open(session, args[1]!, args[2]!);
+function claimIds(session: TransactionSession, args: CommandArgs): RespReply {
+  const group = ConsumerGroup.open(session, args[1]!, args[2]!);
   const claim = new Claim(args);
   const now = claim.deliveredMs;
   const ids: bigint[] = [];
@@ -188,18 +196,18 @@ async function claimIds(session: DataSession, args: CommandArgs): Promise<RespRe
   if (lastId > group.lastId) group.moveTo(lastId, group.entriesRead);
   const seen = new Set<bigint>();
   for (const id of ids) {
-    if (seen.has(id)) await group.stream.save();
+    if (seen.has(id)) group.stream.save();
     seen.add(id);
-    const values = new Map(await group.stream.list(ENTRIES, idRange(ENTRIES, id, id)));
-    const pending = groupBy(await allOf(group.pending(id, id)), String);
+    const values = new Map(group.stream.list(ENTRIES, idRange(ENTRIES, id, id)));
+    const pending = groupBy([...group.pending(id, id)], String);
     if (isForced && pending.size === 0) for (const entry of values.keys()) pending.set(entry, []);
     for (const [entry, holders] of pending) claim.take(group, entry, holders, values.get(entry));
   }
-  await claim.save(group);
+  claim.save(group);
   return claim.claimed;
 }
 
-async function claimIdle(session: DataSession, args: CommandArgs): Promise<RespReply> {
+function claimIdle(session: TransactionSession, args: CommandArgs): RespReply {
   const claim = new Claim(args);
   let [cursor] = parseInterval(args[5]!);
   let count = 100;
@@ -210,18 +218,15 @@ async function claimIdle(session: DataSession, args: CommandArgs): Promise<RespR
     if (count < 1 || count >= 2 ** 59) throw new RedisError(BAD_COUNT);
   }
   count = Math.min(count, READ_ENTRIES_MAX);
-  const group = await ConsumerGroup.open(session, args[1]!, args[2]!);
+  const group = ConsumerGroup.open(session, args[1]!, args[2]!);
   let [attempts, bytes] = [count * ATTEMPTS_PER_CLAIM, 0];
-  const pending = await allOf(group.pending(cursor, ID_MAX, attempts + 1));
+  const pending = [...group.pending(cursor, ID_MAX, attempts + 1)];
   const byId = groupBy(pending, decodeId);
   cursor = 0n;
   for (const [id, some] of byId) {
     // The limit may have cut off some holders of the last ID.
-    const byEntry = groupBy(
-      attempts < some.length ? await allOf(group.pending(id, id)) : some,
-      String,
-    );
-    const values = await group.stream.values(ENTRIES, [...byEntry.keys()]);
+    const byEntry = groupBy(attempts < some.length ? [...group.pending(id, id)] : some, String);
+    const values = group.stream.values(ENTRIES, [...byEntry.keys()]);
     const size = claim.isIdOnly
       ? 0
       : [...values.values()].reduce((sum, { length }) => sum + length, 0);
@@ -235,6 +240,6 @@ async function claimIdle(session: DataSession, args: CommandArgs): Promise<RespR
     attempts -= some.length;
     if (attempts < 0) cursor = id + 1n;
   }
-  await claim.save(group);
+  claim.save(group);
   return [formatId(cursor), claim.claimed, claim.deleted];
 }

@@ -7,16 +7,18 @@ import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError, SYNTAX_ERROR, toErrorReply } from "../resp/redis-error.ts";
 import { ErrorReply, NullArray, type RespReply } from "../resp/reply.ts";
 import { STREAM_KEYS } from "../session/command-spec.ts";
-import type { DataSession } from "../session/data-session.ts";
+import type { DataSession, TransactionSession } from "../session/data-session.ts";
 import type { RedisSession } from "../session/session.ts";
-import { type BlockingCommand, BLOCKS, readCommand, writeCommand } from "./command.ts";
-import { ConsumerGroup } from "./support/consumer-group.ts";
+import { BLOCKS, readCommand, type BlockingCommand, isolatedCommand } from "./command.ts";
+import { ConsumerGroup, noGroup } from "./support/consumer-group.ts";
 import { pagedReply } from "./support/paged-reply.ts";
 import { parseId } from "./support/stream-id.ts";
-import { entryReply, idReply, Stream } from "./support/stream.ts";
+import { entryReply, idReply, GROUPS, readHead, StreamPages } from "./support/stream.ts";
+import { type Task, waitFor } from "../session/task.ts";
 
 /** One command delivers at most this many entries of a stream, so that its transaction is short. */
 export const READ_ENTRIES_MAX = 1_000;
+const IN_READ = " in XREADGROUP with GROUP option";
 
 /** The entries of one delivery have at most this size, unless there is only one. */
 export function readBytesMax({ valueBytesMax }: DataSession): number {
@@ -40,14 +42,14 @@ export const STREAM_READ_COMMANDS: readonly BlockingCommand[] = [
     runBlocking: readOrWait,
   },
   {
-    ...writeCommand(
+    ...isolatedCommand(
+      "write",
       "xreadgroup",
       -7,
       "Delivers entries to a consumer of a group. Supports BLOCK and NOACK.",
       readGroup,
       {
         keys: STREAM_KEYS,
-        needsIsolation: true,
         concurrencyNote:
           "Every entry is delivered at least once, and in a partition possibly twice.",
       },
@@ -115,46 +117,48 @@ function replyOf({ protocol }: DataSession, found: Found): RespReply | undefined
 }
 
 /** Runs `attempt` on the positions of the keys. With BLOCK, it runs again for keys that change. */
-async function attemptOrWait(
+function* attemptOrWait(
   session: RedisSession,
   { keys, blockMs, group }: ReadOptions,
-  attempt: (positions: readonly number[]) => Promise<RespReply | undefined>,
-): Promise<RespReply> {
-  if (blockMs === undefined) return (await attempt([...keys.keys()])) ?? new NullArray();
+  attempt: (positions: readonly number[]) => Task<RespReply | undefined>,
+): Task<RespReply> {
+  if (blockMs === undefined) return (yield* attempt([...keys.keys()])) ?? new NullArray();
   const positions = new Map(keys.map((key, at) => [key, at]));
-  return session.server.blocked.wait(session, {
-    keys,
-    timeoutMs: blockMs,
-    consumes: group !== undefined,
-    group: group && bytesToBinary(group),
-    attempt: (changed) => attempt(changed.map((key) => positions.get(key)!)),
-  });
+  return yield* waitFor(
+    session.server.blocked.wait(session, {
+      keys,
+      timeoutMs: blockMs,
+      consumes: group !== undefined,
+      group: group && bytesToBinary(group),
+      attempt: (changed) => attempt(changed.map((key) => positions.get(key)!)),
+    }),
+  );
 }
 
-async function read(session: DataSession, args: CommandArgs): Promise<RespReply> {
+function* read(session: DataSession, args: CommandArgs): Task<RespReply> {
   const options = parseOptions(args, false);
-  const attempt = await readerOf(session, options);
-  return (await attempt([...options.keys.keys()])) ?? new NullArray();
+  const attempt = yield* readerOf(session, options);
+  return (yield* attempt([...options.keys.keys()])) ?? new NullArray();
 }
 
-async function readOrWait(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+function* readOrWait(session: RedisSession, args: CommandArgs): Task<RespReply> {
   const options = parseOptions(args, false);
-  return attemptOrWait(session, options, await readerOf(session, options));
+  return yield* attemptOrWait(session, options, yield* readerOf(session, options));
 }
 
 /** Resolves the IDs once, so that `$` keeps its meaning while the client waits. */
-async function readerOf(
+function* readerOf(
   session: DataSession,
   { keys, ids, count }: ReadOptions,
-): Promise<(positions: readonly number[]) => Promise<RespReply | undefined>> {
-  const streams = keys.map((key) => new Stream(session, key));
+): Task<(positions: readonly number[]) => Task<RespReply | undefined>> {
+  const streams = keys.map((key) => new StreamPages(session, key));
   const starts: bigint[] = [];
-  for (const [at, stream] of streams.entries()) {
+  for (const [at, key] of keys.entries()) {
     const text = bytesToBinary(ids[at]!);
-    const id = text === "$" ? (await stream.head()).lastId : matchId(text);
+    const id = text === "$" ? (yield* readHead(session, key)).lastId : matchId(text);
     if (id === undefined) {
       // As in Redis, a key of the wrong type is reported first.
-      for (const earlier of streams.slice(0, at + 1)) await earlier.head();
+      for (const earlier of keys.slice(0, at + 1)) yield* readHead(session, earlier);
       if (text === ">") {
         throw new RedisError(
           "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> " +
@@ -164,32 +168,20 @@ async function readerOf(
     }
     starts.push((id ?? parseId(text)) + 1n);
   }
-  return async (positions) => {
+  return function* (positions) {
     const found: Found = [];
     for (const at of positions) {
       const pages = streams[at]!.byId(ENTRIES, starts[at]!, ID_MAX, count);
-      const entries = await pagedReply(session, "array", pages, (entry) => [entryReply(entry)]);
+      const entries = yield* pagedReply(session, "array", pages, (entry) => [entryReply(entry)]);
       if (entries.length > 0) found.push([keys[at]!, entries]);
     }
     return replyOf(session, found);
   };
 }
 
-/**
- * Returns the group of one key, and the ID after which its history starts, or undefined for `>`.
- */
-async function openGroup(
-  session: DataSession,
-  { keys, ids, group }: ReadOptions,
-  at: number,
-): Promise<[ConsumerGroup, bigint | undefined]> {
-  const opened = await ConsumerGroup.open(
-    session,
-    keys[at]!,
-    group!,
-    " in XREADGROUP with GROUP option",
-  );
-  const text = bytesToBinary(ids[at]!);
+/** Returns the ID after which the history of a consumer starts, or undefined for `>`. */
+function parseHistoryId(arg: Uint8Array): bigint | undefined {
+  const text = bytesToBinary(arg);
   if (text === "$") {
     throw new RedisError(
       "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of " +
@@ -198,72 +190,72 @@ async function openGroup(
     );
   }
   const after = text === ">" ? ID_MAX : parseId(text);
-  return [opened, after === ID_MAX ? undefined : after];
+  return after === ID_MAX ? undefined : after;
 }
 
-/** An error for one of several keys must not follow a delivery from another. */
-async function checkGroups(session: DataSession, options: ReadOptions): Promise<void> {
-  if (options.keys.length === 1) return;
-  for (const at of options.keys.keys()) await openGroup(session, options, at);
-}
-
-async function readGroup(session: DataSession, args: CommandArgs): Promise<RespReply> {
+function readGroup(session: TransactionSession, args: CommandArgs): RespReply {
   const options = parseOptions(args, true);
   const consumer = bytesToBinary(options.consumer!);
   const count = Math.min(options.count, READ_ENTRIES_MAX);
   const bytesMax = readBytesMax(session);
-  await checkGroups(session, options);
+  const open = (at: number): [ConsumerGroup, bigint | undefined] => [
+    ConsumerGroup.open(session, options.keys[at]!, options.group!, IN_READ),
+    parseHistoryId(options.ids[at]!),
+  ];
+  // An error for one of several keys must not follow a delivery from another.
+  if (options.keys.length > 1) for (const at of options.keys.keys()) open(at);
   const found: Found = [];
   for (const [at, key] of options.keys.entries()) {
-    const [group, after] = await openGroup(session, options, at);
+    const [group, after] = open(at);
     const entries =
       after === undefined
-        ? (await group.deliver(options.isNoAck ? undefined : consumer, count, bytesMax)).map(
-            entryReply,
-          )
-        : await readHistory(group, consumer, after, count, bytesMax);
+        ? group.deliver(options.isNoAck ? undefined : consumer, count, bytesMax).map(entryReply)
+        : readHistory(group, consumer, after, count, bytesMax);
     if (entries.length > 0 || after !== undefined) found.push([key, entries]);
-    await group.touch(consumer, entries.length > 0 && after === undefined && !options.isNoAck);
-    await group.stream.save();
+    group.touch(consumer, entries.length > 0 && after === undefined && !options.isNoAck);
+    group.stream.save();
   }
   return replyOf(session, found) ?? new NullArray();
 }
 
 /** Delivers the consumer's pending entries again. */
-async function readHistory(
+function readHistory(
   group: ConsumerGroup,
   consumer: string,
   after: bigint,
   count: number,
   bytesMax: number,
-): Promise<readonly RespReply[]> {
+): readonly RespReply[] {
   const entries: RespReply[] = [];
   let bytes = 0;
-  for await (const page of group.pendingOf(consumer, after + 1n, ID_MAX, count)) {
-    for (const pending of page) {
-      const [part] = await group.stream.values(ENTRIES, [pending.entry]);
-      if (bytes > 0 && bytes + (part?.[1].length ?? 0) > bytesMax) return entries;
-      entries.push(part ? entryReply(part) : [idReply(pending.entry), new NullArray()]);
-      if (part === undefined) continue;
-      bytes += part[1].length;
-      group.putPending({ ...pending, deliveredMs: Date.now(), deliveries: pending.deliveries + 1 });
-    }
+  for (const pending of group.pendingOf(consumer, after + 1n, ID_MAX, count)) {
+    const [part] = group.stream.values(ENTRIES, [pending.entry]);
+    if (bytes > 0 && bytes + (part?.[1].length ?? 0) > bytesMax) return entries;
+    entries.push(part ? entryReply(part) : [idReply(pending.entry), new NullArray()]);
+    if (part === undefined) continue;
+    bytes += part[1].length;
+    group.putPending({ ...pending, deliveredMs: Date.now(), deliveries: pending.deliveries + 1 });
   }
   return entries;
 }
 
 /** Each key gets its own transaction, so the keys may be in different slots. */
-async function readGroupOrWait(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+function* readGroupOrWait(session: RedisSession, args: CommandArgs): Task<RespReply> {
   const options = parseOptions(args, true);
   const { keys, ids } = options;
   const start = args.slice(0, -2 * keys.length);
-  await checkGroups(session, options);
-  return attemptOrWait(session, options, async (positions) => {
+  for (const [at, key] of keys.length > 1 ? keys.entries() : []) {
+    const name = GROUPS + bytesToBinary(options.group!);
+    const { snapshot } = yield* readHead(session, key, name);
+    if (!snapshot.parts("stream").has(name)) throw noGroup(key, options.group!, IN_READ);
+    parseHistoryId(ids[at]!);
+  }
+  return yield* attemptOrWait(session, options, function* (positions) {
     const found: Found = [];
     for (const at of positions) {
       let reply: RespReply;
       try {
-        reply = await session.isolated([...start, keys[at]!, ids[at]!]);
+        reply = yield* waitFor(session.isolate([...start, keys[at]!, ids[at]!]));
       } catch (error) {
         // Another attempt would hide that entries may have become pending.
         if (found.length === 0 && !GrammeError.is(error, "OUTCOME_UNKNOWN")) throw error;

@@ -8,6 +8,7 @@ import {
   idRange,
   section,
   SEQUENCES,
+  type NameRange,
 } from "../../../client/api/collections/stream-entries.ts";
 import { ByteWriter } from "../../../core/base/bytes.ts";
 import { binaryToBytes, bytesToBinary } from "../../../core/base/utf8.ts";
@@ -15,17 +16,10 @@ import { parseChoice, parseInteger, parseLong, parseOption } from "../resp/argum
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { NullArray, OK, type RespReply } from "../resp/reply.ts";
-import type { DataSession } from "../session/data-session.ts";
-import {
-  type CommandOverrides,
-  type BlockingCommand,
-  type DataRunner,
-  readCommand,
-  writeCommand,
-} from "./command.ts";
+import type { TransactionSession } from "../session/data-session.ts";
+import { type DataRunner, readCommand, type BlockingCommand, isolatedCommand } from "./command.ts";
 import { CollectionOps } from "./support/collection-ops.ts";
 import { pagedReply } from "./support/paged-reply.ts";
-import { COORDINATOR_NOTE } from "./support/read-modify-write.ts";
 import { ConsumerGroup } from "./support/consumer-group.ts";
 import { greater, parseId, parseInterval } from "./support/stream-id.ts";
 import {
@@ -34,12 +28,13 @@ import {
   groupPrefix,
   Stream,
   type StreamHead,
+  readHead,
+  StreamPages,
 } from "./support/stream.ts";
+import type { RedisSession } from "../session/session.ts";
+import { DECIDED } from "./support/concurrency-notes.ts";
+import { type Task, waitFor } from "../session/task.ts";
 
-export const ISOLATED: CommandOverrides = {
-  needsIsolation: true,
-  concurrencyNote: COORDINATOR_NOTE,
-};
 /** Trimming with `~` removes multiples of this many entries, as Redis does by default. */
 export const BLOCK_ENTRIES = 100;
 const TRIM_LIMIT_DEFAULT = 100 * BLOCK_ENTRIES;
@@ -49,23 +44,43 @@ const FIRST_SEQUENCES = 1e12;
 const streams = new CollectionOps("stream");
 
 export const STREAM_COMMANDS: readonly BlockingCommand[] = [
-  writeCommand("xadd", -5, "Appends an entry. Supports NOMKSTREAM, MAXLEN and MINID.", add, {
-    ...ISOLATED,
-    concurrencyNote: "Every entry is kept, even if two coordinators accept the same ID.",
-  }),
+  isolatedCommand(
+    "write",
+    "xadd",
+    -5,
+    "Appends an entry. Supports NOMKSTREAM, MAXLEN and MINID.",
+    add,
+    {
+      concurrencyNote: "Every entry is kept, even if two coordinators accept the same ID.",
+    },
+  ),
   readCommand("xlen", 2, "Returns the number of entries.", (session, args) => {
     const range = { ...section(ENTRIES), limit: 0 };
     return streams.select(session, args, { kind: "range", range }, ({ summary }) => summary.count);
   }),
   readCommand("xrange", -4, "Returns the entries in a range of IDs.", readRange(false)),
   readCommand("xrevrange", -4, "Like XRANGE, in descending order.", readRange(true)),
-  writeCommand("xdel", -3, "Removes entries by ID.", remove, ISOLATED),
+  isolatedCommand("write", "xdel", -3, "Removes entries by ID.", remove, DECIDED),
   {
-    ...writeCommand("xtrim", -4, "Removes the oldest entries by MAXLEN or MINID.", trim, ISOLATED),
+    ...isolatedCommand(
+      "write",
+      "xtrim",
+      -4,
+      "Removes the oldest entries by MAXLEN or MINID.",
+      trim,
+      DECIDED,
+    ),
     isExclusive: true,
     runBlocking: trimInSteps,
   },
-  writeCommand("xsetid", -3, "Sets the last ID and the counters of a stream.", setId, ISOLATED),
+  isolatedCommand(
+    "write",
+    "xsetid",
+    -3,
+    "Sets the last ID and the counters of a stream.",
+    setId,
+    DECIDED,
+  ),
 ];
 
 interface AddOptions {
@@ -126,7 +141,7 @@ function syntaxError(problem: string): RedisError {
   return new RedisError(`${SYNTAX_ERROR}, ${problem}`);
 }
 
-async function add(session: DataSession, args: CommandArgs): Promise<RespReply> {
+function add(session: TransactionSession, args: CommandArgs): RespReply {
   const options = parseOptions(args, true);
   const fields = args.slice(options.idAt + 1);
   if (fields.length === 0 || fields.length % 2 === 1) {
@@ -136,13 +151,13 @@ async function add(session: DataSession, args: CommandArgs): Promise<RespReply> 
     throw new RedisError("ERR The ID specified in XADD must be greater than 0-0");
   }
   const stream = new Stream(session, args[1]!);
-  const head = await stream.head();
+  const head = stream.head();
   if (!head.exists && options.mustExist) return null;
   const id = nextId(head.lastId, options);
-  const groups = await stream.groupNames(head);
+  const groups = stream.groupNames(head);
   options.limit = Math.min(options.limit || TRIM_STEP, TRIM_STEP);
-  const excess = await excessOf(stream, options, head.length + 1, id);
-  await removeOldest(stream, head, groups, Math.min(excess, head.length));
+  const excess = excessOf((range) => stream.count(range), options, head.length + 1, id);
+  removeOldest(stream, head, groups, Math.min(excess, head.length));
   // The metadata comes first, so that it stays in the header, which every write changes anyway.
   stream.putState({ ...head, lastId: id, entriesAdded: head.entriesAdded + 1n });
   if (excess <= head.length) {
@@ -153,7 +168,7 @@ async function add(session: DataSession, args: CommandArgs): Promise<RespReply> 
     stream.put(ENTRIES + name, writer.finish());
     for (const group of groups) stream.put(groupPrefix(group, "u") + name);
   }
-  await stream.save();
+  stream.save();
   return formatId(id);
 }
 
@@ -176,30 +191,34 @@ function nextId(lastId: bigint, { id, isSequenceOpen }: AddOptions): bigint {
   );
 }
 
+function below(id: bigint): NameRange {
+  return idRange(ENTRIES, 0n, id - 1n);
+}
+
 /** Returns the number of entries to trim. `length` includes the new entry `addedId`, if any. */
-async function excessOf(
-  stream: Stream,
+function excessOf(
+  countOf: (range: NameRange) => number,
   { maxLength = Infinity, minId, isApproximate, limit = TRIM_LIMIT_DEFAULT }: AddOptions,
   length: number,
   addedId: bigint = ID_MAX,
-): Promise<number> {
+): number {
   let excess = Math.max(0, length - maxLength);
   if (minId !== undefined) {
-    excess = addedId < minId ? length : await stream.count(idRange(ENTRIES, 0n, minId - 1n));
+    excess = addedId < minId ? length : countOf(below(minId));
   }
   if (isApproximate !== true) return excess;
   excess = Math.min(excess, limit || Infinity);
   return excess === length ? excess : excess - (excess % BLOCK_ENTRIES);
 }
 
-async function removeOldest(
+function removeOldest(
   stream: Stream,
   head: StreamHead,
   groups: readonly string[],
   count: number,
-): Promise<void> {
+): void {
   if (count === 0) return;
-  const [last] = await stream.list(ENTRIES, { offset: count - 1, limit: 1 });
+  const [last] = stream.list(ENTRIES, { offset: count - 1, limit: 1 });
   if (last === undefined) return;
   head.trimmedId = greater(head.trimmedId, decodeId(last[0]));
   for (const prefix of [ENTRIES, ...groups.map((name) => groupPrefix(name, "u"))]) {
@@ -207,24 +226,25 @@ async function removeOldest(
   }
 }
 
-async function trim(session: DataSession, args: CommandArgs): Promise<RespReply> {
+function trim(session: TransactionSession, args: CommandArgs): RespReply {
   const options = parseOptions(args, false);
   const stream = new Stream(session, args[1]!);
-  const head = await stream.head();
-  const excess = await excessOf(stream, options, head.length);
+  const head = stream.head();
+  const excess = excessOf((range) => stream.count(range), options, head.length);
   if (excess === 0) return 0;
-  await removeOldest(stream, head, await stream.groupNames(head), excess);
+  removeOldest(stream, head, stream.groupNames(head), excess);
   stream.putState(head);
-  await stream.save();
+  stream.save();
   return excess;
 }
 
 /** Outside of scripts and `MULTI`, a long trim takes several transactions. */
-async function trimInSteps(session: DataSession, args: CommandArgs): Promise<RespReply> {
+function* trimInSteps(session: RedisSession, args: CommandArgs): Task<RespReply> {
   const options = parseOptions(args, false);
   const { maxLength, minId, isApproximate } = options;
-  const stream = new Stream(session, args[1]!);
-  const excess = await excessOf(stream, options, (await stream.head()).length);
+  const pages = new StreamPages(session, args[1]!);
+  const older = minId === undefined ? 0 : yield* pages.count(below(minId));
+  const excess = excessOf(() => older, options, yield* pages.count(section(ENTRIES)));
   const strategy = minId === undefined ? `MAXLEN ~ ${maxLength}` : `MINID ~ ${formatId(minId)}`;
   const limitedTo = (limit: number): CommandArgs => {
     return [args[0]!, args[1]!, ...`${strategy} LIMIT ${limit}`.split(" ").map(binaryToBytes)];
@@ -233,22 +253,24 @@ async function trimInSteps(session: DataSession, args: CommandArgs): Promise<Res
   for (let left = excess; ; left -= TRIM_STEP) {
     const isLast = left <= TRIM_STEP;
     const isAsSent = isLast && (left === excess || isApproximate !== true);
-    const reply = await session.isolated(isAsSent ? args : limitedTo(Math.min(left, TRIM_STEP)));
+    const reply = yield* waitFor(
+      session.isolate(isAsSent ? args : limitedTo(Math.min(left, TRIM_STEP))),
+    );
     if (typeof reply !== "number") return reply;
     removed += reply;
     if (isLast) return removed;
   }
 }
 
-async function remove(session: DataSession, args: CommandArgs): Promise<RespReply> {
+function remove(session: TransactionSession, args: CommandArgs): RespReply {
   const stream = new Stream(session, args[1]!);
-  const head = await stream.head();
+  const head = stream.head();
   if (!head.exists) return 0;
   const ids = new Set(args.slice(2).map((arg) => parseId(arg)));
-  const groups = await stream.groupNames(head);
+  const groups = stream.groupNames(head);
   let count = 0;
   for (const id of ids) {
-    for (const [name] of await stream.list(ENTRIES, idRange(ENTRIES, id, id))) {
+    for (const [name] of stream.list(ENTRIES, idRange(ENTRIES, id, id))) {
       stream.remove(ENTRIES + name);
       for (const group of groups) stream.remove(groupPrefix(group, "u") + name);
       head.maxDeletedId = greater(head.maxDeletedId, id);
@@ -256,26 +278,25 @@ async function remove(session: DataSession, args: CommandArgs): Promise<RespRepl
     }
   }
   if (count > 0) stream.putState(head);
-  await stream.save();
+  stream.save();
   return count;
 }
 
 function readRange(reverse: boolean): DataRunner {
-  return async (session, args) => {
+  return function* (session, args) {
     const [from, to] = parseInterval(args[reverse ? 3 : 2]!, args[reverse ? 2 : 3]);
     let count = Infinity;
     for (let at = 4; at < args.length; at += 2) {
       parseChoice(args[at + 1] && args[at], ["COUNT"]);
       count = parseInteger(args[at + 1]);
     }
-    const stream = new Stream(session, args[1]!);
-    if (count <= 0) return (await stream.head()).exists ? new NullArray() : [];
-    const entries = stream.byId(ENTRIES, from, to, count, reverse);
-    return pagedReply(session, "array", entries, (entry) => [entryReply(entry)]);
+    if (count <= 0) return (yield* readHead(session, args[1]!)).exists ? new NullArray() : [];
+    const entries = new StreamPages(session, args[1]!).byId(ENTRIES, from, to, count, reverse);
+    return yield* pagedReply(session, "array", entries, (entry) => [entryReply(entry)]);
   };
 }
 
-async function setId(session: DataSession, args: CommandArgs): Promise<RespReply> {
+function setId(session: TransactionSession, args: CommandArgs): RespReply {
   const lastId = parseId(args[2]!);
   const tooSmall = (than: string, subject = "ID") => {
     return new RedisError(`ERR The ${subject} specified in XSETID is smaller than ${than}`);
@@ -293,7 +314,7 @@ async function setId(session: DataSession, args: CommandArgs): Promise<RespReply
     }
   }
   const stream = new Stream(session, args[1]!);
-  const head = await stream.head();
+  const head = stream.head();
   if (!head.exists) throw new RedisError("ERR no such key");
   if (lastId < head.maxDeletedId) throw tooSmall("current max_deleted_entry_id");
   if (head.lastEntry !== undefined && lastId < decodeId(head.lastEntry[0])) {
@@ -304,9 +325,9 @@ async function setId(session: DataSession, args: CommandArgs): Promise<RespReply
   maxDeletedId ||= head.maxDeletedId;
   stream.putState({ ...head, lastId, entriesAdded, maxDeletedId });
   // A group does not return to IDs that it has passed.
-  for (const group of lastId < head.lastId ? await ConsumerGroup.all(stream, head) : []) {
+  for (const group of lastId < head.lastId ? ConsumerGroup.all(stream, head) : []) {
     group.moveTo(group.lastId, group.entriesRead);
   }
-  await stream.save();
+  stream.save();
   return OK;
 }

@@ -1,7 +1,6 @@
 /** The string commands. Increments are in `numbers.ts`, and bit operations are in `bits.ts`. */
 import type { SuccessOutcome } from "../../../client/request/call.ts";
 import { GrammeError } from "../../../client/request/gramme-error.ts";
-import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
 import type { MutationStep } from "../../../core/model/crdt/mutation.ts";
 import { clientRequest, TTL_MS_MAX } from "../../../core/protocol/requests.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
@@ -11,7 +10,14 @@ import {
   StoreCall,
   KEYS_AND_VALUES,
 } from "../session/command-spec.ts";
-import { type DataCommand, type DataRunner, readCommand, writeCommand } from "./command.ts";
+import {
+  type DataCommand,
+  type DataRunner,
+  readCommand,
+  writeCommand,
+  isolatedCommand,
+  withKeysLocked,
+} from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import type { Keyspace } from "../session/keyspace.ts";
 import { redisKey } from "../session/redis-key.ts";
@@ -23,8 +29,8 @@ import {
 } from "./support/expiry.ts";
 import { arityError, RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { OK, type RespReply } from "../resp/reply.ts";
-import { mutationRequest, summaryRequest, KeySnapshot } from "../session/key-snapshot.ts";
-import type { DataSession } from "../session/data-session.ts";
+import { summaryRequest, KeySnapshot, mutationRequest } from "../session/key-snapshot.ts";
+import type { DataSession, TransactionSession } from "../session/data-session.ts";
 import {
   optionValue,
   parseChoice,
@@ -32,9 +38,10 @@ import {
   parseLong,
   parseOption,
 } from "../resp/arguments.ts";
-import { COORDINATOR_NOTE, readModifyWrite } from "./support/read-modify-write.ts";
 import { CollectionOps } from "./support/collection-ops.ts";
-import { growValue, rewrite, textSteps, WHOLE_VALUE_NOTE } from "./support/replacement.ts";
+import { growValue, rewrite, textSteps } from "./support/replacement.ts";
+import { mapTasks, type Task } from "../session/task.ts";
+import { DECIDED, WHOLE_VALUE } from "./support/concurrency-notes.ts";
 
 const NEWEST = "The newest of concurrent values wins.";
 const texts = new CollectionOps("text");
@@ -62,15 +69,9 @@ export const STRING_COMMANDS: readonly DataCommand[] = [
   writeCommand("psetex", 4, "Sets the value and a TTL in milliseconds.", setWithTtl("PX"), {
     concurrencyNote: NEWEST,
   }),
-  writeCommand("setnx", 3, "Sets the value if the key does not exist.", setNew, {
-    concurrencyNote: COORDINATOR_NOTE,
-  }),
-  writeCommand("getset", 3, "Sets the value and returns the previous one.", getSet, {
-    concurrencyNote: COORDINATOR_NOTE,
-  }),
-  writeCommand("getdel", 2, "Deletes the key and returns its value.", getDelete, {
-    concurrencyNote: COORDINATOR_NOTE,
-  }),
+  writeCommand("setnx", 3, "Sets the value if the key does not exist.", setNew, DECIDED),
+  writeCommand("getset", 3, "Sets the value and returns the previous one.", getSet, DECIDED),
+  writeCommand("getdel", 2, "Deletes the key and returns its value.", getDelete, DECIDED),
   writeCommand("getex", -2, "Returns the value and optionally changes its expiry.", getAndExpire),
   readCommand("mget", -2, "Returns the values of several keys.", getMany, {
     keys: ALL_KEYS,
@@ -80,21 +81,27 @@ export const STRING_COMMANDS: readonly DataCommand[] = [
     keys: KEYS_AND_VALUES,
     concurrencyNote: "Keys are written separately. If one write fails, others may still be stored.",
   }),
-  writeCommand("msetnx", -3, "Sets several values if none of the keys exists.", setManyNew, {
-    keys: KEYS_AND_VALUES,
-    concurrencyNote: "Serialized on one node, but not across nodes.",
-  }),
+  withKeysLocked(
+    writeCommand("msetnx", -3, "Sets several values if none of the keys exists.", setManyNew, {
+      keys: KEYS_AND_VALUES,
+      concurrencyNote: "Across slots, it is serialized on one node, but not across nodes.",
+    }),
+    (session, args) => parsePairs(session, args, "msetnx").map(({ key }) => key),
+  ),
   readCommand("strlen", 2, "Returns the length of the value in bytes.", (session, args) => {
     return new StoreCall(getRequest(session, args[1]!), (done) => newestValue(done)?.length ?? 0);
   }),
   readCommand("getrange", 4, "Returns an inclusive byte range of the value.", getRange),
   readCommand("substr", 4, "Same as GETRANGE.", getRange),
-  writeCommand("append", 3, "Appends to the value.", append, {
-    concurrencyNote: WHOLE_VALUE_NOTE,
-  }),
-  writeCommand("setrange", 4, "Overwrites part of the value, starting at an offset.", setRange, {
-    concurrencyNote: WHOLE_VALUE_NOTE,
-  }),
+  isolatedCommand("write", "append", 3, "Appends to the value.", append, WHOLE_VALUE),
+  isolatedCommand(
+    "write",
+    "setrange",
+    4,
+    "Overwrites part of the value, starting at an offset.",
+    setRange,
+    WHOLE_VALUE,
+  ),
 ];
 
 /** Returns the value of the newest sibling, or undefined if the key does not exist. */
@@ -142,11 +149,7 @@ function set(session: DataSession, args: CommandArgs): CommandResult {
   const options = parseSetOptions(args);
   const { when, returnsOld, keepsTtl, expiresAtMs } = options;
   if (when === "always" && !returnsOld && !keepsTtl) return putCall(key, value, expiresAtMs);
-  if (!keepsTtl) return conditionalSet(key, value, options);
-  return readModifyWrite(session.keyspace, key, returnsOld ? "text" : undefined, (snapshot) => {
-    const steps = isAllowed(when, snapshot) ? textSteps(value, snapshot.expiresAtMs) : [];
-    return { steps, reply: setReply(options, snapshot) };
-  });
+  return conditionalSet(key, value, options);
 }
 
 /** Parses the options of `SET` and `GETEX`. At most one of them, which may repeat, sets the TTL. */
@@ -183,8 +186,10 @@ function parseSetOptions(args: CommandArgs): SetOptions {
 
 /** Sends a single mutation, whose condition the key's coordinator evaluates. */
 function conditionalSet(key: Key, value: Uint8Array, options: SetOptions): StoreCall {
-  const { when, returnsOld, expiresAtMs } = options;
-  const steps: MutationStep[] = [{ kind: "require", when }, ...textSteps(value, expiresAtMs)];
+  const { when, returnsOld, keepsTtl, expiresAtMs } = options;
+  const steps: MutationStep[] = [{ kind: "require", when }];
+  if (keepsTtl) steps.push({ kind: "replace", value, ttlMs: undefined });
+  else steps.push(...textSteps(value, expiresAtMs));
   const request = mutationRequest(key, returnsOld ? "text" : undefined, steps);
   return new StoreCall(request, (done) => setReply(options, new KeySnapshot(done)));
 }
@@ -237,19 +242,18 @@ function mutateReturningOld(key: Key, steps: readonly MutationStep[]): StoreCall
   });
 }
 
-function getMany(session: DataSession, args: CommandArgs): Promise<RespReply> {
+function getMany(session: DataSession, args: CommandArgs): Task<RespReply> {
   return session.buildReply((size) =>
-    mapConcurrent(args.slice(1), async (key) => {
-      const read = session.keyspace.send(getRequest(session, key));
-      return size.add(await read.then(valueReply, nilForCollection));
+    mapTasks(args.slice(1), function* (key) {
+      try {
+        return size.add(valueReply(yield* session.keyspace.send(getRequest(session, key))));
+      } catch (error) {
+        // `MGET` never fails because of a key's type.
+        if (GrammeError.is(error, "WRONG_TYPE")) return size.add(null);
+        throw error;
+      }
     }),
   );
-}
-
-/** `MGET` never fails because of a key's type. */
-function nilForCollection(error: unknown): null {
-  if (GrammeError.is(error, "WRONG_TYPE")) return null;
-  throw error;
 }
 
 interface Pair {
@@ -264,31 +268,26 @@ function parsePairs({ bucket }: DataSession, args: CommandArgs, name: string): r
   });
 }
 
-async function setMany(session: DataSession, args: CommandArgs): Promise<RespReply> {
-  await store(session.keyspace, parsePairs(session, args, "mset"));
+function* setMany(session: DataSession, args: CommandArgs): Task<RespReply> {
+  yield* store(session.keyspace, parsePairs(session, args, "mset"));
   return OK;
 }
 
-async function setManyNew(session: DataSession, args: CommandArgs): Promise<RespReply> {
+function setManyNew(session: DataSession, args: CommandArgs): Task<RespReply> {
   const pairs = parsePairs(session, args, "msetnx");
   const keys = pairs.map(({ key }) => key);
-  return session.keyspace.withLocks(keys, async (locked) => {
-    const dataTypes = await mapConcurrent(
-      keys,
-      async (key) => new KeySnapshot(await locked.send(summaryRequest(key))).dataType,
-    );
-    if (dataTypes.some((dataType) => dataType !== undefined)) return 0;
-    await store(locked, pairs);
+  return session.tryIsolate(args, keys, function* () {
+    const found = yield* mapTasks(keys, (key) => session.keyspace.send(summaryRequest(key)));
+    if (found.some((done) => new KeySnapshot(done).dataType !== undefined)) return 0;
+    yield* store(session.keyspace, pairs);
     return 1;
   });
 }
 
 /** Writes the pairs. If a key is listed twice, its last value wins. */
-async function store(keyspace: Keyspace, pairs: readonly Pair[]): Promise<void> {
-  const last = new Map(pairs.map((pair) => [pair.key, pair]));
-  await mapConcurrent([...last.values()], async ({ key, value }) => {
-    await keyspace.send(putCall(key, value).request);
-  });
+function store(keyspace: Keyspace, pairs: readonly Pair[]): Task<unknown> {
+  const last = new Map(pairs.map(({ key, value }) => [key, value]));
+  return mapTasks([...last], ([key, value]) => keyspace.send(putCall(key, value).request));
 }
 
 /** Implements `GETRANGE`. Negative offsets count from the end. */
@@ -303,14 +302,14 @@ function getRange(session: DataSession, args: CommandArgs): StoreCall {
   });
 }
 
-function append(session: DataSession, args: CommandArgs): Promise<RespReply> {
+function append(session: TransactionSession, args: CommandArgs): RespReply {
   return rewrite(session, args[1]!, (before = EMPTY) => {
     const value = Buffer.concat([before, args[2]!]);
     return { value, reply: value.length };
   });
 }
 
-function setRange(session: DataSession, args: CommandArgs): Promise<RespReply> {
+function setRange(session: TransactionSession, args: CommandArgs): RespReply {
   const start = parseInteger(args[2]);
   if (start < 0) throw new RedisError("ERR offset is out of range");
   const added = args[3]!;

@@ -7,23 +7,18 @@ import { bytesEqual } from "../../../core/base/bytes.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError, toErrorReply } from "../resp/redis-error.ts";
 import { ErrorReply, NullArray, OK, type RespReply } from "../resp/reply.ts";
-import {
-  ALL_KEYS,
-  commandKeys,
-  type Invocation,
-  NO_KEYS,
-  ONE_KEY,
-} from "../session/command-spec.ts";
-import { keysInOneSlot, runIsolated } from "../session/isolation.ts";
+import { ALL_KEYS, type Invocation, NO_KEYS, ONE_KEY } from "../session/command-spec.ts";
+import { runIsolated, canIsolate, keysOf } from "../session/isolation.ts";
 import { redisKey } from "../session/redis-key.ts";
-import type { Program } from "../session/program.ts";
+import type { Program, ProgramBatch } from "../session/program.ts";
 import { CROSS_SLOT } from "../session/program-session.ts";
-import { modeIn } from "../session/session-options.ts";
 import type { RedisSession } from "../session/session.ts";
 import { Transaction } from "../session/transaction.ts";
 import { watchVersions } from "../session/watch-version.ts";
 import type { RedisCommand } from "./command.ts";
 import { byDigest } from "./scripts.ts";
+import type { Key } from "../../../core/model/ring/key.ts";
+import { runTask, type Task, waitFor } from "../session/task.ts";
 
 type Queued = readonly Invocation<RedisCommand>[];
 type Watched = Program["watched"];
@@ -119,94 +114,82 @@ async function execute(session: RedisSession): Promise<RespReply> {
     throw new RedisError("EXECABORT Transaction discarded because of previous errors.");
   }
   const { queued } = transaction;
-  const run = (): Promise<Replies> => runBlock(session, queued, watched);
-  return (
-    (await (watched.length === 0 ? run() : withKeysLocked(session, queued, watched, run))) ??
-    new NullArray()
-  );
+  const keys = watched.map(([key]) => key);
+  for (const invocation of queued) {
+    for (const key of keysOf(session.bucket, invocation)) keys.push(key);
+  }
+  const run = (): Promise<Replies> => runBlock(session, queued, watched, keys);
+  // The locks order the blocks of this node's clients. They do not affect other nodes.
+  const replies = await (watched.length === 0 ? run() : session.keyspace.withLocks(keys, run));
+  return replies ?? new NullArray();
 }
 
-/** The locks order the blocks of this node's clients. They do not affect other nodes. */
-function withKeysLocked(
+async function runBlock(
   session: RedisSession,
   queued: Queued,
   watched: Watched,
-  run: () => Promise<Replies>,
+  keys: readonly Key[],
 ): Promise<Replies> {
-  const { keyspace, bucket } = session;
-  const named = queued.flatMap((each) => commandKeys(each).map((arg) => redisKey(bucket, arg)));
-  // Lock all keys up front, so that two transactions cannot deadlock until the lock timeout.
-  return keyspace.withLocks([...watched.map(([key]) => key), ...named], (locked) => {
-    session.keyspace = locked;
-    return run().finally(() => (session.keyspace = keyspace));
-  });
-}
-
-async function runBlock(session: RedisSession, queued: Queued, watched: Watched): Promise<Replies> {
   try {
-    if (canIsolate(session, queued, watched)) return await runInIsolation(session, queued, watched);
+    if (needsIsolation(queued, watched) && canIsolate(session, keys)) {
+      return await runInIsolation(session, queued, watched, keys);
+    }
   } catch (error) {
     // A command such as `SORT … BY` can use keys that are not among its arguments.
     if (!(error instanceof RedisError) || error.message !== CROSS_SLOT) throw error;
   }
-  const versions = await watchVersions(
-    session,
-    watched.map(([key]) => key),
-  );
+  const versions = await runTask(watchVersions(session, keys.slice(0, watched.length)));
   const isSame = watched.every(([, version], at) => bytesEqual(version, versions[at]!));
-  return isSame ? runEach(session, queued) : null;
+  return isSame ? runTask(runEach(session, queued)) : null;
 }
 
-function canIsolate(session: RedisSession, queued: Queued, watched: Watched): boolean {
-  const { bucket } = session;
+/** False also if a command of the block cannot run in a transaction. */
+function needsIsolation(queued: Queued, watched: Watched): boolean {
   const stored = queued.filter(({ command }) => !STATELESS.has(command.name));
   // On its own, a command of one key is atomic already, and may be of any size.
   if (stored.length === 1 && stored[0]!.command.keys === ONE_KEY && watched.length === 0) {
     return false;
   }
-  if (!stored.every(({ command }) => command.isData ?? command.isScript)) return false;
-  const keys =
-    keysInOneSlot(
-      bucket,
-      stored,
-      watched.map(([key]) => key),
-    ) ?? [];
-  return modeIn(session, bucket) === "cas" ? new Set(keys).size === 1 : keys.length > 0;
+  return stored.every(({ command }) => command.isData ?? command.isScript);
 }
 
 async function runInIsolation(
   session: RedisSession,
   queued: Queued,
   watched: Watched,
+  keys: readonly Key[],
 ): Promise<Replies> {
-  const prepared = queued.map((invocation): Invocation | ErrorReply | undefined => {
-    const { command, args } = invocation;
+  const commands: CommandArgs[] = [];
+  const sources: ProgramBatch["sources"][number][] = [];
+  // Each command becomes the index of its reply, an error, or undefined if it runs on this node.
+  const prepared = queued.map(({ command, args }): number | ErrorReply | undefined => {
     if (STATELESS.has(command.name)) return undefined;
+    if (!command.isScript) return commands.push(args) - 1;
     try {
-      return command.isScript ? byDigest(session, args) : invocation;
+      const script = byDigest(session, args);
+      sources.push(...script.sources);
+      return commands.push(script.args) - 1;
     } catch (error) {
       return toErrorReply(error);
     }
   });
-  const sent = prepared.filter((each) => each !== undefined && "command" in each);
-  const stored = await runIsolated(session, sent, watched);
+  const stored = await runIsolated(session, { keys, commands, watched, sources });
   if (stored === null) return null;
   const replies: RespReply[] = [];
-  let next = 0;
   for (const [at, each] of prepared.entries()) {
     if (each === undefined) replies.push(await replyOf(session, queued[at]!).catch(toErrorReply));
-    else replies.push("command" in each ? stored[next++]! : each);
+    else replies.push(typeof each === "number" ? stored[each]! : each);
   }
   return replies;
 }
 
 /** A command starts once the previous one is acknowledged, so readers see them in order. */
-function runEach(session: RedisSession, queued: Queued): Promise<RespReply[]> {
-  return session.buildReply(async (size) => {
+function runEach(session: RedisSession, queued: Queued): Task<RespReply[]> {
+  return session.buildReply(function* (size) {
     const replies: RespReply[] = [];
     for (const invocation of queued) {
       try {
-        replies.push(size.add(await replyOf(session, invocation)));
+        replies.push(size.add(yield* waitFor(replyOf(session, invocation))));
       } catch (error) {
         replies.push(toErrorReply(error));
         if (GrammeError.is(error) && !COMMAND_ERRORS.has(error.code)) break;
@@ -221,7 +204,7 @@ async function replyOf(session: RedisSession, invocation: Queued[number]): Promi
   return session.keyspace.resolve(session.run(invocation));
 }
 
-async function watch(session: RedisSession, args: CommandArgs): Promise<RespReply> {
+function* watch(session: RedisSession, args: CommandArgs): Task<RespReply> {
   if (session.transaction !== undefined) {
     throw new RedisError("ERR WATCH inside MULTI is not allowed");
   }
@@ -231,7 +214,7 @@ async function watch(session: RedisSession, args: CommandArgs): Promise<RespRepl
       `ERR a connection can watch at most ${WATCHED_MAX} keys; run UNWATCH or watch fewer keys`,
     );
   }
-  const hashes = await watchVersions(session, keys);
+  const hashes = yield* watchVersions(session, keys);
   for (const [index, key] of keys.entries()) {
     if (!session.watched.has(key)) session.watched.set(key, hashes[index]!);
   }

@@ -1,9 +1,11 @@
 /** Commands that rename, copy or inspect a whole key of any type. */
 import { redisKey } from "../session/redis-key.ts";
-import { recordBytes } from "../../../core/model/causality/record-codec.ts";
 import type { DataType } from "../../../core/model/crdt/data-type.ts";
-import type { MutationCondition } from "../../../core/model/crdt/mutation.ts";
-import { ConditionalWrite } from "../../../core/model/crdt/conditional-write.ts";
+import {
+  type MutationCondition,
+  encodeMutation,
+  type MutationStep,
+} from "../../../core/model/crdt/mutation.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
@@ -11,17 +13,23 @@ import { OK, type RespReply } from "../resp/reply.ts";
 import { optionValue, parseChoice, parseInteger } from "../resp/arguments.ts";
 import { StoreCall, TWO_KEYS } from "../session/command-spec.ts";
 import { bucketOf, type Keyspace, parseDatabase } from "../session/keyspace.ts";
-import { mutationRequest, queryRequest, KeySnapshot } from "../session/key-snapshot.ts";
+import { KeySnapshot, mutationRequest, queryRequest } from "../session/key-snapshot.ts";
 import type { DataSession } from "../session/data-session.ts";
-import { type DataCommand, readCommand, type DataRunner, writeCommand } from "./command.ts";
 import {
-  COORDINATOR_NOTE,
-  readModifyWrite,
-  withBothKeysLocked,
-  MOVE_OVERRIDES,
-  type WritePlan,
-} from "./support/read-modify-write.ts";
+  type DataCommand,
+  readCommand,
+  type DataRunner,
+  writeCommand,
+  type InternalCommand,
+  internalCommand,
+  withKeysLocked,
+} from "./command.ts";
 import { ReplacementParts } from "./support/replacement-parts.ts";
+import { versionIn } from "../session/watch-version.ts";
+import { bytesEqual } from "../../../core/base/bytes.ts";
+import { clientRequest } from "../../../core/protocol/requests.ts";
+import type { Task } from "../session/task.ts";
+import { DECIDED, MOVE_OVERRIDES } from "./support/concurrency-notes.ts";
 
 const SAME_KEYS = "ERR source and destination objects are the same";
 const RENAME_CONTENDED =
@@ -29,6 +37,10 @@ const RENAME_CONTENDED =
   "but not deleted, so check both keys before you retry";
 /** A rename copies the source again if it has changed, but starts no copy after this time. */
 const RENAME_TIMEOUT_MS = 10_000;
+/** The approximate size of the version and the timestamp of a part. */
+const PART_OVERHEAD_BYTES = 24;
+/** A collection with more parts is not cleared in a transaction, which would occupy its slot. */
+const CLEARED_PARTS_MAX = 4_096;
 /** The name of the general-purpose Redis encoding for each type. */
 const ENCODINGS: Readonly<Record<DataType, string>> = {
   text: "raw",
@@ -55,16 +67,19 @@ export const WHOLE_KEY_COMMANDS: readonly DataCommand[] = [
     MOVE_OVERRIDES,
   ),
   writeCommand("copy", -3, "Copies a key. Supports DB and REPLACE.", copy, {
+    ...DECIDED,
     keys: TWO_KEYS,
-    concurrencyNote: COORDINATOR_NOTE,
   }),
-  writeCommand("move", 3, "Moves a key to another database, unless it exists there.", move, {
-    concurrencyNote: MOVE_OVERRIDES.concurrencyNote!,
-  }),
+  withKeysLocked(
+    writeCommand("move", 3, "Moves a key to another database, unless it exists there.", move, {
+      concurrencyNote: "Takes two writes, like a RENAME across slots.",
+    }),
+    movedKeys,
+  ),
   keyInfoCommand(
     "memory|usage",
     -3,
-    "Returns the size of the key on one replica in bytes. It is estimated for large collections.",
+    "Estimates the size of the key on one replica in bytes.",
     estimateBytes,
   ),
   keyInfoCommand(
@@ -78,8 +93,10 @@ export const WHOLE_KEY_COMMANDS: readonly DataCommand[] = [
 
 /** A query returns one page of a large collection, which serves as a sample. */
 function estimateBytes(snapshot: KeySnapshot): number {
-  const sampled = Math.max(1, snapshot.parts(snapshot.dataType!).size);
-  return Math.round(recordBytes(snapshot.record) * Math.max(1, snapshot.summary.size / sampled));
+  const sample = [...snapshot.parts(snapshot.dataType!)];
+  let bytes = 0;
+  for (const [name, value] of sample) bytes += name.length + value.length + PART_OVERHEAD_BYTES;
+  return Math.round(bytes * Math.max(1, snapshot.summary.size / Math.max(1, sample.length)));
 }
 
 function keyInfoCommand(
@@ -102,85 +119,113 @@ function keyInfoCommand(
 }
 
 function rename(when: MutationCondition): DataRunner {
-  return (session, args) =>
-    withBothKeysLocked(session, args, async (locked, from, to) => {
-      const result = await transfer(locked, from, to, when);
+  return (session, args) => {
+    const [from, to] = [redisKey(session.bucket, args[1]!), redisKey(session.bucket, args[2]!)];
+    return session.tryIsolate(args, [from, to], function* () {
+      const result = yield* transfer(session, from, to, when);
       if (result === "missing") throw new RedisError("ERR no such key");
       return when === "always" ? OK : Number(result === "moved");
     });
+  };
 }
 
-function move({ bucket, keyspace }: DataSession, [, name, database]: CommandArgs): Promise<number> {
-  const [from, to] = [redisKey(bucket, name!), redisKey(bucketOf(parseDatabase(database)), name!)];
+function movedKeys({ bucket }: DataSession, [, name, database]: CommandArgs): [Key, Key] {
+  return [redisKey(bucket, name!), redisKey(bucketOf(parseDatabase(database)), name!)];
+}
+
+function* move(session: DataSession, args: CommandArgs): Task<number> {
+  const [from, to] = movedKeys(session, args);
   if (from === to) throw new RedisError(SAME_KEYS);
-  return keyspace.withLocks([from, to], async (locked) => {
-    return Number((await transfer(locked, from, to, "if-absent")) === "moved");
-  });
+  return Number((yield* transfer(session, from, to, "if-absent")) === "moved");
 }
 
 /**
  * Renames by copying and then deleting. The copy replaces only the destination state that was seen
  * before the source was read, and the source is deleted only if it has not changed since the copy.
- * Concurrent writes to either key are therefore not lost.
+ * Concurrent writes to either key are therefore not lost, even outside of a transaction.
  */
-async function transfer(
-  locked: Keyspace,
+function* transfer(
+  session: DataSession,
   from: Key,
   to: Key,
   when: MutationCondition,
-): Promise<"moved" | "missing" | "exists"> {
+): Task<"moved" | "missing" | "exists"> {
+  const { keyspace } = session;
   const endsAt = performance.now() + RENAME_TIMEOUT_MS;
   let own: ReplacementParts | undefined = undefined;
-  const compute = async (
-    existing: KeySnapshot,
-  ): Promise<WritePlan<Copied | "missing" | "exists">> => {
-    const source = new KeySnapshot(await locked.send(queryRequest(from)));
-    if (source.dataType === undefined) return { steps: [], reply: "missing" };
-    if (own !== undefined && !(await isCopy(locked, to, existing, own))) {
-      throw new RedisError(RENAME_CONTENDED);
-    }
-    const isFree = when === "always" || existing.dataType === undefined || own !== undefined;
-    if (from === to || !isFree) return { steps: [], reply: "exists" };
-    const contents = await ReplacementParts.read(locked, from, source);
-    return { steps: contents.firstSteps, reply: { source, contents } };
-  };
   do {
-    const copied = await readModifyWrite(locked, to, undefined, compute);
-    if (typeof copied === "string") return copied;
-    own = copied.contents;
-    await own.writeRest(locked, to);
-    if (await clearIfUnchanged(locked, from, copied.source)) return "moved";
+    const destination = yield* observe(session, to);
+    const source = yield* observe(session, from);
+    const existing = destination.snapshot;
+    if (source.snapshot.dataType === undefined) return "missing";
+    if (own !== undefined && !(yield* isCopy(keyspace, to, existing, own))) break;
+    const isFree = when === "always" || existing.dataType === undefined || own !== undefined;
+    if (from === to || !isFree) return "exists";
+    const contents = yield* ReplacementParts.read(keyspace, from, source.snapshot);
+    if (!(yield* replaceIfUnchanged(session, destination, contents.firstSteps))) continue;
+    own = contents;
+    yield* own.writeRest(keyspace, to);
+    if (yield* replaceIfUnchanged(session, source, [{ kind: "clear" }])) return "moved";
   } while (performance.now() < endsAt);
   throw new RedisError(RENAME_CONTENDED);
 }
 
-interface Copied {
-  readonly source: KeySnapshot;
-  readonly contents: ReplacementParts;
+interface Observed {
+  readonly key: Key;
+  /** The version that `WATCH` would record. */
+  readonly version: Uint8Array;
+  readonly snapshot: KeySnapshot;
 }
 
-async function isCopy(
+function* observe(session: DataSession, key: Key): Task<Observed> {
+  const done = yield* session.keyspace.send(queryRequest(key));
+  return { key, version: versionIn(done), snapshot: new KeySnapshot(done) };
+}
+
+function* isCopy(
   keyspace: Keyspace,
   key: Key,
   existing: KeySnapshot,
   of: ReplacementParts,
-): Promise<boolean> {
+): Task<boolean> {
   if (existing.dataType === undefined) return false;
-  return of.hasSameParts(await ReplacementParts.read(keyspace, key, existing));
+  return yield* of.hasSameParts(yield* ReplacementParts.read(keyspace, key, existing));
 }
 
-/** Deletes the key if it still matches the snapshot. Returns false if it has changed. */
-async function clearIfUnchanged(
-  keyspace: Keyspace,
-  key: Key,
-  { record }: KeySnapshot,
-): Promise<boolean> {
-  const write = new ConditionalWrite(record, [{ kind: "clear" }]);
-  const before = await keyspace.send(mutationRequest(key, undefined, write.steps));
-  return write.wasApplied(new KeySnapshot(before).record);
+/**
+ * Applies steps that start with `clear`. Returns false if the key has changed. A large collection
+ * is made to expire instead, which takes one row, and the write of the steps then removes its rows.
+ */
+function* replaceIfUnchanged(
+  session: DataSession,
+  { key, version, snapshot }: Observed,
+  steps: readonly MutationStep[],
+): Task<boolean> {
+  const isLarge = snapshot.summary.size > CLEARED_PARTS_MAX;
+  const first = isLarge ? [{ kind: "expire-at", untilMs: 1 } as const] : steps;
+  const mutation = encodeMutation({ dataType: undefined, steps: first });
+  if ((yield* WRITE_IF_UNCHANGED.call(session, key, [version, mutation])) === 0) return false;
+  if (!isLarge) return true;
+  const request = mutationRequest(key, undefined, [
+    { kind: "require", when: "if-absent" },
+    ...steps,
+  ]);
+  const before = new KeySnapshot(yield* session.keyspace.send(request));
+  // A key that was created again in between stays. That completes a delete, but not a copy.
+  return before.dataType === undefined || steps.length === 1;
 }
 
-async function copy({ bucket, keyspace }: DataSession, args: CommandArgs): Promise<RespReply> {
+/** Applies an encoded mutation if the key has the given version, and then returns 1. */
+export const WRITE_IF_UNCHANGED: InternalCommand = internalCommand(
+  "write-if-unchanged",
+  (transaction, key, [version, value]) => {
+    if (!bytesEqual(version!, versionIn(transaction.step(queryRequest(key))))) return 0;
+    transaction.step(clientRequest({ operation: "mutate", key, value: value! }));
+    return 1;
+  },
+);
+
+function* copy({ bucket, keyspace }: DataSession, args: CommandArgs): Task<RespReply> {
   let when: MutationCondition = "if-absent";
   let into = bucket;
   for (let at = 3; at < args.length; at++) {
@@ -189,15 +234,15 @@ async function copy({ bucket, keyspace }: DataSession, args: CommandArgs): Promi
   }
   const [from, to] = [redisKey(bucket, args[1]!), redisKey(into, args[2]!)];
   if (from === to) throw new RedisError(SAME_KEYS);
-  const snapshot = new KeySnapshot(await keyspace.send(queryRequest(from)));
+  const snapshot = new KeySnapshot(yield* keyspace.send(queryRequest(from)));
   if (snapshot.dataType === undefined) return 0;
-  const contents = await ReplacementParts.read(keyspace, from, snapshot);
+  const contents = yield* ReplacementParts.read(keyspace, from, snapshot);
   const request = mutationRequest(to, undefined, [
     { kind: "require", when },
     ...contents.firstSteps,
   ]);
-  const before = new KeySnapshot(await keyspace.send(request));
+  const before = new KeySnapshot(yield* keyspace.send(request));
   if (when !== "always" && before.dataType !== undefined) return 0;
-  await contents.writeRest(keyspace, to);
+  yield* contents.writeRest(keyspace, to);
   return 1;
 }

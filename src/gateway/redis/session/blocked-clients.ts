@@ -13,6 +13,7 @@ import type { Host } from "../../../server/runtime/host.ts";
 import { toErrorReply } from "../resp/redis-error.ts";
 import { ErrorReply, NullArray, PushReply, type RespReply } from "../resp/reply.ts";
 import { redisKey } from "./redis-key.ts";
+import { runTask, type Task } from "./task.ts";
 
 /** An attempt found nothing, but the next one may succeed even if the keys are not written. */
 export const TRY_LATER: unique symbol = Symbol("try later");
@@ -28,7 +29,7 @@ export interface BlockingCall {
   readonly consumes: boolean;
   readonly group?: Waiter["group"];
   /** Tries all keys at first, and later those that have changed. */
-  attempt(keys: readonly Uint8Array[], isFirst: boolean): Promise<Attempted>;
+  attempt(keys: readonly Uint8Array[], isFirst: boolean): Task<Attempted>;
 }
 
 /** The part of a session that a blocking command uses. */
@@ -151,7 +152,7 @@ class Wait implements Waiter {
     let miss: Miss = "failed";
     this.#isRunning = true;
     try {
-      const reply = await this.#call.attempt(keys, isFirst);
+      const reply = await runTask(this.#call.attempt(keys, isFirst));
       // A client may half-close right after any command, and still expect its immediate reply.
       const isGone = this.#ending === NO_REPLY && !isFirst;
       if (reply !== undefined && reply !== TRY_LATER) return await this.#serve(reply, isGone);

@@ -9,6 +9,7 @@ import type { CommandArgs } from "../resp/command-reader.ts";
 import type { RespReply } from "../resp/reply.ts";
 import { RedisError } from "../resp/redis-error.ts";
 import { parseCount, parseOption } from "../resp/arguments.ts";
+import { type Task } from "./task.ts";
 
 /** Command flags, with the Redis names that clients read from `COMMAND`. */
 export type CommandFlag =
@@ -59,10 +60,7 @@ export interface CommandSpec {
    * The command waits for all earlier commands on its connection, and later commands wait for it.
    */
   readonly isExclusive?: true;
-  /**
-   * The command takes several requests that must not interleave with others. It always runs in a
-   * transaction, so its keys must share a slot.
-   */
+  /** The command always runs in a transaction, so its keys must share a slot. */
   readonly needsIsolation?: true;
   /** The handler needs only a `DataSession`, so a transaction can run it. */
   readonly isData?: true;
@@ -71,7 +69,7 @@ export interface CommandSpec {
 
 /** A command with its handler, which runs on a session of type `S`. */
 export interface RunnableCommand<S> extends CommandSpec {
-  readonly run: (session: S, args: CommandArgs) => CommandResult;
+  readonly run: (session: S, args: CommandArgs) => CommandResult | Task<RespReply>;
 }
 
 /** A command together with the arguments that the client sent. */
@@ -81,7 +79,7 @@ export interface Invocation<C extends CommandSpec = CommandSpec> {
 }
 
 /**
- * An immediate reply, a single store request, or a promise for a command that takes several steps.
+ * An immediate reply, a single store request, or a promise for a command that has to wait.
  */
 export type CommandResult = RespReply | StoreCall | Promise<RespReply>;
 

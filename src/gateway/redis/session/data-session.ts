@@ -2,27 +2,45 @@
  * The context of a data command: a command that only reads and writes its keys. A connection
  * provides this context, and so does a script or a `MULTI` block on the coordinator of its slot.
  */
+import type { SuccessOutcome } from "../../../client/request/call.ts";
+import type { Key } from "../../../core/model/ring/key.ts";
+import type { ClientRequest } from "../../../core/protocol/requests.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import type { RespReply } from "../resp/reply.ts";
 import type { ReplySize } from "../resp/reply-size.ts";
 import type { RespVersion } from "../resp/reply-writer.ts";
 import type { CommandSpec, RunnableCommand } from "./command-spec.ts";
 import type { Keyspace } from "./keyspace.ts";
-import type { ValueQuota } from "./value-quota.ts";
+import type { Task } from "./task.ts";
 
 export interface DataSession {
   readonly bucket: string;
   readonly keyspace: Keyspace;
   readonly protocol: RespVersion;
   readonly valueBytesMax: number;
-  /** A transaction has none, because its coordinator counts its writes. */
-  readonly valueQuota?: ValueQuota;
   /** Runs a command that builds its reply over time, and limits the size of that reply. */
-  buildReply<Reply extends RespReply>(build: (size: ReplySize) => Promise<Reply>): Promise<Reply>;
+  buildReply<Reply>(build: (size: ReplySize) => Task<Reply>): Task<Reply>;
   /**
-   * Runs a data command in a transaction, or in the current one. An error is returned as a reply.
+   * Continues the command `args` in a transaction. In a transaction, this calls `run`. A connection
+   * sends `args` to the coordinator instead, where the command starts again and gets to `run`. The
+   * reply may then be an `ErrorReply`.
    */
-  isolated(args: CommandArgs): Promise<RespReply>;
+  isolate(
+    args: CommandArgs,
+    run: (transaction: TransactionSession) => RespReply,
+    bucket?: string,
+  ): RespReply | Promise<RespReply>;
+  /**
+   * Like `isolate`, for a command that may not fit in a transaction. If its keys are in several
+   * slots or it takes many steps, a connection runs the task itself, with the keys locked.
+   */
+  tryIsolate(args: CommandArgs, keys: readonly Key[], run: () => Task<RespReply>): Task<RespReply>;
+}
+
+/** A session in a transaction. No other write changes the keys that it has read. */
+export interface TransactionSession extends DataSession {
+  /** Answers the request at once. Throws if it fails. */
+  step(request: ClientRequest): SuccessOutcome;
 }
 
 export function isDataCommand(command: CommandSpec): command is RunnableCommand<DataSession> {

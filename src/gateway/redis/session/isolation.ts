@@ -15,28 +15,26 @@ import type { Grant } from "../../../net/auth/grant.ts";
 import type { ProgramStore } from "../../../server/runtime/program-runner.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError } from "../resp/redis-error.ts";
-import type { ErrorReply, RespReply } from "../resp/reply.ts";
+import type { RespReply } from "../resp/reply.ts";
 import { updateRegister } from "./cas-strings.ts";
-import { commandKeys, type CommandSpec, type Invocation } from "./command-spec.ts";
+import { commandKeys, type Invocation } from "./command-spec.ts";
 import type { DataSession } from "./data-session.ts";
 import { type GatewayHost, sendRequest, type SessionKeyspace } from "./keyspace.ts";
 import type { Program, ProgramBatch, ProgramResult } from "./program.ts";
-import { CROSS_SLOT, runPrograms } from "./program-session.ts";
+import { type CommandFinder, CROSS_SLOT, runPrograms } from "./program-session.ts";
 import type { PubSub } from "./pubsub.ts";
 import type { Receipts } from "./receipts.ts";
 import { redisKey } from "./redis-key.ts";
-import { type ScriptCache, scriptDigestOf } from "./script-cache.ts";
-import { modeIn, type SessionOptions } from "./session-options.ts";
+import { DEFAULT_SESSION_OPTIONS, modeIn, type SessionOptions } from "./session-options.ts";
 import type { SlotBatches } from "./slot-batches.ts";
 
 /** The part of a session that sends transactions. */
 export interface IsolatingSession extends DataSession {
   readonly server: {
     readonly scope: CallScope;
-    readonly commands: { find(args: CommandArgs): CommandSpec | ErrorReply };
+    readonly commands: CommandFinder;
     readonly host: GatewayHost;
     readonly channels: PubSub;
-    readonly scripts: ScriptCache;
     readonly batches: SlotBatches;
   };
   readonly scope: CallScope;
@@ -47,85 +45,79 @@ export interface IsolatingSession extends DataSession {
   checkRequest(request: ClientRequest): Failed | undefined;
 }
 
-/** Returns the keys of the commands, if they are all in one slot. */
-export function keysInOneSlot(
-  bucket: string,
-  invocations: readonly Invocation[],
-  watched: Iterable<Key> = [],
-): readonly Key[] | undefined {
-  const named = invocations.flatMap((each) =>
-    commandKeys(each).map((arg) => redisKey(bucket, arg)),
-  );
-  const keys = [...named, ...watched];
-  const slot = keys.length === 0 ? 0 : slotOf(keys[0]!);
-  return keys.every((key) => slotOf(key) === slot) ? keys : undefined;
+/** The commands of one program. The optional fields are described in `Program`. */
+export interface IsolatedCommands extends Partial<
+  Pick<Program, "bucket" | "watched" | "stepsMax">
+> {
+  /** The keys that the commands name, and the watched keys. */
+  readonly keys: readonly Key[];
+  readonly commands: readonly CommandArgs[];
+  /** The scripts that the commands name. */
+  readonly sources?: ProgramBatch["sources"];
+}
+
+export function keysOf(bucket: string, invocation: Invocation): Key[] {
+  return commandKeys(invocation).map((arg) => redisKey(bucket, arg));
+}
+
+export function shareSlot(keys: readonly Key[]): boolean {
+  if (keys.length < 2) return true;
+  const slot = slotOf(keys[0]!);
+  return keys.every((key) => slotOf(key) === slot);
+}
+
+/** In a `cas` bucket, a program can use only one key. */
+export function canIsolate(session: IsolatingSession, keys: readonly Key[]): boolean {
+  if (keys.length === 0) return false;
+  const isCas = modeIn(session, session.bucket) === "cas";
+  return isCas ? keys.every((key) => key === keys[0]) : shareSlot(keys);
 }
 
 /**
- * Returns one reply for each command, or null if a watched key has changed. A script must be given
- * by its digest, and be in the cache. Calls for one slot take effect in the order of the calls.
+ * Returns one reply for each command, or null if a watched key has changed. Calls for one slot take
+ * effect in the order of the calls.
  */
 export async function runIsolated(
   session: IsolatingSession,
-  invocations: readonly Invocation[],
-  watched: Program["watched"] = [],
+  isolated: IsolatedCommands,
 ): Promise<readonly RespReply[] | null> {
-  const { bucket, protocol, grants, server } = session;
-  const keys = keysInOneSlot(
-    bucket,
-    invocations,
-    watched.map(([key]) => key),
-  );
-  if (keys === undefined) throw new RedisError(CROSS_SLOT);
-  const commands = invocations.map(({ args }) => args);
-  const digests = new Set(commands.flatMap((args) => scriptDigestOf(args) ?? []));
+  const { protocol, grants, server } = session;
+  const { keys, commands, sources = [], watched = [], stepsMax = 0 } = isolated;
+  const { bucket = session.bucket } = isolated;
+  if (!shareSlot(keys)) throw new RedisError(CROSS_SLOT);
   const batch: ProgramBatch = {
     key: keys[0] ?? (`${bucket}/` as Key),
-    programs: [{ bucket, protocol, grants, watched, commands }],
-    sources: [...digests].map((sha) => [sha, server.scripts.get(sha) ?? throwNoScript()]),
+    programs: [{ bucket, protocol, grants, watched, stepsMax, commands }],
+    sources,
   };
-  const request = requestOf(session, batch.key);
+  const request = requestOf(session, batch);
   const rejection = session.checkRequest(request);
   if (rejection !== undefined) throw toGrammeError(rejection, request);
-  const unlocked = session.keyspace.whenUnlocked(keys);
-  if (unlocked !== undefined) await unlocked;
-  const { replies, messages } = await (keys.length === 0
-    ? runWithoutKeys(session, batch)
-    : runInSlot(session, batch));
+  const run = keys.length === 0 ? runWithoutKeys : runInSlot;
+  const { replies, messages } = await run(session, batch, request);
   for (const item of messages) server.channels.publish(item);
   return replies;
 }
 
-export function throwNoScript(): never {
-  throw new RedisError("NOSCRIPT No matching script. Please use EVAL.");
+function requestOf(session: IsolatingSession, { key, programs }: ProgramBatch): ClientRequest {
+  const { options } = session;
+  const mode = modeIn(session, programs[0]!.bucket);
+  const request = clientRequest({ operation: "transaction", key, mode });
+  return options === DEFAULT_SESSION_OPTIONS ? request : { ...request, ...options, mode };
 }
 
-function requestOf(session: IsolatingSession, key: Key): ClientRequest {
-  const mode = modeIn(session, session.bucket);
-  return clientRequest({ ...session.options, operation: "transaction", key, mode });
-}
-
-async function runInSlot(session: IsolatingSession, batch: ProgramBatch): Promise<ProgramResult> {
-  const { server, options, receipts, keyspace } = session;
-  const request = requestOf(session, batch.key);
-  if (request.mode === "cas") {
-    const send = (each: ClientRequest): Promise<SuccessOutcome> => sendRequest(server.scope, each);
-    return keyspace.withLocks(batch.key, async () => {
-      const [result] = await updateRegister(request, send, (step) => runHere(session, batch, step));
-      return result;
-    });
-  }
-  const submission = {
-    request,
-    options,
-    session,
-    program: batch.programs[0]!,
-    sources: batch.sources,
-  };
-  const { result, outcome } = await server.batches.submit(submission);
-  receipts.last = outcome.receipt;
-  for (const key of result.writtenKeys) receipts.add(outcome, { ...request, key });
-  return result;
+function runInSlot(
+  session: IsolatingSession,
+  batch: ProgramBatch,
+  request: ClientRequest,
+): Promise<ProgramResult> {
+  const { server, keyspace } = session;
+  if (request.mode !== "cas") return server.batches.submit(session, batch, request);
+  const send = (each: ClientRequest): Promise<SuccessOutcome> => sendRequest(server.scope, each);
+  return keyspace.inOrder([batch.key], async () => {
+    const [result] = await updateRegister(request, send, (step) => runHere(session, batch, step));
+    return result;
+  });
 }
 
 async function runWithoutKeys(
@@ -140,7 +132,8 @@ async function runWithoutKeys(
     });
   } catch (error) {
     if (key === undefined) throw error;
-    return runInSlot(session, { ...batch, key });
+    const inSlot = { ...batch, key };
+    return runInSlot(session, inSlot, requestOf(session, inSlot));
   }
 }
 
@@ -152,9 +145,10 @@ async function runHere(
   const { server, valueBytesMax } = session;
   const { subscribers } = server.host;
   const { catalogue } = server.host.layout();
-  const store = { step, hold: () => undefined, valueBytesMax, subscribers, catalogue };
+  const free = (): undefined => undefined;
+  const store = { step, hold: free, whenRoom: free, valueBytesMax, subscribers, catalogue };
   const ended = await runPrograms(server.commands, batch, store);
-  if ("kind" in ended) throw toGrammeError(ended, requestOf(session, batch.key));
+  if ("kind" in ended) throw toGrammeError(ended, requestOf(session, batch));
   if (ended.status === "done") return ended.results[0]!;
   throw new RedisError(ended.status === "aborted" ? ended.error : "ERR too many scripts");
 }

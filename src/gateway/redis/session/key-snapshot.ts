@@ -21,6 +21,7 @@ import type { PartRange, Selection } from "../../../core/model/crdt/selection.ts
 import type { KeySummary } from "../../../core/model/crdt/summary.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import { type ClientRequest, clientRequest } from "../../../core/protocol/requests.ts";
+import { siblingsOf } from "../../../core/model/causality/register.ts";
 
 export type { Part };
 
@@ -55,6 +56,13 @@ export class KeySnapshot {
   /** Returns the parts in the order of the range that selected them. */
   ordered(dataType: DataType, range: PartRange): readonly Part[] {
     return orderedParts(this.record, dataType, range);
+  }
+
+  /** Returns the concurrent values of a part, newest first. */
+  siblings(dataType: DataType, name: string): readonly Uint8Array[] {
+    return siblingsOf(this.record, NO_EXPIRY_CHECK, partPath(dataType, name)).map(
+      ({ value }) => value,
+    );
   }
 
   /** The expiry as a Unix time in milliseconds, or Infinity if the key does not expire. */

@@ -16,10 +16,17 @@ import { keyEventItem } from "../../../server/admin/change-feed.ts";
 import { parseOption } from "../resp/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { DoubleReply, EncodedList, ErrorReply, NullArray, type RespReply } from "../resp/reply.ts";
-import { commandKeys, type CommandResult, type Invocation, StoreCall } from "./command-spec.ts";
+import {
+  commandKeys,
+  type CommandResult,
+  type Invocation,
+  StoreCall,
+  type RunnableCommand,
+} from "./command-spec.ts";
 import { KeySnapshot } from "./key-snapshot.ts";
 import { BUCKETS } from "./keyspace.ts";
 import { redisKey } from "./redis-key.ts";
+import { isTask, runTask, type Task } from "./task.ts";
 
 /** What the writes of one command did to one of its keys. */
 interface Written {
@@ -166,7 +173,7 @@ const RULE_TABLE: readonly (readonly [commands: string, rule: Rule])[] = [
   ["setbit", one("$", ({ key }) => key.hasNewPart)],
   ["bitfield", one("$", changesField, "setbit")],
   ["bitop", stored("$", "set")],
-  ["pfadd pfmerge", one("$", isPositive, "pfadd")],
+  ["pfadd pfmerge internal|pfmerge", one("$", isPositive, "pfadd")],
   ["hset hmset", one("h", always, "hset")],
   ["hsetnx", one("h", isPositive, "hset")],
   ["hincrby hincrbyfloat", one("h", always)],
@@ -190,6 +197,7 @@ const RULE_TABLE: readonly (readonly [commands: string, rule: Rule])[] = [
   ["lpush lpushx", one("l", isPositive, "lpush")],
   ["rpush rpushx", one("l", isPositive, "rpush")],
   ["linsert lset lrem lpop rpop", one("l", isPositive)],
+  ["internal|lrem", one("l", isPositive, "lrem")],
   ["ltrim", one("l", ({ key }) => key.before?.dataType !== undefined)],
   ["blpop brpop lmpop blmpop bzpopmin bzpopmax zmpop bzmpop", popped],
   ["lmove blmove rpoplpush brpoplpush", movedElement],
@@ -225,12 +233,12 @@ export class KeyspaceEvents {
   run<Session extends { readonly bucket: string }>(
     session: Session,
     invocation: Invocation,
-    run: (session: Session, args: CommandArgs) => CommandResult,
+    run: RunnableCommand<Session>["run"],
   ): CommandResult {
     const { command, args } = invocation;
     const rule =
       this.#catalogue().keyspaceEvents === "" ? undefined : EVENT_RULES.get(command.name);
-    if (rule === undefined) return run(session, args);
+    if (rule === undefined) return started(run(session, args));
     const { bucket } = session;
     const keys = keysOf(bucket, invocation);
     const finish = (reply: RespReply): RespReply => {
@@ -249,7 +257,7 @@ export class KeyspaceEvents {
     for (const each of keys) this.#running.set(each.key, each);
     let result: CommandResult = null;
     try {
-      result = run(session, args);
+      result = started(run(session, args));
     } finally {
       if (!(result instanceof Promise)) forget();
     }
@@ -266,10 +274,20 @@ export class KeyspaceEvents {
     });
   }
 
+  /** Called after a transaction that has written a key for a running command, without an event. */
+  onWritten(key: Key): void {
+    const written = this.#running.get(key);
+    if (written !== undefined) written.isWritten = true;
+  }
+
   /** Called for each request of a command that takes several. */
   onOutcome(done: SuccessOutcome, request: ClientRequest): void {
     if (this.#running.size > 0) record(this.#running.get(request.key), done, request);
   }
+}
+
+function started(result: CommandResult | Task<RespReply>): CommandResult {
+  return isTask<RespReply>(result) ? runTask(result) : result;
 }
 
 /** A repeated key has one object. The destination of `MOVE` or `COPY` is the second key. */

@@ -4,9 +4,9 @@
  *     database 0     the default bucket: `GET k` reads the value of `db.put("k", …)`
  *     database 7     the bucket `db7`
  *
- * Most commands are a single request and allocate no promise. Read-modify-write commands
- * (`commands/support/read-modify-write.ts`) lock their key within this server, and plain writes to
- * a locked key wait for the lock. Without the lock they would conflict and have to retry.
+ * Most commands are a single request and allocate no promise. A command that computes its write
+ * runs in a transaction (`isolation.ts`). One that cannot, such as a `RENAME` across slots, locks
+ * its keys within this server, and the plain writes of other connections wait for the lock.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { BUCKET_DEFAULT } from "../../../client/api/buckets.ts";
@@ -30,6 +30,7 @@ import type { RespReply } from "../resp/reply.ts";
 import type { Receipts } from "./receipts.ts";
 import { executeOnRegister } from "./cas-strings.ts";
 import { type SessionOptions, DEFAULT_SESSION_OPTIONS } from "./session-options.ts";
+import { type Task, waitFor } from "./task.ts";
 
 export const DATABASES = 16;
 
@@ -72,16 +73,9 @@ interface KeyspaceSession {
 
 /** The store, as commands see it. */
 export interface Keyspace {
-  send(request: ClientRequest): Promise<SuccessOutcome>;
-  /** Turns any command result into its reply, sending the store request if there is one. */
-  resolve(result: CommandResult): Promise<RespReply>;
-  /**
-   * Acquires the locks for the keys, calls `run`, and releases them. `run` must send its requests
-   * through the keyspace that it receives, which holds the locks.
-   */
-  withLocks<T>(keys: Key | readonly Key[], run: (locked: Keyspace) => Promise<T>): Promise<T>;
+  send(request: ClientRequest): Task<SuccessOutcome>;
   /** Lets other work run between two steps of a long command. */
-  pause(): Promise<void>;
+  pause(): Task<void>;
 }
 
 /**
@@ -89,26 +83,27 @@ export interface Keyspace {
  */
 export class SessionKeyspace implements Keyspace {
   readonly #session: KeyspaceSession;
-  /** The keys whose locks the caller already holds. */
-  readonly #lockedKeys: ReadonlySet<Key>;
-  #lastWait: Promise<void> | undefined = undefined;
+  /** The keys that `withLocks` has locked for this connection. */
+  readonly #lockedKeys: Set<Key> = new Set();
 
-  constructor(session: KeyspaceSession, lockedKeys: ReadonlySet<Key> = new Set()) {
+  constructor(session: KeyspaceSession) {
     this.#session = session;
-    this.#lockedKeys = lockedKeys;
   }
 
   start<T>(request: ClientRequest, caller: ResultHandler<T>): void {
     const { operation, key } = request;
-    const isFree =
-      isReadOnly(operation) || !this.#keyLocks().isLocked(key) || this.#lockedKeys.has(key);
+    const isFree = isReadOnly(operation) || !this.#session.server.keyLocks.isLocked(key);
     if (isFree) return this.#call(request, caller);
-    const started = this.withLocks(key, async () => this.#call(request, caller));
+    const started = this.inOrder([key], async () => this.#call(request, caller));
     started.catch((error: unknown) => caller.reject(error));
   }
 
-  /** A promise-based `start`, for commands that take several steps. */
-  send(request: ClientRequest): Promise<SuccessOutcome> {
+  send(request: ClientRequest): Task<SuccessOutcome> {
+    return waitFor(this.request(request));
+  }
+
+  /** A promise-based `start`. */
+  request(request: ClientRequest): Promise<SuccessOutcome> {
     return new Promise((resolve, reject) => {
       const read = (done: SuccessOutcome, original: ClientRequest): SuccessOutcome => {
         this.#session.receipts.add(done, original);
@@ -119,52 +114,44 @@ export class SessionKeyspace implements Keyspace {
     });
   }
 
+  /** Turns any command result into its reply, sending the store request if there is one. */
   async resolve(result: CommandResult): Promise<RespReply> {
     if (!(result instanceof StoreCall)) return result;
-    return result.read(await this.send(result.request));
+    return result.read(await this.request(result.request));
   }
 
-  pause(): Promise<void> {
-    return nextTurn();
+  *pause(): Task<void> {
+    yield nextTurn();
   }
 
-  async withLocks<T>(
-    keys: Key | readonly Key[],
-    run: (locked: SessionKeyspace) => Promise<T>,
-  ): Promise<T> {
+  /** Calls `run` with the keys locked. The requests of this connection pass these locks. */
+  withLocks<T>(keys: readonly Key[], run: () => T | Promise<T>): Promise<T> {
+    const added = keys.filter((key) => !this.#lockedKeys.has(key));
+    return this.inOrder(added, async () => {
+      for (const key of added) this.#lockedKeys.add(key);
+      try {
+        return await run();
+      } finally {
+        for (const key of added) this.#lockedKeys.delete(key);
+      }
+    });
+  }
+
+  /** Like `withLocks`, but the later commands of this connection wait for the locks too. */
+  async inOrder<T>(keys: readonly Key[], run: () => Promise<T>): Promise<T> {
+    const { keyLocks } = this.#session.server;
     // Lock in sorted order to prevent deadlocks.
-    const toLock = [...new Set(typeof keys === "string" ? [keys] : keys)]
-      .filter((key) => !this.#lockedKeys.has(key))
-      .toSorted();
+    const toLock = [...new Set(keys)].filter((key) => !this.#lockedKeys.has(key)).toSorted();
     const deadlineAt = performance.now() + LOCK_TIMEOUT_MS;
     let entered = 0;
     try {
       for (; entered < toLock.length; entered++) {
-        await this.#keyLocks().acquire(toLock[entered]!, undefined, deadlineAt);
+        await keyLocks.acquire(toLock[entered]!, undefined, deadlineAt);
       }
-      const lockedKeys = new Set([...this.#lockedKeys, ...toLock]);
-      return await run(new SessionKeyspace(this.#session, lockedKeys));
+      return await run();
     } finally {
-      for (const key of toLock.slice(0, entered)) this.#keyLocks().release(key);
+      for (const key of toLock.slice(0, entered)) keyLocks.release(key);
     }
-  }
-
-  /** Returns a promise if other commands hold locks on the keys. Callers continue in order. */
-  whenUnlocked(keys: readonly Key[]): Promise<void> | undefined {
-    const earlier = this.#lastWait;
-    if (earlier === undefined && !keys.some((key) => this.#keyLocks().isLocked(key))) return;
-    const wait = async (): Promise<void> => {
-      await earlier?.catch(() => {});
-      await this.withLocks(keys, async () => {});
-    };
-    const waited = wait().finally(() => {
-      if (this.#lastWait === waited) this.#lastWait = undefined;
-    });
-    return (this.#lastWait = waited);
-  }
-
-  #keyLocks(): KeyQueue {
-    return this.#session.server.keyLocks;
   }
 
   #call<T>(original: ClientRequest, caller: ResultHandler<T>): void {

@@ -1,12 +1,12 @@
 /**
  * Runs programs against the view of one transaction. Every request is answered at once, so a
- * command that is a single request needs no promise.
+ * command needs no promise, unless it is so long that it lets other work run.
  *
  * As in Redis, a command that fails does not undo earlier ones. A program that exceeds a limit or
  * leaves its slot is aborted instead, and nothing is written.
  */
 import type { SuccessOutcome } from "../../../client/request/call.ts";
-import { toGrammeError } from "../../../client/request/gramme-error.ts";
+import { toGrammeError, GrammeError } from "../../../client/request/gramme-error.ts";
 import { bytesEqual } from "../../../core/base/bytes.ts";
 import { bytesToBinary } from "../../../core/base/utf8.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
@@ -24,27 +24,22 @@ import { RedisError, toErrorReply } from "../resp/redis-error.ts";
 import { ErrorReply, type RespReply, StatusReply } from "../resp/reply.ts";
 import { bytesOf, ReplySize } from "../resp/reply-size.ts";
 import type { RespVersion } from "../resp/reply-writer.ts";
-import {
-  type CommandResult,
-  commandKeys,
-  type CommandSpec,
-  type RunnableCommand,
-  StoreCall,
-} from "./command-spec.ts";
-import { type DataSession, isDataCommand } from "./data-session.ts";
+import { commandKeys, type CommandSpec, StoreCall, type Invocation } from "./command-spec.ts";
+import { type DataSession, isDataCommand, type TransactionSession } from "./data-session.ts";
 import { KeyspaceEvents } from "./keyspace-events.ts";
 import type { Keyspace } from "./keyspace.ts";
 import type { ProgramBatchResult, Program, ProgramBatch, ProgramResult } from "./program.ts";
 import { channelName, CHANNELS, countReceivers, messageItem } from "./pubsub.ts";
 import { redisKey } from "./redis-key.ts";
-import { scriptDigestOf } from "./script-cache.ts";
 import { watchVersions } from "./watch-version.ts";
+import { runTask, type Task, waitFor } from "./task.ts";
 
 /** A program occupies its slot for at most this long. */
 const PROGRAM_MS_MAX = 2_000;
 /** After this time, a batch commits, and leaves its remaining programs to the next one. */
 const BATCH_MS_MAX = 100;
 const PONG = new StatusReply("PONG");
+const NOT_ALLOWED = new ErrorReply("ERR This Redis command is not allowed from script");
 const TOO_SLOW =
   `ERR the transaction ran for more than ${PROGRAM_MS_MAX} ms; ` +
   "nothing was written, so do less at a time";
@@ -53,9 +48,17 @@ const TOO_MANY_MESSAGES =
 export const CROSS_SLOT: string =
   "CROSSSLOT Keys in request don't hash to the same slot. A script runs in isolation, so its " +
   "keys need a common hash tag, as in {user:7}:name; nothing was written";
+const TOO_MANY_STEPS = "ERR the command takes too many steps for a transaction";
 
-interface CommandFinder {
+export interface CommandFinder {
   find(args: CommandArgs): CommandSpec | ErrorReply;
+  findInProgram(args: CommandArgs): CommandSpec | ErrorReply;
+}
+
+/** Whether a program wrote nothing because it is too large or too long for a transaction. */
+export function exceedsTransaction(error: unknown): boolean {
+  if (error instanceof RedisError) return [TOO_MANY_STEPS, TOO_SLOW].includes(error.message);
+  return GrammeError.is(error, "VALUE_TOO_LARGE");
 }
 
 /** Ends a run. Its reason is a failure of the store, or the text of an error reply. */
@@ -73,24 +76,26 @@ export async function runPrograms(
   { key, programs, sources }: ProgramBatch,
   store: ProgramStore,
 ): Promise<ProgramBatchResult | Failed> {
-  const digests = programs.flatMap((each) =>
-    each.commands.flatMap((args) => scriptDigestOf(args) ?? []),
-  );
-  const lua = digests.length === 0 ? undefined : await loadLuaEngine();
+  const slot = slotOf(key);
+  const calls = programs.map((program) => program.commands.map((args) => callOf(commands, args)));
+  const hasScripts = calls.some((some) => some.some(({ sha }) => sha !== undefined));
+  const lua = hasScripts ? await loadLuaEngine() : undefined;
   try {
     let compileBy: number | undefined;
-    for (const [sha, source] of sources) {
+    for (const [sha, source] of hasScripts ? sources : []) {
       if (lua!.has(sha)) continue;
       if (isSliceOver()) await nextSlice();
       const now = performance.now();
       if (now > (compileBy ??= now + PROGRAM_MS_MAX)) throw new Aborted(TOO_SLOW);
       lua!.compile(sha, source);
     }
-    if (!digests.every((sha) => lua!.has(sha))) return { status: "needs-sources" };
+    const isMissing = ({ sha }: Call): boolean => sha !== undefined && !lua!.has(sha);
+    if (calls.some((some) => some.some(isMissing))) return { status: "needs-sources" };
     const results: ProgramResult[] = [];
     const endsAt = performance.now() + BATCH_MS_MAX;
     for (const program of programs) {
-      results.push(await new ProgramSession(commands, program, slotOf(key), store, lua).run());
+      const session = new ProgramSession(commands, program, slot, store, lua);
+      results.push(await session.run(calls[results.length]!));
       if (performance.now() > endsAt) break;
     }
     return { status: "done", results };
@@ -101,7 +106,18 @@ export async function runPrograms(
   }
 }
 
-class ProgramSession implements DataSession, Keyspace {
+interface Call extends Invocation {
+  /** The digest, if the command is a script. */
+  readonly sha: string | undefined;
+}
+
+function callOf(commands: CommandFinder, args: CommandArgs): Call {
+  const command = commands.findInProgram(args);
+  if (command instanceof ErrorReply) throw new RedisError(command.text);
+  return { command, args, sha: command.isScript && bytesToBinary(args[1]!) };
+}
+
+class ProgramSession implements TransactionSession, Keyspace {
   readonly bucket: string;
   readonly keyspace: Keyspace = this;
   readonly valueBytesMax: number;
@@ -114,6 +130,7 @@ class ProgramSession implements DataSession, Keyspace {
   readonly #lua: LuaEngine | undefined;
   readonly #messages: ChangeFeedItem[] = [];
   #publishedBytes = 0;
+  #steps = 0;
   readonly #events: KeyspaceEvents = new KeyspaceEvents(
     () => this.#store.catalogue,
     (item) => this.#messages.push(item),
@@ -141,13 +158,11 @@ class ProgramSession implements DataSession, Keyspace {
     this.#lua = lua;
   }
 
-  async run(): Promise<ProgramResult> {
-    const { watched, commands, protocol } = this.#program;
+  async run(calls: readonly Call[]): Promise<ProgramResult> {
+    const { watched, protocol } = this.#program;
     if (watched.length > 0) {
-      const versions = await watchVersions(
-        this,
-        watched.map(([key]) => key),
-      );
+      const keys = watched.map(([key]) => key);
+      const versions = await runTask(watchVersions(this, keys));
       const isSame = watched.every(([, version], at) => bytesEqual(version, versions[at]!));
       if (!isSame) return { replies: null, messages: [], writtenKeys: [] };
     }
@@ -156,48 +171,46 @@ class ProgramSession implements DataSession, Keyspace {
       const failure = this.#store.hold(bytes);
       if (failure !== undefined) this.#abort(failure);
     });
-    for (const args of commands) {
+    for (const call of calls) {
       // A script need not take a step.
       if (replies.length > 0) this.#checkTime();
-      if (isSliceOver()) await nextSlice();
+      for (let wait; (wait = isSliceOver() ? nextSlice() : this.#store.whenRoom());) await wait;
       this.protocol = protocol;
-      const sha = scriptDigestOf(args);
-      replies.push(
-        size.add(await (sha === undefined ? this.isolated(args) : this.#eval(sha, args))),
-      );
+      const reply = call.sha === undefined ? this.#call(call) : this.#eval(call.sha, call);
+      replies.push(size.add(reply instanceof Promise ? await reply : reply));
     }
     return { replies, messages: this.#messages, writtenKeys: [...this.#writtenKeys] };
   }
 
-  async isolated(args: CommandArgs): Promise<RespReply> {
-    return this.#call(this.#commands.find(args) as RunnableCommand<DataSession>, args);
-  }
-
-  buildReply<Reply extends RespReply>(build: (size: ReplySize) => Promise<Reply>): Promise<Reply> {
-    return build(new ReplySize());
-  }
-
-  async send(request: ClientRequest): Promise<SuccessOutcome> {
-    return this.#step(request);
-  }
-
-  async resolve(result: CommandResult): Promise<RespReply> {
-    return result instanceof StoreCall ? result.read(this.#step(result.request)) : result;
-  }
-
-  withLocks<T>(_keys: Key | readonly Key[], run: (locked: Keyspace) => Promise<T>): Promise<T> {
+  isolate(_args: CommandArgs, run: (transaction: TransactionSession) => RespReply): RespReply {
     return run(this);
   }
 
-  /** Pauses are rare, because a write by another client can make the program run again. */
-  async pause(): Promise<void> {
-    if (isSliceOver()) await nextSlice();
+  tryIsolate(_args: CommandArgs, _keys: unknown, run: () => Task<RespReply>): Task<RespReply> {
+    return run();
   }
 
-  #step(request: ClientRequest): SuccessOutcome {
+  buildReply<Reply>(build: (size: ReplySize) => Task<Reply>): Task<Reply> {
+    return build(new ReplySize());
+  }
+
+  send(request: ClientRequest): Task<SuccessOutcome> {
+    return waitFor(this.step(request));
+  }
+
+  /** Pauses are rare, because a write by another client can make the program run again. */
+  *pause(): Task<void> {
+    if (isSliceOver()) yield nextSlice();
+  }
+
+  step(request: ClientRequest): SuccessOutcome {
     const { key, operation } = request;
     if (this.#aborted !== undefined) throw this.#aborted;
-    for (const permission of requiredPermissions(operation)) this.#assertAllowed(permission, key);
+    const { grants, stepsMax } = this.#program;
+    if (++this.#steps > stepsMax && stepsMax > 0) this.#abort(TOO_MANY_STEPS);
+    if (grants !== undefined) {
+      for (const permission of requiredPermissions(operation)) this.#assertAllowed(permission, key);
+    }
     // A script that has not declared a key gets its slot from the first one that it uses.
     const outcome = this.#store.step(request);
     if (outcome.kind === "failed" && abortsProgram(outcome)) this.#abort(outcome);
@@ -232,29 +245,31 @@ class ProgramSession implements DataSession, Keyspace {
     );
   }
 
-  #call(command: RunnableCommand<DataSession>, args: CommandArgs): RespReply | Promise<RespReply> {
+  #call(invocation: Invocation): RespReply | Promise<RespReply> {
+    const { command } = invocation;
+    if (!isDataCommand(command)) return NOT_ALLOWED;
     try {
-      const result = this.#events.run(this, { command, args }, command.run);
-      if (result instanceof StoreCall) return result.read(this.#step(result.request));
-      if (!(result instanceof Promise)) return result;
+      const result = this.#events.run<DataSession>(this, invocation, command.run);
+      if (result instanceof StoreCall) return result.read(this.step(result.request));
+      if (!(result instanceof Promise)) return this.#unlessAborted(result);
       return result.then(
-        (reply) => this.#unlessAborted(() => reply),
-        (error: unknown) => this.#unlessAborted(() => toErrorReply(error)),
+        (reply) => this.#unlessAborted(reply),
+        (error: unknown) => this.#unlessAborted(toErrorReply(error)),
       );
     } catch (error) {
-      return this.#unlessAborted(() => toErrorReply(error));
+      return this.#unlessAborted(toErrorReply(error));
     }
   }
 
-  #unlessAborted(reply: () => RespReply): RespReply {
+  #unlessAborted(reply: RespReply): RespReply {
     if (this.#aborted !== undefined) throw this.#aborted;
-    return reply();
+    return reply;
   }
 
-  async #eval(sha: string, args: CommandArgs): Promise<RespReply> {
+  #eval(sha: string, call: Call): RespReply | Promise<RespReply> {
     const lua = this.#lua!;
-    const command = this.#commands.find(args) as CommandSpec;
-    const keys = commandKeys({ command, args });
+    const { command, args } = call;
+    const keys = commandKeys(call);
     const flags = lua.flagsOf(sha);
     const mayWrite =
       flags === undefined ? command.flags.includes("write") : !flags.includes("no-writes");
@@ -286,13 +301,11 @@ class ProgramSession implements DataSession, Keyspace {
     if (name === "publish" || name === "spublish") {
       return this.#publish(name === "publish" ? "" : "s", args);
     }
-    if (!isDataCommand(command)) {
-      return new ErrorReply("ERR This Redis command is not allowed from script");
-    }
+    if (!isDataCommand(command)) return NOT_ALLOWED;
     if (flags.includes("write") && !mayWrite) {
       return new ErrorReply("ERR Write commands are not allowed from read-only scripts.");
     }
-    return this.#call(command, args);
+    return this.#call({ command, args });
   }
 
   /** The message is published after the commit. */

@@ -26,6 +26,8 @@ export interface Program {
   readonly grants: readonly Grant[] | undefined;
   /** The program has no effect if one of these keys has another version. */
   readonly watched: readonly (readonly [key: Key, version: Uint8Array])[];
+  /** The program is aborted with `TOO_MANY_STEPS` after this many steps. 0 sets no limit. */
+  readonly stepsMax: number;
   /** A script appears as `EVALSHA` or `EVALSHA_RO`. */
   readonly commands: readonly CommandArgs[];
 }
@@ -55,7 +57,7 @@ export type ProgramBatchResult =
 export function encodeBatch({ key, programs, sources }: ProgramBatch): Uint8Array {
   const writer = new ByteWriter();
   writer.binary(key);
-  writeList(writer, programs, ({ bucket, protocol, grants, watched, commands }) => {
+  writeList(writer, programs, ({ bucket, protocol, grants, watched, stepsMax, commands }) => {
     writer.binary(bucket);
     writer.u8(protocol);
     writer.u8(grants === undefined ? 0 : 1);
@@ -64,6 +66,7 @@ export function encodeBatch({ key, programs, sources }: ProgramBatch): Uint8Arra
       writer.binary(prefix);
     });
     writePairs(writer, watched);
+    writer.varint(stepsMax);
     writeCommands(writer, commands);
   });
   writePairs(writer, sources);
@@ -80,8 +83,17 @@ export function decodeBatch(bytes: Uint8Array): ProgramBatch | undefined {
     const grants = readList(reader, () => {
       return { permission: PERMISSIONS[reader.u8()]!, prefix: reader.binary() };
     });
-    const [watched, commands] = [readPairs<Key>(reader), readCommands(reader)];
-    return { bucket, protocol, grants: hasGrants ? grants : undefined, watched, commands };
+    const watched = readPairs<Key>(reader);
+    const stepsMax = reader.varint();
+    const commands = readCommands(reader);
+    return {
+      bucket,
+      protocol,
+      grants: hasGrants ? grants : undefined,
+      watched,
+      stepsMax,
+      commands,
+    };
   });
   const sources = readPairs(reader);
   return reader.finished ? { key, programs, sources } : undefined;

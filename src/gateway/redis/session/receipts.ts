@@ -21,8 +21,10 @@ export class Receipts {
 
   add({ receipt }: SuccessOutcome, { operation, key }: ClientRequest): void {
     this.last = receipt;
-    const { needed, stored, epoch } = receipt;
-    if (isReadOnly(operation) || needed === 0) return;
-    this.writes[this.#count++ % WRITES_MAX] = { key, stored, epoch };
+    if (!isReadOnly(operation)) this.addWrite(receipt, key);
+  }
+
+  addWrite({ needed, stored, epoch }: CoreReceipt, key: Key): void {
+    if (needed > 0) this.writes[this.#count++ % WRITES_MAX] = { key, stored, epoch };
   }
 }

@@ -1,7 +1,5 @@
 /** The source texts of the scripts that clients have sent to this listener, by SHA-1 digest. */
 import { hash } from "node:crypto";
-import { parseOption } from "../resp/arguments.ts";
-import type { CommandArgs } from "../resp/command-reader.ts";
 
 /** Beyond this size, the least recently used scripts are dropped. Clients then send them again. */
 const BYTES_MAX = 32 * 1024 * 1024;
@@ -46,10 +44,4 @@ export class ScriptCache {
 
 export function digestOf(source: Uint8Array): string {
   return hash("sha1", source);
-}
-
-/** Returns the digest that an `EVALSHA` or `EVALSHA_RO` command names. */
-export function scriptDigestOf(args: CommandArgs): string | undefined {
-  const isScript = parseOption(args[0]).startsWith("EVALSHA");
-  return isScript ? parseOption(args[1]).toLowerCase() : undefined;
 }

@@ -12,8 +12,8 @@ import type { Layout } from "../../../core/model/ring/layout.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import type { KeyPages } from "../../../client/scan/key-pages.ts";
 import type { CommandResult, Invocation, RunnableCommand } from "./command-spec.ts";
-import { type IsolatingSession, runIsolated } from "./isolation.ts";
-import { KeyspaceEvents } from "./keyspace-events.ts";
+import { type IsolatingSession, runIsolated, canIsolate, keysOf } from "./isolation.ts";
+import { KeyspaceEvents, EVENT_RULES } from "./keyspace-events.ts";
 import type { ScriptCache } from "./script-cache.ts";
 import type { SlotBatches } from "./slot-batches.ts";
 import type { BlockedClients, BlockingSession } from "./blocked-clients.ts";
@@ -36,15 +36,18 @@ import type { MemoryStatus } from "../../../core/node/status.ts";
 import type { Failed } from "../../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../../core/protocol/requests.ts";
 import { ReplySize } from "../resp/reply-size.ts";
-import type { ValueQuota } from "./value-quota.ts";
 import type { BucketUsageReport } from "../../../core/replication/size-limit/admin.ts";
+import { type CommandFinder, exceedsTransaction } from "./program-session.ts";
+import { runTask, type Task, waitFor } from "./task.ts";
 
 export const DEFAULT_USER = "default";
+/** A step reads or writes up to one page. A command with more steps would occupy its slot. */
+const ISOLATED_STEPS_MAX = 64;
 
 type SessionCommand = RunnableCommand<RedisSession>;
 
 /** The command table, as sessions use it. */
-export interface CommandLookup {
+export interface CommandLookup extends CommandFinder {
   readonly groups: readonly {
     readonly name: string;
     readonly commands: readonly SessionCommand[];
@@ -73,7 +76,6 @@ export interface RespServerState {
   readonly startedAt: number;
   readonly port: number;
   readonly valueBytesMax: number;
-  readonly valueQuota: ValueQuota;
   /** The slot map. It is set only on the Redis Cluster listener. */
   readonly slots: SlotMap | undefined;
   readonly nodeId: NodeId;
@@ -105,8 +107,7 @@ export class RedisSession implements IsolatingSession {
   options: SessionOptions = DEFAULT_SESSION_OPTIONS;
   /** The scope for store requests, restricted to the token's grants. */
   scope: CallScope;
-  /** Access to the store. `EXEC` temporarily replaces it with a keyspace that holds key locks. */
-  keyspace: SessionKeyspace = new SessionKeyspace(this);
+  readonly keyspace: SessionKeyspace = new SessionKeyspace(this);
   transaction: Transaction<RedisSession> | undefined = undefined;
   /** The hash of each watched key's record at the time of `WATCH`. */
   readonly watched: Map<Key, Uint8Array> = new Map();
@@ -148,25 +149,41 @@ export class RedisSession implements IsolatingSession {
     return this.server.valueBytesMax;
   }
 
-  get valueQuota(): ValueQuota {
-    return this.server.valueQuota;
-  }
-
   get grants(): readonly Grant[] | undefined {
     return this.#access?.grants;
   }
 
   /** Starts a command, outside of any transaction of `MULTI` or a script. */
   run(invocation: Invocation<SessionCommand>): CommandResult {
-    const { command, args } = invocation;
-    return command.needsIsolation
-      ? this.isolated(args)
-      : this.events.run(this, invocation, command.run);
+    return this.events.run(this, invocation, invocation.command.run);
   }
 
-  async isolated(args: CommandArgs): Promise<RespReply> {
-    const command = this.server.commands.find(args) as SessionCommand;
-    return (await runIsolated(this, [{ command, args }]))![0]!;
+  async isolate(
+    args: CommandArgs,
+    _run?: unknown,
+    bucket: string = this.bucket,
+  ): Promise<RespReply> {
+    const command = this.server.commands.findInProgram(args) as SessionCommand;
+    const keys = keysOf(bucket, { command, args });
+    const replies = await runIsolated(this, { keys, commands: [args], bucket });
+    if (!EVENT_RULES.has(command.name)) this.events.onWritten(keys[0]!);
+    return replies![0]!;
+  }
+
+  *tryIsolate(
+    args: CommandArgs,
+    keys: readonly Key[],
+    run: () => Task<RespReply>,
+  ): Task<RespReply> {
+    if (canIsolate(this, keys)) {
+      const isolated = { keys, commands: [args], stepsMax: ISOLATED_STEPS_MAX };
+      try {
+        return (yield* waitFor(runIsolated(this, isolated)))![0]!;
+      } catch (error) {
+        if (!exceedsTransaction(error)) throw error;
+      }
+    }
+    return yield* waitFor(this.keyspace.withLocks(keys, () => runTask(run())));
   }
 
   /**
@@ -224,9 +241,7 @@ export class RedisSession implements IsolatingSession {
   }
 
   /** Runs a command that builds its reply over time, and counts the parts as buffered bytes. */
-  async buildReply<Reply extends RespReply>(
-    build: (size: ReplySize) => Promise<Reply>,
-  ): Promise<Reply> {
+  *buildReply<Reply>(build: (size: ReplySize) => Task<Reply>): Task<Reply> {
     let held = 0;
     let isDone = false;
     const size = new ReplySize((bytes) => {
@@ -235,7 +250,7 @@ export class RedisSession implements IsolatingSession {
       if (!this.holdBytes(bytes)) throw new RedisError("ERR the connection is closed");
     });
     try {
-      return await build(size);
+      return yield* build(size);
     } finally {
       isDone = true;
       this.holdBytes(-held);

@@ -20,6 +20,7 @@ import {
   type ProgramBatch,
   type ProgramResult,
 } from "./program.ts";
+import { type Receipts } from "./receipts.ts";
 
 /** The limits keep the run of a batch, and its repetition after a conflict, short. */
 const COMMANDS_MAX = 32;
@@ -31,23 +32,21 @@ const PROGRAM_FAULTS: ReadonlySet<string> = new Set([
   "MODE_MISMATCH",
 ]);
 
-export interface Submission {
-  /** The transaction, without its value. */
-  readonly request: ClientRequest;
+/** The part of a session that submits programs. */
+interface Submitter {
   /** Only programs with the same object here share a request. */
   readonly options: object;
-  readonly session: object;
+  readonly receipts: Receipts;
+}
+
+interface Waiter {
+  readonly session: Submitter;
+  readonly options: object;
+  /** The transaction, without its value. */
+  readonly request: ClientRequest;
   readonly program: Program;
   readonly sources: ProgramBatch["sources"];
-}
-
-export interface Committed {
-  readonly result: ProgramResult;
-  readonly outcome: SuccessOutcome;
-}
-
-interface Waiter extends Submission {
-  readonly resolve: (committed: Committed) => void;
+  readonly resolve: (result: ProgramResult) => void;
   readonly reject: (error: unknown) => void;
 }
 
@@ -60,10 +59,16 @@ export class SlotBatches {
     this.#scope = scope;
   }
 
-  submit(submission: Submission): Promise<Committed> {
-    const slot = slotOf(submission.request.key);
+  /** Sends the only program of `batch` in the transaction `request`. */
+  submit(
+    session: Submitter,
+    { programs, sources }: ProgramBatch,
+    request: ClientRequest,
+  ): Promise<ProgramResult> {
+    const slot = slotOf(request.key);
+    const { options } = session;
     return new Promise((resolve, reject) => {
-      const waiter = { ...submission, resolve, reject };
+      const waiter = { session, options, request, program: programs[0]!, sources, resolve, reject };
       const queue = this.#queues.get(slot);
       if (queue !== undefined) return void queue.push(waiter);
       this.#queues.set(slot, [waiter]);
@@ -96,7 +101,12 @@ export class SlotBatches {
   async #settle(batch: readonly Waiter[]): Promise<void> {
     try {
       const { results, outcome } = await this.#send(batch, []);
-      for (const [at, result] of results.entries()) batch[at]!.resolve({ result, outcome });
+      for (const [at, result] of results.entries()) {
+        const { session, resolve } = batch[at]!;
+        session.receipts.last = outcome.receipt;
+        for (const key of result.writtenKeys) session.receipts.addWrite(outcome.receipt, key);
+        resolve(result);
+      }
       if (results.length < batch.length) await this.#settle(batch.slice(results.length));
     } catch (error) {
       const isFault = !GrammeError.is(error) || PROGRAM_FAULTS.has(error.code);

@@ -13,35 +13,58 @@ import { claimed } from "../../../../core/model/crdt/list-positions.ts";
 import type { MutationStep } from "../../../../core/model/crdt/mutation.ts";
 import type { Key } from "../../../../core/model/ring/key.ts";
 import { isTransient } from "../../session/blocked-clients.ts";
-import { KeySnapshot, mutationRequest, type Part } from "../../session/key-snapshot.ts";
-import type { Keyspace } from "../../session/keyspace.ts";
-import { readModifyWrite, type WritePlan } from "./read-modify-write.ts";
+import {
+  KeySnapshot,
+  mutationRequest,
+  type Part,
+  queryRequest,
+} from "../../session/key-snapshot.ts";
+import type { Task } from "../../session/task.ts";
+import { binaryToBytes, bytesToBinary } from "../../../../core/base/utf8.ts";
+import { type InternalCommand, internalCommand } from "../command.ts";
+import type { DataSession } from "../../session/data-session.ts";
 
 const RETRY_MS = 50;
 /** Leaves room in a reply for the last page. */
 const CLAIMED_BYTES_MAX = 16 * 1024 * 1024;
 
+/** The arguments are the position and the claim's deadline of each element. */
+export const PUT_BACK: InternalCommand = internalCommand("put-back", (transaction, key, args) => {
+  const steps: MutationStep[] = [];
+  for (let at = 0; at < args.length; at += 2) {
+    const [position, untilMs] = [bytesToBinary(args[at]!), Number(bytesToBinary(args[at + 1]!))];
+    const claim = claimed(position, untilMs);
+    const found = new KeySnapshot(transaction.step(queryRequest(key, "list", [claim])));
+    const value = found.parts("list").get(claim);
+    if (value === undefined) continue;
+    const path = partPath("list", position);
+    steps.push(releaseStep(position, untilMs), { kind: "put", path, value, when: "always" });
+  }
+  if (steps.length > 0) transaction.step(mutationRequest(key, "list", steps));
+  return null;
+});
+
 export class ClaimedElements {
   readonly parts: Part[] = [];
   /** Whether the list had only elements that other clients have claimed. */
   isContended = false;
-  readonly #keyspace: Keyspace;
+  readonly #session: DataSession;
   readonly #key: Key;
   /** The deadline of the claim of each part, by the clock of its coordinator. */
   readonly #deadlines: number[] = [];
 
-  constructor(keyspace: Keyspace, key: Key) {
-    this.#keyspace = keyspace;
+  constructor(session: DataSession, key: Key) {
+    this.#session = session;
     this.#key = key;
   }
 
   /** Claims up to `count` elements. Large ones take several writes, and a failure ends those. */
-  async claim(end: "first" | "last", count: number): Promise<this> {
+  *claim(end: "first" | "last", count: number): Task<this> {
     const { parts } = this;
     for (let bytes = 0; parts.length < count && bytes < CLAIMED_BYTES_MAX;) {
       let before: KeySnapshot;
       try {
-        before = await this.#write([claimStep(end, count - parts.length)]);
+        before = yield* this.#write([claimStep(end, count - parts.length)]);
       } catch (error) {
         if (parts.length > 0 && GrammeError.is(error)) break;
         throw error;
@@ -59,42 +82,32 @@ export class ClaimedElements {
   }
 
   /** Removes the elements, or puts them back. If that keeps failing, the claim expires. */
-  async settle(isDelivered: boolean): Promise<void> {
+  *settle(isDelivered: boolean): Task<void> {
     const endsAt = performance.now() + CLAIM_MS;
     do {
       try {
-        await (isDelivered ? this.#release() : this.#putBack());
+        yield* isDelivered ? this.#release() : this.#putBack();
         return;
       } catch (error) {
         if (!isTransient(error)) return;
       }
-      await sleep(RETRY_MS, undefined, { ref: false });
+      yield sleep(RETRY_MS, undefined, { ref: false });
     } while (performance.now() < endsAt);
   }
 
-  #release(): Promise<unknown> {
-    return this.#write(this.parts.map((_, at) => this.#releaseStep(at)));
+  #release(): Task<unknown> {
+    const steps = this.parts.map(([position], at) => releaseStep(position, this.#deadlines[at]!));
+    return this.#write(steps);
   }
 
-  #releaseStep(at: number): MutationStep {
-    return releaseStep(this.parts[at]![0], this.#deadlines[at]!);
+  #putBack(): Task<unknown> {
+    const args = this.parts.flatMap(([position], at) => [position, `${this.#deadlines[at]}`]);
+    return PUT_BACK.call(this.#session, this.#key, args.map(binaryToBytes));
   }
 
-  #putBack(): Promise<unknown> {
-    const claims = this.parts.map(([position], at) => claimed(position, this.#deadlines[at]!));
-    const compute = (snapshot: KeySnapshot): WritePlan => {
-      const stored = snapshot.parts("list");
-      const steps = this.parts.flatMap(([position, value], at): MutationStep[] => {
-        if (!stored.has(claims[at]!)) return [];
-        const path = partPath("list", position);
-        return [this.#releaseStep(at), { kind: "put", path, value, when: "always" }];
-      });
-      return { steps, reply: null };
-    };
-    return readModifyWrite(this.#keyspace, this.#key, "list", compute, claims);
-  }
-
-  async #write(steps: readonly MutationStep[]): Promise<KeySnapshot> {
-    return new KeySnapshot(await this.#keyspace.send(mutationRequest(this.#key, "list", steps)));
+  *#write(steps: readonly MutationStep[]): Task<KeySnapshot> {
+    return new KeySnapshot(
+      yield* this.#session.keyspace.send(mutationRequest(this.#key, "list", steps)),
+    );
   }
 }

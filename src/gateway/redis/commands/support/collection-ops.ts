@@ -33,6 +33,7 @@ import {
 } from "../../resp/arguments.ts";
 import { ReplacementParts } from "./replacement-parts.ts";
 import { firstOf, type Pages, PartPages } from "./part-pages.ts";
+import type { Task } from "../../session/task.ts";
 
 /** Maps part names, as binary strings, to their values. */
 export type PartMap = ReadonlyMap<string, Uint8Array>;
@@ -92,11 +93,11 @@ export class CollectionOps {
   }
 
   /** Replaces the key's contents, of any type, with the parts. Resolves to their number. */
-  async replace({ keyspace, bucket }: DataSession, arg: Uint8Array, parts: Pages): Promise<number> {
+  *replace({ keyspace, bucket }: DataSession, arg: Uint8Array, parts: Pages): Task<number> {
     const key = redisKey(bucket, arg);
-    const contents = await ReplacementParts.of(this.#dataType, parts);
-    await keyspace.send(mutationRequest(key, undefined, contents.firstSteps));
-    await contents.writeRest(keyspace, key);
+    const contents = yield* ReplacementParts.of(this.#dataType, parts);
+    yield* keyspace.send(mutationRequest(key, undefined, contents.firstSteps));
+    yield* contents.writeRest(keyspace, key);
     return contents.size;
   }
 
@@ -113,12 +114,12 @@ export class CollectionOps {
    * Runs a command in which Redis looks up the key in `args[1]` before it checks some arguments. If
    * `run` rejects them, a wrong type takes precedence, and a missing key yields `ifMissing`.
    */
-  lookupFirst(
+  lookupFirst<Result>(
     session: DataSession,
     args: CommandArgs,
     ifMissing: RespReply | undefined,
-    run: () => CommandResult,
-  ): CommandResult {
+    run: () => Result,
+  ): Result | StoreCall {
     try {
       return run();
     } catch (error) {
@@ -161,14 +162,14 @@ export class CollectionOps {
  * Implements `LMPOP` and `ZMPOP`, whose arguments look like `2 a b MIN COUNT 3`. Pops from the
  * first non-empty key, and replies with that key and the popped elements.
  */
-export async function popFirst<const End extends string>(
+export function* popFirst<const End extends string>(
   args: CommandArgs,
   ends: readonly End[],
-  pop: (key: Uint8Array, end: End, count: number) => Promise<EncodedList>,
-): Promise<RespReply> {
+  pop: (key: Uint8Array, end: End, count: number) => Task<EncodedList>,
+): Task<RespReply> {
   const { keys, side: end, count } = parseMultiPop(args, ends);
   for (const key of keys) {
-    const popped = await pop(key, end, count);
+    const popped = yield* pop(key, end, count);
     if (popped.length > 0) return [key, popped];
   }
   return new NullArray();
@@ -205,8 +206,8 @@ export function nameElements([name]: readonly [
 }
 
 /** Replies with the name of the first part, or with null if there is none. */
-export async function firstName(pages: Pages): Promise<RespReply> {
-  const part = await firstOf(pages);
+export function* firstName(pages: Pages): Task<RespReply> {
+  const part = yield* firstOf(pages);
   return part === undefined ? null : nameReply(part[0]);
 }
 

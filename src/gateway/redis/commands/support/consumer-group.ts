@@ -15,9 +15,8 @@ import {
 import { bytesToBinary } from "../../../../core/base/utf8.ts";
 import { textOf } from "../../resp/arguments.ts";
 import { RedisError } from "../../resp/redis-error.ts";
-import type { DataSession } from "../../session/data-session.ts";
+import type { TransactionSession } from "../../session/data-session.ts";
 import type { KeySnapshot, Part } from "../../session/key-snapshot.ts";
-import { allOf, mapPages, type Pages } from "./part-pages.ts";
 import { greater, lesser } from "./stream-id.ts";
 import {
   delimited,
@@ -70,38 +69,34 @@ export class ConsumerGroup {
   }
 
   /** Returns the stream, and the group if it exists. */
-  static async find(
-    session: DataSession,
+  static find(
+    session: TransactionSession,
     key: Uint8Array,
     arg: Uint8Array,
-  ): Promise<{ stream: Stream; head: StreamHead; group: ConsumerGroup | undefined }> {
+  ): { stream: Stream; head: StreamHead; group: ConsumerGroup | undefined } {
     const [stream, name] = [new Stream(session, key), bytesToBinary(arg)];
-    const head = await stream.head(GROUPS + name);
+    const head = stream.head(GROUPS + name);
     return { stream, head, group: new ConsumerGroup(stream, head, name).#load(head.snapshot) };
   }
 
   /**
    * Throws the error of the commands that do not distinguish a missing key from a missing group.
    */
-  static async open(
-    session: DataSession,
+  static open(
+    session: TransactionSession,
     key: Uint8Array,
     arg: Uint8Array,
     where = "",
-  ): Promise<ConsumerGroup> {
-    const { group } = await ConsumerGroup.find(session, key, arg);
+  ): ConsumerGroup {
+    const { group } = ConsumerGroup.find(session, key, arg);
     if (group !== undefined) return group;
-    throw new RedisError(
-      `NOGROUP No such key '${textOf(key)}' or consumer group '${textOf(arg)}'${where}`,
-    );
+    throw noGroup(key, arg, where);
   }
 
-  static async all(stream: Stream, head: StreamHead): Promise<readonly ConsumerGroup[]> {
+  static all(stream: Stream, head: StreamHead): readonly ConsumerGroup[] {
     const groups: ConsumerGroup[] = [];
-    for (const name of await stream.groupNames(head)) {
-      groups.push(
-        new ConsumerGroup(stream, head, name).#load(await stream.query([GROUPS + name]))!,
-      );
+    for (const name of stream.groupNames(head)) {
+      groups.push(new ConsumerGroup(stream, head, name).#load(stream.query([GROUPS + name]))!);
     }
     return groups;
   }
@@ -149,22 +144,18 @@ export class ConsumerGroup {
    * Delivers up to `count` entries, and `bytesMax` if more than one. Without a consumer, none
    * becomes pending.
    */
-  async deliver(
-    consumer: string | undefined,
-    count: number,
-    bytesMax: number,
-  ): Promise<readonly Part[]> {
+  deliver(consumer: string | undefined, count: number, bytesMax: number): readonly Part[] {
     const entries: Part[] = [];
     const positionBefore = this.lastId;
     let [bytes, isStopped] = [0, false];
     let progress: ReadProgress | undefined;
     // This includes the deliveries of earlier pages, which are not stored yet.
     const pending = new Map<bigint, readonly Pending[]>();
-    for await (const page of this.#undelivered(count)) {
+    for (const page of this.#undelivered(count)) {
       if (page.length === 0) continue;
-      progress ??= await ReadProgress.of(this);
+      progress ??= ReadProgress.of(this);
       const [from, to] = [decodeId(page[0]![0]), decodeId(page.at(-1)![0])];
-      for (const [id, stored] of groupBy(await allOf(this.pending(from, to)), decodeId)) {
+      for (const [id, stored] of groupBy(this.pending(from, to), decodeId)) {
         if (!pending.has(id)) pending.set(id, stored);
       }
       for (const part of page) {
@@ -200,7 +191,7 @@ export class ConsumerGroup {
         ...idRange(ENTRIES, this.lastId, this.lastId),
         min: { name: ENTRIES + last, isOpen: true },
       };
-      for (const [entry] of await this.stream.list(ENTRIES, range)) this.markUndelivered(entry);
+      for (const [entry] of this.stream.list(ENTRIES, range)) this.markUndelivered(entry);
     }
     if (entries.length > 0 || this.lastId > positionBefore) this.#put();
     return entries;
@@ -211,12 +202,12 @@ export class ConsumerGroup {
    * entry is a page, because it may be large, and any number of pending entries may lie between
    * two.
    */
-  async *#undelivered(count: number): Pages {
+  *#undelivered(count: number): Iterable<readonly Part[]> {
     const { stream, lastId } = this;
     const prefix = this.#prefix("u");
-    for await (const marks of stream.pages(prefix, idRange(prefix, this.#startId + 1n, lastId))) {
+    for (const marks of stream.pages(prefix, idRange(prefix, this.#startId + 1n, lastId))) {
       // A repair may store a mark before its entry, so such a mark stays.
-      for (const [name] of marks) yield [...(await stream.values(ENTRIES, [name]))];
+      for (const [name] of marks) yield [...stream.values(ENTRIES, [name])];
     }
     yield* stream.pages(ENTRIES, { ...idRange(ENTRIES, lastId + 1n, ID_MAX), limit: count });
   }
@@ -229,39 +220,40 @@ export class ConsumerGroup {
   }
 
   /** Returns the number of entries that the group has not read, or null if Redis would not know. */
-  async lag(): Promise<bigint | null> {
+  lag(): bigint | null {
     const lag = this.#hasMissedReads
       ? 0n
-      : (await ReadProgress.of(this)).lag(this.lastId, this.entriesRead);
+      : ReadProgress.of(this).lag(this.lastId, this.entriesRead);
     if (lag === null) return null;
     // The counters miss some of the writes of concurrent coordinators.
-    const late = await this.stream.count(
-      idRange(this.#prefix("u"), this.#startId + 1n, this.lastId),
-    );
-    const ahead = await this.stream.count(idRange(ENTRIES, this.lastId + 1n, ID_MAX));
+    const late = this.stream.count(idRange(this.#prefix("u"), this.#startId + 1n, this.lastId));
+    const ahead = this.stream.count(idRange(ENTRIES, this.lastId + 1n, ID_MAX));
     return greater(lag, BigInt(late + ahead));
   }
 
   /** Yields pending entries by ID. One that two coordinators have delivered appears twice. */
-  pending(from: bigint, to: bigint, limit: number = Infinity, reverse = false): Pages<Pending> {
+  *pending(from: bigint, to: bigint, limit: number = Infinity, reverse = false): Iterable<Pending> {
     const prefix = this.#prefix("p");
-    return mapPages(
-      this.stream.pages(prefix, { ...idRange(prefix, from, to), limit, reverse }),
-      pendingOf,
-    );
+    for (const page of this.stream.pages(prefix, {
+      ...idRange(prefix, from, to),
+      limit,
+      reverse,
+    })) {
+      yield* page.map(pendingOf);
+    }
   }
 
-  async *pendingOf(consumer: string, from: bigint, to: bigint, limit: number): Pages<Pending> {
-    for await (const page of this.stream.byId(this.#ownedBy(consumer), from, to, limit)) {
+  *pendingOf(consumer: string, from: bigint, to: bigint, limit: number): Iterable<Pending> {
+    for (const page of this.stream.byId(this.#ownedBy(consumer), from, to, limit)) {
       const names = page.map(([entry]) => entry + consumer);
-      const values = await this.stream.values(this.#prefix("p"), names);
-      yield names
+      const values = this.stream.values(this.#prefix("p"), names);
+      yield* names
         .filter((name) => values.has(name))
         .map((name) => pendingOf([name, values.get(name)!]));
     }
   }
 
-  pendingCount(consumer?: string): Promise<number> {
+  pendingCount(consumer?: string): number {
     return this.stream.count(
       section(consumer === undefined ? this.#prefix("p") : this.#ownedBy(consumer)),
     );
@@ -277,35 +269,41 @@ export class ConsumerGroup {
     this.stream.remove(this.#ownedBy(consumer) + entry);
   }
 
-  async consumers(): Promise<readonly Consumer[]> {
-    return (await this.stream.list(this.#prefix("c"))).map(consumerOf);
+  consumers(): readonly Consumer[] {
+    return this.stream.list(this.#prefix("c")).map(consumerOf);
   }
 
-  async consumer(name: string): Promise<Consumer | undefined> {
-    const [part] = await this.stream.values(this.#prefix("c"), [name]);
+  consumer(name: string): Consumer | undefined {
+    const [part] = this.stream.values(this.#prefix("c"), [name]);
     return part && consumerOf(part);
   }
 
   /** Creates the consumer, or updates its times. */
-  async touch(name: string, isActive: boolean): Promise<void> {
+  touch(name: string, isActive: boolean): void {
     const now = Date.now();
-    const before = isActive ? undefined : await this.consumer(name);
+    const before = isActive ? undefined : this.consumer(name);
     if (before !== undefined && now - before.seenMs < SEEN_PRECISION_MS) return;
     this.stream.putWords(this.#prefix("c") + name, now, isActive ? now : (before?.activeMs ?? -1));
   }
 
   /** Returns the number of pending entries that the consumer had. */
-  async removeConsumer(name: string): Promise<number> {
-    const owned = await this.stream.list(this.#ownedBy(name));
+  removeConsumer(name: string): number {
+    const owned = this.stream.list(this.#ownedBy(name));
     for (const [entry] of owned) this.removePending({ entry, consumer: name });
     this.stream.remove(this.#prefix("c") + name);
     return owned.length;
   }
 }
 
+export function noGroup(key: Uint8Array, group: Uint8Array, where: string): RedisError {
+  return new RedisError(
+    `NOGROUP No such key '${textOf(key)}' or consumer group '${textOf(group)}'${where}`,
+  );
+}
+
 /** Groups pending entries by their name or ID, and keeps their order. */
 export function groupBy<Key>(
-  all: readonly Pending[],
+  all: Iterable<Pending>,
   keyOf: (entry: string) => Key,
 ): Map<Key, Pending[]> {
   const groups = new Map<Key, Pending[]>();
@@ -337,8 +335,8 @@ class ReadProgress {
     this.#firstId = firstId;
   }
 
-  static async of({ stream, head }: ConsumerGroup): Promise<ReadProgress> {
-    return new ReadProgress(head, decodeId((await stream.firstEntry())?.[0] ?? ""));
+  static of({ stream, head }: ConsumerGroup): ReadProgress {
+    return new ReadProgress(head, decodeId(stream.firstEntry()?.[0] ?? ""));
   }
 
   /** `lastId` is the group's position before it read the entry. */

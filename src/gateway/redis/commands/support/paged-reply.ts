@@ -4,6 +4,7 @@ import { writeReply } from "../../resp/reply-writer.ts";
 import { EncodedList, type RespReply } from "../../resp/reply.ts";
 import type { DataSession } from "../../session/data-session.ts";
 import type { Pages } from "./part-pages.ts";
+import type { Task } from "../../session/task.ts";
 
 /** `format` returns the elements for one item. Those of a map alternate between key and value. */
 export function pagedReply<Item>(
@@ -11,12 +12,16 @@ export function pagedReply<Item>(
   kind: EncodedList["kind"],
   pages: Pages<Item>,
   format: (item: Item) => readonly RespReply[],
-): Promise<EncodedList> {
-  return session.buildReply(async (size) => {
+): Task<EncodedList> {
+  return session.buildReply(function* (size) {
     const writer = new ByteWriter();
     const encoded: Uint8Array[] = [];
     let length = 0;
-    for await (const page of pages) {
+    for (const page of pages) {
+      if (page instanceof Promise) {
+        yield page;
+        continue;
+      }
       writer.reset();
       for (const item of page) {
         for (const element of format(item)) {

@@ -7,7 +7,8 @@ import { CausalRecord, REGISTER } from "../../../../core/model/causality/record.
 import { impliedSummary } from "../../../../core/model/crdt/summary.ts";
 import { keyOf } from "../../../../core/model/ring/key.ts";
 import type { Keyspace } from "../../session/keyspace.ts";
-import { PartPages } from "./part-pages.ts";
+import { PartPages, allOf } from "./part-pages.ts";
+import { runTask, waitFor } from "../../session/task.ts";
 
 /** Pops from a set of a constant size. A response is an error, or has one member per letter. */
 async function pop(...responses: (string | GrammeError)[]): Promise<string> {
@@ -29,14 +30,13 @@ async function pop(...responses: (string | GrammeError)[]): Promise<string> {
     return { kind: "parts", parts: encodeRecord(record), summary };
   };
   const pages = new PartPages(
-    { send, pause: async () => {} } as unknown as Keyspace,
+    { send: () => waitFor(send()), pause: () => waitFor(undefined) } as unknown as Keyspace,
     keyOf("b", "k"),
     "set",
   );
-  let popped = "";
-  for await (const page of pages.pop("random", 5)) popped += page.map(([name]) => name).join("");
+  const parts = await runTask(allOf(pages.pop("random", 5)));
   assert.deepEqual(responses, []);
-  return popped;
+  return parts.map(([name]) => name).join("");
 }
 
 test("paged pop: a page whose removal may have been applied is returned", async () => {

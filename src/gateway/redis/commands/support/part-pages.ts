@@ -6,7 +6,6 @@
  */
 import { randomInt } from "node:crypto";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { readRange } from "../../../../client/api/collections/read-pages.ts";
 import { GrammeError } from "../../../../client/request/gramme-error.ts";
 import { BTree } from "../../../../core/base/b-tree.ts";
 import { PAGE_PARTS_MAX } from "../../../../core/model/crdt/answer-query.ts";
@@ -14,7 +13,6 @@ import { type DataType, partPath } from "../../../../core/model/crdt/data-type.t
 import type { MutationStep } from "../../../../core/model/crdt/mutation.ts";
 import type { PartRange, Selection } from "../../../../core/model/crdt/selection.ts";
 import type { Key } from "../../../../core/model/ring/key.ts";
-import { clientRequest } from "../../../../core/protocol/requests.ts";
 import { RedisError } from "../../resp/redis-error.ts";
 import { REPLY_BYTES_MAX } from "../../resp/reply-size.ts";
 import {
@@ -24,8 +22,11 @@ import {
   selectionRequest,
 } from "../../session/key-snapshot.ts";
 import type { Keyspace } from "../../session/keyspace.ts";
+import { restOfRange } from "../../../../client/api/collections/range-pages.ts";
+import type { Task } from "../../session/task.ts";
 
-export type Pages<Item = Part> = AsyncIterable<readonly Item[]>;
+/** Between its pages, it yields the promises for which its reader must wait, as a `Task` does. */
+export type Pages<Item = Part> = Generator<readonly Item[] | Promise<void>, void, void>;
 
 /** A pop stops at this size, which leaves room in the reply for its last page. */
 const POPPED_BYTES_MAX = REPLY_BYTES_MAX * 0.75;
@@ -47,11 +48,11 @@ export class PartPages {
   }
 
   /** Yields each part once, in the order of the rows, which is the cheapest order to read. */
-  async *all(): Pages {
+  *all(): Pages {
     // A part can be in two rows, or be removed from one and added to another between two pages.
     const seen = new BTree<undefined>();
-    for (let cursor = 0; ; await this.#keyspace.pause()) {
-      const page = await this.select({ kind: "page", cursor, count: PAGE_PARTS_MAX });
+    for (let cursor = 0; ; yield* this.#keyspace.pause()) {
+      const page = yield* this.select({ kind: "page", cursor, count: PAGE_PARTS_MAX });
       const parts = [...page.parts(this.#dataType)];
       const isOnlyPage = cursor === 0 && page.summary.cursor === 0;
       yield isOnlyPage ? parts : parts.filter(([name]) => seen.set(name, undefined));
@@ -60,18 +61,22 @@ export class PartPages {
     }
   }
 
-  async *range(range: PartRange): Pages {
-    for await (const { parts } of this.rangeWithSummary(range)) yield parts;
+  range(range: PartRange): Pages {
+    return this.mapRange(range, (parts) => parts);
   }
 
-  rangeWithSummary(range: PartRange): ReturnType<typeof readRange> {
-    let isFirst = true;
-    const send: Parameters<typeof readRange>[0] = async (value) => {
-      if (!isFirst) await this.#keyspace.pause();
-      isFirst = false;
-      return this.#keyspace.send(clientRequest({ operation: "query", key: this.#key, value }));
-    };
-    return readRange(send, this.#dataType, range);
+  /** Yields at least one page. `convert` also receives the size of the collection. */
+  *mapRange<Item>(
+    first: PartRange,
+    convert: (parts: readonly Part[], size: number) => readonly Item[],
+  ): Pages<Item> {
+    for (let range: PartRange | undefined = first; ; yield* this.#keyspace.pause()) {
+      const page: KeySnapshot = yield* this.select({ kind: "range", range });
+      const parts = page.ordered(this.#dataType, range);
+      yield convert(parts, page.summary.size);
+      range = restOfRange(range, parts, page.summary);
+      if (range === undefined) return;
+    }
   }
 
   /**
@@ -91,21 +96,21 @@ export class PartPages {
    * An error reply would lose the parts of earlier pages. Later pages are therefore read before
    * they are removed, so that they can be returned even if the outcome of the removal is unknown.
    */
-  async *pop(from: "first" | "last" | "random", count: number): Pages {
+  *pop(from: "first" | "last" | "random", count: number): Pages {
     const reverse = from === "last";
     const popped = new BTree<undefined>();
     let bytes = 0;
     let size = 0;
-    for (let left = count; ; await this.#keyspace.pause()) {
+    for (let left = count; ; yield* this.#keyspace.pause()) {
       const range: PartRange = { by: "rank", start: 0, stop: -1, reverse, limit: left };
       const select: Selection = from === "random" ? sampleOf(left) : { kind: "range", range };
       const isFirst = left === count;
       let selected: readonly Part[] = [];
       let before: KeySnapshot;
       try {
-        if (!isFirst) selected = (await this.select(select)).ordered(this.#dataType, range);
+        if (!isFirst) selected = (yield* this.select(select)).ordered(this.#dataType, range);
         if (!isFirst && selected.length === 0) return;
-        before = await this.#mutate(
+        before = yield* this.#mutate(
           isFirst
             ? [{ kind: "pop", select }]
             : selected.map(([name]) => ({ kind: "remove", path: partPath(this.#dataType, name) })),
@@ -132,20 +137,20 @@ export class PartPages {
     }
   }
 
-  async select(selection: Selection): Promise<KeySnapshot> {
+  *select(selection: Selection): Task<KeySnapshot> {
     const request = selectionRequest(this.#key, this.#dataType, selection);
-    return new KeySnapshot(await this.#keyspace.send(request));
+    return new KeySnapshot(yield* this.#keyspace.send(request));
   }
 
-  async #mutate(steps: readonly MutationStep[]): Promise<KeySnapshot> {
+  *#mutate(steps: readonly MutationStep[]): Task<KeySnapshot> {
     const request = mutationRequest(this.#key, this.#dataType, steps);
-    return new KeySnapshot(await this.#keyspace.send(request));
+    return new KeySnapshot(yield* this.#keyspace.send(request));
   }
 
-  async *#distinct(count: number): Pages {
+  *#distinct(count: number): Pages {
     const seen = new BTree<undefined>();
-    for (; ; await this.#keyspace.pause()) {
-      const { pool, size } = await this.#sample(count - seen.size);
+    for (; ; yield* this.#keyspace.pause()) {
+      const { pool, size } = yield* this.#sample(count - seen.size);
       const wanted = Math.min(count, size);
       if (seen.size === 0 && pool.length < wanted && count > SAMPLED_SHARE_MAX * size) {
         return yield* this.#shareOf(wanted, size);
@@ -156,9 +161,10 @@ export class PartPages {
   }
 
   /** Reads all `size` parts, and keeps each with the probability that results in `count`. */
-  async *#shareOf(count: number, size: number): Pages {
+  *#shareOf(count: number, size: number): Pages {
     let [wanted, left] = [count, size];
-    for await (const page of this.all()) {
+    for (const next of this.all()) {
+      const page = yield* loaded(next);
       const kept: Part[] = [];
       for (const part of page) {
         if (Math.random() * Math.max(1, left--) < wanted - kept.length) kept.push(part);
@@ -169,9 +175,9 @@ export class PartPages {
   }
 
   /** A draw repeats each earlier one with probability 1 / size, or else takes a new part. */
-  async *#withRepeats(count: number): Pages {
-    for (let left = count; left > 0; await this.#keyspace.pause()) {
-      const { pool, size } = await this.#sample(left);
+  *#withRepeats(count: number): Pages {
+    for (let left = count; left > 0; yield* this.#keyspace.pause()) {
+      const { pool, size } = yield* this.#sample(left);
       if (pool.length === 0) return;
       const length = Math.min(left, pool.length < size ? pool.length : PAGE_PARTS_MAX);
       let used = 0;
@@ -184,8 +190,8 @@ export class PartPages {
   }
 
   /** Returns up to `count` distinct parts in random order, and the size of the collection. */
-  async #sample(count: number): Promise<{ pool: readonly Part[]; size: number }> {
-    const sample = await this.select(sampleOf(count));
+  *#sample(count: number): Task<{ pool: readonly Part[]; size: number }> {
+    const sample = yield* this.select(sampleOf(count));
     const pool = [...sample.parts(this.#dataType)];
     for (let at = pool.length - 1; at > 0; at--) {
       const other = randomInt(at + 1);
@@ -200,33 +206,40 @@ function sampleOf(count: number): Selection {
 }
 
 /** Yields items that are already in memory, and lets the event loop run between pages. */
-export async function* inPages<Item>(items: Iterable<Item>): Pages<Item> {
+export function* inPages<Item>(items: Iterable<Item>): Pages<Item> {
   let page: Item[] = [];
   for (const item of items) {
     if (page.length === PAGE_PARTS_MAX) {
       yield page;
       page = [];
-      await nextTurn();
+      yield nextTurn();
     }
     page.push(item);
   }
   yield page;
 }
 
-export async function* mapPages<From, To>(
-  pages: Pages<From>,
-  convert: (item: From) => To,
-): Pages<To> {
-  for await (const page of pages) yield page.map(convert);
+export function* mapPages<From, To>(pages: Pages<From>, convert: (item: From) => To): Pages<To> {
+  for (const page of pages) yield page instanceof Promise ? page : page.map(convert);
 }
 
-export async function firstOf<Item>(pages: Pages<Item>): Promise<Item | undefined> {
-  for await (const page of pages) if (page.length > 0) return page[0];
+/** Returns an element of `Pages` if it is a page. Otherwise it waits, and returns no items. */
+export function* loaded<Item>(next: readonly Item[] | Promise<void>): Task<readonly Item[]> {
+  if (!(next instanceof Promise)) return next;
+  yield next;
+  return [];
+}
+
+export function* firstOf<Item>(pages: Pages<Item>): Task<Item | undefined> {
+  for (const page of pages) {
+    if (page instanceof Promise) yield page;
+    else if (page.length > 0) return page[0];
+  }
   return undefined;
 }
 
-export async function allOf<Item>(pages: Pages<Item>): Promise<readonly Item[]> {
+export function* allOf<Item>(pages: Pages<Item>): Task<readonly Item[]> {
   const items: Item[] = [];
-  for await (const page of pages) items.push(...page);
+  for (const next of pages) items.push(...(yield* loaded(next)));
   return items;
 }

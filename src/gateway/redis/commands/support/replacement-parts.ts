@@ -5,13 +5,14 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { BTree } from "../../../../core/base/b-tree.ts";
 import { bytesEqual } from "../../../../core/base/bytes.ts";
-import { type DataType, hasMarker, partPath } from "../../../../core/model/crdt/data-type.ts";
+import { type DataType, partPath } from "../../../../core/model/crdt/data-type.ts";
 import type { MutationStep } from "../../../../core/model/crdt/mutation.ts";
 import type { Key } from "../../../../core/model/ring/key.ts";
 import { type KeySnapshot, mutationRequest, type Part } from "../../session/key-snapshot.ts";
 import type { Keyspace } from "../../session/keyspace.ts";
 import { expiryStep } from "./expiry.ts";
-import { inPages, type Pages, PartPages } from "./part-pages.ts";
+import { inPages, type Pages, PartPages, loaded } from "./part-pages.ts";
+import type { Task } from "../../session/task.ts";
 
 const WRITE_PARTS_MAX = 256;
 const WRITE_BYTES_MAX = 1024 * 1024;
@@ -28,15 +29,16 @@ export class ReplacementParts {
     this.#expiresAtMs = expiresAtMs;
   }
 
-  static async of(
+  static *of(
     dataType: DataType,
     pages: Pages,
     expiresAtMs: number = Infinity,
-  ): Promise<ReplacementParts> {
+  ): Task<ReplacementParts> {
     const contents = new ReplacementParts(dataType, expiresAtMs);
     const writes = contents.#writes;
     let bytes = 0;
-    for await (const page of pages) {
+    for (const next of pages) {
+      const page = yield* loaded(next);
       for (const part of page) {
         const partBytes = part[0].length + part[1].length;
         const { length } = writes.at(-1)!;
@@ -56,10 +58,11 @@ export class ReplacementParts {
    * Completes the result of a whole-key query of an existing key. The contents include list
    * elements that LMOVE has claimed, because the node that was moving them may have died.
    */
-  static read(keyspace: Keyspace, key: Key, snapshot: KeySnapshot): Promise<ReplacementParts> {
+  static read(keyspace: Keyspace, key: Key, snapshot: KeySnapshot): Task<ReplacementParts> {
     const dataType = snapshot.dataType!;
     const parts = snapshot.parts(dataType);
-    const isComplete = !hasMarker(snapshot.record) && parts.size >= snapshot.summary.size;
+    // The size of a list does not count its claimed elements.
+    const isComplete = dataType !== "list" && parts.size >= snapshot.summary.size;
     const pages = isComplete ? inPages(parts) : new PartPages(keyspace, key, dataType).all();
     return ReplacementParts.of(dataType, pages, snapshot.expiresAtMs);
   }
@@ -69,25 +72,25 @@ export class ReplacementParts {
     return [{ kind: "clear" }, ...this.#stepsOf(this.#writes[0]!)];
   }
 
-  async writeRest(keyspace: Keyspace, key: Key): Promise<void> {
+  *writeRest(keyspace: Keyspace, key: Key): Task<void> {
     for (const parts of this.#writes.slice(1)) {
-      await keyspace.pause();
-      await keyspace.send(mutationRequest(key, this.#dataType, this.#stepsOf(parts)));
+      yield* keyspace.pause();
+      yield* keyspace.send(mutationRequest(key, this.#dataType, this.#stepsOf(parts)));
     }
   }
 
-  async hasSameParts(other: ReplacementParts): Promise<boolean> {
+  *hasSameParts(other: ReplacementParts): Task<boolean> {
     if (this.#dataType !== other.#dataType || this.size !== other.size) return false;
     const values = new BTree<Uint8Array>();
     for (const parts of this.#writes) {
       for (const [name, value] of parts) values.set(name, value);
-      await nextTurn();
+      yield nextTurn();
     }
     for (const parts of other.#writes) {
       for (const [name, value] of parts) {
         if (!values.has(name) || !bytesEqual(values.get(name)!, value)) return false;
       }
-      await nextTurn();
+      yield nextTurn();
     }
     return true;
   }

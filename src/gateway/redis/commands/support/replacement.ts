@@ -4,21 +4,13 @@
  */
 import { redisKey } from "../../session/redis-key.ts";
 import type { MutationStep } from "../../../../core/model/crdt/mutation.ts";
-import { ALL_KEYS } from "../../session/command-spec.ts";
-import type { CommandOverrides } from "../command.ts";
-import { readModifyWrite, type WritePlan } from "./read-modify-write.ts";
 import { expiryStep } from "./expiry.ts";
 import { RedisError } from "../../resp/redis-error.ts";
 import type { RespReply } from "../../resp/reply.ts";
-import { KeySnapshot, queryRequest } from "../../session/key-snapshot.ts";
-import type { DataSession } from "../../session/data-session.ts";
-
-export const WHOLE_VALUE_NOTE =
-  "Decided by the key's coordinator. After a network partition, the newer whole value wins.";
-export const STORE_OVERRIDES: CommandOverrides = {
-  keys: ALL_KEYS,
-  concurrencyNote: "Keys are read separately, so the result is not a snapshot.",
-};
+import { KeySnapshot, queryRequest, mutationRequest } from "../../session/key-snapshot.ts";
+import type { DataSession, TransactionSession } from "../../session/data-session.ts";
+import type { Task } from "../../session/task.ts";
+import type { Key } from "../../../../core/model/ring/key.ts";
 
 export function textSteps(
   value: Uint8Array,
@@ -31,49 +23,29 @@ export function textSteps(
   return expiresAtMs === Infinity ? steps : [...steps, expiryStep(expiresAtMs)];
 }
 
-export async function readText(
+export function* readText(
   { bucket, keyspace }: DataSession,
   arg: Uint8Array,
-): Promise<Uint8Array | undefined> {
-  return new KeySnapshot(await keyspace.send(queryRequest(redisKey(bucket, arg), "text"))).text;
+): Task<Uint8Array | undefined> {
+  return new KeySnapshot(yield* keyspace.send(queryRequest(redisKey(bucket, arg), "text"))).text;
 }
 
 /**
  * Replaces a string with the result of `compute`, and keeps the key's expiry. Writes nothing if
- * `compute` returns no value. If the quota has no room for the value, the command drops it, waits,
- * and starts again.
+ * `compute` returns no value.
  */
 export function rewrite(
-  { bucket, keyspace, valueBytesMax, valueQuota }: DataSession,
-  arg: Uint8Array,
+  transaction: TransactionSession,
+  arg: Uint8Array | Key,
   compute: (before?: Uint8Array) => { readonly value?: Uint8Array; readonly reply: RespReply },
-): Promise<RespReply> {
-  const key = redisKey(bucket, arg);
-  let heldBytes = 0;
-  let granted: Promise<void> | undefined;
-  const plan = ({ text, expiresAtMs }: KeySnapshot): WritePlan => {
-    const { value, reply } = compute(text);
-    const bytes = Math.min(value?.length ?? 0, valueBytesMax);
-    granted = undefined;
-    if (bytes > heldBytes) {
-      valueQuota?.release(heldBytes);
-      heldBytes = bytes;
-      granted = valueQuota?.acquire(bytes);
-    }
-    const writes = value !== undefined && granted === undefined;
-    return { steps: writes ? textSteps(value, expiresAtMs) : [], reply };
-  };
-  return keyspace.withLocks(key, async (locked) => {
-    try {
-      for (;;) {
-        const reply = await readModifyWrite(locked, key, "text", plan);
-        if (granted === undefined) return reply;
-        await granted;
-      }
-    } finally {
-      valueQuota?.release(heldBytes);
-    }
-  });
+): RespReply {
+  const key = typeof arg === "string" ? arg : redisKey(transaction.bucket, arg);
+  const { text, expiresAtMs } = new KeySnapshot(transaction.step(queryRequest(key, "text")));
+  const { value, reply } = compute(text);
+  if (value !== undefined) {
+    transaction.step(mutationRequest(key, "text", textSteps(value, expiresAtMs)));
+  }
+  return reply;
 }
 
 /** Returns a copy of `value`, zero-padded to at least `length` bytes. */

@@ -4,7 +4,6 @@
  * An intersection reads its smallest key and a difference its first key, and both look up those
  * members in the other keys. Only a union reads all keys.
  */
-import { mapConcurrent } from "../../../../client/request/map-concurrent.ts";
 import { redisKey } from "../../session/redis-key.ts";
 import { BTree } from "../../../../core/base/b-tree.ts";
 import type { DataType } from "../../../../core/model/crdt/data-type.ts";
@@ -15,7 +14,8 @@ import { RedisError, WRONG_TYPE } from "../../resp/redis-error.ts";
 import { KeySnapshot, queryRequest, summaryRequest } from "../../session/key-snapshot.ts";
 import type { Keyspace } from "../../session/keyspace.ts";
 import type { DataSession } from "../../session/data-session.ts";
-import { inPages, mapPages, type Pages, PartPages } from "./part-pages.ts";
+import { inPages, mapPages, type Pages, PartPages, loaded } from "./part-pages.ts";
+import { mapTasks, type Task } from "../../session/task.ts";
 
 export type SetOperation = "union" | "inter" | "diff";
 export type Scored = readonly [name: string, score: number];
@@ -38,19 +38,20 @@ interface Operand {
 }
 
 /** Yields each member of the result once, in no particular order. */
-export async function* combine(session: DataSession, combination: Combination): Pages<Scored> {
+export function* combine(session: DataSession, combination: Combination): Pages<Scored> {
   const { keyspace } = session;
   const { operation, scoring } = combination;
   const aggregate = scoring?.aggregate ?? Math.max;
-  const operands = [...(await operandsOf(session, combination))];
+  const operands = [...(yield* operandsOf(session, combination))];
   // Redis aggregates in this order too, which matters for rounding and for infinite scores.
   if (operation !== "diff") operands.sort((one, other) => one.size - other.size);
   if (operation === "union") return yield* union(keyspace, operands, aggregate);
-  for await (let page of membersOf(keyspace, operands[0]!)) {
+  for (const next of membersOf(keyspace, operands[0]!)) {
+    let page = yield* loaded(next);
     for (const operand of operands.slice(1)) {
       if (page.length === 0) break;
       const names = page.map(([name]) => name);
-      const done = await keyspace.send(queryRequest(operand.key, operand.dataType, names));
+      const done = yield* keyspace.send(queryRequest(operand.key, operand.dataType, names));
       const found = new KeySnapshot(done).parts(operand.dataType);
       page = page.flatMap(([name, score]): Scored[] => {
         const value = found.get(name);
@@ -63,9 +64,9 @@ export async function* combine(session: DataSession, combination: Combination): 
 }
 
 /** Counts the members of the result, and stops reading once there are `limit`. */
-export async function countMembers(pages: Pages<Scored>, limit: number): Promise<number> {
+export function* countMembers(pages: Pages<Scored>, limit: number): Task<number> {
   let count = 0;
-  for await (const page of pages) if ((count += page.length) >= limit) return limit;
+  for (const next of pages) if ((count += (yield* loaded(next)).length) >= limit) return limit;
   return count;
 }
 
@@ -73,10 +74,10 @@ export async function countMembers(pages: Pages<Scored>, limit: number): Promise
 export function operandsOf(
   { keyspace, bucket }: DataSession,
   { keys, scoring }: Combination,
-): Promise<readonly Operand[]> {
-  return mapConcurrent([...keys.entries()], async ([index, arg]) => {
+): Task<readonly Operand[]> {
+  return mapTasks([...keys.entries()], function* ([index, arg]) {
     const key = redisKey(bucket, arg);
-    const { summary } = new KeySnapshot(await keyspace.send(summaryRequest(key)));
+    const { summary } = new KeySnapshot(yield* keyspace.send(summaryRequest(key)));
     const { dataType = "set", size } = summary;
     const isAccepted = dataType === "set" || (dataType === "sorted-set" && scoring !== undefined);
     if (!isAccepted) throw new RedisError(WRONG_TYPE.text);
@@ -84,7 +85,7 @@ export function operandsOf(
   });
 }
 
-async function* union(
+function* union(
   keyspace: Keyspace,
   operands: readonly Operand[],
   aggregate: (one: number, other: number) => number,
@@ -92,7 +93,8 @@ async function* union(
   // Unlike a Map, a tree never pauses to grow.
   const scores = new BTree<number>();
   for (const operand of operands) {
-    for await (const page of membersOf(keyspace, operand)) {
+    for (const next of membersOf(keyspace, operand)) {
+      const page = yield* loaded(next);
       for (const [name, score] of page) {
         const before = scores.get(name);
         scores.set(name, before === undefined ? score : aggregate(before, score));

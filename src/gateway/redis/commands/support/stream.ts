@@ -25,25 +25,25 @@ import {
 } from "../../../../client/api/collections/stream-entries.ts";
 import { EMPTY_BYTES } from "../../../../core/base/bytes.ts";
 import { binaryToBytes, bytesToBinary } from "../../../../core/base/utf8.ts";
-import { siblingsOf } from "../../../../core/model/causality/register.ts";
 import { partPath } from "../../../../core/model/crdt/data-type.ts";
 import type { MutationStep } from "../../../../core/model/crdt/mutation.ts";
-import { encodeQuery, NO_EXPIRY_CHECK } from "../../../../core/model/crdt/query.ts";
+import { encodeQuery } from "../../../../core/model/crdt/query.ts";
 import type { PartRange } from "../../../../core/model/crdt/selection.ts";
 import type { Key } from "../../../../core/model/ring/key.ts";
-import { clientRequest } from "../../../../core/protocol/requests.ts";
+import { clientRequest, type ClientRequest } from "../../../../core/protocol/requests.ts";
 import type { RespReply } from "../../resp/reply.ts";
-import type { DataSession } from "../../session/data-session.ts";
+import type { DataSession, TransactionSession } from "../../session/data-session.ts";
 import { KeySnapshot, mutationRequest, type Part } from "../../session/key-snapshot.ts";
-import type { Keyspace } from "../../session/keyspace.ts";
 import { redisKey } from "../../session/redis-key.ts";
-import { allOf, mapPages, type Pages, PartPages } from "./part-pages.ts";
+import { mapPages, type Pages, PartPages, loaded } from "./part-pages.ts";
 import { greater } from "./stream-id.ts";
+import type { Task } from "../../session/task.ts";
 
 /** The length of an ID with its suffix. */
 export const ENTRY_NAME_BYTES: number = ID_BYTES + 6;
 export const GROUPS = "g";
 const METADATA = "m";
+const LAST_ENTRY: PartRange = { ...section(ENTRIES), reverse: true, limit: 1 };
 const WRITE_STEPS_MAX = 1_024;
 
 export interface StreamState {
@@ -62,76 +62,35 @@ export interface StreamHead extends StreamState {
   readonly snapshot: KeySnapshot;
 }
 
-/** Reads one stream, and collects changes until `save` writes them. */
-export class Stream {
-  readonly #keyspace: Keyspace;
-  readonly #key: Key;
-  #steps: MutationStep[] = [];
+/** The sections of a stream that are ordered by ID. A connection can read them too. */
+export class StreamPages {
+  readonly #pages: PartPages;
 
-  constructor({ keyspace, bucket }: DataSession, key: Uint8Array) {
-    this.#keyspace = keyspace;
-    this.#key = redisKey(bucket, key);
-  }
-
-  /** Reads the named parts and one page of a range in one request. */
-  async query(names: readonly string[], range?: PartRange): Promise<KeySnapshot> {
-    const value = encodeQuery({
-      dataType: "stream",
-      paths: names.map((name) => partPath("stream", name)),
-      select: range === undefined ? { kind: "summary" } : { kind: "range", range },
-    });
-    const request = clientRequest({ operation: "query", key: this.#key, value });
-    return new KeySnapshot(await this.#keyspace.send(request));
-  }
-
-  /** Concurrent writes leave several versions of the metadata. The greatest values count. */
-  async head(...names: readonly string[]): Promise<StreamHead> {
-    const last = { ...section(ENTRIES), reverse: true, limit: 1 };
-    const snapshot = await this.query([METADATA, ...names], last);
-    const { dataType, count: length, size } = snapshot.summary;
-    const entry = [...snapshot.parts("stream")].find(([name]) => name.startsWith(ENTRIES));
-    const lastEntry: Part | undefined = entry && [entry[0].slice(ENTRIES.length), entry[1]];
-    const versions = versionsOf(snapshot, METADATA);
-    const greatest = (at: number, least: bigint): bigint => {
-      return versions.reduce((most, words) => greater(most, words[at]!), least);
-    };
-    return {
-      lastId: greatest(0, lastEntry === undefined ? 0n : decodeId(lastEntry[0])),
-      maxDeletedId: greatest(1, 0n),
-      entriesAdded: greatest(2, BigInt(length)),
-      trimmedId: greatest(3, 0n),
-      length,
-      exists: dataType !== undefined,
-      lastEntry,
-      mayHaveGroups: size > length + Math.min(1, versions.length),
-      snapshot,
-    };
-  }
-
-  async count(range: NameRange): Promise<number> {
-    return (await this.query([], { ...range, limit: 0 })).summary.count;
+  constructor({ keyspace, bucket }: Pick<DataSession, "keyspace" | "bucket">, key: Uint8Array) {
+    this.#pages = new PartPages(keyspace, redisKey(bucket, key), "stream");
   }
 
   /** Yields the parts of a section, without its prefix in their names. */
-  pages(prefix: string, range: Partial<NameRange> = {}): Pages {
-    const pages = new PartPages(this.#keyspace, this.#key, "stream");
-    const all = pages.range({ ...section(prefix), ...range });
+  section(prefix: string, range: Partial<NameRange> = {}): Pages {
+    const all = this.#pages.range({ ...section(prefix), ...range });
     return mapPages(all, ([name, value]) => [name.slice(prefix.length), value]);
   }
 
-  list(prefix: string, range?: Partial<NameRange>): Promise<readonly Part[]> {
-    return allOf(this.pages(prefix, range));
+  *count(range: NameRange): Task<number> {
+    return (yield* this.#pages.select({ kind: "range", range: { ...range, limit: 0 } })).summary
+      .count;
   }
 
   /**
    * Yields `count` parts of a section that is ordered by ID, and any more that share the last ID.
    * A client that continues after that ID would otherwise skip them.
    */
-  async *byId(prefix: string, from: bigint, to: bigint, count: number, reverse = false): Pages {
+  *byId(prefix: string, from: bigint, to: bigint, count: number, reverse = false): Pages {
     let left = count;
     let last: Part | undefined;
     const range = { ...idRange(prefix, from, to), reverse };
-    for await (const page of this.pages(prefix, { ...range, limit: count && count + 1 })) {
+    for (const next of this.section(prefix, { ...range, limit: count && count + 1 })) {
+      const page = yield* loaded(next);
       const wanted = page.slice(0, left);
       yield wanted;
       last = wanted.at(-1) ?? last;
@@ -140,27 +99,108 @@ export class Stream {
       if (extra === undefined || decodeId(extra) !== decodeId(last![0])) continue;
       const rest = idRange(prefix, decodeId(extra), decodeId(extra));
       const start = { [reverse ? "max" : "min"]: { name: prefix + extra } };
-      yield* this.pages(prefix, { ...rest, ...start, reverse });
+      yield* this.section(prefix, { ...rest, ...start, reverse });
     }
   }
+}
 
-  async firstEntry(): Promise<Part | undefined> {
-    return (await this.list(ENTRIES, { limit: 1 }))[0];
+/** Reads the head of a stream, and the named parts, outside of a transaction. */
+export function* readHead(
+  { keyspace, bucket }: DataSession,
+  key: Uint8Array,
+  ...names: readonly string[]
+): Task<StreamHead> {
+  const request = streamQuery(redisKey(bucket, key), [METADATA, ...names], LAST_ENTRY);
+  return headOf(new KeySnapshot(yield* keyspace.send(request)));
+}
+
+/** Reads the named parts and one page of a range in one request. */
+function streamQuery(key: Key, names: readonly string[], range?: PartRange): ClientRequest {
+  const value = encodeQuery({
+    dataType: "stream",
+    paths: names.map((name) => partPath("stream", name)),
+    select: range === undefined ? { kind: "summary" } : { kind: "range", range },
+  });
+  return clientRequest({ operation: "query", key, value });
+}
+
+/** Concurrent writes leave several versions of the metadata. The greatest values count. */
+function headOf(snapshot: KeySnapshot): StreamHead {
+  const { dataType, count: length, size } = snapshot.summary;
+  const entry = [...snapshot.parts("stream")].find(([name]) => name.startsWith(ENTRIES));
+  const lastEntry: Part | undefined = entry && [entry[0].slice(ENTRIES.length), entry[1]];
+  const versions = versionsOf(snapshot, METADATA);
+  const greatest = (at: number, least: bigint): bigint => {
+    return versions.reduce((most, words) => greater(most, words[at]!), least);
+  };
+  return {
+    lastId: greatest(0, lastEntry === undefined ? 0n : decodeId(lastEntry[0])),
+    maxDeletedId: greatest(1, 0n),
+    entriesAdded: greatest(2, BigInt(length)),
+    trimmedId: greatest(3, 0n),
+    length,
+    exists: dataType !== undefined,
+    lastEntry,
+    mayHaveGroups: size > length + Math.min(1, versions.length),
+    snapshot,
+  };
+}
+
+/** Reads one stream in a transaction, and collects changes until `save` writes them. */
+export class Stream {
+  readonly #transaction: TransactionSession;
+  readonly #key: Key;
+  readonly #pages: StreamPages;
+  #steps: MutationStep[] = [];
+
+  constructor(transaction: TransactionSession, key: Uint8Array) {
+    this.#transaction = transaction;
+    this.#key = redisKey(transaction.bucket, key);
+    this.#pages = new StreamPages(transaction, key);
+  }
+
+  query(names: readonly string[], range?: PartRange): KeySnapshot {
+    return new KeySnapshot(this.#transaction.step(streamQuery(this.#key, names, range)));
+  }
+
+  head(...names: readonly string[]): StreamHead {
+    return headOf(this.query([METADATA, ...names], LAST_ENTRY));
+  }
+
+  count(range: NameRange): number {
+    return this.query([], { ...range, limit: 0 }).summary.count;
+  }
+
+  /** See `StreamPages.section`. */
+  pages(prefix: string, range?: Partial<NameRange>): Iterable<readonly Part[]> {
+    return withoutPauses(this.#pages.section(prefix, range));
+  }
+
+  list(prefix: string, range?: Partial<NameRange>): readonly Part[] {
+    return [...this.pages(prefix, range)].flat();
+  }
+
+  byId(prefix: string, from: bigint, to: bigint, count: number): Iterable<readonly Part[]> {
+    return withoutPauses(this.#pages.byId(prefix, from, to, count));
+  }
+
+  firstEntry(): Part | undefined {
+    return this.list(ENTRIES, { limit: 1 })[0];
   }
 
   /** Returns the values of those named parts of a section that exist. */
-  async values(prefix: string, names: readonly string[]): Promise<ReadonlyMap<string, Uint8Array>> {
+  values(prefix: string, names: readonly string[]): ReadonlyMap<string, Uint8Array> {
     const values = new Map<string, Uint8Array>();
     if (names.length === 0) return values;
-    const snapshot = await this.query(names.map((name) => prefix + name));
+    const snapshot = this.query(names.map((name) => prefix + name));
     for (const [name, value] of snapshot.parts("stream")) {
       values.set(name.slice(prefix.length), value);
     }
     return values;
   }
 
-  async groupNames({ mayHaveGroups }: StreamHead): Promise<readonly string[]> {
-    return mayHaveGroups ? (await this.list(GROUPS)).map(([name]) => name) : [];
+  groupNames({ mayHaveGroups }: StreamHead): readonly string[] {
+    return mayHaveGroups ? this.list(GROUPS).map(([name]) => name) : [];
   }
 
   put(name: string, value: Uint8Array = EMPTY_BYTES): void {
@@ -183,14 +223,19 @@ export class Stream {
     this.#steps.push({ kind: "remove-range", range });
   }
 
-  async save(): Promise<void> {
+  save(): void {
     const steps = this.#steps;
     this.#steps = [];
     for (let at = 0; at < steps.length; at += WRITE_STEPS_MAX) {
       const some = steps.slice(at, at + WRITE_STEPS_MAX);
-      await this.#keyspace.send(mutationRequest(this.#key, "stream", some));
+      this.#transaction.step(mutationRequest(this.#key, "stream", some));
     }
   }
+}
+
+/** In a transaction, pages yield a promise only to let other work run, which is optional. */
+function* withoutPauses(pages: Pages): Iterable<readonly Part[]> {
+  for (const page of pages) if (!(page instanceof Promise)) yield page;
 }
 
 export function delimited(name: string): string {
@@ -207,9 +252,8 @@ export function wordsOf(value: Uint8Array): readonly string[] {
 }
 
 /** Returns the numbers of each concurrent version of a part, newest first. */
-export function versionsOf({ record }: KeySnapshot, name: string): readonly (readonly bigint[])[] {
-  const siblings = siblingsOf(record, NO_EXPIRY_CHECK, partPath("stream", name));
-  return siblings.map(({ value }) => wordsOf(value).map(BigInt));
+export function versionsOf(snapshot: KeySnapshot, name: string): readonly (readonly bigint[])[] {
+  return snapshot.siblings("stream", name).map((value) => wordsOf(value).map(BigInt));
 }
 
 export function idReply(name: string): string {

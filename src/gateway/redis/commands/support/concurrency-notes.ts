@@ -1,0 +1,26 @@
+/** The descriptions of concurrent writes that commands of several data types share. */
+import { ALL_KEYS, TWO_KEYS } from "../../session/command-spec.ts";
+import type { CommandOverrides } from "../command.ts";
+
+export const COORDINATOR_NOTE =
+  "Decided by the key's coordinator. A network partition can produce two coordinators.";
+export const DECIDED: CommandOverrides = { concurrencyNote: COORDINATOR_NOTE };
+export const WHOLE_VALUE: CommandOverrides = {
+  concurrencyNote:
+    "Decided by the key's coordinator. After a network partition, the newer whole value wins.",
+};
+export const POP_OVERRIDES: CommandOverrides = {
+  concurrencyNote:
+    "Decided by the key's coordinator. During a network partition, two clients may get " +
+    "the same element.",
+};
+export const MOVE_OVERRIDES: CommandOverrides = {
+  keys: TWO_KEYS,
+  concurrencyNote:
+    "Across slots, it takes two writes. The data may be seen or left in both keys, but is never " +
+    "missing from both.",
+};
+export const STORE_OVERRIDES: CommandOverrides = {
+  keys: ALL_KEYS,
+  concurrencyNote: "Keys are read separately, so the result is not a snapshot.",
+};
