@@ -87,14 +87,6 @@ test("notifications: the events of a script do not repeat its key in the result"
   assert.equal(await client.send(`EVAL "${script}" 1 ${"k".repeat(500)}`), ":1\r\n");
 });
 
-test("pub/sub: a subscription does not count toward the concurrency limit", async (t) => {
-  await using node = await redisNode();
-  using client = new RawRedisClient(node.port);
-  const { mock } = t.mock.method(node.server.concurrencyLimit, "onStarted");
-  await client.send("SUBSCRIBE a", "UNSUBSCRIBE a");
-  assert.equal(mock.callCount(), 0);
-});
-
 test("notifications: every write command has a rule for its events", () => {
   const without = COMMAND_GROUPS.flatMap(({ commands }) => commands)
     .filter(

@@ -99,6 +99,15 @@ test("memory: multi-key commands wait for capacity instead of failing halfway", 
   assert.deepEqual(replies, ["+OK", ":200"]);
 });
 
+test("memory: a pipeline waits for capacity, whether or not its commands are transactions", async () => {
+  await using node = await serve({ request: { inFlightMax: 4 } });
+  const commands = Array.from(
+    { length: 2_000 },
+    (_, at) => `${at % 2 ? "APPEND" : "INCRBY"} k${at} 1`,
+  );
+  assert.deepEqual(new Set(await node.run(commands)), new Set([":1"]));
+});
+
 test("memory: a command without keys has a low limit on its arguments", async () => {
   await using node = await serve({});
   const [tooMany, pong] = await node.run([`COMMAND INFO${" get".repeat(2_000)}`, "PING"]);

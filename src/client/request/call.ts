@@ -32,6 +32,8 @@ export interface CallScope {
   /** The retry budget shared by all calls of the store. */
   readonly retryBudget: RatioBudget;
   readonly isClosed: boolean;
+  /** OVERLOADED is then retried for a limited time, and not a limited number of times. */
+  readonly waitsForCapacity?: true;
   /** Whether the program opened this bucket without stating a mode. */
   usesDefaultMode?(bucket: string): boolean;
 }
@@ -91,11 +93,6 @@ export class Call<T> {
     this.#submit(this.#request);
   }
 
-  /** Replaces `start` if the caller has made the first attempt itself, and that has failed. */
-  continueAfter(failure: CallFailure): void {
-    this.#onFailed(failure);
-  }
-
   #submit(request: ClientRequest): void {
     this.#id = this.#scope.backend.submit(request, this.#onOutcome);
   }
@@ -138,6 +135,7 @@ export class Call<T> {
       this.#retriesMax,
       this.#deadlineAt,
       this.#scope.retryBudget,
+      this.#scope.waitsForCapacity,
     ));
     const clock = clockOf(this.#scope);
     const waitMs = retries.waitMsAfter(failure, clock.now(), clock.random());

@@ -126,7 +126,7 @@ export type Outcome =
   | PartsOutcome
   | Failed;
 
-/** Part of the detail of OVERLOADED for a busy collection. The Redis gateway matches on it. */
+/** Part of the detail of OVERLOADED for a busy collection. The retry policy matches on it. */
 export const COLLECTION_BUSY_DETAIL = "is loading or clearing this large collection";
 
 export function failed(

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8Encode } from "../base/utf8.ts";
-import { failed } from "../protocol/outcomes.ts";
+import { COLLECTION_BUSY_DETAIL, failed } from "../protocol/outcomes.ts";
 import type { ClientRequest } from "../protocol/requests.ts";
 import { clientRequest } from "../protocol/requests.ts";
 import { keyOf } from "../model/ring/key.ts";
@@ -154,4 +154,18 @@ test("retries: a cas write that may still be queued is retried only if it expect
     "the forwarding node does not know how far the write got",
   );
   assert.ok(isRepeated(undefined, { ...UNKNOWN, context: encodeSince(7) }));
+});
+
+test("retries: a caller that waits for capacity retries OVERLOADED for a limited time", () => {
+  const lastRetryAt = (detail: string, deadlineAt: number): number => {
+    const retries = new Retries(GET, 0, deadlineAt, retryBudget(), true);
+    for (let now = 0; ;) {
+      const waitMs = retries.waitMsAfter(failed("OVERLOADED", detail), now, 0.5);
+      if (waitMs === undefined) return Math.round(now / 1_000);
+      now += waitMs;
+    }
+  };
+  assert.equal(lastRetryAt("too many requests", Infinity), 10);
+  assert.equal(lastRetryAt(COLLECTION_BUSY_DETAIL, Infinity), 300);
+  assert.equal(lastRetryAt(COLLECTION_BUSY_DETAIL, 3_000), 3);
 });

@@ -11,13 +11,16 @@
  * clients that failed together from retrying together. All calls of a client share one budget,
  * which limits retries to 10% of requests. One retry per call after a lost connection is exempt,
  * because a single node failure can fail far more pending requests than the budget holds.
+ *
+ * A caller that waits for capacity, which is the Redis gateway, retries OVERLOADED for a limited
+ * time instead. It stops reading from its clients meanwhile, so these retries need no budget.
  */
 import { decodeBatch } from "../protocol/atomic-batch.ts";
 import { assert } from "../base/assert.ts";
 import type { Instant } from "../base/instant.ts";
 import { RatioBudget } from "../base/ratio-budget.ts";
 import { casOptionsForRetry, decodeCasOptions } from "../protocol/cas-options.ts";
-import type { FailureCode } from "../protocol/outcomes.ts";
+import { COLLECTION_BUSY_DETAIL, type FailureCode } from "../protocol/outcomes.ts";
 import { type ClientRequest, isReadOnly, withEnvelope } from "../protocol/requests.ts";
 import type { CallFailure } from "./call-outcome.ts";
 
@@ -26,6 +29,10 @@ const BACKOFF_MS_MAX = 1_000;
 /** The budget allows retries for this fraction of requests, with bursts of up to `RETRY_BURST`. */
 const RETRY_RATIO = 0.1;
 const RETRY_BURST = 100;
+/** The limits for a caller that waits for capacity. A large collection can take minutes to load. */
+const CAPACITY_WAIT_MS_MAX = 10_000;
+const COLLECTION_WAIT_MS_MAX = 300_000;
+const CAPACITY_BACKOFF_MS_MAX = 100;
 
 /** Creates a client's retry budget. Each request adds to it and each retry draws from it. */
 export function retryBudget(): RatioBudget {
@@ -36,6 +43,8 @@ export class Retries {
   #request: ClientRequest;
   readonly #deadlineAt: Instant;
   readonly #budget: RatioBudget;
+  readonly #waitsForCapacity: boolean;
+  #firstOverloadedAt: Instant | undefined = undefined;
   #retriesLeft: number;
   #wasLost = false;
   #isThrottled = false;
@@ -45,7 +54,14 @@ export class Retries {
   /**
    * If the call has no timeout, `deadlineAt` is Infinity and each attempt uses the node's default.
    */
-  constructor(request: ClientRequest, retries: number, deadlineAt: Instant, budget: RatioBudget) {
+  constructor(
+    request: ClientRequest,
+    retries: number,
+    deadlineAt: Instant,
+    budget: RatioBudget,
+    waitsForCapacity = false,
+  ) {
+    this.#waitsForCapacity = waitsForCapacity;
     this.#budget = budget;
     this.#request = request;
     this.#retriesLeft = retries;
@@ -60,6 +76,9 @@ export class Retries {
     const mayStillRun = mayRunLater(failure, this.#request);
     this.#recordFailure(failure);
     if (mayStillRun) return undefined;
+    if (this.#waitsForCapacity && failure.code === "OVERLOADED") {
+      return this.#waitMsForCapacity(failure, now, fraction);
+    }
     const waitMs = failure.retryAfterMs + fraction * this.#backoffMs;
     const hasTime = now + waitMs + 1 <= this.#deadlineAt;
     if (this.#retriesLeft === 0 || !hasTime || !isRetryable(failure.code, this.#request)) {
@@ -85,6 +104,17 @@ export class Retries {
   get failure(): CallFailure {
     assert(this.#failure !== undefined, "no attempt has failed yet");
     return this.#isThrottled ? { ...this.#failure, throttled: "retry-budget" } : this.#failure;
+  }
+
+  #waitMsForCapacity({ detail }: CallFailure, now: Instant, fraction: number): number | undefined {
+    const since = (this.#firstOverloadedAt ??= now);
+    const limitMs = detail.includes(COLLECTION_BUSY_DETAIL)
+      ? COLLECTION_WAIT_MS_MAX
+      : CAPACITY_WAIT_MS_MAX;
+    const endsAt = this.#deadlineAt === Infinity ? since + limitMs : this.#deadlineAt;
+    const waitMs =
+      1 + fraction * Math.min(CAPACITY_BACKOFF_MS_MAX, BACKOFF_MS_INITIAL + now - since);
+    return now + waitMs + 1 <= endsAt ? waitMs : undefined;
   }
 
   #isExemptFromBudget({ isConnectionLoss }: CallFailure): boolean {

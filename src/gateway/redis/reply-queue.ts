@@ -35,8 +35,6 @@ export interface ReplySink {
  */
 class ReplySlot implements ResultHandler<RespReply> {
   readonly isSuppressed: boolean;
-  /** The start time of an asynchronous command that counts toward the concurrency limit. */
-  readonly startedAt: number | undefined;
   reply: RespReply | undefined = undefined;
   next: ReplySlot | undefined = undefined;
   /** The size of the arguments until the reply is ready, and then the size of the reply. */
@@ -46,14 +44,8 @@ class ReplySlot implements ResultHandler<RespReply> {
   readonly #queue: ReplyQueue;
   readonly #call: StoreCall | undefined;
 
-  constructor(
-    queue: ReplyQueue,
-    isSuppressed: boolean,
-    call: StoreCall | undefined,
-    startedAt: number | undefined,
-  ) {
+  constructor(queue: ReplyQueue, isSuppressed: boolean, call: StoreCall | undefined) {
     this.#queue = queue;
-    this.startedAt = startedAt;
     this.isSuppressed = isSuppressed;
     this.#call = call;
   }
@@ -90,20 +82,14 @@ export class ReplyQueue {
   readonly #sink: ReplySink;
   #first: ReplySlot | undefined = undefined;
   #last: ReplySlot | undefined = undefined;
-  /**
-   * The completed commands that still count toward the concurrency limit, and the sum of their
-   * start times. They count until the next flush, which bounds the commands of one tick.
-   */
-  #completedCount = 0;
-  #completedStartsMs = 0;
 
   constructor(session: RedisSession, sink: ReplySink) {
     this.session = session;
     this.#sink = sink;
   }
 
-  add(isSuppressed: boolean, call?: StoreCall, startedAt?: number): ReplySlot {
-    const slot = new ReplySlot(this, isSuppressed, call, startedAt);
+  add(isSuppressed: boolean, call?: StoreCall): ReplySlot {
+    const slot = new ReplySlot(this, isSuppressed, call);
     if (this.#last === undefined) this.#first = slot;
     else this.#last.next = slot;
     this.#last = slot;
@@ -120,25 +106,14 @@ export class ReplyQueue {
 
   onReady(ready: ReplySlot): void {
     this.#charge(ready, bytesOf(ready.reply!), 0);
-    if (ready.startedAt !== undefined) {
-      this.#completedCount++;
-      this.#completedStartsMs += ready.startedAt;
-    }
     if (ready.isStoreCall) return this.#sink.flushLater();
     if (ready === this.#first) return this.flush();
-    if (ready.startedAt !== undefined) this.#sink.flushLater();
     this.#sink.onHeld();
   }
 
   /** Writes completed replies in order for as long as the sink is writable. */
   flush(): void {
     const { length } = this;
-    const count = this.#completedCount;
-    if (count > 0) {
-      this.session.server.concurrencyLimit.onCompleted(count, this.#completedStartsMs / count);
-      this.#completedCount = 0;
-      this.#completedStartsMs = 0;
-    }
     let slot = this.#first;
     while (slot?.reply !== undefined && this.#sink.isWritable) {
       if (!slot.isSuppressed) this.#sink.writeReply(slot.reply);

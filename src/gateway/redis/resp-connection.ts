@@ -297,8 +297,11 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     const { length, heldBytes, expectedBytes } = this.#replies;
     const bytes = this.#socket.outboundBytes + heldBytes + expectedBytes;
     if (bytes >= this.#account.budget.windowBytes || !this.isWritable) return true;
-    const isThrottled = length > 0 && this.#session.server.concurrencyLimit.isFull;
-    return isThrottled || length >= this.#deps.limits.clientInFlightMax;
+    if (length === 0) return false;
+    // One command of each connection may wait in the node's gate. The rest wait in their buffers.
+    const { host, batches } = this.#session.server;
+    const isBusy = host.pipelineCapacity <= batches.activeSlots;
+    return isBusy || length >= this.#deps.limits.clientInFlightMax;
   }
 
   /** Parses the next command. Returns an error reply for malformed input or an invalid command. */
@@ -330,12 +333,9 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     session.lastCommand = invocation.command.name;
     session.lastCommandAt = this.#servedAt ??= performance.now();
     try {
-      const { isScript, flags } = invocation.command;
-      let result = this.#run(invocation);
-      if (isScript && result instanceof Promise) result = result.catch(this.#onScriptFailed);
-      const isBlocking =
-        result instanceof Promise && (flags.includes("blocking") || flags.includes("pubsub"));
-      this.#enqueueReply(result, isBlocking);
+      const result = this.#run(invocation);
+      const isScript = invocation.command.isScript === true && result instanceof Promise;
+      this.#enqueueReply(isScript ? result.catch(this.#onScriptFailed) : result);
     } catch (error) {
       this.#enqueueReply(toErrorReply(error));
     }
@@ -382,21 +382,15 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     return QUEUED;
   }
 
-  /**
-   * Reserves the reply's slot in the queue. Blocking commands and subscriptions bypass the
-   * concurrency limit, because their latency does not reflect load.
-   */
-  #enqueueReply(result: CommandResult, isBlocking = false): void {
-    const isSuppressed = !this.#session.shouldReply();
-    const isAsync = result instanceof StoreCall || result instanceof Promise;
-    if (!isAsync) return this.#replies.add(isSuppressed).resolve(result);
-    const { server, keyspace, lastCommandAt } = this.#session;
-    if (!isBlocking) server.concurrencyLimit.onStarted();
+  /** Reserves the reply's slot in the queue. */
+  #enqueueReply(result: CommandResult): void {
+    const session = this.#session;
+    const isSuppressed = !session.shouldReply();
     if (result instanceof StoreCall) {
-      keyspace.start(result.request, this.#replies.add(isSuppressed, result, lastCommandAt));
-      return;
+      return session.keyspace.start(result.request, this.#replies.add(isSuppressed, result));
     }
-    const slot = this.#replies.add(isSuppressed, undefined, isBlocking ? undefined : lastCommandAt);
+    const slot = this.#replies.add(isSuppressed);
+    if (!(result instanceof Promise)) return slot.resolve(result);
     result.then(
       (reply) => slot.resolve(reply),
       (error: unknown) => slot.reject(error),

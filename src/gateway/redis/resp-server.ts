@@ -24,7 +24,6 @@ import type { CommandLimits } from "./resp/command-reader.ts";
 import type { CommandTable } from "./commands/command-table.ts";
 import { COMMANDS } from "./commands/groups.ts";
 import { BlockedClients } from "./session/blocked-clients.ts";
-import { ConcurrencyLimit } from "./session/concurrency-limit.ts";
 import { RespConnection } from "./resp-connection.ts";
 import { resolveRespConfig, type RespConfig, type RespSettings } from "./resp-settings.ts";
 import { RedisSession, type RespServerState } from "./session/session.ts";
@@ -34,7 +33,6 @@ import type { ResolvedSettings } from "../../server/config/node-settings.ts";
 import type { GatewayHost } from "./session/keyspace.ts";
 import { ScriptCache } from "./session/script-cache.ts";
 import { SlotBatches } from "./session/slot-batches.ts";
-import { WaitingBackend } from "./waiting-backend.ts";
 import { CatalogueClient } from "../../client/api/catalogue-client.ts";
 import type { MemoryStatus } from "../../core/node/status.ts";
 import { UNAUTHENTICATED, type UnauthenticatedEntry } from "../../net/tcp/unauthenticated-pool.ts";
@@ -52,7 +50,6 @@ export class RespServer implements RespServerState {
   readonly scripts: ScriptCache = new ScriptCache();
   readonly batches: SlotBatches;
   readonly blocked: BlockedClients;
-  readonly concurrencyLimit: ConcurrencyLimit;
   readonly pages: KeyPages;
   readonly catalogue: CatalogueClient;
   readonly commands: CommandTable = COMMANDS;
@@ -102,7 +99,13 @@ export class RespServer implements RespServerState {
     this.slots = isCluster ? new SlotMap(node, this.#rows, published) : undefined;
     // `isClosed` stays false, because the backend itself rejects requests once it is closed.
     this.scope = {
-      backend: new WaitingBackend(node.host),
+      backend: {
+        submit: (request, settle) => node.host.submitWaiting(request, settle),
+        cancel: (id) => node.host.cancel(id),
+        layout: () => node.host.layout(),
+        close: () => node.host.close(),
+      },
+      waitsForCapacity: true,
       retryBudget: retryBudget(),
       isClosed: false,
     };
@@ -118,8 +121,7 @@ export class RespServer implements RespServerState {
     this.pages = new KeyPages(this.#rows);
     this.catalogue = new CatalogueClient(this.#rows);
     this.tokens = authenticator.file;
-    const { valueBytesMax, inFlightMax } = node.settings.config;
-    this.concurrencyLimit = new ConcurrencyLimit(inFlightMax);
+    const { valueBytesMax } = node.settings.config;
     this.valueBytesMax = valueBytesMax;
     this.#limits = {
       argsMax: ARGS_MAX,

@@ -128,6 +128,8 @@ interface IdentityStore {
 
 /** A longer batch would leave the CPU's cache before it starts. Its frames still share a write. */
 const BATCH_REQUESTS_MAX = 64;
+/** More requests in flight would only add latency. */
+const PIPELINED_REQUESTS_MAX = 1_024;
 /** After this time in one tick, gets are queued, so that a loop of them lets timers and I/O run. */
 const LOCAL_READS_MS_MAX = 1;
 /** Keeps request ids in the range of small integers, which V8 does not box. */
@@ -496,9 +498,18 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#run(request, requester, requestId, undefined, true);
   }
 
-  /** Like `submit`, but the requester receives the outcome at once, possibly during this call. */
-  submitFor(request: ClientRequest, requester: Requester): void {
-    this.#run(request, requester, 0, undefined, false);
+  /** Like `submit`, but the request waits while the node is at its in-flight limit. */
+  submitWaiting(request: ClientRequest, callback: OutcomeHandler): number {
+    return this.#run(request, undefined, 0, callback, true);
+  }
+
+  /**
+   * The number of requests that pipelines may still start. They leave half of the node's capacity
+   * to other clients and to forwarded requests.
+   */
+  get pipelineCapacity(): number {
+    if (!this.#gate.isEmpty) return 0;
+    return Math.min(PIPELINED_REQUESTS_MAX, this.#node.freeCapacity) - this.#open.size;
   }
 
   submit(request: ClientRequest, callback: OutcomeHandler): number {
@@ -633,7 +644,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     requester: Requester | undefined,
     requestId: number,
     callback: OutcomeHandler | undefined,
-    isRemote: boolean,
+    waitsForCapacity: boolean,
   ): number {
     const id = this.#open.nextId();
     const rowBytes = this.#rowLength(request.key);
@@ -642,8 +653,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       id,
       request,
       bytes: request.value.length + rowBytes,
-      waitsForCapacity: isRemote,
-      timeoutMs: request.timeoutMs || (isRemote ? this.#requestTimeoutMs : Infinity),
+      waitsForCapacity,
+      timeoutMs: request.timeoutMs || (requester !== undefined ? this.#requestTimeoutMs : Infinity),
       state: "new",
       requester,
       requestId,
@@ -870,7 +881,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       const open = this.#take(id)!;
       const isRead = isReadOnly(open.request.operation);
       // Remote clients retry an unanswered read on another node.
-      if (isRead && open.waitsForCapacity) continue;
+      if (isRead && open.requester !== undefined) continue;
       const outcome = isRead ? stoppedOutcome(reason) : failed("OUTCOME_UNKNOWN", reason);
       this.#deliver(id, open, outcome);
     }

@@ -6,8 +6,9 @@
  * length of a tick, and the data ahead of a small request on a peer connection. Small requests pass
  * them, unless they have the same key.
  *
- * A request from a native connection also waits while the node is at its in-flight limit. It still
- * counts as open on its connection, so the node stops reading from a client that sends too much.
+ * A request from a native or Redis connection also waits while the node is at its in-flight limit.
+ * It still counts as open on its connection, so the node stops reading from a client that sends too
+ * much.
  */
 import type { Key } from "../../core/model/ring/key.ts";
 import { type Failed, failed } from "../../core/protocol/outcomes.ts";

@@ -37,7 +37,6 @@ export interface IsolatingSession extends DataSession {
     readonly channels: PubSub;
     readonly batches: SlotBatches;
   };
-  readonly scope: CallScope;
   readonly keyspace: SessionKeyspace;
   readonly options: SessionOptions;
   readonly receipts: Receipts;

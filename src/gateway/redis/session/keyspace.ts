@@ -20,9 +20,8 @@ import type { AnyOptions } from "../../../client/request/call-options.ts";
 import type { KeyQueue } from "../../../client/api/key-queue.ts";
 import { type ClientRequest, isReadOnly } from "../../../core/protocol/requests.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
-import type { Failed, Outcome } from "../../../core/protocol/outcomes.ts";
-import type { CallOutcome } from "../../../core/retry/call-outcome.ts";
-import type { Host, Requester } from "../../../server/runtime/host.ts";
+import type { Failed } from "../../../core/protocol/outcomes.ts";
+import type { Host } from "../../../server/runtime/host.ts";
 import { type CommandResult, StoreCall } from "./command-spec.ts";
 import { parseBetween } from "../resp/arguments.ts";
 import { RedisError } from "../resp/redis-error.ts";
@@ -31,6 +30,7 @@ import type { Receipts } from "./receipts.ts";
 import { executeOnRegister } from "./cas-strings.ts";
 import { type SessionOptions, DEFAULT_SESSION_OPTIONS } from "./session-options.ts";
 import { type Task, waitFor } from "./task.ts";
+import { toGrammeError } from "../../../client/request/gramme-error.ts";
 
 export const DATABASES = 16;
 
@@ -54,7 +54,7 @@ export function parseDatabase(arg: Uint8Array | undefined): number {
   return database;
 }
 
-export type GatewayHost = Pick<Host, "layout" | "subscribers" | "submitFor">;
+export type GatewayHost = Pick<Host, "layout" | "subscribers" | "pipelineCapacity">;
 
 /** The part of a session that a keyspace uses. */
 interface KeyspaceSession {
@@ -65,7 +65,6 @@ interface KeyspaceSession {
   };
   /** Returns a failure if the session's token does not allow the request now. */
   checkRequest(request: ClientRequest): Failed | undefined;
-  readonly scope: CallScope;
   readonly options: SessionOptions;
   readonly receipts: Receipts;
   readonly events: { onOutcome(done: SuccessOutcome, request: ClientRequest): void };
@@ -155,69 +154,18 @@ export class SessionKeyspace implements Keyspace {
   }
 
   #call<T>(original: ClientRequest, caller: ResultHandler<T>): void {
-    const { scope, options, server } = this.#session;
+    const { options, server } = this.#session;
+    const { scope } = server;
     const declared = server.host.layout().catalogue.of(original.key)?.mode;
     const mode = options.mode === "default" ? (declared ?? "overwrite") : options.mode;
     const isUnchanged = options === DEFAULT_SESSION_OPTIONS && mode === original.mode;
     const request = isUnchanged ? original : { ...original, ...options, mode };
-    if (request.mode !== "cas") return this.#attempt(request, caller);
+    const rejection = this.#session.checkRequest(request);
+    if (rejection !== undefined) return caller.reject(toGrammeError(rejection, request));
+    if (request.mode !== "cas") return new Call(scope, request, RETRY_OPTIONS, caller).start();
     executeOnRegister(request, (each) => sendRequest(scope, each))
       .then((done) => caller.resolve(caller.read(done, request)))
       .catch((error: unknown) => caller.reject(error));
-  }
-
-  #attempt<T>(request: ClientRequest, caller: ResultHandler<T>): void {
-    const { scope, server } = this.#session;
-    // A timeout covers all attempts, so the call must exist from the start.
-    if (request.timeoutMs > 0) return new Call(scope, request, RETRY_OPTIONS, caller).start();
-    const attempt = new FirstAttempt(scope, server.scope, request, caller);
-    const rejection = this.#session.checkRequest(request);
-    scope.retryBudget.deposit();
-    if (rejection === undefined) server.host.submitFor(request, attempt);
-    else attempt.settle(rejection);
-  }
-}
-
-/**
- * Receives the outcome of a request directly from the node. Nearly all requests succeed at once, so
- * only a failure creates the `Call` that retries. The node may be running when the outcome arrives,
- * so anything that calls it again continues in a microtask.
- */
-class FirstAttempt<T> implements Requester {
-  readonly #scope: CallScope;
-  /** Waits for capacity, and does not check the token again. */
-  readonly #serverScope: CallScope;
-  readonly #request: ClientRequest;
-  readonly #caller: ResultHandler<T>;
-
-  constructor(
-    scope: CallScope,
-    serverScope: CallScope,
-    request: ClientRequest,
-    caller: ResultHandler<T>,
-  ) {
-    this.#scope = scope;
-    this.#serverScope = serverScope;
-    this.#request = request;
-    this.#caller = caller;
-  }
-
-  onOutcome(_id: number, outcome: Outcome): void {
-    if (outcome.kind !== "failed" || outcome.code !== "OVERLOADED") return this.settle(outcome);
-    const { backend } = this.#serverScope;
-    queueMicrotask(() => backend.submit(this.#request, (last) => this.settle(last)));
-  }
-
-  settle(outcome: CallOutcome): void {
-    if (outcome.kind === "failed") {
-      const call = new Call(this.#scope, this.#request, RETRY_OPTIONS, this.#caller);
-      return queueMicrotask(() => call.continueAfter(outcome));
-    }
-    try {
-      this.#caller.resolve(this.#caller.read(outcome, this.#request));
-    } catch (error) {
-      this.#caller.reject(error);
-    }
   }
 }
 

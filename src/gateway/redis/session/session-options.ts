@@ -35,10 +35,13 @@ const LEVELS = ["default", ...NAMED_LEVELS] as const;
 
 /** Returns the mode of a connection's requests to a bucket. */
 export function modeIn(
-  { scope, options }: { readonly scope: CallScope; readonly options: SessionOptions },
+  {
+    server,
+    options,
+  }: { readonly server: { readonly scope: CallScope }; readonly options: SessionOptions },
   bucket: string,
 ): BucketMode {
-  return options.mode === "default" ? defaultMode(scope.backend, bucket) : options.mode;
+  return options.mode === "default" ? defaultMode(server.scope.backend, bucket) : options.mode;
 }
 
 /** Parses one option name and its value. Throws if either is invalid. */

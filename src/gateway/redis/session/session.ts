@@ -5,7 +5,6 @@
 import { formatGrant, type Grant, type Permission } from "../../../net/auth/grant.ts";
 import type { Token } from "../../../net/auth/token.ts";
 import type { TokenFile } from "../../../net/auth/token-file.ts";
-import { AuthorizedBackend } from "../../auth/authorized-backend.ts";
 import type { CallScope } from "../../../client/request/call.ts";
 import type { KeyQueue } from "../../../client/api/key-queue.ts";
 import type { Layout } from "../../../core/model/ring/layout.ts";
@@ -21,7 +20,6 @@ import type { CommandArgs } from "../resp/command-reader.ts";
 import type { ErrorReply, RespReply } from "../resp/reply.ts";
 import { bucketOf, type GatewayHost, SessionKeyspace } from "./keyspace.ts";
 import { RedisError } from "../resp/redis-error.ts";
-import type { ConcurrencyLimit } from "./concurrency-limit.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
 import type { RespVersion } from "../resp/reply-writer.ts";
 import type { SlotMap } from "./slot-map.ts";
@@ -65,7 +63,6 @@ export interface RespServerState {
   readonly scripts: ScriptCache;
   readonly batches: SlotBatches;
   readonly blocked: BlockedClients;
-  readonly concurrencyLimit: ConcurrencyLimit;
   readonly pages: KeyPages;
   readonly catalogue: CatalogueClient;
   readonly commands: CommandLookup;
@@ -105,8 +102,6 @@ export class RedisSession implements IsolatingSession {
   database = 0;
   bucket: string = bucketOf(0);
   options: SessionOptions = DEFAULT_SESSION_OPTIONS;
-  /** The scope for store requests, restricted to the token's grants. */
-  scope: CallScope;
   readonly keyspace: SessionKeyspace = new SessionKeyspace(this);
   transaction: Transaction<RedisSession> | undefined = undefined;
   /** The hash of each watched key's record at the time of `WATCH`. */
@@ -141,7 +136,6 @@ export class RedisSession implements IsolatingSession {
     this.id = id;
     this.remote = remote;
     this.server = server;
-    this.scope = server.scope;
     this.user = server.tokens === undefined ? DEFAULT_USER : undefined;
   }
 
@@ -190,10 +184,8 @@ export class RedisSession implements IsolatingSession {
    * Authenticates the session. It takes the token's name and is restricted to the token's grants.
    */
   logIn(token: Token): void {
-    const { scope, tokens } = this.server;
     this.user = token.name;
-    this.#access = new TokenAccess(tokens!, token);
-    this.scope = { ...scope, backend: new AuthorizedBackend(scope.backend, this.#access) };
+    this.#access = new TokenAccess(this.server.tokens!, token);
   }
 
   /**
@@ -261,7 +253,6 @@ export class RedisSession implements IsolatingSession {
   reset(): void {
     this.user = this.server.tokens === undefined ? DEFAULT_USER : undefined;
     this.#access = undefined;
-    this.scope = this.server.scope;
     this.server.channels.unsubscribeAll(this);
     this.name = "";
     this.protocol = 2;

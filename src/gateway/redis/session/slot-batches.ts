@@ -77,6 +77,11 @@ export class SlotBatches {
     });
   }
 
+  /** The number of slots whose transaction is in flight or about to be sent. */
+  get activeSlots(): number {
+    return this.#queues.size;
+  }
+
   /** Returns the number of a connection's programs that have not been sent. */
   countWaiting(session: object): number {
     return [...this.#queues.values()].flat().filter((each) => each.session === session).length;
