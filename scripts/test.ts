@@ -38,7 +38,7 @@ const LONG_SUITE = [
   /^test\/(acceptance|browser|deploy|end-to-end|fuzz|monitoring|package)\//,
   /^test\/(adapters\/keyv|chaos\/chaos)\./,
   /^test\/conformance\/(log|level|lmdb|file|custom)-engine\./,
-  /^test\/redis\/(.*against-redis|applications|blocking|clients|fuzz|libraries|overload)\./,
+  /^test\/redis\/(.*against-redis|applications|blocking|clients|libraries|overload)\./,
   /^test\/redis\/(keyspace-events|pubsub|socket-io)\./,
   /^test\/redis\/stream-/,
 ];
@@ -51,7 +51,7 @@ const QUICK_END_TO_END = [
 /** These take minutes. They start first so that they do not run alone at the end. */
 const SLOWEST = [
   /^test\/(chaos|package|scenarios)\//,
-  /^test\/(mutations\/injected-bugs|seeds\/sweep|redis\/(against-redis|fuzz))\./,
+  /^test\/(mutations\/injected-bugs|seeds\/sweep|redis\/against-redis)\./,
   /^test\/end-to-end\/(cli-backup|cluster-regions|rolling-upgrade|tutorials)\./,
 ];
 /** The files that share one process with the rest of their folder. */
