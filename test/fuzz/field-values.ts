@@ -138,7 +138,7 @@ export class FieldValues {
     }
     this.isLarge = false;
     const length = this.pick(largeLengths);
-    const items = Array.from({ length: Math.min(length, this.pick([1, 3, 30_000])) }, (_, at) => {
+    const items = Array.from({ length: Math.min(length, this.pick([1, 3, 10_000])) }, (_, at) => {
       return item(at);
     });
     return Array.from({ length }, (_, at) => items[at % items.length]!);

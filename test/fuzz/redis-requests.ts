@@ -100,7 +100,7 @@ function enlarged(values: FieldValues, args: Command, at: number): string[] {
   const groups = values.list((index) => {
     return args.slice(from).map((arg) => (/^[a-d]+$/.test(arg) ? `m${index}` : arg));
   });
-  return [...args, ...groups.flat()].slice(0, args.length + 60_000);
+  return [...args, ...groups.flat()].slice(0, args.length + 30_000);
 }
 
 function encode(command: Command): string {

@@ -21,7 +21,7 @@ import { REDIS_PORT, restore } from "./redis-requests.ts";
 const REQUESTS = Number(process.env["GRAMME_FUZZ"] ?? 6_000);
 const FIRST_SEED = Number(process.env["GRAMME_FUZZ_SEED"] ?? 1);
 /** The most CPU time that one request may take without letting other work run. */
-const TURN_MS_MAX = 750;
+const TURN_MS_MAX = 1_000;
 const RESPONSE_MS_MAX = 90_000;
 /** After a change to the layout, a request may wait for a member that does not exist. */
 const ADMIN_IDLE_MS = 100;

@@ -43,3 +43,36 @@ test("redis: sends all replies to a client that sends QUIT and reads late", asyn
   await sleep(1_500);
   assert.equal((await buffer(socket)).length, 400 * 60_010 + "+OK\r\n".length);
 });
+
+for (const [where, before, after] of [
+  ["alone", [], []],
+  ["in a MULTI block", ["MULTI"], ["EXEC"]],
+] as const) {
+  test(`redis: ZUNION that names one key 15,000 times ${where} lets other work run`, async () => {
+    await using node = await redisNode();
+    using client = new RawRedisClient(node.port);
+    await client.send("ZADD z 1 a 2 b");
+    let [usage, longestMs] = [process.cpuUsage(), 0];
+    const sample = (): void => {
+      longestMs = Math.max(longestMs, process.cpuUsage(usage).user / 1_000);
+      usage = process.cpuUsage();
+    };
+    const start = usage;
+    const timer = setInterval(sample, 1);
+    const reply = await client.send(...before, `ZUNION 15000${" z".repeat(15_000)}`, ...after);
+    clearInterval(timer);
+    sample();
+    // On a busy machine, the block may reach its time limit after only a few turns.
+    assert.match(reply, /\*2\r\n\$1\r\na\r\n\$1\r\nb\r\n$|the transaction ran for more than/);
+    const limitMs = Math.max(250, process.cpuUsage(start).user / 2_000);
+    assert.ok(longestMs < limitMs, `one turn took ${longestMs} ms of CPU time`);
+  });
+}
+
+test("redis: limits the arguments of stream commands that read a row for each", async () => {
+  await using node = await redisNode();
+  using client = new RawRedisClient(node.port);
+  for (const head of ["XACK s g", "XDEL s", "XCLAIM s g c 0", "XREADGROUP GROUP g c STREAMS"]) {
+    assert.match(await client.send(head + " 1".repeat(2_048)), /the limit is 2048/);
+  }
+});

@@ -68,7 +68,7 @@ export class CommandTable implements CommandLookup {
     const { arity, keys, flags } = command;
     if (args.length > KEYLESS_ARGS_MAX) {
       const takesData = keys.first > 0 || hasMovableKeys(keys) || flags.includes("pubsub");
-      const max = takesData ? ARGS_MAX : KEYLESS_ARGS_MAX;
+      const max = takesData ? (command.argsMax ?? ARGS_MAX) : KEYLESS_ARGS_MAX;
       if (args.length > max) {
         const problem = `too many arguments for '${command.name}' command: the limit is ${max}`;
         return new ErrorReply(`ERR ${problem}; split it into several commands`);

@@ -26,8 +26,11 @@ export type BlockingCommand = DataCommand & Pick<RedisCommand, "runBlocking">;
 export const BLOCKS = { flags: ["write", "blocking"], isData: true, isExclusive: true } as const;
 
 export type CommandOverrides = Partial<
-  Pick<RedisCommand, "keys" | "concurrencyNote" | "isExclusive" | "isScript">
+  Pick<RedisCommand, "keys" | "concurrencyNote" | "isExclusive" | "isScript" | "argsMax">
 >;
+
+/** An isolated command cannot yield, so this bounds one that reads a row for each argument. */
+export const STEP_PER_ARGUMENT: CommandOverrides = { argsMax: 2_048 };
 
 /** Defines a read-only command. Its first argument is the key, unless `overrides.keys` is set. */
 export function readCommand(

@@ -13,10 +13,10 @@ import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { NullArray, type RespReply } from "../resp/reply.ts";
 import type { TransactionSession } from "../session/data-session.ts";
-import { type DataCommand, isolatedCommand } from "./command.ts";
+import { type DataCommand, isolatedCommand, STEP_PER_ARGUMENT } from "./command.ts";
 import { READ_ENTRIES_MAX, readBytesMax } from "./stream-reads.ts";
 import { ConsumerGroup, groupBy, type Pending } from "./support/consumer-group.ts";
-import { greater, parseId, parseInterval } from "./support/stream-id.ts";
+import { greater, idKey, parseDistinctIds, parseId, parseInterval } from "./support/stream-id.ts";
 import { entryReply, idReply } from "./support/stream.ts";
 import { DECIDED } from "./support/concurrency-notes.ts";
 
@@ -31,7 +31,7 @@ export const PENDING_COMMANDS: readonly DataCommand[] = [
     -4,
     "Removes entries from the pending entries of a group.",
     acknowledge,
-    DECIDED,
+    { ...DECIDED, ...STEP_PER_ARGUMENT },
   ),
   isolatedCommand(
     "readonly",
@@ -44,14 +44,10 @@ export const PENDING_COMMANDS: readonly DataCommand[] = [
         "An entry that two coordinators have delivered is listed for both consumers.",
     },
   ),
-  isolatedCommand(
-    "write",
-    "xclaim",
-    -6,
-    "Transfers pending entries to a consumer.",
-    claimIds,
-    DECIDED,
-  ),
+  isolatedCommand("write", "xclaim", -6, "Transfers pending entries to a consumer.", claimIds, {
+    ...DECIDED,
+    ...STEP_PER_ARGUMENT,
+  }),
   isolatedCommand(
     "write",
     "xautoclaim",
@@ -66,7 +62,7 @@ function acknowledge(session: TransactionSession, args: CommandArgs): RespReply 
   const { stream, group } = ConsumerGroup.find(session, args[1]!, args[2]!);
   if (group === undefined) return 0;
   let count = 0;
-  for (const id of new Set(args.slice(3).map((arg) => parseId(arg)))) {
+  for (const id of parseDistinctIds(args.slice(3))) {
     const pending = [...group.pending(id, id)];
     // The ID names two entries, and the client may have processed either, so both are sent again.
     const isAmbiguous = pending.some(({ entry }) => entry !== pending[0]!.entry);
@@ -194,10 +190,10 @@ function claimIds(session: TransactionSession, args: CommandArgs): RespReply {
   }
   if (claim.deliveredMs < 0 || claim.deliveredMs > now) claim.deliveredMs = now;
   if (lastId > group.lastId) group.moveTo(lastId, group.entriesRead);
-  const seen = new Set<bigint>();
+  const seen = new Set<string>();
   for (const id of ids) {
-    if (seen.has(id)) group.stream.save();
-    seen.add(id);
+    if (seen.has(idKey(id))) group.stream.save();
+    seen.add(idKey(id));
     const values = new Map(group.stream.list(ENTRIES, idRange(ENTRIES, id, id)));
     const pending = groupBy([...group.pending(id, id)], String);
     if (isForced && pending.size === 0) for (const entry of values.keys()) pending.set(entry, []);
@@ -221,9 +217,10 @@ function claimIdle(session: TransactionSession, args: CommandArgs): RespReply {
   const group = ConsumerGroup.open(session, args[1]!, args[2]!);
   let [attempts, bytes] = [count * ATTEMPTS_PER_CLAIM, 0];
   const pending = [...group.pending(cursor, ID_MAX, attempts + 1)];
-  const byId = groupBy(pending, decodeId);
+  const byId = groupBy(pending, (entry) => idKey(decodeId(entry)));
   cursor = 0n;
-  for (const [id, some] of byId) {
+  for (const some of byId.values()) {
+    const id = decodeId(some[0]!.entry);
     // The limit may have cut off some holders of the last ID.
     const byEntry = groupBy(attempts < some.length ? [...group.pending(id, id)] : some, String);
     const values = group.stream.values(ENTRIES, [...byEntry.keys()]);

@@ -9,7 +9,13 @@ import { ErrorReply, NullArray, type RespReply } from "../resp/reply.ts";
 import { STREAM_KEYS } from "../session/command-spec.ts";
 import type { DataSession, TransactionSession } from "../session/data-session.ts";
 import type { RedisSession } from "../session/session.ts";
-import { BLOCKS, readCommand, type BlockingCommand, isolatedCommand } from "./command.ts";
+import {
+  BLOCKS,
+  readCommand,
+  type BlockingCommand,
+  isolatedCommand,
+  STEP_PER_ARGUMENT,
+} from "./command.ts";
 import { ConsumerGroup, noGroup } from "./support/consumer-group.ts";
 import { pagedReply } from "./support/paged-reply.ts";
 import { parseId } from "./support/stream-id.ts";
@@ -49,6 +55,7 @@ export const STREAM_READ_COMMANDS: readonly BlockingCommand[] = [
       "Delivers entries to a consumer of a group. Supports BLOCK and NOACK.",
       readGroup,
       {
+        ...STEP_PER_ARGUMENT,
         keys: STREAM_KEYS,
         concurrencyNote:
           "Every entry is delivered at least once, and in a partition possibly twice.",

@@ -17,11 +17,17 @@ import type { CommandArgs } from "../resp/command-reader.ts";
 import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
 import { NullArray, OK, type RespReply } from "../resp/reply.ts";
 import type { TransactionSession } from "../session/data-session.ts";
-import { type DataRunner, readCommand, type BlockingCommand, isolatedCommand } from "./command.ts";
+import {
+  type DataRunner,
+  readCommand,
+  type BlockingCommand,
+  isolatedCommand,
+  STEP_PER_ARGUMENT,
+} from "./command.ts";
 import { CollectionOps } from "./support/collection-ops.ts";
 import { pagedReply } from "./support/paged-reply.ts";
 import { ConsumerGroup } from "./support/consumer-group.ts";
-import { greater, parseId, parseInterval } from "./support/stream-id.ts";
+import { greater, parseDistinctIds, parseId, parseInterval } from "./support/stream-id.ts";
 import {
   ENTRY_NAME_BYTES,
   entryReply,
@@ -60,7 +66,10 @@ export const STREAM_COMMANDS: readonly BlockingCommand[] = [
   }),
   readCommand("xrange", -4, "Returns the entries in a range of IDs.", readRange(false)),
   readCommand("xrevrange", -4, "Like XRANGE, in descending order.", readRange(true)),
-  isolatedCommand("write", "xdel", -3, "Removes entries by ID.", remove, DECIDED),
+  isolatedCommand("write", "xdel", -3, "Removes entries by ID.", remove, {
+    ...DECIDED,
+    ...STEP_PER_ARGUMENT,
+  }),
   {
     ...isolatedCommand(
       "write",
@@ -266,7 +275,7 @@ function remove(session: TransactionSession, args: CommandArgs): RespReply {
   const stream = new Stream(session, args[1]!);
   const head = stream.head();
   if (!head.exists) return 0;
-  const ids = new Set(args.slice(2).map((arg) => parseId(arg)));
+  const ids = parseDistinctIds(args.slice(2));
   const groups = stream.groupNames(head);
   let count = 0;
   for (const id of ids) {

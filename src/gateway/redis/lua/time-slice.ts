@@ -1,6 +1,7 @@
 /**
- * Shares the event loop between scripts and other work. All scripts together get one slice of time
- * in each turn, and those that exceed it continue in later turns, in the order of their arrival.
+ * Shares the event loop between long commands, such as scripts, and other work. Together they
+ * get one slice of time in each turn, and those that exceed it continue in later turns, in the
+ * order of their arrival.
  */
 const SLICE_MS = 25;
 

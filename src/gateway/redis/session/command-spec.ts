@@ -51,6 +51,8 @@ export interface CommandSpec {
   readonly name: string;
   /** The number of arguments, including the name. A negative value `-n` means at least `n`. */
   readonly arity: number;
+  /** A limit on the number of arguments, if it is lower than the general one. */
+  readonly argsMax?: number;
   readonly flags: readonly CommandFlag[];
   readonly keys: KeySpec;
   readonly summary: string;

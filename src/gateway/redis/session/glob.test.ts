@@ -28,3 +28,10 @@ test("glob: matches patterns as Redis does", () => {
 test("glob: finishes quickly on a pathological pattern", () => {
   assert.equal(new Glob(`${"*a".repeat(5_000)}b`).matches("a".repeat(5_000)), false);
 });
+
+test("glob: the length of a class does not multiply the matching time", () => {
+  const glob = new Glob(`*[${"b".repeat(16_000)}]`);
+  const start = process.cpuUsage();
+  assert.equal(glob.matches("a".repeat(200_000)), false);
+  assert.ok(process.cpuUsage(start).user < 1_000_000);
+});

@@ -107,16 +107,19 @@ function classEnd(pattern: string, start: number): number {
 
 function oneOf(list: string): Piece {
   const isInverted = list.startsWith("^");
-  const ranges: { readonly low: number; readonly high: number }[] = [];
+  // One bit for each byte, so that the time of a step does not depend on the length of the class.
+  const bits = [0, 0, 0, 0, 0, 0, 0, 0];
   for (let at = isInverted ? 1 : 0; at < list.length; at++) {
     if (list[at] === "\\" && at + 1 < list.length) at++;
     const low = list.charCodeAt(at);
     const isRange = list[at + 1] === "-" && at + 2 < list.length;
     const high = isRange ? list.charCodeAt(at + 2) : low;
-    ranges.push({ low: Math.min(low, high), high: Math.max(low, high) });
+    for (let unit = Math.min(low, high); unit <= Math.max(low, high); unit++) {
+      bits[unit >>> 5]! |= 1 << (unit & 31);
+    }
     if (isRange) at += 2;
   }
   return {
-    matches: (unit) => ranges.some(({ low, high }) => unit >= low && unit <= high) !== isInverted,
+    matches: (unit) => ((bits[unit >>> 5]! & (1 << (unit & 31))) !== 0) !== isInverted,
   };
 }

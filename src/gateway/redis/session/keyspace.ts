@@ -29,6 +29,7 @@ import type { RespReply } from "../resp/reply.ts";
 import type { Receipts } from "./receipts.ts";
 import { executeOnRegister } from "./cas-strings.ts";
 import { type SessionOptions, DEFAULT_SESSION_OPTIONS } from "./session-options.ts";
+import { isSliceOver, nextSlice } from "../lua/time-slice.ts";
 import { type Task, waitFor } from "./task.ts";
 import { toGrammeError } from "../../../client/request/gramme-error.ts";
 
@@ -72,6 +73,10 @@ interface KeyspaceSession {
 
 /** The store, as commands see it. */
 export interface Keyspace {
+  /**
+   * A node may answer at once, and a command may send thousands of requests. The task therefore
+   * lets other work run when its time slice is over.
+   */
   send(request: ClientRequest): Task<SuccessOutcome>;
   /** Lets other work run between two steps of a long command. */
   pause(): Task<void>;
@@ -97,8 +102,10 @@ export class SessionKeyspace implements Keyspace {
     started.catch((error: unknown) => caller.reject(error));
   }
 
-  send(request: ClientRequest): Task<SuccessOutcome> {
-    return waitFor(this.request(request));
+  *send(request: ClientRequest): Task<SuccessOutcome> {
+    const outcome = yield* waitFor(this.request(request));
+    if (isSliceOver()) yield nextSlice();
+    return outcome;
   }
 
   /** A promise-based `start`. */

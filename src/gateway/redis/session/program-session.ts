@@ -32,7 +32,7 @@ import type { ProgramBatchResult, Program, ProgramBatch, ProgramResult } from ".
 import { channelName, CHANNELS, countReceivers, messageItem } from "./pubsub.ts";
 import { redisKey } from "./redis-key.ts";
 import { watchVersions } from "./watch-version.ts";
-import { runTask, type Task, waitFor } from "./task.ts";
+import { runTask, type Task } from "./task.ts";
 
 /** A program occupies its slot for at most this long. */
 const PROGRAM_MS_MAX = 2_000;
@@ -194,8 +194,10 @@ class ProgramSession implements TransactionSession, Keyspace {
     return build(new ReplySize());
   }
 
-  send(request: ClientRequest): Task<SuccessOutcome> {
-    return waitFor(this.step(request));
+  *send(request: ClientRequest): Task<SuccessOutcome> {
+    const outcome = this.step(request);
+    if (isSliceOver()) yield nextSlice();
+    return outcome;
   }
 
   /** Pauses are rare, because a write by another client can make the program run again. */

@@ -17,7 +17,7 @@ import { textOf } from "../../resp/arguments.ts";
 import { RedisError } from "../../resp/redis-error.ts";
 import type { TransactionSession } from "../../session/data-session.ts";
 import type { KeySnapshot, Part } from "../../session/key-snapshot.ts";
-import { greater, lesser } from "./stream-id.ts";
+import { greater, lesser, idKey } from "./stream-id.ts";
 import {
   delimited,
   ENTRY_NAME_BYTES,
@@ -150,20 +150,19 @@ export class ConsumerGroup {
     let [bytes, isStopped] = [0, false];
     let progress: ReadProgress | undefined;
     // This includes the deliveries of earlier pages, which are not stored yet.
-    const pending = new Map<bigint, readonly Pending[]>();
+    const pending = new Map<string, readonly Pending[]>();
     for (const page of this.#undelivered(count)) {
       if (page.length === 0) continue;
       progress ??= ReadProgress.of(this);
       const [from, to] = [decodeId(page[0]![0]), decodeId(page.at(-1)![0])];
-      for (const [id, stored] of groupBy(this.pending(from, to), decodeId)) {
-        if (!pending.has(id)) pending.set(id, stored);
-      }
+      const byId = groupBy(this.pending(from, to), (entry) => idKey(decodeId(entry)));
+      for (const [key, stored] of byId) if (!pending.has(key)) pending.set(key, stored);
       for (const part of page) {
         const [entry, value] = part;
         isStopped = entries.length >= count || (bytes > 0 && bytes + value.length > bytesMax);
         if (isStopped) break;
         const id = decodeId(entry);
-        const sameId = pending.get(id) ?? [];
+        const sameId = pending.get(idKey(id)) ?? [];
         // XACK names only an ID, so an entry waits while another one with its ID is pending.
         const isHeldBack = sameId.length > 0 && sameId.every((each) => each.entry !== entry);
         if (isHeldBack) {
@@ -174,7 +173,7 @@ export class ConsumerGroup {
             const delivered = { entry, consumer, deliveredMs: Date.now(), deliveries: 1 };
             for (const each of sameId) if (each.entry === entry) this.removePending(each);
             this.putPending(delivered);
-            pending.set(id, [delivered]);
+            pending.set(idKey(id), [delivered]);
           }
           this.entriesRead = progress.afterReading(id, this.lastId, this.entriesRead);
           entries.push(part);
@@ -302,11 +301,11 @@ export function noGroup(key: Uint8Array, group: Uint8Array, where: string): Redi
 }
 
 /** Groups pending entries by their name or ID, and keeps their order. */
-export function groupBy<Key>(
+export function groupBy(
   all: Iterable<Pending>,
-  keyOf: (entry: string) => Key,
-): Map<Key, Pending[]> {
-  const groups = new Map<Key, Pending[]>();
+  keyOf: (entry: string) => string,
+): Map<string, Pending[]> {
+  const groups = new Map<string, Pending[]>();
   for (const each of all) {
     const key = keyOf(each.entry);
     groups.set(key, [...(groups.get(key) ?? []), each]);

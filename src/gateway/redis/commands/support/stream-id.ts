@@ -9,6 +9,20 @@ export function parseId(arg: Uint8Array | string, missingSequence = 0n): bigint 
   throw new RedisError("ERR Invalid stream ID specified as stream command argument");
 }
 
+/**
+ * Returns the key of an ID in a `Map` or `Set`. V8 hashes only the low 64 bits of a bigint. They
+ * hold the sequence number, which is 0 in most IDs, so a set of bigints takes quadratic time.
+ */
+export function idKey(id: bigint): string {
+  return String(id);
+}
+
+/** Parses IDs, and drops those that repeat an earlier one. */
+export function parseDistinctIds(args: readonly Uint8Array[]): Iterable<bigint> {
+  const ids = args.map((arg) => parseId(arg));
+  return new Map(ids.map((id) => [idKey(id), id])).values();
+}
+
 /** Like `parseId`, but also accepts `-` and `+`. */
 export function parseIdOrEdge(arg: Uint8Array, missingSequence = 0n): bigint {
   const text = bytesToBinary(arg);
