@@ -39,7 +39,7 @@ const LONG_SUITE = [
   /^test\/(adapters\/keyv|chaos\/chaos)\./,
   /^test\/conformance\/(log|level|lmdb|file|custom)-engine\./,
   /^test\/redis\/(.*against-redis|applications|blocking|clients|libraries|overload)\./,
-  /^test\/redis\/(keyspace-events|pubsub|socket-io)\./,
+  /^test\/redis\/(keyspace-events|pubsub|socket-io|three-nodes|transactions)\./,
   /^test\/redis\/stream-/,
 ];
 /** These end-to-end tests are in the quick suite, because they start few processes or none. */

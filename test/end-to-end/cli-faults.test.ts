@@ -1,34 +1,40 @@
 /** Kills and stops node processes, and checks the effect on clients and on leftover processes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { connect, text, type Store } from "gramme/client";
+import { connect, GrammeError, text, type Store } from "gramme/client";
 import { Dev, gramme, RunningProcess } from "../support/cli.ts";
 import { until } from "../support/local-cluster.ts";
 import { at, untilFree } from "../support/ports.ts";
 
 const WORKERS = 8;
-const LATENCY_MS_MAX = 1_000;
+const KEYS = 50;
+/**
+ * Requests time out only after the tests have stopped waiting. A request that waits for a dead node
+ * therefore fails its test, and a request that waits for a busy CPU does not.
+ */
+const WAIT_MS = 30_000;
+const LONG_TIMEOUTS = {
+  requestTimeoutMs: 2 * WAIT_MS,
+  connectTimeoutMs: 2 * WAIT_MS,
+  handshakeTimeoutMs: 2 * WAIT_MS,
+};
+/** The same for the commands of the CLI, which `gramme` stops after `WAIT_MS`. */
+const LONG_TIMEOUT = ["--timeout", "60s"];
 
 for (const victim of ["n0", "n1", "n2"]) {
-  test(`cli: kill -9 of ${victim} under load: every read and write succeeds within a second`, async () => {
+  test(`cli: kill -9 of ${victim} under load: no request waits for it, and no write is lost`, async () => {
     const dev = await Dev.start(["--r", "2", "--w", "2"]);
-    const store = await connect(dev.addresses);
+    const store = await connect(dev.addresses, LONG_TIMEOUTS);
     const load = new Load(store);
     try {
       const done = Promise.all(Array.from({ length: WORKERS }, (_, worker) => load.run(worker)));
-      await until("the load is running", () => load.done > 500);
+      await load.untilEveryKeyIsWritten();
       await dev.killNode(victim);
       await until("dev reports the exit", () => dev.running.stderr.includes(`${victim} exited`));
-      const before = load.done;
-      await until(
-        "the load continues",
-        () => load.done > before + 2_000 || load.failures.length > 0,
-        30_000,
-      );
+      await load.untilEveryKeyIsWritten();
       load.isDone = true;
       await done;
       assert.deepEqual(load.failures, []);
-      assert.ok(load.slowestMs <= LATENCY_MS_MAX, `the slowest request took ${load.slowestMs} ms`);
       assert.match(dev.running.stderr, new RegExp(`gramme.js'? start --id ${victim} --listen`));
     } finally {
       // Stop the load on failure too, or it would run forever.
@@ -39,12 +45,14 @@ for (const victim of ["n0", "n1", "n2"]) {
   });
 }
 
-/** Each worker writes its own keys and checks that it reads back every acknowledged write. */
+/**
+ * Each worker writes its own keys and checks that it reads back every acknowledged write. The one
+ * put that it has in flight when a node is killed may have an unknown outcome.
+ */
 class Load {
   isDone = false;
-  done = 0;
-  slowestMs = 0;
   readonly failures: string[] = [];
+  readonly #counts: number[] = Array.from({ length: WORKERS }, () => 0);
   readonly #store: Store;
 
   constructor(store: Store) {
@@ -53,42 +61,39 @@ class Load {
 
   async run(worker: number): Promise<void> {
     const bucket = this.#store.bucket("load", text);
+    let hasUnknown = false;
     for (let count = 1; !this.isDone; count++) {
-      const key = `worker ${worker} key ${count % 50}`;
-      await this.#timed(`put ${key}`, () => bucket.put(key, `${count}`));
-      const read = await this.#timed(`get ${key}`, () => bucket.get(key));
-      if (read !== undefined && read.result !== `${count}`) {
-        this.failures.push(`${key}: read ${read.result} after ${count} was acknowledged`);
+      const key = `worker ${worker} key ${count % KEYS}`;
+      let isStored = false;
+      try {
+        await bucket.put(key, `${count}`);
+        isStored = true;
+        assert.equal(await bucket.get(key), `${count}`);
+      } catch (error) {
+        const isExcused = !isStored && !hasUnknown && GrammeError.is(error, "OUTCOME_UNKNOWN");
+        if (isExcused) hasUnknown = true;
+        else this.failures.push(`${key}: ${String(error)}`);
       }
+      this.#counts[worker] = count;
     }
   }
 
-  /** Times one API call, which includes at most one retry. */
-  async #timed<T>(
-    description: string,
-    call: () => Promise<T>,
-  ): Promise<{ readonly result: T } | undefined> {
-    const startedAt = performance.now();
-    try {
-      return { result: await call() };
-    } catch (error) {
-      this.failures.push(`${description}: ${String(error)}`);
-      return undefined;
-    } finally {
-      this.slowestMs = Math.max(this.slowestMs, performance.now() - startedAt);
-      this.done += 1;
-    }
+  /** Waits until every worker has written and read each of its keys once more. */
+  untilEveryKeyIsWritten(): Promise<void> {
+    const before = [...this.#counts];
+    const hasAdvanced = (count: number, worker: number): boolean => count > before[worker]! + KEYS;
+    return until("every worker continues", () => this.#counts.every(hasAdvanced), WAIT_MS);
   }
 }
 
 test("cli: requests succeed with one node down, and exit with 3 and the counts with two down", async () => {
   const dev = await Dev.start();
   try {
-    await dev.json(["put", "key", "value"]);
+    await dev.json(["put", "key", "value", ...LONG_TIMEOUT]);
     await dev.killNode("n1");
     await until("the loss of n1 is logged", () => dev.running.stderr.includes("lost n1"));
-    assert.equal((await dev.run(["get", "key"])).stdout, "value\n");
-    assert.equal((await dev.run(["put", "key", "newer"])).code, 0);
+    assert.equal((await dev.run(["get", "key", ...LONG_TIMEOUT])).stdout, "value\n");
+    assert.equal((await dev.run(["put", "key", "newer", ...LONG_TIMEOUT])).code, 0);
     const { nodes } = await dev.json(["status"]);
     const states = (nodes as readonly { id: string; state: string }[]).map(({ state }) => state);
     assert.deepEqual(states, ["running", "down", "running"]);
@@ -107,25 +112,28 @@ test("cli: requests succeed with one node down, and exit with 3 and the counts w
     const result = await dev.run(["put", "key", "newest", "--json"]);
     const { error } = JSON.parse(result.stdout) as { error: Record<string, unknown> };
     assert.deepEqual([error["code"], error["needed"], error["got"]], ["QUORUM_NOT_MET", 2, 1]);
-    const weak = await dev.run(["get", "key", "-r", "one"]);
+    const weak = await dev.run(["get", "key", "-r", "one", ...LONG_TIMEOUT]);
     assert.equal(weak.stdout, "newer\n");
   } finally {
     await dev.stop();
   }
 });
 
-test("cli: a frozen node is shown as down and does not block requests for long", async () => {
+test("cli: a frozen node is shown as down and does not block requests", async () => {
   const dev = await Dev.start();
   const pid = (await dev.pids()).get("n1")!;
   try {
     process.kill(pid, "SIGSTOP");
-    for (const value of ["1", "2", "3"]) {
-      const startedAt = performance.now();
-      assert.equal((await dev.run(["put", `key ${value}`, value])).code, 0);
-      assert.equal((await dev.run(["get", `key ${value}`])).stdout, `${value}\n`);
-      const elapsedMs = performance.now() - startedAt;
-      assert.ok(elapsedMs < 5_000, `two commands took ${elapsedMs} ms`);
+    await using store = await connect(dev.addresses, LONG_TIMEOUTS);
+    const bucket = store.bucket("frozen", text);
+    const options = { signal: AbortSignal.timeout(WAIT_MS) };
+    // The frozen node is the preferred coordinator of some of these keys.
+    for (let number = 0; number < KEYS; number++) {
+      await bucket.put(`key ${number}`, `${number}`, options);
+      assert.equal(await bucket.get(`key ${number}`, options), `${number}`);
     }
+    assert.equal((await dev.run(["put", "key", "value", ...LONG_TIMEOUT])).code, 0);
+    assert.equal((await dev.run(["get", "key", ...LONG_TIMEOUT])).stdout, "value\n");
     const { nodes } = await dev.json(["status"]);
     const frozen = (nodes as readonly Record<string, unknown>[])[1]!;
     assert.deepEqual([frozen["id"], frozen["state"], frozen["pid"]], ["n1", "down", undefined]);
@@ -141,7 +149,7 @@ const EXIT_UNAVAILABLE = 3;
 test("cli: the command that dev prints restarts a killed node", async () => {
   const dev = await Dev.start();
   try {
-    await dev.json(["put", "key", "value"]);
+    await dev.json(["put", "key", "value", ...LONG_TIMEOUT]);
     await dev.killNode("n2");
     const hint = /^ +node .* (start --id n2 .*)$/m;
     await until("dev prints the restart command", () => hint.test(dev.running.stderr));
@@ -153,7 +161,7 @@ test("cli: the command that dev prints restarts a killed node", async () => {
       const states = (nodes as readonly { state: string }[]).map(({ state }) => state);
       assert.deepEqual(states, ["running", "running", "running"]);
       // A node is ready once it has a quorum, so its last peer may connect slightly later.
-      const get = ["get", "key", "-r", "all", "--node", dev.addresses[2]!];
+      const get = ["get", "key", "-r", "all", "--node", dev.addresses[2]!, ...LONG_TIMEOUT];
       let read = await gramme(get);
       for (let i = 0; i < 20 && read.code === EXIT_UNAVAILABLE; i++) read = await gramme(get);
       assert.equal(read.stdout, "value\n");

@@ -12,11 +12,18 @@ import { LAYOUT_REQUEST } from "#src/core/cluster/rebalance/messages.ts";
 import { encodeMessage } from "#src/core/wire/message-codec.ts";
 import { encodeHandshake } from "#src/core/wire/handshake.ts";
 import { GetResponseSchema } from "#src/gateway/grpc/generated/gramme/v1/kv_pb.ts";
-import { startAttackedCluster } from "../support/attacked-cluster.ts";
+import { type AttackedCluster, startAttackedCluster } from "../support/attacked-cluster.ts";
 import { ATTACKS, type AttackTarget } from "../support/attacks.ts";
+import { eventually } from "../support/eventually.ts";
 import { CLIENT, encodeFrame, RawConnection } from "../support/raw-connection.ts";
 
 const SCALE = 0.25;
+const IDLE_BYTES_MAX = 64 * 1024;
+const WAIT_MS = 60_000;
+/** The time in which an attack can fill the node's memory before it is measured. */
+const UNREAD_MS = 1_500;
+/** These tests check memory and not latency, so no request may fail because the CPU is busy. */
+const LONG_TIMEOUT = ["--set", "request.timeoutMs=60s"];
 
 /** Makes a request on a new connection to each port. */
 async function assertServing({ ports, token }: AttackTarget): Promise<void> {
@@ -63,31 +70,48 @@ async function assertLargeValueIsIntact({ ports, token }: AttackTarget): Promise
   assert.ok(body.equals(fromBinary(GetResponseSchema, frame.subarray(5)).values[0]!));
 }
 
+function untilReleased(cluster: AttackedCluster, cause: string): Promise<void> {
+  return eventually(
+    `the memory of ${cause} is released`,
+    async () => {
+      assert.ok((await cluster.status()).memory.bufferBytes <= IDLE_BYTES_MAX);
+    },
+    WAIT_MS,
+  );
+}
+
 test("memory: a node survives each attack within its budget and serves new clients", async () => {
-  await using cluster = await startAttackedCluster("512MiB");
+  await using cluster = await startAttackedCluster("512MiB", LONG_TIMEOUT);
   for (const [name, attack] of Object.entries(ATTACKS)) {
     const connections = await attack(cluster, SCALE);
     try {
-      await sleep(name.startsWith("unread") ? 1_500 : 100);
+      if (name.startsWith("unread")) {
+        await eventually(
+          `${name} holds memory`,
+          async () => {
+            assert.ok((await cluster.status()).memory.bufferBytes > IDLE_BYTES_MAX);
+          },
+          WAIT_MS,
+        );
+      }
+      await sleep(name.startsWith("unread") ? UNREAD_MS : 100);
       await assertServing(cluster);
       const { memory, residentBytes } = await cluster.status();
       assert.equal(memory.limitBytes, 512 * 1024 * 1024);
       assert.ok(memory.bufferBytes <= memory.bufferBytesMax, name);
       assert.ok(residentBytes < memory.limitBytes, `${name}: ${residentBytes} bytes are resident`);
-      if (name.startsWith("unread")) assert.ok(memory.bufferBytes > 0, `${name} had no effect`);
     } finally {
       for (const connection of connections) connection.destroy();
     }
+    await untilReleased(cluster, name);
   }
   await assertLargeValueIsIntact(cluster);
-  for (let tries = 0; (await cluster.status()).memory.bufferBytes > 64 * 1024; tries++) {
-    assert.ok(tries < 300, "closed connections still hold memory");
-    await sleep(100);
-  }
+  await untilReleased(cluster, "a large value");
 });
 
 test("limits: a token that holds every connection or watch cannot lock out another", async (t) => {
   await using cluster = await startAttackedCluster("512MiB", [
+    ...LONG_TIMEOUT,
     "--set",
     "limits.clientConnectionsMax=8",
   ]);

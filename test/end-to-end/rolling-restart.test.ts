@@ -9,6 +9,8 @@ import { RunningProcess } from "../support/cli.ts";
 import { at, freePorts } from "../support/ports.ts";
 
 const EVERY_MS = 5;
+/** A request that a stopping node drops still fails, but one that waits for a busy CPU does not. */
+const TIMEOUT_MS = 30_000;
 
 test("cluster: no operation fails during a rolling restart", async (t) => {
   const directory = mkdtempSync(join(tmpdir(), "gramme-rolling-"));
@@ -26,7 +28,11 @@ test("cluster: no operation fails during a rolling restart", async (t) => {
     return ["start", ...own, "--peers", peers];
   });
   const nodes = await Promise.all(args.map((each) => RunningProcess.start(each)));
-  const store = await connect(ports.map(at));
+  t.after(async () => {
+    await Promise.all(nodes.map((node) => node.stop()));
+    rmSync(directory, { recursive: true, force: true });
+  });
+  const store = await connect(ports.map(at), { requestTimeoutMs: TIMEOUT_MS });
   const bucket = store.bucket("rolling", text);
   const failures: string[] = [];
   const open = new Set<Promise<void>>();
@@ -59,7 +65,5 @@ test("cluster: no operation fails during a rolling restart", async (t) => {
   } finally {
     clearInterval(timer);
     await store.close();
-    await Promise.all(nodes.map((node) => node.stop()));
-    rmSync(directory, { recursive: true, force: true });
   }
 });

@@ -18,6 +18,7 @@ export interface AttackedCluster extends AttackTarget, AsyncDisposable {
   status(): Promise<NodeStatus>;
 }
 
+const READY_WITHIN_MS = 60_000;
 const GRANTS = { narrow: ["read default/*", "write default/*"], root: ["admin", "read *"] };
 
 export async function startAttackedCluster(
@@ -48,7 +49,7 @@ export async function startAttackedCluster(
     const args = ["--id", id, "--listen", `127.0.0.1:${port}`, "--peers", peers, "--log", "error"];
     args.push("--data-dir", join(dir, id), "--max-memory", maxMemory);
     args.push("--tokens", tokens, "--secret-file", secretFile, ...flags);
-    return new NodeProcess(id, index === 0 ? [...args, ...gateways] : args);
+    return new NodeProcess(id, index === 0 ? [...args, ...gateways] : args, READY_WITHIN_MS);
   });
   const dispose = async (): Promise<void> => {
     await Promise.all(nodes.map((node) => node.kill()));
