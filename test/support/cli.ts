@@ -29,7 +29,8 @@ export interface RunOptions {
 
 export const CLI: string = fileURLToPath(new URL("../../bin/gramme.js", import.meta.url));
 const RUN_WITHIN_MS = 30_000;
-const READY_WITHIN_MS = 30_000;
+/** Longer than `gramme dev` waits for its nodes, so that it can report the problem. */
+const READY_WITHIN_MS = 90_000;
 const SHUTDOWN_TIMEOUT_MS = 15_000;
 /** For tests where the partition count does not matter: few partitions are quick to compare. */
 export const SMALL_RING: readonly string[] = ["--partitions", "16"];

@@ -25,7 +25,8 @@ export interface LocalClusterMember {
 
 type ExitListener = (node: DevNode, status: string) => void;
 
-const READY_TIMEOUT_MS = 20_000;
+/** This exceeds the 30 s for which a node may wait for its peers before it is ready. */
+const READY_TIMEOUT_MS = 60_000;
 const PROBE_TIMEOUT_MS = 1_000;
 const RETRY_DELAY_MS = 50;
 /** The key of the readiness check. It is only read, and does not need to exist. */
