@@ -23,6 +23,6 @@ jobs:
       - run: npm ci --ignore-scripts
       - name: Simulator
         run: npm run test:sweep
-      - name: Property tests and faults of real processes
+      - name: Property tests, the request fuzzer and faults of real processes
         if: ${{ !cancelled() }}
-        run: npm test -- src/ chaos/chaos durable-kills --first-seed random
+        run: npm test -- src/ chaos/chaos durable-kills fuzz/requests --first-seed random

@@ -11,6 +11,7 @@ import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { inspect } from "node:util";
 import { Random } from "#src/core/base/random.ts";
+import { FIRST_SEED } from "../support/seeds.ts";
 import { FieldValues, STORED_KEYS } from "./field-values.ts";
 import { cpuMs, FuzzedCluster, type FuzzedPort, type RoundResult } from "./fuzzed-cluster.ts";
 import { GRPC_PORT } from "./grpc-requests.ts";
@@ -19,7 +20,6 @@ import { FRAME_PORT, NATIVE_PORT } from "./native-requests.ts";
 import { REDIS_PORT, restore } from "./redis-requests.ts";
 
 const REQUESTS = Number(process.env["GRAMME_FUZZ"] ?? 6_000);
-const FIRST_SEED = Number(process.env["GRAMME_FUZZ_SEED"] ?? 1);
 /** The most CPU time that one request may take without letting other work run. */
 const TURN_MS_MAX = 1_000;
 const RESPONSE_MS_MAX = 90_000;
@@ -121,7 +121,7 @@ async function check(episode: Episode, totals: Totals): Promise<void> {
   const options = { depth: 8, maxArrayLength: 12, maxStringLength: 600 };
   const shown = requests.map((request) => inspect(port.describe(request), options));
   throw new Error(
-    `GRAMME_FUZZ_SEED=${episode.seed} fails in round ${round} with ${inspect(cause)}\n` +
+    `--first-seed ${episode.seed} fails in round ${round} with ${inspect(cause)}\n` +
       `after ${requests.length} request(s) to the ${port.name} port:\n${shown.join("\n")}`,
   );
 }
