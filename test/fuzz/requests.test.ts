@@ -67,7 +67,7 @@ function boundaryEpisode(seed: number): Episode {
   const admin = roundsOf([1, 1, 2, 1, 1], { isAdmin: true });
   random.shuffle(data);
   random.shuffle(admin);
-  return { seed, nodes, wellFormedShare: isShort ? 0.75 : 0.1, rounds: [...data, ...admin] };
+  return { seed, nodes, wellFormedShare: isShort ? 0.75 : 0.05, rounds: [...data, ...admin] };
 }
 
 function largeEpisode(seed: number): Episode {
@@ -140,7 +140,10 @@ async function run(
   for (const [round, { port, size, isAdmin = false, isLarge = false }] of rounds.entries()) {
     const startMs = cpuMs();
     const target = random.pick(cluster.nodes);
-    const subject = (values.subject = random.pick(STORED_KEYS));
+    // Few requests change the key if most are rejected, and restoring it is expensive.
+    const isNewSubject = wellFormedShare > 0.5 || round % 8 === 0;
+    if (isNewSubject) values.subject = random.pick(STORED_KEYS);
+    const { subject } = values;
     values.isAdmin = isAdmin;
     const drawn = Array.from({ length: size }, () => {
       for (;;) {
@@ -157,7 +160,7 @@ async function run(
     };
     let requests = drawn;
     try {
-      if (!isAdmin) {
+      if (isNewSubject && !isAdmin) {
         await watch(cluster, restore(target, values.keyPrefix + subject.name, subject), isOver);
       }
       for (requests of round === isolatedRound ? drawn.map((request) => [request]) : [drawn]) {
