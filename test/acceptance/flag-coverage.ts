@@ -513,7 +513,6 @@ export const FLAGS: Readonly<Record<string, CoveringTest>> = byName([
     "cli: sim --sequential compares replies with a single server",
     ["sim --sequential"],
   ],
-  ["test/end-to-end/cli-sim", "cli: sim --batched combines requests", ["sim --batched"]],
   ["test/end-to-end/cli-sim", "cli: sim --regions destroys a region", ["sim --regions"]],
   [
     "test/end-to-end/large-collections",

@@ -85,15 +85,6 @@ test("cli: sim --sequential compares replies with a single server", async () => 
   assert.ok(checked["S58"]! > 0);
 });
 
-test("cli: sim --batched combines requests", async () => {
-  const run = async (...flags: string[]): Promise<string | undefined> => {
-    const { code, stdout, stderr } = await gramme(["sim", "--seed", "2", ...flags, ...QUICK]);
-    assert.equal(code, 0, stderr);
-    return /^trace .*/m.exec(stdout)?.[0];
-  };
-  assert.notEqual(await run("--batched"), await run());
-});
-
 test("cli: sim --regions destroys a region", async () => {
   const { code, stdout, stderr } = await gramme([
     "sim",

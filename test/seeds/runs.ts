@@ -1,5 +1,4 @@
 /** The kinds of run that the seed tests use, and the format of their findings. */
-import { withBatching } from "#src/sim/runner/batched-run.ts";
 import { withBlocking } from "#src/sim/runner/blocking-run.ts";
 import { withCache } from "#src/sim/runner/cache-run.ts";
 import { withRegisters } from "#src/sim/runner/cas-run.ts";
@@ -10,15 +9,7 @@ import type { RunResult } from "#src/sim/runner/run.ts";
 import type { RunOptions } from "#src/sim/runner/swarm.ts";
 import { withTransactions } from "#src/sim/runner/transaction-run.ts";
 
-type Mode =
-  | "ordered"
-  | "collections"
-  | "blocking"
-  | "transactions"
-  | "cache"
-  | "cas"
-  | "batched"
-  | "regions";
+type Mode = "ordered" | "collections" | "blocking" | "transactions" | "cache" | "cas" | "regions";
 
 export const MODES: Record<Mode, (drawn: RunOptions) => RunOptions> = {
   ordered: withOrderedKeys,
@@ -27,7 +18,6 @@ export const MODES: Record<Mode, (drawn: RunOptions) => RunOptions> = {
   transactions: withTransactions,
   cache: withCache,
   cas: withRegisters,
-  batched: withBatching,
   regions: withRegions,
 };
 

@@ -7,7 +7,6 @@ import { withCollections } from "../../sim/runner/collection-run.ts";
 import { differencesBetween } from "../../sim/runner/determinism.ts";
 import { INJECTED_BUGS } from "../../sim/mutations/index.ts";
 import { runSeed, type Finding, type RunHooks, type RunResult } from "../../sim/runner/run.ts";
-import { withBatching } from "../../sim/runner/batched-run.ts";
 import { withBlocking } from "../../sim/runner/blocking-run.ts";
 import { withCache } from "../../sim/runner/cache-run.ts";
 import { withRegisters } from "../../sim/runner/cas-run.ts";
@@ -43,8 +42,6 @@ export interface SimPlan {
   readonly transactions?: boolean;
   /** Compares the commands of one client with a single server (`sequential-run.ts`). */
   readonly sequential?: boolean;
-  /** Gives nodes their requests in batches (`batched-run.ts`). */
-  readonly batched?: boolean;
   /** Spreads the cluster over regions (`region-run.ts`). */
   readonly regions?: boolean;
 }
@@ -62,7 +59,6 @@ export function optionsOf(seed: number, plan: SimPlan): RunOptions {
   if (plan.blocking === true) options = withBlocking(options);
   if (plan.transactions === true) options = withTransactions(options);
   if (plan.sequential === true) options = withSequentialClient(options);
-  if (plan.batched === true) options = withBatching(options);
   if (plan.regions === true) options = withRegions(options);
   if (durationMs === undefined) return options;
   return { ...options, safetyMs: durationMs };

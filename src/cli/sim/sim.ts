@@ -8,7 +8,6 @@
  *     --ordered            use tuple keys and ranges; combines with any of the above
  *     --cas                use only `cas` buckets; combines with any of the above
  *     --regions            use several regions, cut the links and destroy a region
- *     --batched            give nodes their requests in batches, as under load
  *     --cache              give every bucket a size limit with eviction
  *     --shrink             minimize the first failing run
  *     --collections        add clients that change large collections
@@ -46,7 +45,6 @@ interface SimFlags {
   readonly cas?: true;
   readonly ordered?: true;
   readonly cache?: true;
-  readonly batched?: true;
   readonly regions?: true;
   readonly nodes?: number;
   readonly duration?: number;
@@ -78,7 +76,6 @@ const RUN_KINDS: readonly (readonly [flag: string, description: string, conflict
   ["--ordered", "use tuple keys and check ranges and atomic batches", ["cas"]],
   ["--cas", "use only cas buckets and check linearizability"],
   ["--cache", "limit the size of buckets and check eviction", ["cas", "ordered"]],
-  ["--batched", "give nodes their requests in batches, as under load"],
   ["--regions", "use several regions, with cut links and a lost region", ["nodes"]],
   ["--collections", "also check large collections", ["cas", "ordered", "cache"]],
   ["--transactions", "also check scripts", ["cas", "ordered", "cache", "blocking"]],
@@ -154,7 +151,6 @@ async function simulate(flags: SimFlags): Promise<void> {
     cas: flags.cas === true,
     ordered: flags.ordered === true,
     cache: flags.cache === true,
-    batched: flags.batched === true,
     regions: flags.regions === true,
     nodes: flags.nodes,
     durationMs: flags.duration,
@@ -243,7 +239,6 @@ function replayCommand(plan: SimPlan): string {
   if (plan.ordered === true) args.push("--ordered");
   if (cas) args.push("--cas");
   if (cache) args.push("--cache");
-  if (plan.batched === true) args.push("--batched");
   if (plan.regions === true) args.push("--regions");
   if (nodes !== undefined) args.push(`--nodes ${nodes}`);
   if (durationMs !== undefined) args.push(`--duration ${durationMs / 1_000}s`);

@@ -2,7 +2,7 @@
 import { Node } from "../../core/node/node.ts";
 import { ackBatch } from "../../core/protocol/messages.ts";
 import { CoordinatorFastPath } from "../../core/replication/coordinator/fast-path.ts";
-import { withBatching } from "../runner/batched-run.ts";
+import { withBatching } from "../runner/swarm.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { patchMethod, type Undo } from "./patch.ts";
 

@@ -7,6 +7,7 @@
  *                           and close clocks. One node at a time fails, and hints are often late
  */
 import { Random } from "../../core/base/random.ts";
+import type { Client } from "../cluster/client.ts";
 import { CommandClient, type SequentialMode } from "../cluster/command-client.ts";
 import {
   type Command,
@@ -97,6 +98,7 @@ export class SequentialWorkload {
   readonly #sim: Simulation;
   readonly #random: Random;
   readonly #client: CommandClient;
+  readonly #bystander: Client;
   readonly #collections: CollectionWorkload;
   /** The targets of each hash slot, which one script can use together. */
   readonly #slots: readonly (readonly Target[])[];
@@ -117,6 +119,7 @@ export class SequentialWorkload {
     this.#sim = sim;
     this.#random = random;
     this.#client = new CommandClient(sim, mode);
+    this.#bystander = sim.client("bystander");
     this.#collections = collections;
     this.#slots = Array.from({ length: SLOTS }, (_, slot) => {
       return TYPES.map((type) => this.#target(type, (number) => `{${slot}}${type}${number}`));
@@ -169,6 +172,8 @@ export class SequentialWorkload {
     const responsive = this.#sim.members.filter((node) => !this.#sim.node(node).isPaused);
     const node = random.pick(random.chance(0.2) ? this.#sim.members : responsive);
     const options = { ignoresContext: random.chance(0.5) };
+    // A request takes the fast path only if it arrives together with another one.
+    if (this.#sim.settings.turnMsMax > 0) this.#bystander.get("bystander", { node });
     this.#client.send(command, node, options, (entry) => {
       this.#onDone(entry);
       this.#think();

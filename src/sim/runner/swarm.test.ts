@@ -1,6 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { describeRun, drawRun } from "./swarm.ts";
+import { Random } from "../../core/base/random.ts";
+import { CoordinatorFastPath } from "../../core/replication/coordinator/fast-path.ts";
+import { Simulation } from "../cluster/simulation.ts";
+import { describeRun, drawRun, withModel } from "./swarm.ts";
+import { RandomWorkload } from "./workload.ts";
 
 const PINNED = [
   "simulation.nodes 5",
@@ -60,4 +64,17 @@ test("swarm: adding options does not change a seed's existing draws", () => {
       .map((line) => line.replace(/ +/, " ")),
   );
   for (const line of PINNED) assert.ok(lines.has(line), `seed 7 no longer draws ${line}`);
+});
+
+test("swarm: many seeds reach the fast path, and many do not", (t) => {
+  const { mock } = t.mock.method(CoordinatorFastPath.prototype, "onAck");
+  let reaching = 0;
+  for (let seed = 1; seed <= 20; seed++) {
+    mock.resetCalls();
+    const { simulation, workload } = withModel(drawRun(seed));
+    const sim = new Simulation(simulation);
+    new RandomWorkload(sim, new Random(seed), workload).start();
+    if (sim.runUntil(() => mock.callCount() > 0, { within: 3_000 })) reaching++;
+  }
+  assert.ok(reaching >= 6 && reaching <= 14, `${reaching} of 20 seeds`);
 });

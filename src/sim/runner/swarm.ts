@@ -74,6 +74,13 @@ export const LEVELS: readonly (readonly Level[])[] = [
 /** The fraction of runs on log storage, which is several times slower than the model. */
 const LOG_RATIO = 0.25;
 
+/** The fraction of runs in which nodes receive their inputs in batches. */
+const BATCHED_RATIO = 0.5;
+/** A batched run has this many times as many clients, and each of them is as much slower. */
+const CLIENTS_FACTOR = 4;
+const BURST_INTERVAL_MS_MIN = 300;
+const DEFAULT_LEVELS = Array.from({ length: 6 }, () => "default" as const);
+
 /** Draws each name from its own generator, so the same name always gives the same value. */
 class Draws {
   readonly #seed: Random;
@@ -108,7 +115,7 @@ export function drawRun(seed: number): RunOptions {
   const workload = drawWorkload(draws);
   const simulation = drawSimulation(seed, draws);
   const dataLossNodesMax = minWriteQuorum(workload, simulation.replicas ?? 3) - 1;
-  return {
+  const options = {
     simulation,
     workload,
     nemesis: {
@@ -116,6 +123,36 @@ export function drawRun(seed: number): RunOptions {
       ...(simulation.storage === "log" ? drawDiskFaults(draws) : NO_DISK_FAULT_OPTIONS),
     },
     safetyMs: 30_000,
+  };
+  return draws.of("batched").chance(BATCHED_RATIO) ? withBatching(options) : options;
+}
+
+/**
+ * Gives nodes their requests and disk completions in batches, as under load. Only a batch of
+ * several requests takes the fast path, so the clients send in bursts, and mostly plain requests.
+ */
+export function withBatching(options: RunOptions): RunOptions {
+  const { simulation, workload, nemesis } = options;
+  if (simulation.turnMsMax !== undefined) return options;
+  const turnMsMax = new Draws(simulation.seed).pick("turnMsMax", [1, 5, 30]);
+  const w = [...DEFAULT_LEVELS, ...workload.w];
+  const dataLossNodesMax = minWriteQuorum({ w }, simulation.replicas ?? 3) - 1;
+  return {
+    ...options,
+    simulation: { ...simulation, turnMsMax },
+    workload: {
+      ...workload,
+      clients: CLIENTS_FACTOR * workload.clients,
+      thinkMsMean: CLIENTS_FACTOR * workload.thinkMsMean + BURST_INTERVAL_MS_MIN,
+      hasBursts: true,
+      r: [...DEFAULT_LEVELS, ...workload.r],
+      w,
+      replicaRate: (1 + workload.replicaRate) / 2,
+      contextRate: workload.contextRate / 2,
+      updateRate: workload.updateRate / 2,
+      sessionRate: workload.sessionRate / 4,
+    },
+    nemesis: { ...nemesis, dataLossNodes: Math.min(nemesis.dataLossNodes, dataLossNodesMax) },
   };
 }
 

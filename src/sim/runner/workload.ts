@@ -27,6 +27,8 @@ export interface WorkloadOptions {
   /** Key `i` uses `modes[i % modes.length]`. */
   readonly modes: readonly BucketMode[];
   readonly thinkMsMean: number;
+  /** Whether steps start only at multiples of `thinkMsMean`, so that clients send together. */
+  readonly hasBursts?: boolean;
   /** The maximum number of steps across all clients. */
   readonly operationsMax: number;
   /** The relative weights of gets, puts and deletes. */
@@ -151,7 +153,9 @@ export class RandomWorkload {
 
   #think(loop: ClientLoop): void {
     if (this.#isStopped || this.#done >= this.#options.operationsMax) return;
-    const waitMs = loop.random.exponential(this.#options.thinkMsMean);
+    const { thinkMsMean, hasBursts = false } = this.#options;
+    let waitMs = loop.random.exponential(thinkMsMean);
+    if (hasBursts) waitMs += thinkMsMean - ((this.#sim.now + waitMs) % thinkMsMean);
     this.#sim.after(waitMs, () => this.#runStep(loop));
   }
 
